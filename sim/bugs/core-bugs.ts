@@ -213,9 +213,9 @@ const MEMBERSHIP: readonly Mistake[] = [
   {
     name: "configuration-forgotten-at-restart",
     file: "src/cluster/raft/core.ts",
-    find: "this.membership = new Membership(initial.configuration);",
+    find: "this.membership = new SortedConfiguration(initial.configuration);",
     replace:
-      "this.membership = new Membership(storage.snapshot()?.configuration ?? initial.configuration);",
+      "this.membership = new SortedConfiguration(storage.snapshot()?.configuration ?? initial.configuration);",
     why: "a restart restores the configuration of the last snapshot",
   },
   {

@@ -4,7 +4,7 @@ interface Deadline<K> {
   /** Orders deadlines of the same time: first set, first due. */
   readonly order: number;
   /** The position in the heap. */
-  place: number;
+  position: number;
 }
 
 /**
@@ -28,7 +28,7 @@ export class Deadlines<K> {
       this.#settle(known);
       return;
     }
-    const deadline = { key, atMs, order: this.#order++, place: this.#heap.length };
+    const deadline = { key, atMs, order: this.#order++, position: this.#heap.length };
     this.#byKey.set(key, deadline);
     this.#heap.push(deadline);
     this.#settle(deadline);
@@ -40,7 +40,7 @@ export class Deadlines<K> {
     this.#byKey.delete(key);
     const last = this.#heap.pop();
     if (last === undefined || last === deadline) return;
-    this.#put(last, deadline.place);
+    this.#put(last, deadline.position);
     this.#settle(last);
   }
 
@@ -59,15 +59,15 @@ export class Deadlines<K> {
 
   /** Moves a deadline up or down to its place. */
   #settle(deadline: Deadline<K>): void {
-    while (deadline.place > 0) {
-      const parent = this.#heap[(deadline.place - 1) >> 1] as Deadline<K>;
+    while (deadline.position > 0) {
+      const parent = this.#heap[(deadline.position - 1) >> 1] as Deadline<K>;
       if (!isBefore(deadline, parent)) break;
       this.#swap(deadline, parent);
     }
     for (;;) {
-      const left = this.#heap[2 * deadline.place + 1];
+      const left = this.#heap[2 * deadline.position + 1];
       if (left === undefined) return;
-      const right = this.#heap[2 * deadline.place + 2];
+      const right = this.#heap[2 * deadline.position + 2];
       const child = right !== undefined && isBefore(right, left) ? right : left;
       if (!isBefore(child, deadline)) return;
       this.#swap(child, deadline);
@@ -75,14 +75,14 @@ export class Deadlines<K> {
   }
 
   #swap(a: Deadline<K>, b: Deadline<K>): void {
-    const { place } = a;
-    this.#put(a, b.place);
-    this.#put(b, place);
+    const { position } = a;
+    this.#put(a, b.position);
+    this.#put(b, position);
   }
 
-  #put(deadline: Deadline<K>, place: number): void {
-    this.#heap[place] = deadline;
-    deadline.place = place;
+  #put(deadline: Deadline<K>, position: number): void {
+    this.#heap[position] = deadline;
+    deadline.position = position;
   }
 }
 

@@ -23,8 +23,8 @@ test("behaves like an array, at many lengths", () => {
     assert.equal(deque.length, model.length);
     assert.equal(deque.peek(), model[0]);
     assert.equal(deque.peekLast(), model.at(-1));
-    const place = below(random, 100) - 10;
-    assert.equal(deque.at(place), place < 0 ? undefined : model[place]);
+    const position = below(random, 100) - 10;
+    assert.equal(deque.at(position), position < 0 ? undefined : model[position]);
     if (step % 1_000 !== 0) continue;
     assert.deepEqual([...deque], model);
     assert.deepEqual(deque.slice(3, 20), model.slice(3, 20));

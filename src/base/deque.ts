@@ -1,7 +1,7 @@
 /** The capacity of an empty deque; always a power of two. */
-const PLACES_MIN = 16;
+const CAPACITY_MIN = 16;
 /** A deque up to this capacity does not shrink. */
-const PLACES_KEPT = 1024;
+const CAPACITY_KEPT = 1024;
 
 /**
  * A double-ended queue with constant cost per operation. Removed elements are released immediately.
@@ -10,8 +10,8 @@ const PLACES_KEPT = 1024;
  * would keep removed elements in memory until they are collected.
  */
 export class Deque<T> {
-  #places: (T | undefined)[] = emptyPlaces(PLACES_MIN);
-  #front = 0;
+  #buffer: (T | undefined)[] = emptyBuffer(CAPACITY_MIN);
+  #firstPosition = 0;
   #length = 0;
 
   get length(): number {
@@ -19,26 +19,28 @@ export class Deque<T> {
   }
 
   push(item: T): void {
-    if (this.#length === this.#places.length) this.#resize(2 * this.#length);
-    this.#places[this.#placeOf(this.#length)] = item;
+    if (this.#length === this.#buffer.length) this.#resize(2 * this.#length);
+    this.#buffer[this.#positionOf(this.#length)] = item;
     this.#length += 1;
   }
 
   /** Adds an element at the front. */
   unshift(item: T): void {
-    if (this.#length === this.#places.length) this.#resize(2 * this.#length);
-    this.#front = this.#placeOf(-1);
-    this.#places[this.#front] = item;
+    if (this.#length === this.#buffer.length) this.#resize(2 * this.#length);
+    this.#firstPosition = this.#positionOf(-1);
+    this.#buffer[this.#firstPosition] = item;
     this.#length += 1;
   }
 
   /** The element at this distance from the front; undefined if there is none. */
-  at(place: number): T | undefined {
-    return place < 0 || place >= this.#length ? undefined : this.#places[this.#placeOf(place)];
+  at(position: number): T | undefined {
+    return position < 0 || position >= this.#length
+      ? undefined
+      : this.#buffer[this.#positionOf(position)];
   }
 
   peek(): T | undefined {
-    return this.#places[this.#front];
+    return this.#buffer[this.#firstPosition];
   }
 
   peekLast(): T | undefined {
@@ -47,9 +49,9 @@ export class Deque<T> {
 
   shift(): T | undefined {
     if (this.#length === 0) return undefined;
-    const item = this.#places[this.#front];
-    this.#places[this.#front] = undefined;
-    this.#front = this.#placeOf(1);
+    const item = this.#buffer[this.#firstPosition];
+    this.#buffer[this.#firstPosition] = undefined;
+    this.#firstPosition = this.#positionOf(1);
     this.#length -= 1;
     this.#shrink();
     return item;
@@ -58,9 +60,9 @@ export class Deque<T> {
   pop(): T | undefined {
     if (this.#length === 0) return undefined;
     this.#length -= 1;
-    const place = this.#placeOf(this.#length);
-    const item = this.#places[place];
-    this.#places[place] = undefined;
+    const position = this.#positionOf(this.#length);
+    const item = this.#buffer[position];
+    this.#buffer[position] = undefined;
     this.#shrink();
     return item;
   }
@@ -73,8 +75,8 @@ export class Deque<T> {
   }
 
   clear(): void {
-    this.#places = emptyPlaces(PLACES_MIN);
-    this.#front = 0;
+    this.#buffer = emptyBuffer(CAPACITY_MIN);
+    this.#firstPosition = 0;
     this.#length = 0;
   }
 
@@ -83,28 +85,28 @@ export class Deque<T> {
     for (let at = 0; at < this.#length; at++) yield this.at(at) as T;
   }
 
-  #placeOf(at: number): number {
-    return (this.#front + at) & (this.#places.length - 1);
+  #positionOf(at: number): number {
+    return (this.#firstPosition + at) & (this.#buffer.length - 1);
   }
 
   #shrink(): void {
-    const { length } = this.#places;
-    if (length > PLACES_KEPT && 4 * this.#length <= length) this.#resize(length / 2);
+    const { length } = this.#buffer;
+    if (length > CAPACITY_KEPT && 4 * this.#length <= length) this.#resize(length / 2);
   }
 
   #resize(length: number): void {
-    const places = emptyPlaces<T>(length);
+    const buffer = emptyBuffer<T>(length);
     for (let at = 0; at < this.#length; at++) {
-      const place = this.#placeOf(at);
-      places[at] = this.#places[place];
+      const position = this.#positionOf(at);
+      buffer[at] = this.#buffer[position];
       // The old buffer may live longer than its elements.
-      this.#places[place] = undefined;
+      this.#buffer[position] = undefined;
     }
-    this.#places = places;
-    this.#front = 0;
+    this.#buffer = buffer;
+    this.#firstPosition = 0;
   }
 }
 
-function emptyPlaces<T>(length: number): (T | undefined)[] {
+function emptyBuffer<T>(length: number): (T | undefined)[] {
   return new Array<T | undefined>(length).fill(undefined);
 }

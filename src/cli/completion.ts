@@ -1,7 +1,7 @@
 import type { Argument, Command, Option } from "commander";
 
 /** The words that can follow one command, such as `proglog cluster status`. */
-interface Place {
+interface CommandNode {
   /** The full name of the command, such as `proglog cluster status`. */
   readonly path: string;
   readonly commands: readonly Command[];
@@ -15,14 +15,14 @@ export type Shell = (typeof SHELLS)[number];
 
 /** Returns a script that completes commands, options and their values. All commands of `program` must be loaded. */
 export function completionScript(shell: Shell, program: Command): string {
-  const places = placesOf(program, program.name());
-  return { bash, zsh, fish }[shell](places);
+  const nodes = nodesOf(program, program.name());
+  return { bash, zsh, fish }[shell](nodes);
 }
 
-function placesOf(command: Command, path: string): Place[] {
+function nodesOf(command: Command, path: string): CommandNode[] {
   const { commands, options, registeredArguments } = command;
   const words = registeredArguments.flatMap(({ argChoices }: Argument) => argChoices ?? []);
-  const below = commands.flatMap((one) => placesOf(one, `${path} ${one.name()}`));
+  const below = commands.flatMap((one) => nodesOf(one, `${path} ${one.name()}`));
   return [
     {
       path,
@@ -53,19 +53,19 @@ function namesOf({ short, long }: Option): string[] {
   return [short, long].filter((name) => name !== undefined);
 }
 
-/** Shell code that extends `place` by a word if that makes the name of a command. */
-function pathCase(places: readonly Place[], place: string): string {
-  const paths = places.slice(1).map(({ path }) => quoted(path));
-  return `case "$place ${place}" in ${paths.join("|")}) place="$place ${place}" ;; esac`;
+/** Shell code that extends its variable `place` by a word if that makes the name of a command. */
+function pathCase(nodes: readonly CommandNode[], word: string): string {
+  const paths = nodes.slice(1).map(({ path }) => quoted(path));
+  return `case "$place ${word}" in ${paths.join("|")}) place="$place ${word}" ;; esac`;
 }
 
 /** A `case` branch for each option with a value. `act` completes possible values, and `files` completes paths. */
 function valueCases(
-  places: readonly Place[],
+  nodes: readonly CommandNode[],
   act: (words: readonly string[]) => string,
   files: string,
 ): string[] {
-  return places.flatMap(({ path, options }) =>
+  return nodes.flatMap(({ path, options }) =>
     options
       .filter(({ required }) => required)
       .map((option) => {
@@ -75,8 +75,8 @@ function valueCases(
   );
 }
 
-function bash(places: readonly Place[]): string {
-  const words = places.map(({ path, commands, options, words: own }) => {
+function bash(nodes: readonly CommandNode[]): string {
+  const words = nodes.map(({ path, commands, options, words: own }) => {
     const names = [
       ...commands.map((one) => one.name()),
       ...own,
@@ -90,11 +90,11 @@ function bash(places: readonly Place[]): string {
     '  local place=proglog word="${COMP_WORDS[COMP_CWORD]}" before="${COMP_WORDS[COMP_CWORD-1]}" words i',
     "  COMPREPLY=()",
     "  for ((i = 1; i < COMP_CWORD; i++)); do",
-    `    ${pathCase(places, "${COMP_WORDS[i]}")}`,
+    `    ${pathCase(nodes, "${COMP_WORDS[i]}")}`,
     "  done",
     '  case "$place $before" in',
     ...valueCases(
-      places,
+      nodes,
       (list) => complete(quoted(list.join(" "))),
       "compopt -o default 2>/dev/null",
     ),
@@ -108,8 +108,8 @@ function bash(places: readonly Place[]): string {
   ].join("\n");
 }
 
-function zsh(places: readonly Place[]): string {
-  const described = places.map(({ path, commands, options, words }) => {
+function zsh(nodes: readonly CommandNode[]): string {
+  const described = nodes.map(({ path, commands, options, words }) => {
     const all = [
       ...commands.map((one) => `${one.name()}:${one.description()}`),
       ...words,
@@ -123,10 +123,10 @@ function zsh(places: readonly Place[]): string {
     "  local place=proglog i",
     "  local -a found",
     "  for ((i = 2; i < CURRENT; i++)); do",
-    `    ${pathCase(places, "${words[i]}")}`,
+    `    ${pathCase(nodes, "${words[i]}")}`,
     "  done",
     '  case "$place ${words[CURRENT-1]}" in',
-    ...valueCases(places, (list) => `compadd -- ${list.map(quoted).join(" ")}`, "_files"),
+    ...valueCases(nodes, (list) => `compadd -- ${list.map(quoted).join(" ")}`, "_files"),
     "  esac",
     '  case "$place" in',
     ...described,
@@ -137,9 +137,9 @@ function zsh(places: readonly Place[]): string {
   ].join("\n");
 }
 
-function fish(places: readonly Place[]): string {
-  const paths = places.slice(1).map(({ path }) => quoted(path));
-  const lines = places.flatMap(({ path, commands, options, words }) => {
+function fish(nodes: readonly CommandNode[]): string {
+  const paths = nodes.slice(1).map(({ path }) => quoted(path));
+  const lines = nodes.flatMap(({ path, commands, options, words }) => {
     const start = `complete -c proglog -n ${quoted(`test (__proglog_place) = "${path}"`)}`;
     return [
       ...commands.map((one) => `${start} -a ${one.name()} -d ${quoted(one.description())}`),

@@ -30,11 +30,11 @@ export function isOversized(record: RecordInput): boolean {
 
 /**
  * A batch for an oversized record. Beyond `recordLimit`, the target accepts it only in a compressed batch that the
- * server does not look into. Throws `RECORD_TOO_LARGE` if it does not fit into one; `place` is the start of the message.
+ * server does not look into. Throws `RECORD_TOO_LARGE` if it does not fit into one; `where` is the start of the message.
  */
 export function oversizedBatch(
   record: RecordInput,
-  place: string,
+  where: string,
   recordLimit: number = baseLimits.recordBytesMax,
 ): Uint8Array {
   const bytes = recordBytes(record);
@@ -53,7 +53,7 @@ export function oversizedBatch(
   }
   throw new ProglogError(
     "RECORD_TOO_LARGE",
-    `${place} has ${bytes} bytes and ${headers} headers, and does not fit into an lz4 batch of ${batchLimitOf(recordLimit)} bytes: raise max.message.bytes of the copy, or erase it in the original to copy the rest`,
+    `${where} has ${bytes} bytes and ${headers} headers, and does not fit into an lz4 batch of ${batchLimitOf(recordLimit)} bytes: raise max.message.bytes of the copy, or erase it in the original to copy the rest`,
   );
 }
 
@@ -61,9 +61,9 @@ export function oversizedBatch(
 const PARTITION_FIELD = Buffer.from(',"partition":');
 
 /** Says once that the JSON lines of `consume --partition all` do not return to their partitions. True for such a line. */
-export function watchOrigins(context: Context): (line: Uint8Array, place: string) => boolean {
+export function watchOrigins(context: Context): (line: Uint8Array, where: string) => boolean {
   const warn = noticeOnce(context);
-  return (line, place) => {
+  return (line, where) => {
     const bytes = Buffer.from(line.buffer, line.byteOffset, line.length);
     const at = bytes.indexOf(PARTITION_FIELD);
     if (at < 0) return false;
@@ -71,7 +71,7 @@ export function watchOrigins(context: Context): (line: Uint8Array, place: string
     const start = at + PARTITION_FIELD.length;
     if (!/^\d/.test(bytes.toString("latin1", start, start + 1))) return false;
     warn(
-      `${place}: "topic" and "partition" of records are ignored; mirror, and log export with log import, keep the partitions`,
+      `${where}: "topic" and "partition" of records are ignored; mirror, and log export with log import, keep the partitions`,
     );
     return true;
   };

@@ -47,9 +47,9 @@ test("the commands about groups, from the list to the deletion", async () => {
   const described = JSON.parse(await run("describe", "readers", "--json")) as {
     partitions: unknown;
   };
-  const place = { topic: "orders", partition: 0 };
+  const position = { topic: "orders", partition: 0 };
   assert.deepEqual(described.partitions, [
-    { ...place, committed: 1, end: 3, lag_records: 2, member: null, problem: null },
+    { ...position, committed: 1, end: 3, lag_records: 2, member: null, problem: null },
   ]);
   assert.match(
     await run("reset", "readers", "--topic", "orders", "--to", "end"),

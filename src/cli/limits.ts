@@ -13,7 +13,7 @@ export const exportReadsMax = 8;
 /** Partitions of a topic that `mirror` follows with a stream each. It copies the others in turns. */
 export const mirrorStreamsMax = 16;
 /** Partitions whose turn it is at the same time. Each has a read window and the buffer of a producer. */
-export const mirrorTurnsMax = 16;
+export const mirrorVisitsMax = 16;
 /** How often `mirror` looks for added partitions, and for new records in those without a stream. */
 export const mirrorPollMs = 500;
 /** How often `mirror` reads the end of the source, to show the lag. */

@@ -90,11 +90,11 @@ function withoutTopic(context: Context, name: string, caught: unknown): undefine
 function adviceFor(held: Omit<HeldTopic, "advice">, address: string | undefined): string {
   const { topic, partitions, transactions } = held;
   const server = address === undefined ? "" : ` --address ${address}`;
-  const places = partitions.map(
+  const positions = partitions.map(
     ({ partition, stable }) => `offset ${stable} of partition ${partition}`,
   );
   const lines = [
-    `Readers of ${topic} stop at an open transaction: ${namesInWords(places)}.`,
+    `Readers of ${topic} stop at an open transaction: ${namesInWords(positions)}.`,
     "They continue when its producer ends it, or after its timeout.",
   ];
   if (transactions === null) {

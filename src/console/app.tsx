@@ -21,14 +21,14 @@ const SECTIONS = [
   { name: "groups", title: "Groups", path: "/groups" },
 ] as const;
 
-interface Place {
+interface Screen {
   readonly section?: (typeof SECTIONS)[number]["name"];
   /** A page with another key starts afresh. */
   readonly key: string;
   readonly page: VNode;
 }
 
-function placeOf({ path, query }: Route): Place {
+function screenOf({ path, query }: Route): Screen {
   if (path === "") return { section: "overview", key: path, page: <OverviewPage /> };
   if (path === "/topics") return { section: "topics", key: path, page: <TopicsPage /> };
   if (path === "/groups") return { section: "groups", key: path, page: <GroupsPage /> };
@@ -44,7 +44,7 @@ function placeOf({ path, query }: Route): Place {
 }
 
 export function App(): VNode {
-  const { section, key, page } = placeOf(useRoute());
+  const { section, key, page } = screenOf(useRoute());
   const isUp = useStore(isReachable);
   // The examples of empty pages contain it.
   useStore(rpcAddress);
@@ -79,7 +79,7 @@ export function App(): VNode {
   );
 }
 
-function Sidebar(props: { readonly section: Place["section"]; readonly isUp: boolean }): VNode {
+function Sidebar(props: { readonly section: Screen["section"]; readonly isUp: boolean }): VNode {
   const { permissions, monitored } = useSession();
   const status = monitored.data?.status;
   const subject = permissions.data?.subject ?? "";

@@ -496,7 +496,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
           assert.rejects(Promise.all(load), FULL),
           order.note("bob", work("bob")),
         ]);
-        order.bobFollowsAtMost(consumerLimits.turnSteps / consumerLimits.stepsPerCall);
+        order.bobFollowsAtMost(consumerLimits.quantumSteps / consumerLimits.stepsPerCall);
       }),
   },
   "room for outputs in an entry": {

@@ -7,7 +7,7 @@ import {
   leaveJoint,
   simpleChange,
 } from "../../src/cluster/raft/members/configuration.ts";
-import { Membership } from "../../src/cluster/raft/members/membership.ts";
+import { SortedConfiguration } from "../../src/cluster/raft/members/membership.ts";
 import { NO_MEMBERS } from "../../src/cluster/raft/testing/memory-storage.ts";
 import type { Directive } from "./datadriven.ts";
 import { formatConfiguration } from "./format.ts";
@@ -37,7 +37,7 @@ export class ConfigurationCase {
     this.#lastIndex += 1;
     if (result.kind === "refused") return REFUSALS[result.reason];
     this.#configuration = result.configuration;
-    const membership = new Membership(result.configuration);
+    const membership = new SortedConfiguration(result.configuration);
     this.#next = new Map(
       membership.all.map((id) => {
         const known = result.fresh.has(id) ? undefined : this.#next.get(id);

@@ -8,7 +8,7 @@ import { connect } from "../../src/clients/browser/index.ts";
 import * as limits from "../../src/console/limits.ts";
 import type { Range } from "../../src/console/records/content.ts";
 import { curlOf } from "../../src/console/records/curl.ts";
-import { Feed } from "../../src/console/records/feed.ts";
+import { RecordFeed } from "../../src/console/records/feed.ts";
 import { isContainer, membersOf, rootOf } from "../../src/console/records/json.ts";
 import { commandExists, skipUnless } from "../support/require.ts";
 import { startServer } from "../support/server.ts";
@@ -36,7 +36,7 @@ test("a list that drops rows at its ends loses no record, and shows none twice",
   const source = log.topic("t", { partition: "all" });
   const append = (count: number): Promise<unknown> =>
     source.produceAll(Array.from({ length: count }, (_, at) => ({ key: `${at}`, value: "" })));
-  const feed = new Feed({ source, firstPartition: 0, filter: {}, anchor: undefined });
+  const feed = new RecordFeed({ source, firstPartition: 0, filter: {}, anchor: undefined });
   const ids = (): string[] => feed.state.items.map(({ id }) => id);
   /** Goes to one end of the list, and returns the number of records that it has passed. */
   const walk = async (side: string): Promise<number> => {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { asMeant, parseMoment, pathAsMeant } from "./user-input.ts";
 
-const places = {
+const lookups = {
   home: () => "/home/ann",
   exists: (path: string) => path === '"kept"' || path === "kept ",
 };
@@ -37,7 +37,7 @@ describe("a path", () => {
       ["'kept'", "kept"],
       ["/cost in $/a$b/100%", "/cost in $/a$b/100%"],
     ] as const) {
-      assert.equal(pathAsMeant(typed, places), meant, JSON.stringify(typed));
+      assert.equal(pathAsMeant(typed, lookups), meant, JSON.stringify(typed));
     }
   });
 
@@ -50,13 +50,13 @@ describe("a path", () => {
       "%USERPROFILE%\\log",
       "a/$b",
     ]) {
-      assert.throws(() => pathAsMeant(typed, places), refusal(/only a shell replaces/), typed);
+      assert.throws(() => pathAsMeant(typed, lookups), refusal(/only a shell replaces/), typed);
     }
-    assert.throws(() => pathAsMeant("a\nb", places), refusal(/^"a\\nb" has a control character$/));
+    assert.throws(() => pathAsMeant("a\nb", lookups), refusal(/^"a\\nb" has a control character$/));
     const secret = "-----BEGIN PRIVATE KEY-----\nMIGHAgEA";
-    assert.throws(() => pathAsMeant(secret, places), refusal(/^this is the text of a PEM file/));
+    assert.throws(() => pathAsMeant(secret, lookups), refusal(/^this is the text of a PEM file/));
     for (const home of [() => "", () => assert.fail("none")]) {
-      assert.throws(() => pathAsMeant("~/a", { ...places, home }), refusal(/no home directory/));
+      assert.throws(() => pathAsMeant("~/a", { ...lookups, home }), refusal(/no home directory/));
     }
   });
 });

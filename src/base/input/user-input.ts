@@ -14,7 +14,7 @@ export function asMeant(typed: string): string {
 }
 
 /** Access to the file system. */
-interface Places {
+interface FileLookups {
   /** The user's home directory. May throw or return an empty string if there is none. */
   readonly home: () => string;
   readonly exists: (path: string) => boolean;
@@ -28,7 +28,7 @@ const CONTROL = /\p{Cc}/u;
  * Interprets a path like `asMeant`, and replaces `~/` by the home directory. A path that exists
  * exactly as typed is kept. Throws `CONFIGURATION` for text that cannot be a path.
  */
-export function pathAsMeant(typed: string, { home, exists }: Places): string {
+export function pathAsMeant(typed: string, { home, exists }: FileLookups): string {
   // The message must not contain the key.
   if (typed.includes("-----BEGIN"))
     throw misconfigured("this is the text of a PEM file: give its path");

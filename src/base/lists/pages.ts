@@ -36,20 +36,20 @@ export function isListSearch({ contains = "", sort = "name", descending }: ListQ
   return contains !== "" || sort !== "name" || descending === true;
 }
 
-interface Place {
+interface SortPosition {
   readonly name: string;
   /** 0 in the order of names. */
   readonly value: number;
 }
 
 /** Selects one page from rows that arrive in any order. It keeps at most twice as many. */
-export class PageSelector<Row extends Place> {
+export class PageSelector<Row extends SortPosition> {
   /** The rows that were added, also those of other pages. */
   matches = 0;
   readonly #prefix: string;
   readonly #part: string;
-  readonly #after: Place | undefined;
-  readonly #compare: (a: Place, b: Place) => number;
+  readonly #after: SortPosition | undefined;
+  readonly #compare: (a: SortPosition, b: SortPosition) => number;
   readonly #first: Firsts<Row>;
 
   constructor(query: ListQuery, rowsMax: number) {
@@ -81,6 +81,6 @@ export class PageSelector<Row extends Place> {
   }
 }
 
-function byName(a: Place, b: Place): number {
+function byName(a: SortPosition, b: SortPosition): number {
   return a.name < b.name ? -1 : Number(a.name > b.name);
 }

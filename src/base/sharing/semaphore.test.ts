@@ -29,8 +29,8 @@ test("the number of running tasks is limited, the order is kept, and a failed ta
 test("a subject alone gets at least three quarters of the slots, also of few", () => {
   const held = [1, 2, 3, 4, 5, 8].map((slots) => {
     const semaphore = new Semaphore(slots);
-    const turns = Array.from({ length: slots }, () => semaphore.acquire("a"));
-    return turns.filter((turn) => turn === undefined).length;
+    const waits = Array.from({ length: slots }, () => semaphore.acquire("a"));
+    return waits.filter((wait) => wait === undefined).length;
   });
   assert.deepEqual(held, [1, 2, 3, 3, 4, 6]);
 });

@@ -42,8 +42,8 @@ export class Semaphore {
 
   /** Runs `work` when it has its slots, and settles like it. */
   async run<T>(work: () => Promise<T>, subject = "", slots = 1): Promise<T> {
-    const turn = this.acquire(subject, slots);
-    if (turn !== undefined) await turn;
+    const wait = this.acquire(subject, slots);
+    if (wait !== undefined) await wait;
     try {
       return await work();
     } finally {

@@ -69,8 +69,8 @@ describe("the commands that messages suggest", () => {
     const { servers, agent, dataDir, restoredValues } = await setUp(t);
     const env = { PROGLOG_ADDRESS: agent.rpcAddress };
     const backup = servers.path("Ada's backup");
-    for (const place of [`${backup}.tar`, backup])
-      await succeeds(advisedIn(await succeeds(["backup", place], env)));
+    for (const destination of [`${backup}.tar`, backup])
+      await succeeds(advisedIn(await succeeds(["backup", destination], env)));
     const heads = (): string[] =>
       fs.readdirSync(backup).flatMap((name) => (name.startsWith("head") ? join(backup, name) : []));
     const restore = ["restore", backup, "--data-dir", dataDir];

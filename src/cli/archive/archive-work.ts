@@ -95,7 +95,7 @@ export function noticeRetry(context: Context, error: ProglogError): void {
 }
 
 /** Shows a share from 0 to 1. */
-type ShowProgress = (share: number, doneBytes: number) => void;
+type ShowProgress = (fraction: number, doneBytes: number) => void;
 
 /** Runs long work with a progress bar. `whenInterrupted` is printed after a signal: the state, and what to do. */
 export async function withProgress<T>(
@@ -105,9 +105,9 @@ export async function withProgress<T>(
 ): Promise<T> {
   const progress = context.terminal.progress();
   const startedAtMs = performance.now();
-  const show: ShowProgress = (share, doneBytes) => {
+  const show: ShowProgress = (fraction, doneBytes) => {
     if (context.json) return;
-    progress.show(() => progressBar(share, doneBytes, performance.now() - startedAtMs));
+    progress.show(() => progressBar(fraction, doneBytes, performance.now() - startedAtMs));
   };
   // The waits between retries do not keep the process alive.
   const release = keepAlive();

@@ -92,7 +92,7 @@ async function backUp(context: Context, location: string, options: BackupOptions
     if (store !== undefined) {
       const added = await runBackup({ ...run, store, retentionMs: options.retention });
       // Afterwards, so that erasures still reach a damaged backup.
-      await checkPacksListed({ store, signal }).catch(adviseNewPlace);
+      await checkPacksListed({ store, signal }).catch(adviseNewDestination);
       return added;
     }
     const output = location === "-" ? standardOutput(context) : await tarFileOutput(location);
@@ -135,7 +135,7 @@ function withAdvice(caught: unknown): unknown {
   return new ProglogError(code, `${message}. ${advice}`, { cause: caught });
 }
 
-function adviseNewPlace(caught: unknown): never {
+function adviseNewDestination(caught: unknown): never {
   const { code, message, details } = ProglogError.from(caught);
   if (code !== "DATA_LOSS") throw caught;
   const text = `this backup is damaged, and further runs do not repair it: back up into a new directory or prefix. The cause: ${message}`;

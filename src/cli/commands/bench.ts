@@ -6,7 +6,7 @@ import { addClientOptions, addressOf, connectTo, wholeNumber } from "../client-o
 import type { ClientOptions } from "../client-options.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { table } from "../output/table.ts";
-import type { Progress } from "../output/terminal.ts";
+import type { ProgressLine } from "../output/terminal.ts";
 import type { Context, Run } from "../run.ts";
 
 interface BenchOptions extends ClientOptions {
@@ -68,7 +68,7 @@ interface Load {
   readonly value: Uint8Array;
   readonly records: number;
   readonly signal: AbortSignal;
-  readonly progress: Progress;
+  readonly progress: ProgressLine;
 }
 
 /** Appends with a producer, which batches, as fast as it accepts records. */
@@ -149,8 +149,8 @@ function figuresOf({ what, records, seconds, latenciesMs }: Measurement, size: n
   };
 }
 
-/** The nearest-rank percentile; `share` is from 0 to 1. */
-function percentile(measured: readonly number[], share: number): number | undefined {
+/** The nearest-rank percentile; `fraction` is from 0 to 1. */
+function percentile(measured: readonly number[], fraction: number): number | undefined {
   const sorted = measured.toSorted((a, b) => a - b);
-  return sorted[Math.max(0, Math.ceil(share * sorted.length) - 1)];
+  return sorted[Math.max(0, Math.ceil(fraction * sorted.length) - 1)];
 }

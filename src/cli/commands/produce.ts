@@ -256,30 +256,30 @@ function warnOfEncoding({ terminal, json }: Context, lineNumber: number): void {
   );
 }
 
-/** Returns undefined for a line without a record. `place` names the line in errors. */
-type LineReader = (line: Uint8Array, place: string) => RecordInput | undefined;
+/** Returns undefined for a line without a record. `where` names the line in errors. */
+type LineReader = (line: Uint8Array, where: string) => RecordInput | undefined;
 
 function readerOf(context: Context, format: Format, keySeparator: string | undefined): LineReader {
   if (format === "json") {
     const watch = watchOrigins(context);
-    return (line, place) => {
-      watch(line, place);
-      return readRecordLine(line, place);
+    return (line, where) => {
+      watch(line, where);
+      return readRecordLine(line, where);
     };
   }
-  const decode = (bytes: Uint8Array, place: string): Uint8Array =>
-    format === "value" ? bytes : decodeBase64(Buffer.from(bytes).toString("latin1").trim(), place);
-  if (keySeparator === undefined) return (line, place) => ({ value: decode(line, place) });
+  const decode = (bytes: Uint8Array, where: string): Uint8Array =>
+    format === "value" ? bytes : decodeBase64(Buffer.from(bytes).toString("latin1").trim(), where);
+  if (keySeparator === undefined) return (line, where) => ({ value: decode(line, where) });
   const separator = Buffer.from(keySeparator);
   const warn = noticeOnce(context);
-  return (line, place) => {
+  return (line, where) => {
     const at = Buffer.from(line.buffer, line.byteOffset, line.length).indexOf(separator);
     if (at < 0) {
-      warn(`${place} has no key separator: such lines are values without a key of their own`);
-      return { value: decode(line, place) };
+      warn(`${where} has no key separator: such lines are values without a key of their own`);
+      return { value: decode(line, where) };
     }
-    const value = decode(line.subarray(at + separator.length), place);
-    return { key: decode(line.subarray(0, at), place), value };
+    const value = decode(line.subarray(at + separator.length), where);
+    return { key: decode(line.subarray(0, at), where), value };
   };
 }
 

@@ -53,13 +53,14 @@ async function list(context: OperatorContext, options: TransactionOptions): Prom
 
 function rowOf(transaction: ListedTransaction): string[] {
   const { transactionalId, ageMs, timeoutMs, owner, firstIndex, partitionCount } = transaction;
-  const places = transaction.partitions
+  const positions = transaction.partitions
     .slice(0, PARTITIONS_SHOWN)
     .map(({ topic, partition, firstOffset }) => `${topic}/${partition} at ${firstOffset}`);
-  const more = partitionCount > places.length ? ` and ${partitionCount - places.length} more` : "";
+  const more =
+    partitionCount > positions.length ? ` and ${partitionCount - positions.length} more` : "";
   return [
     ...[transactionalId, duration(ageMs), duration(timeoutMs), owner || NONE],
-    ...[String(firstIndex), places.join(", ") + more || NONE],
+    ...[String(firstIndex), positions.join(", ") + more || NONE],
   ];
 }
 

@@ -15,7 +15,7 @@ test("mirror, export and import copy more partitions than take turns, and an ove
   const start = async (): Promise<string> =>
     (await startServer(t, { fsync: "relaxed" })).rpcAddress;
   const [from, mirrored, restored] = [await start(), await start(), await start()];
-  const partitions = 4 * limits.mirrorTurnsMax;
+  const partitions = 4 * limits.mirrorVisitsMax;
   await using client = connect(from);
   await client.createTopic("orders", { partitions });
   await client.produceAll(

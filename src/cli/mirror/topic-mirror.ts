@@ -195,7 +195,7 @@ export class TopicMirror {
     for (let source = first, done = 0; done < this.partitions.length;) {
       const open = [...this.partitions.keys()].slice(done);
       done = this.partitions.length;
-      await this.#takeTurns(source, open);
+      await this.#visitAll(source, open);
       source = await this.#refresh(first);
     }
   }
@@ -205,7 +205,7 @@ export class TopicMirror {
     for (let source: TopicInfo | undefined = first, failures = 0; ; source = undefined) {
       try {
         source ??= await this.#refresh(first);
-        await this.#takeTurns(source, this.#due(source));
+        await this.#visitAll(source, this.#due(source));
         failures = 0;
       } catch (error) {
         // Like the streams, this outlasts the restart of a server. A turn finds its start again.
@@ -251,7 +251,7 @@ export class TopicMirror {
   }
 
   /** Copies partitions to their present ends, a few at a time. Rejects when no copy runs any more. */
-  async #takeTurns(source: TopicInfo, partitions: readonly number[]): Promise<void> {
+  async #visitAll(source: TopicInfo, partitions: readonly number[]): Promise<void> {
     const waiting = partitions.toReversed();
     const work = async (): Promise<void> => {
       for (let partition = waiting.pop(); partition !== undefined; partition = waiting.pop()) {
@@ -264,7 +264,7 @@ export class TopicMirror {
         }
       }
     };
-    const results = await Promise.allSettled(Array.from({ length: limits.mirrorTurnsMax }, work));
+    const results = await Promise.allSettled(Array.from({ length: limits.mirrorVisitsMax }, work));
     for (const result of results) if (result.status === "rejected") throw result.reason;
   }
 

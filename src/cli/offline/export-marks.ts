@@ -44,12 +44,12 @@ export function beginsMark(bytes: Uint8Array): boolean {
   return BEGINNING.every((byte, at) => bytes[at] === byte);
 }
 
-/** Throws `INVALID_ARGUMENT`; `place` is the start of the message. */
-export function readMark(line: Uint8Array, place: string): Mark {
+/** Throws `INVALID_ARGUMENT`; `where` is the start of the message. */
+export function readMark(line: Uint8Array, where: string): Mark {
   try {
     return markOf(JSON.parse(Buffer.from(line).toString()) as Record<string, unknown>);
   } catch (cause) {
-    const message = `${place} is not as log export writes it: ${ProglogError.from(cause).message}`;
+    const message = `${where} is not as log export writes it: ${ProglogError.from(cause).message}`;
     throw new ProglogError("INVALID_ARGUMENT", message, { cause });
   }
 }

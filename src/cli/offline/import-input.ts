@@ -52,16 +52,16 @@ export async function* jsonItems(
   let lineNumber = 0;
   for await (const line of readTextLines(chunks, name, lineBytesMax)) {
     lineNumber += 1;
-    const place = `line ${lineNumber}`;
+    const where = `line ${lineNumber}`;
     if (beginsMark(line)) {
-      checkMarkBytes(line.length, place);
+      checkMarkBytes(line.length, where);
       takesOversized = true;
-      yield readMark(line, place);
+      yield readMark(line, where);
       continue;
     }
     const headersMax = takesOversized ? baseLimits.readableHeadersMax : baseLimits.recordHeadersMax;
-    const isMixed = watch(line, place);
-    const record = readRecordLine(line, place, headersMax);
+    const isMixed = watch(line, where);
+    const record = readRecordLine(line, where, headersMax);
     if (record !== undefined) yield { record, offset: isMixed ? undefined : offsetIn(line) };
   }
 }
@@ -123,8 +123,8 @@ function firstItemBytes(bytes: Buffer): number {
   return size;
 }
 
-function checkMarkBytes(bytes: number, place: string): void {
+function checkMarkBytes(bytes: number, where: string): void {
   if (bytes <= limits.exportMarkBytesMax) return;
-  const message = `${place} is not as log export writes it: it has more than ${limits.exportMarkBytesMax} bytes`;
+  const message = `${where} is not as log export writes it: it has more than ${limits.exportMarkBytesMax} bytes`;
   throw invalid(message);
 }

@@ -161,12 +161,12 @@ class EntryLines {
       const { baseOffset, recordCount } = readBatchHeader(part.batch);
       const { length: bytes } = part.batch;
       const facts = { baseOffset, recordCount, bytes };
-      return { ...this.#placeOf(part), ...facts, ...this.#batch(part.batch) };
+      return { ...this.#positionOf(part), ...facts, ...this.#batch(part.batch) };
     });
   }
 
   /** A batch of a copy is shown with the partition whose records it has. */
-  #placeOf(part: TopicPart): object {
+  #positionOf(part: TopicPart): object {
     const origin = part.origin ?? this.#topics.copyWithId(part.topicId)?.origin;
     if (origin === undefined) return this.#nameOf(part);
     const sourceAppendedAt = part.origin?.appendedAt;

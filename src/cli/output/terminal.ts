@@ -13,7 +13,7 @@ export class Terminal {
   /** Only on a terminal, and not if `NO_COLOR` is set (https://no-color.org). */
   readonly #hasColour: boolean;
   /** A message would continue its line, so it is removed first. */
-  #progress: Progress | undefined;
+  #progress: ProgressLine | undefined;
 
   constructor({ stderr, env }: Pick<Host, "stderr" | "env">) {
     this.#stderr = stderr;
@@ -53,8 +53,8 @@ export class Terminal {
     }
   }
 
-  progress(): Progress {
-    return (this.#progress = new Progress(this.#stderr));
+  progress(): ProgressLine {
+    return (this.#progress = new ProgressLine(this.#stderr));
   }
 
   /** Prints log events of the levels `warn` and `error`. */
@@ -84,7 +84,7 @@ export function quoted(value: string): string {
 }
 
 /** A progress line that is overwritten. Nothing is written unless standard error is a terminal. */
-export class Progress {
+export class ProgressLine {
   readonly #stderr: Host["stderr"];
   /** Standard error is a terminal. */
   readonly isShown: boolean;
@@ -116,9 +116,9 @@ export class Progress {
 /** With the figures, the line fits a terminal of 60 columns. A longer one could not be overwritten. */
 const BAR_CHARS = 20;
 
-/** `[#####---------------]  25 %  1.2 GiB  96.0 MiB/s`. `share` is from 0 to 1. */
-export function progressBar(share: number, doneBytes: number, elapsedMs: number): string {
-  const done = Math.min(share, 1) || 0;
+/** `[#####---------------]  25 %  1.2 GiB  96.0 MiB/s`. `fraction` is from 0 to 1. */
+export function progressBar(fraction: number, doneBytes: number, elapsedMs: number): string {
+  const done = Math.min(fraction, 1) || 0;
   const bar = "#".repeat(Math.floor(done * BAR_CHARS)).padEnd(BAR_CHARS, "-");
   const percent = String(Math.floor(100 * done)).padStart(3);
   const rate = sizeInWords(Math.round((1000 * doneBytes) / Math.max(elapsedMs, 1)));

@@ -56,7 +56,7 @@ export async function readWhole(
 }
 
 /** Begins the message of an error with the place where it occurred. */
-export function about(place: string, cause: unknown): ProglogError {
+export function about(where: string, cause: unknown): ProglogError {
   const { code, message, details } = ProglogError.from(cause, "UNAVAILABLE");
-  return new ProglogError(code, `${place}: ${message}`, { cause, details });
+  return new ProglogError(code, `${where}: ${message}`, { cause, details });
 }

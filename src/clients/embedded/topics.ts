@@ -283,7 +283,7 @@ class TopicRecords extends EmbeddedRecords {
 
   append(records: readonly ProducerRecord[]): Promise<{ readonly baseOffset: number }> {
     this.#used();
-    const place = (batch: Uint8Array, appendedAt: number): { baseOffset: number } => {
+    const appendEntry = (batch: Uint8Array, appendedAt: number): { baseOffset: number } => {
       const {
         topic,
         topicId,
@@ -299,7 +299,7 @@ class TopicRecords extends EmbeddedRecords {
       return { baseOffset };
     };
     const settings = this.#writer.log.topics.named(this.#of.topic)?.settings;
-    return this.#writer.append(records, place, recordLimitOf(settings));
+    return this.#writer.append(records, appendEntry, recordLimitOf(settings));
   }
 
   erase(from: number, to?: number): Promise<void> {

@@ -33,10 +33,10 @@ export class EmbeddedWriter {
     throw new ProglogError("CLOSED", "the log is closed", { notAppended: true });
   }
 
-  /** Passes the records as one batch to `place`, which puts them into an entry, and syncs it. */
+  /** Passes the records as one batch to `appendEntry`, which puts them into an entry, and syncs it. */
   async append<T>(
     records: readonly ProducerRecord[],
-    place: (batch: Uint8Array, nowMs: number) => T,
+    appendEntry: (batch: Uint8Array, nowMs: number) => T,
     recordBytesMax?: number,
   ): Promise<T> {
     if (records.length === 0) {
@@ -48,7 +48,7 @@ export class EmbeddedWriter {
     });
     return this.write(() => {
       const nowMs = this.#nextTime();
-      return place(encodeBatch(encoded, { nowMs, recordBytesMax }), nowMs);
+      return appendEntry(encodeBatch(encoded, { nowMs, recordBytesMax }), nowMs);
     });
   }
 

@@ -26,7 +26,7 @@ interface Session extends OpenCall<DuplexCall> {
 export class BackupReader {
   readonly #connection: Connection;
   readonly #timeoutMs: number;
-  readonly #turns = new Semaphore(1);
+  readonly #lock = new Semaphore(1);
   #session: Session | undefined;
   #clusterId: string | undefined;
 
@@ -38,12 +38,12 @@ export class BackupReader {
 
   /** The server's log, once it has everything that was acknowledged before this call. */
   barrier(signal?: AbortSignal): Promise<BackupState> {
-    return this.#turns.run(() => this.#barrier(signal));
+    return this.#lock.run(() => this.#barrier(signal));
   }
 
   /** The position before an entry; undefined if the server does not have it. */
   cursorAt(index: number, signal?: AbortSignal): Promise<BackupCursor | undefined> {
-    return this.#turns.run(async () => {
+    return this.#lock.run(async () => {
       await this.#send({ kind: "cursor", index }, signal);
       return (await this.#receive(["cursor"], signal)).cursor;
     });
@@ -55,7 +55,7 @@ export class BackupReader {
     lastIndex: number,
     signal?: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
-    await this.#turns.acquire();
+    await this.#lock.acquire();
     let isComplete = false;
     try {
       await this.#send({ kind: "pack", fromIndex, lastIndex }, signal);
@@ -67,7 +67,7 @@ export class BackupReader {
     } finally {
       // The rest of the pack would look like the answer to the next request.
       if (!isComplete) this.close();
-      this.#turns.release();
+      this.#lock.release();
     }
   }
 

@@ -46,7 +46,7 @@ export interface AttemptOptions {
   readonly signal?: AbortSignal | undefined;
   readonly isRepeatable: (error: ProglogError) => boolean;
   /** Limits how many calls run at once. */
-  readonly turns: Semaphore;
+  readonly slots: Semaphore;
   /** For all attempts together. Default: `timeoutMs` of the client. */
   readonly timeoutMs?: number;
 }

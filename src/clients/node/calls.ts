@@ -8,7 +8,7 @@ import { ALL_PARTITIONS, checkSignal, ProglogError, type RecordHeader, Semaphore
 import { checkRecordBytesMax, laterEnd, type OwnEnd } from "#clients/core";
 import { type AttemptOptions, timedOutInQueue, withinLimit } from "./call-limit.ts";
 import { type CallOptions, Connection } from "./connection/connection.ts";
-import { Consumers } from "./consume/consumers.ts";
+import { ClientConsumers } from "./consume/consumers.ts";
 import * as apiLimits from "../../api/codecs/limits.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -32,7 +32,7 @@ export class Calls {
   readonly retry: RetryPolicy;
   readonly followRetry: RetryPolicy;
   readonly groups: ProduceGroups;
-  readonly consumers: Consumers;
+  readonly consumers: ClientConsumers;
   readonly schedules: Schedules = new Schedules(this);
   readonly counts: PartitionCounts;
   readonly unnamed: UnnamedPartitions;
@@ -52,7 +52,7 @@ export class Calls {
     this.defaultPartition = options.partition === ALL_PARTITIONS ? ALL_PARTITIONS : undefined;
     this.connection = new Connection(address, options);
     this.#writesTraces = options.traceHeaders !== false;
-    this.consumers = new Consumers(this.connection, this.#writesTraces, this.recordBytesMax);
+    this.consumers = new ClientConsumers(this.connection, this.#writesTraces, this.recordBytesMax);
     this.groups = new ProduceGroups(this);
     this.counts = new PartitionCounts(this);
     this.unnamed = new UnnamedPartitions(this.connection, this.counts);
@@ -82,11 +82,11 @@ export class Calls {
 
   /** Repeats a call that only reads. */
   reading<T>(signal: AbortSignal | undefined, call: (timeoutMs: number) => Promise<T>): Promise<T> {
-    return this.attempts({ signal, isRepeatable: isRetryable, turns: this.reads }, call);
+    return this.attempts({ signal, isRepeatable: isRetryable, slots: this.reads }, call);
   }
 
   attempts<T>(
-    { signal, isRepeatable, turns, timeoutMs: totalMs = this.timeoutMs }: AttemptOptions,
+    { signal, isRepeatable, slots, timeoutMs: totalMs = this.timeoutMs }: AttemptOptions,
     call: (timeoutMs: number) => Promise<T>,
   ): Promise<T> {
     checkSignal(signal);
@@ -101,7 +101,7 @@ export class Calls {
       return call(timeoutMs);
     };
     return retrying({ policy, budget, isRepeatable, deadlineMs, signal }, () =>
-      withinLimit(turns, signal, attempt),
+      withinLimit(slots, signal, attempt),
     );
   }
 

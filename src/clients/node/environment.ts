@@ -28,8 +28,8 @@ export function defaultAddress(): string {
 export function defaultTls(): ClientTls | undefined {
   const file = (name: string): string | undefined => {
     if (variable(name) === undefined) return undefined;
-    const places = { home: homedir, exists: existsSync };
-    return named(name, () => pathAsMeant(process.env[name] ?? "", places));
+    const lookups = { home: homedir, exists: existsSync };
+    return named(name, () => pathAsMeant(process.env[name] ?? "", lookups));
   };
   const files = {
     caFile: file("PROGLOG_TLS_CA_FILE"),

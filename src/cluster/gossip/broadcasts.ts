@@ -92,19 +92,19 @@ export class BroadcastQueue {
   }
 
   #insert(queued: Queued): void {
-    this.#queue.splice(this.#placeOf(queued), 0, queued);
+    this.#queue.splice(this.#positionOf(queued), 0, queued);
   }
 
   /** The position of a broadcast, or where it would be inserted. No two are equal. */
-  #placeOf(queued: Queued): number {
+  #positionOf(queued: Queued): number {
     const queue = this.#queue;
     return firstIndexWhere(queue.length, (at) => !isBefore(queue[at] as Queued, queued));
   }
 
   #finish(queued: Queued): void {
-    const place = this.#placeOf(queued);
+    const position = this.#positionOf(queued);
     // A broadcast that is being sent is not in the queue.
-    if (this.#queue[place] === queued) this.#queue.splice(place, 1);
+    if (this.#queue[position] === queued) this.#queue.splice(position, 1);
     this.#forget(queued);
   }
 

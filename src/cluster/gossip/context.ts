@@ -5,12 +5,12 @@ import { MemberList } from "./member.ts";
 import type { Address, Versions } from "./message.ts";
 import { type GossipOptions, VERSIONS } from "./options.ts";
 import type { Codec } from "./options.ts";
-import { Outbox } from "./ready.ts";
+import { ReadyBuilder } from "./ready.ts";
 import { Schedule, type Task } from "./schedule.ts";
 import type { Profile } from "./timing-profile.ts";
 
 /** Shared by the parts of the core: identity, time, randomness and output. */
-export class Context {
+export class GossipContext {
   readonly name: string;
   readonly address: Address;
   readonly versions: Versions = VERSIONS;
@@ -18,7 +18,7 @@ export class Context {
   readonly codec: Codec;
   readonly random: Random;
   readonly schedule: Schedule = new Schedule();
-  readonly outbox: Outbox = new Outbox();
+  readonly outbox: ReadyBuilder = new ReadyBuilder();
   readonly members: MemberList;
   readonly awareness: Awareness;
   readonly #tickMs: number;

@@ -1,5 +1,5 @@
 import { below, chance, ProglogError } from "#base";
-import { Context } from "./context.ts";
+import { GossipContext } from "./context.ts";
 import * as limits from "./limits.ts";
 import { isMemberName } from "./member.ts";
 import type {
@@ -39,7 +39,7 @@ export interface GossipStatus {
  * `ready()` and does the resulting work.
  */
 export class Gossip {
-  readonly #context: Context;
+  readonly #context: GossipContext;
   readonly #sender: Sender;
   readonly #states: MemberStates;
   readonly #serf: Serf;
@@ -51,7 +51,7 @@ export class Gossip {
   /** Throws `INVALID_ARGUMENT` if the name or the tags are too long. */
   constructor(options: GossipOptions) {
     checkName(options.name);
-    const context = new Context(options);
+    const context = new GossipContext(options);
     this.#context = context;
     this.#tags = options.tags;
     this.#sender = new Sender(context, options.packetOverheadBytes ?? 0);

@@ -1,4 +1,4 @@
-import type { Context } from "./context.ts";
+import type { GossipContext } from "./context.ts";
 import * as limits from "./limits.ts";
 import type { SwimMember } from "./member.ts";
 import type { LeaveIntent, PacketMessage } from "./message.ts";
@@ -15,13 +15,13 @@ import type { MemberStates } from "./states.ts";
  */
 export class Leave {
   phase: "alive" | "leaving" | "left" = "alive";
-  readonly #context: Context;
+  readonly #context: GossipContext;
   readonly #sender: Sender;
   readonly #states: MemberStates;
   readonly #roster: Roster;
   #time = 0;
 
-  constructor(context: Context, sender: Sender, states: MemberStates, roster: Roster) {
+  constructor(context: GossipContext, sender: Sender, states: MemberStates, roster: Roster) {
     this.#context = context;
     this.#sender = sender;
     this.#states = states;

@@ -52,8 +52,8 @@ export function suspicionMs(
   maxMs: number,
 ): number {
   if (expected < 1) return minMs;
-  const share = Math.log(confirmations + 1) / Math.log(expected + 1);
-  return Math.max(minMs, Math.floor(maxMs - share * (maxMs - minMs)));
+  const fraction = Math.log(confirmations + 1) / Math.log(expected + 1);
+  return Math.max(minMs, Math.floor(maxMs - fraction * (maxMs - minMs)));
 }
 
 /**

@@ -1,4 +1,4 @@
-import type { Context } from "./context.ts";
+import type { GossipContext } from "./context.ts";
 import * as limits from "./limits.ts";
 import { sameAddress } from "./member.ts";
 import type { Address, ConflictResponse } from "./message.ts";
@@ -19,13 +19,13 @@ export type Call = (to: Address, name: string, ms: number, answered: () => void)
  * nothing answers. (Serf stops in this case too.)
  */
 export class NameVote {
-  readonly #context: Context;
+  readonly #context: GossipContext;
   readonly #queries: Queries;
   readonly #roster: Roster;
   readonly #call: Call;
   #nextTick = 0;
 
-  constructor(context: Context, queries: Queries, roster: Roster, call: Call) {
+  constructor(context: GossipContext, queries: Queries, roster: Roster, call: Call) {
     this.#context = context;
     this.#queries = queries;
     this.#roster = roster;

@@ -1,4 +1,4 @@
-import type { Context } from "./context.ts";
+import type { GossipContext } from "./context.ts";
 import type { Suspicion } from "./lifeguard.ts";
 import * as limits from "./limits.ts";
 import { sameAddress, type SwimMember } from "./member.ts";
@@ -38,7 +38,7 @@ interface Probe {
  * IV-A).
  */
 export class Prober {
-  readonly #context: Context;
+  readonly #context: GossipContext;
   readonly #sender: Sender;
   readonly #states: MemberStates;
   readonly #streams: Streams;
@@ -50,7 +50,7 @@ export class Prober {
   #late = false;
   #relaysCount = 0;
 
-  constructor(context: Context, sender: Sender, states: MemberStates, streams: Streams) {
+  constructor(context: GossipContext, sender: Sender, states: MemberStates, streams: Streams) {
     this.#context = context;
     this.#sender = sender;
     this.#states = states;

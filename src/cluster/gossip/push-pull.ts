@@ -1,4 +1,4 @@
-import type { Context } from "./context.ts";
+import type { GossipContext } from "./context.ts";
 import * as limits from "./limits.ts";
 import type { Address, PushPull } from "./message.ts";
 import type { Serf } from "./serf.ts";
@@ -24,13 +24,13 @@ export function pushPullIntervalMs(intervalMs: number, membersCount: number): nu
  * what gossip has missed, because gossip reaches all members only with high probability.
  */
 export class PushPuller {
-  readonly #context: Context;
+  readonly #context: GossipContext;
   readonly #states: MemberStates;
   readonly #streams: Streams;
   readonly #serf: Serf;
   #busy = false;
 
-  constructor(context: Context, states: MemberStates, streams: Streams, serf: Serf) {
+  constructor(context: GossipContext, states: MemberStates, streams: Streams, serf: Serf) {
     this.#context = context;
     this.#states = states;
     this.#streams = streams;

@@ -1,5 +1,5 @@
 import { invalid, ProglogError } from "#base";
-import type { Context } from "./context.ts";
+import type { GossipContext } from "./context.ts";
 import { matchesExpression } from "./expression.ts";
 import * as limits from "./limits.ts";
 import type { Query, QueryFilter, QueryResponse, Tags } from "./message.ts";
@@ -33,7 +33,7 @@ interface OpenQuery {
 
 /** Queries to all members. The answers are sent directly to the member that asked. */
 export class Queries {
-  readonly #context: Context;
+  readonly #context: GossipContext;
   readonly #sender: Sender;
   readonly #roster: Roster;
   readonly #tags: () => Tags;
@@ -43,7 +43,7 @@ export class Queries {
   readonly #answered = new WeakSet<IncomingQuery>();
 
   constructor(
-    context: Context,
+    context: GossipContext,
     sender: Sender,
     roster: Roster,
     time: number,

@@ -163,7 +163,7 @@ export type Input =
   | { readonly kind: "stream-failed"; readonly stream: number; readonly text: string };
 
 /** Collects the content of the next `Ready`. */
-export class Outbox {
+export class ReadyBuilder {
   #ready = emptyReady();
 
   packet(packet: OutgoingPacket): void {

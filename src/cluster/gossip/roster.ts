@@ -1,4 +1,4 @@
-import type { Context } from "./context.ts";
+import type { GossipContext } from "./context.ts";
 import type { LamportClock } from "./lamport.ts";
 import * as limits from "./limits.ts";
 import type { SwimMember } from "./member.ts";
@@ -38,7 +38,7 @@ interface BufferedIntent {
  */
 export class Roster {
   readonly clock: LamportClock;
-  readonly #context: Context;
+  readonly #context: GossipContext;
   readonly #entries = new Map<string, RosterEntry>();
   /** Intents that arrived before their member. */
   readonly #intents = new Map<string, BufferedIntent>();
@@ -48,7 +48,7 @@ export class Roster {
   /** The tick of the last attempt to make room. */
   #sweptTick = -1;
 
-  constructor(context: Context, clock: LamportClock, refuteLeave: () => void) {
+  constructor(context: GossipContext, clock: LamportClock, refuteLeave: () => void) {
     this.#context = context;
     this.clock = clock;
     this.#refuteLeave = refuteLeave;

@@ -1,5 +1,5 @@
 import { equalBytes } from "#base";
-import type { Context } from "./context.ts";
+import type { GossipContext } from "./context.ts";
 import { LamportClock } from "./lamport.ts";
 import * as limits from "./limits.ts";
 import type { EventSlot, UserEvent } from "./message.ts";
@@ -13,7 +13,7 @@ export class SeenTimes<T> {
   readonly #countTooOld: () => void;
   readonly #slots: ({ time: number; readonly items: T[] } | undefined)[] = [];
 
-  constructor(context: Context, tooOld: CountName, time: number) {
+  constructor(context: GossipContext, tooOld: CountName, time: number) {
     this.clock = new LamportClock(time);
     this.timeMin = time > 1 ? time : 0;
     this.#countTooOld = () => context.outbox.count(tooOld);
@@ -47,10 +47,10 @@ function eventBytes({ name, payload }: Pick<UserEvent, "name" | "payload">): num
 
 /** User events. Each is delivered once, even if it arrives several times. */
 export class EventLog {
-  readonly #context: Context;
+  readonly #context: GossipContext;
   readonly #seen: SeenTimes<{ readonly name: string; readonly payload: Uint8Array }>;
 
-  constructor(context: Context, time: number) {
+  constructor(context: GossipContext, time: number) {
     this.#context = context;
     this.#seen = new SeenTimes(context, "event_too_old", time);
   }

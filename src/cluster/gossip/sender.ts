@@ -1,5 +1,5 @@
 import { type Broadcast, BroadcastQueue, transmitsMax } from "./broadcasts.ts";
-import type { Context } from "./context.ts";
+import type { GossipContext } from "./context.ts";
 import * as limits from "./limits.ts";
 import type { SwimMember } from "./member.ts";
 import type { Address, PacketMessage, SerfMessage } from "./message.ts";
@@ -23,9 +23,9 @@ export class Sender {
     queries: new BroadcastQueue(),
     events: new BroadcastQueue(),
   };
-  readonly #context: Context;
+  readonly #context: GossipContext;
 
-  constructor(context: Context, packetOverheadBytes: number) {
+  constructor(context: GossipContext, packetOverheadBytes: number) {
     this.#context = context;
     this.#packetOverheadBytes = packetOverheadBytes;
   }

@@ -1,5 +1,5 @@
 import { ProglogError } from "#base";
-import type { Context } from "./context.ts";
+import type { GossipContext } from "./context.ts";
 import { LamportClock } from "./lamport.ts";
 import { Leave } from "./leave.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -31,7 +31,7 @@ export class Serf implements StatesListener {
   readonly roster: Roster;
   readonly queries: Queries;
   readonly clocks: Readonly<Record<"members" | "events" | "queries", LamportClock>>;
-  readonly #context: Context;
+  readonly #context: GossipContext;
   readonly #sender: Sender;
   readonly #events: EventLog;
   readonly #vote: NameVote;
@@ -39,7 +39,7 @@ export class Serf implements StatesListener {
   #conflictToldTick = 0;
 
   constructor(
-    context: Context,
+    context: GossipContext,
     sender: Sender,
     times: Clocks,
     { tags, call }: { readonly tags: () => Tags; readonly call: Call },

@@ -1,5 +1,5 @@
 import { equalBytes } from "#base";
-import type { Context } from "./context.ts";
+import type { GossipContext } from "./context.ts";
 import { confirmationsExpected, Suspicion, suspicionMinMs, suspicionMs } from "./lifeguard.ts";
 import * as limits from "./limits.ts";
 import { isAddress, isMemberName, rowOf, sameAddress } from "./member.ts";
@@ -8,7 +8,7 @@ import type { Address, Alive, Dead, MemberRow, Suspect, Versions } from "./messa
 import type { CountName } from "./ready.ts";
 import type { Roster } from "./roster.ts";
 import type { Sender } from "./sender.ts";
-import { Tombstones } from "./tombstones.ts";
+import { MemberTombstones } from "./tombstones.ts";
 
 /** Receives changes of member states; implemented by `Serf`. */
 export interface StatesListener {
@@ -25,18 +25,18 @@ export interface StatesListener {
  */
 export class MemberStates {
   readonly self: Self;
-  readonly tombstones: Tombstones;
+  readonly tombstones: MemberTombstones;
   readonly countdown: Countdown;
-  readonly #context: Context;
+  readonly #context: GossipContext;
   readonly #sender: Sender;
   readonly #listener: StatesListener;
 
-  constructor(context: Context, sender: Sender, listener: StatesListener, meta: Uint8Array) {
+  constructor(context: GossipContext, sender: Sender, listener: StatesListener, meta: Uint8Array) {
     this.#context = context;
     this.#sender = sender;
     this.#listener = listener;
     this.self = new Self(context, sender, meta);
-    this.tombstones = new Tombstones(context, sender);
+    this.tombstones = new MemberTombstones(context, sender);
     this.countdown = new Countdown(context, ({ name, incarnation }) =>
       this.dead({ kind: "dead", name, incarnation, from: context.name }),
     );
@@ -317,11 +317,11 @@ const FINAL_PINGS = 4;
 class Countdown {
   /** Pings a suspect again before it is declared dead; set by the prober. */
   pingAgain: (member: SwimMember) => void = () => undefined;
-  readonly #context: Context;
+  readonly #context: GossipContext;
   /** Called when the time has expired. */
   readonly #end: (member: SwimMember) => void;
 
-  constructor(context: Context, end: (member: SwimMember) => void) {
+  constructor(context: GossipContext, end: (member: SwimMember) => void) {
     this.#context = context;
     this.#end = end;
   }
@@ -374,10 +374,10 @@ class Self {
   leaving = false;
   incarnation = 1;
   meta: Uint8Array;
-  readonly #context: Context;
+  readonly #context: GossipContext;
   readonly #sender: Sender;
 
-  constructor(context: Context, sender: Sender, meta: Uint8Array) {
+  constructor(context: GossipContext, sender: Sender, meta: Uint8Array) {
     this.#context = context;
     this.#sender = sender;
     this.meta = meta;

@@ -1,4 +1,4 @@
-import type { Context } from "./context.ts";
+import type { GossipContext } from "./context.ts";
 import * as limits from "./limits.ts";
 import type { Address, StreamMessage } from "./message.ts";
 
@@ -9,11 +9,11 @@ export interface StreamEnd {
 
 /** The TCP streams opened by this member, with their callbacks. */
 export class Streams {
-  readonly #context: Context;
+  readonly #context: GossipContext;
   readonly #open = new Map<number, StreamEnd>();
   #next = 1;
 
-  constructor(context: Context) {
+  constructor(context: GossipContext) {
     this.#context = context;
   }
 

@@ -1,4 +1,4 @@
-import type { Context } from "./context.ts";
+import type { GossipContext } from "./context.ts";
 import * as limits from "./limits.ts";
 import { rowOf } from "./member.ts";
 import type { SwimMember } from "./member.ts";
@@ -17,12 +17,12 @@ interface Tombstone {
  * incarnation is kept, and claims that do not exceed it are refused. If the member has really
  * returned with a low incarnation, it receives the required one.
  */
-export class Tombstones {
+export class MemberTombstones {
   readonly #byName = new Map<string, Tombstone>();
-  readonly #context: Context;
+  readonly #context: GossipContext;
   readonly #sender: Sender;
 
-  constructor(context: Context, sender: Sender) {
+  constructor(context: GossipContext, sender: Sender) {
     this.#context = context;
     this.#sender = sender;
   }

@@ -146,7 +146,7 @@ export class Membership implements AsyncDisposable {
     });
     this.#updateGauges();
     wire.start((input) => this.#input(input));
-    this.#turn(() => undefined);
+    this.#drive(() => undefined);
   }
 
   get tags(): Tags {
@@ -219,7 +219,7 @@ export class Membership implements AsyncDisposable {
     this.#checkOpen();
     if (this.#left === undefined) {
       this.#left = new Deferred<void>();
-      this.#turn(() => this.#gossip.leave());
+      this.#drive(() => this.#gossip.leave());
     }
     await this.#left.promise;
   }
@@ -227,30 +227,30 @@ export class Membership implements AsyncDisposable {
   /** Replaces all tags. Throws `INVALID_ARGUMENT` if they are too long. */
   setTags(tags: Tags): void {
     this.#checkOpen();
-    this.#turn(() => this.#gossip.setTags(tags));
+    this.#drive(() => this.#gossip.setTags(tags));
     this.#tags = tags;
   }
 
   /** Sends an event to all members. Throws `INVALID_ARGUMENT` if it is too long. */
   userEvent(name: string, payload: Uint8Array, coalesce = false): void {
     this.#checkOpen();
-    this.#turn(() => this.#gossip.userEvent(name, payload, coalesce));
+    this.#drive(() => this.#gossip.userEvent(name, payload, coalesce));
   }
 
   /** Sends a query to members, and yields their answers until its timeout. */
   query(options: QueryOptions, signal?: AbortSignal): AsyncIterable<QueryAnswer> {
     this.#checkOpen();
-    return this.#queries.run(() => this.#turn(() => this.#gossip.query(options)), signal);
+    return this.#queries.run(() => this.#drive(() => this.#gossip.query(options)), signal);
   }
 
   /** Answers a query event, once. Throws `DEADLINE_EXCEEDED` or `INVALID_ARGUMENT`. */
   respond(query: IncomingQuery, payload: Uint8Array): void {
-    this.#turn(() => this.#gossip.respond(query, payload));
+    this.#drive(() => this.#gossip.respond(query, payload));
   }
 
   /** Marks a failed member as left, on all members. Returns false if no member has this name. */
   forceLeave(name: string, prune = false): boolean {
-    return this.#turn(() => this.#gossip.forceLeave(name, prune));
+    return this.#drive(() => this.#gossip.forceLeave(name, prune));
   }
 
   /** Closes without a message. Unless `leave` was called before, other members see a crash. */
@@ -282,14 +282,14 @@ export class Membership implements AsyncDisposable {
   }
 
   #input(input: Input): void {
-    if (this.#closing === undefined) this.#turn(() => this.#gossip.step(input));
+    if (this.#closing === undefined) this.#drive(() => this.#gossip.step(input));
   }
 
   /** Rejects if the membership is closed, which can happen while the name of a seed is resolved. */
   async #exchange(to: Address, ignoreOld: boolean): Promise<void> {
     this.#checkOpen();
     const end = new Deferred<void>();
-    this.#turn(() => this.#joins.set(this.#gossip.join(to, { ignoreOld }), end));
+    this.#drive(() => this.#joins.set(this.#gossip.join(to, { ignoreOld }), end));
     await end.promise;
   }
 
@@ -305,7 +305,7 @@ export class Membership implements AsyncDisposable {
   }
 
   #expire(ticks: number): void {
-    this.#turn(() => this.#gossip.tick(ticks));
+    this.#drive(() => this.#gossip.tick(ticks));
     if (this.#clock.monotonic() - this.#gaugedAt >= GAUGES_MS) this.#updateGauges();
   }
 
@@ -324,7 +324,7 @@ export class Membership implements AsyncDisposable {
   }
 
   /** Gives an input to the core, and executes its output. Inputs from within a turn are processed in the same turn. */
-  #turn<T>(give: () => T): T {
+  #drive<T>(give: () => T): T {
     if (this.#isTurning) return give();
     this.#isTurning = true;
     try {

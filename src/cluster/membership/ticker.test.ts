@@ -28,7 +28,7 @@ class ManualClock implements Clock {
   }
 
   /** Runs one turn of the event loop: the due timers, but not those that they set. */
-  turn(time: number): void {
+  advanceTo(time: number): void {
     this.time = time;
     const due = this.#due.filter(({ at }) => at <= time);
     for (const entry of due) this.#due.splice(this.#due.indexOf(entry), 1);
@@ -69,46 +69,46 @@ function ticking(every: number): Ticking {
 
 test("small delays of timers do not add up", () => {
   const { clock, done, ticks, ticker } = ticking(1);
-  for (let time = 1; time <= 1_003; time += 3) clock.turn(time);
+  for (let time = 1; time <= 1_003; time += 3) clock.advanceTo(time);
   assert.deepEqual([done.length, ticks()], [100, 100]);
   ticker.stop();
-  clock.turn(5_000);
+  clock.advanceTo(5_000);
   assert.equal(ticks(), 100);
 });
 
 test("no timer fires while nothing is due", () => {
   const { clock, done, ticks } = ticking(20);
-  for (let time = 1; time <= 1_000; time++) clock.turn(time);
+  for (let time = 1; time <= 1_000; time++) clock.advanceTo(time);
   assert.deepEqual(done, [200, 400, 600, 800, 1_000]);
   assert.deepEqual([ticks(), clock.timersSet], [100, 6]);
 });
 
 test("an input is processed at the current time, and can make an action due earlier", () => {
   const { clock, ticker, done, ticks, soon } = ticking(100);
-  clock.turn(555);
+  clock.advanceTo(555);
   assert.equal(ticks(), 0);
   ticker.sync();
   assert.equal(ticks(), 55);
   soon(3);
   ticker.arm();
-  clock.turn(579);
+  clock.advanceTo(579);
   assert.deepEqual(done, []);
-  clock.turn(580);
+  clock.advanceTo(580);
   assert.deepEqual([done, ticks()], [[580], 58]);
 });
 
 test("after a pause, sockets are read first, due actions run once, and the missed time is skipped", () => {
   const { clock, ticker, done, ticks } = ticking(2);
-  clock.turn(20);
-  clock.turn(5_000);
+  clock.advanceTo(20);
+  clock.advanceTo(5_000);
   assert.deepEqual(done, [20], "sockets are read first");
   // The input from the sockets is in time: the due actions have not run yet.
   ticker.sync();
   assert.equal(ticks(), 3);
-  clock.turn(5_000);
+  clock.advanceTo(5_000);
   assert.deepEqual([done, ticks()], [[20, 5_000], 4]);
-  clock.turn(5_019);
+  clock.advanceTo(5_019);
   assert.equal(ticks(), 4);
-  clock.turn(5_020);
+  clock.advanceTo(5_020);
   assert.deepEqual([done, ticks()], [[20, 5_000, 5_020], 6]);
 });

@@ -1,7 +1,7 @@
 /** How a follower handles appends, heartbeats and snapshots from its leader (paper 5.3, 7). */
 import { ACCEPTED, type Core } from "./core.ts";
 import { cureBy } from "./damage.ts";
-import { Membership } from "./members/membership.ts";
+import { SortedConfiguration } from "./members/membership.ts";
 import { switchConfiguration } from "./members/switch.ts";
 import type { AppendEntries, Heartbeat, InstallSnapshot } from "./message.ts";
 import type { StepResult } from "./result.ts";
@@ -105,7 +105,7 @@ function restore(core: Core, { snapshot }: InstallSnapshot): boolean {
   // accepts such snapshots: the leader may send several that are older than the addition if it
   // compacts faster than it copies.
   const isMember = core.membership.has(core.id);
-  if (isKnown && isMember && !new Membership(configuration).has(core.id)) return false;
+  if (isKnown && isMember && !new SortedConfiguration(configuration).has(core.id)) return false;
   if (log.matches(index, term)) {
     // The log already holds these entries; only the commit index is new.
     log.commitTo(index);

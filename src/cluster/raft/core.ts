@@ -4,7 +4,7 @@ import type { Entry, NewEntry, ReplicaId } from "./entry.ts";
 import type { RaftEvent, RefusalReason } from "./event.ts";
 import { RaftLog } from "./log/raft-log.ts";
 import type { HardState, InitialState, Storage } from "./log/storage.ts";
-import { Membership } from "./members/membership.ts";
+import { SortedConfiguration } from "./members/membership.ts";
 import type { Message, StorageResponse } from "./message.ts";
 import type { Settings, NextPlace } from "./options.ts";
 import type { ReadState, SoftState } from "./ready.ts";
@@ -36,7 +36,7 @@ export class Core {
   /** The leader of `term`; 0 if unknown. */
   leader: ReplicaId = 0;
   role: RoleState = { name: "follower" };
-  membership: Membership;
+  membership: SortedConfiguration;
   configurationIndex: number;
   damage: Damage | undefined;
   /**
@@ -62,7 +62,7 @@ export class Core {
     const { hardState } = initial;
     this.term = hardState.term;
     this.vote = hardState.vote;
-    this.membership = new Membership(initial.configuration);
+    this.membership = new SortedConfiguration(initial.configuration);
     this.configurationIndex = initial.configurationIndex;
     if (settings.damaged) {
       this.damage = { id: randomId(settings.random), repaired: false, cured: false };

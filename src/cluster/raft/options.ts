@@ -106,14 +106,14 @@ export function settingsOf(options: RaftOptions): Settings {
     inflightBytesMax: options.inflightBytesMax ?? Number.MAX_SAFE_INTEGER,
     storageTimeoutTicks: options.storageTimeoutTicks ?? 0,
     damaged: options.damaged ?? false,
-    nextPlace: options.nextPlace ?? placeAfter,
+    nextPlace: options.nextPlace ?? positionAfter,
     observe: options.observe ?? (() => undefined),
   };
   checkSettings(settings);
   return settings;
 }
 
-function placeAfter(last: Entry | Snapshot | undefined): NextPlace {
+function positionAfter(last: Entry | Snapshot | undefined): NextPlace {
   if (last === undefined || "data" in last) return { baseOffset: 0, appendedAt: 0 };
   return { baseOffset: last.baseOffset + last.recordCount, appendedAt: last.appendedAt };
 }

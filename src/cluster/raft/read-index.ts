@@ -1,6 +1,6 @@
 import { withFields } from "#base";
 import type { ReplicaId } from "./entry.ts";
-import type { Membership } from "./members/membership.ts";
+import type { SortedConfiguration } from "./members/membership.ts";
 import { jointCommitted } from "./members/quorum.ts";
 
 export interface ReadRequest {
@@ -68,7 +68,7 @@ export class ReadIndexQueue {
   }
 
   /** Reads confirmed by a quorum of the current configuration, including the leader `self`. */
-  takeConfirmed(membership: Membership, self: ReplicaId): readonly ConfirmedRead[] {
+  takeConfirmed(membership: SortedConfiguration, self: ReplicaId): readonly ConfirmedRead[] {
     const quorum = jointCommitted(membership.incoming, membership.outgoing, (id) =>
       id === self ? this.#round : this.#acknowledged.get(id),
     );

@@ -66,7 +66,7 @@ async function loadKeys(
   return keys;
 }
 
-function placeOf({ redriven, partition, offset }: Row): string {
+function positionOf({ redriven, partition, offset }: Row): string {
   return redriven
     ? `Dead letter ${formatCount(offset)}`
     : `Partition ${partition}, offset ${formatCount(offset)}`;
@@ -112,7 +112,7 @@ export function Unfinished(props: ListProps & { readonly list: GroupLaneState })
   const line = (row: Row): VNode => {
     const { id, partition, offset, worker } = row;
     const key = keys?.get(id);
-    const title = key || placeOf(row);
+    const title = key || positionOf(row);
     return (
       <RecordRow
         key={id}
@@ -164,7 +164,7 @@ function skip(
     action: "Skip record",
     text: (
       <>
-        <strong>{placeOf(row)}</strong> becomes a dead letter, and the later records of{" "}
+        <strong>{positionOf(row)}</strong> becomes a dead letter, and the later records of{" "}
         {key ? <code class="literal">{key}</code> : "its key"} continue. You can redrive it later.
         {worker !== null &&
           " A handler that ignores its signal keeps running, but its result is dropped."}
@@ -184,7 +184,7 @@ function retry(props: ListProps, row: Row): Control {
     title: "Retry this record now?",
     text: (
       <>
-        <strong>{placeOf(row)}</strong> goes to the next free worker. A failure uses an attempt.
+        <strong>{positionOf(row)}</strong> goes to the next free worker. A failure uses an attempt.
       </>
     ),
   };

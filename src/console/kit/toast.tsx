@@ -1,12 +1,12 @@
 /** The short message that confirms an action. */
 import type { VNode } from "preact";
 import * as limits from "../limits.ts";
-import { Store, useStore } from "../state/store.ts";
+import { StateStore, useStore } from "../state/store.ts";
 import { Icon } from "./icon.tsx";
 
 type Outcome = "success" | "error";
 
-const shown = new Store<{ readonly text: string; readonly outcome: Outcome } | undefined>(
+const shown = new StateStore<{ readonly text: string; readonly outcome: Outcome } | undefined>(
   undefined,
 );
 let timer: number | undefined;

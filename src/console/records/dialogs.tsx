@@ -171,14 +171,14 @@ export function AppendDialog(
     setHeaders([...headers, { id, key: "", text: "", isHex: false }]);
   };
   const append = async (signal: AbortSignal): Promise<void> => {
-    const place =
+    const position =
       partition === undefined
         ? await log.topic(topic.name, { partition: "all" }).produce(recordOf(), { signal })
         : {
             partition,
             ...(await log.topic(topic.name, { partition }).produce(recordOf(), { signal })),
           };
-    toast(`Appended to partition ${place.partition} at offset ${formatCount(place.offset)}.`);
+    toast(`Appended to partition ${position.partition} at offset ${formatCount(position.offset)}.`);
   };
   const curl = (): string =>
     curlOf(recordOf(), {

@@ -22,7 +22,7 @@ import { isReachable, log } from "../state/server.ts";
 import { useStore } from "../state/store.ts";
 import type { Filter } from "./content.ts";
 import { DownloadButton } from "./download.tsx";
-import { Feed, type FeedState, type Gap, idOf, type Item } from "./feed.ts";
+import { RecordFeed, type FeedState, type Gap, idOf, type Item } from "./feed.ts";
 import type { Appendable } from "./record-details.tsx";
 import { ColumnTitles, RecordRow } from "./record-list.tsx";
 import type { View } from "./view.ts";
@@ -38,14 +38,14 @@ interface FeedCardProps extends Appendable {
 function open(
   topic: string,
   view: View,
-): { readonly feed: Feed; readonly filter: Filter | undefined } {
+): { readonly feed: RecordFeed; readonly filter: Filter | undefined } {
   const { partition, text, field, matchesCase, anchor } = view;
   const filter = { text, ignoreCase: !matchesCase, fields: field ? [field] : SEARCH_FIELDS };
   const source =
     partition === undefined
       ? log.topic(topic, { partition: "all" })
       : log.topic(topic, { partition });
-  const feed = new Feed({ source, firstPartition: partition ?? 0, filter, anchor });
+  const feed = new RecordFeed({ source, firstPartition: partition ?? 0, filter, anchor });
   return { feed, filter: text === "" ? undefined : filter };
 }
 
@@ -182,7 +182,7 @@ function modeOf(
 }
 
 interface StatusBarProps extends Omit<FeedCardProps, "onAppendAgain"> {
-  readonly feed: Feed;
+  readonly feed: RecordFeed;
   readonly state: FeedState;
   readonly count: number;
   readonly isLive: boolean;
@@ -258,7 +258,7 @@ function StatusBar(props: StatusBarProps): VNode {
 
 function GapRow(props: {
   readonly gap: Gap;
-  readonly feed: Feed;
+  readonly feed: RecordFeed;
   readonly isLoading: boolean;
   readonly isSearch: boolean;
 }): VNode {

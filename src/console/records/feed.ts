@@ -57,7 +57,7 @@ export function idOf({ partition, offset }: { partition: number; offset: number 
 }
 
 /** Only one request runs at a time: `follow` must not be called while a gap is loaded. */
-export class Feed {
+export class RecordFeed {
   state: FeedState;
   onChange: (state: FeedState) => void = () => undefined;
   readonly #options: FeedOptions;

@@ -64,10 +64,10 @@ function Container(props: NodeProps): VNode {
     name && printable(of.text.slice(name[0], Math.min(name[1], name[0] + limits.jsonTextChars)));
   const shown = isOpen ? members.slice(from, to) : [];
   const containers = shown.filter((member) => isContainer(of.text, member.value[0])).length;
-  const share = (lines - shown.length) / containers;
+  const fraction = (lines - shown.length) / containers;
   // In a long list, the first member shows what the others look like.
   const linesOf = (at: number): number =>
-    at === 0 && lines > 0 ? Math.max(lines / 3, share) : share;
+    at === 0 && lines > 0 ? Math.max(lines / 3, fraction) : fraction;
   const isEmpty = members.count === 0;
   return (
     <>

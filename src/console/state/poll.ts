@@ -2,7 +2,7 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { ProglogError } from "#clients/browser";
 import * as limits from "../limits.ts";
 import { isReachable, isVisible } from "./server.ts";
-import { Store } from "./store.ts";
+import { StateStore } from "./store.ts";
 
 export interface Polled<T> {
   /** The last answer. It stays while later requests fail. */
@@ -14,7 +14,7 @@ export interface Polled<T> {
 /** `previous` is the last answer for the same key, from which a load can compute rates. */
 export type Load<T> = (signal: AbortSignal, previous: T | undefined) => Promise<T>;
 
-const changes = new Store(0);
+const changes = new StateStore(0);
 
 /** Repeats all polls now, after the page has changed something. */
 export function refresh(): void {

@@ -2,7 +2,7 @@
 import { useRef } from "preact/hooks";
 import type { SortedPageOptions } from "#clients/browser";
 import * as limits from "../limits.ts";
-import { Store, useStore } from "./store.ts";
+import { StateStore, useStore } from "./store.ts";
 
 const BASE = "/console";
 
@@ -20,7 +20,7 @@ function current(): Route {
   return { path, query: new URLSearchParams(location.search) };
 }
 
-const route = new Store(current());
+const route = new StateStore(current());
 addEventListener("popstate", () => route.set(current()));
 
 export function useRoute(): Route {

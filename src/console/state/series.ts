@@ -51,9 +51,13 @@ export function rateOf<T>(
  * A quantile of the durations between two states of a histogram, interpolated within its bucket as
  * Prometheus does; null if there were none.
  */
-export function quantileMs(from: DurationCounts, to: DurationCounts, share: number): number | null {
+export function quantileMs(
+  from: DurationCounts,
+  to: DurationCounts,
+  fraction: number,
+): number | null {
   const counts = to.counts.map((count, at) => count - (from.counts[at] ?? 0));
-  let rank = share * counts.reduce((sum, count) => sum + count, 0);
+  let rank = fraction * counts.reduce((sum, count) => sum + count, 0);
   for (const [at, count] of counts.entries()) {
     if (count > 0 && rank <= count) {
       const lowerMs = to.boundsMs[at - 1] ?? 0;

@@ -2,16 +2,16 @@
 import { basicAuthorization, type PasswordOptions, ProglogError, registryJson } from "#base";
 import { connect, type HttpLog } from "#clients/browser";
 import * as limits from "../limits.ts";
-import { Store } from "./store.ts";
+import { StateStore } from "./store.ts";
 
 /** False from a request without an answer until the next answer. */
-export const isReachable: Store<boolean> = new Store(true);
+export const isReachable: StateStore<boolean> = new StateStore(true);
 
 /** Its address for the command line; empty until a status has named it. */
-export const rpcAddress: Store<string> = new Store("");
+export const rpcAddress: StateStore<string> = new StateStore("");
 
 /** False while the tab is in the background. */
-export const isVisible: Store<boolean> = new Store(!document.hidden);
+export const isVisible: StateStore<boolean> = new StateStore(!document.hidden);
 document.addEventListener("visibilitychange", () => isVisible.set(!document.hidden));
 
 /** What a proxy answers for a server that is down. The server's own errors are JSON. */
@@ -20,7 +20,7 @@ function isOfProxy({ status, headers }: Response): boolean {
 }
 
 /** True after the server has asked for a password. */
-export const needsPassword: Store<boolean> = new Store(false);
+export const needsPassword: StateStore<boolean> = new StateStore(false);
 
 /** Only this tab and this origin can read the item, and the browser adds it to no request. */
 const AUTHORIZATION_ITEM = "proglog.authorization";

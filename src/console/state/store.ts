@@ -1,7 +1,7 @@
 import { useLayoutEffect, useState } from "preact/hooks";
 
 /** A value outside of components. */
-export class Store<T> {
+export class StateStore<T> {
   #value: T;
   readonly #listeners = new Set<() => void>();
 
@@ -27,7 +27,7 @@ export class Store<T> {
 }
 
 /** The value of a store. The component renders again when it changes. */
-export function useStore<T>(store: Store<T>): T {
+export function useStore<T>(store: StateStore<T>): T {
   const [, setSeen] = useState(() => store.value);
   useLayoutEffect(() => {
     const update = (): void => setSeen(() => store.value);

@@ -174,15 +174,15 @@ function OpenTransaction({ topic }: { readonly topic: string }): VNode | null {
   );
   // Without a leader there is no answer, and the shell says that already.
   const oldest = error === undefined ? data?.transactions[0] : undefined;
-  const place = oldest?.partitions[0];
-  if (oldest === undefined || place === undefined) return null;
+  const position = oldest?.partitions[0];
+  if (oldest === undefined || position === undefined) return null;
   if (oldest.ageMs < limits.transactionShownAfterMs) return null;
   const others = oldest.partitionCount > 1 ? ", and in other partitions" : "";
   return (
     <Notice tone="warning" title="An open transaction holds readers back">
       The producer <code>{printable(oldest.transactionalId)}</code> began it{" "}
-      {formatAge(oldest.ageMs)} ago. Readers stop at offset {formatCount(place.firstOffset)} of
-      partition {place.partition}
+      {formatAge(oldest.ageMs)} ago. Readers stop at offset {formatCount(position.firstOffset)} of
+      partition {position.partition}
       {others}. Its timeout is {formatPeriod(oldest.timeoutMs)};{" "}
       <code>proglog transaction abort</code> ends it earlier.
     </Notice>

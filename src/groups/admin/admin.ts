@@ -23,7 +23,7 @@ export interface GroupAdminOptions {
 }
 
 /** The part of a command's time that the searches of a reset may take. The rest is for the commit. */
-const SEARCH_TIME_SHARE = 0.8;
+const SEARCH_TIME_FRACTION = 0.8;
 
 /** A candidate for a page of the list. */
 interface Listed {
@@ -132,7 +132,7 @@ export class GroupAdmin {
   ): Promise<Answer> {
     const { topics, kafka, consumers, decodeAssignment } = this.#options;
     // A server that forwards the command gives up, and offsets must not change after it has said so.
-    const searchEndMs = performance.now() + baseLimits.controlTimeoutMs * SEARCH_TIME_SHARE;
+    const searchEndMs = performance.now() + baseLimits.controlTimeoutMs * SEARCH_TIME_FRACTION;
     // A former leader does not have the latest commits.
     await topics.readBarrier();
     const { table, damage } = await consumersOf(consumers);

@@ -7,7 +7,7 @@ import type {
   ConsumerSummary,
   ConsumerTable,
   GroupClaims,
-  LanePlace,
+  LanePosition,
 } from "#server/service";
 import { notReading, severalTopics, unknownGroup, unsuitable } from "./errors.ts";
 import { AnswerBudget } from "./group-source.ts";
@@ -170,7 +170,7 @@ export class ConsumerSource implements GroupSource {
   async skip(request: Asked<"skip">): Promise<Answered<"skip">> {
     const key = this.#keyOf(request);
     const deadTopic = this.#deadTopicOf(key);
-    await this.#table.skip(key, this.#placeOf(key, request));
+    await this.#table.skip(key, this.#positionOf(key, request));
     return { deadTopic };
   }
 
@@ -178,10 +178,13 @@ export class ConsumerSource implements GroupSource {
     const key = this.#keyOf(request);
     const { retry, redrive = [], discard = [] } = request;
     if (redrive.length + discard.length > 0) this.#command.access?.check(this.#deadTopicOf(key));
-    return this.#table.change({ ...request, ...key, retry: retry && this.#placeOf(key, retry) });
+    return this.#table.change({ ...request, ...key, retry: retry && this.#positionOf(key, retry) });
   }
 
-  #placeOf(key: ConsumerKey, { partition, offset, redriven = false }: GroupRecord): LanePlace {
+  #positionOf(
+    key: ConsumerKey,
+    { partition, offset, redriven = false }: GroupRecord,
+  ): LanePosition {
     const topic = redriven ? this.#deadTopicOf(key) : key.topic;
     return { topic, partition: partition ?? this.#partitionOfLane(key, topic, offset), offset };
   }

@@ -38,9 +38,11 @@ export class ProgressReader {
   ): Promise<void> {
     if (this.#isTurnOver()) await nextTurn();
     const visited = new Set<string>();
-    const visitOnce = (place: GroupPartition, member: string | null): void => {
-      const key = `${place.topicId}/${place.partition}`;
-      const progress = visited.has(key) ? undefined : this.#progressOf(groupId, place, member);
+    const visitOnce = (topicPartition: GroupPartition, member: string | null): void => {
+      const key = `${topicPartition.topicId}/${topicPartition.partition}`;
+      const progress = visited.has(key)
+        ? undefined
+        : this.#progressOf(groupId, topicPartition, member);
       if (progress === undefined) return;
       visited.add(key);
       visit(progress);
@@ -57,9 +59,9 @@ export class ProgressReader {
       }
     }
     for (const [id, member] of [...(this.#table.modern(groupId) ?? [])]) {
-      for (const place of partitionsIn(member)) {
+      for (const topicPartition of partitionsIn(member)) {
         if (this.#isTurnOver()) await nextTurn();
-        if (topicIds?.has(place.topicId) !== false) visitOnce(place, id);
+        if (topicIds?.has(topicPartition.topicId) !== false) visitOnce(topicPartition, id);
       }
     }
     for (const offset of this.#offsetsOf(groupId, topicIds)) {
@@ -87,14 +89,21 @@ export class ProgressReader {
   }
 
   /** Undefined if there is no such partition. */
-  #progressOf(groupId: string, place: GroupPartition, member: string | null): Progress | undefined {
-    const { topicId, partition } = place;
+  #progressOf(
+    groupId: string,
+    topicPartition: GroupPartition,
+    member: string | null,
+  ): Progress | undefined {
+    const { topicId, partition } = topicPartition;
     const topic = this.#topics.withId(topicId)?.name;
     const range = topic === undefined ? undefined : this.#rangeOf(topic, partition);
     if (topic === undefined || range === undefined) return undefined;
     const { lowestOffset, nextOffset: end } = range;
-    const committed = positionOf(this.#table.offset(groupId, place));
-    const lagRecords = this.#topics.countRecords(place, Math.max(lowestOffset, committed ?? 0));
+    const committed = positionOf(this.#table.offset(groupId, topicPartition));
+    const lagRecords = this.#topics.countRecords(
+      topicPartition,
+      Math.max(lowestOffset, committed ?? 0),
+    );
     return { topic, partition, committed, end, lagRecords, member, problem: null };
   }
 

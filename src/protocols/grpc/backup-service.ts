@@ -7,7 +7,7 @@ import type { BackupControl } from "#server/service";
 import { signalOf, statusWith } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
 import * as limits from "./limits.ts";
-import { inRoomOf, openCallOf, subjectOf } from "./open-call.ts";
+import { inAnswerSlot, openCallOf, subjectOf } from "./open-call.ts";
 
 type Call = ServerDuplexStream<Buffer, Buffer>;
 
@@ -113,7 +113,7 @@ async function* requestsOf(call: Call, signal: AbortSignal): AsyncGenerator<Buff
 /** Resolves when the connection has taken the message, so a call holds one message at a time. */
 async function send(call: Call, response: BackupResponse, signal: AbortSignal): Promise<void> {
   const open = openCallOf(call);
-  const message = await inRoomOf(
+  const message = await inAnswerSlot(
     call,
     () => signal,
     () => {

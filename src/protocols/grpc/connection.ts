@@ -1,7 +1,7 @@
 import type { Http2Session } from "node:http2";
 import type { Duplex } from "node:stream";
 import { CLUSTER_METHODS, LOG_METHODS } from "#api/codecs";
-import { AnswerRoom } from "#server/service";
+import { AnswerSlots } from "#server/service";
 import type { Account, Caller } from "#server/service";
 import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
@@ -38,7 +38,7 @@ const CALL_ALLOWANCE_BYTES = 16 * 1024;
 /**
  * The share of the sent bytes that may come back as window updates, settings and answers to pings.
  */
-const ACKNOWLEDGED_SHARE = 0.25;
+const ACKNOWLEDGED_FRACTION = 0.25;
 
 /**
  * One HTTP/2 connection and its budgets. Node limits most floods itself, with two exceptions: it
@@ -52,7 +52,7 @@ export class GrpcConnection {
   readonly socket: Duplex;
   readonly caller: Caller | undefined;
   readonly account: Account;
-  readonly answers: AnswerRoom;
+  readonly answers: AnswerSlots;
   #session: Http2Session | undefined;
   #calls = 0;
   #openCalls = 0;
@@ -80,7 +80,7 @@ export class GrpcConnection {
     this.socket = socket;
     this.caller = caller;
     this.account = account;
-    this.answers = new AnswerRoom(account);
+    this.answers = new AnswerSlots(account);
   }
 
   /** The client for which the connection counts; undefined without a gate. */
@@ -238,7 +238,7 @@ function wasteOf(from: Traffic, to: Traffic): number {
     (to.data - from.data) -
     FRAME_ALLOWANCE_BYTES * (to.chunks - from.chunks) -
     CALL_ALLOWANCE_BYTES * (to.calls - from.calls) -
-    ACKNOWLEDGED_SHARE * (to.written - from.written)
+    ACKNOWLEDGED_FRACTION * (to.written - from.written)
   );
 }
 

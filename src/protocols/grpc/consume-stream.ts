@@ -1,6 +1,6 @@
 import type { ServerWritableStream } from "@grpc/grpc-js";
 import { decodeConsumeRequest, encodeConsumeResponseAt } from "#api/codecs";
-import { AnswerPlace, checkOffsets, isBehind, tailsOf } from "#server/service";
+import { AnswerSlot, checkOffsets, isBehind, tailsOf } from "#server/service";
 import type { RecordFormat, TailFormat, Tails, TailSink, TailStream } from "#server/service";
 import { lazySignalOf } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
@@ -58,7 +58,7 @@ export class CallSink implements TailSink {
   /** Bytes written since the call's buffer was last empty. */
   #bytes = 0;
   #listens = false;
-  #place: AnswerPlace | undefined;
+  #slot: AnswerSlot | undefined;
 
   constructor(call: Call, statusOf: StatusOf) {
     this.#call = call;
@@ -70,27 +70,27 @@ export class CallSink implements TailSink {
     this.#stream = stream;
     this.#call.on("cancelled", () => {
       stream.close();
-      this.#place?.release();
+      this.#slot?.release();
     });
   }
 
   hasRoom(): boolean {
-    if (this.#place === undefined) {
+    if (this.#slot === undefined) {
       const open = openCallOf(this.#call);
       if (open === undefined) return true;
-      this.#place = new AnswerPlace(open.connection.answers, () => this.#stream?.resume());
+      this.#slot = new AnswerSlot(open.connection.answers, () => this.#stream?.resume());
     }
-    return this.#place.reserve();
+    return this.#slot.reserve();
   }
 
   releaseRoom(): void {
-    this.#place?.release();
+    this.#slot?.release();
   }
 
   write(chunk: Buffer): boolean {
-    const room = this.send(chunk);
+    const hasRoom = this.send(chunk);
     this.releaseRoom();
-    return room;
+    return hasRoom;
   }
 
   /** Like `write`, but the stream keeps the room that it has reserved. */
@@ -100,13 +100,13 @@ export class CallSink implements TailSink {
     this.#bytes += chunk.length;
     const isFull = this.#bytes >= serviceLimits.streamBufferBytesMax;
     const isShort = this.#bytes <= SHORT_BYTES_MAX;
-    const room = isShort ? this.#call.write(chunk) : this.#writeCounted(chunk, isFull);
+    const hasRoom = isShort ? this.#call.write(chunk) : this.#writeCounted(chunk, isFull);
     if (isFull) return false;
-    if (!room && !this.#listens) {
+    if (!hasRoom && !this.#listens) {
       this.#listens = true;
       this.#call.on("drain", () => this.#stream?.resume());
     }
-    return room;
+    return hasRoom;
   }
 
   end(): void {

@@ -1,6 +1,6 @@
 import type { ServerWritableStream } from "@grpc/grpc-js";
 import { decodeConsumeTopicRequest, encodeConsumeTopicResponse } from "#api/codecs";
-import { BATCHES, findPartitions, TopicStream } from "#server/service";
+import { BATCHES, findPartitions, WholeTopicStream } from "#server/service";
 import type { Tails, TopicSink } from "#server/service";
 import { signalOf } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
@@ -32,7 +32,7 @@ export async function consumeTopic(tails: Tails, call: Call, statusOf: StatusOf)
     const subject = subjectOf(call);
     const formatOf = (): typeof BATCHES => BATCHES;
     const options = { subject, partitions, offsets, endOffsets, resumed, maxRecords: 0, formatOf };
-    sink.followTopic(new TopicStream(tails, sink, options));
+    sink.followTopic(new WholeTopicStream(tails, sink, options));
   } catch (caught) {
     if (!call.cancelled) sink.fail(caught);
   }
@@ -54,7 +54,7 @@ class GatheringSink extends CallSink implements TopicSink {
     this.#open = openCallOf(call);
   }
 
-  followTopic(stream: TopicStream): void {
+  followTopic(stream: WholeTopicStream): void {
     this.follow({
       resume: () => {
         this.#isFull = false;

@@ -49,10 +49,10 @@ import type { StatusOf, UnaryCall } from "./calls.ts";
 import { CONSUME_RESPONSES, consumeStream } from "./consume-stream.ts";
 import { consumeTopic } from "./consume-topic.ts";
 import * as baseLimits from "../../base/limits.ts";
-import { inRoomOf, openCallOf, subjectOf } from "./open-call.ts";
+import { inAnswerSlot, openCallOf, subjectOf } from "./open-call.ts";
 import { InFlightBytes } from "./produce-call.ts";
 import type { DuplexCall } from "./produce-call.ts";
-import { ProduceGroups } from "./produce-groups.ts";
+import { ProduceGroupsCall } from "./produce-groups.ts";
 import { ProduceStream } from "./produce-stream.ts";
 import { batchAppends, recordAppends } from "./produce.ts";
 import type { AppendMethod } from "./produce.ts";
@@ -60,7 +60,7 @@ import { spanOf } from "./watched-call.ts";
 import { answerSchedule, answerWork, WorkStream } from "./work.ts";
 
 type ReadCall = ServerWritableStream<Buffer, Buffer>;
-type RequestStream = ProduceStream | ProduceGroups | WorkStream;
+type RequestStream = ProduceStream | ProduceGroupsCall | WorkStream;
 
 export interface LogServiceOptions {
   readonly observer: Observer;
@@ -117,17 +117,17 @@ export class LogService {
       ProduceStream: producing(records),
       ProduceBatches: producing(batches),
       ProduceGroups: (call: DuplexCall) =>
-        this.#track(new ProduceGroups(call, { topics, inFlight, statusOf, onClose })),
+        this.#track(new ProduceGroupsCall(call, { topics, inFlight, statusOf, onClose })),
       Consume: unaryCounted(statusOf, (request, call) => {
         this.#checkOpen();
         const signal = lazySignalOf(call);
-        const turn = (make: () => Promise<Buffer | undefined>): Promise<Buffer | undefined> =>
-          inRoomOf(call, signal, async () => {
+        const inSlot = (make: () => Promise<Buffer | undefined>): Promise<Buffer | undefined> =>
+          inAnswerSlot(call, signal, async () => {
             const answer = await make();
             return answer && counted(call, answer);
           });
         const access = openCallOf(call)?.access;
-        const reader = { subject: subjectOf(call), span: spanOf(call), turn };
+        const reader = { subject: subjectOf(call), span: spanOf(call), inSlot };
         return consume(this.#tails, request, signal, reader, access);
       }),
       ConsumeStream: consuming(CONSUME_RESPONSES),
@@ -213,7 +213,7 @@ export class LogService {
     const request = decodeSearchRequest(bytes);
     holding?.access?.check(request.log);
     const caller = { subject: subjectOf(call), signal: signal(), holding, access: holding?.access };
-    return inRoomOf(call, signal, async () =>
+    return inAnswerSlot(call, signal, async () =>
       counted(call, encodeSearchResponse(await searchRecords(this.#tails, request, caller))),
     );
   }

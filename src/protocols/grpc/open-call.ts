@@ -74,7 +74,7 @@ export function subjectOf(call: Call): string {
 }
 
 /** Runs `make` when the call's connection has room for the answer. */
-export async function inRoomOf<T>(
+export async function inAnswerSlot<T>(
   call: Call,
   signal: () => AbortSignal,
   make: () => Promise<T>,

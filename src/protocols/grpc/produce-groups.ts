@@ -10,7 +10,7 @@ import { recordAppendOf } from "./produce.ts";
 
 export interface ProduceGroupsOptions extends ProduceCallOptions {
   readonly topics: Topics;
-  readonly onClose: (stream: ProduceGroups) => void;
+  readonly onClose: (stream: ProduceGroupsCall) => void;
 }
 
 /**
@@ -21,7 +21,7 @@ export interface ProduceGroupsOptions extends ProduceCallOptions {
  * The stream ends only after every received group is answered. So when the stream ends, the client
  * knows that nothing else was appended.
  */
-export class ProduceGroups {
+export class ProduceGroupsCall {
   readonly #grpcCall: DuplexCall;
   readonly #call: ProduceCall;
   readonly #options: ProduceGroupsOptions;

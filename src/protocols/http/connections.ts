@@ -3,7 +3,7 @@ import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { reportLimit, silentObserver } from "#base";
 import type { Observer } from "#base";
-import { AnswerRoom, headersCost, Holding, processMeter } from "#server/service";
+import { AnswerSlots, headersCost, Holding, processMeter } from "#server/service";
 import type { Account, Gate, Meter } from "#server/service";
 import * as limits from "./limits.ts";
 
@@ -26,13 +26,13 @@ export interface HttpConnectionsOptions {
 /** A request, and the memory held for it until its response is closed. */
 export class OpenRequest extends Holding {
   readonly account: Account;
-  readonly answers: AnswerRoom;
+  readonly answers: AnswerSlots;
   /** The connection, which identifies the client. */
   readonly socket: Duplex;
 
   constructor(
     account: Account,
-    answers: AnswerRoom,
+    answers: AnswerSlots,
     request: IncomingMessage,
     socket: Duplex = request.socket,
   ) {
@@ -45,7 +45,7 @@ export class OpenRequest extends Holding {
 
 interface Connection {
   readonly account: Account;
-  readonly answers: AnswerRoom;
+  readonly answers: AnswerSlots;
   /** The response to the newest request. */
   last: ServerResponse | undefined;
   waiting: number;
@@ -114,7 +114,7 @@ export class HttpConnections {
       this.#cut(socket, reason);
     }, subject);
     socket.once("close", () => account.close());
-    const connection = { account, answers: new AnswerRoom(account), last: undefined, waiting: 0 };
+    const connection = { account, answers: new AnswerSlots(account), last: undefined, waiting: 0 };
     this.#bySocket.set(socket, connection);
     return connection;
   }

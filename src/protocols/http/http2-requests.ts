@@ -7,7 +7,7 @@ import type {
   ServerHttp2Stream,
 } from "node:http2";
 import type { Duplex } from "node:stream";
-import type { Account, AnswerRoom } from "#server/service";
+import type { Account, AnswerSlots } from "#server/service";
 import { OpenRequest } from "./connections.ts";
 import type { HttpLimits } from "./context.ts";
 
@@ -15,7 +15,7 @@ import type { HttpLimits } from "./context.ts";
 interface Http2Connection {
   readonly socket: Duplex;
   readonly account: Account;
-  readonly answers: AnswerRoom;
+  readonly answers: AnswerSlots;
   /** Counts a chunk of a request. */
   received(bytes: number): void;
 }

@@ -1,7 +1,7 @@
 import type { ServerResponse } from "node:http";
 import { invalid, withFields } from "#base";
 import type { ObservedCall, ProglogError } from "#base";
-import { AnswerPlace, TopicStream } from "#server/service";
+import { AnswerSlot, WholeTopicStream } from "#server/service";
 import type {
   PartitionTails,
   TailOptions,
@@ -46,7 +46,7 @@ export class RecordStream implements TopicSink {
   readonly #kind: StreamKind;
   readonly #limits: HttpLimits;
   readonly #onClose: (stream: RecordStream) => void;
-  #tail: TailStream | TopicStream | undefined;
+  #tail: TailStream | WholeTopicStream | undefined;
   /**
    * For events of a whole topic: the text before the next record. Their ids differ between streams, so
    * these share only the lines of NDJSON.
@@ -70,7 +70,7 @@ export class RecordStream implements TopicSink {
   #isInRecord = false;
   #lastId: string | undefined;
   readonly #open: OpenRequest;
-  readonly #place: AnswerPlace;
+  readonly #place: AnswerSlot;
 
   constructor(
     exchange: StreamExchange,
@@ -86,7 +86,7 @@ export class RecordStream implements TopicSink {
     this.#limits = limits;
     this.#onClose = onClose;
     this.#open = open;
-    this.#place = new AnswerPlace(open.answers, () => this.#tail?.resume());
+    this.#place = new AnswerSlot(open.answers, () => this.#tail?.resume());
   }
 
   /**
@@ -103,7 +103,11 @@ export class RecordStream implements TopicSink {
   followTopic(tails: Tails, options: Omit<TopicStreamOptions, "formatOf">, hasIds: boolean): void {
     this.#hasPositionIds = hasIds;
     this.#hasEnd = options.endOffsets !== undefined;
-    const stream = new TopicStream(tails, this, withFields(options, { formatOf: lineFormatOf }));
+    const stream = new WholeTopicStream(
+      tails,
+      this,
+      withFields(options, { formatOf: lineFormatOf }),
+    );
     this.#tail = stream;
     if (this.#kind === "sse") {
       this.#startOfEvent = () => (hasIds ? `id: ${stream.position.join(".")}\ndata: ` : "data: ");

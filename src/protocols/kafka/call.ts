@@ -15,7 +15,7 @@ import type {
 import { brokersOf } from "./brokers.ts";
 import type { Brokers, HostPort } from "./brokers.ts";
 import { KAFKA_ERROR } from "./errors.ts";
-import type { Authentication, Login } from "./login.ts";
+import type { Authentication, KafkaLogin } from "./login.ts";
 import type { ProducerOrder } from "./producer-order.ts";
 import type { ReadAhead } from "./read-ahead.ts";
 import type { RequestRoom } from "./request-memory.ts";
@@ -74,7 +74,7 @@ export class KafkaCall {
   readonly services: KafkaServices;
   readonly version: number;
   /** The client, and how it authenticates. */
-  readonly login: Login;
+  readonly login: KafkaLogin;
   readonly api: KafkaApiName;
   #access: CallAccess | undefined;
   #topicIds: TopicIds | undefined;
@@ -91,7 +91,7 @@ export class KafkaCall {
 
   constructor(
     services: KafkaServices,
-    login: Login,
+    login: KafkaLogin,
     request: Pick<KafkaCall, "version" | "clientId" | "clientHost" | "connection" | "ending"> & {
       readonly api: KafkaApiName;
       readonly room: RequestRoom;

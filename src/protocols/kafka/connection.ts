@@ -8,7 +8,7 @@ import { KAFKA_ERROR } from "./errors.ts";
 import { Frames } from "./frames.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
-import { Login } from "./login.ts";
+import { KafkaLogin } from "./login.ts";
 import {
   API_VERSIONS,
   SASL_AUTHENTICATE,
@@ -16,14 +16,14 @@ import {
   encodeResponseHeader,
 } from "./messages/index.ts";
 import type { RequestHeader } from "./messages/index.ts";
-import { Outbox } from "./outbox.ts";
+import { AnswerOutbox } from "./outbox.ts";
 import { ProducerOrder } from "./producer-order.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import { HANDLERS, supportedVersions } from "./requests/index.ts";
 import type { Handler, WriteAnswer } from "./requests/index.ts";
 import { RequestRoom } from "./request-memory.ts";
 import type { Room } from "./request-memory.ts";
-import { areTurnsTaken, ownTurn } from "./long-steps.ts";
+import { areStepsWaiting, ownTurn } from "./long-steps.ts";
 import { Timeouts } from "./timeouts.ts";
 import { WireReader, WireWriter } from "./wire.ts";
 
@@ -38,7 +38,7 @@ export interface ConnectionOptions {
 }
 
 /** A request from its arrival until its answer is in the outbox. */
-interface Exchange {
+interface KafkaExchange {
   /** Empty once the work has begun. */
   frame: Buffer;
   readonly bytes: number;
@@ -76,11 +76,11 @@ const kinds = new Map<Handler, CallKind>(
 export class KafkaConnection {
   readonly #socket: Socket;
   readonly #options: ConnectionOptions;
-  readonly #login: Login;
+  readonly #login: KafkaLogin;
   readonly #account: Account;
   readonly #frames = new Frames();
-  readonly #exchanges = new Deque<Exchange>();
-  readonly #outbox: Outbox;
+  readonly #exchanges = new Deque<KafkaExchange>();
+  readonly #outbox: AnswerOutbox;
   /** The room of a large request that has not arrived completely. */
   #arriving: RequestRoom | undefined;
   /** The bytes of unanswered requests. */
@@ -98,7 +98,7 @@ export class KafkaConnection {
   constructor(socket: Socket, options: ConnectionOptions) {
     this.#socket = socket;
     this.#options = options;
-    this.#login = new Login(socket, options.services);
+    this.#login = new KafkaLogin(socket, options.services);
     const { remoteAddress = "", remotePort = 0 } = socket;
     this.#account = options.room.meter.open((reason) => {
       reportLimit(options.services.observer, "call_memory", this.#account.subject);
@@ -115,7 +115,7 @@ export class KafkaConnection {
       lastCommit: undefined,
       hasEnded: false,
     };
-    this.#outbox = new Outbox(socket, () => this.#proceed());
+    this.#outbox = new AnswerOutbox(socket, () => this.#proceed());
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
     // Requests that have arrived before the client's end are still processed.
     socket.allowHalfOpen = true;
@@ -221,7 +221,7 @@ export class KafkaConnection {
     return !this.#has(({ handler }) => handler.isPipelined);
   }
 
-  #has(holds: (exchange: Exchange) => boolean): boolean {
+  #has(holds: (exchange: KafkaExchange) => boolean): boolean {
     for (const exchange of this.#exchanges) if (holds(exchange)) return true;
     return false;
   }
@@ -273,7 +273,7 @@ export class KafkaConnection {
     return true;
   }
 
-  #identify(frame: Buffer): Pick<Exchange, "header" | "handler"> {
+  #identify(frame: Buffer): Pick<KafkaExchange, "header" | "handler"> {
     if (this.#login.isBare) {
       return { header: undefined, handler: HANDLERS.get(SASL_AUTHENTICATE.key) as Handler };
     }
@@ -338,7 +338,7 @@ export class KafkaConnection {
     return true;
   }
 
-  async #run(exchange: Exchange): Promise<void> {
+  async #run(exchange: KafkaExchange): Promise<void> {
     const { handler, header, room } = exchange;
     exchange.state = "queued";
     const observed = this.#observe(handler);
@@ -372,7 +372,7 @@ export class KafkaConnection {
     }
   }
 
-  async #authenticate(exchange: Exchange): Promise<Buffer[] | undefined> {
+  async #authenticate(exchange: KafkaExchange): Promise<Buffer[] | undefined> {
     exchange.state = "running";
     const { errorCode, authBytes } = await this.#login.authenticate(exchange.frame);
     if (errorCode !== KAFKA_ERROR.none) return undefined;
@@ -382,12 +382,12 @@ export class KafkaConnection {
     return writer.finish();
   }
 
-  async #answer(exchange: Exchange, header: RequestHeader): Promise<Buffer[] | undefined> {
+  async #answer(exchange: KafkaExchange, header: RequestHeader): Promise<Buffer[] | undefined> {
     const { subject } = this.#account;
     // Decoding a large request is a long step.
     const isLarge = exchange.bytes > limits.kafkaReadAheadBytes;
     let hasWaited = false;
-    if (isLarge && areTurnsTaken()) {
+    if (isLarge && areStepsWaiting()) {
       hasWaited = true;
       await ownTurn(subject);
     }
@@ -413,7 +413,7 @@ export class KafkaConnection {
    * Decodes the request and begins its work, or returns the room that it must wait for. Only decoding
    * shows that size. The decoded request is then dropped, because it is much larger than its bytes.
    */
-  #tryToBegin(exchange: Exchange, header: RequestHeader): Attempt {
+  #tryToBegin(exchange: KafkaExchange, header: RequestHeader): Attempt {
     if (this.#isOver) throw new ProglogError("CANCELLED", "the connection is being closed");
     const { handler, room } = exchange;
     const reader = new WireReader(exchange.frame);
@@ -502,7 +502,7 @@ export class KafkaConnection {
 }
 
 /** Returns the size of the answer. */
-function finish(exchange: Exchange, answer: Buffer[] | undefined): number {
+function finish(exchange: KafkaExchange, answer: Buffer[] | undefined): number {
   const bytes = answer?.reduce((sum, { length }) => sum + length, 0) ?? 0;
   exchange.frame = NO_BYTES;
   exchange.answer = answer;

@@ -16,12 +16,12 @@ export const kafkaAbortedReadBytesMin: number = 256 * KiB;
 /** Further reads of a partition that pass gaps in search of a record. */
 export const kafkaGapReadsMax = 16;
 /** The shares of the meter's limit for the pools of `request-memory.ts`. The rest is for the other ports. */
-export const kafkaRequestsShare: number = 3 / 16;
-export const kafkaWorkShare: number = 4 / 16;
-export const kafkaAnswersShare: number = 4 / 16;
-export const kafkaReadsShare: number = 2 / 16;
+export const kafkaRequestsFraction: number = 3 / 16;
+export const kafkaWorkFraction: number = 4 / 16;
+export const kafkaAnswersFraction: number = 4 / 16;
+export const kafkaReadsFraction: number = 2 / 16;
 /** The share of it for batches that are read ahead, which is used only while half of the limit is free. */
-export const kafkaAheadShare: number = 1 / 16;
+export const kafkaAheadFraction: number = 1 / 16;
 /** What is read ahead for one connection. */
 export const kafkaAheadBytesMax: number = 2 * kafkaFetchBytesMax;
 export const kafkaAheadPartitionsMax = 64;

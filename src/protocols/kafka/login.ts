@@ -53,7 +53,7 @@ const NOTHING: Uint8Array = new Uint8Array(0);
  * Who the client of a connection is, and whether it must still authenticate: SaslHandshake chooses a
  * mechanism, and SaslAuthenticate carries its messages.
  */
-export class Login {
+export class KafkaLogin {
   readonly #socket: Socket;
   readonly #options: LoginOptions;
   #caller: Caller | undefined;

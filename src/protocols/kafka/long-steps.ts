@@ -16,7 +16,7 @@ export function ownTurn(subject: string): Promise<void> {
 }
 
 /** Whether long steps wait for their turn. */
-export function areTurnsTaken(): boolean {
+export function areStepsWaiting(): boolean {
   return waiting.length > 0;
 }
 

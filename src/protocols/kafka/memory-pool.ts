@@ -1,12 +1,12 @@
 import { assert } from "#base";
-import { Linked, LinkedTurns } from "#server/service";
+import { Linked, LinkedRoundRobin } from "#server/service";
 import type { Meter } from "#server/service";
 import * as serviceLimits from "../../server/service/limits.ts";
 
 /** The share of a pool that is the reserve. */
-const RESERVE_SHARE = 1 / 3;
+const RESERVE_FRACTION = 1 / 3;
 /** The share of the free bytes that one allocation may take of the reserve, or take without need. */
-const FREE_SHARE = 1 / 4;
+const FREE_FRACTION = 1 / 4;
 /** Waiting allocations have a queue for each power of two. */
 const SIZE_CLASSES = 33;
 
@@ -30,16 +30,16 @@ export class Pool {
   readonly #onWait: () => void;
   readonly #main: Part;
   readonly #reserve: Part;
-  readonly #queues = Array.from({ length: SIZE_CLASSES }, () => new LinkedTurns<Allocation>());
+  readonly #queues = Array.from({ length: SIZE_CLASSES }, () => new LinkedRoundRobin<Allocation>());
   #waiting = 0;
   /** The size class that the main part serves next. */
-  #turn = 0;
+  #nextClass = 0;
 
   /** `onWait` is called when an allocation begins to wait. */
   constructor(bytesMax: number, meter: Pick<Meter, "free">, onWait: () => void) {
     this.#meter = meter;
     this.#onWait = onWait;
-    this.#reserve = { bytesMax: Math.floor(RESERVE_SHARE * bytesMax), bytes: 0 };
+    this.#reserve = { bytesMax: Math.floor(RESERVE_FRACTION * bytesMax), bytes: 0 };
     this.#main = { bytesMax: bytesMax - this.#reserve.bytesMax, bytes: 0 };
   }
 
@@ -74,7 +74,7 @@ export class Pool {
   wait(allocation: Allocation, bytes: number, subject = ""): Promise<boolean> {
     return new Promise((resolve) => {
       const sizeClass = Math.min(Math.ceil(Math.log2(bytes + 1)), SIZE_CLASSES - 1);
-      if (!this.isCrowded) this.#turn = sizeClass;
+      if (!this.isCrowded) this.#nextClass = sizeClass;
       allocation.wanted = { bytes, resolve };
       this.#queue(sizeClass).of(subject).push(allocation);
       this.#waiting += 1;
@@ -87,7 +87,7 @@ export class Pool {
     const part = this.#partOf(allocation);
     if (part === this.#main && this.isCrowded) return allocation.bytes;
     const free = Math.min(part.bytesMax - part.bytes, this.#meter.free) + allocation.bytes;
-    return Math.max(allocation.bytes, Math.floor(FREE_SHARE * free));
+    return Math.max(allocation.bytes, Math.floor(FREE_FRACTION * free));
   }
 
   /** Never waits: for growth within `allowance`, and for memory that is in use already. */
@@ -117,12 +117,12 @@ export class Pool {
   /** Grants the waiting allocations that fit. */
   admit(): void {
     while (this.isCrowded) {
-      const first = this.#queue(this.#turn).peek();
+      const first = this.#queue(this.#nextClass).peek();
       if (first !== undefined) {
         if (!this.#fitsMain(first.wanted?.bytes ?? 0)) break;
-        this.#grant(this.#turn, this.#main);
+        this.#grant(this.#nextClass, this.#main);
       }
-      this.#turn = (this.#turn + 1) % SIZE_CLASSES;
+      this.#nextClass = (this.#nextClass + 1) % SIZE_CLASSES;
     }
     for (let sizeClass = 0; sizeClass < SIZE_CLASSES && this.isCrowded;) {
       const first = this.#queue(sizeClass).peek();
@@ -147,8 +147,8 @@ export class Pool {
     this.#endWait(this.#queue(sizeClass).shift() as Allocation, part);
   }
 
-  #queue(sizeClass: number): LinkedTurns<Allocation> {
-    return this.#queues[sizeClass] as LinkedTurns<Allocation>;
+  #queue(sizeClass: number): LinkedRoundRobin<Allocation> {
+    return this.#queues[sizeClass] as LinkedRoundRobin<Allocation>;
   }
 
   #partOf(allocation: Allocation): Part {
@@ -167,8 +167,8 @@ export class Pool {
 
   #fitsReserve(bytes: number): boolean {
     const { bytes: taken, bytesMax } = this.#reserve;
-    if (bytes > FREE_SHARE * (bytesMax - taken)) return false;
-    return bytes <= Math.max(serviceLimits.answersBytesMin, FREE_SHARE * this.#meter.free);
+    if (bytes > FREE_FRACTION * (bytesMax - taken)) return false;
+    return bytes <= Math.max(serviceLimits.answersBytesMin, FREE_FRACTION * this.#meter.free);
   }
 }
 

@@ -14,7 +14,7 @@ interface Answer {
  * The answers of a connection until they are sent. The socket gets `limits.kafkaProgressBytes` at a time:
  * it reports only the end of a write, so a client that reads a large one slowly would seem not to read.
  */
-export class Outbox {
+export class AnswerOutbox {
   readonly #socket: Writable;
   readonly #onEmpty: () => void;
   /** Answers of which the socket does not have all bytes. */

@@ -130,7 +130,7 @@ test("a connection and the process have limits, and memory that is short is not 
     await settle(20);
     assert.ok(account.held <= limits.kafkaAheadBytesMax);
   }
-  const bytesMax = limits.kafkaAheadShare * room.meter.bytesMax;
+  const bytesMax = limits.kafkaAheadFraction * room.meter.bytesMax;
   assert.ok(room.aheadBytes > bytesMax / 2 && room.aheadBytes <= bytesMax);
   for (const { ahead } of connections) ahead.clear();
   assert.equal(room.meter.free, room.meter.bytesMax);

@@ -47,20 +47,20 @@ export class Room {
   #timer: NodeJS.Timeout | undefined;
 
   constructor(meter: Meter) {
-    const pool = (share: number): Pool =>
-      new Pool(Math.floor(share * meter.bytesMax), meter, () => this.#checkSoon());
+    const pool = (fraction: number): Pool =>
+      new Pool(Math.floor(fraction * meter.bytesMax), meter, () => this.#checkSoon());
     this.meter = meter;
-    this.requests = pool(limits.kafkaRequestsShare);
-    this.work = pool(limits.kafkaWorkShare);
-    this.answers = pool(limits.kafkaAnswersShare);
-    this.reads = pool(limits.kafkaReadsShare);
+    this.requests = pool(limits.kafkaRequestsFraction);
+    this.work = pool(limits.kafkaWorkFraction);
+    this.answers = pool(limits.kafkaAnswersFraction);
+    this.reads = pool(limits.kafkaReadsFraction);
   }
 
   /** Whether so many more bytes may be read ahead. */
   maySpare(bytes: number): boolean {
     const { bytesMax, free } = this.meter;
     if (this.#isCrowded || free - bytes < bytesMax / 2) return false;
-    return this.aheadBytes + bytes <= limits.kafkaAheadShare * bytesMax;
+    return this.aheadBytes + bytes <= limits.kafkaAheadFraction * bytesMax;
   }
 
   get #isCrowded(): boolean {

@@ -3,7 +3,7 @@ import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 /** The share of its timeout by which a request may time out late. */
-const LATE_SHARE = 1 / 16;
+const LATE_FRACTION = 1 / 16;
 
 /** The signal of the requests that time out together. */
 export class Timeout {
@@ -22,7 +22,7 @@ export class Timeout {
   tryToJoin(timeoutMs: number): boolean {
     if (this.signal.aborted) return false;
     const dueMs = performance.now() + timeoutMs;
-    const lateMs = Math.min(Math.floor(LATE_SHARE * timeoutMs), limits.kafkaTimeoutLateMsMax);
+    const lateMs = Math.min(Math.floor(LATE_FRACTION * timeoutMs), limits.kafkaTimeoutLateMsMax);
     if (this.#requests === 0) {
       this.#atMs = dueMs + lateMs;
       const delayMs = Math.min(timeoutMs + lateMs, baseLimits.timerMsMax);

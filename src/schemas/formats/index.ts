@@ -9,4 +9,4 @@ export type { Schema, SchemaType } from "./format.ts";
 export { namesSchema, type RecordPart } from "./payloads.ts";
 export { SchemaFormats } from "./schema-formats.ts";
 export type { FindSchema, InvalidRecord, Outcome } from "./schema-formats.ts";
-export type { Turn } from "./thread/threads.ts";
+export type { Requester } from "./thread/threads.ts";

@@ -17,7 +17,7 @@ import { Payloads, SCHEMA_HEADERS } from "./payloads.ts";
 import type { RecordPart, SchemaName } from "./payloads.ts";
 import type { LoadedName, ReadJob, ReadResult } from "./thread/jobs.ts";
 import { checkedBytes, partyOf, problemText, Threads } from "./thread/threads.ts";
-import type { Thread, Turn } from "./thread/threads.ts";
+import type { Thread, Requester } from "./thread/threads.ts";
 
 /**
  * The schema with an id or a GUID, or the one for records that name none. A text says why there is no
@@ -46,7 +46,7 @@ export interface Outcome extends InvalidRecord, SchemaName {
 /** A text says why there is no schema. With null, that is no problem. */
 type Found = Schema | string | null;
 
-interface Reading extends Turn {
+interface Reading extends Requester {
   readonly goal: ReadJob["goal"];
   readonly parts: readonly RecordPart[];
   readonly find: FindSchema;
@@ -69,23 +69,26 @@ export class SchemaFormats implements AsyncDisposable {
   }
 
   /** Both results are valid texts of the schema. Protobuf may be given as a descriptor in base64. */
-  async parse(schema: Schema, turn: Turn = {}): Promise<{ canonical: string; normalized: string }> {
+  async parse(
+    schema: Schema,
+    requester: Requester = {},
+  ): Promise<{ canonical: string; normalized: string }> {
     checkedBytes(schema);
-    const texts = await this.#threads.use(turn, (thread) => thread.run("parse", schema));
+    const texts = await this.#threads.use(requester, (thread) => thread.run("parse", schema));
     checkedBytes({ ...schema, text: texts.canonical });
     return texts;
   }
 
   /** The descriptor of a Protobuf schema, in base64. */
-  serialize(schema: Schema, turn: Turn = {}): Promise<string> {
-    return this.#threads.use(turn, (thread) => thread.run("serialize", schema));
+  serialize(schema: Schema, requester: Requester = {}): Promise<string> {
+    return this.#threads.use(requester, (thread) => thread.run("serialize", schema));
   }
 
   /** Why the reader cannot read the writer's records. Empty if it can. */
   async compare(
     reader: Schema,
     writer: Schema,
-    options: Turn & { readonly isLenient?: boolean | undefined } = {},
+    options: Requester & { readonly isLenient?: boolean | undefined } = {},
   ): Promise<string[]> {
     if (reader.type !== writer.type) return [`${writer.type} cannot be read as ${reader.type}`];
     const reasons = await this.#threads.use(options, async (thread) => {
@@ -100,19 +103,24 @@ export class SchemaFormats implements AsyncDisposable {
     batch: Uint8Array,
     parts: readonly RecordPart[],
     find: FindSchema,
-    turn: Turn = {},
+    requester: Requester = {},
   ): Promise<InvalidRecord | undefined> {
     const [codec, block] = [batchCodec(batch), batch.subarray(BATCH_OVERHEAD_BYTES)];
     const check = async (records?: Uint8Array): Promise<InvalidRecord | undefined> => {
-      const slices = this.#read(cursorIn(batch, records), { goal: "check", parts, find, ...turn });
+      const slices = this.#read(cursorIn(batch, records), {
+        goal: "check",
+        parts,
+        find,
+        ...requester,
+      });
       for await (const { outcomes } of slices)
         if (outcomes[0]) return invalidRecord(outcomes[0], 0, ` of record ${outcomes[0].position}`);
       return undefined;
     };
     if (codec === BATCH_CODEC.none) return check();
     const inflate = (): Promise<Uint8Array> =>
-      inflateWhole(block, baseLimits.largeBatchBytesMax, codec, turn.client);
-    return this.#inflated.run(() => inflate().then(check), partyOf(turn));
+      inflateWhole(block, baseLimits.largeBatchBytesMax, codec, requester.client);
+    return this.#inflated.run(() => inflate().then(check), partyOf(requester));
   }
 
   /** All invalid records, each once. They are separate appends, so messages have no position. */
@@ -120,7 +128,7 @@ export class SchemaFormats implements AsyncDisposable {
     records: readonly RecordInput[],
     parts: readonly RecordPart[],
     find: FindSchema,
-    turn: Turn = {},
+    requester: Requester = {},
   ): Promise<InvalidRecord[]> {
     const found: InvalidRecord[] = [];
     const builder = new BatchBuilder();
@@ -132,7 +140,7 @@ export class SchemaFormats implements AsyncDisposable {
         goal: "check",
         parts,
         find,
-        ...turn,
+        ...requester,
       })) {
         found.push(...outcomes.map((outcome) => invalidRecord(outcome, first)));
       }
@@ -141,8 +149,13 @@ export class SchemaFormats implements AsyncDisposable {
   }
 
   /** Decodes the next records of a cursor: at least one, and up to `count` if they fit into a turn. */
-  async decode(cursor: RecordCursor, count: number, find: FindSchema, turn: Turn): Promise<Slice> {
-    const reading: Reading = { goal: "decode", parts: ["key", "value"], find, count, ...turn };
+  async decode(
+    cursor: RecordCursor,
+    count: number,
+    find: FindSchema,
+    requester: Requester,
+  ): Promise<Slice> {
+    const reading: Reading = { goal: "decode", parts: ["key", "value"], find, count, ...requester };
     const outcomes: Outcome[] = [];
     for await (const slice of this.#read(cursor, reading)) {
       outcomes.push(...slice.outcomes);
@@ -178,9 +191,9 @@ export class SchemaFormats implements AsyncDisposable {
         );
         job.from = result.next;
         const outcomes = result.outcomes.map(([at, read]): Outcome => {
-          const place = { position: positions[at] as number, ...payloads.nameOf(at) };
-          if (typeof read === "string") return { json: read, field: "", message: "", ...place };
-          return { field: printable(read.field), message: problemText(read), ...place };
+          const where = { position: positions[at] as number, ...payloads.nameOf(at) };
+          if (typeof read === "string") return { json: read, field: "", message: "", ...where };
+          return { field: printable(read.field), message: problemText(read), ...where };
         });
         yield { end: positions[job.from] ?? end, outcomes };
       }

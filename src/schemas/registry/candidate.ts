@@ -9,7 +9,7 @@ import type { Call, GivenSchema } from "./request.ts";
 import { hashOf } from "./rows.ts";
 import type { SchemaContent, Version } from "./rows.ts";
 import { LATEST } from "./table.ts";
-import type { Table } from "./table.ts";
+import type { RegistryTable } from "./table.ts";
 
 export interface Candidate {
   readonly content: SchemaContent;
@@ -22,7 +22,7 @@ export interface Candidate {
 /** Throws unless the referenced versions exist, and the client may read them. */
 export function resolveReferences(
   call: Call,
-  table: Table,
+  table: RegistryTable,
   given: GivenSchema,
   withDeleted: boolean,
 ): SchemaContent["references"] {
@@ -38,7 +38,7 @@ export function resolveReferences(
 
 export async function candidateOf(
   call: Call,
-  table: Table,
+  table: RegistryTable,
   subject: string,
   given: GivenSchema,
 ): Promise<Candidate> {
@@ -68,7 +68,7 @@ export function isSame({ hash, plainHash }: Candidate, stored: { readonly hash: 
 }
 
 /** The versions with which the level of the subject compares a new one, the newest first. */
-export function versionsToCompare(table: Table, subject: string): Version[] {
+export function versionsToCompare(table: RegistryTable, subject: string): Version[] {
   const level = table.configOf(subject).compatibilityLevel;
   if (level === "NONE") return [];
   return table
@@ -80,7 +80,7 @@ export function versionsToCompare(table: Table, subject: string): Version[] {
 /** Why a schema cannot follow the first of the versions that it does not fit; empty if it fits all. */
 export async function incompatibilities(
   call: Call,
-  table: Table,
+  table: RegistryTable,
   subject: string,
   schema: Schema,
   versions: readonly Version[],

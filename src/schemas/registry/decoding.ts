@@ -12,7 +12,7 @@ import {
 } from "#base";
 import type { RecordCursor } from "#base";
 import { namesSchema } from "#schemas/formats";
-import type { FindSchema, Outcome, SchemaFormats, Turn } from "#schemas/formats";
+import type { FindSchema, Outcome, SchemaFormats, Requester } from "#schemas/formats";
 import type { PartitionReader } from "#server/service";
 import { cursorIn, inflateBatch, isUnreadable } from "#storage/compression";
 import * as baseLimits from "../../base/limits.ts";
@@ -22,7 +22,7 @@ import * as limits from "./limits.ts";
 const RECORD_BYTES = 256;
 
 /** A read in progress. */
-interface Read extends Turn {
+interface Read extends Requester {
   readonly find: FindSchema;
   readonly batches: Uint8Array[];
   offset: number;

@@ -4,7 +4,7 @@ import { flag, versionNumber } from "./request.ts";
 import type { Call } from "./request.ts";
 import type { Row, StubRow, SubjectRow, Version } from "./rows.ts";
 import { LATEST } from "./table.ts";
-import type { Table } from "./table.ts";
+import type { RegistryTable } from "./table.ts";
 
 const NOT_DELETED = "was not deleted first before being permanently deleted";
 const DELETED = "was soft deleted. Set permanent=true to delete permanently";
@@ -43,7 +43,7 @@ export function deleteVersion(call: Call, name: string, version: string): Promis
 }
 
 function rowsWithout(
-  table: Table,
+  table: RegistryTable,
   row: SubjectRow,
   deleted: readonly Version[],
   isPermanent: boolean,

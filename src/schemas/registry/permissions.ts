@@ -3,7 +3,7 @@ import { isTopicName, limits, ProglogError, validatedParts } from "#base";
 import type { TopicLookup } from "#base";
 import { OPERATIONS } from "#server/service";
 import type { CallAccess } from "#server/service";
-import type { Table } from "./table.ts";
+import type { RegistryTable } from "./table.ts";
 
 /** The operations for each need: the first for the subjects `T-key` and `T-value`, the second for all others. */
 const NEEDS = {
@@ -63,7 +63,7 @@ export class SubjectAccess {
     this.check(validatedParts(settings) === undefined ? "produce" : "administer", subject);
   }
 
-  allowsId(table: Table, id: number): boolean {
+  allowsId(table: RegistryTable, id: number): boolean {
     if (this.#access === undefined) return true;
     return table.subjectsById.of(id).some((subject) => this.allows("read", subject));
   }

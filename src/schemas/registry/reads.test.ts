@@ -3,10 +3,10 @@ import { test } from "node:test";
 import { limits } from "#base";
 import { SubjectAccess } from "./permissions.ts";
 import { listSubjects } from "./reads.ts";
-import { Table } from "./table.ts";
+import { RegistryTable } from "./table.ts";
 
 test("other calls run while the permissions for a long list are checked", async () => {
-  const table = new Table();
+  const table = new RegistryTable();
   const versions = [{ version: 1, id: 1 }];
   for (let at = 0; at < 1_000; at++) {
     table.apply({ row: { kind: "subject", name: `t${at}-value`, versions, owner: "" }, bytes: 1 });

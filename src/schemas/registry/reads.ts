@@ -6,7 +6,7 @@ import { flag, paged, versionNumber } from "./request.ts";
 import type { Call } from "./request.ts";
 import { keyOf } from "./rows.ts";
 import type { SchemaRow, Version } from "./rows.ts";
-import type { Table } from "./table.ts";
+import type { RegistryTable } from "./table.ts";
 
 export interface SchemaAnswer {
   readonly schema: string;
@@ -24,7 +24,7 @@ export function schemaAnswer({ guid, type, text, references, metadata }: SchemaR
   };
 }
 
-async function formatted(call: Call, table: Table, row: SchemaRow): Promise<SchemaAnswer> {
+async function formatted(call: Call, table: RegistryTable, row: SchemaRow): Promise<SchemaAnswer> {
   const answer = schemaAnswer(row);
   if (row.type !== "PROTOBUF" || call.query.get("format") !== "serialized") return answer;
   return { ...answer, schema: await call.formats.serialize(table.resolved(row), call) };
@@ -32,7 +32,7 @@ async function formatted(call: Call, table: Table, row: SchemaRow): Promise<Sche
 
 export async function versionAnswer(
   call: Call,
-  table: Table,
+  table: RegistryTable,
   subject: string,
   version: Version,
 ): Promise<SchemaAnswer> {
@@ -40,7 +40,7 @@ export async function versionAnswer(
 }
 
 /** The current table, for a client that may read the subject. */
-export async function tableFor(call: Call, subject: string | undefined): Promise<Table> {
+export async function tableFor(call: Call, subject: string | undefined): Promise<RegistryTable> {
   const table = await call.store.current(call.signal);
   call.access.check("read", subject);
   return table;
@@ -48,13 +48,13 @@ export async function tableFor(call: Call, subject: string | undefined): Promise
 
 export function readableSchemas(
   access: SubjectAccess,
-  table: Table,
+  table: RegistryTable,
   name: number | string,
 ): SchemaRow[] {
   return table.schemasNamed(name).filter(({ id }) => access.allowsId(table, id));
 }
 
-function requireSchema(call: Call, table: Table, name: number | string): SchemaRow {
+function requireSchema(call: Call, table: RegistryTable, name: number | string): SchemaRow {
   const [row] = readableSchemas(call.access, table, name);
   if (row !== undefined) return row;
   throw table.schemasNamed(name).length === 0 ? noSchema() : call.access.denialOf(name);
@@ -81,12 +81,12 @@ export async function usesOfId(call: Call, id: number): Promise<{ subject: strin
   return table.usesOf(id, flag(call, "deleted")).filter(({ subject }) => readable.has(subject));
 }
 
-function listedVersions(call: Call, table: Table, subject: string): readonly Version[] {
+function listedVersions(call: Call, table: RegistryTable, subject: string): readonly Version[] {
   if (!flag(call, "deletedOnly")) return table.versions(subject, flag(call, "deleted"));
   return table.versions(subject, true).filter(({ deleted }) => deleted);
 }
 
-function listedSubjects(call: Call, table: Table): Promise<readonly string[]> {
+function listedSubjects(call: Call, table: RegistryTable): Promise<readonly string[]> {
   // These two prefixes mean all contexts and the default one, which is the only one here.
   const prefix = (call.query.get("subjectPrefix") ?? "").replace(/^:[*.]:/, "");
   const names = [...table.subjects.keys()].filter(

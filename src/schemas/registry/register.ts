@@ -15,7 +15,7 @@ import type { Call, Fields } from "./request.ts";
 import { guidOf, POLICIES } from "./rows.ts";
 import type { Config, SchemaRow, Version } from "./rows.ts";
 import type { Decision } from "./store.ts";
-import type { Table } from "./table.ts";
+import type { RegistryTable } from "./table.ts";
 
 /** What a request states besides its schema. */
 interface Wanted {
@@ -36,9 +36,9 @@ export async function register(call: Call, subject: string): Promise<object> {
   call.access.check("produce", subject);
   const fields = fieldsOf(call);
   const [given, wanted] = [givenSchema(fields), wantedOf(subject, fields)];
-  const compared = (table: Table): Version[] =>
+  const compared = (table: RegistryTable): Version[] =>
     table.modeOf(subject) === "IMPORT" ? [] : versionsToCompare(table, subject);
-  const basisOf = (table: Table): string => {
+  const basisOf = (table: RegistryTable): string => {
     const mode = table.modeOf(subject);
     const references = resolveReferences(call, table, given, mode === "IMPORT");
     return JSON.stringify([
@@ -91,7 +91,12 @@ function incompatible(subject: string, reasons: readonly string[]): Error {
 }
 
 /** The decision has no rows if the subject has the schema already. */
-function decide(call: Call, table: Table, candidate: Candidate, wanted: Wanted): Decision<object> {
+function decide(
+  call: Call,
+  table: RegistryTable,
+  candidate: Candidate,
+  wanted: Wanted,
+): Decision<object> {
   const { subject, policy } = wanted;
   const isImport = table.modeOf(subject) === "IMPORT";
   // An import that is repeated finds the versions that it has deleted since.
@@ -128,7 +133,7 @@ function answerOf({ id, version }: Version, schema: SchemaRow): object {
   return { id, version, ...schemaAnswer(schema) };
 }
 
-function rowFor(table: Table, { hash, content }: Candidate, wanted: Wanted): SchemaRow {
+function rowFor(table: RegistryTable, { hash, content }: Candidate, wanted: Wanted): SchemaRow {
   const known = table.schemasNamed(hash).find(({ id }) => id === (wanted.id ?? id));
   if (known !== undefined) return known;
   if (wanted.id !== undefined) {
@@ -143,7 +148,11 @@ function rowFor(table: Table, { hash, content }: Candidate, wanted: Wanted): Sch
   return checkGuid(table, { kind: "schema", id, hash, guid: guidOf(hash), ...content });
 }
 
-function importedRow(table: Table, candidate: Candidate, { subject, id, guid }: Wanted): SchemaRow {
+function importedRow(
+  table: RegistryTable,
+  candidate: Candidate,
+  { subject, id, guid }: Wanted,
+): SchemaRow {
   if (id === undefined) {
     throw refusal(
       "notPermitted",
@@ -164,12 +173,12 @@ function importedRow(table: Table, candidate: Candidate, { subject, id, guid }: 
   throw refusal("otherId", `The schema ${id} has the GUID ${former.guid}, not ${guid}`);
 }
 
-function checkGuid(table: Table, row: SchemaRow): SchemaRow {
+function checkGuid(table: RegistryTable, row: SchemaRow): SchemaRow {
   if (table.schemasNamed(row.guid).every(({ hash }) => hash === row.hash)) return row;
   throw refusal("otherId", `The GUID ${row.guid} belongs to another schema`);
 }
 
-function versionFor(table: Table, wanted: Wanted, isImport: boolean): number {
+function versionFor(table: RegistryTable, wanted: Wanted, isImport: boolean): number {
   const { name, versions } = table.subject(wanted.subject);
   const next = (versions.at(-1)?.version ?? 0) + 1;
   const { version = next } = wanted;

@@ -10,7 +10,7 @@ import { SubjectAccess } from "./permissions.ts";
 import { readableSchemas } from "./reads.ts";
 import type { Call } from "./request.ts";
 import { dispatch } from "./routes.ts";
-import { Store } from "./store.ts";
+import { RegistryStore } from "./store.ts";
 import type { StoreDeps } from "./store.ts";
 import { Validator } from "./validator.ts";
 import type { ValidatorDeps } from "./validator.ts";
@@ -20,12 +20,12 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
   readonly #formats: SchemaFormats;
   readonly validator: RecordValidator;
   readonly #topics: Topics;
-  readonly #store: Store;
+  readonly #store: RegistryStore;
   readonly #decoding: Decoding;
 
   constructor(deps: StoreDeps & ValidatorDeps) {
     this.#topics = deps.topics;
-    this.#store = new Store(deps);
+    this.#store = new RegistryStore(deps);
     this.#formats = new SchemaFormats(deps.observer);
     this.#decoding = new Decoding(this.#formats);
     this.validator = new Validator(deps, this.#store, this.#formats);

@@ -4,12 +4,12 @@ import { invalidSchema, refusal } from "./errors.ts";
 import * as limits from "./limits.ts";
 import type { SubjectAccess } from "./permissions.ts";
 import type { Reference } from "./rows.ts";
-import type { Store, Writer } from "./store.ts";
+import type { RegistryStore, Writer } from "./store.ts";
 import { LATEST } from "./table.ts";
 
 /** One request, with what its handler needs. */
 export interface Call extends Writer {
-  readonly store: Store;
+  readonly store: RegistryStore;
   readonly formats: SchemaFormats;
   readonly access: SubjectAccess;
   readonly query: URLSearchParams;

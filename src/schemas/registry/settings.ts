@@ -6,7 +6,7 @@ import { checkSubjectName, choice, fieldsOf, flag, refuseUnsupported } from "./r
 import type { Call, Fields } from "./request.ts";
 import { LEVELS, MODES, POLICIES } from "./rows.ts";
 import type { Config, GlobalRow, Row, Settings, SubjectRow } from "./rows.ts";
-import type { Table } from "./table.ts";
+import type { RegistryTable } from "./table.ts";
 
 const UNSUPPORTED = [
   "alias",
@@ -17,13 +17,13 @@ const UNSUPPORTED = [
   "overrideRuleSet",
 ];
 
-function rowOf(table: Table, subject: string | undefined): GlobalRow | SubjectRow {
+function rowOf(table: RegistryTable, subject: string | undefined): GlobalRow | SubjectRow {
   return subject === undefined ? table.global : table.subject(subject);
 }
 
 /** The row with another value of a setting; none if it has that value. */
 function rowsWith<Name extends keyof Settings>(
-  table: Table,
+  table: RegistryTable,
   subject: string | undefined,
   name: Name,
   value: Settings[Name],
@@ -33,7 +33,11 @@ function rowsWith<Name extends keyof Settings>(
   return isDeepStrictEqual(row[name], value) ? [] : [{ ...row, [name]: value }];
 }
 
-function lacks(table: Table, subject: string | undefined, name: keyof Settings): subject is string {
+function lacks(
+  table: RegistryTable,
+  subject: string | undefined,
+  name: keyof Settings,
+): subject is string {
   return subject !== undefined && table.subject(subject)[name] === undefined;
 }
 

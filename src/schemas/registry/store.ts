@@ -19,7 +19,7 @@ import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { decodeRow, keyOf, recordOf } from "./rows.ts";
 import type { Row } from "./rows.ts";
-import { Table } from "./table.ts";
+import { RegistryTable } from "./table.ts";
 import type { SizedRow } from "./table.ts";
 
 export interface StoreDeps {
@@ -44,12 +44,12 @@ export interface Decision<Answer> {
 const PARTITION = { topic: SCHEMAS_TOPIC, partition: 0 };
 
 /** Keeps the table up to date with its topic, and appends changes. */
-export class Store {
+export class RegistryStore {
   readonly #deps: StoreDeps;
   /** One change at a time, because concurrent ones would expect the same offset. */
-  readonly #turn = new Semaphore(1);
+  readonly #writeLock = new Semaphore(1);
   readonly #closed = new AbortController();
-  #table = new Table();
+  #table = new RegistryTable();
   #reading: Promise<void> | undefined;
 
   constructor(deps: StoreDeps) {
@@ -57,13 +57,13 @@ export class Store {
   }
 
   /** The table with all that this server knows to be committed. It can change at each later `await`. */
-  async local(): Promise<Table> {
+  async local(): Promise<RegistryTable> {
     // A scan that began before this call can miss later rows, or be of a topic that was deleted since.
     if (this.#reading !== undefined) await this.#reading;
     const { topics } = this.#deps;
     const log = isInternalName(SCHEMAS_TOPIC, topics) ? topics.partition(PARTITION) : undefined;
     if (this.#reading === undefined) {
-      if (this.#table.topicId !== log?.topicId) this.#table = new Table(log?.topicId);
+      if (this.#table.topicId !== log?.topicId) this.#table = new RegistryTable(log?.topicId);
       if (log === undefined || this.#table.nextOffset >= log.highWatermark) return this.#table;
       this.#reading = this.#read(log, this.#table).finally(() => (this.#reading = undefined));
     }
@@ -72,18 +72,21 @@ export class Store {
   }
 
   /** The table with all changes that any server has acknowledged. */
-  async current(signal?: AbortSignal): Promise<Table> {
+  async current(signal?: AbortSignal): Promise<RegistryTable> {
     await this.#deps.topics.readBarrier(signal);
     return this.local();
   }
 
   /** Commits the rows of a decision. `decide` is called again if another server has written meanwhile. */
-  change<Answer>(writer: Writer, decide: (table: Table) => Decision<Answer>): Promise<Answer> {
+  change<Answer>(
+    writer: Writer,
+    decide: (table: RegistryTable) => Decision<Answer>,
+  ): Promise<Answer> {
     const { client, signal } = writer;
-    if (!this.#turn.mayWait(client, limits.waitingChangesMax)) {
+    if (!this.#writeLock.mayWait(client, limits.waitingChangesMax)) {
       throw this.#full("schema_changes", "too many changes of schemas wait: retry later", client);
     }
-    return this.#turn.run(async () => {
+    return this.#writeLock.run(async () => {
       for (let attempt = 0; attempt < limits.attemptsMax; attempt++) {
         throwIfAborted(signal);
         const table = await this.current(signal);
@@ -99,7 +102,7 @@ export class Store {
   }
 
   /** Applies the rows together at the end: a part of a compacted topic is no state that ever existed. */
-  async #read(log: PartitionReader, table: Table): Promise<void> {
+  async #read(log: PartitionReader, table: RegistryTable): Promise<void> {
     const latest = new Map<string, SizedRow>();
     const onBatch = (batch: Uint8Array, from: number): void => {
       for (const record of decodeBatch(batch)) {
@@ -114,7 +117,11 @@ export class Store {
   }
 
   /** Resolves with false if the table was outdated. */
-  async #append(table: Table, rows: readonly Row[], { client, title }: Writer): Promise<boolean> {
+  async #append(
+    table: RegistryTable,
+    rows: readonly Row[],
+    { client, title }: Writer,
+  ): Promise<boolean> {
     const { topics, observer, levelRefusal } = this.#deps;
     if (!isInternalName(SCHEMAS_TOPIC, topics)) {
       const message = `The registry needs the name of your topic ${SCHEMAS_TOPIC}: copy its records to another topic, and delete it`;
@@ -134,7 +141,7 @@ export class Store {
     return true;
   }
 
-  #recordsOf(table: Table, rows: readonly Row[], client: string): RecordInput[] {
+  #recordsOf(table: RegistryTable, rows: readonly Row[], client: string): RecordInput[] {
     let grownBytes = 0;
     const records = rows.map((row) => {
       const former = table.rows.get(keyOf(row));
@@ -161,7 +168,7 @@ export class Store {
   }
 }
 
-function addsSchema(row: Row, table: Table): boolean {
+function addsSchema(row: Row, table: RegistryTable): boolean {
   if (row.kind !== "subject") return row.kind === "schema";
   return row.versions.length > table.subject(row.name).versions.length;
 }

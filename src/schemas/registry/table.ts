@@ -38,7 +38,7 @@ class Index<Key, Value> {
 }
 
 /** The rows of the registry up to an offset of its topic, with their indexes. */
-export class Table {
+export class RegistryTable {
   /** Undefined while the topic does not exist. */
   readonly topicId: number | undefined;
   nextOffset = 0;

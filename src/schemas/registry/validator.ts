@@ -2,8 +2,8 @@ import { ProglogError, validatedParts } from "#base";
 import type { RecordInput, RecordValidator, TopicSettings } from "#base";
 import type { FindSchema, InvalidRecord, RecordPart, SchemaFormats } from "#schemas/formats";
 import type { Topics } from "#server/service";
-import type { Store } from "./store.ts";
-import type { Table } from "./table.ts";
+import type { RegistryStore } from "./store.ts";
+import type { RegistryTable } from "./table.ts";
 
 export interface ValidatorDeps {
   readonly topics: Topics;
@@ -16,10 +16,10 @@ type Check = (parts: readonly RecordPart[], find: FindSchema) => Promise<readonl
 /** Checks the records of a topic `T` against the versions of the subjects `T-key` and `T-value`. */
 export class Validator implements RecordValidator {
   readonly #deps: ValidatorDeps;
-  readonly #store: Store;
+  readonly #store: RegistryStore;
   readonly #formats: SchemaFormats;
 
-  constructor(deps: ValidatorDeps, store: Store, formats: SchemaFormats) {
+  constructor(deps: ValidatorDeps, store: RegistryStore, formats: SchemaFormats) {
     this.#deps = deps;
     this.#store = store;
     this.#formats = formats;
@@ -61,7 +61,7 @@ export class Validator implements RecordValidator {
   }
 }
 
-function finderIn(table: Table, topic: string): FindSchema {
+function finderIn(table: RegistryTable, topic: string): FindSchema {
   return (part, name) => {
     const subject = `${topic}-${part}`;
     const isNamed = (id: number): boolean =>

@@ -28,7 +28,7 @@ export interface SaslExchange {
   isCurrent(): boolean;
 }
 
-type InTurn = <T>(work: () => Promise<T>, name: string) => Promise<T>;
+type InSlot = <T>(work: () => Promise<T>, name: string) => Promise<T>;
 
 const NONCE_BYTES = 18;
 const PLAIN_MECHANISM = "SCRAM-SHA-256";
@@ -37,7 +37,7 @@ const PLAIN_MECHANISM = "SCRAM-SHA-256";
 export class Passwords {
   readonly #users: Current<Users>;
   /** PBKDF2 shares Node's thread pool with the files of the log. */
-  readonly #turns = new Semaphore(limits.passwordChecksMax);
+  readonly #slots = new Semaphore(limits.passwordChecksMax);
   readonly #observer: Observer;
 
   constructor(users: Current<Users>, observer: Observer = silentObserver) {
@@ -62,21 +62,21 @@ export class Passwords {
   /** `mechanism` must be one of `mechanisms`. */
   begin(mechanism: string): SaslExchange {
     return mechanism === "PLAIN"
-      ? new PlainLogin(this.#users, (work, name) => this.#inTurn(work, name))
+      ? new PlainLogin(this.#users, (work, name) => this.#inSlot(work, name))
       : new ScramLogin(this.#users, mechanism as ScramMechanism);
   }
 
   /** Turns go by the claimed name, so that a client that logs in again and again keeps out only its own user. */
-  async #inTurn<T>(work: () => Promise<T>, name: string): Promise<T> {
-    if (!this.#turns.mayWait(name, limits.passwordChecksWaitingMax)) {
+  async #inSlot<T>(work: () => Promise<T>, name: string): Promise<T> {
+    if (!this.#slots.mayWait(name, limits.passwordChecksWaitingMax)) {
       reportLimit(this.#observer, "password_checks", this.#users.value.find(name)?.name);
       throw new ProglogError("UNAVAILABLE", "too many passwords are being checked");
     }
-    return this.#turns.run(work, name);
+    return this.#slots.run(work, name);
   }
 }
 
-abstract class Login implements SaslExchange {
+abstract class SaslLogin implements SaslExchange {
   protected readonly users: Current<Users>;
   protected user: User | undefined;
   claimed = "";
@@ -110,7 +110,7 @@ abstract class Login implements SaslExchange {
   }
 }
 
-class ScramLogin extends Login {
+class ScramLogin extends SaslLogin {
   readonly #mechanism: ScramMechanism;
   #exchange: ScramExchange | undefined;
 
@@ -138,12 +138,12 @@ class ScramLogin extends Login {
 }
 
 /** RFC 4616. */
-class PlainLogin extends Login {
-  readonly #inTurn: InTurn;
+class PlainLogin extends SaslLogin {
+  readonly #inSlot: InSlot;
 
-  constructor(users: Current<Users>, inTurn: InTurn) {
+  constructor(users: Current<Users>, inSlot: InSlot) {
     super(users);
-    this.#inTurn = inTurn;
+    this.#inSlot = inSlot;
   }
 
   async next(message: Uint8Array): Promise<SaslStep> {
@@ -156,7 +156,7 @@ class PlainLogin extends Login {
     this.claimed = name;
     if (identity !== "" && identity !== name) throw refused("a client cannot act as another user");
     const keys = this.findKeys(PLAIN_MECHANISM);
-    const salted = await this.#inTurn(() => saltedPassword(PLAIN_MECHANISM, password, keys), name);
+    const salted = await this.#inSlot(() => saltedPassword(PLAIN_MECHANISM, password, keys), name);
     const { storedKey } = keysOfSalted(SCRAM_HASHES[PLAIN_MECHANISM], salted);
     return this.accept(timingSafeEqual(storedKey, keys.storedKey), "");
   }

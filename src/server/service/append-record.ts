@@ -71,7 +71,7 @@ interface Run {
   readonly to: AppendTarget;
   readonly records: RecordInput[];
   /** The positions of the records among all appends. */
-  readonly places: number[];
+  readonly positions: number[];
   bytes: number;
 }
 
@@ -90,21 +90,26 @@ export async function appendRecords(
   const runs = new Map<string, Run>();
   let run: Run | undefined;
 
-  const proposeAlone = async (append: RecordAppend, place: number): Promise<void> => {
+  const proposeAlone = async (append: RecordAppend, position: number): Promise<void> => {
     const { record, to, expectedOffset, stamp } = append;
     try {
-      outcomes[place] = await appendRecord(topics, record, { to, expectedOffset, stamp, origin });
+      outcomes[position] = await appendRecord(topics, record, {
+        to,
+        expectedOffset,
+        stamp,
+        origin,
+      });
     } catch (caught) {
-      outcomes[place] = failureOf(caught);
+      outcomes[position] = failureOf(caught);
     }
   };
-  const proposeRun = async ({ to, records, places }: Run): Promise<void> => {
+  const proposeRun = async ({ to, records, positions }: Run): Promise<void> => {
     try {
       const ofRun = await topics.appendEach(records, { to, origin });
-      places.forEach((place, at) => (outcomes[place] = ofRun[at] as AppendOutcome));
+      positions.forEach((position, at) => (outcomes[position] = ofRun[at] as AppendOutcome));
     } catch (caught) {
       const error = failureOf(caught);
-      for (const place of places) outcomes[place] = error;
+      for (const position of positions) outcomes[position] = error;
     }
   };
   const proposeRuns = (): void => {
@@ -113,9 +118,9 @@ export async function appendRecords(
     run = undefined;
   };
 
-  appends.forEach((append, place) => {
+  appends.forEach((append, position) => {
     if (append instanceof ProglogError) {
-      outcomes[place] = append;
+      outcomes[position] = append;
       return;
     }
     const { record, to, expectedOffset, stamp } = append;
@@ -124,7 +129,7 @@ export async function appendRecords(
     const isSmall = bytes <= limits.recordRunBytesMax && !hasManyHeaders(record);
     if (!isSmall || expectedOffset !== undefined || stamp !== undefined) {
       proposeRuns();
-      proposed.push(proposeAlone(append, place));
+      proposed.push(proposeAlone(append, position));
       return;
     }
     if (run?.to.topic !== to.topic || run.to.partition !== to.partition) run = runs.get(keyOf(to));
@@ -135,11 +140,11 @@ export async function appendRecords(
         run.bytes + bytes > limits.recordRunBytesMax);
     if (isOver) proposeRuns();
     if (run === undefined) {
-      run = { to, records: [], places: [], bytes: 0 };
+      run = { to, records: [], positions: [], bytes: 0 };
       runs.set(keyOf(to), run);
     }
     run.records.push(record);
-    run.places.push(place);
+    run.positions.push(position);
     run.bytes += bytes;
   });
   proposeRuns();

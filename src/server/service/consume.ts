@@ -39,20 +39,20 @@ export function checkOffsets(log: PartitionReader, request: ConsumeRequest): Rea
 
 type Encode<T> = (cursor: RecordCursor, term: number) => T;
 /** Runs the function when there is room for its answer. */
-type Turn<T> = (make: () => Promise<T | undefined>) => Promise<T | undefined>;
+type InSlot<T> = (make: () => Promise<T | undefined>) => Promise<T | undefined>;
 
 /** The call that reads a single record. */
 export interface RecordReader<T> {
   /** Default: a client without a name. */
   readonly subject?: string | undefined;
   readonly span?: Span | undefined;
-  readonly turn?: Turn<T> | undefined;
+  readonly inSlot?: InSlot<T> | undefined;
 }
 
 /**
  * Reads and encodes the first record at or after an offset. Throws `OFFSET_OUT_OF_RANGE`: below the
  * lowest offset at once; at or above the high watermark only after a read barrier, because this server
- * may be behind. Waits while an open transaction holds the record back. `turn` limits only the read
+ * may be behind. Waits while an open transaction holds the record back. `inSlot` limits only the read
  * itself, so that calls that wait for a record do not block others.
  */
 export async function readRecord<T>(
@@ -62,7 +62,7 @@ export async function readRecord<T>(
   encode: Encode<T>,
   reader: RecordReader<T> = {},
 ): Promise<T> {
-  const { subject, turn = (make) => make() } = reader;
+  const { subject, inSlot = (make) => make() } = reader;
   const { log } = tails;
   if (offset >= log.highWatermark) await tails.all.topics.readBarrier(signal());
   const end = log.highWatermark;
@@ -72,7 +72,7 @@ export async function readRecord<T>(
       await tails.waitFor(at.offset, signal(), subject, "stableOffset");
     const { stableOffset } = log;
     try {
-      const record = await turn(() => readStable(tails, at, signal, encode, reader));
+      const record = await inSlot(() => readStable(tails, at, signal, encode, reader));
       if (record !== undefined) return record;
       at.offset = stableOffset;
     } catch (error) {

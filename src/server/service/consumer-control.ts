@@ -63,12 +63,12 @@ export interface ConsumerReset extends ConsumerKey {
 }
 
 /** The first record of a lane. The topic of a redriven one is `deadTopic`. */
-export interface LanePlace extends TopicPartition {
+export interface LanePosition extends TopicPartition {
   readonly offset: number;
 }
 
 export interface ConsumerChange extends ConsumerKey, Omit<ChangeGroupRequest, "topic" | "retry"> {
-  readonly retry?: LanePlace | undefined;
+  readonly retry?: LanePosition | undefined;
 }
 
 /**
@@ -90,7 +90,7 @@ export interface ConsumerTable {
   /** Lets the group handle its dead letters, up to their present end. Resolves with their number. */
   redrive(key: ConsumerKey): Promise<number>;
   /** Makes the first record of a lane a dead letter now. */
-  skip(key: ConsumerKey, lane: LanePlace): Promise<void>;
+  skip(key: ConsumerKey, lane: LanePosition): Promise<void>;
   /** Raises the log to `CONTROLS_LEVEL` first, and rejects if a server does not support that. */
   change(request: ConsumerChange): Promise<ChangeGroupResponse>;
 }

@@ -37,7 +37,7 @@ export type {
   ConsumerReset,
   ConsumerSummary,
   ConsumerTable,
-  LanePlace,
+  LanePosition,
   WorkCaller,
   WorkControl,
 } from "./consumer-control.ts";
@@ -50,9 +50,9 @@ export {
   scanTopic,
   StateGrowth,
 } from "./leader-state.ts";
-export { Linked, LinkedTurns } from "./linked-list.ts";
+export { Linked, LinkedRoundRobin } from "./linked-list.ts";
 export { describeTopic, listTopics } from "./list-topics.ts";
-export { AnswerPlace, AnswerRoom } from "./memory/answer-room.ts";
+export { AnswerSlot, AnswerSlots } from "./memory/answer-slots.ts";
 export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";
 export { callMethod, type ClusterControl, type Handlers, type MethodHost } from "./methods.ts";
 export { compileNamePattern, type NamePattern } from "./name-pattern.ts";
@@ -62,7 +62,7 @@ export { searchRecords } from "./search/search.ts";
 export { BATCHES, type RecordFormat, type TailFormat } from "./tails/page.ts";
 export type { TailOptions, TailSink, TailStream } from "./tails/stream.ts";
 export { type PartitionTails, Tails } from "./tails/tails.ts";
-export { type TopicSink, TopicStream, type TopicStreamOptions } from "./tails/topic-stream.ts";
+export { type TopicSink, WholeTopicStream, type TopicStreamOptions } from "./tails/topic-stream.ts";
 export {
   type Access,
   findPartition,

@@ -28,15 +28,15 @@ export const callsMax = 200_000;
  * The share of the heap for the objects and headers of calls; above it, new ones are refused. They
  * need about as much memory outside the heap.
  */
-export const callsHeapShare = 0.4;
+export const callsHeapFraction = 0.4;
 /**
  * The additional memory for calls of all connections: requests and unsent answers. Limited in
  * bytes, and as a share of the process's memory and of its heap, because the log needs as much
  * again, and so does uncollected garbage.
  */
 export const callersBytesMax: number = 1024 * MiB;
-export const callersMemoryShare = 0.25;
-export const callersHeapShare = 0.375;
+export const callersMemoryFraction = 0.25;
+export const callersHeapFraction = 0.375;
 /** A connection with less unread data receives answers even above the memory limit. */
 export const answersBytesMin: number = 64 * KiB;
 /** Such answers per check. A client may read one stream only after data of another. */
@@ -56,15 +56,15 @@ export const drainTimeoutMs = 10_000;
 /** Large batches of maximum size that a server holds for its readers. */
 export const largeBatchesMax = 2;
 /** The share of the memory for callers that one large batch, or one large record, waits for. */
-export const largeBatchMeterShare: number = 1 / 3;
+export const largeBatchMeterFraction: number = 1 / 3;
 /** `heldEntries` take at most this share of the meter, so that a small server can still serve their readers. */
-export const heldEntriesMeterShare: number = 1 / 2;
+export const heldEntriesMeterFraction: number = 1 / 2;
 /**
  * While others wait, a large batch stays in memory for this time, or for this multiple of the time
  * of its decompression, which limits the share of repeated work.
  */
-export const largeBatchTurnMs = 1_000;
-export const largeBatchTurnPerLoad = 16;
+export const largeBatchStayMs = 1_000;
+export const largeBatchStayPerLoad = 16;
 /** A large batch that is not read leaves the memory after this time in any case. */
 export const largeBatchIdleMs = 5_000;
 /** The interval at which waiting readers of large batches check the free memory. */

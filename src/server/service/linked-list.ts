@@ -75,7 +75,7 @@ export class LinkedList<T extends Linked> extends Linked {
 }
 
 /** The same queue, in which subjects take turns. */
-export class LinkedTurns<T extends Linked> {
+export class LinkedRoundRobin<T extends Linked> {
   /** One list for each subject. Members leave at any time, so it can be empty. */
   readonly #lists = new Turns<LinkedList<T>>();
 

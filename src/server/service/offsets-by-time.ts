@@ -24,7 +24,7 @@ import { cursorIn, inflateBatch, inflateSmallBatch, isUnreadable } from "#storag
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { processMeter } from "./memory/meter.ts";
-import { SearchTurns } from "./search/search-turns.ts";
+import { SearchSlots } from "./search/search-slots.ts";
 import { SpanBudget } from "./timestamp-index.ts";
 import type { TimestampIndex } from "./timestamp-index.ts";
 import type { PartitionReader } from "./topics.ts";
@@ -55,8 +55,8 @@ const SEARCH_MEMORY_BYTES = baseLimits.batchBytesMax + baseLimits.smallInflatedB
 
 // All servers of a process share these, as they share the meter.
 const budget = new SpanBudget();
-const turns = new SearchTurns(limits.timeSearchesWaitingPerSubjectMax);
-const largeTurns = new Semaphore(1);
+const slots = new SearchSlots(limits.timeSearchesWaitingPerSubjectMax);
+const largeLock = new Semaphore(1);
 /** A topic that is created again has other readers, and so other indexes. */
 const indexes: Record<Isolation, WeakMap<PartitionReader, TimestampIndex>> = {
   committed: new WeakMap(),
@@ -109,8 +109,8 @@ async function firstBefore(
     next = indexOf(log, search).candidate(Math.max(next, log.lowestOffset), timestampMs);
     return next < end;
   };
-  const stepInTurn = (): Promise<TimedOffset | undefined> =>
-    turns.run(
+  const stepInSlot = (): Promise<TimedOffset | undefined> =>
+    slots.run(
       search.subject,
       async () => {
         // Other searches may have read these records during the wait.
@@ -128,7 +128,7 @@ async function firstBefore(
       search.observer,
     );
   while (mustRead()) {
-    const found = await withFetches(stepInTurn, search.subject, search.signal);
+    const found = await withFetches(stepInSlot, search.subject, search.signal);
     if (found !== undefined) return found;
   }
   return undefined;
@@ -210,7 +210,7 @@ class Step {
     try {
       const small = await inflateSmallBatch(batch, search.subject);
       if (small !== undefined) await this.#visit(batch, small.records);
-      else await largeTurns.run(() => this.#visitLarge(batch, search), search.subject);
+      else await largeLock.run(() => this.#visitLarge(batch, search), search.subject);
     } catch (error) {
       if (!isUnreadable(error)) throw error;
       this.bytes += limits.timeStepInflatedBytesMax;

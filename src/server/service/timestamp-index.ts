@@ -28,14 +28,15 @@ export class TimestampIndex {
   /** Forgets deleted offsets. */
   startAt(lowestOffset: number): void {
     if (lowestOffset === this.#from) return;
-    this.#spans = lowestOffset < this.#from ? [] : this.#spans.slice(this.#placeOf(lowestOffset));
+    this.#spans =
+      lowestOffset < this.#from ? [] : this.#spans.slice(this.#positionOf(lowestOffset));
     this.#from = lowestOffset;
   }
 
   /** The first offset from `offset` on that may have this timestamp or a later one. */
   candidate(offset: number, timestampMs: number): number {
     let next = offset;
-    for (let at = this.#placeOf(offset); at < this.#spans.length; at++) {
+    for (let at = this.#positionOf(offset); at < this.#spans.length; at++) {
       const { to, newestMs } = this.#spans[at] as Span;
       if (newestMs >= timestampMs) break;
       next = to;
@@ -58,7 +59,7 @@ export class TimestampIndex {
   note(from: number, read: Span): void {
     const spans = this.#spans;
     if (read.to <= this.#from || from > (spans.at(-1)?.to ?? this.#from)) return;
-    const [first, last] = [this.#placeOf(from), this.#placeOf(read.to)];
+    const [first, last] = [this.#positionOf(from), this.#positionOf(read.to)];
     const [cut, rest] = [spans[first], spans[last]];
     // The previous span is included, so that the short reads at the end of a partition are joined.
     const start = Math.max(0, first - 1);
@@ -84,7 +85,7 @@ export class TimestampIndex {
   }
 
   /** The place of the span with an offset, or the number of spans. */
-  #placeOf(offset: number): number {
+  #positionOf(offset: number): number {
     return firstIndexWhere(this.#spans.length, (at) => (this.#spans[at] as Span).to > offset);
   }
 }

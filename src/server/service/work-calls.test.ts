@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { ProglogError, silentObserver } from "#base";
 import type { Observer, WorkRequest, WorkResponse } from "#base";
 import * as limits from "./limits.ts";
-import { AnswerRoom } from "./memory/answer-room.ts";
+import { AnswerSlots } from "./memory/answer-slots.ts";
 import { Holding, Meter } from "./memory/meter.ts";
 import { WorkCalls } from "./work-calls.ts";
 import type { WorkCall } from "./work-calls.ts";
@@ -30,7 +30,13 @@ function leased(bytes: number): WorkResponse {
 
 function callOf(signal: AbortSignal = new AbortController().signal): WorkCall<WorkResponse> {
   const encode = (response: WorkResponse): WorkResponse => response;
-  return { access: undefined, signal: () => signal, holding: undefined, room: undefined, encode };
+  return {
+    access: undefined,
+    signal: () => signal,
+    holding: undefined,
+    room: undefined,
+    encode,
+  };
 }
 
 const schedule = (): never => assert.fail();
@@ -98,7 +104,7 @@ test("polls that are all answered at once stay within the memory, and no connect
       holding.holdAnswer(MiB);
       return "answered";
     };
-    const call = { ...callOf(), holding, room: new AnswerRoom(account), encode };
+    const call = { ...callOf(), holding, room: new AnswerSlots(account), encode };
     return calls.answer(POLL, call).catch((error: unknown) => ProglogError.from(error).code);
   };
   const outcomes = await Promise.all(Array.from({ length: 100 }, poll));

@@ -26,7 +26,7 @@ import type { WorkControl } from "./consumer-control.ts";
 import { failureOf } from "./failures.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
-import type { AnswerRoom } from "./memory/answer-room.ts";
+import type { AnswerSlots } from "./memory/answer-slots.ts";
 import { processMeter } from "./memory/meter.ts";
 import type { Holding, Meter } from "./memory/meter.ts";
 import type { Tails } from "./tails/tails.ts";
@@ -49,7 +49,7 @@ export interface WorkCall<T> {
   /** Aborted when the client has left. */
   readonly signal: () => AbortSignal;
   readonly holding: Pick<Holding, "hold"> | undefined;
-  readonly room: AnswerRoom | undefined;
+  readonly room: AnswerSlots | undefined;
   /** Encodes the answer, and counts it as held. */
   readonly encode: (response: WorkResponse) => T;
 }

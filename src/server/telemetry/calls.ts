@@ -33,7 +33,7 @@ interface KindState {
 const GOOD: ReadonlySet<string> = new Set(["OK", "CANCELLED", "499"]);
 
 /** Counts, times, logs and traces every call. */
-export class Calls {
+export class CallTelemetry {
   readonly options: CallsOptions;
   readonly #kinds = new Map<CallKind, KindState>();
 

@@ -4,7 +4,7 @@ import type { Resource } from "@opentelemetry/resources";
 import type { SpanExporter } from "@opentelemetry/sdk-trace";
 import { systemClock } from "#base";
 import type { CallObserver, Clock, Labels, LogLevel, Observer, Span } from "#base";
-import { Calls } from "./calls.ts";
+import { CallTelemetry } from "./calls.ts";
 import type { AccessLog } from "./calls.ts";
 import { DebugFiles } from "./debug-files.ts";
 import type { LineSink } from "./line-writer.ts";
@@ -68,7 +68,7 @@ export function startTelemetry(options: TelemetryOptions): Telemetry {
   const isExported = options.measures || options.debugDirectory !== "";
   const exported = isExported ? startExport(options, registry, log) : undefined;
   const tracing = exported?.tracing;
-  const calls = new Calls({ registry, logger, accessLog, tracing, clock });
+  const calls = new CallTelemetry({ registry, logger, accessLog, tracing, clock });
   const { count, gauge, measure, read } = registry;
   return {
     observer: { log, count, gauge, measure, begin: (kind, facts) => calls.begin(kind, facts) },

@@ -9,7 +9,7 @@ import { decodeLz4 } from "./lz4.ts";
 import { decodeSnappy } from "./snappy.ts";
 
 /** The limit applies to the whole process, because its thread pool does the work. */
-const turns: Semaphore = new Semaphore(limits.inflationsMax);
+const slots: Semaphore = new Semaphore(limits.inflationsMax);
 
 /** For gzip up to these sizes, the detour through the thread pool takes longer than the work. */
 const SHORT_BLOCK_BYTES_MAX = 4 * 1024;
@@ -52,7 +52,7 @@ export async function inflateInPieces(
   block: Uint8Array,
   { bytesMax, take, codec = BATCH_CODEC.gzip, subject }: InflateInPiecesOptions,
 ): Promise<void> {
-  await turns.run(async () => {
+  await slots.run(async () => {
     if (codec === BATCH_CODEC.gzip) return gunzipInPool(block, bytesMax, take);
     const whole = await decode(block, bytesMax, codec, subject);
     for (let at = 0; at < whole.length; at += limits.inflatedPieceBytes) {
@@ -78,7 +78,7 @@ export async function inflateWhole(
       // The claimed size may be wrong. If the block is invalid, the error is thrown again.
     }
   }
-  return turns.run(() => decode(block, bytesMax, codec, subject), subject);
+  return slots.run(() => decode(block, bytesMax, codec, subject), subject);
 }
 
 async function decode(

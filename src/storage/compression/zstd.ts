@@ -46,7 +46,7 @@ interface Library {
 }
 
 let loaded: Promise<Library> | undefined;
-const workerTurns = new Semaphore(1);
+const workerLock = new Semaphore(1);
 let idle: { readonly worker: Worker; readonly timer: NodeJS.Timeout } | undefined;
 
 /** Rejects with `BATCH_TOO_LARGE` beyond `bytesMax`, and with `CORRUPT_BATCH`. */
@@ -66,7 +66,7 @@ export async function inflateZstd(
     content = decoder.decode(frames, Math.min(roomBytes, limits.zstdInlineBytesMax) + 1);
   }
   if (content.length === 0 && roomBytes > limits.zstdInlineBytesMax) {
-    content = await workerTurns.run(() => decodeInWorker(frames, roomBytes + 1), subject);
+    content = await workerLock.run(() => decodeInWorker(frames, roomBytes + 1), subject);
   }
   if (content.length > 0) return content.subarray(0, -1);
   // Frames that may be too large may also be damaged. The decoder does not tell which.

@@ -68,7 +68,7 @@ export class Discovery {
     if (this.#isAsking || this.#isClosed) return;
     clearTimeout(this.#timer);
     this.#timer = undefined;
-    const candidates = this.#inTurn();
+    const candidates = this.#rotated();
     // `connected` starts the next request.
     if (candidates.length === 0) return;
     this.#isAsking = true;
@@ -119,7 +119,7 @@ export class Discovery {
     this.#timer.unref();
   }
 
-  #inTurn(): ServerConnection[] {
+  #rotated(): ServerConnection[] {
     const rank = ({ address }: ServerConnection): number => this.#askedLast.indexOf(address);
     return this.#host.ready().toSorted((a, b) => rank(a) - rank(b));
   }

@@ -114,9 +114,9 @@ export class ClusterPicker implements experimental.Picker {
   }
 
   #next(ready: readonly ServerConnection[]): ServerConnection {
-    const turn = this.#rotation.next;
-    this.#rotation.next = (turn + 1) % Number.MAX_SAFE_INTEGER;
-    return ready[turn % ready.length] as ServerConnection;
+    const position = this.#rotation.next;
+    this.#rotation.next = (position + 1) % Number.MAX_SAFE_INTEGER;
+    return ready[position % ready.length] as ServerConnection;
   }
 }
 

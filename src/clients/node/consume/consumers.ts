@@ -29,7 +29,7 @@ import { leaseKeepersOf } from "./lease-keeper.ts";
 import { WorkStreams } from "./work-streams.ts";
 
 /** The consumers of a client. Their calls take no turns with its other calls. */
-export class Consumers {
+export class ClientConsumers {
   readonly #connection: Connection;
   readonly #ports: WorkerPorts;
   readonly #running = new Set<RunningConsumer>();

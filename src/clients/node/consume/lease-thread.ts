@@ -61,7 +61,7 @@ const SOURCE = `
     }
 
     parentPort.on("message", ({ port, words, bytes, leaseMs, intervalMs, access }) => {
-      let seenSerial, seenMs, turn = 0;
+      let seenSerial, seenMs, next = 0;
       async function check() {
         const serial = Atomics.load(words, WORDS.serial);
         const request = bytes.slice(0, words[WORDS.requestBytes]);
@@ -73,10 +73,10 @@ const SOURCE = `
         const leases = Atomics.load(total, 0);
         if (leases < 2 || afterMs > leaseMs * Math.min(leases / 2, blockedLeasesMax)) return;
         // Counted first, so that the next call does not wait for a server that hangs.
-        const at = turn++ % access.addresses.length;
+        const at = next++ % access.addresses.length;
         const response = await call(access.addresses[at], access, request, leaseMs).catch(() => undefined);
         if (response === undefined) return;
-        turn = at;
+        next = at;
         port.postMessage({ serial, afterMs, response });
       }
       const timer = setInterval(check, intervalMs);

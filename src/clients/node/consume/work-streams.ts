@@ -13,7 +13,7 @@ interface Waiter {
  */
 export class WorkStreams {
   readonly #connection: Connection;
-  readonly #idle = new Set<WorkStream>();
+  readonly #idle = new Set<ClientWorkStream>();
 
   constructor(connection: Connection) {
     this.#connection = connection;
@@ -22,7 +22,7 @@ export class WorkStreams {
   /** It has no timeout: the caller aborts the signal. */
   async call(request: Buffer, signal: AbortSignal): Promise<Buffer> {
     const [idle] = this.#idle;
-    const stream = idle ?? new WorkStream(this.#connection, this.#idle);
+    const stream = idle ?? new ClientWorkStream(this.#connection, this.#idle);
     const unsubscribe = onAbort(signal, () => stream.cancel());
     try {
       return await stream.send(request);
@@ -38,15 +38,15 @@ export class WorkStreams {
   }
 }
 
-class WorkStream {
+class ClientWorkStream {
   readonly cancel: () => void;
   readonly #call: DuplexCall;
   /** Has this stream while it can take a call. */
-  readonly #idle: Set<WorkStream>;
+  readonly #idle: Set<ClientWorkStream>;
   readonly #timer: NodeJS.Timeout;
   #waiter: Waiter | undefined;
 
-  constructor(connection: Connection, idle: Set<WorkStream>) {
+  constructor(connection: Connection, idle: Set<ClientWorkStream>) {
     const { call, release } = connection.duplex("WorkStream");
     this.#call = call;
     this.#idle = idle;

@@ -62,7 +62,7 @@ interface WholeTopic {
   readonly partitions: readonly Destination[];
   /** Records without a key fill one batch, then one of the next partition. */
   keyless: PendingBatch | undefined;
-  keylessTurn: number;
+  keylessPartition: number;
 }
 
 /**
@@ -165,8 +165,8 @@ export class BatchQueue {
       this.#destinationOf({ log, partition, create }),
     );
     for (const destination of partitions) destination.hasTopicAcks = true;
-    const keylessTurn = Math.floor(Math.random() * count);
-    this.#wholeTopics.set(log, { target, partitions, keyless: undefined, keylessTurn });
+    const keylessPartition = Math.floor(Math.random() * count);
+    this.#wholeTopics.set(log, { target, partitions, keyless: undefined, keylessPartition });
     this.#uncounted.delete(log);
     if (this.#uncounted.size === 0) this.#placeUnplaced();
   }
@@ -353,9 +353,9 @@ export class BatchQueue {
     this.#openRecords += 1;
     this.#stepBytes += builder.size - sizeBefore;
     if (this.#stepBytes > this.#options.batchBytesMax && this.#open.size > 1) {
-      const share = this.#shareOf(this.#openBytes, this.#openRecords);
+      const fraction = this.#fractionOf(this.#openBytes, this.#openRecords);
       const fillsStream = this.#open.size > limits.producerBatchesSentMax;
-      if (fillsStream || share >= limits.producerGrownShare) this.#step();
+      if (fillsStream || fraction >= limits.producerGrownFraction) this.#step();
     }
     return true;
   }
@@ -407,8 +407,9 @@ export class BatchQueue {
     // Nothing has waited longer since the last call, and finding the first of a large set is slow.
     if (!areAllSent && this.#turnover === this.#checkedTurnover) return;
     for (const destination of this.#open) {
-      const share = this.#shareOf(this.#sealedBytes, this.#sealedRecords);
-      const isWanted = areAllSent && (this.#open.size === 1 || share < limits.producerSealedShare);
+      const fraction = this.#fractionOf(this.#sealedBytes, this.#sealedRecords);
+      const isWanted =
+        areAllSent && (this.#open.size === 1 || fraction < limits.producerSealedFraction);
       const waited = this.#turnover - (destination.open as PendingBatch).openedAt;
       if (!isWanted && waited < limits.producerTurnoversMax) break;
       this.#seal(destination);
@@ -417,7 +418,7 @@ export class BatchQueue {
   }
 
   /** The share of the buffer, by the limit that is nearer. */
-  #shareOf(bytes: number, records: number): number {
+  #fractionOf(bytes: number, records: number): number {
     return Math.max(bytes / this.#options.bufferBytesMax, records / this.#recordsMax);
   }
 
@@ -551,7 +552,7 @@ export class BatchQueue {
         });
     }
     this.#enqueue(batch);
-    this.#turnover += this.#shareOf(batch.bufferBytes, batch.recordCount);
+    this.#turnover += this.#fractionOf(batch.bufferBytes, batch.recordCount);
     this.#open.delete(destination);
     this.#openBytes -= size;
     this.#openRecords -= batch.recordCount;
@@ -595,6 +596,6 @@ function destinationOfKey(topic: WholeTopic, key: RecordInput["key"]): Destinati
     return partitions[partitionOfKey(key, partitions.length)] as Destination;
   }
   if (keyless !== undefined && keyless.destination.open === keyless) return keyless.destination;
-  topic.keylessTurn = (topic.keylessTurn + 1) % partitions.length;
-  return partitions[topic.keylessTurn] as Destination;
+  topic.keylessPartition = (topic.keylessPartition + 1) % partitions.length;
+  return partitions[topic.keylessPartition] as Destination;
 }

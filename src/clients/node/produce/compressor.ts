@@ -14,7 +14,7 @@ export function compressorFor(compression: unknown = "none"): Compressor | undef
 /** Compresses the batches of one producer, a few at a time. */
 export class Compressor {
   readonly #codec: EncodedCodec;
-  readonly #turns = new Semaphore(limits.producerCompressionsMax);
+  readonly #slots = new Semaphore(limits.producerCompressionsMax);
 
   constructor(codec: EncodedCodec) {
     this.#codec = codec;
@@ -29,7 +29,7 @@ export class Compressor {
 
   /** Never rejects: if zlib has no memory, the plain batch is just as valid. */
   compress(batch: Uint8Array, isNeeded: () => boolean): Promise<Uint8Array> {
-    return this.#turns.run(async () =>
+    return this.#slots.run(async () =>
       isNeeded() ? compressBatch(batch, this.#codec).catch(() => batch) : batch,
     );
   }

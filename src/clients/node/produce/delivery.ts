@@ -39,7 +39,7 @@ export interface DeliveryEvents {
   /** The oldest batch is durable. */
   answered(answer: BatchAnswer, target: RequestedTarget): void;
   /** The buffer has more free space. */
-  room(): void;
+  onRoom(): void;
   /** The server has stated another number of partitions for a whole topic. */
   corrected(topic: string, count: number): void;
   /** Batches failed; the producer continues. */
@@ -184,7 +184,7 @@ export class Delivery {
     } finally {
       this.#isCounting = false;
     }
-    this.#events.room();
+    this.#events.onRoom();
     this.pump();
   }
 
@@ -250,7 +250,7 @@ export class Delivery {
   }
 
   async #identify(): Promise<void> {
-    // `register` is asynchronous even without a request: `room` must not be called before
+    // `register` is asynchronous even without a request: `onRoom` must not be called before
     // `#running` is set.
     const { target, partitionsCount } = this.#options;
     const count = await (target.isWholeTopic
@@ -261,7 +261,7 @@ export class Delivery {
     this.#progressed();
     this.#isAwaited = false;
     this.#identity.resolve();
-    this.#events.room();
+    this.#events.onRoom();
   }
 
   /** Undefined: batches are not stamped. */
@@ -313,7 +313,7 @@ export class Delivery {
     this.#acceptsSeveral ||= acceptsSeveral;
     for (const answer of answers) this.#events.answered(answer, this.#queue.answer(answer));
     this.#progressed();
-    this.#events.room();
+    this.#events.onRoom();
     this.pump();
   }
 
@@ -372,7 +372,7 @@ export class Delivery {
       const lost = withOutcome(error, false);
       this.#queue.failSent(lost);
       this.#events.lost(lost);
-      this.#events.room();
+      this.#events.onRoom();
     }
     this.#queue.rewind(error);
     // Without `notAppended`, the next stream gets a refusal that covers all batches.

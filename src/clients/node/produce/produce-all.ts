@@ -106,9 +106,9 @@ export async function sendParts(
   signal: AbortSignal | undefined,
 ): Promise<readonly BatchAnswer[]> {
   const request = encodeProduceAllRequest(parts);
-  const { connection, appends: turns } = calls;
+  const { connection, appends: slots } = calls;
   const answers = await calls.attempts(
-    { signal, isRepeatable: isNotAppended, turns },
+    { signal, isRepeatable: isNotAppended, slots },
     (timeoutMs) =>
       connection.unary("ProduceAll", request, decodeProduceAllResponse, { signal, timeoutMs }),
   );

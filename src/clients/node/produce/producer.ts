@@ -150,7 +150,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     });
     this.#delivery = new Delivery(calls.connection, this.#queue, delivery, {
       answered: (answer, to) => calls.acknowledged(to, answer),
-      room: () => this.#admit(),
+      onRoom: () => this.#admit(),
       corrected: (topic, count) => calls.counts.set(topic, count),
       lost: (error) => {
         this.#unreported ??= error;

@@ -122,7 +122,7 @@ export class Schedules {
     if (open.some(isLate)) drop(timedOutInQueue(), isLate);
     if (open[0] === undefined) return;
     try {
-      const options = { isRepeatable, turns: calls.appends, timeoutMs: open[0].deadlineMs - nowMs };
+      const options = { isRepeatable, slots: calls.appends, timeoutMs: open[0].deadlineMs - nowMs };
       const results = await calls.attempts(options, attempt);
       open.forEach(({ result }, at) => result.resolve(results[at] as ScheduleResult));
     } catch (caught) {

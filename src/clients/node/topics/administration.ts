@@ -51,7 +51,7 @@ async function call<Name extends ControlMethodName>(
     calls.connection.unary(name, bytes, decodeResponse, { signal, timeoutMs });
   if (!changes) return calls.reading(signal, attempt);
   const timeoutMs = slow === true ? calls.slowTimeoutMs : calls.timeoutMs;
-  const options = { signal, isRepeatable: isNotAppended, turns: calls.appends, timeoutMs };
+  const options = { signal, isRepeatable: isNotAppended, slots: calls.appends, timeoutMs };
   if (scope !== "topic") return calls.attempts(options, attempt);
 
   // What the client knows about the partitions is outdated, also if the outcome is unknown.

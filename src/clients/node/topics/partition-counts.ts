@@ -143,10 +143,10 @@ export class PartitionCounts {
             targets.map(async (each) => this.known(each.log) ?? this.forAppend(each, signal)),
           );
       let count = counts[0] as number;
-      const turn = only && this.#order.enter(only.log, count, serial, signal);
-      if (turn !== undefined) count = await turn;
+      const wait = only && this.#order.enter(only.log, count, serial, signal);
+      if (wait !== undefined) count = await wait;
       try {
-        return await append(turn === undefined ? counts : [count]);
+        return await append(wait === undefined ? counts : [count]);
       } catch (error) {
         if (!isUnknown(error) || !error.notAppended || attempt === placementsMax) throw error;
         if (!this.#learnFrom(error, targets, attempt === 1 && known.some(Boolean))) throw error;

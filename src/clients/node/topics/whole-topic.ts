@@ -54,7 +54,7 @@ export interface PartitionOffsets extends Offsets {
 export class WholeTopic {
   readonly #calls: Calls;
   readonly #target: RequestedTarget;
-  #keylessTurn = Math.floor(Math.random() * baseLimits.topicPartitionsMax);
+  #keylessCount = Math.floor(Math.random() * baseLimits.topicPartitionsMax);
 
   /** @private Use `Client.topic`. */
   constructor(calls: Calls, target: RequestedTarget) {
@@ -86,7 +86,7 @@ export class WholeTopic {
     const { log, create } = this.#target;
     return this.#calls.counts.appendWith([this.#target], signal, async ([count = 1]) => {
       const { key } = record;
-      const partition = key ? partitionOfKey(key, count) : this.#keylessTurn++ % count;
+      const partition = key ? partitionOfKey(key, count) : this.#keylessCount++ % count;
       const topic = new Topic(this.#calls, { log, partition, create, partitionCount: count });
       const { offset, term, timestampMs, duplicate } = await topic.produce(record, { signal });
       return { partition, offset, term, timestampMs, duplicate };

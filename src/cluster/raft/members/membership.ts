@@ -2,7 +2,7 @@ import type { Configuration, ConfigurationMember } from "#base";
 import type { ReplicaId } from "../entry.ts";
 
 /** A configuration with its ids in ascending order, the order in which messages are sent. */
-export class Membership {
+export class SortedConfiguration {
   readonly configuration: Configuration;
   readonly incoming: readonly ReplicaId[];
   readonly outgoing: readonly ReplicaId[];

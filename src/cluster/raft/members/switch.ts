@@ -6,7 +6,7 @@ import { answerConfirmed } from "../reads.ts";
 import { broadcastAppend, maybeCommit, peersOf, sendAppend } from "../replication.ts";
 import type { LeaderState } from "../role.ts";
 import { becomeFollower } from "../transitions.ts";
-import { Membership } from "./membership.ts";
+import { SortedConfiguration } from "./membership.ts";
 
 /** Activates a configuration, after its entry was applied or its snapshot accepted. */
 export function switchConfiguration(
@@ -15,7 +15,7 @@ export function switchConfiguration(
   configuration: Configuration,
   fresh: ReadonlySet<ReplicaId>,
 ): void {
-  core.membership = new Membership(configuration);
+  core.membership = new SortedConfiguration(configuration);
   core.configurationIndex = index;
   core.emit({ kind: "switchedConfiguration", configuration });
   if (core.role.name === "leader") switchLeader(core, core.role, fresh);

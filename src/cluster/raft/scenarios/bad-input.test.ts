@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 
 import { ENTRY_TYPE } from "#base";
 import type { Entry, Message } from "../index.ts";
-import { Cluster, votersOf } from "../testing/cluster.ts";
+import { RaftCluster, votersOf } from "../testing/cluster.ts";
 import { entryOf } from "../testing/entries.ts";
 
 const head = { from: 2, to: 1, term: 3 } as const;
@@ -159,7 +159,7 @@ const BAD: Readonly<Record<string, readonly [unknown, string]>> = {
 describe("invalid messages are refused, reported, and change nothing", () => {
   for (const [name, [message, reason]] of Object.entries(BAD)) {
     test(name, () => {
-      const cluster = new Cluster([1, 2, 3]);
+      const cluster = new RaftCluster([1, 2, 3]);
       const result = cluster.raft(1).step(message as Message);
       assert.deepEqual(result, { kind: "refused", reason });
       assert.equal(cluster.eventsOf(1, "refused").length, 1);
@@ -169,7 +169,7 @@ describe("invalid messages are refused, reported, and change nothing", () => {
   }
 
   test("entries that conflict with committed ones are not appended", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(2);
     cluster.propose(2, "a");
     const entries = [{ ...entry, index: 2, term: 2 }];
@@ -180,7 +180,7 @@ describe("invalid messages are refused, reported, and change nothing", () => {
   });
 
   test("messages for leaders are refused by followers, and messages from leaders by the leader", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     const asks: Message[] = [
       { kind: "propose", ...head, term: 0, entries: [entry] },
       { kind: "readIndex", ...head, term: 0, readId: 1 },
@@ -192,7 +192,7 @@ describe("invalid messages are refused, reported, and change nothing", () => {
       const term = ask.term === 0 ? 0 : cluster.raft(1).term;
       assert.equal(cluster.raft(1).step({ ...ask, term }).kind, "refused");
     }
-    const leading = new Cluster([1, 2, 3]);
+    const leading = new RaftCluster([1, 2, 3]);
     leading.elect(1);
     for (const claim of [
       { ...heartbeat, term: 1 },
@@ -205,7 +205,7 @@ describe("invalid messages are refused, reported, and change nothing", () => {
   });
 
   test("an invalid forwarded proposal is refused", () => {
-    const cluster = new Cluster([1, 2, 3], { uncommittedBytesMax: 1 });
+    const cluster = new RaftCluster([1, 2, 3], { uncommittedBytesMax: 1 });
     cluster.elect(1);
     cluster.isolate(1);
     const ask = { kind: "propose", ...head, term: 0, entries: [entry as never] } as const;

@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-import { Cluster } from "../testing/cluster.ts";
+import { RaftCluster } from "../testing/cluster.ts";
 
 /** Replica 3 acknowledged everything and restarts without its last `lost` entries. */
-function damaged(lost = 2): Cluster {
-  const cluster = new Cluster([1, 2, 3]);
+function damaged(lost = 2): RaftCluster {
+  const cluster = new RaftCluster([1, 2, 3]);
   cluster.elect(1);
   cluster.propose(1, "a", "b", "c");
   cluster.crash(3);
@@ -139,7 +139,7 @@ describe("a damaged replica", () => {
   });
 
   test("does not count for the leader's quorum check", () => {
-    const cluster = new Cluster([1, 2, 3], { checkQuorum: true });
+    const cluster = new RaftCluster([1, 2, 3], { checkQuorum: true });
     cluster.elect(1);
     cluster.crash(3);
     cluster.restart(3, { damaged: true });

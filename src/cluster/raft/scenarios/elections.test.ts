@@ -2,13 +2,13 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-import { Cluster, votersOf } from "../testing/cluster.ts";
+import { RaftCluster, votersOf } from "../testing/cluster.ts";
 import { noopOf, newEntry } from "../testing/entries.ts";
 
 describe("terms (5.1)", () => {
   for (const role of ["follower", "candidate", "leader"] as const) {
     test(`a ${role} that receives a newer term becomes follower in it`, () => {
-      const cluster = new Cluster([1, 2, 3]);
+      const cluster = new RaftCluster([1, 2, 3]);
       if (role === "candidate") cluster.raft(1).campaign();
       if (role === "leader") cluster.elect(1);
       const term = 7;
@@ -20,7 +20,7 @@ describe("terms (5.1)", () => {
   }
 
   test("a request with an older term does not change the leader", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.elect(2);
     const before = cluster.raft(3).leader;
@@ -31,11 +31,11 @@ describe("terms (5.1)", () => {
 
 describe("elections (5.2)", () => {
   test("a replica starts as follower", () => {
-    assert.equal(new Cluster([1, 2, 3]).raft(1).role, "follower");
+    assert.equal(new RaftCluster([1, 2, 3]).raft(1).role, "follower");
   });
 
   test("a follower without a leader campaigns, votes for itself, and asks all others", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.tick(1, 20);
     cluster.work(1);
     assert.deepEqual([cluster.raft(1).term, cluster.raft(1).vote], [1, 1]);
@@ -50,7 +50,7 @@ describe("elections (5.2)", () => {
   });
 
   test("a leader sends a heartbeat every `heartbeatTicks`", () => {
-    const cluster = new Cluster([1, 2, 3], { heartbeatTicks: 2 });
+    const cluster = new RaftCluster([1, 2, 3], { heartbeatTicks: 2 });
     cluster.elect(1);
     cluster.tick(1, 4);
     cluster.work(1);
@@ -60,7 +60,7 @@ describe("elections (5.2)", () => {
 
   test("election timeouts are random, between one and two times the configured value", () => {
     const seen = new Set<number>();
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     for (let round = 0; round < 200; round++) {
       cluster.raft(2).step({
         kind: "heartbeat",
@@ -96,7 +96,7 @@ describe("elections (5.2)", () => {
   ] as const) {
     test(`with ${voters} voters, ${granted} votes from others ${wins ? "win" : "do not win"}`, () => {
       const ids = Array.from({ length: voters }, (_, at) => at + 1);
-      const cluster = new Cluster(ids);
+      const cluster = new RaftCluster(ids);
       cluster.lose = ({ kind, to }) => kind === "requestVote" && to > granted + 1;
       cluster.raft(1).campaign();
       cluster.run();
@@ -105,7 +105,7 @@ describe("elections (5.2)", () => {
   }
 
   test("a candidate rejected by a majority becomes follower", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.raft(1).campaign();
     cluster.work(1);
     cluster.messages = [];
@@ -117,7 +117,7 @@ describe("elections (5.2)", () => {
 
   test("a candidate follows a leader of its term that sends an append, a heartbeat or a snapshot", () => {
     for (const kind of ["append", "heartbeat", "snapshot"]) {
-      const cluster = new Cluster([1, 2, 3]);
+      const cluster = new RaftCluster([1, 2, 3]);
       cluster.raft(1).campaign();
       const head = { from: 2, to: 1, term: 1 } as const;
       if (kind === "append") {
@@ -144,7 +144,7 @@ describe("elections (5.2)", () => {
   });
 
   test("a split vote is resolved in a later term", () => {
-    const cluster = new Cluster([1, 2]);
+    const cluster = new RaftCluster([1, 2]);
     cluster.raft(1).campaign();
     cluster.raft(2).campaign();
     cluster.run();
@@ -157,13 +157,13 @@ describe("elections (5.2)", () => {
 describe("one vote a term (5.2, thesis 3.8)", () => {
   const ask = (from: number, term: number, lastIndex = 0, lastTerm = 0) =>
     ({ kind: "requestVote", from, to: 3, term, lastIndex, lastTerm, transfer: false }) as const;
-  const answers = (cluster: Cluster): [number, boolean][] =>
+  const answers = (cluster: RaftCluster): [number, boolean][] =>
     cluster.messages.flatMap((message) =>
       message.kind === "requestVoteResponse" ? [[message.to, message.rejected]] : [],
     );
 
   test("the first candidate gets the vote; a repeated request from it is granted again", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     for (const from of [1, 2, 1]) cluster.deliver(ask(from, 5));
     cluster.work(3);
     assert.deepEqual(answers(cluster), [
@@ -174,7 +174,7 @@ describe("one vote a term (5.2, thesis 3.8)", () => {
   });
 
   test("the response is sent when the vote is durable, and the vote survives a crash", () => {
-    const cluster = new Cluster([1, 2, 3], { asynchronousStorage: true });
+    const cluster = new RaftCluster([1, 2, 3], { asynchronousStorage: true });
     cluster.deliver(ask(1, 5));
     cluster.work(3);
     assert.deepEqual(answers(cluster), [], "no response before the vote is durable");
@@ -193,7 +193,7 @@ describe("one vote a term (5.2, thesis 3.8)", () => {
   });
 
   test("a vote needs an fsync even if its term was already durable", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.deliver({ kind: "requestVoteResponse", from: 1, to: 3, term: 5, rejected: true });
     cluster.work(3);
     cluster.deliver(ask(2, 5));
@@ -202,7 +202,7 @@ describe("one vote a term (5.2, thesis 3.8)", () => {
   });
 
   test("a candidate requests votes only when its own vote and its log are durable", () => {
-    const cluster = new Cluster([1, 2, 3], { asynchronousStorage: true });
+    const cluster = new RaftCluster([1, 2, 3], { asynchronousStorage: true });
     cluster.raft(1).campaign();
     cluster.work(1);
     const asked = (): number[] => cluster.takeOut(() => true).map(({ to }) => to);
@@ -212,7 +212,7 @@ describe("one vote a term (5.2, thesis 3.8)", () => {
   });
 
   test("stepping down within a term keeps the vote", () => {
-    const cluster = new Cluster([1, 2, 3], { checkQuorum: true });
+    const cluster = new RaftCluster([1, 2, 3], { checkQuorum: true });
     cluster.elect(1);
     cluster.isolate(1);
     cluster.tick(1, 20);
@@ -221,7 +221,7 @@ describe("one vote a term (5.2, thesis 3.8)", () => {
   });
 
   test("a granted pre-vote does not count as a vote", () => {
-    const cluster = new Cluster([1, 2, 3], { preVote: true });
+    const cluster = new RaftCluster([1, 2, 3], { preVote: true });
     cluster.raft(1).campaign();
     cluster.work(1);
     cluster.takeOut(() => true);
@@ -235,7 +235,7 @@ describe("one vote a term (5.2, thesis 3.8)", () => {
   });
 
   test("a pre-vote granted for another term does not count", () => {
-    const cluster = new Cluster([1, 2, 3], { preVote: true });
+    const cluster = new RaftCluster([1, 2, 3], { preVote: true });
     cluster.raft(1).campaign();
     cluster.work(1);
     const granted = { kind: "requestPreVoteResponse", to: 1, rejected: false, from: 2 } as const;
@@ -244,7 +244,7 @@ describe("one vote a term (5.2, thesis 3.8)", () => {
   });
 
   test("a pre-vote changes neither term nor vote", () => {
-    const cluster = new Cluster([1, 2, 3], { preVote: true });
+    const cluster = new RaftCluster([1, 2, 3], { preVote: true });
     cluster.deliver(ask(1, 5));
     cluster.work(3);
     cluster.raft(3).campaign();
@@ -256,7 +256,7 @@ describe("one vote a term (5.2, thesis 3.8)", () => {
   });
 
   test("a second campaign replaces the first; delayed responses to the first do not count", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.raft(1).campaign();
     cluster.work(1);
     cluster.raft(1).campaign();
@@ -267,7 +267,7 @@ describe("one vote a term (5.2, thesis 3.8)", () => {
   });
 
   test("a vote response with a newer term makes the candidate step down", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.raft(1).campaign();
     cluster.work(1);
     cluster.deliver({ kind: "requestVoteResponse", from: 2, to: 1, term: 9, rejected: false });
@@ -282,7 +282,7 @@ describe("one vote a term (5.2, thesis 3.8)", () => {
       [1, 2, false],
       [9, 1, false],
     ] as const) {
-      const cluster = new Cluster([1, 2, 3]);
+      const cluster = new RaftCluster([1, 2, 3]);
       const storage = cluster.seat(3).storage;
       storage.append([noopOf(1, 1), noopOf(2, 2)]);
       storage.hardState = { term: 2, vote: 0, commit: 0 };
@@ -298,7 +298,7 @@ describe("disruptive replicas (thesis 4.2.3, 9.6)", () => {
   const options = { preVote: true, checkQuorum: true };
 
   test("with pre-vote, a replica returns from a partition without a newer term", () => {
-    const cluster = new Cluster([1, 2, 3], options);
+    const cluster = new RaftCluster([1, 2, 3], options);
     cluster.elect(1);
     cluster.isolate(3);
     cluster.pass(500);
@@ -309,7 +309,7 @@ describe("disruptive replicas (thesis 4.2.3, 9.6)", () => {
   });
 
   test("without pre-vote, its vote requests are ignored while a leader is active", () => {
-    const cluster = new Cluster([1, 2, 3], { checkQuorum: true });
+    const cluster = new RaftCluster([1, 2, 3], { checkQuorum: true });
     cluster.elect(1);
     cluster.pass(2);
     cluster.deliver({
@@ -325,7 +325,7 @@ describe("disruptive replicas (thesis 4.2.3, 9.6)", () => {
   });
 
   test("a leader that stepped down gets pre-votes from followers that have cleared their leader", () => {
-    const cluster = new Cluster([1, 2, 3], options);
+    const cluster = new RaftCluster([1, 2, 3], options);
     cluster.elect(1);
     cluster.isolate(1);
     cluster.tick(1, 20);
@@ -339,7 +339,7 @@ describe("disruptive replicas (thesis 4.2.3, 9.6)", () => {
   });
 
   test("a follower that grants pre-votes still campaigns itself", () => {
-    const cluster = new Cluster([1, 2, 3], options);
+    const cluster = new RaftCluster([1, 2, 3], options);
     for (let at = 0; at < 20; at++) {
       cluster.deliver({
         kind: "requestPreVote",
@@ -355,7 +355,7 @@ describe("disruptive replicas (thesis 4.2.3, 9.6)", () => {
   });
 
   test("a pre-candidate with an older term adopts the term of a rejection", () => {
-    const cluster = new Cluster([1, 2, 3], options);
+    const cluster = new RaftCluster([1, 2, 3], options);
     cluster.deliver({ kind: "heartbeat", from: 1, to: 2, term: 6, commit: 0, readRound: 0 });
     cluster.tick(2, 10);
     cluster.raft(3).campaign();
@@ -366,7 +366,7 @@ describe("disruptive replicas (thesis 4.2.3, 9.6)", () => {
   });
 
   test("an outdated leader learns the newer term from the response to its heartbeat", () => {
-    const cluster = new Cluster([1, 2, 3], options);
+    const cluster = new RaftCluster([1, 2, 3], options);
     cluster.elect(1);
     cluster.isolate(1);
     cluster.tick(2, 10);
@@ -379,7 +379,7 @@ describe("disruptive replicas (thesis 4.2.3, 9.6)", () => {
   });
 
   test("a leader stays if one link between its two followers is down", () => {
-    const cluster = new Cluster([1, 2, 3], options);
+    const cluster = new RaftCluster([1, 2, 3], options);
     cluster.elect(2);
     cluster.lose = ({ from, to }) => from + to === 4 && from !== 2;
     cluster.pass(200);
@@ -387,7 +387,7 @@ describe("disruptive replicas (thesis 4.2.3, 9.6)", () => {
   });
 
   test("a leader that loses its majority is replaced", () => {
-    const cluster = new Cluster([1, 2, 3], options);
+    const cluster = new RaftCluster([1, 2, 3], options);
     cluster.elect(1);
     cluster.lose = ({ from }) => from === 1;
     cluster.pass(100);
@@ -396,7 +396,7 @@ describe("disruptive replicas (thesis 4.2.3, 9.6)", () => {
   });
 
   test("a leader whose storage does not respond steps down and does not campaign", () => {
-    const cluster = new Cluster([1, 2, 3], {
+    const cluster = new RaftCluster([1, 2, 3], {
       ...options,
       asynchronousStorage: true,
       storageTimeoutTicks: 20,
@@ -426,7 +426,7 @@ describe("disruptive replicas (thesis 4.2.3, 9.6)", () => {
   });
 
   test("a learner answers vote requests", () => {
-    const cluster = new Cluster([1, 2]);
+    const cluster = new RaftCluster([1, 2]);
     cluster.add(3, { ...votersOf(1, 2), learners: [{ replicaId: 3, name: "r3" }] });
     cluster.deliver({
       kind: "requestVote",
@@ -447,7 +447,7 @@ describe("disruptive replicas (thesis 4.2.3, 9.6)", () => {
   });
 
   test("learners do not count for the leader's quorum check", () => {
-    const cluster = new Cluster([1, 2, 3], options);
+    const cluster = new RaftCluster([1, 2, 3], options);
     cluster.elect(1);
     cluster.add(4);
     cluster.add(5);
@@ -460,7 +460,7 @@ describe("disruptive replicas (thesis 4.2.3, 9.6)", () => {
   });
 
   test("a replica outside the configuration, or without one, never campaigns", () => {
-    const cluster = new Cluster([1, 2]);
+    const cluster = new RaftCluster([1, 2]);
     cluster.add(9);
     cluster.tick(9, 100);
     cluster.raft(9).campaign();

@@ -5,14 +5,14 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-import { Cluster } from "../testing/cluster.ts";
+import { RaftCluster } from "../testing/cluster.ts";
 import { newEntry } from "../testing/entries.ts";
 
 describe("flow control", () => {
   const bytes = (count: number) => newEntry("x".repeat(count));
 
   test("a message contains at least one entry, and otherwise at most `messageBytesMax`", () => {
-    const cluster = new Cluster([1, 2, 3], { messageBytesMax: 10 });
+    const cluster = new RaftCluster([1, 2, 3], { messageBytesMax: 10 });
     cluster.elect(1);
     cluster.isolate(2, 3);
     for (const size of [4, 4, 4, 30, 1]) cluster.raft(1).propose([bytes(size)]);
@@ -36,7 +36,7 @@ describe("flow control", () => {
   });
 
   test("unacknowledged messages are limited, and responses make room", () => {
-    const cluster = new Cluster([1, 2, 3], { inflightMessagesMax: 3 });
+    const cluster = new RaftCluster([1, 2, 3], { inflightMessagesMax: 3 });
     cluster.elect(1);
     cluster.drop("appendEntriesResponse");
     cluster.propose(1, "a", "b", "c", "d", "e");
@@ -51,7 +51,7 @@ describe("flow control", () => {
   });
 
   test("a large entry is sent once, however often its follower is probed", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.isolate(2);
     cluster.raft(1).propose([bytes(4 * 2 ** 20)]);
@@ -72,7 +72,7 @@ describe("flow control", () => {
 
   test("unacknowledged bytes are limited", () => {
     const limits = { messageBytesMax: 10, inflightBytesMax: 20 };
-    const cluster = new Cluster([1, 2, 3], limits);
+    const cluster = new RaftCluster([1, 2, 3], limits);
     cluster.elect(1);
     cluster.drop("appendEntriesResponse");
     for (let at = 0; at < 5; at++) cluster.raft(1).propose([bytes(10)]);
@@ -82,7 +82,7 @@ describe("flow control", () => {
   });
 
   test("after a broken link, the window becomes empty again, whatever was in flight", () => {
-    const cluster = new Cluster([1, 2, 3], { inflightMessagesMax: 2 });
+    const cluster = new RaftCluster([1, 2, 3], { inflightMessagesMax: 2 });
     cluster.elect(1);
     for (let round = 0; round < 5; round++) {
       cluster.isolate(2);
@@ -102,7 +102,7 @@ describe("flow control", () => {
   });
 
   test("uncommitted bytes are limited; applied entries make room", () => {
-    const cluster = new Cluster([1, 2, 3], { uncommittedBytesMax: 10 });
+    const cluster = new RaftCluster([1, 2, 3], { uncommittedBytesMax: 10 });
     cluster.elect(1);
     cluster.isolate(1);
     assert.equal(
@@ -122,7 +122,7 @@ describe("flow control", () => {
   });
 
   test("committed entries are returned in batches", () => {
-    const cluster = new Cluster([1], { committedBytesMax: 2 });
+    const cluster = new RaftCluster([1], { committedBytesMax: 2 });
     cluster.elect(1);
     cluster.raft(1).propose(["a", "b", "c", "d", "e"].map((text) => newEntry(text)));
     cluster.work(1);
@@ -133,7 +133,7 @@ describe("flow control", () => {
   });
 
   test("the same with storage that applies asynchronously", () => {
-    const cluster = new Cluster([1], { committedBytesMax: 2, asynchronousStorage: true });
+    const cluster = new RaftCluster([1], { committedBytesMax: 2, asynchronousStorage: true });
     cluster.elect(1);
     cluster.raft(1).propose(["a", "b", "c"].map((text) => newEntry(text)));
     cluster.work(1);
@@ -145,7 +145,7 @@ describe("flow control", () => {
   });
 
   test("entries that storage must load are sent and applied once they are available", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.isolate(3);
     cluster.propose(1, "a", "b");

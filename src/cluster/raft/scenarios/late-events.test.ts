@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import fc from "fast-check";
 
 import type { AppendEntries, Entry, InstallSnapshot } from "../index.ts";
-import { Cluster, member, votersOf } from "../testing/cluster.ts";
+import { RaftCluster, member, votersOf } from "../testing/cluster.ts";
 import { entryOf } from "../testing/entries.ts";
 
 function entry(index: number, term: number): Entry {
@@ -21,8 +21,8 @@ function append(
 ): AppendEntries {
   const [previousIndex, previousTerm] = previous;
   const entries = terms.map((each, at) => entry(previousIndex + 1 + at, each));
-  const place = { previousIndex, previousTerm, entries, commit, damageId: 0, repairIndex: 0 };
-  return { kind: "appendEntries", from, to: 3, term, ...place };
+  const position = { previousIndex, previousTerm, entries, commit, damageId: 0, repairIndex: 0 };
+  return { kind: "appendEntries", from, to: 3, term, ...position };
 }
 
 function snapshot(index: number, term: number): InstallSnapshot {
@@ -47,7 +47,7 @@ describe("appends of two leaders to one follower", () => {
     const order = fc.shuffledSubarray([...CATCH_UPS, ...CATCH_UPS], { minLength: 4 });
     fc.assert(
       fc.property(order, (messages) => {
-        const cluster = new Cluster([1, 2, 3]);
+        const cluster = new RaftCluster([1, 2, 3]);
         const raft = cluster.raft(3);
         let committed: (number | undefined)[] = [];
         for (const message of messages) {
@@ -63,7 +63,7 @@ describe("appends of two leaders to one follower", () => {
   });
 
   test("do not change the replica's own term through the terms of old entries", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     const raft = cluster.raft(3);
     const terms = (message: AppendEntries): readonly [number, number] => {
       cluster.deliver(message);
@@ -83,7 +83,7 @@ describe("appends of two leaders to one follower", () => {
 
 describe("a snapshot", () => {
   test("that arrives while entries are being applied is installed, and the applied index does not decrease", () => {
-    const cluster = new Cluster([1, 2, 3], { asynchronousStorage: true });
+    const cluster = new RaftCluster([1, 2, 3], { asynchronousStorage: true });
     const raft = cluster.raft(3);
     const seat = cluster.seat(3);
     cluster.deliver(append(1, 1, [0, 0], [1, 1, 1], 3));
@@ -103,7 +103,7 @@ describe("a snapshot", () => {
   });
 
   test("of a joint configuration restores both halves: an election needs both majorities", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     const configuration = {
       ...votersOf(1, 2, 3),
       votersOutgoing: [3, 4, 5].map(member),
@@ -132,7 +132,7 @@ describe("a snapshot", () => {
   });
 
   test("is sent if the follower's log has a gap after lost entries", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.isolate(3);
     cluster.propose(1, "a", "b", "c", "d");
@@ -154,7 +154,7 @@ describe("a snapshot", () => {
 });
 
 test("a read index does not advance the commit index of a follower whose log may differ", () => {
-  const cluster = new Cluster([1, 2, 3]);
+  const cluster = new RaftCluster([1, 2, 3]);
   cluster.elect(1);
   const raft = cluster.raft(3);
   cluster.isolate(3);

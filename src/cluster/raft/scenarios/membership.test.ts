@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-import { Cluster, operations, votersOf } from "../testing/cluster.ts";
+import { RaftCluster, operations, votersOf } from "../testing/cluster.ts";
 import { newEntry } from "../testing/entries.ts";
 
 const ids = (members: readonly { replicaId: number }[]) => members.map((each) => each.replicaId);
@@ -13,7 +13,7 @@ function change(...words: string[]) {
 
 describe("changes of the configuration", () => {
   test("a learner catches up, becomes a voter, and all logs are equal", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.propose(1, "a");
     cluster.add(4);
@@ -32,7 +32,7 @@ describe("changes of the configuration", () => {
   });
 
   test("a learner does not count for the commit index", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.add(4);
     cluster.add(5);
@@ -45,7 +45,7 @@ describe("changes of the configuration", () => {
   });
 
   test("a new leader accepts no change before it has applied the log that it started with", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.isolate(1);
     cluster.propose(1, "not committed");
@@ -60,7 +60,7 @@ describe("changes of the configuration", () => {
   });
 
   test("of two concurrent changes, the second is refused and becomes a no-op entry", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     assert.equal(cluster.raft(1).proposeConfiguration(change("l4")).kind, "appended");
     const second = cluster.raft(1).proposeConfiguration(change("l5"));
@@ -73,7 +73,7 @@ describe("changes of the configuration", () => {
   });
 
   test("an unapplied configuration is never used for a quorum", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.add(4);
     cluster.add(5);
@@ -85,7 +85,7 @@ describe("changes of the configuration", () => {
   });
 
   test("a truncated change never takes effect, and a new change is accepted", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.isolate(1);
     cluster.change(1, "r3");
@@ -103,7 +103,7 @@ describe("changes of the configuration", () => {
   });
 
   test("a restarted replica has the applied configuration and applies no change twice", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.change(1, "r3");
     cluster.change(1, "l4");
@@ -119,7 +119,7 @@ describe("changes of the configuration", () => {
   });
 
   test("votes and acknowledgements of a removed replica are refused", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.change(1, "r3");
     const result = cluster.raft(1).step({
@@ -135,7 +135,7 @@ describe("changes of the configuration", () => {
   });
 
   test("a leader that removes itself commits without its own copy and accepts no new proposals", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.change(1, "r1");
     const refused = { kind: "refused", reason: "notMember" };
@@ -153,7 +153,7 @@ describe("changes of the configuration", () => {
 
   test("with `stepDownOnRemoval` it steps down when the change is applied", () => {
     for (const word of ["r1", "l1"]) {
-      const cluster = new Cluster([1, 2, 3], { stepDownOnRemoval: true });
+      const cluster = new RaftCluster([1, 2, 3], { stepDownOnRemoval: true });
       cluster.elect(1);
       cluster.change(1, word);
       assert.equal(cluster.raft(1).role, "follower");
@@ -161,7 +161,7 @@ describe("changes of the configuration", () => {
   });
 
   test("after a change from three voters to one, that voter decides alone", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.change(1, "r3");
     cluster.change(1, "r2");
@@ -171,7 +171,7 @@ describe("changes of the configuration", () => {
   });
 
   test("an invalid change, or one that leaves no voters, is refused", () => {
-    const cluster = new Cluster([1]);
+    const cluster = new RaftCluster([1]);
     cluster.elect(1);
     const propose = (...words: string[]) => cluster.raft(1).proposeConfiguration(change(...words));
     assert.deepEqual(propose("r1"), { kind: "refused", reason: "badConfiguration" });
@@ -181,7 +181,7 @@ describe("changes of the configuration", () => {
   });
 
   test("a renamed member keeps its id and role", () => {
-    const cluster = new Cluster([1, 2]);
+    const cluster = new RaftCluster([1, 2]);
     cluster.elect(1);
     const update = { kind: "update", member: { replicaId: 2, name: "other" } } as const;
     cluster.raft(1).proposeConfiguration({ version: 2, transition: "auto", operations: [update] });
@@ -192,7 +192,7 @@ describe("changes of the configuration", () => {
 
 describe("joint consensus (thesis 4.3)", () => {
   test("several changes at once need both majorities, and the joint configuration ends automatically", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     for (const id of [4, 5]) cluster.add(id);
     cluster.change(1, "v4", "v5", "r2");
@@ -202,7 +202,7 @@ describe("joint consensus (thesis 4.3)", () => {
   });
 
   test("a majority of one half neither commits nor elects", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     for (const id of [4, 5]) cluster.add(id);
     const explicit = { ...change("v4", "v5", "r2", "r3"), transition: "explicit" } as const;
@@ -234,7 +234,7 @@ describe("joint consensus (thesis 4.3)", () => {
   });
 
   test("a majority of one half neither confirms a read nor keeps a leader in office", () => {
-    const cluster = new Cluster([1, 2, 3], { checkQuorum: true });
+    const cluster = new RaftCluster([1, 2, 3], { checkQuorum: true });
     cluster.elect(1);
     for (const id of [4, 5]) cluster.add(id);
     const explicit = { ...change("v4", "v5", "r2", "r3"), transition: "explicit" } as const;
@@ -249,7 +249,7 @@ describe("joint consensus (thesis 4.3)", () => {
   });
 
   test("if the leader fails during a joint configuration, the next leader ends it", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.add(4);
     cluster.raft(1).proposeConfiguration(change("v4", "r3"));
@@ -267,7 +267,7 @@ describe("joint consensus (thesis 4.3)", () => {
   });
 
   test("a voter that becomes a learner still votes in the old half until the joint configuration ends", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     const explicit = { ...change("l3"), transition: "explicit" } as const;
     cluster.raft(1).proposeConfiguration(explicit);
@@ -279,7 +279,7 @@ describe("joint consensus (thesis 4.3)", () => {
   });
 
   test("a joint configuration accepts only the change that ends it", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.raft(1).proposeConfiguration({ ...change("l3"), transition: "explicit" });
     cluster.run();
@@ -288,7 +288,7 @@ describe("joint consensus (thesis 4.3)", () => {
   });
 
   test("a leadership transfer does not prevent the end of a joint configuration", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.add(4);
     cluster.raft(1).proposeConfiguration(change("v4", "r3"));
@@ -306,7 +306,7 @@ describe("joint consensus (thesis 4.3)", () => {
 
 describe("campaigns and changes", () => {
   test("a replica with an unapplied committed change does not campaign", () => {
-    const cluster = new Cluster([1, 2, 3], { asynchronousStorage: true });
+    const cluster = new RaftCluster([1, 2, 3], { asynchronousStorage: true });
     cluster.elect(1);
     cluster.raft(1).proposeConfiguration(change("r3"));
     for (let at = 0; at < 50 && cluster.raft(2).commitIndex < 2; at++) {
@@ -322,7 +322,7 @@ describe("campaigns and changes", () => {
   });
 
   test("a learner or a removed replica ignores `timeoutNow`", () => {
-    const cluster = new Cluster([1, 2]);
+    const cluster = new RaftCluster([1, 2]);
     cluster.add(3, { ...votersOf(1, 2), learners: [{ replicaId: 3, name: "r3" }] });
     cluster.add(4, votersOf(1, 2));
     for (const to of [3, 4]) {

@@ -4,20 +4,20 @@ import { describe, test } from "node:test";
 
 import type { Message } from "../index.ts";
 import * as limits from "../limits.ts";
-import { Cluster } from "../testing/cluster.ts";
+import { RaftCluster } from "../testing/cluster.ts";
 
-function read(cluster: Cluster, id: number): number {
+function read(cluster: RaftCluster, id: number): number {
   const result = cluster.raft(id).readIndex();
   assert.ok(result.kind === "started");
   return result.readId;
 }
 
-const readsOf = (cluster: Cluster, id: number) =>
+const readsOf = (cluster: RaftCluster, id: number) =>
   cluster.seat(id).reads.map(({ readId, index }) => [readId, index]);
 
 describe("read index", () => {
   test("a leader answers after a majority has confirmed it; a follower asks the leader", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.propose(1, "a");
     const own = read(cluster, 1);
@@ -30,7 +30,7 @@ describe("read index", () => {
 
   test("a read waits for the first commit in the leader's term", () => {
     for (const voters of [[1], [1, 2, 3]]) {
-      const cluster = new Cluster(voters, { asynchronousStorage: true });
+      const cluster = new RaftCluster(voters, { asynchronousStorage: true });
       cluster.raft(1).campaign();
       for (let at = 0; at < 20 && cluster.raft(1).role !== "leader"; at++) {
         for (const id of voters) cluster.work(id);
@@ -47,7 +47,7 @@ describe("read index", () => {
   });
 
   test("responses to an earlier round or an earlier request do not confirm later reads", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     read(cluster, 1);
     cluster.work(1);
@@ -72,7 +72,7 @@ describe("read index", () => {
   });
 
   test("a request that a follower repeats counts as a new read", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     const ask = { kind: "readIndex", from: 2, to: 1, term: 0, readId: 7 } as const;
     const rounds: number[] = [];
@@ -88,7 +88,7 @@ describe("read index", () => {
   });
 
   test("read ids are not reused, not even after a restart", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     const first = [read(cluster, 1), read(cluster, 1)];
     cluster.restart(1, { random: { u32: () => 12345 } });
@@ -97,7 +97,7 @@ describe("read index", () => {
   });
 
   test("a read needs a majority of the voters", () => {
-    const cluster = new Cluster([1, 2, 3, 4, 5]);
+    const cluster = new RaftCluster([1, 2, 3, 4, 5]);
     cluster.elect(1);
     cluster.lose = ({ kind, from }) => kind === "heartbeatResponse" && from > 2;
     read(cluster, 1);
@@ -110,7 +110,7 @@ describe("read index", () => {
   });
 
   test("concurrent reads share a round", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     for (let at = 0; at < 100; at++) read(cluster, 1);
     let heartbeats = 0;
@@ -124,7 +124,7 @@ describe("read index", () => {
   });
 
   test("a smaller quorum is sufficient as soon as it takes effect", () => {
-    const cluster = new Cluster([1, 2]);
+    const cluster = new RaftCluster([1, 2]);
     cluster.elect(1);
     cluster.raft(1).proposeConfiguration({
       version: 2,
@@ -138,21 +138,21 @@ describe("read index", () => {
   });
 
   test("without a leader, reads are refused", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     assert.deepEqual(cluster.raft(1).readIndex(), { kind: "refused", reason: "noLeader" });
     cluster.raft(1).campaign();
     assert.deepEqual(cluster.raft(1).readIndex(), { kind: "refused", reason: "noLeader" });
   });
 
   test("pending reads are limited", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     for (let at = 0; at < limits.raftReadsMax; at++) read(cluster, 1);
     assert.deepEqual(cluster.raft(1).readIndex(), { kind: "refused", reason: "readsLimit" });
   });
 
   test("with leases, a leader answers at once, and followers refuse to forget it", () => {
-    const cluster = new Cluster([1, 2, 3], { reads: "lease", checkQuorum: true });
+    const cluster = new RaftCluster([1, 2, 3], { reads: "lease", checkQuorum: true });
     cluster.elect(1);
     read(cluster, 1);
     cluster.work(1);
@@ -164,7 +164,7 @@ describe("read index", () => {
   });
 
   test("forgetting the leader does not change the term", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.raft(2).forgetLeader();
     cluster.raft(1).forgetLeader();

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
 import type { AppendEntries, Entry } from "../index.ts";
-import { Cluster } from "../testing/cluster.ts";
+import { RaftCluster } from "../testing/cluster.ts";
 import { entryOf, newEntry } from "../testing/entries.ts";
 
 function entry(index: number, term: number): Entry {
@@ -35,21 +35,21 @@ function append(
 }
 
 /** Gives replica `id` durable, uncommitted entries of these terms. */
-function logOf(cluster: Cluster, id: number, terms: readonly number[], vote = 0): void {
+function logOf(cluster: RaftCluster, id: number, terms: readonly number[], vote = 0): void {
   const { storage } = cluster.seat(id);
   storage.append(terms.map((term, at) => entry(at + 1, term)));
   storage.hardState = { term: terms.at(-1) ?? 0, vote, commit: 0 };
   cluster.restart(id);
 }
 
-const answersOf = (cluster: Cluster) =>
+const answersOf = (cluster: RaftCluster) =>
   cluster.messages.flatMap((message) =>
     message.kind === "appendEntriesResponse" ? [message] : [],
   );
 
 describe("log replication (5.3)", () => {
   test("a leader appends, replicates and commits; all replicas apply in order", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.propose(1, "a", "b");
     for (const id of [1, 2, 3]) assert.deepEqual(cluster.appliedBy(id), ["1:", "1:a", "1:b"]);
@@ -63,7 +63,7 @@ describe("log replication (5.3)", () => {
       [5, 2, true],
     ] as const) {
       const ids = Array.from({ length: size }, (_, at) => at + 1);
-      const cluster = new Cluster(ids);
+      const cluster = new RaftCluster(ids);
       cluster.elect(1);
       cluster.lose = ({ kind, from }) => kind === "appendEntriesResponse" && from > others + 1;
       cluster.propose(1, "a");
@@ -73,7 +73,7 @@ describe("log replication (5.3)", () => {
 
   test("a leader's own copy counts only when it is durable", () => {
     for (const ids of [[1], [1, 2, 3]]) {
-      const cluster = new Cluster(ids, { asynchronousStorage: true });
+      const cluster = new RaftCluster(ids, { asynchronousStorage: true });
       cluster.elect(1);
       cluster.raft(1).propose([newEntry("a")]);
       cluster.work(1);
@@ -90,7 +90,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("with asynchronous storage, only durable entries are applied", () => {
-    const cluster = new Cluster([1, 2, 3], { asynchronousStorage: true });
+    const cluster = new RaftCluster([1, 2, 3], { asynchronousStorage: true });
     cluster.deliver(append(1, 2, 1, [0, 0], [1, 1], 2));
     cluster.work(2);
     assert.equal(cluster.raft(2).commitIndex, 2);
@@ -101,7 +101,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("an acknowledgement is sent only when the entries are durable", () => {
-    const cluster = new Cluster([1, 2, 3], { asynchronousStorage: true });
+    const cluster = new RaftCluster([1, 2, 3], { asynchronousStorage: true });
     cluster.deliver(append(1, 2, 1, [0, 0], [1, 1]));
     cluster.work(2);
     assert.deepEqual(answersOf(cluster), []);
@@ -117,7 +117,7 @@ describe("log replication (5.3)", () => {
       [3, 2],
       [2, 1],
     ] as const) {
-      const cluster = new Cluster([1, 2, 3]);
+      const cluster = new RaftCluster([1, 2, 3]);
       logOf(cluster, 2, [1, 2]);
       cluster.deliver(append(1, 2, 3, previous, [3]));
       cluster.work(2);
@@ -140,7 +140,7 @@ describe("log replication (5.3)", () => {
       [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3],
     ];
     for (const follower of followers) {
-      const cluster = new Cluster([1, 2, 3]);
+      const cluster = new RaftCluster([1, 2, 3]);
       logOf(cluster, 1, leader);
       logOf(cluster, 3, leader);
       logOf(cluster, 2, follower);
@@ -153,7 +153,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("the leader skips conflicts by term, not by entry", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     logOf(cluster, 1, [1, ...Array<number>(50).fill(3)]);
     logOf(cluster, 3, [1, ...Array<number>(50).fill(3)]);
     logOf(cluster, 2, [1, ...Array<number>(40).fill(2)]);
@@ -168,7 +168,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("the follower's hint skips its own later terms", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     logOf(cluster, 1, [1, 3, 3, 3, 3, 3, 3, 3, 7]);
     logOf(cluster, 3, [1, 3, 3, 3, 3, 3, 3, 3, 7]);
     logOf(cluster, 2, [1, 3, 3, 4, 4, 5, 5, 5, 6]);
@@ -179,7 +179,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("a delayed append does not truncate the log", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     logOf(cluster, 2, [1, 1, 1, 1, 1, 1, 1, 1, 1, 1]);
     cluster.deliver(append(1, 2, 1, [2, 1], [1, 1, 1]));
     cluster.deliver(append(1, 2, 1, [0, 0], []));
@@ -189,7 +189,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("an acknowledgement covers only its append, not the unverified rest of the log", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     logOf(cluster, 2, [1, 1, 1, 2, 2, 2]);
     cluster.deliver(append(1, 2, 3, [1, 1], [1], 9));
     cluster.work(2);
@@ -201,7 +201,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("only conflicting entries are truncated", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     logOf(cluster, 2, [1, 1, 2, 2]);
     cluster.deliver(append(1, 2, 3, [1, 1], [1, 3]));
     assert.deepEqual(cluster.eventsOf(2, "logTruncated"), [{ kind: "logTruncated", fromIndex: 3 }]);
@@ -210,7 +210,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("an outdated rejection does not move `next` below the matching index", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.propose(1, "a", "b", "c");
     const stale = {
@@ -233,7 +233,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("acknowledgements of an older term do not count", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.propose(1, "a");
     cluster.drop("appendEntries");
@@ -258,7 +258,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("an acknowledgement beyond the leader's log is refused", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     const { kind, reason } = {
       reason: undefined,
@@ -278,7 +278,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("a storage acknowledgement counts only in the term in which its task was created", () => {
-    const cluster = new Cluster([1, 2, 3], { asynchronousStorage: true });
+    const cluster = new RaftCluster([1, 2, 3], { asynchronousStorage: true });
     cluster.deliver(append(1, 3, 1, [0, 0], [1, 1]));
     cluster.work(3);
     cluster.deliver(append(2, 3, 2, [0, 0], [2]));
@@ -298,7 +298,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("the next heartbeat carries a commit index that was lost", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.lose = (message) => message.kind === "appendEntries" && message.entries.length === 0;
     cluster.propose(1, "a");
@@ -309,7 +309,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("a heartbeat's commit index is at most the follower's matching index", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.isolate(3);
     cluster.propose(1, "a", "b");
@@ -326,7 +326,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("a leader that steps down keeps its log; only a conflict truncates it", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.isolate(1);
     cluster.propose(1, "a");
@@ -335,7 +335,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("an entry of the core continues the offsets of records that are not durable yet", () => {
-    const cluster = new Cluster([1], { asynchronousStorage: true });
+    const cluster = new RaftCluster([1], { asynchronousStorage: true });
     cluster.elect(1);
     const raft = cluster.raft(1);
     raft.propose([{ ...newEntry("a"), baseOffset: 7, appendedAt: 5 }]);
@@ -350,7 +350,7 @@ describe("log replication (5.3)", () => {
   });
 
   test("an accepted proposal returns its index and term; without a leader, proposals are refused", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     const proposals = [newEntry("a")];
     assert.deepEqual(cluster.raft(1).propose(proposals), { kind: "refused", reason: "noLeader" });
     cluster.elect(1);
@@ -376,8 +376,8 @@ describe("committing entries of earlier terms (5.4.2)", () => {
      * (c) S1 leads again, in term 4. Its entry of term 2 is on S1, S2 and S3. S5 has an entry of
      * term 3.
      */
-    function figure8(): Cluster {
-      const cluster = new Cluster([1, 2, 3, 4, 5]);
+    function figure8(): RaftCluster {
+      const cluster = new RaftCluster([1, 2, 3, 4, 5]);
       for (const [id, terms] of [
         [1, [1, 2]],
         [2, [1, 2]],
@@ -397,7 +397,7 @@ describe("committing entries of earlier terms (5.4.2)", () => {
       return cluster;
     }
 
-    const acknowledge = (cluster: Cluster, index: number): void => {
+    const acknowledge = (cluster: RaftCluster, index: number): void => {
       for (const from of [2, 3]) {
         cluster.deliver({
           kind: "appendEntriesResponse",
@@ -440,7 +440,7 @@ describe("committing entries of earlier terms (5.4.2)", () => {
   });
 
   test("the first entry of a new leader commits all earlier entries", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     logOf(cluster, 1, [1, 1]);
     logOf(cluster, 2, [1, 1]);
     assert.equal(cluster.raft(1).commitIndex, 0);
@@ -449,7 +449,7 @@ describe("committing entries of earlier terms (5.4.2)", () => {
   });
 
   test("a replica that acknowledged a committed entry does not vote for a candidate without it", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.isolate(3);
     cluster.propose(1, "a");

@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
 import type { Message } from "../index.ts";
-import { Cluster, votersOf } from "../testing/cluster.ts";
+import { RaftCluster, votersOf } from "../testing/cluster.ts";
 
-function withLaggard(): Cluster {
-  const cluster = new Cluster([1, 2, 3]);
+function withLaggard(): RaftCluster {
+  const cluster = new RaftCluster([1, 2, 3]);
   cluster.elect(1);
   cluster.isolate(3);
   cluster.propose(1, "a", "b", "c");
@@ -73,7 +73,7 @@ describe("snapshots", () => {
   });
 
   test("an outdated snapshot changes nothing, and the response carries the commit index", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.propose(1, "a", "b");
     const snapshot = { index: 2, term: 1, configuration: votersOf(1, 2, 3), data: "" };
@@ -87,7 +87,7 @@ describe("snapshots", () => {
   });
 
   test("a snapshot that matches the log only advances the commit index", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.lose = (message) => message.kind === "appendEntries" && message.entries.length === 0;
     cluster.propose(1, "a");
@@ -99,14 +99,14 @@ describe("snapshots", () => {
   });
 
   test("a member ignores a snapshot whose configuration omits it", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     const snapshot = { index: 5, term: 1, configuration: votersOf(1, 2), data: "" };
     cluster.deliver({ kind: "installSnapshot", from: 1, to: 3, term: 1, snapshot });
     assert.equal(cluster.raft(3).lastIndex, 0);
   });
 
   test("a replica that waits to be added accepts successive snapshots older than its addition", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.add(4);
     for (const index of [3, 5]) {
       const snapshot = { index, term: 1, configuration: votersOf(1, 2, 3), data: "" };
@@ -134,7 +134,7 @@ describe("snapshots", () => {
   });
 
   test("a snapshot replaces a divergent log, and its configuration takes effect", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(3);
     cluster.isolate(3);
     cluster.propose(3, "x", "y", "z", "w", "v");
@@ -152,7 +152,7 @@ describe("snapshots", () => {
   });
 
   test("a replica that is installing a snapshot does not campaign", () => {
-    const cluster = new Cluster([1, 2, 3], { asynchronousStorage: true });
+    const cluster = new RaftCluster([1, 2, 3], { asynchronousStorage: true });
     const snapshot = { index: 5, term: 1, configuration: votersOf(1, 2, 3), data: "" };
     cluster.deliver({ kind: "installSnapshot", from: 1, to: 3, term: 1, snapshot });
     cluster.raft(3).campaign();

@@ -1,6 +1,6 @@
 /**
  * Random tests of the core alone: lost, repeated and reordered messages, slow storage, crashes that
- * lose undurable state, configuration changes. After every step, `Cluster` checks that a term has
+ * lose undurable state, configuration changes. After every step, `RaftCluster` checks that a term has
  * one leader, a replica one vote per term, and an index one entry. After the storm, all logs must
  * agree.
  */
@@ -8,12 +8,12 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
 import { below, chance, type Random, seededRandom } from "#base";
-import { Cluster, operations } from "../testing/cluster.ts";
+import { RaftCluster, operations } from "../testing/cluster.ts";
 import { newEntry } from "../testing/entries.ts";
 
 const STEPS = 600;
 
-function storm(cluster: Cluster, random: Random, ids: readonly number[]): string[] {
+function storm(cluster: RaftCluster, random: Random, ids: readonly number[]): string[] {
   const acknowledged: string[] = [];
   const pick = (): number => ids[below(random, ids.length)] ?? 1;
   for (let step = 0; step < STEPS; step++) {
@@ -39,14 +39,14 @@ function storm(cluster: Cluster, random: Random, ids: readonly number[]): string
 }
 
 /** Delivers a random message; sometimes loses it, or also keeps it for later. */
-function deliverOne(cluster: Cluster, random: Random): void {
+function deliverOne(cluster: RaftCluster, random: Random): void {
   const message = cluster.messages[below(random, cluster.messages.length)];
   if (message === undefined) return;
   if (!chance(random, 0.1)) cluster.takeOut((other) => other === message);
   if (!chance(random, 0.1)) cluster.deliver(message);
 }
 
-function change(cluster: Cluster, random: Random, id: number): void {
+function change(cluster: RaftCluster, random: Random, id: number): void {
   const words = ["l4", "v4", "r4", "l5", "v5", "r5", "l3", "v3"];
   const count = 1 + below(random, 2);
   const chosen = Array.from({ length: count }, () => words[below(random, words.length)] ?? "v3");
@@ -59,7 +59,7 @@ describe("storms", () => {
   for (let seed = 1; seed <= 40; seed++) {
     test(`seed ${seed}`, () => {
       const random = seededRandom(seed);
-      const cluster = new Cluster([1, 2, 3], {
+      const cluster = new RaftCluster([1, 2, 3], {
         random,
         asynchronousStorage: chance(random, 0.7),
         preVote: chance(random, 0.5),

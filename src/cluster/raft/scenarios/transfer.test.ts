@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-import { Cluster } from "../testing/cluster.ts";
+import { RaftCluster } from "../testing/cluster.ts";
 import { newEntry } from "../testing/entries.ts";
 
 const proposals = [newEntry("a")];
 
 describe("leadership transfer", () => {
   test("an up-to-date target leads at once, despite pre-vote and leases", () => {
-    const cluster = new Cluster([1, 2, 3], { preVote: true, checkQuorum: true });
+    const cluster = new RaftCluster([1, 2, 3], { preVote: true, checkQuorum: true });
     cluster.elect(1);
     cluster.raft(1).transferLeadership(2);
     cluster.run();
@@ -18,7 +18,7 @@ describe("leadership transfer", () => {
   });
 
   test("a target that lags first catches up", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.isolate(2);
     cluster.propose(1, "a", "b");
@@ -30,7 +30,7 @@ describe("leadership transfer", () => {
   });
 
   test("a follower forwards the request to the leader", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     assert.equal(cluster.raft(3).transferLeadership(2).kind, "refused");
     cluster.elect(1);
     cluster.raft(3).transferLeadership(2);
@@ -45,7 +45,7 @@ describe("leadership transfer", () => {
   });
 
   test("proposals are refused during a transfer, which ends after an election timeout if the target does not lead", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.drop("timeoutNow");
     cluster.raft(1).transferLeadership(2);
@@ -59,7 +59,7 @@ describe("leadership transfer", () => {
   });
 
   test("a new target replaces the first; a repeated request changes nothing", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.isolate(1);
     cluster.raft(1).transferLeadership(2);
@@ -72,7 +72,7 @@ describe("leadership transfer", () => {
   });
 
   test("only voters can be targets, and removing the target ends the transfer", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.add(4);
     cluster.change(1, "l4");
@@ -92,7 +92,7 @@ describe("leadership transfer", () => {
   });
 
   test("a leader that transferred leadership does not vote twice in a term", () => {
-    const cluster = new Cluster([1, 2, 3]);
+    const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.raft(1).transferLeadership(2);
     cluster.run();

@@ -63,7 +63,7 @@ export interface Seat {
  * Replicas with storage in memory and a list of messages as their network. Nothing happens without
  * a call. Invariants are checked after every step.
  */
-export class Cluster {
+export class RaftCluster {
   readonly seats: Map<number, Seat> = new Map();
   readonly events: { readonly id: number; readonly event: RaftEvent }[] = [];
   /** Messages in flight, in the order of sending. */
@@ -250,8 +250,8 @@ export class Cluster {
   }
 
   /** Runs until no messages or work are left. */
-  run(turnsMax = 1_000): void {
-    for (let turn = 0; turn < turnsMax; turn++) {
+  run(roundsMax = 1_000): void {
+    for (let round = 0; round < roundsMax; round++) {
       for (const id of this.seats.keys()) this.work(id);
       let moved = false;
       for (const id of this.seats.keys()) while (this.store(id)) moved = true;

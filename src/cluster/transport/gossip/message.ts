@@ -4,7 +4,7 @@
  */
 import { concatBytes } from "#base";
 import type { Codec, PacketMessage, Source, StreamError } from "#cluster/gossip";
-import { decodeValue, Fields, struct } from "./msgpack.ts";
+import { decodeValue, StructFields, struct } from "./msgpack.ts";
 import type { Encodable } from "./msgpack.ts";
 import { decodeSerf, decodeTags, encodeSerf, encodeTags } from "./serf.ts";
 
@@ -74,12 +74,12 @@ export function decodeMessage(bytes: Uint8Array): PacketMessage | undefined {
     const message = decodeSerf(bytes.subarray(1));
     return message === undefined ? undefined : { kind: "user", message };
   }
-  const fields = new Fields(decodeValue(bytes, 1));
+  const fields = new StructFields(decodeValue(bytes, 1));
   const message = fields.isValid() ? decodeFields(type ?? -1, fields) : undefined;
   return fields.isValid() ? message : undefined;
 }
 
-export function decodeFields(type: number, fields: Fields): PacketMessage | undefined {
+export function decodeFields(type: number, fields: StructFields): PacketMessage | undefined {
   switch (type) {
     case TYPE.ping: {
       const asked = { sequence: fields.u32("SeqNo"), name: fields.text("Node") };
@@ -113,13 +113,13 @@ export function decodeFields(type: number, fields: Fields): PacketMessage | unde
   }
 }
 
-function accusationOf(fields: Fields): { incarnation: number; name: string; from: string } {
+function accusationOf(fields: StructFields): { incarnation: number; name: string; from: string } {
   const incarnation = fields.u32("Incarnation");
   return { incarnation, name: fields.text("Node"), from: fields.text("From") };
 }
 
 /** The source stated in a message, if complete. Otherwise the packet's source address counts. */
-function sourceOf(fields: Fields): { readonly source?: Source } {
+function sourceOf(fields: StructFields): { readonly source?: Source } {
   const address = fields.address("SourceAddr", "SourcePort");
   if (address === undefined || address.port === 0) return {};
   return { source: { ...address, name: fields.text("SourceNode") } };

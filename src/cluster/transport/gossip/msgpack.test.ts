@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { decode, encode } from "@msgpack/msgpack";
 import fc from "fast-check";
 import * as limits from "../limits.ts";
-import { decodeValue, encodeValue, Fields, MsgpackReader } from "./msgpack.ts";
+import { decodeValue, encodeValue, StructFields, MsgpackReader } from "./msgpack.ts";
 import type { Encodable, Value } from "./msgpack.ts";
 
 const text = fc.string({ unit: "grapheme-composite", maxLength: 40 });
@@ -122,7 +122,8 @@ describe("msgpack", () => {
 });
 
 describe("fields of a struct", () => {
-  const fields = (value: Encodable): Fields => new Fields(decodeValue(encodeValue(value)));
+  const fields = (value: Encodable): StructFields =>
+    new StructFields(decodeValue(encodeValue(value)));
 
   test("nil and missing fields are zero, unknown ones are skipped", () => {
     const empty = fields({ A: null, Unknown: [1, { x: "y" }] });
@@ -141,7 +142,7 @@ describe("fields of a struct", () => {
   });
 
   test("a field of another type is reported", () => {
-    const wrong: ((f: Fields) => unknown)[] = [
+    const wrong: ((f: StructFields) => unknown)[] = [
       (f) => f.text("A"),
       (f) => f.flag("A"),
       (f) => f.uint("A"),

@@ -174,7 +174,7 @@ export function decodeValue(bytes: Uint8Array, at = 0): Value | undefined {
 /**
  * Typed access to the fields of a struct. `isValid()` returns false after a field had another type.
  */
-export class Fields {
+export class StructFields {
   readonly #map: ValueMap;
   #isValid: boolean;
 
@@ -269,8 +269,8 @@ export class Fields {
   }
 
   /** A nested struct. */
-  struct(name: string): Fields {
-    const fields = new Fields(this.#map.get(name));
+  struct(name: string): StructFields {
+    const fields = new StructFields(this.#map.get(name));
     if (!fields.isValid()) this.#isValid = false;
     return fields;
   }

@@ -10,7 +10,7 @@ import { SEAL_BYTES } from "./keyring.ts";
 import type { Keyring } from "./keyring.ts";
 import { inflateLzw } from "./lzw.ts";
 import { decodeMessage, TYPE } from "./message.ts";
-import { decodeValue, Fields } from "./msgpack.ts";
+import { decodeValue, StructFields } from "./msgpack.ts";
 
 /** Why a packet or a part of it was dropped. Each reason has a counter. */
 export type Refusal =
@@ -70,7 +70,7 @@ function checksummed(packet: Uint8Array): Uint8Array {
 
 /** Decodes a packet. Never throws. */
 export function decodePacket(packet: Uint8Array, keyring: Keyring): DecodedPacket {
-  const found = new Found();
+  const found = new PacketContent();
   const plaintext = keyring.isEmpty ? packet : keyring.open(packet);
   if (packet[0] === TYPE.label) found.refused.push("labelled");
   else if (plaintext === undefined) found.refused.push("undecryptable");
@@ -86,7 +86,7 @@ export function decodePacket(packet: Uint8Array, keyring: Keyring): DecodedPacke
 }
 
 /** The content of a packet. */
-class Found implements DecodedPacket {
+class PacketContent implements DecodedPacket {
   readonly messages: PacketMessage[] = [];
   readonly refused: Refusal[] = [];
   /** The remaining limit for decompressed bytes in this packet. */
@@ -134,7 +134,7 @@ class Found implements DecodedPacket {
 
 /** The content of a compressed message; undefined if it is invalid or too large. */
 export function inflateMessage(bytes: Uint8Array, bytesMax: number): Uint8Array | undefined {
-  const fields = new Fields(decodeValue(bytes, 1));
+  const fields = new StructFields(decodeValue(bytes, 1));
   const isLzw = fields.uint("Algo") === 0;
   const packed = fields.bytes("Buf");
   return fields.isValid() && isLzw ? inflateLzw(packed, bytesMax) : undefined;

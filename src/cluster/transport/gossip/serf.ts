@@ -11,7 +11,7 @@ import type {
   SerfState,
   Tags,
 } from "#cluster/gossip";
-import { decodeValue, Fields, MsgpackReader, struct } from "./msgpack.ts";
+import { decodeValue, StructFields, MsgpackReader, struct } from "./msgpack.ts";
 import type { Encodable, Value, ValueMap } from "./msgpack.ts";
 
 /** The type bytes (Serf, messages.go). */
@@ -146,12 +146,12 @@ export function decodeSerf(bytes: Uint8Array): SerfMessage | undefined {
   if (value === null && bytes[0] === TYPE.conflictResponse) {
     return { kind: "conflict-response", member: null };
   }
-  const fields = new Fields(value);
+  const fields = new StructFields(value);
   const message = fields.isValid() ? decodeFields(bytes[0] ?? -1, fields) : undefined;
   return fields.isValid() ? message : undefined;
 }
 
-function decodeFields(type: number, fields: Fields): SerfMessage | undefined {
+function decodeFields(type: number, fields: StructFields): SerfMessage | undefined {
   const time = fields.uint("LTime");
   switch (type) {
     case TYPE.leave:
@@ -183,7 +183,7 @@ function decodeFields(type: number, fields: Fields): SerfMessage | undefined {
   }
 }
 
-function decodeQuery(time: number, fields: Fields): Query | undefined {
+function decodeQuery(time: number, fields: StructFields): Query | undefined {
   const source = fields.address("Addr", "Port");
   const filters = fields.list("Filters").map(decodeFilter);
   if (source === undefined || !filters.every((filter) => filter !== undefined)) return undefined;
@@ -207,11 +207,11 @@ function decodeFilter(bytes: Value): QueryFilter | undefined {
   const value = bytes instanceof Uint8Array ? decodeValue(bytes, 1) : undefined;
   if (!(bytes instanceof Uint8Array) || value === undefined) return undefined;
   if (bytes[0] === FILTER_NAMES) {
-    const fields = new Fields(new Map([["Names", value]]));
+    const fields = new StructFields(new Map([["Names", value]]));
     const names = fields.texts("Names");
     return fields.isValid() ? { kind: "names", names } : undefined;
   }
-  const fields = new Fields(value);
+  const fields = new StructFields(value);
   const tag = { tag: fields.text("Tag"), expression: fields.text("Expr") };
   return bytes[0] === FILTER_TAG && fields.isValid() ? { kind: "tag", ...tag } : undefined;
 }
@@ -219,7 +219,7 @@ function decodeFilter(bytes: Value): QueryFilter | undefined {
 /** Decodes a relay, the only message that is followed by another one. */
 function decodeRelay(bytes: Uint8Array): Relay | undefined {
   const reader = new MsgpackReader(bytes, 1);
-  const fields = new Fields(reader.value());
+  const fields = new StructFields(reader.value());
   if (reader.state !== "ok" || !fields.isValid()) return undefined;
   const name = fields.text("DestName");
   const to = fields.struct("DestAddr");
@@ -231,7 +231,7 @@ function decodeRelay(bytes: Uint8Array): Relay | undefined {
   return { kind: "relay", destination: { ...address, name }, message };
 }
 
-function decodeConflict(fields: Fields): ConflictResponse | undefined {
+function decodeConflict(fields: StructFields): ConflictResponse | undefined {
   const name = fields.text("Name");
   const address = fields.address("Addr", "Port");
   const status = STATUSES[fields.uint("Status", STATUSES.length)];
@@ -261,7 +261,7 @@ export function encodeSerfState(state: SerfState): Uint8Array {
 
 export function decodeSerfState(bytes: Uint8Array): SerfState | undefined {
   if (bytes[0] !== TYPE.pushPull) return undefined;
-  const fields = new Fields(decodeValue(bytes, 1));
+  const fields = new StructFields(decodeValue(bytes, 1));
   const statusTimes = new Map<string, number>();
   for (const [name, time] of fields.map("StatusLTimes")) {
     if (typeof time === "number" && Number.isSafeInteger(time)) statusTimes.set(name, time);
@@ -281,9 +281,9 @@ export function decodeSerfState(bytes: Uint8Array): SerfState | undefined {
 }
 
 function decodeSlot(value: Value): EventSlot | undefined {
-  const fields = new Fields(value);
+  const fields = new StructFields(value);
   const events = fields.list("Events").map((event) => {
-    const inner = new Fields(event);
+    const inner = new StructFields(event);
     const read = { name: inner.text("Name"), payload: inner.ownBytes("Payload") };
     return inner.isValid() ? read : undefined;
   });

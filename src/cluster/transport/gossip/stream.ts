@@ -9,7 +9,7 @@ import * as limits from "../limits.ts";
 import { SEAL_BYTES } from "./keyring.ts";
 import type { Keyring } from "./keyring.ts";
 import { decodeFields, encodeMessage, TYPE } from "./message.ts";
-import { encodeValue, Fields, MsgpackReader, struct } from "./msgpack.ts";
+import { encodeValue, StructFields, MsgpackReader, struct } from "./msgpack.ts";
 import type { Value } from "./msgpack.ts";
 import { inflateMessage } from "./packet.ts";
 import { decodeSerf, decodeSerfState, encodeSerfState } from "./serf.ts";
@@ -123,7 +123,7 @@ export class StreamReader {
     const reader = new MsgpackReader(bytes, 1);
     const value = reader.value();
     if (reader.state === "more") return this.#patience.more(reader.at);
-    const fields = new Fields(value);
+    const fields = new StructFields(value);
     if (reader.state === "bad" || !fields.isValid()) return refused("message");
     if (type === TYPE.user) return userMessage(bytes, reader.at, fields);
     if (type === TYPE.error) return { kind: "error", text: fields.text("Error").slice(0, 1_024) };
@@ -165,7 +165,7 @@ function whole(verdict: StreamVerdict): StreamVerdict {
   return verdict === "more" ? refused("cut short") : verdict;
 }
 
-function userMessage(bytes: Uint8Array, at: number, fields: Fields): StreamVerdict {
+function userMessage(bytes: Uint8Array, at: number, fields: StructFields): StreamVerdict {
   const length = fields.uint("UserMsgLen", limits.gossipStreamBytesMax);
   if (!fields.isValid()) return refused("message");
   if (bytes.length < at + length) return "more";
@@ -209,21 +209,21 @@ class PartialPushPull {
     return serf === undefined ? message : { ...message, serf };
   }
 
-  #next(bytes: Uint8Array): Fields | "more" | { readonly refused: string } {
+  #next(bytes: Uint8Array): StructFields | "more" | { readonly refused: string } {
     const reader = new MsgpackReader(bytes, this.#at);
     const value: Value = reader.value();
     if (reader.state === "more") {
       const isTooLong = bytes.length - this.#at > limits.gossipRowBytesMax;
       return isTooLong ? refused("row of a push/pull") : this.#patience.more(reader.at - this.#at);
     }
-    const fields = new Fields(value);
+    const fields = new StructFields(value);
     if (reader.state === "bad" || !fields.isValid()) return refused("row of a push/pull");
     this.#at = reader.at;
     return fields;
   }
 }
 
-function rowOf(fields: Fields): MemberRow | undefined {
+function rowOf(fields: StructFields): MemberRow | undefined {
   const address = fields.address("Addr", "Port");
   const state = STATES[fields.uint("State", STATES.length)];
   const name = fields.text("Name");

@@ -40,7 +40,7 @@ export function sealFrame(parts: readonly [Uint8Array, ...Uint8Array[]]): Frame 
  * Splits the data of a connection, after the magic bytes, into the bodies of frames. A frame within
  * one chunk is a view of it. Other frames are copied into new memory after their size was checked.
  */
-export class FrameReader {
+export class PeerFrameReader {
   #bytesMax: number;
   #magicBytes = 0;
   readonly #head: Uint8Array = new Uint8Array(FRAME_HEAD_BYTES);

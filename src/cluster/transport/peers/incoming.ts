@@ -3,7 +3,7 @@ import { ProglogError } from "#base";
 import type { Clock } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
-import { FrameReader } from "./frame.ts";
+import { PeerFrameReader } from "./frame.ts";
 import type { Frame } from "./frame.ts";
 import { mayOnlyCall } from "./greeting.ts";
 import { decodeHello, encodeAnswer } from "./hello.ts";
@@ -34,7 +34,7 @@ const SILENCE_CHECK_MS = limits.peerPingIntervalMs * limits.peerPingsMissedMax;
 /** A connection opened by a peer. It receives a hello, answers it, and then receives messages. */
 export class IncomingConnection {
   readonly #deps: IncomingDeps;
-  readonly #reader = new FrameReader(baseLimits.peerHelloBytesMax);
+  readonly #reader = new PeerFrameReader(baseLimits.peerHelloBytesMax);
   #hello: Hello | undefined;
   #ends: Ends | undefined;
   #isWaiting = false;

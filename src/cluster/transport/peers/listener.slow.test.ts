@@ -11,7 +11,7 @@ import * as limits from "../limits.ts";
 import { logWire, recordsEntry } from "../testing/peer-messages.ts";
 import { CLUSTER_ID, ManualClock, PeerServer, roundsOf, until } from "../testing/peer-server.ts";
 import type { PeerServerOptions } from "../testing/peer-server.ts";
-import { FrameReader, RAFT_MAGIC } from "./frame.ts";
+import { PeerFrameReader, RAFT_MAGIC } from "./frame.ts";
 import type { Frame } from "./frame.ts";
 import { decodeAnswer, encodeHello } from "./hello.ts";
 import type { Hello, HelloAnswer, PeerIdentity } from "./hello.ts";
@@ -65,7 +65,7 @@ const hello: Hello = {
 };
 
 async function answerTo(socket: Socket): Promise<HelloAnswer> {
-  const reader = new FrameReader(baseLimits.peerHelloBytesMax);
+  const reader = new PeerFrameReader(baseLimits.peerHelloBytesMax);
   for await (const chunk of socket.iterator({ destroyOnReturn: false })) {
     for (const body of reader.read(chunk as Buffer)) return decodeAnswer(body);
   }

@@ -3,7 +3,7 @@ import { ProglogError } from "#base";
 import type { Clock } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
-import { FrameReader } from "./frame.ts";
+import { PeerFrameReader } from "./frame.ts";
 import type { Frame } from "./frame.ts";
 import { decodeAnswer, encodeHello } from "./hello.ts";
 import type { Hello, HelloAnswer } from "./hello.ts";
@@ -27,7 +27,7 @@ export interface OutgoingDeps {
  */
 export class OutgoingConnection {
   readonly #deps: OutgoingDeps;
-  readonly #reader = new FrameReader(baseLimits.peerHelloBytesMax);
+  readonly #reader = new PeerFrameReader(baseLimits.peerHelloBytesMax);
   #answered = false;
   #pingsUnanswered = 0;
   #cancelTimer: () => void;

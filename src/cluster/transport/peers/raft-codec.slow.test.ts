@@ -13,7 +13,7 @@ import {
   raftMessage,
   recordsEntry,
 } from "../testing/peer-messages.ts";
-import { FRAME_HEAD_BYTES, FrameReader, RAFT_MAGIC, sealFrame } from "./frame.ts";
+import { FRAME_HEAD_BYTES, PeerFrameReader, RAFT_MAGIC, sealFrame } from "./frame.ts";
 import { decodeAnswer, decodeHello, encodeAnswer, encodeHello, REFUSALS } from "./hello.ts";
 import type { Hello, PeerIdentity } from "./hello.ts";
 import { channelOf } from "./message.ts";
@@ -25,11 +25,11 @@ const codec = new RaftCodec(logWire);
 
 /** The bodies in a stream that arrives in chunks of these lengths, repeatedly. */
 function bodiesOf(stream: Uint8Array, chunks: readonly number[] = [stream.length]): Uint8Array[] {
-  const reader = new FrameReader(baseLimits.peerFrameBytesMax);
+  const reader = new PeerFrameReader(baseLimits.peerFrameBytesMax);
   const bodies: Uint8Array[] = [...reader.read(RAFT_MAGIC)];
   let at = 0;
-  for (let turn = 0; at < stream.length; turn++) {
-    const length = Math.max(1, chunks[turn % chunks.length] ?? 1);
+  for (let piece = 0; at < stream.length; piece++) {
+    const length = Math.max(1, chunks[piece % chunks.length] ?? 1);
     bodies.push(...reader.read(stream.subarray(at, at + length)));
     at += length;
   }
@@ -207,8 +207,8 @@ describe("the format of messages between replicas", () => {
     const cuts = fc.sample(fc.tuple(fc.nat(), fc.nat(255), fc.nat(3)), { numRuns: 5, seed: 7 });
     for (const message of messages) {
       const bytes = bytesOf(message);
-      for (const [place, value, manner] of cuts) {
-        const changed = mutate(bytes, place, value, manner);
+      for (const [position, value, manner] of cuts) {
+        const changed = mutate(bytes, position, value, manner);
         const outcome = survives(() => {
           const bodies = bodiesOf(changed);
           for (const body of bodies) codec.decode(body, ENDS);
@@ -228,8 +228,8 @@ describe("the format of messages between replicas", () => {
     const cuts = fc.sample(fc.tuple(fc.nat(), fc.nat(255), fc.nat(3)), { numRuns: 5, seed: 9 });
     for (const message of messages) {
       const body = bytesOf(message).subarray(FRAME_HEAD_BYTES);
-      for (const [place, value, manner] of cuts) {
-        const changed = mutate(body, place % 120, value, manner);
+      for (const [position, value, manner] of cuts) {
+        const changed = mutate(body, position % 120, value, manner);
         outcomes[survives(() => codec.decode(changed, ENDS))] += 1;
       }
     }
@@ -273,10 +273,10 @@ describe("the handshake", () => {
   });
 
   test("each refusal has its number, and unknown ones become `other`", () => {
-    for (const [place, refusal] of REFUSALS.entries()) {
+    for (const [position, refusal] of REFUSALS.entries()) {
       const refused = { kind: "refused", refusal, text: "because" } as const;
       const bytes = body(encodeAnswer(refused));
-      assert.equal(bytes[0], place + 1);
+      assert.equal(bytes[0], position + 1);
       assert.deepEqual(decodeAnswer(bytes), refused);
     }
     const later = Uint8Array.of(77, 0, 1, 0, 120);
@@ -287,8 +287,8 @@ describe("the handshake", () => {
     const [said] = fc
       .sample(hello, { numRuns: 1, seed: 3 })
       .map((value) => body(encodeHello(value)));
-    const property = fc.property(fc.nat(), fc.nat(255), fc.nat(3), (place, value, manner) => {
-      const changed = mutate(Buffer.from(said as Uint8Array), place, value, manner);
+    const property = fc.property(fc.nat(), fc.nat(255), fc.nat(3), (position, value, manner) => {
+      const changed = mutate(Buffer.from(said as Uint8Array), position, value, manner);
       survives(() => decodeHello(changed));
       survives(() => decodeAnswer(changed));
     });
@@ -309,8 +309,8 @@ describe("the handshake", () => {
 });
 
 /** Changes, removes, truncates or appends bytes. */
-function mutate(bytes: Buffer, place: number, value: number, manner: number): Buffer {
-  const at = place % bytes.length;
+function mutate(bytes: Buffer, position: number, value: number, manner: number): Buffer {
+  const at = position % bytes.length;
   const changed = Buffer.from(bytes);
   if (manner === 0) changed[at] = value;
   else if (manner === 1) return Buffer.concat([bytes.subarray(0, at), bytes.subarray(at + 1)]);

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import type { Socket } from "node:net";
 import { errorText, ProglogError } from "#base";
-import { encodeValue, Fields, MsgpackReader } from "../gossip/msgpack.ts";
+import { encodeValue, StructFields, MsgpackReader } from "../gossip/msgpack.ts";
 import type { Encodable, Value } from "../gossip/msgpack.ts";
 import * as limits from "../limits.ts";
 import { formatIp } from "../port/address.ts";
@@ -66,8 +66,8 @@ export class IpcClient implements AsyncDisposable {
   /** All members known to the agent, sorted by name. */
   async members(): Promise<readonly IpcMember[]> {
     const body = await this.#ask("members", undefined, true);
-    const members = new Fields(body).list("Members").map((member) => {
-      const fields = new Fields(member);
+    const members = new StructFields(body).list("Members").map((member) => {
+      const fields = new StructFields(member);
       return {
         name: fields.text("Name"),
         host: hostOf(fields.bytes("Addr")),
@@ -99,7 +99,7 @@ export class IpcClient implements AsyncDisposable {
     const seq = this.#seq++;
     this.#socket.write(encodeValue({ Command: command, Seq: seq }));
     if (body !== undefined) this.#socket.write(encodeValue(body));
-    const head = new Fields(await this.#next());
+    const head = new StructFields(await this.#next());
     const answer = hasAnswer ? await this.#next() : null;
     const error = head.text("Error");
     if (error === "" && head.isValid()) return answer;

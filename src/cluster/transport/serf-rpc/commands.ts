@@ -1,7 +1,7 @@
 import { invalid } from "#base";
 import { matchesExpression } from "#cluster/gossip";
 import type { KeyOperation, Member, QueryAnswer } from "#cluster/gossip";
-import type { Encodable, Fields } from "../gossip/msgpack.ts";
+import type { Encodable, StructFields } from "../gossip/msgpack.ts";
 import { shownMember } from "./session.ts";
 import type { IpcCommand, IpcSession } from "./session.ts";
 import { follow, monitor, respond } from "./streams.ts";
@@ -74,7 +74,7 @@ export const COMMANDS: Readonly<Record<string, IpcCommand>> = {
 };
 
 /** Name, status and tags are regular expressions that must match the whole value. */
-function filterOf(body: Fields): (member: Member) => boolean {
+function filterOf(body: StructFields): (member: Member) => boolean {
   const tags = Object.entries(body.tags("Tags"));
   const [name, status] = [body.text("Name"), body.text("Status")];
   return (member) =>
@@ -95,7 +95,7 @@ function matches(expression: string, text: string): boolean {
 }
 
 /** Confirms the query at once. The answers follow as records until the query ends. */
-function query(session: IpcSession, seq: number, body: Fields): void {
+function query(session: IpcSession, seq: number, body: StructFields): void {
   const timeoutMs = Math.floor(body.number("Timeout") / NS_PER_MS);
   const names = body.texts("FilterNodes");
   const tags = body.tags("FilterTags");
@@ -133,7 +133,7 @@ async function changeKey(
   session: IpcSession,
   seq: number,
   operation: KeyOperation,
-  body: Fields | undefined,
+  body: StructFields | undefined,
 ): Promise<void> {
   const { membership, signal } = session;
   const key = body === undefined ? undefined : Buffer.from(body.text("Key"), "base64");

@@ -1,7 +1,7 @@
 import { createHash, timingSafeEqual } from "node:crypto";
 import type { Socket } from "node:net";
 import { ProglogError } from "#base";
-import { Fields, MsgpackReader } from "../gossip/msgpack.ts";
+import { StructFields, MsgpackReader } from "../gossip/msgpack.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { COMMANDS } from "./commands.ts";
@@ -84,12 +84,12 @@ export class IpcConnection {
   /** Returns false if the next request is incomplete. */
   async #takeOne(): Promise<boolean> {
     const reader = new MsgpackReader(this.#bytes);
-    const head = new Fields(reader.value());
+    const head = new StructFields(reader.value());
     const name = head.text("Command");
     const seq = head.uint("Seq");
     const command = Object.hasOwn(COMMANDS, name) ? COMMANDS[name] : undefined;
     const hasBody = name === "handshake" || name === "auth" || command?.hasBody === true;
-    const body = reader.state === "ok" && hasBody ? new Fields(reader.value()) : NO_BODY;
+    const body = reader.state === "ok" && hasBody ? new StructFields(reader.value()) : NO_BODY;
     if (reader.state === "more") return false;
     if (reader.state === "bad" || !head.isValid() || !body.isValid()) {
       this.#socket.destroy();
@@ -112,7 +112,7 @@ export class IpcConnection {
   }
 
   /** Returns the error; empty for none. */
-  #greet(body: Fields): string {
+  #greet(body: StructFields): string {
     if (body.uint("Version") > VERSION_MAX) return "Unsupported IPC version";
     if (this.#isGreeted) return "Handshake already performed";
     this.#isGreeted = true;
@@ -120,7 +120,7 @@ export class IpcConnection {
   }
 
   /** Returns the error; empty for none. */
-  #authenticate(body: Fields): string {
+  #authenticate(body: StructFields): string {
     const { authKey, log } = this.#deps;
     if (authKey === "" || isSame(body.text("AuthKey"), authKey)) {
       this.#isTrusted = true;
@@ -137,4 +137,4 @@ function isSame(one: string, other: string): boolean {
   return a !== undefined && b !== undefined && timingSafeEqual(a, b);
 }
 
-const NO_BODY = new Fields(new Map());
+const NO_BODY = new StructFields(new Map());

@@ -2,7 +2,7 @@ import type { Socket } from "node:net";
 import { type Clock, invalid, ProglogError } from "#base";
 import type { IncomingQuery, Member } from "#cluster/gossip";
 import { encodeValue } from "../gossip/msgpack.ts";
-import type { Encodable, Fields } from "../gossip/msgpack.ts";
+import type { Encodable, StructFields } from "../gossip/msgpack.ts";
 import { memberFields } from "../gossip/serf.ts";
 import * as limits from "../limits.ts";
 import type { IpcLog } from "./log.ts";
@@ -82,7 +82,7 @@ export interface IpcCommand {
    */
   readonly answersBody: boolean;
   /** Runs the command and sends its answer. Thrown errors are sent as the answer. */
-  readonly run: (session: IpcSession, seq: number, body: Fields) => Promise<void> | void;
+  readonly run: (session: IpcSession, seq: number, body: StructFields) => Promise<void> | void;
 }
 
 /** A member in the format of the tools. */

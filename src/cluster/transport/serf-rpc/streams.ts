@@ -1,13 +1,13 @@
 import { ProglogError } from "#base";
 import type { MembershipEvent } from "#cluster/gossip";
-import type { Encodable, Fields } from "../gossip/msgpack.ts";
+import type { Encodable, StructFields } from "../gossip/msgpack.ts";
 import * as limits from "../limits.ts";
 import { levelOf } from "./log.ts";
 import { shownMember } from "./session.ts";
 import type { IpcSession } from "./session.ts";
 
 /** Streams the requested kinds of events. */
-export function follow(session: IpcSession, seq: number, body: Fields): void {
+export function follow(session: IpcSession, seq: number, body: StructFields): void {
   const wants = wanted(body.text("Type"));
   let unsubscribe: () => void = () => undefined;
   session.addStream(seq, () => unsubscribe());
@@ -20,7 +20,7 @@ export function follow(session: IpcSession, seq: number, body: Fields): void {
 }
 
 /** Streams the lines of this server's log. */
-export function monitor(session: IpcSession, seq: number, body: Fields): void {
+export function monitor(session: IpcSession, seq: number, body: StructFields): void {
   const level = levelOf(body.text("LogLevel") || "DEBUG");
   if (level === undefined) throw new ProglogError("INVALID_ARGUMENT", "Unknown log level");
   let unsubscribe: () => void = () => undefined;
@@ -30,7 +30,7 @@ export function monitor(session: IpcSession, seq: number, body: Fields): void {
 }
 
 /** Answers a query that was received on a stream. */
-export function respond(session: IpcSession, seq: number, body: Fields): void {
+export function respond(session: IpcSession, seq: number, body: StructFields): void {
   const id = body.uint("ID");
   const query = session.queries.get(id);
   if (query === undefined) throw new ProglogError("INVALID_ARGUMENT", "No such query");

@@ -128,8 +128,8 @@ export const peerMessage: fc.Arbitrary<PeerMessage> = fc.oneof(
 /** An entry of records with the given index and size. */
 export function recordsEntry(index: number, bytes: number): Entry {
   const payload = new Uint8Array(bytes).fill(index);
-  const place = { index, term: 1, baseOffset: index, appendedAt: 1, recordCount: 1 };
-  return { ...place, type: ENTRY_TYPE.records, payload };
+  const position = { index, term: 1, baseOffset: index, appendedAt: 1, recordCount: 1 };
+  return { ...position, type: ENTRY_TYPE.records, payload };
 }
 
 export { logWire };

@@ -1,7 +1,7 @@
 import { assert, limitError, type ProglogError, Quota } from "#base";
 import type { ConsumerOrder } from "#base";
 import { DELETED_BYTES_MAX, ERROR_APART, StateWriter } from "./codec.ts";
-import { countSkipped, dropLane, isOpen, keepOffset, openLane, place } from "./lanes.ts";
+import { countSkipped, dropLane, isOpen, keepOffset, openLane, requeue } from "./lanes.ts";
 import { beginLease, endLease, grantFor } from "./leases.ts";
 import * as limits from "./limits.ts";
 import { resume } from "./offer.ts";
@@ -371,7 +371,7 @@ function restoreLane(source: Source, value: LaneValue, shiftMs: number): void {
     source.behind.add(lane);
   }
   if (value.lease === undefined) {
-    place(lane);
+    requeue(lane);
     return;
   }
   const { serial, from, to, isProbe, grant } = value.lease;

@@ -27,7 +27,7 @@ export {
   isOpen,
   isPostponed,
   isWaiting,
-  place,
+  requeue,
   retryNow,
   skipFront,
 } from "./lanes.ts";

@@ -88,7 +88,7 @@ export function keepOffset(lane: Lane, offset: number): void {
   lane.source.group.context.offsetsKept += 1;
 }
 
-/** Finishes the lane's records below `to`, which is above its front. Call `place` afterwards. */
+/** Finishes the lane's records below `to`, which is above its front. Call `requeue` afterwards. */
 export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipped"): void {
   const { source } = lane;
   const { group } = source;
@@ -134,11 +134,11 @@ function forgetBelow({ later, source }: Lane, to: number): number {
  */
 function recordsBelow({ from, count, source }: Lane, to: number, least: number): number {
   if (to >= source.cursor) return count;
-  const share = Math.floor((count * (to - from)) / (source.cursor - from));
-  return Math.min(count - 1, Math.max(least, share));
+  const fraction = Math.floor((count * (to - from)) / (source.cursor - from));
+  return Math.min(count - 1, Math.max(least, fraction));
 }
 
-/** Moves the front of a lane in the order `partition` past a hole. Call `place` afterwards. */
+/** Moves the front of a lane in the order `partition` past a hole. Call `requeue` afterwards. */
 export function passHole(lane: Lane, { to, isGap }: Hole): void {
   const { cursor, group } = lane.source;
   // A front that has failed was a record, and the next one must not inherit its failures.
@@ -155,7 +155,7 @@ export function skipFront(lane: Lane, records: SourceRecords): void {
   lane.notBeforeMs = 0;
   if (lane.source.group.order === "partition") passHole(lane, holeAt(records, lane.from, "front"));
   else finish(lane, lane.from + 1, "skipped");
-  place(lane);
+  requeue(lane);
 }
 
 /** For a first record that is erased: the error may quote it. */
@@ -187,7 +187,7 @@ export function retryNow(lane: Lane): boolean {
   if (!isOpen(lane) || lane.notBeforeMs <= wallMs) return false;
   lane.notBeforeMs = 0;
   changes.lane(lane);
-  place(lane);
+  requeue(lane);
   return true;
 }
 
@@ -200,7 +200,7 @@ export function countSkipped(source: Source, count: number): void {
 }
 
 /** Puts a lane where its state says, or closes it. A leased lane stays as it is. */
-export function place(lane: Lane): void {
+export function requeue(lane: Lane): void {
   if (lane.lease !== undefined) return;
   const { group } = lane.source;
   const { context } = group;

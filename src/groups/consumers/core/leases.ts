@@ -55,7 +55,7 @@ export function extendLease(lane: Lane, { grant }: LaneLease): void {
   if (context.nowMs - lane.runsSinceMs >= slowMs) slow.add(lane);
 }
 
-/** Call `place` afterwards. */
+/** Call `requeue` afterwards. */
 export function endLease(lane: Lane): void {
   if (lane.lease === undefined) return;
   const { grant } = lane.lease;

@@ -21,7 +21,7 @@ import { tokenOf } from "./token.ts";
 import type { GrantValue, RetryPolicy } from "./values.ts";
 
 /** The lanes that a cursor opens before the next partition has its turn. */
-const LANES_PER_TURN = 32;
+const LANES_PER_VISIT = 32;
 
 /** A call that wants leases. */
 export interface Poll extends GrantValue, RetryPolicy, Throttle {
@@ -210,31 +210,31 @@ export class Offer implements Budget {
     }
     const source = sources.at(-1);
     if (source === undefined) return false;
-    if (source.partition !== group.turn) group.turnLanes = 0;
-    group.turn = source.partition;
+    if (source.partition !== group.visitedPartition) group.visitLanes = 0;
+    group.visitedPartition = source.partition;
     const lane = advance(source, this.#recordsOf(source), this);
     if (typeof lane === "string") {
       if (lane !== "end") this.isBusy = true;
       // A partition with a long backlog of one key must not use all turns.
-      if (lane === "paused") group.turn += 1;
+      if (lane === "paused") group.visitedPartition += 1;
       sources.pop();
       return true;
     }
     group.ready.push(lane);
-    if (++group.turnLanes >= LANES_PER_TURN || group.order === "partition") {
-      group.turn += 1;
+    if (++group.visitLanes >= LANES_PER_VISIT || group.order === "partition") {
+      group.visitedPartition += 1;
       sources.unshift(sources.pop() as Source);
     }
     return true;
   }
 
   #unfinishedSources(): Source[] {
-    const { partitions, dead, turn } = this.#group;
+    const { partitions, dead, visitedPartition } = this.#group;
     const hasLetters = dead.cursor < dead.redriveTo;
     this.#defersLetters = hasLetters && !isRedriveDue(this.#group);
     const all = hasLetters && !this.#defersLetters ? [dead, ...partitions] : partitions;
     const sources = all.filter((source) => source.cursor < this.#recordsOf(source).end);
-    const passed = sources.filter(({ partition }) => partition < turn);
+    const passed = sources.filter(({ partition }) => partition < visitedPartition);
     return [...sources.slice(passed.length), ...passed].reverse();
   }
 

@@ -1,7 +1,7 @@
 /** What the result of a worker, or the lack of one, does to a lane. */
 import { backoffMs, hashNumbers } from "#base";
 import type { WorkResult } from "#base";
-import { finish, place } from "./lanes.ts";
+import { finish, requeue } from "./lanes.ts";
 import { endLease, extendLease } from "./leases.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -61,7 +61,7 @@ export function applyResult(
     const policy = { ...DEFAULT_POLICY, ...kept, ...stated };
     if (isUnfinished) giveBack(lane, result, policy, outputsError);
     group.context.changes.lane(lane);
-    place(lane);
+    requeue(lane);
     if (outcome === "done") return BAD_OUTPUTS;
   }
   return ACCEPTED;
@@ -82,7 +82,7 @@ function continueAfter(lane: Lane, lease: LaneLease, offset: number): void {
   }
   endLease(lane);
   lane.source.group.context.changes.lane(lane);
-  place(lane);
+  requeue(lane);
 }
 
 /**
@@ -106,7 +106,7 @@ function applyLate(
   const to = isFirstDone ? offset + 1 : offset;
   if (to > lane.from) {
     finish(lane, to, "done");
-    place(lane);
+    requeue(lane);
   }
   if (isFirstDone) return isLast ? FINISHED : { isFirstDone, refusal: "ended" };
   if (outcome !== "extend") {
@@ -157,7 +157,7 @@ export function expire(lane: Lane, { to, isProbe, grant }: LaneLease): void {
     }
   }
   changes.lane(lane);
-  place(lane);
+  requeue(lane);
 }
 
 /** For a first record that no answer can have. It is never skipped, because it exists. */
@@ -174,7 +174,7 @@ export function refuseFront(lane: Lane, reason: string, policy: RetryPolicy): vo
     lane.isDoomed = true;
   }
   changes.lane(lane);
-  place(lane);
+  requeue(lane);
 }
 
 /** Makes the first record a dead letter, also while a worker has it. */
@@ -188,7 +188,7 @@ export function doom(lane: Lane, reason: string): void {
     lane.error === "" ? reason : `${reason}; before that: ${lane.error}`,
   );
   context.changes.lane(lane);
-  place(lane);
+  requeue(lane);
 }
 
 /** The jitter is a hash, because the core has no randomness. */

@@ -3,7 +3,7 @@
  * an earlier leader, of which only the number of records is stored.
  */
 import type { Budget } from "./cursor.ts";
-import { countSkipped, place, remember } from "./lanes.ts";
+import { countSkipped, requeue, remember } from "./lanes.ts";
 import type { KeyRange, SourceRecords } from "./records.ts";
 import type { Lane, Source } from "./state.ts";
 
@@ -42,7 +42,7 @@ function scan(source: Source, { from, to, offsets, keys }: KeyRange, lowest: num
       lane.scanFrom = offset;
       full.add(lane);
     } else if (!hadFront) {
-      place(lane);
+      requeue(lane);
     }
   }
   for (const lane of source.behind) {
@@ -60,5 +60,5 @@ function dropMissing(lane: Lane): void {
   source.behind.delete(lane);
   lane.count -= missing;
   source.group.context.changes.lane(lane);
-  place(lane);
+  requeue(lane);
 }

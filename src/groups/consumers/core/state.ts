@@ -177,8 +177,8 @@ export class Group implements GroupValue {
   /** The process that gets no further leases, so that it can take a probe. */
   drain: { readonly process: string; readonly untilMs: number } | undefined = undefined;
   /** The source whose cursor advances next, and for how many more lanes. */
-  turn = 0;
-  turnLanes = 0;
+  visitedPartition = 0;
+  visitLanes = 0;
   scansNewest = false;
   /** The time of its timer. */
   wakeAtMs: number = Infinity;

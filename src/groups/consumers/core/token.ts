@@ -24,8 +24,8 @@ export function tokenOf({ source, key }: Lane, { serial, from, to }: LeaseValue)
 export function readToken(group: Group, text: string): Token | undefined {
   const numbers = readNumbers(text);
   if (numbers?.length !== TOKEN_NUMBERS) return undefined;
-  const [place = 0, key = 0, serial = 0, from = 0, length = 0, signature = 0] = numbers;
-  const source = group.sourceAt(place - 1);
+  const [sourceNumber = 0, key = 0, serial = 0, from = 0, length = 0, signature = 0] = numbers;
+  const source = group.sourceAt(sourceNumber - 1);
   if (source === undefined) return undefined;
   const token = { source, key, serial, from, to: from + length };
   return signatureOf(token) === signature ? token : undefined;

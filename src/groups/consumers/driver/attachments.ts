@@ -108,13 +108,13 @@ export class Attachments {
 
 /**
  * The outputs of a result with their partitions, or why they cannot be appended. This must find
- * everything for which the log would refuse them, because that fails the entry of all groups. `turn`
+ * everything for which the log would refuse them, because that fails the entry of all groups. `keylessSerial`
  * chooses the partition for records without a key.
  */
 export function placeOutputs(
   topics: Topics,
   outputs: readonly WorkOutput[],
-  turn: number,
+  keylessSerial: number,
   planDelayed: (output: WorkOutput, delay: Delay) => readonly Attachment[],
 ): Attachment[] | ProglogError {
   try {
@@ -123,7 +123,7 @@ export function placeOutputs(
     if (!isRaised && exceedsCall(outputs)) throw tooLarge(outputs.length, limit);
     const placed: Attachment[] = [];
     for (const output of outputs) {
-      if (output.delay === undefined) placed.push(placeOutput(topics, output, turn));
+      if (output.delay === undefined) placed.push(placeOutput(topics, output, keylessSerial));
       else placed.push(...planDelayed(output, output.delay));
     }
     const bytesMax = isRaised ? batchLimitOf(limit) : limits.resultOutputsBytesMax;
@@ -136,7 +136,7 @@ export function placeOutputs(
   }
 }
 
-export function placeOutput(topics: Topics, output: WorkOutput, turn: number): Attachment {
+export function placeOutput(topics: Topics, output: WorkOutput, keylessSerial: number): Attachment {
   const { topic, record } = output;
   if (topic === DEFAULT_TOPIC || topic === "") {
     throw rejected(`the topic "${DEFAULT_TOPIC}" cannot take outputs: use another topic`);
@@ -144,17 +144,17 @@ export function placeOutput(topics: Topics, output: WorkOutput, turn: number): A
   if (isInternalName(topic)) throw rejected(`the topic "${topic}" is internal`);
   checkTopicName(topic);
   checkRecord(record, limitOf(topics, topic));
-  return placeRecord(topics, output, turn);
+  return placeRecord(topics, output, keylessSerial);
 }
 
 /** Chooses the partition, without checks of the record. */
-export function placeRecord(topics: Topics, output: WorkOutput, turn: number): Attachment {
+export function placeRecord(topics: Topics, output: WorkOutput, keylessSerial: number): Attachment {
   const { topic, record } = output;
   const count = topics.named(topic)?.partitionCount;
   if (count === undefined) throw unknownTopic(topic);
   const key = record.key ?? undefined;
   const partition =
-    output.partition ?? (key === undefined ? turn % count : partitionOfKey(key, count));
+    output.partition ?? (key === undefined ? keylessSerial % count : partitionOfKey(key, count));
   checkRange("its partition", partition, 0, Number.MAX_SAFE_INTEGER);
   if (partition >= count) throw unknownPartition({ topic, partition }, count);
   // The log checks the number again, so that no mistake puts a key into the wrong partition.

@@ -36,11 +36,11 @@ import { checkWorkRequest, pollOf } from "./request.ts";
 import { createsGroup } from "./round.ts";
 import { cursorsOf } from "./start.ts";
 import { isDamage, StateLog } from "./state-log.ts";
-import { Table } from "./table.ts";
+import { OperatorTable } from "./table.ts";
 
 interface Loaded {
   readonly leadership: Leadership;
-  readonly table: Table;
+  readonly table: OperatorTable;
 }
 
 /** The consumers of a cluster, while this server leads it. */
@@ -225,7 +225,7 @@ export class Consumers implements ConsumerControl, WorkControl {
         this.#lastFailure = "";
       },
     });
-    session.provide({ leadership, table: new Table(leadership) });
+    session.provide({ leadership, table: new OperatorTable(leadership) });
   }
 
   #recoveryFrom(error: ProglogError, session: LeaderSession<Loaded>): Recovery {

@@ -5,7 +5,7 @@
 import { deadTopicOf } from "#base";
 import type { ProglogError } from "#base";
 import { isUnreadable } from "#storage/compression";
-import { finish, place } from "#groups/consumers/core";
+import { finish, requeue } from "#groups/consumers/core";
 import type { Group } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
@@ -45,7 +45,7 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
     }
     entry.add(letters);
     finish(lane, lane.from + 1, found.kind === "gone" ? "skipped" : "dead");
-    place(lane);
+    requeue(lane);
   }
   return steps;
 }

@@ -14,8 +14,8 @@ import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { topicOf, type WorkerProgress, workerProgressOf } from "./progress.ts";
 import { Reporter } from "./reporter.ts";
-import { Rewriter } from "./rewriter.ts";
-import { attempt, Backlog, Round } from "./round.ts";
+import { StateRewriter } from "./rewriter.ts";
+import { attempt, Backlog, ConsumerRound } from "./round.ts";
 import type { StateLog } from "./state-log.ts";
 
 export interface LeadershipOptions {
@@ -44,7 +44,7 @@ export class Leadership {
   readonly groups: ActiveGroups;
   readonly delays: Delays;
   readonly #options: LeadershipOptions;
-  readonly #rewriter: Rewriter;
+  readonly #rewriter: StateRewriter;
   readonly #reporter: Reporter;
   readonly #backlog = new Backlog();
   readonly #commands = new Turns<Command>();
@@ -64,7 +64,7 @@ export class Leadership {
     const { core, log, deps } = options;
     this.#options = options;
     this.groups = new ActiveGroups(core, deps, () => this.#requestRound());
-    this.#rewriter = new Rewriter(core, log, deps);
+    this.#rewriter = new StateRewriter(core, log, deps);
     this.#reporter = new Reporter(deps.observer, core, this.groups.polls.quota);
     this.delays = new Delays(deps, () => this.#requestRound());
     if (log.exists || !this.delays.topics.isEmpty) this.#requestRound();
@@ -155,7 +155,7 @@ export class Leadership {
     const { changes, wallMs } = core.context;
     this.#rewriter.step();
     if (nowMs >= this.#sweepAtMs) this.#sweep(nowMs);
-    const round = new Round(this.groups, this.delays);
+    const round = new ConsumerRound(this.groups, this.delays);
     const settles: (() => void)[] = [];
     const waiting: Pick<Call, "reject">[] = [];
     this.#unconfirmed.add(waiting);

@@ -15,8 +15,8 @@ export const heldPollKnownMs = 2_000;
 /** The work in one turn of the event loop for calls, and then for groups; see `groupStepsPerTurn`. */
 export const roundStepsMax = 20_000;
 /** The steps, or the bytes of an entry, after which the calls or groups of the next subject have their turn. */
-export const turnSteps = 512;
-export const turnEntryBytes: number = 16 * KiB;
+export const quantumSteps = 512;
+export const quantumEntryBytes: number = 16 * KiB;
 /** The steps that a call, or a visit of a group, counts for. */
 export const stepsPerCall = 16;
 /** The interval at which a server with active groups looks for deleted and grown topics. */
@@ -52,7 +52,7 @@ export const reloadPauseMsMax = 2_000;
 
 /** Records in memory for all groups, at most; and as a share of the memory for callers. */
 export const recordCacheBytesMax: number = 64 * MiB;
-export const recordCacheMeterShare: number = 1 / 4;
+export const recordCacheMeterFraction: number = 1 / 4;
 /** Unused records leave the memory after one to two times this. */
 export const recordCacheIdleMs = 5_000;
 /** One piece of the cache. Each counts for the smaller size at least, which limits their number. */

@@ -39,7 +39,7 @@ export class RecordCache {
   /** In the order of their use, with the number of the sweep in which that was. */
   readonly #uses = new Map<Chunk, { readonly shelf: Shelf; sweep: number }>();
   readonly #reads = new Semaphore(limits.consumerReadsMax);
-  readonly #largeTurns = new Semaphore(1);
+  readonly #largeLock = new Semaphore(1);
   #latest: Chunk | undefined;
   #bytes = 0;
   #account: Account | undefined;
@@ -50,8 +50,8 @@ export class RecordCache {
 
   constructor(deps: Dependencies) {
     this.#deps = deps;
-    const shareBytes = limits.recordCacheMeterShare * deps.meter.bytesMax;
-    this.#bytesMax = Math.min(limits.recordCacheBytesMax, shareBytes);
+    const fractionBytes = limits.recordCacheMeterFraction * deps.meter.bytesMax;
+    this.#bytesMax = Math.min(limits.recordCacheBytesMax, fractionBytes);
   }
 
   beginRound(): void {
@@ -92,7 +92,7 @@ export class RecordCache {
       const opened = await this.#openSmall(batches, readBytes, subject);
       const chunks = await (opened.length > 0
         ? this.#parse(log, opened, offset)
-        : this.#largeTurns.run(() => this.#parseLarge(log, first, offset, subject), subject));
+        : this.#largeLock.run(() => this.#parseLarge(log, first, offset, subject), subject));
       if (!isOutdated(log, erasures, batches)) this.#keep(log, chunks, offset);
     }, subject);
   }

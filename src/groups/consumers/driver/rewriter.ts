@@ -16,7 +16,7 @@ interface Rewrite {
  * Writes all values of the state again, a part in each entry, and then deletes the older records. So the
  * next leader has little to read, and the state needs no old segment.
  */
-export class Rewriter {
+export class StateRewriter {
   readonly #core: Dispatcher;
   readonly #log: StateLog;
   readonly #deps: Dependencies;

@@ -59,7 +59,7 @@ function keyOf(topic: string, group: string): string {
  * The decisions for one entry, in one turn of the event loop: results first, then expiries, dead letters
  * and leases. What does not fit into the entry or the turn waits for the next round.
  */
-export class Round {
+export class ConsumerRound {
   readonly attachments: Attachments;
   readonly answers: Answer[] = [];
   hasCalls = false;
@@ -146,7 +146,7 @@ export class Round {
   get #used(): number {
     const { bytes, attachedBytes } = this.#changes;
     const steps = limits.roundStepsMax - this.#steps;
-    return steps / limits.turnSteps + (bytes + attachedBytes) / limits.turnEntryBytes;
+    return steps / limits.quantumSteps + (bytes + attachedBytes) / limits.quantumEntryBytes;
   }
 
   #hasRoom(): boolean {

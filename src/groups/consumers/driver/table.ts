@@ -20,7 +20,7 @@ import type {
   ConsumerReset,
   ConsumerSummary,
   ConsumerTable,
-  LanePlace,
+  LanePosition,
   PartitionReader,
 } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
@@ -30,7 +30,7 @@ import { checkOrder, checkRange } from "./request.ts";
 import { attempt } from "./round.ts";
 
 /** The groups as operators see and change them. */
-export class Table implements ConsumerTable {
+export class OperatorTable implements ConsumerTable {
   readonly #leadership: Leadership;
   readonly #groups: ActiveGroups;
   /** By name, the groups that calls are about to create. */
@@ -199,14 +199,14 @@ export class Table implements ConsumerTable {
     }
   }
 
-  async skip(key: ConsumerKey, place: LanePlace): Promise<void> {
+  async skip(key: ConsumerKey, position: LanePosition): Promise<void> {
     const group = this.#find(key);
-    const { source } = laneAt(group, place);
+    const { source } = laneAt(group, position);
     // With its topic and its record at hand, the letter is in the entry of the change.
     await this.#groups.deadTopics.prepare(group);
     const records = await this.#change(key, (found) => this.#groups.use(found).records);
-    await records.fetch(source, place.offset);
-    await this.#change(key, (found) => doom(laneAt(found, place), "skipped by an operator"));
+    await records.fetch(source, position.offset);
+    await this.#change(key, (found) => doom(laneAt(found, position), "skipped by an operator"));
   }
 
   #change<T>(key: ConsumerKey, change: (group: Group) => T): Promise<T> {
@@ -240,7 +240,7 @@ export class Table implements ConsumerTable {
   }
 }
 
-function laneAt(group: Group, { topic, partition, offset }: LanePlace): Lane {
+function laneAt(group: Group, { topic, partition, offset }: LanePosition): Lane {
   const source = group.sources.find(
     (each) => Math.max(0, each.partition) === partition && topicOf(each) === topic,
   );

@@ -47,12 +47,12 @@ export function unreadableWaitOf(group: Group, records: GroupRecords | undefined
     const error = records?.problemOf(source);
     if (error === undefined) continue;
     const isLetters = source.partition === DEAD_LETTERS;
-    const place = isLetters ? "its dead letters" : `partition ${source.partition}`;
+    const where = isLetters ? "its dead letters" : `partition ${source.partition}`;
     const remedy =
       error.retryable || isLetters
         ? ""
         : ". To continue without these records, stop the workers and use proglog group reset";
-    const message = `the group "${group.name}" waits until it can read ${place}: ${error.message}${remedy}`;
+    const message = `the group "${group.name}" waits until it can read ${where}: ${error.message}${remedy}`;
     return [{ reason: "unreadable", message }];
   }
   return [];

@@ -2,7 +2,7 @@ import { Deadlines } from "#base";
 import type { GroupAction, GroupReply } from "./action.ts";
 import type { RequestId, Sender } from "./event.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
-import { type Member, Members, type Parked } from "./members.ts";
+import { type Member, GroupMembers, type Parked } from "./members.ts";
 import type { AssignableTopic, ModernGroup, ModernMember } from "./modern/group.ts";
 import type { GroupQuota } from "./quota.ts";
 import type { GroupTable } from "./table.ts";
@@ -82,7 +82,7 @@ export class GroupContext {
   protocol = "";
   /** The id of the member that assigns. */
   leader = "";
-  readonly members: Members = new Members();
+  readonly members: GroupMembers = new GroupMembers();
   readonly pending: Map<string, PendingMember> = new Map();
   /** Defined if the group has the protocol of KIP-848. `state` and `members` are empty then. */
   modern: ModernGroup | undefined;

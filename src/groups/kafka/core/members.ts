@@ -28,7 +28,7 @@ const MEMBER_BYTES = 256;
  * The members in the order of joining, with the counts that decide a rebalance, so that a request of
  * one member does not look at all others.
  */
-export class Members {
+export class GroupMembers {
   readonly #byId = new Map<string, Member>();
   readonly #idByInstance = new Map<string, string>();
   /** The number of members that support each protocol. */

@@ -15,7 +15,7 @@ type Committed = Pick<StoredOffset, "offset" | "leaderEpoch" | "metadata">;
 
 /** The committed offsets of one group. */
 export interface GroupOffsets {
-  at(place: GroupPartition): Committed | undefined;
+  at(topicPartition: GroupPartition): Committed | undefined;
   /** Those of one topic follow each other. */
   all(): Iterable<GroupPartition>;
 }
@@ -76,19 +76,19 @@ export class ConsumerNames {
   /** The lowest unfinished offsets. */
   offsetsOf(group: string): GroupOffsets {
     const { topics, consumers } = this.#options;
-    const byPlace = new Map<string, GroupPartition & Committed>();
+    const byPartition = new Map<string, GroupPartition & Committed>();
     for (const topic of this.#topicsOf(group)) {
       const topicId = topics.named(topic)?.id;
       if (topicId === undefined) continue;
       const partitions = consumers.table?.describe({ group, topic }, 0)?.partitions ?? [];
       for (const { partition, committed: offset } of partitions) {
         const stored = { topicId, partition, offset, leaderEpoch: -1, metadata: "" };
-        byPlace.set(`${topicId}/${partition}`, stored);
+        byPartition.set(`${topicId}/${partition}`, stored);
       }
     }
     return {
-      at: ({ topicId, partition }) => byPlace.get(`${topicId}/${partition}`),
-      all: () => byPlace.values(),
+      at: ({ topicId, partition }) => byPartition.get(`${topicId}/${partition}`),
+      all: () => byPartition.values(),
     };
   }
 

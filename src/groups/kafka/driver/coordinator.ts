@@ -290,7 +290,10 @@ export class Coordinator {
     const { table } = this;
     if (table === undefined || this.#isUndecided(groupId)) return undefined;
     if (!this.has(groupId)) return this.#consumers.offsetsOf(groupId);
-    return { at: (place) => table.offset(groupId, place), all: () => table.offsets(groupId) };
+    return {
+      at: (topicPartition) => table.offset(groupId, topicPartition),
+      all: () => table.offsets(groupId),
+    };
   }
 
   /** Why a client may not read about a group; undefined if it may. Logs a denial. */

@@ -51,11 +51,11 @@ export class TransactionCoordinator {
   }
 
   init(request: InitTransactions, call: TransactionCall): Promise<ProducerIdentity> {
-    return this.#inTurn(request, () => this.#transactions.init(request, call));
+    return this.#exclusively(request, () => this.#transactions.init(request, call));
   }
 
   addPartitions(request: AddToTransaction, call: TransactionCall): Promise<void> {
-    return this.#inTurn(request, () => this.#transactions.addPartitions(request, call));
+    return this.#exclusively(request, () => this.#transactions.addPartitions(request, call));
   }
 
   /**
@@ -68,7 +68,7 @@ export class TransactionCoordinator {
     check: () => Promise<CommitReply>,
   ): Promise<{ readonly errorCodes: readonly number[]; readonly error?: unknown }> {
     const checkInTerm = this.#inThisTerm(check);
-    return this.#inTurn(request, async () => {
+    return this.#exclusively(request, async () => {
       await this.#groups.createTopic();
       const { errorCodes, entry } = await checkInTerm();
       if (entry === undefined) return { errorCodes };
@@ -105,7 +105,7 @@ export class TransactionCoordinator {
   end(request: EndTransaction, call: TransactionCall): Promise<ProducerIdentity> {
     const { transactionalId, producer, commit } = request;
     const end = this.#inThisTerm(() => this.#transactions.end(request, call));
-    return this.#inTurn(request, async () => {
+    return this.#exclusively(request, async () => {
       const entries = commit
         ? [...this.#transactions.pendingOffsets(transactionalId, producer)]
         : [];
@@ -161,7 +161,7 @@ export class TransactionCoordinator {
   }
 
   /** A connection has one request in progress, so the connections limit the queues. */
-  #inTurn<Result>(
+  #exclusively<Result>(
     { transactionalId }: { readonly transactionalId: string },
     request: () => Promise<Result>,
   ): Promise<Result> {

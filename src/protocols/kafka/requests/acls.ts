@@ -67,13 +67,13 @@ export async function describeAcls(
   await answerEach(call, lines, (line) => {
     for (const binding of bindingsOf(line)) {
       const { resourceType, resourceName, principal, operation } = binding;
-      const place = `${resourceType} ${resourceName}`;
-      const key = `${place}\n${operation} ${principal}`;
+      const resourceKey = `${resourceType} ${resourceName}`;
+      const key = `${resourceKey}\n${operation} ${principal}`;
       if (listed.has(key) || !matches(filter, binding)) continue;
       listed.add(key);
-      const resource = resources.get(place) ?? { resourceType, resourceName, acls: [] };
+      const resource = resources.get(resourceKey) ?? { resourceType, resourceName, acls: [] };
       resource.acls.push(binding);
-      resources.set(place, resource);
+      resources.set(resourceKey, resource);
     }
   });
   return { errorCode: KAFKA_ERROR.none, resources: [...resources.values()] };

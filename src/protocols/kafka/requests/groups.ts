@@ -367,11 +367,11 @@ async function fetched(
     if (refusal !== KAFKA_ERROR.none) return nothingAt(partitionIndex, refusal);
     const { topicId } = partitionOf(call, topic, partitionIndex);
     if (topicId === undefined) return nothingAt(partitionIndex, KAFKA_ERROR.none);
-    const place = { topicId, partition: partitionIndex };
-    if (unstable?.has(keyOf(place)) === true) {
+    const topicPartition = { topicId, partition: partitionIndex };
+    if (unstable?.has(keyOf(topicPartition)) === true) {
       return nothingAt(partitionIndex, KAFKA_ERROR.unstableOffset);
     }
-    const stored = offsets?.at(place);
+    const stored = offsets?.at(topicPartition);
     if (stored === undefined) return nothingAt(partitionIndex, KAFKA_ERROR.none);
     const { offset: committedOffset, leaderEpoch: committedLeaderEpoch, metadata } = stored;
     const errorCode = KAFKA_ERROR.none;

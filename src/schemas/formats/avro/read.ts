@@ -9,16 +9,16 @@ import type { AvroSchema, AvroType } from "./schema.ts";
 const DECIMAL_SIZE_MAX = 1_000;
 
 export function checkAvro({ root }: AvroSchema, payload: Payload): void {
-  new Reader(payload, undefined).readAll(root);
+  new AvroReader(payload, undefined).readAll(root);
 }
 
 export function decodeAvro({ root }: AvroSchema, payload: Payload): string {
-  const output = new Output();
-  new Reader(payload, output).readAll(root);
+  const output = new AvroOutput();
+  new AvroReader(payload, output).readAll(root);
   return output.text;
 }
 
-class Output {
+class AvroOutput {
   text = "";
 
   add(text: string): void {
@@ -27,13 +27,13 @@ class Output {
   }
 }
 
-class Reader {
+class AvroReader {
   readonly #input: Payload;
   /** Without it, the arguments of `add` are not computed. */
-  readonly #output: Output | undefined;
+  readonly #output: AvroOutput | undefined;
   #values = 0;
 
-  constructor(input: Payload, output: Output | undefined) {
+  constructor(input: Payload, output: AvroOutput | undefined) {
     this.#input = input;
     this.#output = output;
   }

@@ -61,7 +61,7 @@ export function patternOf(source: string): RegExp {
   }
 }
 
-interface Place {
+interface Scope {
   readonly base: string;
   /** 4, 6, 7, 2019 or 2020. Without `$schema`, the keywords of all drafts apply. */
   readonly draft: number | undefined;
@@ -84,34 +84,34 @@ const TAKES_NUMBER = /^(m|exclusiveM)(in|ax)imum$/;
 const TAKES_STRING = /^(\$ref|\$id|\$schema|\$anchor|title|description|format|pattern)$/;
 
 export function parseJsonSchema(schema: Schema): JsonSchema {
-  const parser = new Parser();
-  const { json, place } = parser.load(schema, ROOT_URL);
+  const parser = new JsonSchemaParser();
+  const { json, scope } = parser.load(schema, ROOT_URL);
   parser.resolveReferences();
-  return { text: schema.text, root: parser.parse(json, place), withDefault: parser.withDefault };
+  return { text: schema.text, root: parser.parse(json, scope), withDefault: parser.withDefault };
 }
 
 interface Located {
   readonly json: unknown;
-  readonly place: Place;
+  readonly scope: Scope;
 }
 
-class Parser {
+class JsonSchemaParser {
   readonly withDefault = new Set<Rules>();
   readonly #documents = new Map<Schema, Located>();
   readonly #byUrl = new Map<string, Located>();
-  readonly #parsed = new Map<unknown, { rules: Rules; place: Place }>();
-  readonly #references: { rules: Rules; target: string; place: Place }[] = [];
+  readonly #parsed = new Map<unknown, { rules: Rules; scope: Scope }>();
+  readonly #references: { rules: Rules; target: string; scope: Scope }[] = [];
 
   load(owner: Schema, base: string): Located {
     let document = this.#documents.get(owner);
     if (document === undefined) {
       document = {
         json: parseJson(owner.text),
-        place: { base, draft: undefined, owner, depth: 0 },
+        scope: { base, draft: undefined, owner, depth: 0 },
       };
       this.#documents.set(owner, document);
-      this.parse(document.json, document.place);
-      const own = this.#parsed.get(document.json)?.place.base ?? base;
+      this.parse(document.json, document.scope);
+      const own = this.#parsed.get(document.json)?.scope.base ?? base;
       for (const { name, schema } of owner.references) {
         this.load(schema, urlOf(name, URL.canParse(name, own) ? own : base)[0]);
       }
@@ -122,7 +122,7 @@ class Parser {
 
   resolveReferences(): void {
     // The list grows if a target is under an unknown keyword.
-    for (const { rules, target, place } of this.#references) rules.$ref = this.#find(target, place);
+    for (const { rules, target, scope } of this.#references) rules.$ref = this.#find(target, scope);
     const finished = new Map<Rules, boolean>();
     const visit = (rules: Rules | undefined): void => {
       if (rules === undefined || finished.get(rules) === true) return;
@@ -135,26 +135,26 @@ class Parser {
     for (const { rules } of this.#references) visit(rules);
   }
 
-  #find(target: string, from: Place): Rules {
+  #find(target: string, from: Scope): Rules {
     const missing = (): never =>
       refuse(`the "$ref" ${target} is not in the schema or its references; URLs are not fetched`);
     const [path] = target.split("#");
     const named = from.owner.references.find(({ name }) => name === path)?.schema;
     const [url, fragment] = urlOf(target, named === undefined ? from.base : ROOT_URL);
-    let { json, place } = (named ? this.#documents.get(named) : this.#byUrl.get(url)) ?? missing();
+    let { json, scope } = (named ? this.#documents.get(named) : this.#byUrl.get(url)) ?? missing();
     if (/^[^/]/.test(fragment)) {
-      const { base } = this.#parsed.get(json)?.place ?? place;
-      return this.parse((this.#byUrl.get(`${base}#${fragment}`) ?? missing()).json, place);
+      const { base } = this.#parsed.get(json)?.scope ?? scope;
+      return this.parse((this.#byUrl.get(`${base}#${fragment}`) ?? missing()).json, scope);
     }
     for (const step of fragment.split("/").slice(1)) {
       const key = step.replaceAll("~1", "/").replaceAll("~0", "~");
-      place = this.#parsed.get(json)?.place ?? place;
+      scope = this.#parsed.get(json)?.scope ?? scope;
       json = Object.hasOwn(json ?? {}, key) ? (json as JsonObject)[key] : missing();
     }
-    return this.parse(json, place);
+    return this.parse(json, scope);
   }
 
-  parse(json: unknown, outer: Place): Rules {
+  parse(json: unknown, outer: Scope): Rules {
     if (typeof json === "boolean") return json ? ANYTHING : NOTHING;
     if (!isObject(json)) refuse(`a schema must be an object or a boolean, not ${printJson(json)}`);
     const known = this.#parsed.get(json);
@@ -164,51 +164,51 @@ class Parser {
     const isOld = draft !== undefined && draft <= 7;
     const { $ref } = json;
     const isOnlyReference = isOld && $ref !== undefined;
-    const place = { ...outer, draft, depth: outer.depth + 1 };
-    if (!isOnlyReference || outer.depth === 0) this.#identify(json, place);
+    const scope = { ...outer, draft, depth: outer.depth + 1 };
+    if (!isOnlyReference || outer.depth === 0) this.#identify(json, scope);
     const read: JsonObject = {};
     for (const [key, value] of Object.entries(json)) {
       if (isOld && SINCE_2019.test(key)) continue;
       try {
-        const result = this.#readKeyword(key, value, place);
+        const result = this.#readKeyword(key, value, scope);
         if (result !== undefined) read[key] = result;
       } catch (caught) {
         throw within(key, caught);
       }
     }
     const rules = isOnlyReference ? {} : modernized(read);
-    this.#parsed.set(json, { rules, place });
-    if (typeof $ref === "string") this.#references.push({ rules, target: $ref, place });
+    this.#parsed.set(json, { rules, scope });
+    if (typeof $ref === "string") this.#references.push({ rules, target: $ref, scope });
     if (json["default"] !== undefined) this.withDefault.add(rules);
     return rules;
   }
 
   /** Registers the URLs of a schema, and sets the base for those within it. */
-  #identify(json: JsonObject, place: Place & { base: string }): void {
-    const id = json[place.draft === 4 ? "id" : "$id"];
-    const [base, fragment] = typeof id === "string" ? urlOf(id, place.base) : [place.base, ""];
-    if (base !== place.base && !this.#byUrl.has(base)) this.#byUrl.set(base, { json, place });
-    place.base = base;
+  #identify(json: JsonObject, scope: Scope & { base: string }): void {
+    const id = json[scope.draft === 4 ? "id" : "$id"];
+    const [base, fragment] = typeof id === "string" ? urlOf(id, scope.base) : [scope.base, ""];
+    if (base !== scope.base && !this.#byUrl.has(base)) this.#byUrl.set(base, { json, scope });
+    scope.base = base;
     for (const anchor of [fragment, json["$anchor"], json["$dynamicAnchor"]]) {
-      if (typeof anchor === "string") this.#byUrl.set(`${base}#${anchor}`, { json, place });
+      if (typeof anchor === "string") this.#byUrl.set(`${base}#${anchor}`, { json, scope });
     }
   }
 
   /** Checks what the metaschemas demand. Returns undefined for a keyword that restricts nothing. */
-  #readKeyword(key: string, value: unknown, place: Place): unknown {
+  #readKeyword(key: string, value: unknown, scope: Scope): unknown {
     const must = (isValid: boolean, what: string): unknown =>
       isValid ? value : refuse(`must be ${what}`);
     const child = (json: unknown, step: string | number): Rules => {
       try {
         const isNames = isStrings(json) && /^dependen(cies|tRequired)$/.test(key);
         if (key === "patternProperties") patternOf(step as string);
-        return isNames ? { required: json } : this.parse(json, place);
+        return isNames ? { required: json } : this.parse(json, scope);
       } catch (caught) {
         throw within(step, caught);
       }
     };
     if (key === "items" && isList(value)) return value.map(child);
-    if (TAKES_SCHEMA.test(key)) return this.parse(value, place);
+    if (TAKES_SCHEMA.test(key)) return this.parse(value, scope);
     if (TAKES_SCHEMA_LIST.test(key))
       return (must(isList(value) && value.length > 0, "a list of schemas") as unknown[]).map(child);
     if (TAKES_SCHEMA_MAP.test(key)) {
@@ -219,7 +219,7 @@ class Parser {
     if (TAKES_COUNT.test(key))
       return must(Number.isInteger(value) && (value as number) >= 0, "a whole number from 0");
     if (TAKES_NUMBER.test(key)) {
-      const mayBeFlag = key.startsWith("exclusive") && (place.draft ?? 4) === 4;
+      const mayBeFlag = key.startsWith("exclusive") && (scope.draft ?? 4) === 4;
       return must(
         typeof value === "number" || (mayBeFlag && typeof value === "boolean"),
         "a number",

@@ -25,14 +25,14 @@ export interface ParsedFile {
 }
 
 export function parseProto(text: string): ParsedFile {
-  return new Parser(text).parse();
+  return new ProtoParser(text).parse();
 }
 
 export function jsonNameOf(name: string): string {
   return name.replace(/_+(.?)/g, (_, next: string) => next.toUpperCase());
 }
 
-class Parser {
+class ProtoParser {
   readonly #tokens: Tokens;
   readonly #file = create(pb.FileDescriptorProtoSchema);
   readonly #options: WrittenOption[] = [];

@@ -15,7 +15,7 @@ import * as limits from "../limits.ts";
 import type { Jobs, Problem } from "./jobs.ts";
 import { threadProgram } from "./program.ts";
 
-export interface Turn {
+export interface Requester {
   /** The authenticated subject. */
   readonly client?: string | undefined;
   /** The topic of the records. */
@@ -24,7 +24,7 @@ export interface Turn {
 }
 
 /** The one whose turn it is. */
-export function partyOf({ client, topic = "" }: Turn): string {
+export function partyOf({ client, topic = "" }: Requester): string {
   return client ? `client ${client}` : `topic ${topic}`;
 }
 
@@ -33,9 +33,9 @@ const TICK_MS = 100;
 
 /** The threads of a server. They start at first use, and clients take turns. */
 export class Threads implements AsyncDisposable {
-  readonly #turns = new Semaphore(limits.threadsMax, { perSubjectMax: 1 });
+  readonly #slots = new Semaphore(limits.threadsMax, { perSubjectMax: 1 });
   /** Clients without names cannot be told apart, so their topics take turns, and leave a thread free. */
-  readonly #unnamedTurns = new Semaphore(limits.threadsMax - 1, { perSubjectMax: 1 });
+  readonly #unnamedSlots = new Semaphore(limits.threadsMax - 1, { perSubjectMax: 1 });
   readonly #all = new Set<Thread>();
   readonly #observer: Observer;
   #isClosed = false;
@@ -44,18 +44,18 @@ export class Threads implements AsyncDisposable {
     this.#observer = observer;
   }
 
-  use<T>(turn: Turn, work: (thread: Thread) => Promise<T>): Promise<T> {
-    const { client = "", signal } = turn;
+  use<T>(requester: Requester, work: (thread: Thread) => Promise<T>): Promise<T> {
+    const { client = "", signal } = requester;
     const run = async (): Promise<T> => {
       throwIfAborted(signal);
       return this.#idleThread(await threadProgram()).use(work);
     };
-    const [queue, party] = [client === "" ? this.#unnamedTurns : this.#turns, partyOf(turn)];
+    const [queue, party] = [client === "" ? this.#unnamedSlots : this.#slots, partyOf(requester)];
     if (!queue.mayWait(party, limits.waitingJobsMax)) {
       const message = "too many schemas and records are waiting to be checked; retry later";
       return Promise.reject(reported(this.#observer, limitError("schema_checks", message), client));
     }
-    return queue.run(client === "" ? () => this.#turns.run(run) : run, party);
+    return queue.run(client === "" ? () => this.#slots.run(run) : run, party);
   }
 
   #idleThread(program: string): Thread {

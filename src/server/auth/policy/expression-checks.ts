@@ -55,9 +55,9 @@ export function problemOfPattern(expression: string, pattern: string): string | 
 }
 
 /** Whether a matcher uses a field of the policy in one place only, and that is one of these. */
-export function isOnlyUsedIn(matcher: string, field: string, places: readonly string[]): boolean {
+export function isOnlyUsedIn(matcher: string, field: string, contexts: readonly string[]): boolean {
   const uses = matcher.match(/\w+/g)?.filter((name) => name === field) ?? [];
-  return uses.length === 1 && places.some((place) => matcher.includes(place));
+  return uses.length === 1 && contexts.some((context) => matcher.includes(context));
 }
 
 /** Whether a part of the request is only matched with patterns, and compared in no other way. */

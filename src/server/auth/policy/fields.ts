@@ -36,11 +36,11 @@ export function fieldChecksOf(model: PolicyModel): ReadonlyMap<string, readonly 
 export function nameFieldsOf({ roles, request, fields, matcher }: PolicyModel): number[] {
   const [subject, object] = request;
   const isName = (field: string): boolean => {
-    const places = [subject, object].flatMap((part) => [
+    const contexts = [subject, object].flatMap((part) => [
       ...equations(part, field),
       ...roles.map((role) => `${role}(${part},${field}`),
     ]);
-    return isOnlyUsedIn(matcher, field, places);
+    return isOnlyUsedIn(matcher, field, contexts);
   };
   return [...fields.keys()].filter((at) => isName(fields[at] ?? ""));
 }

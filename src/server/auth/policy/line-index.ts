@@ -13,9 +13,9 @@ export type Line = string[];
 const OBJECT = 1;
 
 /** Lines by what a request must have to match them. */
-interface Table {
+interface TermTable {
   readonly terms: readonly Term[];
-  readonly places: Map<string, number[]>;
+  readonly positions: Map<string, number[]>;
 }
 
 /**
@@ -25,7 +25,7 @@ interface Table {
  */
 export class LineIndex {
   readonly #lines: readonly Line[];
-  readonly #tables: readonly Table[] | undefined;
+  readonly #tables: readonly TermTable[] | undefined;
   /** Subjects that the matcher itself names: every line can match them. */
   readonly #named: ReadonlySet<string>;
   /** By role definition and name: the roles that the name has directly. */
@@ -57,7 +57,9 @@ export class LineIndex {
   ): Promise<LineIndex> {
     const index = new LineIndex(lines, model, ignoresObject);
     for (const table of index.#tables ?? []) {
-      await inTurns(lines, (line, place) => addTo(table.places, keyOf(line, table.terms), place));
+      await inTurns(lines, (line, position) =>
+        addTo(table.positions, keyOf(line, table.terms), position),
+      );
     }
     for (const [definition, { policy }] of model.casbin.model.get("g") ?? []) {
       await inTurns(policy, ([name = "", role = ""]) =>
@@ -73,15 +75,15 @@ export class LineIndex {
    */
   candidates(request: Request): readonly Line[] {
     if (this.#tables === undefined || this.#named.has(request[0])) return this.#lines;
-    const places = new Set<number>();
-    for (const { terms, places: known } of this.#tables) {
+    const positions = new Set<number>();
+    for (const { terms, positions: known } of this.#tables) {
       for (const key of this.#keysOf(request, terms)) {
-        for (const place of known.get(key) ?? []) places.add(place);
+        for (const position of known.get(key) ?? []) positions.add(position);
       }
     }
     // Casbin evaluates an empty policy in another way than one without a match.
-    if (places.size === 0) return this.#lines.slice(0, 1);
-    return [...places].sort((a, b) => a - b).map((place) => this.#lines[place] as Line);
+    if (positions.size === 0) return this.#lines.slice(0, 1);
+    return [...positions].sort((a, b) => a - b).map((position) => this.#lines[position] as Line);
   }
 
   #keysOf(request: Request, terms: readonly Term[]): string[] {
@@ -108,11 +110,11 @@ export class LineIndex {
 /** Does something for each line, for some thousands in several turns of the event loop. */
 async function inTurns(
   lines: readonly Line[],
-  work: (line: Line, place: number) => void,
+  work: (line: Line, position: number) => void,
 ): Promise<void> {
-  for (const [place, line] of lines.entries()) {
-    work(line, place);
-    if ((place + 1) % limits.policyLinesPerTurn === 0) await nextTurn();
+  for (const [position, line] of lines.entries()) {
+    work(line, position);
+    if ((position + 1) % limits.policyLinesPerTurn === 0) await nextTurn();
   }
 }
 
@@ -123,10 +125,10 @@ function addTo<T>(lists: Map<string, T[]>, key: string, value: T): void {
 }
 
 /** Of the terms with several keys for a request, one is enough. It bounds the number of keys. */
-function tableOf(terms: readonly Term[]): Table {
+function tableOf(terms: readonly Term[]): TermTable {
   const equations = terms.filter(({ by }) => by === "==");
   const others = terms.filter(({ by }) => by !== "==");
-  return { terms: [...equations, ...others.slice(0, 1)], places: new Map() };
+  return { terms: [...equations, ...others.slice(0, 1)], positions: new Map() };
 }
 
 /** `keyMatch` compares what stands before the first star. */

@@ -27,11 +27,11 @@ export async function parseLines(text: string, model: PolicyModel): Promise<Poli
     const line = raw.trim();
     // A spreadsheet saves an empty row as commas.
     if (/^[\s,]*$/.test(line) || line.startsWith("#")) continue;
-    const place = { number: index + 1, text: line };
+    const position = { number: index + 1, text: line };
     const refuse = (why: string): never => {
-      throw misconfigured(`${shownPlace(place)} ${why}`);
+      throw misconfigured(`${shownPosition(position)} ${why}`);
     };
-    if (place.number % limits.policyLinesPerTurn === 0) await nextTurn();
+    if (position.number % limits.policyLinesPerTurn === 0) await nextTurn();
     if (lines.length >= limits.policyLinesMax) refuse(`is beyond ${limits.policyLinesMax} lines`);
     const [section = "", ...fields] = splitFields(line);
     const checks = definitions.get(section);
@@ -55,13 +55,13 @@ export async function parseLines(text: string, model: PolicyModel): Promise<Poli
       const problem = checks[at]?.(field);
       if (problem !== undefined) refuse(problem);
     }
-    lines.push({ ...place, section, fields });
+    lines.push({ ...position, section, fields });
   }
   checkStars(lines, model);
   return lines;
 }
 
-function shownPlace({ number, text }: Pick<PolicyLine, "number" | "text">): string {
+function shownPosition({ number, text }: Pick<PolicyLine, "number" | "text">): string {
   return `line ${number} of the policy, ${shown(text)},`;
 }
 
@@ -81,7 +81,7 @@ function checkStars(lines: readonly PolicyLine[], model: PolicyModel): void {
     if (!denies || !columns.some((column) => fields[column] === "*")) continue;
     const remedy = "write a name, or use keyMatch in the matcher";
     throw misconfigured(
-      `${shownPlace(line)} denies nothing: the model takes "*" for a name; ${remedy}`,
+      `${shownPosition(line)} denies nothing: the model takes "*" for a name; ${remedy}`,
     );
   }
 }

@@ -247,10 +247,10 @@ function checkSubjectOrder({ casbin, fields }: PolicyModel): void {
   const lines = casbin.getPolicy("p", "p");
   const [effect, subject, domain] = ["p_eft", "p_sub", "p_dom"].map((name) => fields.indexOf(name));
   if (!lines.some((line) => line[effect ?? -1] === "deny")) return;
-  const places = casbin.getSubjectHierarchyMap(casbin.getPolicy("g", "g"));
+  const ranks = casbin.getSubjectHierarchyMap(casbin.getPolicy("g", "g"));
   for (const line of lines) {
     const name = line[subject ?? -1] ?? "";
-    if (places.has(casbin.getNameWithDomain(line[domain ?? -1] ?? "", name))) continue;
+    if (ranks.has(casbin.getNameWithDomain(line[domain ?? -1] ?? "", name))) continue;
     const remedy = "give it one by a line such as g, <subject>, <role>";
     throw misconfigured(
       `the subject ${shown(name)} has no position in the role hierarchy; ${remedy}`,

@@ -7,9 +7,9 @@ import * as limits from "../limits.ts";
 /** The reason for closing a connection, as it is logged. */
 const REASON = "the memory held for callers exceeds the limit, and this connection holds the most";
 /** When the limit is exceeded, connections are closed until this share of it is in use. */
-const GOAL_SHARE = 15 / 16;
+const GOAL_FRACTION = 15 / 16;
 /** This share of the memory for calls is reserved for connections with few calls. */
-const RESERVED_SHARE = 1 / 8;
+const RESERVED_FRACTION = 1 / 8;
 
 export interface MeterOptions {
   /** The limit for requests and answers. Default: derived from the memory of the process. */
@@ -47,7 +47,7 @@ export class Meter {
     this.#held = held;
     const { memory, heap } = processMemory();
     this.bytesMax = bytesMax ?? growthBytesMax(memory, heap);
-    this.callsBytesMax = callsBytesMax ?? limits.callsHeapShare * heap;
+    this.callsBytesMax = callsBytesMax ?? limits.callsHeapFraction * heap;
     this.#callsBytes = new Quota(this.callsBytesMax, baseLimits.clientShareOfFree);
   }
 
@@ -56,14 +56,14 @@ export class Meter {
    * make calls wait, but close no connection, because no client can release them.
    */
   get free(): number {
-    const ownBytes = Math.min(this.#held.bytes, limits.heldEntriesMeterShare * this.bytesMax);
+    const ownBytes = Math.min(this.#held.bytes, limits.heldEntriesMeterFraction * this.bytesMax);
     return this.bytesMax - this.#bytes - ownBytes;
   }
 
   /** The room that a large batch needs, because its size is not known before it is decompressed. */
   get largeBatchBytes(): number {
-    const shareBytes = Math.floor(limits.largeBatchMeterShare * this.bytesMax);
-    return Math.min(baseLimits.readableBatchBytesMax, shareBytes);
+    const fractionBytes = Math.floor(limits.largeBatchMeterFraction * this.bytesMax);
+    return Math.min(baseLimits.readableBatchBytesMax, fractionBytes);
   }
 
   get changes(): number {
@@ -106,7 +106,8 @@ export class Meter {
     if (!this.#calls.admits(subject, 1) || !this.#callsBytes.admits(subject, bytes)) return false;
     const free = this.callsBytesMax - this.#callsBytes.total - bytes;
     return (
-      free >= RESERVED_SHARE * this.callsBytesMax || callsBytes + bytes <= RESERVED_SHARE * free
+      free >= RESERVED_FRACTION * this.callsBytesMax ||
+      callsBytes + bytes <= RESERVED_FRACTION * free
     );
   }
 
@@ -124,11 +125,11 @@ export class Meter {
   }
 
   #makeRoom(): void {
-    const goal = GOAL_SHARE * this.bytesMax;
+    const goal = GOAL_FRACTION * this.bytesMax;
     while (this.#bytes > goal && this.#accounts.size > 0) {
-      const shares = new Shares();
-      for (const { subject, held } of this.#accounts) shares.add(subject, held);
-      const { largest: loser } = shares;
+      const usage = new Shares();
+      for (const { subject, held } of this.#accounts) usage.add(subject, held);
+      const { largest: loser } = usage;
       if (loser === undefined) return;
       const own = [...this.#accounts].filter(({ subject }) => subject === loser);
       const most = own.reduce((max, { held }) => Math.max(max, held), 0);
@@ -309,8 +310,8 @@ function processMemory(): { readonly memory: number; readonly heap: number } {
 }
 
 function growthBytesMax(memory: number, heap: number): number {
-  const { callersBytesMax, callersMemoryShare, callersHeapShare } = limits;
-  return Math.min(callersBytesMax, callersMemoryShare * memory, callersHeapShare * heap);
+  const { callersBytesMax, callersMemoryFraction, callersHeapFraction } = limits;
+  return Math.min(callersBytesMax, callersMemoryFraction * memory, callersHeapFraction * heap);
 }
 
 /**

@@ -48,7 +48,7 @@ const RECORD_WORK_BYTES = 64;
  * its time, until no range can improve the answer. So it merges any number of partitions, and holds only
  * one read and the answer in memory.
  */
-export class Scan {
+export class SearchScan {
   readonly #host: ScanHost;
   readonly #query: SearchQuery;
   readonly #ranges: readonly SearchRange[];

@@ -9,12 +9,12 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { Tails } from "../tails/tails.ts";
 import type { PartitionReader } from "../topics.ts";
-import { SearchTurns } from "./search-turns.ts";
+import { SearchSlots } from "./search-slots.ts";
 import { type SearchCaller, searchRecords } from "./search.ts";
 
 const bytes = (text: string): Buffer => Buffer.from(text);
 const batchOf = (...records: RecordInput[]): Uint8Array => encodeBatch(records, { nowMs: 1 });
-const placesOf = (pages: readonly SearchPage[]): string[] =>
+const positionsOf = (pages: readonly SearchPage[]): string[] =>
   pages.flatMap(({ records }) => records.map(({ partition, offset }) => `${partition}/${offset}`));
 
 /** The topic `t` of a log of its own. */
@@ -83,13 +83,13 @@ describe("a search", () => {
       const random = seededRandom(seed);
       const below = (count: number): number => random.u32() % count;
       const topic = await Topic.create(1 + below(4));
-      const all: { place: string; partition: number; value: string }[] = [];
+      const all: { position: string; partition: number; value: string }[] = [];
       for (let batches = below(40); batches > 0; batches--) {
         const partition = below(topic.readers.length);
         const first = topic.readers[partition]?.highWatermark ?? 0;
         const records = Array.from({ length: 1 + below(9) }, (_, at) => {
           const value = "x".repeat(below(20) === 0 ? 150_000 : below(9)) + "abc".charAt(below(3));
-          all.push({ place: `${partition}/${first + at}`, partition, value });
+          all.push({ position: `${partition}/${first + at}`, partition, value });
           return { value: bytes(value), timestampMs: seed % 2 ? all.length : 1 + below(50) };
         });
         const batch = batchOf(...records);
@@ -101,15 +101,15 @@ describe("a search", () => {
         const text = below(2) === 0 ? "" : "xa";
         const pages = await topic.pages({ text, newestFirst, limit: 1 + below(30) });
         const expected = all.filter(({ value }) => value.includes(text));
-        const found = newestFirst ? placesOf(pages).reverse() : placesOf(pages);
+        const found = newestFirst ? positionsOf(pages).reverse() : positionsOf(pages);
         for (const partition of topic.readers.keys()) {
           assert.deepEqual(
-            found.filter((place) => place.startsWith(`${partition}/`)),
-            expected.filter((each) => each.partition === partition).map(({ place }) => place),
+            found.filter((position) => position.startsWith(`${partition}/`)),
+            expected.filter((each) => each.partition === partition).map(({ position }) => position),
             `seed ${seed}`,
           );
         }
-        const merged = expected.map(({ place }) => place);
+        const merged = expected.map(({ position }) => position);
         if (seed % 2 === 1 && !isHurried) assert.deepEqual(found, merged, `seed ${seed}`);
         const searched = pages.reduce((sum, page) => sum + page.searched, 0);
         assert.equal(searched, all.length);
@@ -193,7 +193,7 @@ describe("a search", () => {
     await Promise.all(added);
     topic.clock = tickingClock(0);
     const page = await topic.page({ newestFirst: true, limit: 3 });
-    assert.deepEqual(placesOf([page]), ["1023/4", "1022/4", "1021/4"]);
+    assert.deepEqual(positionsOf([page]), ["1023/4", "1022/4", "1021/4"]);
     assert.deepEqual([page.remaining, page.stoppedBy], [5 * 1_024 - 3, "answer"]);
     assert.ok(reads <= 1_024 + 3, `${reads} reads`);
   });
@@ -240,7 +240,7 @@ describe("a search", () => {
     );
     await topic.log.fixture.replica.removeBefore({ topic: "t", partition: 0 }, 3);
     const page = await topic.page({ from: 1 });
-    assert.deepEqual([placesOf([page]), page.deleted, page.searched], [["0/3", "0/4"], 2, 2]);
+    assert.deepEqual([positionsOf([page]), page.deleted, page.searched], [["0/3", "0/4"], 2, 2]);
     assert.equal((await topic.page({})).deleted, 0);
     await assert.rejects(topic.page({ from: 6 }), { code: "OFFSET_OUT_OF_RANGE" });
     assert.equal(topic.log.barriers, 1);
@@ -248,19 +248,19 @@ describe("a search", () => {
 });
 
 test("one subject gets only its share of the running and of the waiting searches", async () => {
-  const turns = new SearchTurns();
+  const slots = new SearchSlots();
   let open = (): void => undefined;
   const gate = new Promise<void>((resolve) => (open = resolve));
   let running = 0;
   const run = (): Promise<void> =>
-    turns.run("greedy", () => {
+    slots.run("greedy", () => {
       running += 1;
       return gate;
     });
   const length = limits.searchesPerSubjectMax + limits.searchesWaitingPerSubjectMax;
   const all = Array.from({ length }, run);
   await assert.rejects(run(), { code: "RESOURCE_EXHAUSTED" });
-  assert.equal(await turns.run("other", () => Promise.resolve("served")), "served");
+  assert.equal(await slots.run("other", () => Promise.resolve("served")), "served");
   assert.equal(running, limits.searchesPerSubjectMax);
   open();
   await Promise.all(all);

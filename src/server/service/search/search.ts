@@ -23,7 +23,7 @@ import { offsetsSince } from "../topics.ts";
 import type { PartitionReader, ReadCaller } from "../topics.ts";
 import { findPartitions, inPartition } from "../whole-topic.ts";
 import { SearchRange } from "./range.ts";
-import { ANSWER_MEMORY_BYTES, Scan } from "./scan.ts";
+import { ANSWER_MEMORY_BYTES, SearchScan } from "./scan.ts";
 import type { ScanHost } from "./scan.ts";
 
 export interface SearchCaller {
@@ -54,23 +54,23 @@ export async function searchRecords(
     held.push(...heldBack);
   }
   const host = { clock: tails.clock, large: tails.large, subject, signal, holding };
-  const page = await pageOf(ranges, () => scanInTurns(tails, host, request, ranges));
+  const page = await pageOf(ranges, () => scanInSlot(tails, host, request, ranges));
   return withFields(page, { heldBack: held.slice(0, baseLimits.heldRangesMax) });
 }
 
 type Scanned = readonly [SearchLimit, SearchPage["records"]];
 
-async function scanInTurns(
+async function scanInSlot(
   { searches, coldSearches, observer }: Tails,
   host: ScanHost,
   request: SearchRequest,
   ranges: readonly SearchRange[],
 ): Promise<Scanned> {
-  let scan: Scan | undefined;
+  let scan: SearchScan | undefined;
   const run = async (mayFetch: boolean): Promise<Scanned> => {
     host.signal.throwIfAborted();
     if (scan === undefined) host.holding?.hold(ANSWER_MEMORY_BYTES);
-    scan ??= new Scan(host, request, ranges);
+    scan ??= new SearchScan(host, request, ranges);
     return [await scan.run(mayFetch), scan.records];
   };
   try {

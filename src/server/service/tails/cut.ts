@@ -38,7 +38,7 @@ import * as limits from "../limits.ts";
 import type { Run } from "./page.ts";
 
 /** One large batch at a time is in memory for this, in the whole process. */
-const largeTurns = new Semaphore(1);
+const largeLock = new Semaphore(1);
 
 /**
  * The batches of a read at `offset`. The first one is replaced by one for `offset` alone, and one for
@@ -67,7 +67,7 @@ async function cut(batch: Uint8Array, offset: number, subject?: string): Promise
   try {
     const small = await inflateSmallBatch(batch, subject);
     const pieces = await (small === undefined
-      ? largeTurns.run(() => cutLarge(batch, offset, subject), subject)
+      ? largeLock.run(() => cutLarge(batch, offset, subject), subject)
       : piecesOf(batch, small.records, offset));
     return sizeOf(pieces) <= baseLimits.batchBytesMax ? pieces : [marked(batch)];
   } catch (caught) {

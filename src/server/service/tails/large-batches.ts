@@ -57,7 +57,7 @@ export class LargeBatch {
   #erasures: number;
   readonly #isRaw: boolean;
   chargedBytes = 0;
-  turnEndsAtMs = 0;
+  stayEndsAtMs = 0;
   usedAtMs = 0;
 
   constructor(log: PartitionReader, offset: number, endOffset: number, isRaw = false) {
@@ -118,7 +118,7 @@ export class LargeBatches {
   readonly #meter: Meter;
   readonly #onRefused: (subject: string) => void;
   /** The most that one batch or answer waits for. */
-  readonly #shareBytes: number;
+  readonly #batchBytesMax: number;
   readonly #known = new WeakMap<PartitionReader, Map<string, LargeBatch>>();
   readonly #waiting = new Set<LargeBatch>();
   /** Their order: once for each subject that reads them. It can still have batches that no longer wait. */
@@ -141,7 +141,7 @@ export class LargeBatches {
     this.#onRefused = onRefused;
     this.#clock = clock;
     this.#meter = meter;
-    this.#shareBytes = meter.largeBatchBytes;
+    this.#batchBytesMax = meter.largeBatchBytes;
   }
 
   /** The batch that has `offset` and ends at `endOffset`. If it is not in memory, `wake` follows. */
@@ -180,7 +180,7 @@ export class LargeBatches {
    */
   hasRoomFor(reader: LargeReader, answerBytes: number): boolean {
     if (this.#called.delete(reader)) return true;
-    const bytes = Math.min(answerBytes, this.#shareBytes);
+    const bytes = Math.min(answerBytes, this.#batchBytesMax);
     const hasRoom = this.#answers.size === 0 && this.#freeBytes >= bytes;
     if (hasRoom) this.#promisedBytes += bytes;
     else this.#answers.set(reader, bytes);
@@ -235,11 +235,11 @@ export class LargeBatches {
   #makeRoom(): boolean {
     const nowMs = this.#clock.monotonic();
     const hasRoom = (): boolean =>
-      this.#freeBytes >= this.#shareBytes &&
-      (this.#account?.held ?? 0) <= (limits.largeBatchesMax - 1) * this.#shareBytes;
+      this.#freeBytes >= this.#batchBytesMax &&
+      (this.#account?.held ?? 0) <= (limits.largeBatchesMax - 1) * this.#batchBytesMax;
     for (const large of this.#held) if (large.readers.size === 0 && !hasRoom()) this.#drop(large);
     for (const large of this.#held) {
-      const endsAtMs = Math.min(large.turnEndsAtMs, large.usedAtMs + limits.largeBatchTurnMs);
+      const endsAtMs = Math.min(large.stayEndsAtMs, large.usedAtMs + limits.largeBatchStayMs);
       if (nowMs >= endsAtMs && !hasRoom()) this.#drop(large);
     }
     if (this.#held.size > 0) return hasRoom();
@@ -250,7 +250,7 @@ export class LargeBatches {
   async #load(large: LargeBatch): Promise<void> {
     this.#loading = large;
     const account = (this.#account ??= this.#meter.open(() => this.#onCut()));
-    this.#charge(large, this.#shareBytes);
+    this.#charge(large, this.#batchBytesMax);
     const beganAtMs = this.#clock.monotonic();
     try {
       const content = await large.read();
@@ -274,11 +274,11 @@ export class LargeBatches {
   #hold(large: LargeBatch, content: Content, beganAtMs: number): void {
     large.content = content;
     this.use(large);
-    const turnMs = limits.largeBatchTurnPerLoad * (large.usedAtMs - beganAtMs);
-    large.turnEndsAtMs = large.usedAtMs + Math.max(turnMs, limits.largeBatchTurnMs);
+    const stayMs = limits.largeBatchStayPerLoad * (large.usedAtMs - beganAtMs);
+    large.stayEndsAtMs = large.usedAtMs + Math.max(stayMs, limits.largeBatchStayMs);
     this.#held.add(large);
     const bytes = content.batch.length + content.records.length;
-    this.#charge(large, Math.min(bytes, this.#shareBytes));
+    this.#charge(large, Math.min(bytes, this.#batchBytesMax));
   }
 
   #charge(large: LargeBatch, bytes: number): void {
@@ -315,7 +315,7 @@ export class LargeBatches {
       this.#account = undefined;
       if (!isBusy) return;
     }
-    const inMs = isBusy ? limits.largeBatchCheckMs : limits.largeBatchTurnMs;
+    const inMs = isBusy ? limits.largeBatchCheckMs : limits.largeBatchStayMs;
     if (this.#next !== undefined && this.#next.inMs <= inMs) return;
     this.#next?.cancel();
     const cancel = this.#clock.after(inMs, () => {

@@ -101,7 +101,7 @@ test("a reader that stalls within a record gives way, and continues at the same 
   await stalled.step();
   await new Reader(server, new Partition()).step();
   const waiting = new Reader(server, third).step();
-  server.pass(limits.largeBatchTurnMs - 1);
+  server.pass(limits.largeBatchStayMs - 1);
   assert.equal(third.reads, 0);
   server.pass(1);
   await waiting;
@@ -145,7 +145,7 @@ test("a batch waits while connections hold the memory", async () => {
   const other = server.meter.open(() => assert.fail("the meter has closed a connection"));
   other.hold(5 * RECORD_BYTES);
   const read = new Reader(server, partition).step();
-  server.pass(limits.largeBatchTurnMs);
+  server.pass(limits.largeBatchStayMs);
   assert.equal(partition.reads, 0);
   other.close();
   server.pass(limits.largeBatchCheckMs);

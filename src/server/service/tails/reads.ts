@@ -79,9 +79,9 @@ export class TailReads {
   #ask(read: TailRead, subject: string): void {
     if (read.holder !== undefined || read.askers.has(subject)) return;
     read.askers.add(subject);
-    const turn = this.#slots.acquire(subject);
-    if (turn === undefined) this.#begin(read, subject);
-    else void turn.then(() => this.#begin(read, subject));
+    const wait = this.#slots.acquire(subject);
+    if (wait === undefined) this.#begin(read, subject);
+    else void wait.then(() => this.#begin(read, subject));
   }
 
   #begin(read: TailRead, subject: string): void {

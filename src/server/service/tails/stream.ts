@@ -14,7 +14,7 @@ import { BatchPage, firstOffset, RecordPage, trimBatches } from "./page.ts";
 import type { Page, PageCache, Run, TailFormat } from "./page.ts";
 import type { ReadKind, TailRead, TailReader, TailReads } from "./reads.ts";
 
-/** An entry in the queues of `Tails`, which calls `turn`. */
+/** An entry in the queues of `Tails`, which calls `serve`. */
 export abstract class TailEntry extends Linked {
   readonly subject: string;
 
@@ -23,7 +23,7 @@ export abstract class TailEntry extends Linked {
     this.subject = subject;
   }
 
-  abstract turn(): void;
+  abstract serve(): void;
   /** The server closes. */
   abstract fail(error: ProglogError): void;
 }
@@ -166,7 +166,7 @@ export class TailStream extends TailEntry implements TailReader {
     this.#tails.ready(this);
   }
 
-  override turn(): void {
+  override serve(): void {
     try {
       this.#serve();
     } catch (caught) {
@@ -255,20 +255,20 @@ export class TailStream extends TailEntry implements TailReader {
     this.#sentRecords += records;
     this.#bytesLeft -= chunk.length;
     this.#offset = nextOffset;
-    const room = this.#sink.write(chunk, isPartial);
+    const hasRoom = this.#sink.write(chunk, isPartial);
     if (this.#ended || (!isPartial && this.#endIfDone())) return false;
-    if (!room) this.#tails.hold(this);
-    return room;
+    if (!hasRoom) this.#tails.hold(this);
+    return hasRoom;
   }
 
   /** Returns like `#deliver`. */
   #skipTo(nextOffset: number): boolean {
     this.#offset = nextOffset;
     this.#sink.releaseRoom?.();
-    const room = this.#sink.skipped?.(nextOffset) ?? true;
+    const hasRoom = this.#sink.skipped?.(nextOffset) ?? true;
     if (this.#ended || this.#endIfDone()) return false;
-    if (!room) this.#tails.hold(this);
-    return room;
+    if (!hasRoom) this.#tails.hold(this);
+    return hasRoom;
   }
 
   #endIfDone(): boolean {

@@ -11,9 +11,9 @@ import {
 import type { Clock, Observer } from "#base";
 import type { CallAccess } from "../access/call-access.ts";
 import * as limits from "../limits.ts";
-import { LinkedList, LinkedTurns } from "../linked-list.ts";
+import { LinkedList, LinkedRoundRobin } from "../linked-list.ts";
 import { processMeter } from "../memory/meter.ts";
-import { SearchTurns } from "../search/search-turns.ts";
+import { SearchSlots } from "../search/search-slots.ts";
 import type { PartitionReader, Topics } from "../topics.ts";
 import { cutRun } from "./cut.ts";
 import { inflateRun } from "./inflate.ts";
@@ -42,9 +42,9 @@ export class Tails {
   readonly reads: Semaphore = new Semaphore(limits.tailReadsMax);
   readonly pages: KeptPages = new KeptPages();
   readonly large: LargeBatches;
-  readonly searches: SearchTurns = new SearchTurns();
+  readonly searches: SearchSlots = new SearchSlots();
   /** Searches continue here once they need the archive, so that the others do not wait for it. */
-  readonly coldSearches: SearchTurns = new SearchTurns();
+  readonly coldSearches: SearchSlots = new SearchSlots();
   readonly clock: Clock;
   /** The partitions with readers. */
   readonly active: Set<PartitionTails> = new Set<PartitionTails>();
@@ -56,7 +56,7 @@ export class Tails {
   decoded: (log: PartitionReader, access: CallAccess | undefined) => PartitionReader = (log) => log;
   readonly #partitions = new WeakMap<PartitionReader, PartitionTails>();
   readonly #runSoon: (task: () => void) => void;
-  readonly #ready = new LinkedTurns<TailEntry>();
+  readonly #ready = new LinkedRoundRobin<TailEntry>();
   readonly #entries = new Quota(limits.tailWaitersMax);
   readonly #wholeTopics = new Quota(limits.wholeTopicWaitersMax);
   #scheduled = false;
@@ -106,15 +106,15 @@ export class Tails {
   }
 
   /** Counts places in the share of whole topics, besides `admit`. Throws `RESOURCE_EXHAUSTED`. */
-  takeShare(places: number, subject = ""): void {
-    this.#take(this.#wholeTopics, subject, places, "read whole topics");
+  takeShare(slots: number, subject = ""): void {
+    this.#take(this.#wholeTopics, subject, slots, "read whole topics");
   }
 
-  releaseShare(places: number, subject = ""): void {
-    this.#wholeTopics.add(subject, -places);
+  releaseShare(slots: number, subject = ""): void {
+    this.#wholeTopics.add(subject, -slots);
   }
 
-  // For `PartitionTails` and `TopicStream`.
+  // For `PartitionTails` and `WholeTopicStream`.
 
   /** Counts a new entry. Throws `RESOURCE_EXHAUSTED`, or after `close` the error that it got. */
   admit(subject = ""): void {
@@ -143,12 +143,12 @@ export class Tails {
     this.#schedule();
   }
 
-  #take(quota: Quota, subject: string, places: number, what: string): void {
-    if (!quota.admits(subject, places)) {
+  #take(quota: Quota, subject: string, slots: number, what: string): void {
+    if (!quota.admits(subject, slots)) {
       const message = `too many streams ${what}: retry later or on another server`;
       throw reported(this.observer, limitError("waiting_reads", message), subject);
     }
-    quota.add(subject, places);
+    quota.add(subject, slots);
   }
 
   turnIsOver(): boolean {
@@ -169,7 +169,7 @@ export class Tails {
     do {
       const entry = this.#ready.shift();
       if (entry === undefined) return;
-      entry.turn();
+      entry.serve();
     } while (!this.turnIsOver());
     this.#schedule();
   }
@@ -221,10 +221,10 @@ export class PartitionTails implements TailHost {
   /**
    * Writes the log from `options.offset` on to the sink, until the stream is closed, reaches its
    * limit, or fails. Throws `RESOURCE_EXHAUSTED` above `limits.tailWaitersMax`, and after `Tails.close`
-   * the error that was passed to it. `hadPlace`: see `Tails.readmit`.
+   * the error that was passed to it. `hadSlot`: see `Tails.readmit`.
    */
-  follow(sink: TailSink, options: TailOptions, hadPlace = false): TailStream {
-    this.#admit(options.subject ?? "", hadPlace);
+  follow(sink: TailSink, options: TailOptions, hadSlot = false): TailStream {
+    this.#admit(options.subject ?? "", hadSlot);
     let format = this.#formats.get(options.format);
     if (format === undefined) {
       format = { cache: new PageCache(this.all.pages, () => this.log.erasures), streams: 0 };
@@ -312,8 +312,8 @@ export class PartitionTails implements TailHost {
     return (this.#formats.get(format)?.streams ?? 0) > 1;
   }
 
-  #admit(subject: string, hadPlace = false): void {
-    if (hadPlace) this.all.readmit(subject);
+  #admit(subject: string, hadSlot = false): void {
+    if (hadSlot) this.all.readmit(subject);
     else this.all.admit(subject);
     this.#count += 1;
     if (this.#count > 1) return;
@@ -347,7 +347,7 @@ export class ChangeWatch extends TailEntry {
     this.#listener = listener;
   }
 
-  override turn(): void {
+  override serve(): void {
     this.#tails.wait(this);
     this.#listener.onChange(this.#tails.log.partition);
   }
@@ -387,7 +387,7 @@ class OffsetWaiter extends TailEntry {
     wait.signal?.addEventListener("abort", this.#onAbort);
   }
 
-  override turn(): void {
+  override serve(): void {
     try {
       if (this.#wait.offset >= this.#tails.log[this.#wait.end]) {
         this.#tails.wait(this);

@@ -7,7 +7,7 @@ import type { PartitionReader, Topics } from "../topics.ts";
 import { partitionCountFor } from "../whole-topic.ts";
 import type { RecordFormat } from "./page.ts";
 import { Tails } from "./tails.ts";
-import { TopicStream } from "./topic-stream.ts";
+import { WholeTopicStream } from "./topic-stream.ts";
 
 const FORMAT: RecordFormat = { kind: "records", encode: () => Buffer.from("x") };
 const COUNT = 4 * limits.tailReadsMax;
@@ -45,7 +45,7 @@ async function slowStream() {
     maxRecords: 0,
     formatOf: () => FORMAT,
   };
-  const stream = new TopicStream(tails, sink, options);
+  const stream = new WholeTopicStream(tails, sink, options);
   await settle();
   return { tails, stream, seen, log, sink, options };
 }
@@ -71,7 +71,7 @@ test("a running stream continues when all places are taken", async () => {
   const { tails, stream: first, seen, log, sink, options } = await slowStream();
   first.close();
   const offsets = options.partitions.map(() => 1);
-  const stream = new TopicStream(tails, sink, { ...options, offsets });
+  const stream = new WholeTopicStream(tails, sink, { ...options, offsets });
   while (tails.count < limits.tailWaitersMax) tails.admit();
   await log.append({ value: Buffer.from("y") });
   await settle();
@@ -85,7 +85,7 @@ test("a running stream continues when all places are taken", async () => {
 test("streams of whole topics take only their share of the places", async () => {
   const { tails, stream, sink, options } = await slowStream();
   tails.takeShare(limits.wholeTopicWaitersMax - 2 * COUNT - 1);
-  assert.throws(() => new TopicStream(tails, sink, options), /read whole topics/);
+  assert.throws(() => new WholeTopicStream(tails, sink, options), /read whole topics/);
   assert.equal(tails.count, COUNT + 1);
   stream.close();
   stream.close();

@@ -49,7 +49,7 @@ interface Source {
  * read of the log. So the stream holds one page, read or large batch at a time, as the stream of a
  * partition does, and a client that stops reading holds none of the places for reads.
  */
-export class TopicStream implements ChangeListener {
+export class WholeTopicStream implements ChangeListener {
   readonly subject: string;
   readonly #tails: Tails;
   readonly #sink: TopicSink;
@@ -62,7 +62,7 @@ export class TopicStream implements ChangeListener {
   readonly #queue = new Set<number>();
   /** The partitions that have not reached their ends. An open transaction can keep them waiting. */
   #unfinishedCount = 0;
-  #turn: { readonly partition: number; readonly stream: TailStream } | undefined;
+  #visit: { readonly partition: number; readonly stream: TailStream } | undefined;
   /** The partitions that wait for the archive outside of `#queue`, in the order of their fetches. */
   readonly #cold = new Map<number, ColdRead>();
   /** The next fetch begins after the turn of this one, so a slow client causes no downloads that expire unread. */
@@ -70,12 +70,12 @@ export class TopicStream implements ChangeListener {
     { readonly partition: number; readonly stop: AbortController; isDone: boolean } | undefined;
   #recordsLeft: number;
   /** The turns that are left in this round, and the part of the limit that each of them gets. */
-  #roundTurns = 0;
+  #roundVisits = 0;
   #roundRecords = 0;
   /** The places in the share of whole topics: one for the turns, and one for each watch. */
-  #sharePlaces = 0;
+  #shareSlots = 0;
   /** Between turns, the stream keeps their place, so that it continues on a full server. */
-  #keepsPlace = false;
+  #keepsSlot = false;
   #isFull = false;
   #ended = false;
 
@@ -91,7 +91,7 @@ export class TopicStream implements ChangeListener {
     try {
       this.#takeShare(1);
       tails.admit(this.subject);
-      this.#keepsPlace = true;
+      this.#keepsSlot = true;
       this.#add(options.partitions, options.offsets);
       // The topic may have grown since the caller looked.
       if (this.#follows) this.#addNew();
@@ -115,18 +115,18 @@ export class TopicStream implements ChangeListener {
   /** The sink has room again. */
   resume(): void {
     this.#isFull = false;
-    this.#turn?.stream.resume();
+    this.#visit?.stream.resume();
   }
 
   /** The reader is closed. The sink is not called any more. */
   close(): void {
     this.#ended = true;
-    this.#turn?.stream.close();
+    this.#visit?.stream.close();
     this.#fetch?.stop.abort();
     for (const { watch } of this.#sources) watch?.close();
-    this.#releasePlace();
-    this.#tails.releaseShare(this.#sharePlaces, this.subject);
-    this.#sharePlaces = 0;
+    this.#releaseSlot();
+    this.#tails.releaseShare(this.#shareSlots, this.subject);
+    this.#shareSlots = 0;
   }
 
   fail(error: ProglogError): void {
@@ -138,26 +138,26 @@ export class TopicStream implements ChangeListener {
   onChange(partition: number): void {
     try {
       if (this.#follows) this.#addNew();
-      if (partition !== this.#turn?.partition) this.#enqueue(partition);
+      if (partition !== this.#visit?.partition) this.#enqueue(partition);
       this.#next();
     } catch (caught) {
       this.fail(failureOf(caught));
     }
   }
 
-  #takeShare(places: number): void {
-    this.#tails.takeShare(places, this.subject);
-    this.#sharePlaces += places;
+  #takeShare(slots: number): void {
+    this.#tails.takeShare(slots, this.subject);
+    this.#shareSlots += slots;
   }
 
-  #keepPlace(): void {
+  #keepSlot(): void {
     this.#tails.readmit(this.subject);
-    this.#keepsPlace = true;
+    this.#keepsSlot = true;
   }
 
-  #releasePlace(): void {
-    if (this.#keepsPlace) this.#tails.leave(this.subject);
-    this.#keepsPlace = false;
+  #releaseSlot(): void {
+    if (this.#keepsSlot) this.#tails.leave(this.subject);
+    this.#keepsSlot = false;
   }
 
   #addNew(): void {
@@ -196,7 +196,7 @@ export class TopicStream implements ChangeListener {
   }
 
   #next(): void {
-    if (this.#turn !== undefined) return;
+    if (this.#visit !== undefined) return;
     const [cold] = this.#cold;
     if (cold !== undefined && this.#fetch === undefined) void this.#fetchFor(...cold);
     const [partition] = this.#fetch?.isDone === true ? [this.#fetch.partition] : this.#queue;
@@ -205,14 +205,14 @@ export class TopicStream implements ChangeListener {
       if (cold === undefined) this.#sink.caughtUp?.();
       return;
     }
-    if (this.#roundTurns === 0) {
-      this.#roundTurns = this.#queue.size + this.#cold.size;
-      this.#roundRecords = Math.ceil(this.#recordsLeft / this.#roundTurns);
+    if (this.#roundVisits === 0) {
+      this.#roundVisits = this.#queue.size + this.#cold.size;
+      this.#roundRecords = Math.ceil(this.#recordsLeft / this.#roundVisits);
     }
-    this.#roundTurns -= 1;
+    this.#roundVisits -= 1;
     this.#queue.delete(partition);
     const { log, endOffset } = this.#sources[partition] as Source;
-    this.#releasePlace();
+    this.#releaseSlot();
     const offset = this.#offsets[partition] as number;
     const mayRepeat = this.#resumed.delete(partition) && offset > log.lowestOffset;
     const options = {
@@ -224,8 +224,8 @@ export class TopicStream implements ChangeListener {
       maxRecords: Math.min(this.#roundRecords, this.#recordsLeft),
       isOneRead: true,
     };
-    const stream = this.#tails.of(log).follow(this.#turnSink, options, true);
-    this.#turn = { partition, stream };
+    const stream = this.#tails.of(log).follow(this.#visitSink, options, true);
+    this.#visit = { partition, stream };
   }
 
   async #fetchFor(partition: number, cold: ColdRead): Promise<void> {
@@ -245,35 +245,35 @@ export class TopicStream implements ChangeListener {
    * after the fetch waits by itself if it needs another one, which limits the attempts.
    */
   #postpone(cold: ColdRead): boolean {
-    if (!this.#follows || this.#turn === undefined) return false;
-    const { partition, stream } = this.#turn;
+    if (!this.#follows || this.#visit === undefined) return false;
+    const { partition, stream } = this.#visit;
     if (this.#cold.has(partition)) return false;
     if (stream.offset < (this.#offsets[partition] as number)) this.#resumed.add(partition);
     else this.#advance(false);
     stream.close();
-    this.#turn = undefined;
+    this.#visit = undefined;
     this.#cold.set(partition, cold);
-    this.#keepPlace();
+    this.#keepSlot();
     this.onChange(partition);
     return true;
   }
 
   /** Takes over the offset of the current turn, and returns its partition. */
   #advance(isInRecord: boolean): number {
-    assert(this.#turn !== undefined, "only the stream of the turn calls its sink");
-    const { partition, stream } = this.#turn;
+    assert(this.#visit !== undefined, "only the stream of the turn calls its sink");
+    const { partition, stream } = this.#visit;
     this.#offsets[partition] = stream.offset + (isInRecord ? 1 : 0);
     return partition;
   }
 
-  #endTurn(): void {
+  #endVisit(): void {
     const partition = this.#advance(false);
-    this.#turn = undefined;
+    this.#visit = undefined;
     if (this.#cold.delete(partition)) this.#fetch = undefined;
     const { endOffset } = this.#sources[partition] as Source;
     if ((this.#offsets[partition] as number) >= endOffset) this.#unfinishedCount -= 1;
     try {
-      this.#keepPlace();
+      this.#keepSlot();
       this.#enqueue(partition);
       if (this.#recordsLeft > 0 && this.#unfinishedCount > 0) {
         this.#next();
@@ -287,7 +287,7 @@ export class TopicStream implements ChangeListener {
     this.#sink.end();
   }
 
-  readonly #turnSink: TailSink = {
+  readonly #visitSink: TailSink = {
     // The sink can be full from the last record of the turn before.
     hasRoom: () => !this.#isFull && this.#sink.hasRoom?.() !== false,
     releaseRoom: () => this.#sink.releaseRoom?.(),
@@ -298,7 +298,7 @@ export class TopicStream implements ChangeListener {
       return !this.#isFull;
     },
     takesFetch: (cold) => this.#postpone(cold),
-    end: () => this.#endTurn(),
+    end: () => this.#endVisit(),
     fail: (error) => this.fail(inPartition(error, this.#advance(false))),
   };
 }

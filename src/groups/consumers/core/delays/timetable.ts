@@ -6,7 +6,7 @@ import type { Due, Position } from "./positions.ts";
 export const NEVER: Due = { atMs: Infinity, offset: 0 };
 
 /** `shrink` keeps this part of the positions, as estimated from so many of them. */
-const KEPT_SHARE = 7 / 8;
+const KEPT_FRACTION = 7 / 8;
 const PIVOT_SAMPLES = 64;
 
 /**
@@ -22,9 +22,9 @@ export class Timetable {
   #limit: Due;
   /** The size after the horizon has last moved. */
   #fullSize = 0;
-  /** Of the pending records beyond the limit, the hashes that are below `#sampledShare` of their range. */
+  /** Of the pending records beyond the limit, the hashes that are below `#sampledFraction` of their range. */
   readonly #sample = new Set<number>();
-  #sampledShare = 1;
+  #sampledFraction = 1;
   #countBeforeScan: number | undefined;
 
   /** No record before `floor` is pending. */
@@ -48,7 +48,7 @@ export class Timetable {
 
   /** The number of all pending records; an estimate unless it is complete. */
   get count(): number {
-    return this.#countBeforeScan ?? this.size + this.#sample.size / this.#sampledShare;
+    return this.#countBeforeScan ?? this.size + this.#sample.size / this.#sampledFraction;
   }
 
   /** The next record to release, if that is known. */
@@ -92,7 +92,7 @@ export class Timetable {
     this.#countBeforeScan = this.count;
     this.#limit = NEVER;
     this.#sample.clear();
-    this.#sampledShare = 1;
+    this.#sampledFraction = 1;
   }
 
   /** A scan calls this for every record in the order of offsets, including the uncommitted ones. */
@@ -113,7 +113,7 @@ export class Timetable {
       this.#positions.dueAt(Math.floor((at * this.size) / length)),
     );
     samples.sort((a, b) => (isBefore(a, b) ? -1 : 1));
-    this.#cut(samples[Math.floor(length * KEPT_SHARE)] as Due);
+    this.#cut(samples[Math.floor(length * KEPT_FRACTION)] as Due);
     this.#fullSize = this.size;
   }
 
@@ -131,7 +131,7 @@ export class Timetable {
     if (row >= 0 && this.#positions.dueAt(row).offset >= offset) return false;
     if (row >= 0) this.#positions.remove(row);
     const hash = fractionOf(key);
-    if (hash < this.#sampledShare) this.#sample.delete(hash);
+    if (hash < this.#sampledFraction) this.#sample.delete(hash);
     return true;
   }
 
@@ -155,9 +155,10 @@ export class Timetable {
   /** Adaptive sampling: unlike a counter, it is right also if a cancelled id was not pending. */
   #count({ key }: Position): void {
     const hash = fractionOf(key);
-    if (hash >= this.#sampledShare || this.#sample.add(hash).size <= limits.delaySampleMax) return;
-    this.#sampledShare /= 2;
-    for (const each of this.#sample) if (each >= this.#sampledShare) this.#sample.delete(each);
+    if (hash >= this.#sampledFraction || this.#sample.add(hash).size <= limits.delaySampleMax)
+      return;
+    this.#sampledFraction /= 2;
+    for (const each of this.#sample) if (each >= this.#sampledFraction) this.#sample.delete(each);
   }
 }
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { below, chance, seededRandom } from "#base";
 import type { ConsumerOrder, Random, WorkOutcome } from "#base";
-import { finish, laneKeyOf, place } from "../lanes.ts";
+import { finish, laneKeyOf, requeue } from "../lanes.ts";
 import type { Offered } from "../offer.ts";
 import { NO_KEY } from "../records.ts";
 import type { Source } from "../state.ts";
@@ -167,7 +167,7 @@ export class Model {
     for (let lane = doomed.first; lane && chance(this.#random, 0.5); lane = doomed.first) {
       this.#handled[lane.source.partition]?.add(lane.from);
       finish(lane, lane.from + 1, "dead");
-      place(lane);
+      requeue(lane);
     }
     for (const { done, dead, skipped } of this.#fixture.commit().reports.values()) {
       this.#finishedCount += done + dead + skipped;

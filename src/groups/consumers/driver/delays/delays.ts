@@ -43,7 +43,7 @@ export type OutputTopics = Map<string, DelayedTopic | ProglogError | undefined>;
 export class Delays implements PlanContext {
   readonly deps: Dependencies;
   readonly topics: DelayedTopics;
-  turn = 0;
+  keylessSerial = 0;
   readonly #requestRound: () => void;
   /** Calls, and topics with due records or markers. Subjects take turns. */
   readonly #queue = new Turns<ScheduleCall | DelayedTopic>();
@@ -124,7 +124,7 @@ export class Delays implements PlanContext {
   /** Adds calls and releases to the entry of a round, and leaves most of it to the consumers. */
   run(entry: Attachments): void {
     const endBytes = entry.bytes + limits.delayEntryBytes;
-    this.turn += 1;
+    this.keylessSerial += 1;
     for (let steps = 0; steps < limits.delayRoundSteps && entry.bytes < endBytes;) {
       const next = this.#queue.peek();
       if (next === undefined) return;
@@ -132,10 +132,10 @@ export class Delays implements PlanContext {
       const used = isCall ? this.#decide(next, entry) : this.#release(next, entry, endBytes);
       if (used === undefined) return;
       steps += used;
-      this.#queue.shift(used / limits.turnSteps);
+      this.#queue.shift(used / limits.quantumSteps);
       if (isCall) continue;
       this.#awake.delete(next);
-      if (next.exists && (next.fetched.length > 0 || used >= limits.turnSteps)) this.#wake(next);
+      if (next.exists && (next.fetched.length > 0 || used >= limits.quantumSteps)) this.#wake(next);
       next.advance();
     }
   }
@@ -211,7 +211,7 @@ export class Delays implements PlanContext {
     const { fetched, markers } = topic;
     const nowMs = this.deps.clock.now();
     const expired = markers.table
-      .earliest(({ atMs }, count) => atMs < nowMs && count < limits.turnSteps)
+      .earliest(({ atMs }, count) => atMs < nowMs && count < limits.quantumSteps)
       .map(({ key }) => markers.tombstone(key));
     if (!entry.fit(expired)) return undefined;
     entry.add(expired);
@@ -222,7 +222,7 @@ export class Delays implements PlanContext {
       entry.add(attachments);
       fetched.shift();
       steps += stepsOf(next.pending?.terms.cron);
-      if (steps >= limits.turnSteps || entry.bytes >= endBytes) break;
+      if (steps >= limits.quantumSteps || entry.bytes >= endBytes) break;
     }
     return steps + expired.length;
   }
@@ -241,10 +241,10 @@ async function withFirstAnswers(
   { markers }: DelayedTopic,
   results: readonly PlannedResult[],
 ): Promise<ScheduleResult[]> {
-  const places = results.flatMap(({ markerOffset: offset }) =>
+  const positions = results.flatMap(({ markerOffset: offset }) =>
     offset === undefined ? [] : { offset, sizeBytes: limits.storedValueBytes },
   );
-  const found = await markers.read(places, decodeMarker).catch((caught: unknown) => {
+  const found = await markers.read(positions, decodeMarker).catch((caught: unknown) => {
     // The call was applied, so the error must not have `notAppended`.
     throw new ProglogError("UNAVAILABLE", failureOf(caught).message);
   });

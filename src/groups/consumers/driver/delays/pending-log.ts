@@ -29,7 +29,7 @@ export interface PendingLogOptions {
   readonly onResize: (change: number) => void;
 }
 
-type Place = Pick<Position, "offset" | "sizeBytes">;
+type Extent = Pick<Position, "offset" | "sizeBytes">;
 
 /** A partition of pending records or of markers, and the leader's timetable of it. */
 export class PendingLog implements AttachmentIndex {
@@ -112,11 +112,11 @@ export class PendingLog implements AttachmentIndex {
    * order of the log, so the more are due at once, the more of them share a read.
    */
   async read<T>(
-    places: readonly Place[],
+    extents: readonly Extent[],
     decode: (cursor: RecordCursor) => T,
   ): Promise<Map<number, T>> {
     const found = new Map<number, T>();
-    const sorted = places.toSorted((a, b) => a.offset - b.offset);
+    const sorted = extents.toSorted((a, b) => a.offset - b.offset);
     const offsetAt = (at: number): number => sorted[at]?.offset ?? Infinity;
     const cursor = new RecordCursor();
     for (let at = 0; at < sorted.length;) {
@@ -193,11 +193,11 @@ function scanBatch(table: Timetable, batch: Uint8Array): void {
 }
 
 /** About the size from one place to the last that follows it closely. */
-function spanBytes(sorted: readonly Place[], from: number): number {
+function spanBytes(sorted: readonly Extent[], from: number): number {
   let bytes = 1;
   for (let at = from + 1; at < sorted.length && bytes < limits.delayReadBytes; at++) {
-    const { offset, sizeBytes } = sorted[at] as Place;
-    const gapBytes = (offset - (sorted[at - 1] as Place).offset) * sizeBytes;
+    const { offset, sizeBytes } = sorted[at] as Extent;
+    const gapBytes = (offset - (sorted[at - 1] as Extent).offset) * sizeBytes;
     if (gapBytes > limits.delayReadGapBytes) break;
     bytes += gapBytes;
   }

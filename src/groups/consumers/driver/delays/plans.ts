@@ -13,7 +13,7 @@ import { encodeMarker, encodePending, keyOf } from "./stored.ts";
 export interface PlanContext {
   readonly deps: Dependencies;
   /** Chooses the partition for records without a key. */
-  readonly turn: number;
+  readonly keylessSerial: number;
   newId(): string;
 }
 
@@ -91,7 +91,11 @@ function planChange(
   const { record, partition, delayMs, cron, timeZone } = change;
   const placed =
     record &&
-    placeOutput(context.deps.topics, { topic: source.name, partition, record }, context.turn);
+    placeOutput(
+      context.deps.topics,
+      { topic: source.name, partition, record },
+      context.keylessSerial,
+    );
   if (placed !== undefined && (delayMs ?? change.atMs ?? cron) === undefined) {
     into.push(placed);
     return { id: "", atMs: nowMs, duplicate: false };
@@ -116,7 +120,7 @@ function planChange(
  * like a record in the topic, an acknowledged one stays valid when they change.
  */
 export function planRelease(
-  { deps, turn }: PlanContext,
+  { deps, keylessSerial }: PlanContext,
   topic: DelayedTopic,
   { position, pending }: Fetched,
 ): Attachment[] {
@@ -130,7 +134,11 @@ export function planRelease(
   if (pending === undefined || records.reader.isErased(offset)) return [tombstone];
   const { record, terms } = pending;
   const { partition, cron, timeZone } = terms;
-  const released = placeRecord(deps.topics, { topic: source.name, partition, record }, turn);
+  const released = placeRecord(
+    deps.topics,
+    { topic: source.name, partition, record },
+    keylessSerial,
+  );
   if (cron === undefined) return [released, tombstone];
   const again = (atMs: number, problem?: string): Attachment =>
     records.attachment(encodePending(key, atMs, { terms: { ...terms, problem }, record }));

@@ -9,9 +9,9 @@ function assign(
   before: readonly number[][],
   topics: readonly SubscribedTopic[],
 ): number[][] {
-  const shares = before.map((keys) => ({ before: keys, after: new Set<number>() }));
-  Array.from(ASSIGNORS[name](shares, topics));
-  return shares.map(({ after }) => [...after].sort((a, b) => a - b));
+  const assignments = before.map((keys) => ({ before: keys, after: new Set<number>() }));
+  Array.from(ASSIGNORS[name](assignments, topics));
+  return assignments.map(({ after }) => [...after].sort((a, b) => a - b));
 }
 
 const upTo = (length: number): number[] => Array.from({ length }, (_, at) => at);
@@ -30,23 +30,23 @@ test("each partition gets one subscriber, uniform is balanced, and a result is s
     topicList,
     topicList,
     (name, former, topics) => {
-      const shares = assign(name, assign(name, nothing(5), former), topics);
+      const assignments = assign(name, assign(name, nothing(5), former), topics);
       const all = topics.flatMap(({ id, partitionCount }) =>
         upTo(partitionCount).map((at) => keyOf(id, at)),
       );
       assert.deepEqual(
-        shares.flat().sort((a, b) => a - b),
+        assignments.flat().sort((a, b) => a - b),
         all,
       );
-      for (const [at, keys] of shares.entries()) {
+      for (const [at, keys] of assignments.entries()) {
         for (const key of keys) {
           const subscribers = topics[partitionOf(key).topicId]?.subscribers ?? [];
           assert.ok(subscribers.includes(at));
-          const least = Math.min(...subscribers.map((other) => shares[other]?.length ?? 0));
+          const least = Math.min(...subscribers.map((other) => assignments[other]?.length ?? 0));
           assert.ok(name === "range" || keys.length <= least + 1);
         }
       }
-      assert.deepEqual(assign(name, shares, topics), shares);
+      assert.deepEqual(assign(name, assignments, topics), assignments);
     },
   );
   fc.assert(property, { seed: 848, numRuns: 200 });
@@ -64,10 +64,10 @@ test("uniform moves only what a new member gets", () => {
 
 test("range divides equal topics alike", () => {
   const topics = [1, 2].map((id) => ({ id, partitionCount: 5, subscribers: [0, 1] }));
-  const shares = assign("range", nothing(2), topics).map((keys) =>
+  const assignments = assign("range", nothing(2), topics).map((keys) =>
     byTopic(keys).map(({ partitions }) => partitions.join("")),
   );
-  assert.deepEqual(shares, [
+  assert.deepEqual(assignments, [
     ["012", "012"],
     ["34", "34"],
   ]);

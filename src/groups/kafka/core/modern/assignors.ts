@@ -5,7 +5,7 @@
 import { Deadlines } from "#base";
 import { keyOf, type PartitionKey, partitionOf } from "./partitions.ts";
 
-export interface Share {
+export interface MemberKeys {
   readonly before: Iterable<PartitionKey>;
   /** Empty at first. The assignor fills it. */
   readonly after: Set<PartitionKey>;
@@ -19,18 +19,18 @@ export interface SubscribedTopic {
 }
 
 type Steps<Result = void> = Generator<void, Result>;
-type Assignor = (shares: readonly Share[], topics: readonly SubscribedTopic[]) => Steps;
+type Assignor = (assignments: readonly MemberKeys[], topics: readonly SubscribedTopic[]) => Steps;
 
 export const ASSIGNORS: Readonly<Record<"uniform" | "range", Assignor>> = { uniform, range };
 
 /** Topics with the same subscribers and the same number of partitions are divided alike, as joins need it. */
-function* range(shares: readonly Share[], topics: readonly SubscribedTopic[]): Steps {
+function* range(assignments: readonly MemberKeys[], topics: readonly SubscribedTopic[]): Steps {
   for (const { id, partitionCount, subscribers } of topics) {
     let partition = 0;
     for (const [rank, at] of subscribers.entries()) {
       const end = partition + Math.ceil((partitionCount - partition) / (subscribers.length - rank));
       for (; partition < end; partition++) {
-        shares[at]?.after.add(keyOf(id, partition));
+        assignments[at]?.after.add(keyOf(id, partition));
         yield;
       }
       yield;
@@ -40,18 +40,18 @@ function* range(shares: readonly Share[], topics: readonly SubscribedTopic[]): S
 
 /** Topics with the same subscribers, whose partitions are therefore interchangeable. */
 interface Pool {
-  readonly held: ReadonlyMap<Share, PartitionKey[]>;
+  readonly held: ReadonlyMap<MemberKeys, PartitionKey[]>;
   readonly free: Set<PartitionKey>;
 }
 
 /** A member keeps a partition unless another subscriber of its topic has at least two partitions fewer. */
-function* uniform(shares: readonly Share[], topics: readonly SubscribedTopic[]): Steps {
+function* uniform(assignments: readonly MemberKeys[], topics: readonly SubscribedTopic[]): Steps {
   const pools = new Map<string, Pool>();
   const poolsByTopic = new Map<number, Pool>();
   for (const { id, partitionCount, subscribers } of topics) {
     const name = subscribers.join();
     const pool: Pool = pools.get(name) ?? {
-      held: new Map(subscribers.map((at) => [shares[at] as Share, []])),
+      held: new Map(subscribers.map((at) => [assignments[at] as MemberKeys, []])),
       free: new Set(),
     };
     pools.set(name, pool);
@@ -62,10 +62,10 @@ function* uniform(shares: readonly Share[], topics: readonly SubscribedTopic[]):
       yield;
     }
   }
-  for (const share of shares) {
-    for (const key of share.before) {
+  for (const assignment of assignments) {
+    for (const key of assignment.before) {
       const pool = poolsByTopic.get(partitionOf(key).topicId);
-      if (pool?.held.has(share) === true && pool.free.delete(key)) give(pool, share, key);
+      if (pool?.held.has(assignment) === true && pool.free.delete(key)) give(pool, assignment, key);
       yield;
     }
   }
@@ -79,22 +79,22 @@ function* uniform(shares: readonly Share[], topics: readonly SubscribedTopic[]):
   }
 }
 
-function give(pool: Pool, share: Share, key: PartitionKey): void {
-  pool.held.get(share)?.push(key);
-  share.after.add(key);
+function give(pool: Pool, assignment: MemberKeys, key: PartitionKey): void {
+  pool.held.get(assignment)?.push(key);
+  assignment.after.add(key);
 }
 
 function* distribute(pool: Pool): Steps {
   // `Deadlines` serves as a priority queue.
-  const smallest = new Deadlines<Share>();
-  for (const share of pool.held.keys()) {
-    smallest.set(share, share.after.size);
+  const smallest = new Deadlines<MemberKeys>();
+  for (const assignment of pool.held.keys()) {
+    smallest.set(assignment, assignment.after.size);
     yield;
   }
   for (const key of pool.free) {
-    const share = smallest.takeDue(Infinity) as Share;
-    give(pool, share, key);
-    smallest.set(share, share.after.size);
+    const assignment = smallest.takeDue(Infinity) as MemberKeys;
+    give(pool, assignment, key);
+    smallest.set(assignment, assignment.after.size);
     yield;
   }
 }
@@ -104,14 +104,14 @@ const STRIDE = 7_919;
 
 /** Moves partitions from the largest share to the smallest, and returns their number. */
 function* balance(pool: Pool): Steps<number> {
-  const smallest = new Deadlines<Share>();
-  const largest = new Deadlines<Share>();
-  const enqueue = (share: Share): void => {
-    smallest.set(share, share.after.size);
-    if (pool.held.get(share)?.length !== 0) largest.set(share, -share.after.size);
+  const smallest = new Deadlines<MemberKeys>();
+  const largest = new Deadlines<MemberKeys>();
+  const enqueue = (assignment: MemberKeys): void => {
+    smallest.set(assignment, assignment.after.size);
+    if (pool.held.get(assignment)?.length !== 0) largest.set(assignment, -assignment.after.size);
   };
-  for (const share of pool.held.keys()) {
-    enqueue(share);
+  for (const assignment of pool.held.keys()) {
+    enqueue(assignment);
     yield;
   }
   for (let moves = 0; ; moves++) {

@@ -55,14 +55,14 @@ function* compute(group: GroupContext, modern: ModernGroup): Generator<void, voi
 }
 
 function* assign(group: GroupContext, modern: ModernGroup): Generator<void, void> {
-  const shares = Array.from(modern.members.values(), (member) => {
+  const assignments = Array.from(modern.members.values(), (member) => {
     const { instanceId } = member.settings;
     // The order decides about ranges, so it must outlast elections and restarts of static members.
     const order = instanceId === null ? `1${member.id}` : `0${instanceId}`;
     return { member, order, before: member.target, after: new Set<PartitionKey>() };
   }).sort((a, b) => byText(a.order, b.order));
   const subscribed = new Map<string, AssignableTopic & { subscribers: number[] }>();
-  for (const [at, { member }] of shares.entries()) {
+  for (const [at, { member }] of assignments.entries()) {
     for (const name of subscribedBy(member.settings)) {
       yield;
       const topic = modern.topics.get(name);
@@ -72,9 +72,9 @@ function* assign(group: GroupContext, modern: ModernGroup): Generator<void, void
       else subscribers.push(at);
     }
   }
-  yield* ASSIGNORS[modern.assignor](shares, [...subscribed.values()]);
+  yield* ASSIGNORS[modern.assignor](assignments, [...subscribed.values()]);
   let isSame = true;
-  for (const { before, after } of shares) {
+  for (const { before, after } of assignments) {
     isSame &&= before.size === after.size;
     for (const key of before) {
       isSame &&= after.has(key);
@@ -83,6 +83,6 @@ function* assign(group: GroupContext, modern: ModernGroup): Generator<void, void
   }
   if (isSame) return;
   // A member that loses a partition must get a higher epoch, which fences its commits.
-  if (shares.some(({ member }) => member.epoch === group.generation)) group.generation += 1;
-  for (const { member, after } of shares) member.target = after;
+  if (assignments.some(({ member }) => member.epoch === group.generation)) group.generation += 1;
+  for (const { member, after } of assignments) member.target = after;
 }

@@ -2,9 +2,9 @@ import type { Observer } from "#base";
 import { limitError, reported, Semaphore, silentObserver } from "#base";
 import * as limits from "../limits.ts";
 
-/** Lets a few searches run at a time. One subject gets only a part of these places. */
-export class SearchTurns {
-  readonly #turns = new Semaphore(limits.searchesMax, {
+/** Lets a few searches run at a time. One subject gets only a part of these slots. */
+export class SearchSlots {
+  readonly #slots = new Semaphore(limits.searchesMax, {
     perSubjectMax: limits.searchesPerSubjectMax,
   });
   readonly #waitingMax: number;
@@ -21,9 +21,9 @@ export class SearchTurns {
   ): Promise<T> {
     // Searches take the processor from all other calls, so clients without names get no more than others.
     const name = subject || "anonymous";
-    const count = this.#turns.countOf(name);
+    const count = this.#slots.countOf(name);
     if (count < limits.searchesPerSubjectMax + this.#waitingMax)
-      return this.#turns.run(search, name);
+      return this.#slots.run(search, name);
     const message = `${count} searches of this client run or wait: retry later or on another server`;
     return Promise.reject(reported(observer, limitError("searches", message), subject));
   }

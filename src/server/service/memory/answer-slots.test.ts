@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
-import { AnswerRoom } from "./answer-room.ts";
+import { AnswerSlots } from "./answer-slots.ts";
 import { Meter } from "./meter.ts";
 import type { Account } from "./meter.ts";
 
@@ -11,20 +11,20 @@ const MIB = baseLimits.recordBytesMax;
 
 interface Connection {
   readonly account: Account;
-  readonly room: AnswerRoom;
+  readonly slots: AnswerSlots;
 }
 
 function open(meter: Meter = new Meter({ bytesMax: 64 * MIB })): Connection {
   const account = meter.open(() => assert.fail("no connection is closed"));
-  return { account, room: new AnswerRoom(account) };
+  return { account, slots: new AnswerSlots(account) };
 }
 
-/** Reserves and fills places of 1 MiB until there is no more room. */
-async function fill({ account, room }: Connection): Promise<number> {
+/** Reserves and fills slots of 1 MiB until there is no more room. */
+async function fill({ account, slots }: Connection): Promise<number> {
   let count = 0;
-  for (; room.reserve(); count++) {
+  for (; slots.reserve(); count++) {
     account.holdAnswer(MIB);
-    room.release();
+    slots.release();
     await nextTurn();
   }
   return count;
@@ -43,7 +43,7 @@ test("a waiting answer is produced after another was sent, and a call that ends 
   const calls = [new AbortController(), new AbortController(), new AbortController()] as const;
   const made: number[] = [];
   const answers = calls.map(({ signal }, at) =>
-    connection.room.run(
+    connection.slots.run(
       () => signal,
       () => {
         made.push(at);
@@ -64,25 +64,25 @@ test("a waiting answer is produced after another was sent, and a call that ends 
 });
 
 test("a connection that reads nothing gets some answers without room", async () => {
-  const { account, room } = open();
-  await fill({ account, room });
+  const { account, slots } = open();
+  await fill({ account, slots });
   let count = 0;
-  for (let waiting = 0; waiting < 100; waiting++) room.wait(() => (count += 1));
-  room.force();
+  for (let waiting = 0; waiting < 100; waiting++) slots.wait(() => (count += 1));
+  slots.force();
   assert.equal(count, limits.answersForcedPerCheck);
 });
 
 /** Requests answers of 1 MiB, one after the other. The result has the number produced so far. */
-function request({ account, room }: Connection, count: number): { produced: number } {
+function request({ account, slots }: Connection, count: number): { produced: number } {
   const state = { produced: 0 };
   const produce = (): void => {
     state.produced += 1;
     account.holdAnswer(MIB);
-    room.release();
+    slots.release();
   };
   for (let at = 0; at < count; at++) {
-    if (room.reserve()) produce();
-    else room.wait(() => queueMicrotask(produce));
+    if (slots.reserve()) produce();
+    else slots.wait(() => queueMicrotask(produce));
   }
   return state;
 }

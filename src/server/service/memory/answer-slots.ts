@@ -16,11 +16,11 @@ import type { Account } from "./meter.ts";
  * That half can be hundreds of megabytes, which take seconds to copy. So a connection gets only
  * `limits.answersBytesPerTurn` in one turn of the event loop.
  */
-export class AnswerRoom {
+export class AnswerSlots {
   readonly #account: Account;
   readonly #waiting = new LinkedList<Waiter>();
-  /** Reserved places whose answers are not counted yet. */
-  #places = 0;
+  /** Reserved slots whose answers are not counted yet. */
+  #reservedCount = 0;
   /** The unsent bytes of the account when they were last read. */
   #unread = 0;
   /** The bytes of answers since the last wait for a turn. */
@@ -33,16 +33,16 @@ export class AnswerRoom {
   }
 
   /**
-   * Reserves a place for one answer; call `release` once the answer is counted. If it returns
+   * Reserves a slot for one answer; call `release` once the answer is counted. If it returns
    * false, call `wait`.
    */
   reserve(): boolean {
     if (!this.#waiting.empty || this.#isFull() || this.#isTurnOver()) return false;
-    this.#places += 1;
+    this.#reservedCount += 1;
     return true;
   }
 
-  /** Calls back with a reserved place. To stop waiting, unlink the result. */
+  /** Calls back with a reserved slot. To stop waiting, unlink the result. */
   wait(onReserved: () => void): Linked {
     const waiter = new Waiter(onReserved);
     this.#waiting.push(waiter);
@@ -50,7 +50,7 @@ export class AnswerRoom {
   }
 
   release(): void {
-    this.#places -= 1;
+    this.#reservedCount -= 1;
     this.#admitWaiting(1);
   }
 
@@ -59,7 +59,7 @@ export class AnswerRoom {
    * before.
    */
   async run<T>(signal: () => AbortSignal, make: () => Promise<T>): Promise<T> {
-    if (!this.reserve()) await this.#turn(signal());
+    if (!this.reserve()) await this.#reserved(signal());
     try {
       return await make();
     } finally {
@@ -76,7 +76,7 @@ export class AnswerRoom {
     for (let count = 0; count < limits.answersForcedPerCheck; count++) this.#admit();
   }
 
-  #turn(signal: AbortSignal): Promise<void> {
+  #reserved(signal: AbortSignal): Promise<void> {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
       const waiter = this.wait(() => {
@@ -94,7 +94,7 @@ export class AnswerRoom {
     const { unread, meter, isClosed } = this.#account;
     // A closed account counts no answers, so it would never fill up.
     if (isClosed) return true;
-    const coming = this.#places * baseLimits.recordBytesMax;
+    const coming = this.#reservedCount * baseLimits.recordBytesMax;
     return unread + coming >= Math.max(limits.answersBytesMin, meter.free - coming);
   }
 
@@ -126,7 +126,7 @@ export class AnswerRoom {
   #admit(): void {
     const waiter = this.#waiting.shift();
     if (waiter === undefined) return;
-    this.#places += 1;
+    this.#reservedCount += 1;
     waiter.onReserved();
   }
 }
@@ -141,28 +141,28 @@ class Waiter extends Linked {
 }
 
 /** The reservation of one stream, which needs one before each part of its answer. */
-export class AnswerPlace {
-  readonly #room: AnswerRoom;
-  readonly #onRoom: () => void;
+export class AnswerSlot {
+  readonly #slots: AnswerSlots;
+  readonly #onReserved: () => void;
   #isReserved = false;
   #waiter: Linked | undefined;
 
-  /** `onRoom` is called when a place is reserved after `reserve` returned false. */
-  constructor(room: AnswerRoom, onRoom: () => void) {
-    this.#room = room;
-    this.#onRoom = onRoom;
+  /** `onReserved` is called when a slot is reserved after `reserve` returned false. */
+  constructor(slots: AnswerSlots, onReserved: () => void) {
+    this.#slots = slots;
+    this.#onReserved = onReserved;
   }
 
-  /** If it returns false, `onRoom` follows. */
+  /** If it returns false, `onReserved` follows. */
   reserve(): boolean {
     if (this.#isReserved) return true;
     if (this.#waiter !== undefined) return false;
-    this.#isReserved = this.#room.reserve();
+    this.#isReserved = this.#slots.reserve();
     if (!this.#isReserved) {
-      this.#waiter = this.#room.wait(() => {
+      this.#waiter = this.#slots.wait(() => {
         this.#waiter = undefined;
         this.#isReserved = true;
-        this.#onRoom();
+        this.#onReserved();
       });
     }
     return this.#isReserved;
@@ -174,6 +174,6 @@ export class AnswerPlace {
     this.#waiter = undefined;
     if (!this.#isReserved) return;
     this.#isReserved = false;
-    this.#room.release();
+    this.#slots.release();
   }
 }
