@@ -128,8 +128,8 @@ export class Archiver implements Companion {
     const { stage, writer } = this;
     const { log } = this.machine;
     const { packsEnd } = stage.archive;
-    if (stage.isLossless && log !== undefined && log.firstIndex > Math.max(1, packsEnd)) {
-      const message = `${this.machine.name} begins at index ${log.firstIndex}, and the packs end before ${packsEnd}`;
+    if (stage.isLossless && log !== undefined && log.entries.firstIndex > Math.max(1, packsEnd)) {
+      const message = `${this.machine.name} begins at index ${log.entries.firstIndex}, and the packs end before ${packsEnd}`;
       stage.report("A4", message);
     }
     if (!this.#hasClaimed || writer === undefined || log === undefined) return;

@@ -207,12 +207,12 @@ export class Auditor {
     erased: ReadonlySet<string>,
   ): Promise<Difference | undefined> {
     const found = log.committedTopics.table.partition(id);
-    const range = found ?? log;
+    const range = found ?? { lowestOffset: log.records.lowestOffset, nextOffset: log.nextOffset };
     if (range.lowestOffset !== lowestOffset || range.nextOffset !== values.length) {
       const offsets = `${range.lowestOffset} to ${range.nextOffset}`;
       return ["A1", `has the offsets ${offsets} instead of ${lowestOffset} to ${values.length}`];
     }
-    const reader = found === undefined ? log : log.partition(found);
+    const reader = found === undefined ? log.records : log.records.partition(found);
     for (let next = lowestOffset; next < values.length;) {
       const options = { maxBytes: 1 << 20, limitOffset: values.length };
       const batches = await reader.readBatches(next, options).catch((error: unknown) => {

@@ -66,7 +66,7 @@ export class Repairs {
     const open = all.filter(({ kind }) => kinds.includes(kind));
     if (open[0] === undefined) return undefined;
     const { writer, machine } = leader ?? {};
-    const firstIndex = machine?.log?.firstIndex ?? 0;
+    const firstIndex = machine?.log?.entries.firstIndex ?? 0;
     const repairable = open.find(
       ({ row }) => row?.kind !== "pack" || row.before.index >= firstIndex,
     );

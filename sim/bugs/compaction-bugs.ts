@@ -20,8 +20,8 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   {
     name: "round-passes-stable-offset",
     file: "src/cluster/replica/compaction/round.ts",
-    find: "this.#records = deps.log.partition(partition);",
-    replace: `const records = deps.log.partition(partition);
+    find: "this.#records = deps.log.records.partition(partition);",
+    replace: `const records = deps.log.records.partition(partition);
     this.#plan = { ...plan, endOffset: partition.nextOffset };
     const beyond = (offset, { limitOffset }) => offset >= plan.endOffset ? { isolation: "uncommitted" } : { limitOffset: Math.min(limitOffset, plan.endOffset) };
     this.#records = { readFound: (offset, options) => records.readFound(offset, { ...options, ...beyond(offset, options) }) };`,
@@ -39,7 +39,7 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
     file: "src/cluster/replica/compaction/compactor.ts",
     find: 'state === "expired" ? (tombstones?.offset ?? 0) : 0',
     replace:
-      "(await log.partition(partition).offsetAtTime(nowMs - rule.deleteRetentionMs)) ?? endOffset",
+      "(await log.records.partition(partition).offsetAtTime(nowMs - rule.deleteRetentionMs)) ?? endOffset",
     why: "a tombstone goes together with the old value, so a reader that has that value keeps it",
   },
   {

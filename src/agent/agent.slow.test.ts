@@ -163,7 +163,7 @@ test("a server with a deleted log does not start with an empty one (A14)", async
       await using data = await openDataLog(completeConfig({ dataDir }), { hasOthers: true });
       const { damaged, vote, configuration } = data.log.hardState;
       assert.deepEqual([damaged, vote, configuration.voters], [true, 0, []]);
-      assert.equal(data.log.recovery.stateLost, start === 0);
+      assert.equal(data.log.repairs.recovery.stateLost, start === 0);
     }
   });
 });

@@ -31,7 +31,7 @@ export async function recoverDataLog(dataDir: string, observer?: Observer): Prom
   }
   const clusterId = await directory.leaveCluster();
   const { before } = await recoverAlone(log, { name, replicaId }, systemClock.now());
-  const damagedRecords = log.damage.reduce(
+  const damagedRecords = log.repairs.damage.reduce(
     (sum, range) => sum + range.toOffset - range.fromOffset,
     0,
   );
@@ -40,7 +40,7 @@ export async function recoverDataLog(dataDir: string, observer?: Observer): Prom
     clusterId,
     damagedRecords,
     before: before.map((member) => member.name).toSorted(),
-    lowest: log.lowestOffset,
+    lowest: log.records.lowestOffset,
     next: log.nextOffset,
   };
 }

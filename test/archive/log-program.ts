@@ -199,7 +199,8 @@ export class Program {
         return { topicId, partition, name, lowest, next };
       }),
     );
-    const { lowestOffset: lowest, nextOffset: next } = log;
+    const { lowestOffset: lowest } = log.records;
+    const { nextOffset: next } = log;
     found.unshift({ ...DEFAULT_PARTITION, name: "default", lowest, next });
     assert.deepEqual(found, this.partitionsAt(index), `the partitions at ${index}`);
     for (const each of found) {
@@ -262,11 +263,14 @@ export async function recordsIn(batch: Uint8Array): Promise<[number, string | nu
 
 async function valuesOf(log: Log, of: ModelPartition): Promise<(string | null)[]> {
   const partition = log.committedTopics.table.partition(of);
-  const reader = partition === undefined ? log : log.partition(partition);
+  const reader = partition === undefined ? log.records : log.records.partition(partition);
   const values: (string | null)[] = [];
   while (of.lowest + values.length < of.next) {
     const from = of.lowest + values.length;
-    const batches = await reader.readBatches(from, { maxBytes: 4096, limitOffset: of.next });
+    const batches = await reader.readBatches(from, {
+      maxBytes: 4096,
+      limitOffset: of.next,
+    });
     assert.ok(batches.length > 0, `offset ${from} of ${of.name} is returned`);
     for (const batch of batches) {
       for (const [offset, value] of await recordsIn(batch)) if (offset >= from) values.push(value);
@@ -332,14 +336,14 @@ export class Server {
   /** Deletes and rewrites the segments that it may. */
   async clean(): Promise<void> {
     await this.trim();
-    await this.log.reclaim();
+    await this.log.retention.reclaim.run();
   }
 
   async trim(): Promise<void> {
     const { log } = this;
-    for (let count = Infinity; log.segmentCount < count;) {
-      count = log.segmentCount;
-      await log.startAt(log.control.logStart);
+    for (let count = Infinity; log.entries.segmentCount < count;) {
+      count = log.entries.segmentCount;
+      await log.retention.startAt(log.control.logStart);
     }
   }
 

@@ -30,7 +30,7 @@ export async function runRestoreModel(seed: number, targets: number): Promise<Mo
     program.grow(random, 10 + below(random, 70));
     const packsEnd = (await readArchive(store))?.head.packsEnd ?? 0;
     for (const server of servers) {
-      if (isHeld) server.log.committedEntries.hold(packsEnd);
+      if (isHeld) server.log.entries.committed.hold(packsEnd);
       await server.follow(program);
       if (chance(random, 0.8)) await server.clean();
     }

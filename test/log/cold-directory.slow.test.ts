@@ -19,7 +19,7 @@ test("offline commands name cold segments, and take them neither for damage nor 
   const formerMeta = await metaText();
   await directory.setColdArchive("7");
   await fill(log, 20);
-  log.startReclaiming();
+  log.retention.reclaim.start();
   log.tiering.start({ source: await MemoryArchive.of(log), localBytes: 1 });
   await settle(log);
   await log.close();

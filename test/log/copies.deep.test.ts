@@ -35,7 +35,7 @@ async function run(seed: number, meddle: (disk: FaultDisk) => void) {
 async function recoversFrom(disk: FaultDisk, rig: CopyRig): Promise<void> {
   const { commitIndex } = rig.log;
   const log = (rig.log = await openOn(disk));
-  assert.deepEqual(log.recovery.damage, []);
+  assert.deepEqual(log.repairs.recovery.damage, []);
   assert.ok(log.lastIndex >= commitIndex);
   rig.forgetFrom(log.lastIndex + 1);
   // The stored commit index can be below a switch whose originals have left the disk.
@@ -53,7 +53,7 @@ async function recoversFrom(disk: FaultDisk, rig: CopyRig): Promise<void> {
 test("killed or powered off at every disk call of two rounds: readers get all keys", async () => {
   const whole = await run(1, () => undefined);
   assert.equal(whole.error, undefined);
-  assert.ok(whole.rig.log.firstIndex > 11, "the segments of the originals are deleted");
+  assert.ok(whole.rig.log.entries.firstIndex > 11, "the segments of the originals are deleted");
   const kinds = [undefined, ...CRASHES];
   for (let at = whole.callsBefore + 1; at <= whole.disk.callCount; at++) {
     const crash = kinds[at % kinds.length];

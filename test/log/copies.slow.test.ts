@@ -358,7 +358,7 @@ for (const [what, code] of [
     rig.write("c=2");
     await rig.round();
     const { log: newcomer } = await newLog();
-    await newcomer.reset(await log.committedEntries.stateAt(firstIndex, noSideState));
+    await newcomer.truncation.reset(await log.entries.committed.stateAt(firstIndex, noSideState));
     for (const entry of rig.entries.slice(firstIndex - 1)) {
       assert.equal(await checkFollower(rig, newcomer), true);
       await assert.rejects(readsOf(newcomer).offsetAtTime(0), awaitsCopy);
@@ -421,7 +421,7 @@ async function runProgram(seed: number, steps: number): Promise<void> {
     for (const entry of rig.entries) replayed.apply(entry);
     assert.deepEqual(rig.log.topics.encode(), replayed.encode());
   }
-  assert.ok(rig.log.firstIndex > 1, "segments were deleted");
+  assert.ok(rig.log.entries.firstIndex > 1, "segments were deleted");
 }
 
 test("a random program of rounds against a model", async () => {

@@ -64,7 +64,7 @@ export class CopyRig {
     const appendedAt = Math.max(Date.UTC(2026, 5, 1), log.lastAppendedAt + 1);
     const place = { index: log.lastIndex + 1, term: 1, baseOffset: log.nextOffset, appendedAt };
     const entry = { ...place, type, recordCount: 0, payload };
-    assert.equal(log.conflictWith(entry), undefined);
+    assert.equal(log.entries.conflictWith(entry), undefined);
     log.append(entry);
     this.entries.push(entry);
     this.snapshots.push(after);
@@ -81,7 +81,10 @@ export class CopyRig {
 
   /** Commits records of the other partition and removes them, until there is another segment. */
   async roll(): Promise<void> {
-    for (const { segmentCount } = this.log; this.log.segmentCount === segmentCount;) {
+    for (
+      const { segmentCount } = this.log.entries;
+      this.log.entries.segmentCount === segmentCount;
+    ) {
       const offset = this.log.topics.partition(OTHER)?.nextOffset ?? 0;
       const batch = keyedBatch([`other=${"x".repeat(500)}`], offset);
       this.put(ENTRY_TYPE.topicRecords, encodeParts([{ ...OTHER, batch }]));
@@ -143,7 +146,7 @@ export class CopyRig {
 
   async truncate(fromIndex: number): Promise<void> {
     await this.log.sync();
-    await this.log.truncateBack(fromIndex);
+    await this.log.truncation.removeFrom(fromIndex);
     this.forgetFrom(fromIndex);
   }
 
@@ -155,12 +158,12 @@ export class CopyRig {
   async free(): Promise<void> {
     const { log } = this;
     await this.commit();
-    await log.findTopicFront();
-    const start = log.logStartAt(0);
+    await log.retention.topics.findFirstNeededIndex();
+    const start = log.retention.logStartAt(0);
     this.put(ENTRY_TYPE.logStart, encodeLogStart(start));
     await this.commit();
-    while ((await log.startAt(start)) > 0);
-    await log.reclaim();
+    while ((await log.retention.startAt(start)) > 0);
+    await log.retention.reclaim.run();
   }
 
   /** Compares a read with the model after the last committed entry. */
@@ -176,7 +179,9 @@ export class CopyRig {
 }
 
 export function readsOf(log: Log): CommittedPartition {
-  return log.partition(log.committedTopics.table.partition(PLACE) ?? assert.fail("no topic"));
+  return log.records.partition(
+    log.committedTopics.table.partition(PLACE) ?? assert.fail("no topic"),
+  );
 }
 
 /** The records from `from` on, as a `Snapshot` has them. */

@@ -52,8 +52,8 @@ test("powered off at every call of a burst, whose zeros and groups have several 
       await Promise.race([burst(disk, acknowledged), disk.stopped]);
       await labelled(`call ${at}, ${JSON.stringify(crash)}`, async () => {
         const log = await openOn(disk.crash(crash), options);
-        assert.deepEqual(log.recovery.damage, []);
-        assert.equal((await log.verify()).size, 0);
+        assert.deepEqual(log.repairs.recovery.damage, []);
+        assert.equal((await log.repairs.verify()).size, 0);
         const { values } = await readAll(log);
         assert.deepEqual(values.slice(0, acknowledged.length), acknowledged);
         assert.ok(values.length <= acknowledged.length + 1);

@@ -41,7 +41,7 @@ export async function run(seed: number, meddle: (disk: FaultDisk) => void): Prom
 export async function recoversFrom(disk: FaultDisk, journal: Journal): Promise<void> {
   await prepare(disk);
   const log = await openOn(disk);
-  assert.deepEqual(log.recovery.damage, []);
+  assert.deepEqual(log.repairs.recovery.damage, []);
   const found = await readAll(log);
   checkAllowed(found, log.nextOffset, journal);
   await checkTopic(log, journal);
@@ -51,7 +51,7 @@ export async function recoversFrom(disk: FaultDisk, journal: Journal): Promise<v
   const cut = disk.crash({ keep: "none" });
   const again = await openOn(cut);
   const values = found.values.slice();
-  values[log.syncedOffset - 1] = "the next";
+  values[log.entries.syncedOffset - 1] = "the next";
   assert.deepEqual(await readAll(again), { ...found, values });
   const unsynced = await openOn(shown.crash({ keep: "none" }));
   assert.deepEqual(await readAll(unsynced), found);

@@ -93,7 +93,7 @@ test("an index that is missing, truncated, too long, or of another segment is re
     const disk = from.disk.clone();
     meddle(disk);
     const log = await openOn(disk, ONE_SEGMENT);
-    assert.equal(log.recovery.clean, false);
+    assert.equal(log.repairs.recovery.clean, false);
     assert.deepEqual(await readEach(log), from.values);
   }
 });
@@ -127,7 +127,7 @@ test("every truncation of the last group: complete entries remain, and no earlie
         disk.medium.overwrite(path, cut, new Uint8Array(length + 77 - cut).fill(fill));
       }
       const log = await openOn(disk, ONE_SEGMENT);
-      assert.deepEqual(log.recovery.damage, [], `cut at ${cut}`);
+      assert.deepEqual(log.repairs.recovery.damage, [], `cut at ${cut}`);
       const found = await readAll(log);
       const count = found.values.length;
       assert.deepEqual(found.values, from.values.slice(0, count));

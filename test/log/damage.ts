@@ -25,7 +25,7 @@ export async function image(bytes: number, end: "closed" | "killed" | "idle"): P
   const log = await openOn(disk, { ...ONE_SEGMENT, clock });
   const values: string[] = [];
   const groups: number[] = [];
-  for (let i = 0; log.sizeBytes < bytes; i++) {
+  for (let i = 0; log.entries.sizeBytes < bytes; i++) {
     groups.push(log.nextOffset);
     const batches = [[`a${i}`, `b${i} ${"x".repeat(i * 3)}`], [`c${i}`]];
     for (const batch of batches) appendBatch(log, batch);
@@ -38,16 +38,19 @@ export async function image(bytes: number, end: "closed" | "killed" | "idle"): P
     await log.saveHardState(log.hardState);
     await log.sync();
   }
-  return { disk: disk.kill("none"), values, groups, sizeBytes: log.sizeBytes };
+  return { disk: disk.kill("none"), values, groups, sizeBytes: log.entries.sizeBytes };
 }
 
 /** The value at each offset, or `undefined` if the read fails with `DATA_LOSS`. */
 export async function readEach(log: Log): Promise<(string | undefined)[]> {
   const found: (string | undefined)[] = [];
-  const limitOffset = log.syncedOffset;
+  const limitOffset = log.entries.syncedOffset;
   while (found.length < limitOffset) {
     try {
-      const batches = await log.readBatches(found.length, { maxBytes: 1 << 20, limitOffset });
+      const batches = await log.records.readBatches(found.length, {
+        maxBytes: 1 << 20,
+        limitOffset,
+      });
       assert.ok(batches.length > 0, `offset ${found.length} returns a batch`);
       for (const record of batches.flatMap((batch) => decodeBatch(batch))) {
         if (record.offset < found.length) continue;

@@ -144,14 +144,14 @@ export class Machine {
   async sync(): Promise<void> {
     const { log } = this;
     const { index } = endOf(this.state);
-    const segments = log.segmentCount;
+    const segments = log.entries.segmentCount;
     try {
       await log.sync();
     } catch (error) {
       if (error instanceof ProglogError && error.notAppended) this.#tookBack(log, index);
       throw error;
     }
-    this.happened.rolls += Math.max(0, log.segmentCount - segments);
+    this.happened.rolls += Math.max(0, log.entries.segmentCount - segments);
     this.acknowledged = Math.max(this.acknowledged, index - this.state.beginning.firstIndex);
     if (this.fsync) this.durable = this.acknowledged;
   }
@@ -177,11 +177,11 @@ export class Machine {
 
   /** Starts the log, and compares its content with the model. */
   async open(): Promise<void> {
-    const lowestBefore = this.#log?.lowestOffset ?? 0;
+    const lowestBefore = this.#log?.records.lowestOffset ?? 0;
     const log = await openOn(this.#disk, this.#logOptions);
     this.#log = log;
-    assert.deepEqual(log.recovery.damage, [], "no damage is reported");
-    assert.equal(log.recovery.stateLost, false, "raft.state is intact");
+    assert.deepEqual(log.repairs.recovery.damage, [], "no damage is reported");
+    assert.equal(log.repairs.recovery.stateLost, false, "raft.state is intact");
     const candidates: Candidate[] = [{ state: this.state, floor: this.acknowledged }];
     if (this.replacement !== undefined) candidates.push({ state: this.replacement, floor: 0 });
     this.become(recognise(log, this.#sum, candidates));
@@ -202,16 +202,19 @@ export class Machine {
   #checkLowest(log: Log, before: number): void {
     const { beginning } = this.state;
     const lowest = Math.max(logStartOf(this.state).offset, beginning.nextOffset);
-    if (this.fsync) assert.equal(log.lowestOffset, lowest, "lowest offset");
+    if (this.fsync) assert.equal(log.records.lowestOffset, lowest, "lowest offset");
     // Segments may have been deleted for a decision that a power cut undid.
-    else assert.ok(log.lowestOffset >= lowest && log.lowestOffset <= Math.max(before, lowest));
+    else
+      assert.ok(
+        log.records.lowestOffset >= lowest && log.records.lowestOffset <= Math.max(before, lowest),
+      );
   }
 
   /** Commits the remaining entries at least up to the last log start, as the only voter does. */
   async #commitLogStarts(log: Log): Promise<void> {
     const last = this.state.entries.findLast(({ type }) => type === ENTRY_TYPE.logStart);
     this.commitIndex = Math.min(Math.max(this.commitIndex, last?.index ?? 0), log.lastIndex);
-    await log.startAsOf(Math.max(this.commitIndex, log.firstIndex - 1));
+    await log.startAsOf(Math.max(this.commitIndex, log.entries.firstIndex - 1));
     log.setCommitIndex(this.commitIndex);
   }
 

@@ -150,7 +150,7 @@ class Program {
 
   async cutBack(): Promise<void> {
     const machine = this.#machine;
-    const lowest = Math.max(machine.commitIndex + 1, machine.log.firstIndex);
+    const lowest = Math.max(machine.commitIndex + 1, machine.log.entries.firstIndex);
     const from = lowest + below(machine.random, endOf(machine.state).index + 1 - lowest);
     if (chance(machine.random, 0.2)) this.#takeBatch();
     this.#note(`from ${from}`);
@@ -158,7 +158,7 @@ class Program {
     const count = Math.min(from - beginning.firstIndex, entries.length);
     machine.acknowledged = Math.min(machine.acknowledged, count);
     machine.durable = Math.min(machine.durable, count);
-    await machine.log.truncateBack(from);
+    await machine.log.truncation.removeFrom(from);
     if (count === entries.length) return;
     machine.become(firstOf(machine.state, count));
     machine.happened.cuts++;
@@ -166,10 +166,11 @@ class Program {
 
   async cutFront(): Promise<void> {
     const { log, random } = this.#machine;
-    const { lowestOffset, nextOffset } = log;
+    const { lowestOffset } = log.records;
+    const { nextOffset } = log;
     const offset = lowestOffset + below(random, nextOffset - lowestOffset + 1);
     this.#note(`to offset ${offset}`);
-    await this.#startAt(log.logStartAt(offset));
+    await this.#startAt(log.retention.logStartAt(offset));
   }
 
   async retain(): Promise<void> {
@@ -179,16 +180,16 @@ class Program {
     await this.#startAt({ ...log.control.logStart, retentionBytes, retentionMs });
     await takeRetention(this.#machine);
     await this.#machine.sync();
-    const start = log.planRetention(clock.now());
+    const start = log.retention.planLogStart(clock.now());
     if (start !== undefined) await this.#startAt(start);
   }
 
   /** Rewrites segments without removed records. Readers must not notice it. */
   async reclaim(): Promise<void> {
     const { log, happened } = this.#machine;
-    const { sizeBytes } = log;
-    await log.reclaim();
-    if (log.sizeBytes < sizeBytes) happened.rewrites++;
+    const { sizeBytes } = log.entries;
+    await log.retention.reclaim.run();
+    if (log.entries.sizeBytes < sizeBytes) happened.rewrites++;
   }
 
   /** Replaces the whole log with a marker, either ahead of it or at the very beginning. */
@@ -218,7 +219,7 @@ class Program {
     };
     machine.replacement = replacement;
     machine.hardStates = [log.hardState, { ...log.hardState, configurationIndex }];
-    await log.reset({
+    await log.truncation.reset({
       configuration,
       configurationIndex,
       featureLevel,
@@ -267,12 +268,12 @@ class Program {
     machine.clearFault();
     const limitOffset = endOf(machine.known).offset;
     // A log that was truncated below its start has no records until it has grown beyond it.
-    if (log.lowestOffset >= limitOffset) return;
-    const offset = log.lowestOffset + below(random, limitOffset - log.lowestOffset);
+    if (log.records.lowestOffset >= limitOffset) return;
+    const offset = log.records.lowestOffset + below(random, limitOffset - log.records.lowestOffset);
     const match = { kind: "read", nth: 1 + below(random, 3) } as const;
     const effect = machine.pick([{ error: "EIO" }, { flipBit: "random" }] as const);
     const injection = disk.inject(match, effect);
-    await log.readBatches(offset, { maxBytes: 300, limitOffset });
+    await log.records.readBatches(offset, { maxBytes: 300, limitOffset });
     injection.remove();
     await machine.check();
   }
@@ -341,9 +342,9 @@ class Program {
     await machine.sync();
     machine.commitIndex = index - 1;
     log.setCommitIndex(machine.commitIndex);
-    const before = log.segmentCount;
-    while ((await log.startAt(start)) > 0) if (chance(random, 0.3)) break;
-    machine.happened.trims += before - log.segmentCount;
+    const before = log.entries.segmentCount;
+    while ((await log.retention.startAt(start)) > 0) if (chance(random, 0.3)) break;
+    machine.happened.trims += before - log.entries.segmentCount;
   }
 
   #takeBatch(): void {

@@ -113,7 +113,7 @@ async function checkPartition(
   { maxBytes, erasures }: { readonly maxBytes: number; readonly erasures: readonly Erasure[] },
 ): Promise<void> {
   const what = `${partition.topic.name}/${partition.partition}`;
-  const reads = log.partition(partition);
+  const reads = log.records.partition(partition);
   assert.equal(reads.lowestOffset, lowest, `the lowest offset of ${what}`);
   assert.equal(reads.highWatermark, next, `the next offset of ${what}`);
   const options = { maxBytes, limitOffset: next };
@@ -211,7 +211,7 @@ export async function takeRemoval(machine: Machine): Promise<void> {
   const partition = machine.pick(all);
   const { lowestOffset, nextOffset } = partition;
   const offset = lowestOffset + below(random, nextOffset - lowestOffset + 1);
-  const removal = await log.removalBefore(partition, offset);
+  const removal = await log.retention.topics.removalBefore(partition, offset);
   machine.take(ENTRY_TYPE.removal, encodeRemovals([removal]), 0);
 }
 
@@ -222,7 +222,7 @@ export function takeErasure(machine: Machine): void {
   const partition = chance(random, 0.4) ? undefined : machine.pick([undefined, ...topics]);
   const last = state.entries.findLast(({ index }) => index <= commitIndex);
   const { topicId, partition: number } = partition ?? DEFAULT_PARTITION;
-  const { lowestOffset } = partition ?? log;
+  const { lowestOffset } = partition ?? log.records;
   const end = partition?.nextOffset ?? (last && last.baseOffset + last.recordCount) ?? 0;
   if (lowestOffset >= end) return;
   const from = lowestOffset + below(random, end - lowestOffset);
@@ -236,7 +236,7 @@ export function takeErasure(machine: Machine): void {
 /** Removes what the settings of the topics do not keep. */
 export async function takeRetention(machine: Machine): Promise<void> {
   const { log, clock } = machine;
-  const removals = await log.planTopicRemovals(clock.now());
+  const removals = await log.retention.planTopicRemovals(clock.now());
   if (removals.length === 0) return;
   machine.happened.topicsTrimmed += removals.length;
   machine.take(ENTRY_TYPE.removal, encodeRemovals(removals), 0);

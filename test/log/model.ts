@@ -198,27 +198,27 @@ export async function checkWhole(
   assert.equal(log.lastAppendedAt, end.appendedAt, "time of the last entry");
   assert.deepEqual(log.control.logStart, logStartOf(state), "log start");
   assert.equal(sum.value, sumOf(state), "side state");
-  assert.ok(log.firstIndex >= state.beginning.firstIndex, "first index");
+  assert.ok(log.entries.firstIndex >= state.beginning.firstIndex, "first index");
   await checkEntries(log, state);
   await checkBatches(log, state, commitIndex);
 }
 
 async function checkEntries(log: Log, state: State): Promise<void> {
-  let index = log.firstIndex;
+  let index = log.entries.firstIndex;
   while (index <= log.lastIndex) {
-    const entries = await log.readEntries(index, { maxBytes: 700 });
+    const entries = await log.entries.read(index, { maxBytes: 700 });
     assert.ok(entries.length > 0, `entry ${index} is returned`);
     for (const entry of entries) assertEntryEqual(entry, entryAt(state, index++));
   }
-  assert.deepEqual(await log.readEntries(index, { maxBytes: 700 }), [], "no entry after the end");
+  assert.deepEqual(await log.entries.read(index, { maxBytes: 700 }), [], "no entry after the end");
 }
 
 async function checkBatches(log: Log, state: State, commitIndex: number): Promise<void> {
   const erasures = erasuresAt(state, commitIndex);
   const limitOffset = endOf(state).offset;
-  const expected = recordsFrom(state, log.lowestOffset);
-  for (let offset = log.lowestOffset; offset < limitOffset;) {
-    const batches = await log.readBatches(offset, { maxBytes: 700, limitOffset });
+  const expected = recordsFrom(state, log.records.lowestOffset);
+  for (let offset = log.records.lowestOffset; offset < limitOffset;) {
+    const batches = await log.records.readBatches(offset, { maxBytes: 700, limitOffset });
     assert.ok(batches.length > 0, `offset ${offset} returns a batch`);
     for (const batch of batches) {
       const entry = expected.shift();
@@ -240,24 +240,24 @@ export async function probe(
 ): Promise<void> {
   const end = endOf(state);
   const limitOffset = end.offset;
-  const lowest = log.lowestOffset;
+  const lowest = log.records.lowestOffset;
   if (limitOffset > lowest) {
     const offset = lowest + below(random, limitOffset - lowest);
     const [expected] = recordsFrom(state, offset);
-    const [batch] = await log.readBatches(offset, { maxBytes: 1, limitOffset });
+    const [batch] = await log.records.readBatches(offset, { maxBytes: 1, limitOffset });
     assert.ok(batch !== undefined && expected !== undefined);
     const erasures = erasuresAt(state, commitIndex);
     const what = `the batch at ${offset}`;
     assertBatch(batch, expected.payload, { id: DEFAULT_PARTITION, erasures, what });
-    assertEntryEqual(await log.entryAt(offset), expected);
+    assertEntryEqual(await log.records.entryAt(offset), expected);
   }
   if (lowest > 0) {
-    const below0 = log.readBatches(lowest - 1, { maxBytes: 1, limitOffset });
+    const below0 = log.records.readBatches(lowest - 1, { maxBytes: 1, limitOffset });
     await assert.rejects(below0, { code: "OFFSET_OUT_OF_RANGE" });
   }
-  const index = log.firstIndex - 1 + below(random, end.index - log.firstIndex + 2);
+  const index = log.entries.firstIndex - 1 + below(random, end.index - log.entries.firstIndex + 2);
   const term = index === end.index ? undefined : termAt(state, index);
-  assert.equal(await log.termAt(index), term, `the term of ${index}`);
+  assert.equal(await log.entries.termAt(index), term, `the term of ${index}`);
   await probeTime(log, state, random);
 }
 
@@ -265,11 +265,11 @@ async function probeTime(log: Log, state: State, random: Random): Promise<void> 
   const some = state.entries[below(random, state.entries.length + 1)];
   const time = (some?.appendedAt ?? 0) + below(random, 3) - 1;
   const readable = state.entries.filter(
-    ({ type, index }) => type === ENTRY_TYPE.records && index >= log.firstIndex,
+    ({ type, index }) => type === ENTRY_TYPE.records && index >= log.entries.firstIndex,
   );
   const first = readable.find(({ appendedAt }) => appendedAt >= time);
-  const expected = first && Math.max(first.baseOffset, log.lowestOffset);
-  assert.equal(await log.offsetAtTime(time), expected, `the first offset of time ${time}`);
+  const expected = first && Math.max(first.baseOffset, log.records.lowestOffset);
+  assert.equal(await log.records.offsetAtTime(time), expected, `the first offset of time ${time}`);
 }
 
 /** The entries with records at or above an offset. */

@@ -99,7 +99,7 @@ export class PriceList {
   /** Begins a new segment, by a record of another topic that is deleted afterwards. */
   async endSegment(): Promise<void> {
     const filler = await this.createTopic("filler");
-    for (const { segmentCount } = this.log; this.log.segmentCount === segmentCount;)
+    for (const { segmentCount } = this.log.entries; this.log.entries.segmentCount === segmentCount;)
       await this.write("x", filler);
     await this.deleteTopic(filler);
   }
@@ -108,23 +108,23 @@ export class PriceList {
   async trim(): Promise<void> {
     const { log } = this;
     for (let idle = 0; idle < 3; idle++) {
-      await log.findTopicFront();
-      const start = log.planRetention(this.nowMs);
+      await log.retention.topics.findFirstNeededIndex();
+      const start = log.retention.planLogStart(this.nowMs);
       if (start === undefined) continue;
       await this.put(ENTRY_TYPE.logStart, encodeLogStart(start));
-      await log.startAt(start);
+      await log.retention.startAt(start);
       idle = 0;
     }
-    for (let count = Infinity; log.segmentCount < count;) {
-      count = log.segmentCount;
-      await log.startAt(log.control.logStart);
+    for (let count = Infinity; log.entries.segmentCount < count;) {
+      count = log.entries.segmentCount;
+      await log.retention.startAt(log.control.logStart);
     }
   }
 
   /** Key and offset of each record, like `a7`; `-7` for an erased one. Checks the values. */
   async read(): Promise<string[]> {
     const { lowestOffset, nextOffset: limitOffset } = this.partition;
-    const records = this.log.partition(this.partition);
+    const records = this.log.records.partition(this.partition);
     const found: string[] = [];
     for (let next = lowestOffset; next < limitOffset;) {
       const batches = await records.readFound(next, { maxBytes: 4_000, limitOffset });

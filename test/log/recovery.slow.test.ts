@@ -54,7 +54,7 @@ test("truncate and close wait until entries without a requested fsync are durabl
   await append(log, "a", "b");
   appendBatch(log, ["c"]);
   appendBatch(log, ["d"]);
-  await log.truncateBack(4);
+  await log.truncation.removeFrom(4);
   assert.deepEqual((await readAll(log)).values, ["a", "b", "c"]);
   appendBatch(log, ["e"]);
   await log.close();
@@ -66,14 +66,14 @@ test("a segment without entries is never followed by another one with the same n
   const clock = new ManualClock();
   const log = await openOn(disk, { ...SMALL_SEGMENTS, clock });
   await append(log, "a");
-  await log.truncateBack(1);
+  await log.truncation.removeFrom(1);
   // After another idle fence, the segment has no room for the next entry.
   clock.advance(1000);
   await turn();
   await append(log, ...wide(2));
   const start = { index: 1, offset: 0, retentionBytes: 0, retentionMs: 1 };
   await appendStart(log, start);
-  await log.startAt(start);
+  await log.retention.startAt(start);
   assert.deepEqual((await readAll(log)).values, wide(2));
   assert.deepEqual((await readAll(await openOn(disk.clone()))).values, wide(2));
 });
@@ -85,11 +85,13 @@ for (const where of ["front", "back"] as const) {
       const disk = await newDisk(seed);
       const log = await openOn(disk, SMALL_SEGMENTS);
       await append(log, ...wide(count));
-      if (where === "front") await appendStart(log, log.logStartAt(count - 2));
+      if (where === "front") await appendStart(log, log.retention.logStartAt(count - 2));
       return { disk, log };
     };
     const cut = (log: Log): Promise<unknown> =>
-      where === "front" ? log.startAt(log.control.logStart) : log.truncateBack(3);
+      where === "front"
+        ? log.retention.startAt(log.control.logStart)
+        : log.truncation.removeFrom(3);
     for (let calls = 1; calls < 20; calls++) {
       const { disk, log } = await fill(calls);
       disk.stopAfter(disk.callCount + calls);
@@ -123,7 +125,7 @@ test("a damaged .side file of a later segment is rebuilt, and no record is lost"
   const log = await openOn(disk);
   const values = Array.from({ length: 20 }, (_, i) => `value ${i} ${"x".repeat(60)}`);
   await append(log, ...values);
-  const { firstIndex } = log;
+  const { firstIndex } = log.entries;
   const side = disk.medium.names(DIRECTORY).findLast((name) => name.endsWith(".side")) ?? "";
   assert.ok(Number.parseInt(side, 10) > firstIndex, "there are several segments");
   const path = `${DIRECTORY}/${side}`;
@@ -146,7 +148,7 @@ test("a truncation that is only in the page cache does not affect later appends"
       const log = await openOn(disk);
       await append(log, ...values);
       disk.stopAfter(disk.callCount + calls);
-      await Promise.race([log.truncateBack(4), disk.stopped]);
+      await Promise.race([log.truncation.removeFrom(4), disk.stopped]);
       const killed = disk.kill();
       const next = await openOn(killed);
       const { values: kept } = await readAll(next);
@@ -171,9 +173,9 @@ for (const from of [3, 6]) {
       await log.saveHardState(log.hardState); // This fsyncs the mark too, which is in the same file.
       await append(log, ...values.slice(4));
       disk.stopAfter(disk.callCount + calls);
-      await Promise.race([log.truncateBack(from), disk.stopped]);
+      await Promise.race([log.truncation.removeFrom(from), disk.stopped]);
       const next = await openOn(disk.crash({ keep: "none" }), { fsync: false });
-      assert.deepEqual(next.recovery.damage, [], `stopped after ${calls} calls`);
+      assert.deepEqual(next.repairs.recovery.damage, [], `stopped after ${calls} calls`);
       const found = await readAll(next);
       assert.deepEqual(found.values, values.slice(0, found.values.length));
       assert.ok(found.values.length >= Math.min(from - 1, 4));
@@ -202,11 +204,11 @@ test("a truncated log start is no longer in force", async () => {
   const disk = await newDisk();
   const log = await openOn(disk);
   await append(log, "a", "b", "c");
-  await appendStart(log, log.logStartAt(2));
+  await appendStart(log, log.retention.logStartAt(2));
   const again = await openOn(disk.kill());
-  assert.equal(again.lowestOffset, 2);
-  await again.truncateBack(4);
-  assert.equal(again.lowestOffset, 0);
+  assert.equal(again.records.lowestOffset, 2);
+  await again.truncation.removeFrom(4);
+  assert.equal(again.records.lowestOffset, 0);
   assert.deepEqual((await readAll(again)).values, ["a", "b", "c"]);
 });
 
@@ -214,15 +216,15 @@ for (const how of ["truncateBack", "reset"] as const) {
   test(`the log is unchanged if the disk has no space for the files that ${how} writes first`, async () => {
     const disk = await newDisk();
     const log = await openOn(disk, SMALL_SEGMENTS);
-    const marker = await log.prefixMarker();
+    const marker = await log.entries.prefixMarker();
     assert.ok(marker !== undefined);
     await append(log, ...wide(6));
-    await appendStart(log, log.logStartAt(2));
-    while ((await log.startAt(log.control.logStart)) > 0);
+    await appendStart(log, log.retention.logStartAt(2));
+    while ((await log.retention.startAt(log.control.logStart)) > 0);
     await append(log, "a", "b");
     const before = await readAll(log);
     const cut = (): Promise<void> =>
-      how === "reset" ? log.reset(marker) : log.truncateBack(log.lastIndex);
+      how === "reset" ? log.truncation.reset(marker) : log.truncation.removeFrom(log.lastIndex);
     const full = disk.inject({ kind: "write", path: ".tmp", always: true }, { error: "ENOSPC" });
     await assert.rejects(cut(), { code: "RESOURCE_EXHAUSTED", notAppended: true });
     assert.equal(full.hits, 1);
@@ -260,7 +262,7 @@ test("a full disk does not affect an idle log, which can still be closed", async
   assert.deepEqual((await readAll(log)).values, ["a", "b"]);
   await log.close();
   const again = await openOn(disk.clone());
-  assert.equal(again.recovery.tornBytes, 0);
+  assert.equal(again.repairs.recovery.tornBytes, 0);
   assert.deepEqual((await readAll(again)).values, ["a", "b"]);
 });
 
@@ -292,7 +294,7 @@ test("a truncation whose disk call fails before a power cut happens completely o
     for (let i = 0; i < 40; i++) await append(log, `${i} ${"x".repeat(100)}`);
     const keepIndex = log.lastIndex - 25;
     disk.inject({ kind: ["sync", "truncate", "write"], nth }, { error: "EIO", keep: 100 });
-    await log.truncateBack(keepIndex + 1).catch(() => undefined);
+    await log.truncation.removeFrom(keepIndex + 1).catch(() => undefined);
     await log.close().catch(() => undefined);
     return disk;
   };
@@ -306,7 +308,7 @@ test("a truncation whose disk call fails before a power cut happens completely o
       ] as const) {
         const again = await openOn(disk.crash(crash), { segmentBytesMax: 20_000 });
         const what = `call ${nth}, seed ${seed}, ${JSON.stringify(crash)}`;
-        assert.deepEqual(again.recovery.damage, [], what);
+        assert.deepEqual(again.repairs.recovery.damage, [], what);
         const { values } = await readAll(again);
         assert.ok(
           values.length === 40 || values.length === 15,
@@ -330,13 +332,13 @@ for (const when of ["between two pieces", "within a piece"] as const) {
     const reading = when === "within a piece" && disk.hold({ kind: "read", path: ".log" });
     clock.advance(limits.scrubStepMs);
     await turn();
-    await log.truncateBack(5);
+    await log.truncation.removeFrom(5);
     if (reading !== false) reading.release();
     const later = Array.from({ length: 30 }, (_, i) => `later ${i} ${"l".repeat(230)}`);
     await append(log, ...later);
     clock.advance(limits.scrubStepMs);
     await turn();
-    assert.deepEqual(log.damage, []);
+    assert.deepEqual(log.repairs.damage, []);
     assert.deepEqual((await readAll(log)).values, [...wide(4), ...later]);
   });
 }
@@ -381,7 +383,7 @@ async function appendNoops(log: Log, term: number, count: number): Promise<void>
 test("a segment that was truncated and has grown to its old length does not use its old index", async () => {
   const options = { segmentBytesMax: 350 };
   const checkTerms = async (disk: FaultDisk, what: string): Promise<void> => {
-    const runs = await (await openOn(disk, options)).termRuns();
+    const runs = await (await openOn(disk, options)).entries.termRuns();
     const terms = runs.map(({ fromIndex, term }) => `${term} from ${fromIndex}`);
     assert.equal(terms.join(), "0 from 0,1 from 1,3 from 2", what);
   };
@@ -395,7 +397,7 @@ test("a segment that was truncated and has grown to its old length does not use 
   await closed.log.close();
   closed.disk.medium.writeBack();
   const again = await openOn(closed.disk, options);
-  await again.truncateBack(2);
+  await again.truncation.removeFrom(2);
   await appendNoops(again, 3, 2);
   await again.close();
   await checkTerms(closed.disk.crash({ keep: "none" }), "closed, and then the power was cut");
@@ -403,8 +405,8 @@ test("a segment that was truncated and has grown to its old length does not use 
   for (let calls = 1; calls < 20; calls++) {
     const { disk, log } = await fill();
     await appendNoops(log, 2, 1);
-    assert.equal(log.segmentCount, 2);
-    await log.truncateBack(2);
+    assert.equal(log.entries.segmentCount, 2);
+    await log.truncation.removeFrom(2);
     await appendNoops(log, 3, 2);
     disk.stopAfter(disk.callCount + calls);
     await Promise.race([appendNoops(log, 3, 1), disk.stopped]);

@@ -100,7 +100,7 @@ async function visit(
 ): Promise<number> {
   let bytes = partition.removedBytes;
   for (let next = partition.lowestOffset; next < end;) {
-    const found = await log
+    const found = await log.records
       .partition(partition)
       .readFound(next, { maxBytes: 1e6, limitOffset: end });
     assert.ok(found.length > 0, "the end is not above the stable offset");

@@ -1,6 +1,6 @@
 /** Topics on damaged disks, and beside entries that are not committed. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { mock, test } from "node:test";
 import type { TestContext } from "node:test";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import {
@@ -27,6 +27,7 @@ import {
   realLogOf,
 } from "../../src/storage/log/index.ts";
 import type { Log, Partition, SideState } from "../../src/storage/log/index.ts";
+import { Appender } from "../../src/storage/log/appender.ts";
 import { Segment } from "../../src/storage/log/segment/segment.ts";
 import { LogState } from "../../src/storage/log/topics/log-state.ts";
 import { appendBatch, DIRECTORY, openOn, prepare } from "./workload.ts";
@@ -67,7 +68,7 @@ async function fill(log: Log, to: readonly Partition[], rounds: number): Promise
 /** The offsets that can be read; damaged ranges are skipped as the error says. */
 async function offsetsIn(log: Log, name: string): Promise<number[]> {
   const partition = log.committedTopics.table.named(name)?.partitions[0] as Partition;
-  const reads = log.partition(partition);
+  const reads = log.records.partition(partition);
   const limitOffset = reads.highWatermark;
   const offsets: number[] = [];
   for (let next = reads.lowestOffset; next < limitOffset;) {
@@ -96,7 +97,7 @@ async function filled(): Promise<FaultDisk> {
   await prepare(disk);
   const log = await openOn(disk);
   await fill(log, [create(log, "a"), create(log, "b")], ROUNDS);
-  assert.ok(log.segmentCount > 4);
+  assert.ok(log.entries.segmentCount > 4);
   await log.close();
   return disk;
 }
@@ -117,7 +118,7 @@ test("a damaged entry costs a topic only its own records, and is noted for repai
       const found = [await offsetsIn(log, "a"), await offsetsIn(log, "b")];
       const lost = found.flatMap((offsets) => ALL.filter((offset) => !offsets.includes(offset)));
       assert.ok(lost.length <= 2, `${path}, byte ${byte}: ${lost.join()}`);
-      if (lost.length > 0) assert.equal(log.damage.length, 1);
+      if (lost.length > 0) assert.equal(log.repairs.damage.length, 1);
     }
   }
 });
@@ -156,13 +157,13 @@ test("the committed topics are exact after a repair, wherever the damage lay at 
       await each.startAsOf(commitIndex);
       create(each, "later");
     }
-    await log.verify();
+    await log.repairs.verify();
     const isExact = (): boolean =>
       ["a", "b"].every((name) => endOf(log, name) === endOf(intact, name));
     assert.ok(log.committedTopics.lacksEntries || isExact(), `unmarked at ${commitIndex}`);
     for (const path of paths) {
-      const isRepaired = await log.repair(
-        (from, toIndex) => source.readEntries(from, { maxBytes: 1, toIndex }),
+      const isRepaired = await log.repairs.run(
+        (from, toIndex) => source.entries.read(from, { maxBytes: 1, toIndex }),
         commitIndex,
       );
       assert.ok(isRepaired, path);
@@ -210,11 +211,14 @@ test("a log without topics is marked while it lacks the deletion of records", as
   const [path = ""] = filesOf(disk, ".log");
   disk.medium.flipBit(path, Buffer.from(disk.medium.bytes(path)).indexOf(deletion) * 8);
 
-  const stateOf = (log: Log) => [log.lowestOffset, log.committedTopics.lacksEntries];
+  const stateOf = (log: Log) => [log.records.lowestOffset, log.committedTopics.lacksEntries];
   const repaired = await startedAt(disk, commitIndex);
   assert.deepEqual(stateOf(repaired), [0, true]);
-  await repaired.verify();
-  await repaired.repair((from, toIndex) => source.readEntries(from, { maxBytes: 1, toIndex }), 0);
+  await repaired.repairs.verify();
+  await repaired.repairs.run(
+    (from, toIndex) => source.entries.read(from, { maxBytes: 1, toIndex }),
+    0,
+  );
   assert.deepEqual(stateOf(repaired), [1, false]);
   // The mark also ends without a repair, when the state at the end of the log is committed.
   const committed = await startedAt(disk, commitIndex);
@@ -244,7 +248,11 @@ const ONE_SEGMENT = { segmentBytesMax: 2 ** 20 };
 
 async function startedAt(disk: FaultDisk, commitIndex: number): Promise<Log> {
   const log = await openOn(disk.clone(), ONE_SEGMENT);
-  Object.defineProperty(log, "commitIndex", { value: commitIndex });
+  // The stored commit index is higher, and cannot be lowered. A call shows the appender that has it.
+  const spy = mock.method(Appender.prototype, "setCommitIndex").mock;
+  log.setCommitIndex(0);
+  Object.defineProperty(spy.calls[0]?.this, "commitIndex", { value: commitIndex });
+  spy.restore();
   await log.startAsOf(commitIndex);
   return log;
 }
@@ -257,8 +265,8 @@ test("damage in the tail marks the committed topics until its repair, unless it 
     const log = await startedAt(damaged, commitIndex);
     const { committedTopics } = log;
     assert.equal(committedTopics.lacksEntries, commitIndex >= lostIndex, `at ${commitIndex}`);
-    await log.repair(
-      (from, toIndex) => source.readEntries(from, { maxBytes: 1, toIndex }),
+    await log.repairs.run(
+      (from, toIndex) => source.entries.read(from, { maxBytes: 1, toIndex }),
       Number.MAX_SAFE_INTEGER,
     );
     assert.equal(committedTopics.lacksEntries, false);
@@ -270,7 +278,7 @@ test("damage in the tail marks the committed topics until its repair, unless it 
 test("entries that replace damaged ones in the tail are committed without a mark", async () => {
   const { damaged } = await withDamagedTail();
   const log = await startedAt(damaged, 2);
-  await log.truncateBack(3);
+  await log.truncation.removeFrom(3);
   for (const name of ["c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n"]) {
     await fill(log, [create(log, name)], 1);
     assert.equal(log.committedTopics.lacksEntries, false, name);
@@ -309,10 +317,10 @@ test("segments with records of a topic that is not committed yet are kept", asyn
   await fill(log, [later], ROUNDS);
   log.setCommitIndex = setCommitIndex;
   assert.equal(log.commitIndex, commitIndex);
-  await log.planTopicRemovals(1);
-  const start = log.logStartAt(log.nextOffset);
+  await log.retention.planTopicRemovals(1);
+  const start = log.retention.logStartAt(log.nextOffset);
   log.setCommitIndex(log.lastIndex);
-  while ((await log.startAt(start)) > 0);
+  while ((await log.retention.startAt(start)) > 0);
   assert.deepEqual(await offsetsIn(log, "later"), ALL);
 });
 
@@ -327,7 +335,7 @@ test("records that were removed are not returned from memory", async () => {
   await log.sync();
   log.setCommitIndex(log.lastIndex);
   const options = { maxBytes: 1, limitOffset: ROUNDS };
-  const reads = log.partition(partition);
+  const reads = log.records.partition(partition);
   await assert.rejects(reads.readBatches(9, options), { code: "OFFSET_OUT_OF_RANGE" });
   assert.equal((await reads.readBatches(10, options)).length, 1);
 });
@@ -364,11 +372,11 @@ test("the next entry is no conflict while a full disk makes the log compute its 
   const place = { index: log.lastIndex + 2, term: 1, baseOffset: 0, appendedAt: 0, recordCount: 0 };
   const next = { ...place, type: ENTRY_TYPE.topicRecords, payload };
   const conflicts: (string | undefined)[] = [];
-  onRestore = () => void conflicts.push(log.conflictWith(next));
+  onRestore = () => void conflicts.push(log.entries.conflictWith(next));
   disk.inject({ kind: "write" }, { error: "ENOSPC" });
   await assert.rejects(fill(log, [partition], 1), { code: "RESOURCE_EXHAUSTED" });
   assert.deepEqual(conflicts, [undefined]);
-  assert.match(log.conflictWith(next) ?? "", /has the next offset 2, not 3/);
+  assert.match(log.entries.conflictWith(next) ?? "", /has the next offset 2, not 3/);
 });
 
 /** Runs `work` at the next read of a segment, which a log does to compute its topics again. */

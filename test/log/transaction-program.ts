@@ -43,12 +43,12 @@ export async function runTransactions(seed: number, steps: number): Promise<void
   const clean = async (): Promise<void> => {
     const { log } = rig;
     await rig.commit();
-    await log.findTopicFront();
-    const start = log.logStartAt(0);
+    await log.retention.topics.findFirstNeededIndex();
+    const start = log.retention.logStartAt(0);
     rig.put(ENTRY_TYPE.logStart, encodeLogStart(start));
     await rig.commit();
-    await log.startAt(start);
-    await log.reclaim();
+    await log.retention.startAt(start);
+    await log.retention.reclaim.run();
   };
 
   for (let step = 0; step < steps; step++) {
@@ -80,9 +80,9 @@ export async function runTransactions(seed: number, steps: number): Promise<void
 
 /** A replica that gets the prefix marker and the entries, some without records, has the same table. */
 async function checkNewcomer(log: Log): Promise<void> {
-  const state = new ReplayedState((await log.prefixMarker()) ?? assert.fail("no marker"));
+  const state = new ReplayedState((await log.entries.prefixMarker()) ?? assert.fail("no marker"));
   while (state.cursor.index <= log.lastIndex) {
-    for (const entry of await log.readEntries(state.cursor.index, { maxBytes: 10_000 })) {
+    for (const entry of await log.entries.read(state.cursor.index, { maxBytes: 10_000 })) {
       state.apply(entry);
     }
   }

@@ -72,7 +72,7 @@ export class TransactionRig {
     const index = log.lastIndex + 1;
     const place = { index, term: 1, baseOffset: log.nextOffset, appendedAt: this.#nextTime };
     const entry = { ...place, type, recordCount: 0, payload };
-    assert.equal(log.conflictWith(entry), undefined);
+    assert.equal(log.entries.conflictWith(entry), undefined);
     log.append(entry);
     if (change !== undefined) this.#steps.push({ index, change });
   }
@@ -88,7 +88,7 @@ export class TransactionRig {
 
   async truncate(fromIndex: number): Promise<void> {
     await this.log.sync();
-    await this.log.truncateBack(fromIndex);
+    await this.log.truncation.removeFrom(fromIndex);
     this.#steps = this.#steps.filter(({ index }) => index < fromIndex);
   }
 
@@ -184,7 +184,7 @@ export class TransactionRig {
   }
 
   reads(place: Place): CommittedPartition {
-    return this.log.partition(this.at(place, this.log.committedTopics.table));
+    return this.log.records.partition(this.at(place, this.log.committedTopics.table));
   }
 
   /** What a reader gets for each offset from `from` on. */

@@ -24,7 +24,10 @@ async function start(options: Partial<LogOptions> = {}, settings: TopicSettings 
 
 /** Commits records of another topic until there are so many more segments. */
 async function roll(rig: TransactionRig, segments = 1): Promise<void> {
-  for (const wanted = rig.log.segmentCount + segments; rig.log.segmentCount < wanted;) {
+  for (
+    const wanted = rig.log.entries.segmentCount + segments;
+    rig.log.entries.segmentCount < wanted;
+  ) {
     rig.produce(undefined, "other/0", 1, 400);
     await rig.commit();
   }
@@ -197,8 +200,11 @@ test("retention stops at the stable offset, and continues after the end", async 
     const { log } = rig;
     const planned = async (): Promise<number[]> => {
       const nowMs = clock.now();
-      const cut = await log.planTotalCut({ bytesMax: 1, cutIndex: 0 });
-      const plans = [await log.planTopicRemovals(nowMs), await log.planBatchRemovals(nowMs)];
+      const cut = await log.retention.planTotalCut({ bytesMax: 1, cutIndex: 0 });
+      const plans = [
+        await log.retention.planTopicRemovals(nowMs),
+        await log.retention.planBatchRemovals(nowMs),
+      ];
       return [...plans, cut?.removals].map((each) => offsetsOf(each)[0] ?? 0);
     };
     for (const writer of [undefined, "x", undefined]) rig.produce(writer, "a/0");
@@ -216,8 +222,8 @@ test("erasure takes aborted records from the disk, and leaves markers", async ()
   rig.end("x", "abort");
   rig.erase("a/0", 0, 2);
   await rig.commit();
-  await rig.log.reclaim();
-  assert.equal(rig.log.reclaimStatus.pendingErasures, 0);
+  await rig.log.retention.reclaim.run();
+  assert.equal(rig.log.retention.reclaimStatus.pendingErasures, 0);
   for (const path of filesOf(disk, ".log")) {
     assert.ok(!Buffer.from(disk.medium.bytes(path)).includes(".".repeat(29)));
   }
@@ -233,9 +239,9 @@ test("the offsets in entries of transactions do not count as removed records", a
     rig.end("x", "abort");
     await rig.commit();
   }
-  assert.ok(rig.log.segmentCount > 1);
+  assert.ok(rig.log.entries.segmentCount > 1);
   const opened = t.mock.method(disk, "open");
-  await rig.log.reclaim();
+  await rig.log.retention.reclaim.run();
   assert.ok(!opened.mock.calls.some(({ arguments: [path] }) => path.includes("rewrite")));
-  assert.equal(rig.log.reclaimStatus.reclaimableBytes, 0);
+  assert.equal(rig.log.retention.reclaimStatus.reclaimableBytes, 0);
 });

@@ -30,7 +30,7 @@ async function killed(withOthers: boolean): Promise<Killed> {
     await log.saveHardState({ ...log.hardState, configuration: { ...configuration, voters } });
   }
   const values: string[] = [];
-  while (log.sizeBytes < PAGES * PAGE_BYTES - 1_000) {
+  while (log.entries.sizeBytes < PAGES * PAGE_BYTES - 1_000) {
     values.push(`${values.length} ${"x".repeat(values.length % 300)}`);
     appendBatch(log, values.slice(-1));
     await log.sync();
@@ -66,7 +66,7 @@ describe("an unreadable page", () => {
         for (const [offset, value] of found.entries()) {
           if (value !== undefined) assert.equal(value, from.values[offset]);
         }
-        assert.equal(log.damage.length, 1);
+        assert.equal(log.repairs.damage.length, 1);
         await goesOn(log, found);
       }
     });
@@ -94,7 +94,7 @@ describe("an unreadable page", () => {
     const saved = made.indexOf("sync raft.state");
     assert.ok(saved >= 0 && saved < cut, made.join(", "));
     assert.equal(log.hardState.damaged, true);
-    assert.equal(log.recovery.tailLost, true);
+    assert.equal(log.repairs.recovery.tailLost, true);
     const found = await readEach(log);
     assert.ok(found.length > 0 && found.length < values.length);
     assert.deepEqual(found, values.slice(0, found.length));
@@ -102,7 +102,7 @@ describe("an unreadable page", () => {
     // The log stays damaged until the other voters have repaired it.
     const next = await openOn(disk.kill("none"), ONE_SEGMENT);
     assert.equal(next.hardState.damaged, true);
-    assert.equal(next.recovery.tailLost, false);
+    assert.equal(next.repairs.recovery.tailLost, false);
   });
 
   test("that is readable again a moment later has no effect", async () => {
@@ -110,7 +110,7 @@ describe("an unreadable page", () => {
     disk.inject({ kind: "read", path: FILE, touching: PAGE_BYTES + 9 }, { error: "EIO" });
     const log = await openOn(disk, ONE_SEGMENT);
     assert.deepEqual(await readEach(log), values);
-    assert.equal(log.damage.length, 0);
+    assert.equal(log.repairs.damage.length, 0);
   });
 });
 
@@ -125,7 +125,7 @@ describe("an unreadable auxiliary file", () => {
         appendBatch(log, [value]);
         await log.sync();
       }
-      assert.ok(log.segmentCount > 2);
+      assert.ok(log.entries.segmentCount > 2);
       await log.close();
       const names = disk.medium.names(DIRECTORY).filter((name) => name.endsWith(`.${extension}`));
       for (const name of names) {
@@ -133,7 +133,7 @@ describe("an unreadable auxiliary file", () => {
         broken.inject({ kind: "read", path: name, always: true }, { error: "EIO" });
         const found = await openOn(broken);
         assert.deepEqual(await readEach(found), values, name);
-        await found.prefixMarker();
+        await found.entries.prefixMarker();
         await found.close();
       }
     });

@@ -112,7 +112,7 @@ export async function checkTopic(log: Log, { before, after }: Journal): Promise<
   const partition = log.topics.named(TOPIC)?.partitions[0];
   for (let next = 0; partition !== undefined && next < limitOffset;) {
     const options = { maxBytes: 4096, limitOffset };
-    const batches = await log.partition(partition).readBatches(next, options);
+    const batches = await log.records.partition(partition).readBatches(next, options);
     assert.ok(batches.length > 0, `order ${next} is returned`);
     for (const { offset, value } of batches.flatMap((batch) => decodeBatch(batch))) {
       assert.equal(offset, next++);
@@ -205,13 +205,13 @@ export class Workload {
   async #cutBack(): Promise<void> {
     const log = this.#open_;
     const from = log.lastIndex - 3;
-    const [entry, ...later] = await log.readEntries(from, { maxBytes: 100_000 });
+    const [entry, ...later] = await log.entries.read(from, { maxBytes: 100_000 });
     assert.ok(entry !== undefined);
     const { values, lowest, inTopic = 0 } = this.#journal.before;
     const cut = [entry, ...later].filter(({ type }) => type === ENTRY_TYPE.topicRecords).length;
     const kept = values.slice(0, entry.baseOffset);
     this.#journal.after = { values: kept, lowest, inTopic: inTopic - cut };
-    await log.truncateBack(from);
+    await log.truncation.removeFrom(from);
     this.#done();
   }
 
@@ -219,7 +219,7 @@ export class Workload {
     const log = this.#open_;
     const offset = 12;
     this.#journal.after = { ...this.#journal.before, lowest: offset };
-    const start = log.logStartAt(offset);
+    const start = log.retention.logStartAt(offset);
     log.append({
       index: log.lastIndex + 1,
       term: 1,
@@ -237,7 +237,7 @@ export class Workload {
       }
       throw error;
     }
-    while ((await log.startAt(start)) > 0);
+    while ((await log.retention.startAt(start)) > 0);
     this.#done();
   }
 
@@ -245,9 +245,9 @@ export class Workload {
   async #reclaim(): Promise<void> {
     const log = this.#open_;
     log.setCommitIndex(log.lastIndex);
-    const { sizeBytes } = log;
-    await log.reclaim();
-    assert.ok(log.sizeBytes < sizeBytes, "a segment was rewritten");
+    const { sizeBytes } = log.entries;
+    await log.retention.reclaim.run();
+    assert.ok(log.entries.sizeBytes < sizeBytes, "a segment was rewritten");
   }
 
   async #hardState(): Promise<void> {
@@ -267,10 +267,10 @@ export class Workload {
 export async function readAll(log: Log): Promise<Expected> {
   const values: string[] = [];
   const decoder = new TextDecoder();
-  const limitOffset = log.syncedOffset;
-  let at = log.lowestOffset;
+  const limitOffset = log.entries.syncedOffset;
+  let at = log.records.lowestOffset;
   while (at < limitOffset) {
-    const batches = await log.readBatches(at, { maxBytes: 4096, limitOffset });
+    const batches = await log.records.readBatches(at, { maxBytes: 4096, limitOffset });
     assert.ok(batches.length > 0, `offset ${at} of ${limitOffset} returns a batch`);
     for (const batch of batches) {
       for (const record of decodeBatch(batch)) {
@@ -280,7 +280,7 @@ export async function readAll(log: Log): Promise<Expected> {
       }
     }
   }
-  return { values, lowest: log.lowestOffset };
+  return { values, lowest: log.records.lowestOffset };
 }
 
 /** Checks that the content of a log is one of those that the journal allows. */

@@ -39,7 +39,7 @@ async function busy(options: Partial<LogOptions> = {}, capacityBytes?: number): 
 function zeroBytes({ disk, log }: Busy): number {
   const files = disk.medium.names(DIRECTORY).filter((name) => name.endsWith(".log"));
   const sizes = files.map((name) => disk.medium.bytes(`${DIRECTORY}/${name}`, "durable").length);
-  return sizes.reduce((sum, size) => sum + size) - log.sizeBytes;
+  return sizes.reduce((sum, size) => sum + size) - log.entries.sizeBytes;
 }
 
 function durableWrites({ calls }: FaultDisk): number {
@@ -60,12 +60,12 @@ test("small groups in a row overwrite zeros, which are no part of the log's size
   const state = await busy();
   assert.equal(durableWrites(state.disk), GROUPS - limits.zerosAfterGroups);
   assert.ok(
-    zeroBytes(state) > 0 && state.log.sizeBytes < GROUPS * 600,
+    zeroBytes(state) > 0 && state.log.entries.sizeBytes < GROUPS * 600,
     `${zeroBytes(state)} zeros`,
   );
   const again = await openOn(state.disk.crash({ keep: "none" }), OPTIONS);
-  assert.deepEqual(again.recovery.damage, []);
-  assert.equal(again.sizeBytes, state.log.sizeBytes);
+  assert.deepEqual(again.repairs.recovery.damage, []);
+  assert.equal(again.entries.sizeBytes, state.log.entries.sizeBytes);
   assert.equal((await readAll(again)).values.length, GROUPS);
 });
 
@@ -76,7 +76,7 @@ describe("the zeros are cut durably, and their descriptor is closed", () => {
       return nextTurn();
     },
     "at a stop": ({ log }) => log.close(),
-    "at a truncation": ({ log }) => log.truncateBack(log.lastIndex + 1),
+    "at a truncation": ({ log }) => log.truncation.removeFrom(log.lastIndex + 1),
     "before the next segment": ({ log }) => append(log, 1, OPTIONS.segmentBytesMax),
   };
   for (const [when, end] of Object.entries(ends)) {
@@ -96,17 +96,17 @@ test("no zeros are written with relaxed fsync, near the reserve, or for large gr
   const relaxed = await busy({ fsync: false });
   const nearlyFull = await busy({}, OPTIONS.segmentBytesMax + limits.zerosBytesMax);
   const large = await busy();
-  await large.log.truncateBack(large.log.lastIndex + 1);
+  await large.log.truncation.removeFrom(large.log.lastIndex + 1);
   await append(large.log, GROUPS, limits.zerosGroupBytesMax);
   for (const { disk, log } of [relaxed, nearlyFull, large]) {
-    assert.equal(disk.medium.bytes(SEGMENT).length, log.sizeBytes);
+    assert.equal(disk.medium.bytes(SEGMENT).length, log.entries.sizeBytes);
   }
 });
 
 test("appends succeed if the zeros do not fit, or if no descriptor is left", async () => {
   const state = await busy();
   const { disk, log } = state;
-  await log.truncateBack(log.lastIndex + 1);
+  await log.truncation.removeFrom(log.lastIndex + 1);
   disk.capacityBytes = disk.usedBytes + 5 * limits.diskPageBytes;
   await append(log, GROUPS);
   assert.equal(zeroBytes(state), 0);
@@ -138,7 +138,10 @@ describe("with zeros ahead, recovery reports as damage", () => {
       await append(log, 2);
     },
     "a misdirected write before a fence": async ({ disk, log }) => {
-      disk.inject({ kind: "durableWrite" }, { misdirect: { position: log.sizeBytes + 8192 } });
+      disk.inject(
+        { kind: "durableWrite" },
+        { misdirect: { position: log.entries.sizeBytes + 8192 } },
+      );
       await append(log, 2);
     },
     "a changed bit before a fence": async ({ disk, log }) => {
@@ -150,12 +153,12 @@ describe("with zeros ahead, recovery reports as damage", () => {
       await appendMarked(state);
     },
     "a tail below the synced mark that reads as zeros": async (state) => {
-      const { sizeBytes } = state.log;
+      const { sizeBytes } = state.log.entries;
       await appendMarked(state);
       state.disk.medium.overwrite(SEGMENT, sizeBytes, new Uint8Array(4096));
     },
     "a file that ends below the synced mark": async (state) => {
-      const { sizeBytes } = state.log;
+      const { sizeBytes } = state.log.entries;
       await appendMarked(state);
       state.disk.medium.resize(SEGMENT, sizeBytes);
     },
@@ -166,7 +169,10 @@ describe("with zeros ahead, recovery reports as damage", () => {
       await lose(state);
       assert.ok(zeroBytes(state) !== 0, "the file has its zeros, unless it was shortened");
       const again = await openOn(state.disk.crash({ keep: "none" }), OPTIONS);
-      const lost = again.recovery.damage.map(({ fromOffset, toOffset }) => [fromOffset, toOffset]);
+      const lost = again.repairs.recovery.damage.map(({ fromOffset, toOffset }) => [
+        fromOffset,
+        toOffset,
+      ]);
       assert.deepEqual(lost, [[GROUPS, GROUPS + 1]]);
       assert.equal(again.nextOffset, state.log.nextOffset, "no offset is used twice");
     });
@@ -178,13 +184,13 @@ test("a lost write that neither a fence nor the mark confirms is reported as tor
   disk.inject({ kind: "durableWrite" }, { forget: true });
   await append(log, 1);
   const again = await openOn(disk.crash({ keep: "none" }), OPTIONS);
-  assert.notEqual(again.recovery.tornBytes, 0);
+  assert.notEqual(again.repairs.recovery.tornBytes, 0);
 });
 
 test("an unreadable page among the zeros is not taken for a torn write", async () => {
   const { disk, log } = await busy();
   const next = disk.crash({ keep: "none" });
-  const touching = log.sizeBytes + 2 * limits.diskPageBytes;
+  const touching = log.entries.sizeBytes + 2 * limits.diskPageBytes;
   next.inject({ kind: "read", path: ".log", touching, always: true }, { error: "EIO" });
   await assert.rejects(openOn(next, OPTIONS), { code: "STORAGE_FAILED" });
 });

@@ -32,7 +32,7 @@ export async function cutAndPower(): Promise<readonly Violation[]> {
 }
 
 async function replaceEnd(log: Log, said: { isCut: boolean; added: number }): Promise<void> {
-  await log.truncateBack(FROM);
+  await log.truncation.removeFrom(FROM);
   said.isCut = true;
   for (let i = 0; i < ADDED; i++) {
     log.append(noopOf(FROM + i, 2));
@@ -52,10 +52,11 @@ async function check(
   };
   try {
     const log = await open(disk);
-    if (log.damage.length > 0) report("I10", "the log reports damage");
+    if (log.repairs.damage.length > 0) report("I10", "the log reports damage");
     const { lastIndex } = log;
     const terms: number[] = [];
-    for (let index = 1; index <= lastIndex; index++) terms.push((await log.termAt(index)) ?? 0);
+    for (let index = 1; index <= lastIndex; index++)
+      terms.push((await log.entries.termAt(index)) ?? 0);
     const kept = terms.slice(0, FROM - 1);
     if (kept.length < FROM - 1 || kept.some((term) => term !== 1))
       report("I7", "the front of the log is missing");

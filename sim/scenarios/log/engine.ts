@@ -17,12 +17,12 @@ export async function markerInstallation(): Promise<readonly Violation[]> {
   for (let calls = 0; ; calls++) {
     const disk = before.clone();
     const log = await open(disk);
-    const marker = await log.prefixMarker();
+    const marker = await log.entries.prefixMarker();
     if (marker === undefined) throw new Error("the log has no marker");
     const index = ENTRIES + 100;
     const target = { ...marker, firstIndex: index, previousTerm: 1, nextOffset: 0 };
     disk.stopAfter(disk.callCount + calls);
-    const done = log.reset(target).then(() => true);
+    const done = log.truncation.reset(target).then(() => true);
     const isDone = await Promise.race([done, disk.stopped.then(() => false)]);
     await check(disk.crash({ keep: "none" }), index, calls, violations);
     if (isDone || violations.length > 0) return violations;
@@ -37,10 +37,11 @@ async function check(
 ): Promise<void> {
   const when = `after ${calls} disk calls of an installation`;
   try {
-    const { lastIndex, damage } = await open(disk);
-    const isWhole = (lastIndex === ENTRIES || lastIndex === index - 1) && damage.length === 0;
+    const { lastIndex, repairs } = await open(disk);
+    const isWhole =
+      (lastIndex === ENTRIES || lastIndex === index - 1) && repairs.damage.length === 0;
     if (isWhole) return;
-    const message = `${when} the log ends at ${lastIndex}, with ${damage.length} damaged ranges`;
+    const message = `${when} the log ends at ${lastIndex}, with ${repairs.damage.length} damaged ranges`;
     violations.push({ rule: "I7", message });
   } catch (error) {
     violations.push({ rule: "I7", message: `${when} the log does not open: ${String(error)}` });
@@ -52,8 +53,8 @@ export async function shortLog(): Promise<readonly Violation[]> {
   const { disk, last } = await filledLog();
   const next = disk.kill("all");
   next.medium.resize(last, 200);
-  const { lastIndex, damage } = await open(next);
-  if (damage.length > 0) return [];
+  const { lastIndex, repairs } = await open(next);
+  if (repairs.damage.length > 0) return [];
   return [{ rule: "I10", message: `the log ends at ${lastIndex} and reports no damage` }];
 }
 
@@ -64,8 +65,8 @@ export async function powerCutInBurst(): Promise<readonly Violation[]> {
   for (let index = 1; index <= ENTRIES; index++) {
     log.append(noopOf(index, 1));
     await log.sync();
-    const { lastIndex, damage } = await open(disk.clone().crash({ keep: "none" }));
-    if (lastIndex === index && damage.length === 0) continue;
+    const { lastIndex, repairs } = await open(disk.clone().crash({ keep: "none" }));
+    if (lastIndex === index && repairs.damage.length === 0) continue;
     const message = `entry ${index} was acknowledged, but the log ends at ${lastIndex} or is damaged`;
     return [{ rule: "I7", message }];
   }

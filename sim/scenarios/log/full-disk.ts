@@ -32,11 +32,11 @@ export async function fullDisk(): Promise<readonly Violation[]> {
     const reopened = await open(disk.clone().crash({ keep: "none" }));
     const back = reopened.lastIndex - lastIndex;
     if (back !== 0) report("I12", `${back} entries returned that were reported as not appended`);
-    if (reopened.damage.length > 0) report("I10", "the log reports damage");
+    if (reopened.repairs.damage.length > 0) report("I10", "the log reports damage");
     log.append(noopOf(lastIndex + 1, 3));
     await log.sync();
     const after = await open(disk.crash({ keep: "none" }));
-    const term = await after.termAt(lastIndex + 1);
+    const term = await after.entries.termAt(lastIndex + 1);
     if (after.lastIndex !== lastIndex + 1 || term !== 3)
       report("I7", "an entry that was appended later is missing");
   }

@@ -28,8 +28,8 @@ export async function retentionAfterDeletion(): Promise<readonly Violation[]> {
   const start = { index: 1, offset, retentionBytes: 2_000, retentionMs: 0 };
   await append(ENTRY_TYPE.logStart, encodeLogStart(start), 0);
   log.setCommitIndex(log.lastIndex);
-  await log.startAt({ ...start, index: 1 });
-  const planned = log.planRetention(1_000);
+  await log.retention.startAt({ ...start, index: 1 });
+  const planned = log.retention.planLogStart(1_000);
   if (planned === undefined) throw new Error("retention removes no segment");
   if (planned.offset >= offset) return [];
   const message = `retention would begin the log at ${planned.offset}, but everything below ${offset} was deleted`;
@@ -70,10 +70,11 @@ export async function deletionAndPower(): Promise<readonly Violation[]> {
 
 /** One call deletes only a part of the segments. */
 async function deleteAll(log: Log, start: LogStart): Promise<void> {
-  for (let left = await log.startAt(start); left > 0; left--) await log.startAt(start);
+  for (let left = await log.retention.startAt(start); left > 0; left--)
+    await log.retention.startAt(start);
 }
 
 async function problemOf(log: Log): Promise<string | undefined> {
-  if (log.damage.length > 0) return "reports damage";
-  return (await log.prefixMarker()) === undefined ? "lacks its first state" : undefined;
+  if (log.repairs.damage.length > 0) return "reports damage";
+  return (await log.entries.prefixMarker()) === undefined ? "lacks its first state" : undefined;
 }

@@ -24,7 +24,7 @@ export async function damagedAndBehind(): Promise<readonly Violation[]> {
   await lab.deleteBefore(before);
   await lab.until(
     "the leader has deleted the entries",
-    () => (leader.log?.firstIndex ?? 0) > 10,
+    () => (leader.log?.entries.firstIndex ?? 0) > 10,
     60_000,
   );
   lab.cluster.restart(machine);

@@ -63,7 +63,7 @@ async function restored(
   const { losses } = await restoreDataDirectory({ store, dataDir, ...options });
   const data = await openDataLog(offlineSettings(dataDir), { offline: true });
   data.log.setCommitIndex(data.log.lastIndex);
-  data.log.startReclaiming();
+  data.log.retention.reclaim.start();
   startTiering(data, { store, localBytes: 2 ** 40 });
   // Each step fetches one segment without indexes, or finds that it cannot.
   while (await data.log.tiering.step().catch((error: unknown) => error instanceof ProglogError));
@@ -73,7 +73,7 @@ async function restored(
 /** The values by offset, and the ranges that fail with `DATA_LOSS`. */
 async function contentOf(log: Log, topic: string, partition = 0) {
   const own = log.topics.named(topic)?.partitions[partition];
-  const reads = own === undefined ? log : log.partition(own);
+  const reads = own === undefined ? log.records : log.records.partition(own);
   const limitOffset = (own ?? log).nextOffset;
   const values = new Map<number, string | undefined>();
   const lost: { from: number; to: number }[] = [];
@@ -269,7 +269,7 @@ for (const isLast of [false, true]) {
     await rig.commit();
     const program = new Program();
     while (program.lastIndex < rig.log.lastIndex)
-      program.entries.push(...(await rig.log.readEntries(program.lastIndex + 1, { maxBytes: 1 })));
+      program.entries.push(...(await rig.log.entries.read(program.lastIndex + 1, { maxBytes: 1 })));
     const store = await archiveOf(program, packedIndex);
     const { packs } = await viewOf(store);
     const row = packs.find(({ after }) => after.index > lostIndex) ?? assert.fail();
@@ -309,7 +309,7 @@ test("a frozen pack is never lost, also beside a lost one", async (t) => {
   await using result = await restored(t, store);
   assert.deepEqual(result.losses?.frozenPacks, [frozen]);
   const [{ to } = assert.fail()] = result.losses.ranges;
-  const reads = result.log.partition(result.log.topics.partition(ORDERS) ?? assert.fail());
+  const reads = result.log.records.partition(result.log.topics.partition(ORDERS) ?? assert.fail());
   const read = (offset: number) =>
     withFetches(() => reads.readBatches(offset, { maxBytes: 1, limitOffset: 60 }));
   await assert.rejects(read(to - 1), { code: "UNAVAILABLE", message: /has frozen their pack/ });

@@ -131,7 +131,7 @@ export async function restoreDataDirectory(
     const { index, appendedAt } = plan;
     const result = (): RestoredDirectory => {
       const { coldBytes } = data.log.tiering.status;
-      const sizes = { sizeBytes: data.log.sizeBytes, ...(coldBytes > 0 && { coldBytes }) };
+      const sizes = { sizeBytes: data.log.entries.sizeBytes, ...(coldBytes > 0 && { coldBytes }) };
       return { clusterId, index, appendedAt, ...sizes };
     };
     const found = await survey?.lossesOf(plan);

@@ -56,7 +56,7 @@ export async function* readableEntries(
   onCold?: (after: TopicRows) => void,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   let ranges: readonly DamagedRange[] | undefined;
-  for (let index = log.firstIndex; index <= log.lastIndex;) {
+  for (let index = log.entries.firstIndex; index <= log.lastIndex;) {
     signal.throwIfAborted();
     const local = log.tiering.localFrom(index);
     if (local.start.index > index) {
@@ -67,12 +67,12 @@ export async function* readableEntries(
     }
     let entries: readonly Entry[];
     try {
-      entries = await log.readEntries(index, { maxBytes: READ_BYTES });
+      entries = await log.entries.read(index, { maxBytes: READ_BYTES });
     } catch (caught) {
       const error = ProglogError.from(caught);
       if (error.code !== "DATA_LOSS") throw caught;
       // The error has the damaged offsets; the indexes are known only after a scan of the log.
-      ranges ??= [...(await log.verify(signal)).values()].flat();
+      ranges ??= [...(await log.repairs.verify(signal)).values()].flat();
       const range = ranges.find((each) => each.fromIndex <= index && index <= each.toIndex);
       if (range === undefined) throw caught;
       onDamage(error);

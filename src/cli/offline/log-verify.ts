@@ -12,19 +12,20 @@ export async function verify(context: Context, directory: string): Promise<numbe
   const { out, json, signal } = context;
   await using data = await openOffline(context, directory, "read");
   const { log } = data;
-  const found = await log.verify(signal);
+  const found = await log.repairs.verify(signal);
   const damage = [...found].flatMap(([file, ranges]) =>
     ranges.map((range) => ({ file, ...range })),
   );
   const topicGaps = await findTopicGaps(log, signal);
   const unreadable = await findUnreadable(log, signal);
   const isWhole = damage.length === 0 && topicGaps.length === 0;
-  const { lowestOffset, syncedOffset: nextOffset, sizeBytes, segmentCount, firstIndex } = log;
+  const { lowestOffset } = log.records;
+  const { syncedOffset: nextOffset, sizeBytes, segmentCount, firstIndex } = log.entries;
   const content = contentOf(log);
   const openTransactions = log.topics.transactions.open.size;
   const { coldSegments, coldBytes } = log.tiering.status;
   if (json) {
-    const { tornBytes, stateLost } = log.recovery;
+    const { tornBytes, stateLost } = log.repairs.recovery;
     const size = { segmentCount, sizeBytes, firstIndex, nextIndex: log.lastIndex + 1 };
     out.json({
       ...size,
@@ -75,8 +76,9 @@ export async function verify(context: Context, directory: string): Promise<numbe
 
 /** The figures of all topics, `default` included. */
 function contentOf(log: Log) {
-  const { firstIndex, lastIndex, lastTerm, topics } = log;
-  let records = log.syncedOffset - log.lowestOffset;
+  const { firstIndex } = log.entries;
+  const { lastIndex, lastTerm, topics } = log;
+  let records = log.entries.syncedOffset - log.records.lowestOffset;
   for (const { partitions } of topics.all) {
     for (const each of partitions) {
       const { lowestOffset, ownLowestOffset, nextOffset } = each;

@@ -9,6 +9,7 @@ import { ManualClock } from "../../../test/log/manual-clock.ts";
 import { ENTRY_TYPE, ProglogError, seededRandom } from "#base";
 import { openDataDirectory } from "../../storage/log/directory/data-directory.ts";
 import { Log } from "../../storage/log/log.ts";
+import { realLogOf } from "../../storage/log/released-log.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { openLog } from "./open-log.ts";
 import type { EmbeddedLog, OpenLogOptions } from "./open-log.ts";
@@ -243,13 +244,13 @@ test("a reader returns the bytes of all batches", () =>
 test("the next page is read ahead; an early end waits for it, and its error is thrown in order", () =>
   withLog(async (log) => {
     for (let i = 0; i < 4; i++) await log.append([{ value: encode(`value ${i}`) }]);
-    const { engine } = log;
-    const read = engine.readBatches.bind(engine);
+    const { records } = realLogOf(log.engine);
+    const read = records.readBatches.bind(records);
     let [reads, pending] = [0, 0];
     let failsAt = Infinity;
     let release = (): void => undefined;
     const secondMay = new Promise<void>((resolve) => (release = resolve));
-    engine.readBatches = async (...args) => {
+    records.readBatches = async (...args) => {
       reads += 1;
       if (reads === failsAt) throw new ProglogError("DATA_LOSS", "the third page failed");
       pending += 1;

@@ -183,7 +183,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
       await log.close();
       throw error;
     }
-    log.startReclaiming();
+    log.retention.reclaim.start();
     return embedded;
   }
 
@@ -242,7 +242,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
     return this.#writer.inTurn(async () => {
       if (!Number.isSafeInteger(offset) || offset > this.nextOffset) throw this.#outOfRange(offset);
       if (offset <= this.lowestOffset) return;
-      await this.#retention.startAt(this.#log.logStartAt(offset));
+      await this.#retention.startAt(this.#log.retention.logStartAt(offset));
       if (this.#log.topics.size > 0) await this.#retention.freeSegments();
     });
   }
@@ -257,7 +257,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
    * are: `engine.reclaimStatus.pendingErasures` is 0 only when all erased content is gone.
    */
   reclaim(): Promise<void> {
-    return this.#log.reclaim();
+    return this.#log.retention.reclaim.run();
   }
 
   /**
@@ -270,7 +270,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
     return this.#writer.inTurn(async () => {
       if (offset < this.lowestOffset || offset > this.nextOffset) throw this.#outOfRange(offset);
       if (offset === this.nextOffset) return;
-      const entry = await this.#log.entryAt(offset);
+      const entry = await this.#log.records.entryAt(offset);
       if (entry?.baseOffset !== offset) {
         const message = `no batch starts at offset ${offset}; only whole batches can be truncated`;
         throw new ProglogError("INVALID_ARGUMENT", message);
@@ -289,7 +289,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
     return this.#writer.inTurn(async () => {
       const { control } = this.#log;
       await this.#writer.whileAppendsWait(() =>
-        this.#log.reset({
+        this.#log.truncation.reset({
           ...control,
           logStart: { ...control.logStart, index: 1, offset: 0 },
           configurationIndex: 0,

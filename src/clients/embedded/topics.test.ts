@@ -8,6 +8,7 @@ import { ManualClock } from "../../../test/log/manual-clock.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { openLog } from "./open-log.ts";
 import type { EmbeddedLog, OpenLogOptions } from "./open-log.ts";
+import { realLogOf } from "#storage/log";
 import type { EmbeddedRecords } from "./records.ts";
 
 /** Small segments, and nothing in memory, so that reads use the files. */
@@ -144,10 +145,10 @@ test("a truncated end takes the later records and topics with it, but no deletio
     await put(log.topic("later"), "e");
     await log.topic("orders").truncateFront(1);
     await log.deleteTopic("deleted");
-    const { engine } = log;
-    const cut = engine.truncateBack.bind(engine);
+    const { truncation } = realLogOf(log.engine);
+    const cut = truncation.removeFrom.bind(truncation);
     let appended: Promise<unknown> = Promise.resolve();
-    engine.truncateBack = async (index) => {
+    truncation.removeFrom = async (index) => {
       await nextTurn();
       appended = put(log.topic("deleted"), "new");
       await cut(index);

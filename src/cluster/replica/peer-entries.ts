@@ -225,8 +225,8 @@ export class PeerEntries {
   async #read(fromIndex: number, lastIndex: number): Promise<readonly Entry[]> {
     const { log, consensus } = this.#deps;
     const toIndex = Math.min(lastIndex, consensus.agreedIndex);
-    if (fromIndex < log.firstIndex || fromIndex > toIndex) return [];
-    return log.readEntries(fromIndex, { maxBytes: baseLimits.raftMessageBytesMax, toIndex });
+    if (fromIndex < log.entries.firstIndex || fromIndex > toIndex) return [];
+    return log.entries.read(fromIndex, { maxBytes: baseLimits.raftMessageBytesMax, toIndex });
   }
 
   /** The first of these entries that are intact on this disk. */
@@ -241,7 +241,7 @@ export class PeerEntries {
       try {
         return await this.#read(first, toIndex);
       } catch (error) {
-        const damaged = [...log.hiddenDamage, ...log.damage].find(
+        const damaged = [...log.repairs.hiddenDamage, ...log.repairs.damage].find(
           (range) => range.fromIndex <= first && first <= range.toIndex,
         );
         if (damaged === undefined) throw error;

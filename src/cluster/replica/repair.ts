@@ -61,12 +61,12 @@ export class Repair {
   /** Whether appends must wait: committed entries of the active segment are damaged. */
   get holdsAppends(): boolean {
     const { log, commitIndex } = this.#deps;
-    return log.tailDamage.some(({ fromIndex }) => fromIndex <= commitIndex());
+    return log.repairs.tailDamage.some(({ fromIndex }) => fromIndex <= commitIndex());
   }
 
   /** Whether committed entries are damaged. The leader's entries replace damage above the commit index. */
   isNeeded(): boolean {
-    const [first] = this.#deps.log.damage;
+    const [first] = this.#deps.log.repairs.damage;
     return first !== undefined && first.fromIndex <= this.#deps.commitIndex();
   }
 
@@ -88,7 +88,7 @@ export class Repair {
 
   /** The next range to repair. Damage that only a new server would need comes last. */
   #next(): DamagedRange | undefined {
-    const { damage, hiddenDamage } = this.#deps.log;
+    const { damage, hiddenDamage } = this.#deps.log.repairs;
     if (this.isNeeded()) return damage[0];
     return damage.length === 0 ? hiddenDamage[0] : undefined;
   }
@@ -119,7 +119,7 @@ export class Repair {
     const source = (from: number, to: number): Promise<readonly Entry[]> => this.#fetch(from, to);
     try {
       await this.#checkHeld(next);
-      await log.repair(source, keepIndex(), inTurn);
+      await log.repairs.run(source, keepIndex(), inTurn);
       this.#failed = { fromIndex: 0, attempts: 0 };
       observer.count("log_segments_mended_total");
       observer.log("info", "replica.segment-mended");
@@ -151,7 +151,7 @@ export class Repair {
     const to = all[this.#failures % Math.max(all.length, 1)];
     if (to === undefined || this.#loop.signal.aborted) return Promise.resolve([]);
     let bytes = 0;
-    for (const range of [...log.damage, ...log.hiddenDamage])
+    for (const range of [...log.repairs.damage, ...log.repairs.hiddenDamage])
       bytes += range.endPosition - range.position;
     const answer =
       typeof to === "function"

@@ -52,7 +52,7 @@ export class TotalRetention {
       return;
     }
     const { bytesMax } = this.#options;
-    const cut = await log.planTotalCut({ bytesMax, cutIndex: this.#cutIndex });
+    const cut = await log.retention.planTotalCut({ bytesMax, cutIndex: this.#cutIndex });
     if (cut === undefined) return;
     if (cut.removals === undefined) {
       const reason = `the side file of the segment at index ${cut.index} is damaged: a later segment is used`;
@@ -64,7 +64,7 @@ export class TotalRetention {
   /** Resolves with false if the rewrite of the groups failed, so that they still hold old segments. */
   async #carryOut(cut: TotalCut, removals: readonly Removal[]): Promise<boolean> {
     const { log, appends } = this.#deps;
-    const { sizeBytes } = log;
+    const { sizeBytes } = log.entries;
     const deleted: Deleted[] = [];
     try {
       for (let at = 0; at < removals.length; at += limits.totalRemovalsMax) {
@@ -78,7 +78,7 @@ export class TotalRetention {
         if (this.#isSmall(topic) && !(await this.#options.rewriteGroups(topic))) isComplete = false;
       }
       this.#relocate(cut.compacted);
-      await log.findTopicFront();
+      await log.retention.topics.findFirstNeededIndex();
       const from = log.control.logStart.offset;
       await this.#startAt(cut);
       if (cut.offset > from)
@@ -124,7 +124,10 @@ export class TotalRetention {
     const plan = (): LogStart => {
       const present = log.control.logStart;
       const offset = Math.max(present.offset, cut.offset);
-      const index = Math.max(present.index, Math.min(cut.index, log.logStartAt(offset).index));
+      const index = Math.max(
+        present.index,
+        Math.min(cut.index, log.retention.logStartAt(offset).index),
+      );
       const isSame = index === present.index && offset === present.offset;
       return isSame ? present : withFields(present, { index, offset });
     };

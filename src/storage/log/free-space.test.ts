@@ -114,15 +114,15 @@ test("on a full copy-on-write disk, a log refuses appends, saves votes, and can 
   for (let term = 3; term < 6; term++) {
     fill(next);
     const reopened = await open(spareSpaceDisk(copyOnWrite(next), SPARE));
-    assert.deepEqual([reopened.syncedOffset, reopened.hardState.term], [1, term - 1]);
-    assert.equal(reopened.admission()?.code, "RESOURCE_EXHAUSTED");
+    assert.deepEqual([reopened.entries.syncedOffset, reopened.hardState.term], [1, term - 1]);
+    assert.equal(reopened.space.admission()?.code, "RESOURCE_EXHAUSTED");
     await reopened.saveHardState({ ...reopened.hardState, term });
     next = next.kill("none");
   }
 
   next.capacityBytes = Infinity;
   const last = await open(spareSpaceDisk(copyOnWrite(next), SPARE));
-  assert.equal(last.admission(), undefined);
+  assert.equal(last.space.admission(), undefined);
   await append(last);
   assert.equal(
     next.medium.bytes(SPARE).length,

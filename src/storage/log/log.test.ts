@@ -46,9 +46,9 @@ const open = (directory: string, options: Partial<LogOptions> = {}): Promise<Log
 
 async function valuesFrom(log: Log, offset: number): Promise<string[]> {
   const values: string[] = [];
-  for (let at = offset; at < log.syncedOffset;) {
-    const options = { maxBytes: 1000, limitOffset: log.syncedOffset };
-    const batches = await log.readBatches(at, options);
+  for (let at = offset; at < log.entries.syncedOffset;) {
+    const options = { maxBytes: 1000, limitOffset: log.entries.syncedOffset };
+    const batches = await log.records.readBatches(at, options);
     assert.ok(batches.length > 0, `records are read at ${at}`);
     for (const batch of batches) {
       for (const record of decodeBatch(batch)) {
@@ -84,7 +84,7 @@ async function startAt(log: Log, start: LogStart): Promise<void> {
     payload: encodeLogStart(start),
   });
   await log.sync();
-  while ((await log.startAt(start)) > 0);
+  while ((await log.retention.startAt(start)) > 0);
 }
 
 test("records are read back after a clean stop, over many segments", () =>
@@ -92,11 +92,11 @@ test("records are read back after a clean stop, over many segments", () =>
     const values = numbered(300);
     const log = await open(directory, { segmentBytesMax: 4096 });
     await fill(log, values);
-    assert.ok(log.segmentCount > 3);
+    assert.ok(log.entries.segmentCount > 3);
     assert.deepEqual(await valuesFrom(log, 0), values);
     await log.close();
     const again = await open(directory, { segmentBytesMax: 4096, tailCacheBytesMax: 0 });
-    assert.equal(again.recovery.clean, true);
+    assert.equal(again.repairs.recovery.clean, true);
     assert.equal(again.nextOffset, 300);
     assert.deepEqual(await valuesFrom(again, 0), values);
     await fill(again, ["one more"]);
@@ -111,8 +111,8 @@ test("a log that was not closed is scanned, and appends continue", () =>
     const first = await open(directory, { segmentBytesMax: 4096, clock: new ManualClock() });
     await fill(first, values);
     const log = await open(directory, { segmentBytesMax: 4096, tailCacheBytesMax: 0 });
-    assert.equal(log.recovery.clean, false);
-    assert.deepEqual(log.recovery.damage, []);
+    assert.equal(log.repairs.recovery.clean, false);
+    assert.deepEqual(log.repairs.recovery.damage, []);
     assert.deepEqual(await valuesFrom(log, 0), values);
     await fill(log, ["next"]);
     assert.deepEqual(await valuesFrom(log, 100), ["next"]);
@@ -124,18 +124,18 @@ test("the front is deleted by whole segments, and stays deleted", () =>
   withDirectory(async (directory) => {
     const log = await open(directory, { segmentBytesMax: 4096 });
     await fill(log, numbered(300));
-    const before = log.segmentCount;
-    const start = log.logStartAt(150);
+    const before = log.entries.segmentCount;
+    const start = log.retention.logStartAt(150);
     await startAt(log, start);
-    assert.ok(log.segmentCount < before);
-    assert.equal(log.lowestOffset, 150);
-    await assert.rejects(log.readBatches(149, { maxBytes: 1, limitOffset: 300 }), {
+    assert.ok(log.entries.segmentCount < before);
+    assert.equal(log.records.lowestOffset, 150);
+    await assert.rejects(log.records.readBatches(149, { maxBytes: 1, limitOffset: 300 }), {
       code: "OFFSET_OUT_OF_RANGE",
     });
     assert.equal((await valuesFrom(log, 150)).length, 150);
     await log.close();
     const again = await open(directory, { segmentBytesMax: 4096 });
-    assert.equal(again.lowestOffset, 150);
+    assert.equal(again.records.lowestOffset, 150);
     assert.equal((await valuesFrom(again, 150)).length, 150);
     await again.close();
   }));
@@ -145,7 +145,7 @@ test("after the end is truncated, new entries replace the old ones", () =>
     const log = await open(directory, { segmentBytesMax: 4096 });
     const values = numbered(300);
     await fill(log, values);
-    await log.truncateBack(31);
+    await log.truncation.removeFrom(31);
     assert.equal(log.nextOffset, 90);
     await fill(log, ["a", "b", "c"]);
     const expected = [...values.slice(0, 90), "a", "b", "c"];
@@ -160,7 +160,7 @@ test("after a reset, the log starts after a marker", () =>
   withDirectory(async (directory) => {
     const log = await open(directory);
     await fill(log, numbered(10));
-    await log.reset({
+    await log.truncation.reset({
       ...log.control,
       logStart: { index: 1001, offset: 5000, retentionBytes: 0, retentionMs: 0 },
       firstIndex: 1001,
@@ -170,7 +170,7 @@ test("after a reset, the log starts after a marker", () =>
       commitIndex: 1000,
       state: new Uint8Array(0),
     });
-    assert.equal(log.lowestOffset, 5000);
+    assert.equal(log.records.lowestOffset, 5000);
     await fill(log, ["anew"]);
     assert.deepEqual(await valuesFrom(log, 5000), ["anew"]);
     await log.close();
@@ -185,10 +185,10 @@ test("offsets are found by time", () =>
   withDirectory(async (directory) => {
     const log = await open(directory, { segmentBytesMax: 4096 });
     await fill(log, numbered(300));
-    assert.equal(await log.offsetAtTime(0), 0);
-    assert.equal(await log.offsetAtTime(1000 + 150), 150);
-    assert.equal(await log.offsetAtTime(1000 + 151), 153);
-    assert.equal(await log.offsetAtTime(2000), undefined);
+    assert.equal(await log.records.offsetAtTime(0), 0);
+    assert.equal(await log.records.offsetAtTime(1000 + 150), 150);
+    assert.equal(await log.records.offsetAtTime(1000 + 151), 153);
+    assert.equal(await log.records.offsetAtTime(2000), undefined);
     await log.close();
   }));
 
@@ -203,12 +203,12 @@ test("offsets are found by time after records that a wrong clock dated years ahe
     for (let i = 0; i < 50; i++) await append(10 ** 12);
     for (let i = 0; i < 50; i++) await append(1100 + i);
     for (const wanted of [0, 25, 49]) {
-      assert.equal(await log.offsetAtTime(1000 + wanted), wanted);
+      assert.equal(await log.records.offsetAtTime(1000 + wanted), wanted);
     }
     for (const wanted of [110, 125, 149]) {
-      assert.equal(await log.offsetAtTime(1000 + wanted), wanted);
+      assert.equal(await log.records.offsetAtTime(1000 + wanted), wanted);
     }
-    assert.equal(await log.offsetAtTime(2000), undefined);
+    assert.equal(await log.records.offsetAtTime(2000), undefined);
     await log.close();
   }));
 
@@ -224,12 +224,12 @@ test("appended bytes are subtracted from the free space, so that fast writers do
       segmentBytesMax: 4096,
     });
     let count = 0;
-    for (; count < 20 && log.admission() === undefined; count++) {
+    for (; count < 20 && log.space.admission() === undefined; count++) {
       log.append(batchEntry(log, ["x".repeat(100)]));
       await log.sync();
     }
     assert.equal(count, 3, "500 bytes hold two entries of 217 bytes, and the third is accepted");
-    assert.equal(log.admission()?.code, "RESOURCE_EXHAUSTED");
+    assert.equal(log.space.admission()?.code, "RESOURCE_EXHAUSTED");
     await log.close();
   });
 });
@@ -239,16 +239,16 @@ test("missing first segments are detected, unless a log start has deleted them",
     const small = { segmentBytesMax: 4096 };
     const log = await open(directory, small);
     await fill(log, numbered(300));
-    await startAt(log, log.logStartAt(60));
+    await startAt(log, log.retention.logStartAt(60));
     await log.close();
     const again = await open(directory, small);
-    assert.equal(again.lowestOffset, 60);
+    assert.equal(again.records.lowestOffset, 60);
     // The log start is truncated, but the segments that it deleted are gone.
-    await again.truncateBack(again.lastIndex);
+    await again.truncation.removeFrom(again.lastIndex);
     await again.close();
     const cut = await open(directory, small);
-    assert.ok(cut.lowestOffset > 0 && cut.lowestOffset <= 60);
-    const first = String(cut.firstIndex).padStart(20, "0");
+    assert.ok(cut.records.lowestOffset > 0 && cut.records.lowestOffset <= 60);
+    const first = String(cut.entries.firstIndex).padStart(20, "0");
     await cut.close();
     for (const extension of ["log", "index", "time", "side"]) {
       await rm(join(directory, `${first}.${extension}`));
@@ -271,18 +271,20 @@ test("rebuilt indexes contain entries that were written meanwhile", () =>
     const file = await realDisk.open(path, "write");
     await file.write(Uint8Array.of((bytes[at] ?? 0) ^ 1), at);
     await file.close();
-    const options = { maxBytes: 1000, limitOffset: log.syncedOffset };
-    const reads = Promise.allSettled([20, 19, 20].map((at) => log.readBatches(at, options)));
+    const options = { maxBytes: 1000, limitOffset: log.entries.syncedOffset };
+    const reads = Promise.allSettled(
+      [20, 19, 20].map((at) => log.records.readBatches(at, options)),
+    );
     for (let term = 2; term < 40; term++) {
       log.append({ ...batchEntry(log, [`of term ${term}`]), term });
       await log.sync();
     }
     assert.deepEqual(new Set((await reads).map(({ status }) => status)), new Set(["rejected"]));
     for (let term = 2; term < 40; term++) {
-      assert.equal(await log.termAt(log.lastIndex - 39 + term), term);
+      assert.equal(await log.entries.termAt(log.lastIndex - 39 + term), term);
     }
     assert.deepEqual(
-      (await log.termRuns()).map((run) => run.term),
+      (await log.entries.termRuns()).map((run) => run.term),
       [0, ...Array.from({ length: 39 }, (_, i) => i + 1)],
     );
     await log.close();
@@ -292,11 +294,11 @@ test("a log start never decreases, even if segment boundaries differ between rep
   withDirectory(async (directory) => {
     const log = await open(directory, { segmentBytesMax: 4096 });
     await fill(log, numbered(300));
-    const { firstIndex } = log;
+    const { firstIndex } = log.entries;
     // The decision of a leader with shorter segments.
-    await startAt(log, { ...log.logStartAt(30), index: firstIndex + 10 });
-    assert.equal(log.logStartAt(31).index, firstIndex + 10);
-    assert.ok(log.logStartAt(250).index > firstIndex + 10);
+    await startAt(log, { ...log.retention.logStartAt(30), index: firstIndex + 10 });
+    assert.equal(log.retention.logStartAt(31).index, firstIndex + 10);
+    assert.ok(log.retention.logStartAt(250).index > firstIndex + 10);
     await log.close();
   }));
 

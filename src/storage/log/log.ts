@@ -161,6 +161,7 @@ export class Log implements AsyncDisposable {
       appender,
       start,
       reader: tiering.reader,
+      appendedTopics: topics,
       committed: copied,
     });
     this.records = new LogRecords({
@@ -396,9 +397,9 @@ export class Log implements AsyncDisposable {
     return this.records.partition(...args);
   }
   conflictWith(
-    ...args: Parameters<Log["topics"]["conflictWith"]>
-  ): ReturnType<Log["topics"]["conflictWith"]> {
-    return this.isTruncating ? undefined : this.topics.conflictWith(...args);
+    ...args: Parameters<Log["entries"]["conflictWith"]>
+  ): ReturnType<Log["entries"]["conflictWith"]> {
+    return this.entries.conflictWith(...args);
   }
   admission(...args: Parameters<Log["space"]["admission"]>): ReturnType<Log["space"]["admission"]> {
     return this.space.admission(...args);

@@ -218,8 +218,7 @@ export class ReleasedLog implements AsyncDisposable {
    * it does. `default` is checked by the entry's own offset.
    */
   conflictWith(entry: Entry): string | undefined {
-    // After a full disk, the topics are incomplete for a moment, and `append` rejects every entry.
-    return this.isTruncating ? undefined : this.topics.conflictWith(entry);
+    return this.#log.entries.conflictWith(entry);
   }
 
   /** The free space when it was last read, and the space that is reserved. */

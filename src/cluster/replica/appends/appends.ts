@@ -472,7 +472,7 @@ export class Appends {
 
   /** The reason to refuse new data: too little disk space on this replica or on a voter. */
   #admission(): ProglogError | undefined {
-    const own = this.#log.admission();
+    const own = this.#log.space.admission();
     if (own !== undefined || this.#consensus.isAlone) return own;
     const freeBytes = this.#consensus.freeBytesOfVoters();
     if (freeBytes >= this.#log.space.reserveBytes) return undefined;

@@ -22,7 +22,7 @@ import type { Content, Outcome, Proposal } from "./proposals.ts";
 import { digestOf, digestOfPlain } from "./records-digest.ts";
 
 export interface ComparisonsDeps {
-  readonly log: Pick<ReplicaLog, "lowestOffset" | "partition" | "readBatches" | "readCached">;
+  readonly log: Pick<ReplicaLog, "lowestOffset" | "readBatches" | "readCached" | "records">;
   readonly clock: Clock;
   readonly inflate: InflateInPieces | undefined;
   /** Whether other servers may hold records that this server's disk has lost. */
@@ -222,11 +222,11 @@ class Originals {
   }
 
   #lowestOffset({ partition }: Location): number {
-    return isDefault(partition) ? this.#log.lowestOffset : partition.ownLowestOffset;
+    return isDefault(partition) ? this.#log.records.lowestOffset : partition.ownLowestOffset;
   }
 
   #readsOf({ partition }: Location): Pick<PartitionReads, "readBatches" | "readCached"> {
-    return isDefault(partition) ? this.#log : this.#log.partition(partition);
+    return isDefault(partition) ? this.#log : this.#log.records.partition(partition);
   }
 }
 

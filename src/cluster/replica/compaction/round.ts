@@ -115,7 +115,7 @@ export class Round {
     this.#deps = deps;
     this.#plan = plan;
     this.#pace = pace;
-    this.#records = deps.log.partition(partition);
+    this.#records = deps.log.records.partition(partition);
     this.#opener = new Opener(deps.codecs, pace);
     this.#term = deps.consensus.term;
     this.#lowestOffset = partition.lowestOffset;
@@ -152,7 +152,7 @@ export class Round {
   async #run(): Promise<RoundResult> {
     const { log, levelRefusal } = this.#deps;
     // This also renews the number of free bytes.
-    const refusal = levelRefusal() ?? log.admission();
+    const refusal = levelRefusal() ?? log.space.admission();
     if (refusal !== undefined) throw refusal;
     if (log.committedTopics.table.isIncomplete) {
       throw new ProglogError("DATA_LOSS", "entries are damaged on this server's disk");

@@ -92,7 +92,7 @@ export class Consensus {
     this.#commitIndex = opened.commitIndex;
     this.#commitOffset = opened.commitOffset;
     this.#ticks = new Ticks(deps.clock, deps.timing.tickMs, () => this.wake());
-    this.trimmer = new Trimmer(log, (error) => this.#failed(error));
+    this.trimmer = new Trimmer(log.retention, (error) => this.#failed(error));
     this.#persister = new Persister({
       log,
       hard,
@@ -310,7 +310,8 @@ export class Consensus {
 
   /** Continues a deletion. One that a restart has interrupted must not leave the log bound to its archive. */
   trimMore(): void {
-    const { lastIndex, syncedIndex, tiering } = this.#log;
+    const { lastIndex, tiering } = this.#log;
+    const { syncedIndex } = this.#log.entries;
     if (this.trimmer.hasStarted) this.trimmer.more();
     else if (syncedIndex === lastIndex && tiering.status.coldSegments > 0) this.trim();
   }
@@ -467,7 +468,7 @@ export class Consensus {
     }
     this.#ticks.stop();
     // On a sole voter, all durable entries are committed.
-    if (this.isAlone) this.#commit(this.#log.syncedIndex, this.#log.syncedOffset);
+    if (this.isAlone) this.#commit(this.#log.entries.syncedIndex, this.#log.entries.syncedOffset);
     this.#isStopped = true;
     this.#handler?.logFailed(error);
   }

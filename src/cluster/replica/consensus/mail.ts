@@ -11,7 +11,7 @@ export interface MailDeps extends Pick<ReplicaPorts, "peers" | "clock" | "observ
   readonly replicaId: ReplicaId;
   readonly core: () => Raft;
   readonly timing: ReplicaTiming;
-  readonly log: Pick<ReplicaLog, "admission" | "space">;
+  readonly log: Pick<ReplicaLog, "space">;
   /** The offset after an entry, if it is in memory. */
   readonly offsetAfter: (index: number) => number | undefined;
   /**
@@ -141,7 +141,7 @@ export class Mail {
   /** Followers decide no appends, so the free disk space is refreshed here. */
   #freeBytesHere(): number {
     const { log } = this.#deps;
-    log.admission();
+    log.space.admission();
     return log.space.freeBytes;
   }
 

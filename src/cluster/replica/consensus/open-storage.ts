@@ -37,9 +37,9 @@ export async function openStorage(
   const { log, replicaId } = deps;
   const isAlone = isSoleVoter(hard.wanted.configuration, replicaId);
   const known = isAlone ? log.lastIndex : Math.min(log.commitIndex, log.lastIndex);
-  const commitIndex = Math.max(known, log.firstIndex - 1);
+  const commitIndex = Math.max(known, log.entries.firstIndex - 1);
   const lacked = await log.startAsOf(commitIndex);
-  const later = await log.lastConfiguration(hard.wanted.configurationIndex, commitIndex);
+  const later = await log.entries.lastConfiguration(hard.wanted.configurationIndex, commitIndex);
   if (later !== undefined) await hard.saveConfiguration(later.index, later.configuration);
   const damaged = await noteDamage(log, hard, replicaId);
   const end = visibleEnd(log, damaged, commitIndex);
@@ -53,7 +53,9 @@ export async function openStorage(
 
 /** The last index that the core may see. */
 export function visibleEnd(log: ReplicaLog, damaged: boolean, commitIndex: number): number {
-  const lost = damaged ? log.damage.find(({ toIndex }) => toIndex > commitIndex) : undefined;
+  const lost = damaged
+    ? log.repairs.damage.find(({ toIndex }) => toIndex > commitIndex)
+    : undefined;
   return lost === undefined ? log.lastIndex : Math.max(commitIndex, lost.fromIndex - 1);
 }
 
@@ -94,7 +96,7 @@ async function noteDamage(
     if (damaged) await hard.save({ damaged: false });
     return false;
   }
-  if (log.damage.length === 0) return damaged;
+  if (log.repairs.damage.length === 0) return damaged;
   if (!damaged) await hard.save({ damaged: true });
   return true;
 }
@@ -102,18 +104,19 @@ async function noteDamage(
 /** The offset after the entry at `index`. */
 async function offsetAfter(log: ReplicaLog, index: number): Promise<number> {
   if (index === log.lastIndex) return log.nextOffset;
-  if (index < log.firstIndex) return (await log.prefixMarker())?.nextOffset ?? log.lowestOffset;
+  if (index < log.entries.firstIndex)
+    return (await log.entries.prefixMarker())?.nextOffset ?? log.records.lowestOffset;
   // A start must not need the archive. No segment after the commit index is cold.
   const local = log.tiering.localFrom(index).start;
   if (local.index > index) return local.offset;
   const entry = await intactEntry(log, index);
   if (entry?.index === index) return entry.baseOffset + entry.recordCount;
-  return offsetInDamage(log.damage, index) ?? log.lowestOffset;
+  return offsetInDamage(log.repairs.damage, index) ?? log.records.lowestOffset;
 }
 
 async function intactEntry(log: ReplicaLog, index: number): Promise<Entry | undefined> {
   try {
-    return (await log.readEntries(index, { maxBytes: 1, toIndex: index }))[0];
+    return (await log.entries.read(index, { maxBytes: 1, toIndex: index }))[0];
   } catch (error) {
     if (!hasCode(error, "DATA_LOSS")) throw error;
     return undefined;
@@ -131,16 +134,16 @@ function offsetInDamage(damage: readonly DamagedRange[], index: number): number 
  * version 0.1.0 reject one without members.
  */
 export async function writeBeginning(
-  log: Pick<ReplicaLog, "lastIndex" | "prefixMarker" | "reset">,
+  log: Pick<ReplicaLog, "entries" | "lastIndex" | "truncation">,
   hard: HardStateKeeper,
   configuration: Configuration,
 ): Promise<void> {
-  const prefix = log.lastIndex === 0 ? await log.prefixMarker() : undefined;
+  const prefix = log.lastIndex === 0 ? await log.entries.prefixMarker() : undefined;
   if (prefix === undefined) {
     await hard.saveConfiguration(0, configuration);
     return;
   }
   await hard.idle();
-  await log.reset(withFields(prefix, { configuration, configurationIndex: 0 }));
+  await log.truncation.reset(withFields(prefix, { configuration, configurationIndex: 0 }));
   hard.reload();
 }

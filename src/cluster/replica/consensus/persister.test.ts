@@ -10,9 +10,18 @@ import { Persister } from "./persister.ts";
 /** A log that records its calls, and whose fsyncs end when the test ends them. */
 class Recorder {
   readonly done: string[] = [];
-  readonly entries: Entry[] = [];
+  readonly appended: Entry[] = [];
   readonly syncs: (() => void)[] = [];
   readonly saves: (() => void)[] = [];
+  readonly entries = { conflictWith: (): undefined => undefined };
+  readonly truncation = {
+    removeFrom: (fromIndex: number): Promise<void> => {
+      this.done.push(`cut ${fromIndex}`);
+      this.appended.length = fromIndex - 1;
+      return Promise.resolve();
+    },
+    reset: (): Promise<void> => Promise.resolve(),
+  };
   hardState = {
     term: 1,
     vote: 0,
@@ -23,31 +32,20 @@ class Recorder {
   };
 
   get lastIndex(): number {
-    return this.entries.length;
+    return this.appended.length;
   }
   get lastTerm(): number {
-    return this.entries.at(-1)?.term ?? 0;
+    return this.appended.at(-1)?.term ?? 0;
   }
   get nextOffset(): number {
-    return this.entries.length;
+    return this.appended.length;
   }
   append(entry: Entry): void {
     this.done.push(`append ${entry.term}/${entry.index}`);
-    this.entries.push(entry);
-  }
-  conflictWith(): undefined {
-    return undefined;
+    this.appended.push(entry);
   }
   sync(): Promise<void> {
     return new Promise((resolve) => this.syncs.push(resolve));
-  }
-  truncateBack(fromIndex: number): Promise<void> {
-    this.done.push(`cut ${fromIndex}`);
-    this.entries.length = fromIndex - 1;
-    return Promise.resolve();
-  }
-  reset(): Promise<void> {
-    return Promise.resolve();
   }
   saveHardState({ term, vote }: { readonly term: number; readonly vote: number }): Promise<void> {
     this.done.push(`state ${term}/${vote}`);

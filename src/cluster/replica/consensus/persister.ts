@@ -3,10 +3,10 @@ import type { Log, PrefixMarker } from "#storage/log";
 import type { StorageAppend } from "#cluster/raft";
 import type { HardStateKeeper } from "./hard-state.ts";
 
-export type PersisterLog = Pick<
-  Log,
-  "append" | "conflictWith" | "lastIndex" | "nextOffset" | "reset" | "sync" | "truncateBack"
->;
+export interface PersisterLog extends Pick<Log, "append" | "lastIndex" | "nextOffset" | "sync"> {
+  readonly entries: Pick<Log["entries"], "conflictWith">;
+  readonly truncation: Pick<Log["truncation"], "removeFrom" | "reset">;
+}
 
 export interface PersisterDeps {
   readonly log: PersisterLog;
@@ -204,7 +204,7 @@ export class Persister {
       if (snapshot !== undefined) await this.#install(snapshot.data as PrefixMarker);
       const [first] = entries;
       if (first !== undefined && this.#cuts(task)) {
-        await this.#log.truncateBack(first.index);
+        await this.#log.truncation.removeFrom(first.index);
       }
       if (life !== this.#life) return;
       this.#appendAll(task);
@@ -222,7 +222,7 @@ export class Persister {
   async #install(marker: PrefixMarker): Promise<void> {
     await this.#hard.idle();
     await this.#deps.quiesce();
-    await this.#log.reset(marker);
+    await this.#log.truncation.reset(marker);
     this.#hard.reload();
   }
 
@@ -235,7 +235,7 @@ export class Persister {
         const message = `entry ${entry.index} from the leader has offset ${entry.baseOffset}, but the log's next offset is ${nextOffset}`;
         throw new ProglogError("DATA_LOSS", message);
       }
-      const conflict = this.#log.conflictWith(entry);
+      const conflict = this.#log.entries.conflictWith(entry);
       if (conflict !== undefined) {
         throw new ProglogError("DATA_LOSS", `entry ${entry.index} does not fit here: ${conflict}`);
       }

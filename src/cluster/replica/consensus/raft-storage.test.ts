@@ -48,8 +48,8 @@ async function behind(options: BehindOptions = {}): Promise<Behind> {
   await log.sync();
   log.setCommitIndex(commitIndex);
   const asked: number[] = [];
-  const readEntries = log.readEntries.bind(log);
-  log.readEntries = async (fromIndex, bounds) => {
+  const readEntries = log.entries.read.bind(log);
+  log.entries.read = async (fromIndex, bounds) => {
     asked.push(fromIndex);
     return (await readEntries(fromIndex, bounds)).slice(0, 4);
   };
@@ -97,7 +97,7 @@ describe("entries for a follower that is behind", () => {
     const { log, storage, ask } = await behind();
     const runs = (...starts: [number, number][]) =>
       Promise.resolve(starts.map(([fromIndex, term]) => ({ fromIndex, term })));
-    const termRuns = t.mock.method(log, "termRuns", () => runs([0, 0], [1, 2], [30, 3]));
+    const termRuns = t.mock.method(log.entries, "termRuns", () => runs([0, 0], [1, 2], [30, 3]));
     await storage.reread(() => Promise.resolve());
     termRuns.mock.mockImplementation(() => runs([0, 0], [1, 1], [10, 2]));
     await ask(1);
@@ -138,7 +138,7 @@ describe("entries for a follower that is behind", () => {
 test("a marker that cannot be read is requested again after a pause", async () => {
   let told = 0;
   const { clock, log, storage } = await behind({ onAvailable: () => told++ });
-  log.prefixMarker = () => Promise.resolve(undefined);
+  log.entries.prefixMarker = () => Promise.resolve(undefined);
   assert.equal(storage.snapshot(), undefined);
   await afterTurn();
   assert.equal(told, 0);

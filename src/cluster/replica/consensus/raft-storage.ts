@@ -9,14 +9,7 @@ import { CatchUpPace } from "./catch-up-pace.ts";
 /** The methods of the log that are used here. */
 export type StorageLog = Pick<
   Log,
-  | "commitIndex"
-  | "firstIndex"
-  | "hardState"
-  | "lastIndex"
-  | "nextOffset"
-  | "prefixMarker"
-  | "readEntries"
-  | "termRuns"
+  "commitIndex" | "entries" | "hardState" | "lastIndex" | "nextOffset"
 >;
 
 export interface RaftStorageDeps {
@@ -80,7 +73,7 @@ export class RaftStorage implements Storage {
     initial: InitialState,
     end: number,
   ): Promise<RaftStorage> {
-    const storage = new RaftStorage(deps, initial, await deps.log.termRuns(), end);
+    const storage = new RaftStorage(deps, initial, await deps.log.entries.termRuns(), end);
     storage.#cutRuns(end + 1);
     return storage;
   }
@@ -92,7 +85,7 @@ export class RaftStorage implements Storage {
     this.#tail.clear();
     this.#chunks = [];
     this.#countLarge();
-    this.#runs = await this.#log.termRuns();
+    this.#runs = await this.#log.entries.termRuns();
     this.#lastIndex = end;
     this.#cutRuns(end + 1);
   }
@@ -142,7 +135,7 @@ export class RaftStorage implements Storage {
    */
   async reread(work: () => Promise<void>): Promise<void> {
     await work();
-    this.#runs = await this.#log.termRuns();
+    this.#runs = await this.#log.entries.termRuns();
     this.#cutRuns(this.#lastIndex + 1);
   }
 
@@ -193,7 +186,7 @@ export class RaftStorage implements Storage {
   }
 
   firstIndex(): number {
-    return this.#log.firstIndex;
+    return this.#log.entries.firstIndex;
   }
 
   lastIndex(): number {
@@ -201,7 +194,7 @@ export class RaftStorage implements Storage {
   }
 
   term(index: number): number | undefined {
-    if (index > this.#lastIndex || index < this.#log.firstIndex - 1) return undefined;
+    if (index > this.#lastIndex || index < this.#log.entries.firstIndex - 1) return undefined;
     const runs = this.#runs;
     const last = runs[runs.length - 1] as TermRun;
     if (index >= last.fromIndex) return last.term;
@@ -214,7 +207,7 @@ export class RaftStorage implements Storage {
     high: number,
     bytesMax: number,
   ): readonly Entry[] | "compacted" | "unavailable" {
-    if (low < this.#log.firstIndex) return "compacted";
+    if (low < this.#log.entries.firstIndex) return "compacted";
     const inTail = this.#tail.slice(low, high, bytesMax);
     if (inTail !== undefined) return inTail;
     for (const { low: from, entries } of this.#chunks) {
@@ -228,7 +221,7 @@ export class RaftStorage implements Storage {
 
   snapshot(): Snapshot | undefined {
     const marker = this.#marker;
-    if (marker?.firstIndex !== this.#log.firstIndex) {
+    if (marker?.firstIndex !== this.#log.entries.firstIndex) {
       void this.#loadMarker();
       return undefined;
     }
@@ -259,7 +252,7 @@ export class RaftStorage implements Storage {
   async #read(low: number): Promise<void> {
     const generation = this.#generation;
     const options = { maxBytes: baseLimits.raftMessageBytesMax, toIndex: this.#lastIndex };
-    const entries = await this.#log.readEntries(low, options);
+    const entries = await this.#log.entries.read(low, options);
     const misjudged = entries.find(({ index, term }) => term < (this.term(index) ?? 0));
     if (misjudged !== undefined && generation === this.#generation)
       await this.#correctTerms(misjudged.index);
@@ -282,7 +275,7 @@ export class RaftStorage implements Storage {
     if (index > this.#log.commitIndex) return;
     const generation = this.#generation;
     const assumed = this.term(index) as number;
-    const earlier = (await this.#log.termRuns()).filter(({ term }) => term <= assumed);
+    const earlier = (await this.#log.entries.termRuns()).filter(({ term }) => term <= assumed);
     if (generation === this.#generation)
       this.#runs = [...earlier, ...this.#runs.filter(({ term }) => term > assumed)];
   }
@@ -307,7 +300,7 @@ export class RaftStorage implements Storage {
     this.#markerLoading = true;
     const generation = this.#generation;
     try {
-      const marker = await this.#log.prefixMarker();
+      const marker = await this.#log.entries.prefixMarker();
       if (marker === undefined)
         throw new ProglogError("DATA_LOSS", "the log's first .side file is missing or damaged");
       if (generation === this.#generation) this.#marker = marker;

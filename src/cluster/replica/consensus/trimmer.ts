@@ -4,7 +4,7 @@ import type { Log, LogStart } from "#storage/log";
  * Applies committed log starts, one at a time, and never while the log is being replaced.
  */
 export class Trimmer {
-  readonly #log: Pick<Log, "startAt">;
+  readonly #retention: Pick<Log["retention"], "startAt">;
   readonly #onFailed: (error: unknown) => void;
   #wanted: LogStart | undefined;
   #last: LogStart | undefined;
@@ -12,8 +12,8 @@ export class Trimmer {
   #waiting = 0;
   #running: Promise<void> | undefined;
 
-  constructor(log: Pick<Log, "startAt">, onFailed: (error: unknown) => void) {
-    this.#log = log;
+  constructor(retention: Pick<Log["retention"], "startAt">, onFailed: (error: unknown) => void) {
+    this.#retention = retention;
     this.#onFailed = onFailed;
   }
 
@@ -46,7 +46,7 @@ export class Trimmer {
         this.#last = next;
         // A call deletes only some segments. Fewer are left each time, unless the next one is in use.
         for (let before = Infinity; ; before = this.#segmentsLeft) {
-          this.#segmentsLeft = await this.#log.startAt(next);
+          this.#segmentsLeft = await this.#retention.startAt(next);
           if (this.#segmentsLeft === 0 || this.#segmentsLeft >= before || this.#waiting > 0) break;
         }
       }

@@ -92,7 +92,7 @@ export const fixtureOptions: Pick<ReplicaOptions, "replicaId" | "describe"> = {
 
 /** All written entries. */
 export function entriesOf(log: Log): Promise<Entry[]> {
-  return log.readEntries(log.firstIndex, { maxBytes: 64 * 1024 * 1024 });
+  return log.entries.read(log.entries.firstIndex, { maxBytes: 64 * 1024 * 1024 });
 }
 
 /** The written entries that contain records. */

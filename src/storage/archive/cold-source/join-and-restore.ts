@@ -146,7 +146,7 @@ export async function resetCold(reading: Reading, history: ColdHistory): Promise
   const unread: { readonly row: Row; readonly why: Unreadable }[] = [];
   let former: Row | undefined;
   const sideOf = async ({ start, rows: [row] }: Stretch): Promise<PrefixMarker | undefined> => {
-    if (start.index === 1) return log.prefixMarker();
+    if (start.index === 1) return log.entries.prefixMarker();
     if (former?.after.index === start.index) return sideAfter(reading, former, newState());
     return row?.before.index === start.index ? sideBefore(reading, row) : undefined;
   };
@@ -178,7 +178,7 @@ export async function resetCold(reading: Reading, history: ColdHistory): Promise
     }
     yield* standIns(marker);
   }
-  await log.resetCold(segments(), marker);
+  await log.truncation.resetCold(segments(), marker);
 }
 
 export interface JoinPlan {

@@ -93,7 +93,7 @@ describe("a pack", () => {
     const program = new Program().grow(seededRandom(3), 200);
     const server = await serverWith(program, 1_000_000);
     const source = server.source();
-    const { mock } = t.mock.method(server.log.committedEntries, "stateAt");
+    const { mock } = t.mock.method(server.log.entries.committed, "stateAt");
     for (let from = 1; from + 9 <= program.lastIndex; from += 10) {
       const expected = await objectOf(await server.source().pack(from, from + 9));
       mock.resetCalls();
@@ -166,7 +166,7 @@ describe("a pack", () => {
     await assert.rejects(source.pack(1, 102), { code: "DATA_LOSS" });
     await assert.rejects(source.tail(1, 102), { code: "DATA_LOSS" });
     await assert.rejects(bytesOf(source.stream(1, 102)), { code: "DATA_LOSS" });
-    assert.equal(server.log.damage.length, 1, "repair learns of it");
+    assert.equal(server.log.repairs.damage.length, 1, "repair learns of it");
   });
 
   test("is not made of a stream that is damaged, cut, too long or from another index", async () => {

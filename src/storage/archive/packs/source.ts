@@ -77,7 +77,7 @@ export function logSource(log: Log, options: LogSourceOptions): PackSource {
 /** What a server needs of its own log, to archive it and to answer backups. */
 export class PackSource implements BackupSource {
   readonly #log: Log;
-  readonly #entries: Log["committedEntries"];
+  readonly #entries: Log["entries"]["committed"];
   readonly #options: LogSourceOptions;
   /**
    * The state after the last pack, if that ended inside a segment. The next one then needs no replay. It is never
@@ -87,7 +87,7 @@ export class PackSource implements BackupSource {
 
   constructor(log: Log, options: LogSourceOptions) {
     this.#log = log;
-    this.#entries = log.committedEntries;
+    this.#entries = log.entries.committed;
     this.#options = options;
   }
 
@@ -96,7 +96,7 @@ export class PackSource implements BackupSource {
   }
 
   get firstIndex(): number {
-    return this.#log.firstIndex;
+    return this.#log.entries.firstIndex;
   }
 
   /** The first entry that a restore to the present needs. The disk can have earlier ones. */
@@ -133,7 +133,7 @@ export class PackSource implements BackupSource {
     const log = this.#log;
     await this.#options.barrier(signal);
     // Other servers can commit an entry before this one has written it.
-    if (log.syncedIndex < log.commitIndex) await log.sync();
+    if (log.entries.syncedIndex < log.commitIndex) await log.sync();
     const { clusterId, firstIndex, commitIndex } = this;
     const { featureLevel } = log.control;
     return { clusterId, featureLevel, firstIndex, commitIndex };

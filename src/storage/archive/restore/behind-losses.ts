@@ -107,7 +107,8 @@ async function stateAfterPacks(
   { log, losses, source }: BehindLossesOptions,
 ): Promise<{ readonly marker: PrefixMarker; readonly guess?: Guess }> {
   const first = lastWithState(losses);
-  const side = first === undefined ? await log.prefixMarker() : await sideBefore(reading, first);
+  const side =
+    first === undefined ? await log.entries.prefixMarker() : await sideBefore(reading, first);
   const state = new ReplayedState(side as PrefixMarker, source.newState());
   const replay = async (row: Row): Promise<void> => {
     for await (const entries of entriesOf(reading, row, state.cursor.index))

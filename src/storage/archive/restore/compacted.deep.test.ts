@@ -83,7 +83,7 @@ for (const deletesSegments of [false, true]) {
     const timeMs = prices.nowMs;
     await prices.round();
     await prices.endSegment();
-    await (deletesSegments ? prices.trim() : server.log.reclaim());
+    await (deletesSegments ? prices.trim() : server.log.retention.reclaim.run());
     assert.deepEqual(segmentsWith(server.disk, priceAt(20)), []);
     await note();
     await backUp(store, server);
@@ -101,7 +101,7 @@ test("the continuous archive holds originals and former copies until it has them
   await twoRounds(prices, note);
   await prices.endSegment();
   await prices.trim();
-  await server.log.reclaim();
+  await server.log.retention.reclaim.run();
   assert.equal(segmentsWith(server.disk, priceAt(0)).length, 3);
   writer.setLeading(true);
   await time.answer(writer.flush());

@@ -34,7 +34,7 @@ export function lostRangesOf(log: Log, { kind, start, side, next }: Unread): Los
   const after = new ReplayedState(next).topics;
   const ofDefault = { topic: DEFAULT_TOPIC, partition: 0, isInternal: false, kind };
   const ranges: LostRange[] = [
-    { ...ofDefault, from: Math.max(start.offset, log.lowestOffset), to: next.nextOffset },
+    { ...ofDefault, from: Math.max(start.offset, log.records.lowestOffset), to: next.nextOffset },
   ];
   for (const topic of log.topics.sorted) {
     for (const own of topic.partitions) {

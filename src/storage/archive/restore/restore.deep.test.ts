@@ -148,7 +148,7 @@ describe("the target of a restore", () => {
     appendTo(program, 2);
     await (await server.follow(program)).trim();
     await backUp(store, server);
-    assert.ok(server.log.firstIndex > 150 && server.log.firstIndex < 204);
+    assert.ok(server.log.entries.firstIndex > 150 && server.log.entries.firstIndex < 204);
     const nearest = `are ${point(program, 102)} and ${point(program, 205)}`;
     for (const [target, why] of [
       [{ kind: "time", timeMs: program.timeOf(102) + 1 }, "it has a gap there"],
@@ -219,7 +219,7 @@ describe("a restore", () => {
     for (const index of [20, 64, 68]) {
       const { log, producers } = await restored(store, { kind: "index", index });
       await program.check(log, producers, index);
-      const stored = await log.readEntries(1, { maxBytes: 1_000_000 });
+      const stored = await log.entries.read(1, { maxBytes: 1_000_000 });
       assert.ok(!(await valuesIn(stored)).includes(secret));
     }
   });
@@ -400,11 +400,14 @@ describe("a restore", () => {
         continuesArchive,
         onStart: (sizes) => ({ neededBytes } = sizes),
       });
-      assert.ok(neededBytes >= log.sizeBytes / 2, `${neededBytes} for ${log.sizeBytes} bytes`);
+      assert.ok(
+        neededBytes >= log.entries.sizeBytes / 2,
+        `${neededBytes} for ${log.entries.sizeBytes} bytes`,
+      );
       await program.check(log, producers, index);
       const stored: Entry[] = [];
       while (stored.length < index)
-        stored.push(...(await log.readEntries(stored.length + 1, { maxBytes: 1_000_000 })));
+        stored.push(...(await log.entries.read(stored.length + 1, { maxBytes: 1_000_000 })));
       assert.equal((await valuesIn(stored)).length, count);
     }
   });
@@ -426,7 +429,10 @@ describe("a restore", () => {
     const { log, producers } = await Server.open(options);
     await restoreLog({ store, plan, log });
     await program.check(log, producers, program.lastIndex);
-    assert.ok(log.sizeBytes < 7_500 * 48, `${log.sizeBytes} bytes are more than the headers`);
+    assert.ok(
+      log.entries.sizeBytes < 7_500 * 48,
+      `${log.entries.sizeBytes} bytes are more than the headers`,
+    );
   });
 
   test("and a rebuild accept listings in any order", async () => {
@@ -455,7 +461,7 @@ describe("a restore", () => {
       disk.capacityBytes = disk.usedBytes + freeBytes;
       try {
         await restoreLog({ store, plan, log });
-        assert.equal(log.syncedIndex, 102);
+        assert.equal(log.entries.syncedIndex, 102);
       } catch (error) {
         assert.match(String(error), /the disk is full: this restore needs about \d+ bytes/);
         failures += 1;
@@ -602,7 +608,7 @@ describe("the archive as a source of entries", () => {
     for (const name of disk.medium.names(DIRECTORY).filter((each) => each.endsWith(".log")))
       disk.medium.flipBit(`${DIRECTORY}/${name}`, 500 * 8);
     const { log, producers } = await Server.open({}, disk);
-    assert.equal((await log.verify()).size, log.segmentCount);
+    assert.equal((await log.repairs.verify()).size, log.entries.segmentCount);
     const clock = new ManualClock();
     const lastSource = archiveEntrySource({ store, owner: () => "ab".repeat(16), clock });
     await using replica = await Replica.start({
@@ -613,13 +619,13 @@ describe("the archive as a source of entries", () => {
       clock,
       lastSource,
     });
-    for (let attempt = 0; attempt < 1_000 && log.damage.length > 0; attempt++) {
+    for (let attempt = 0; attempt < 1_000 && log.repairs.damage.length > 0; attempt++) {
       clock.advance(500);
       await new Promise(setImmediate);
     }
-    assert.equal((await log.verify()).size, 0);
+    assert.equal((await log.repairs.verify()).size, 0);
     assert.deepEqual(
-      await log.committedEntries.read(3, 5).then(valuesIn),
+      await log.entries.committed.read(3, 5).then(valuesIn),
       await valuesIn(program.entries.slice(2, 5)),
     );
     await replica.appends.append({ value: Uint8Array.of(1) }, {});

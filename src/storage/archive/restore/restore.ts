@@ -193,13 +193,13 @@ class Restore {
     const { log } = this.#options;
     const bytesMin = Math.max(
       limits.restoreReclaimBytesMin,
-      log.sizeBytes * limits.restoreReclaimFractionMin,
+      log.entries.sizeBytes * limits.restoreReclaimFractionMin,
     );
     if (this.#emptiedBytes < bytesMin || log.lastIndex >= this.#leftOut.wholeFromIndex) return;
     this.#emptiedBytes = 0;
     await this.#startSync();
     await this.#syncing;
-    await log.reclaim();
+    await log.retention.reclaim.run();
   }
 
   /**
@@ -224,7 +224,7 @@ class Restore {
   async #takeSide(row: Row, side: PrefixMarker): Promise<void> {
     const { log, store } = this.#options;
     if (this.#next === undefined) {
-      await log.reset(side);
+      await log.truncation.reset(side);
       this.#next = side.firstIndex;
     } else if (this.#next === side.firstIndex) {
       if (this.#isTruncated) await this.#throwDiskFull();
@@ -270,7 +270,7 @@ class Restore {
   /** Whether the log has dropped entries that did not fit on the disk. */
   get #isTruncated(): boolean {
     const { log } = this.#options;
-    return log.isTruncating || log.lastIndex + 1 !== this.#next;
+    return log.truncation.isRunning || log.lastIndex + 1 !== this.#next;
   }
 
   async #throwDiskFull(): Promise<never> {

@@ -119,7 +119,7 @@ describe("the continuous writer", () => {
     const before = program.lastIndex;
     await rig.purge();
     await time.pass(MINUTE_MS);
-    const heldIndex = server.log.firstIndex;
+    const heldIndex = server.log.entries.firstIndex;
     assert.equal(heldIndex, 1);
     const { state, lagMs, problem } = writer.status;
     assert.deepEqual([state, problem], ["retrying", storeDown().message]);
@@ -137,7 +137,7 @@ describe("the continuous writer", () => {
     await assertRestores(store, program, before);
     await time.until(() => writer.status.state === "archiving");
     await server.clean();
-    assert.ok(server.log.firstIndex > heldIndex);
+    assert.ok(server.log.entries.firstIndex > heldIndex);
   });
 
   test("reports an outage of the store while the cluster is idle, and its end", async (t) => {
@@ -180,13 +180,13 @@ describe("the continuous writer", () => {
     await follower.purge();
     const { log } = follower.server;
     const { packsEnd } = (await viewOf(rig.store)).head;
-    assert.ok(log.firstIndex <= packsEnd);
+    assert.ok(log.entries.firstIndex <= packsEnd);
     assert.equal(follower.writer.status.state, "standby");
     follower.store.intercept = undefined;
     await rig.catchUp();
     await rig.time.pass(MINUTE_MS);
     await follower.server.clean();
-    assert.ok(log.firstIndex > packsEnd);
+    assert.ok(log.entries.firstIndex > packsEnd);
   });
 
   for (const isDamaged of [false, true]) {
@@ -221,7 +221,7 @@ describe("the continuous writer", () => {
     program.newProducer();
     const rig = await leader(t, { program, limits: { waitingSegmentsMax: 99 } });
     const { store, server } = rig;
-    const { committedEntries } = server.log;
+    const { committed: committedEntries } = server.log.entries;
     const { state } = await committedEntries.stateAt(program.lastIndex + 1, new ProducerTable());
     await rig.append(1);
     await rig.time.until(() => store.keys("tail/").length > 0);
@@ -235,7 +235,7 @@ describe("the continuous writer", () => {
     server.source().hold(Infinity);
     await rig.purge();
     await rig.append(20);
-    assert.ok(server.log.firstIndex > 40);
+    assert.ok(server.log.entries.firstIndex > 40);
     await rig.catchUp();
     store.intercept = undefined;
     await rig.time.until(() => store.keys("packs/").length > 1);
@@ -284,7 +284,7 @@ describe("the continuous writer", () => {
     // After the second time, no segment knows the erasure.
     for (let count = 0; count < 2; count++) await rig.append(60).then(() => rig.purge());
     await rig.append(20);
-    assert.ok(server.log.firstIndex > erasureIndex);
+    assert.ok(server.log.entries.firstIndex > erasureIndex);
     rig.writer.setLeading(true);
     await time.until(() => rig.events.includes("archive.gap"));
     const { packs, erasures } = await viewOf(store);

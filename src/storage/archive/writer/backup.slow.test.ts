@@ -126,7 +126,9 @@ describe("a backup", () => {
     program.moveLogStart();
     await (await server.follow(program)).clean();
     const { gaps } = await runBackup({ store, source: server.source() });
-    assert.deepEqual(gaps, [{ fromIndex: lastIndex + 1, toIndex: server.log.firstIndex - 1 }]);
+    assert.deepEqual(gaps, [
+      { fromIndex: lastIndex + 1, toIndex: server.log.entries.firstIndex - 1 },
+    ]);
     assert.deepEqual(keysWith(store, valueAt(ORDERS, 3)), []);
     await assertRestores(store, program, lastIndex);
     await assertRestores(store, program);

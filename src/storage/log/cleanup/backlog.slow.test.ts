@@ -46,7 +46,7 @@ class Rig {
   async open(): Promise<void> {
     this.log = await openOn(this.disk, this.#options);
     this.log.setCommitIndex(this.log.lastIndex);
-    this.log.startReclaiming();
+    this.log.retention.reclaim.start();
   }
 
   create(name: string, settings: TopicSettings = {}, partitions = 1): void {
@@ -72,10 +72,10 @@ class Rig {
       const start = { ...log.control.logStart, offset };
       put(log, ENTRY_TYPE.logStart, encodeLogStart(start));
       await commit(log);
-      await log.startAt(start);
+      await log.retention.startAt(start);
       return;
     }
-    const removal = await log.removalBefore(this.partition(name), offset);
+    const removal = await log.retention.topics.removalBefore(this.partition(name), offset);
     put(log, ENTRY_TYPE.removal, encodeRemovals([removal]));
     await commit(log);
   }
@@ -134,7 +134,7 @@ for (const [title, [name, remove]] of Object.entries(REMOVALS)) {
     await rig.run(PROMPT_MS);
     assert.ok(rig.onDisk(name).length <= 2, "only the active segment has removed records");
     assert.equal((await valuesOf(rig.log, "slow")).length, 200);
-    assert.equal(rig.log.reclaimStatus.reclaimableBytes, 0);
+    assert.equal(rig.log.retention.reclaimStatus.reclaimableBytes, 0);
   });
 }
 
@@ -146,7 +146,7 @@ test("the rate of writes follows the backlog", async () => {
   await rig.run(limits.reclaimPauseMs + limits.rewriteBacklogMs / 2, 20);
   const halfway = rig.rewritten.length;
   await rig.run(limits.rewriteBacklogMs / 2 + 500, 20);
-  assert.equal(rig.rewritten.length, rig.log.segmentCount - 1);
+  assert.equal(rig.rewritten.length, rig.log.entries.segmentCount - 1);
   assert.ok(halfway < 0.7 * rig.rewritten.length, "the writes are spread over the time");
 });
 
@@ -155,7 +155,7 @@ test("`reclaimBytesPerSecond` limits the bytes that are read, whatever the backl
   await rig.fill(100, { slow: 0, busy: 3_900 });
   await rig.remove("busy");
   await rig.run(limits.reclaimPauseMs + 10_000, 20);
-  const { reclaimedBytes } = rig.log.reclaimStatus;
+  const { reclaimedBytes } = rig.log.retention.reclaimStatus;
   assert.ok(reclaimedBytes > 30_000 && reclaimedBytes <= 80_000, `${reclaimedBytes} bytes in 10 s`);
 });
 
@@ -165,7 +165,7 @@ test("a rewrite outruns appends that fill each turn of the event loop", async ()
   await rig.remove("busy");
   const match = { kind: "read", path: "00001.log" } as const;
   let hold = rig.disk.hold(match);
-  const reclaimed = rig.log.reclaim().then(() => false);
+  const reclaimed = rig.log.retention.reclaim.run().then(() => false);
   let appendedMb = 0;
   while (await Promise.race([hold.arrived.then(() => true), reclaimed])) {
     await rig.fill(1, { busy: 1_000_000 });
@@ -185,7 +185,7 @@ test("after a removal, only the segments that it has passed are looked at again"
   await rig.remove("busy", 110);
   rig.sides.length = 0;
   await rig.run(60_000);
-  assert.ok(rig.sides.length < 25, `${rig.sides.length} states of ${rig.log.segmentCount}`);
+  assert.ok(rig.sides.length < 25, `${rig.sides.length} states of ${rig.log.entries.segmentCount}`);
   assert.ok(Math.min(...rig.onDisk("busy")) >= 109);
 });
 
@@ -206,7 +206,7 @@ test("those looks find all that a search of every segment finds", async () => {
     await rig.run(40_000, 5_000);
     if (round % 15 < 14) continue;
     const { length } = rig.rewritten;
-    await rig.log.reclaim();
+    await rig.log.retention.reclaim.run();
     assert.deepEqual(rig.rewritten.slice(length), []);
   }
   assert.ok(rig.rewritten.length > 50);
@@ -244,7 +244,7 @@ test("on a full disk, segments that need little room make room for the others", 
   await rig.remove("busy");
   rig.disk.capacityBytes = 2 ** 30;
   rig.disk.capacityBytes -= (await rig.disk.free(DIRECTORY)) - 40_000;
-  rig.log.admission();
+  rig.log.space.admission();
   await rig.run(PROMPT_MS);
   assert.ok(rig.onDisk("busy").length <= 4, `${rig.onDisk("busy").length} records are left`);
 });
@@ -264,12 +264,12 @@ for (const name of ["default", "people"]) {
       rig.onDisk(name).sort((a, b) => a - b),
       left,
     );
-    assert.equal(rig.log.reclaimStatus.pendingErasures, 0);
+    assert.equal(rig.log.retention.reclaimStatus.pendingErasures, 0);
     assert.equal(new Set(rig.rewritten).size, rig.rewritten.splice(0).length);
     await rig.log.close();
     await rig.open();
     await rig.run(PROMPT_MS);
-    assert.deepEqual([rig.rewritten, rig.log.reclaimStatus.pendingErasures], [[], 0]);
+    assert.deepEqual([rig.rewritten, rig.log.retention.reclaimStatus.pendingErasures], [[], 0]);
     await rig.erase(name, [500]);
     await rig.run(PROMPT_MS);
     assert.deepEqual([rig.rewritten.length, rig.onDisk(name).includes(500)], [1, false]);
@@ -313,7 +313,7 @@ test("erasing and freeing take turns in the same segments", async () => {
   );
   await rig.remove("busy");
   await rig.run(PROMPT_MS);
-  assert.deepEqual([rig.onDisk("people").length, (await rig.log.verify()).size], [20, 0]);
+  assert.deepEqual([rig.onDisk("people").length, (await rig.log.repairs.verify()).size], [20, 0]);
   assert.equal((await valuesOf(rig.log, "people"))[39], "<people 39>");
 });
 
@@ -323,12 +323,12 @@ test("one pass of retention serves topics with many different limits, and finds 
   for (const [n, name] of names.entries())
     rig.create(name, { "retention.bytes": `${500 * (n + 1)}` });
   await rig.fill(45, Object.fromEntries(names.map((name) => [name, 400])));
-  const removals = await rig.log.planTopicRemovals(1);
+  const removals = await rig.log.retention.planTopicRemovals(1);
   assert.equal(removals.length, names.length);
   put(rig.log, ENTRY_TYPE.removal, encodeRemovals(removals));
   await commit(rig.log);
-  await rig.log.findTopicFront();
-  assert.ok((rig.log.planRetention(1)?.index ?? 0) > 20 * names.length);
+  await rig.log.retention.topics.findFirstNeededIndex();
+  assert.ok((rig.log.retention.planLogStart(1)?.index ?? 0) > 20 * names.length);
 });
 
 test("one pass of retention serves more partitions than an entry has removals", async () => {
@@ -343,5 +343,5 @@ test("one pass of retention serves more partitions than an entry has removals", 
       await commit(rig.log);
     }
   }
-  assert.equal((await rig.log.planTopicRemovals(1)).length, 11_000);
+  assert.equal((await rig.log.retention.planTopicRemovals(1)).length, 11_000);
 });

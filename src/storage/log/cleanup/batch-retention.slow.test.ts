@@ -9,6 +9,7 @@ import { ManualClock } from "../../../../test/log/manual-clock.ts";
 import { openLog } from "../../../clients/embedded/open-log.ts";
 import type { OpenLogOptions } from "../../../clients/embedded/open-log.ts";
 import type { EmbeddedRecords } from "../../../clients/embedded/records.ts";
+import { realLogOf } from "../released-log.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { planChange } from "../topics/topic-changes.ts";
@@ -64,7 +65,8 @@ test("records of more than a year ago go with the next record that expires", asy
   await log.createTopic("history", { settings: { "retention.ms": String(YEAR_MS / 8) } });
   const topic = log.topic("history");
   // As under 0.2.0.
-  const { mock } = t.mock.method(log.engine, "planBatchRemovals", () => Promise.resolve([]));
+  const { retention } = realLogOf(log.engine);
+  const { mock } = t.mock.method(retention, "planBatchRemovals", () => Promise.resolve([]));
   for (let month = 0; month < 16; month++) {
     await put(topic);
     clock.advance(YEAR_MS / 12);

@@ -46,11 +46,14 @@ describe("the space of compacted records", () => {
     await prices.round();
     await prices.endSegment();
     assert.equal(count(0), 3);
-    const { sizeBytes } = log;
+    const { sizeBytes } = log.entries;
     await prices.trim();
-    await log.reclaim();
-    assert.equal(log.firstIndex, 1);
-    assert.ok(log.sizeBytes < 0.2 * sizeBytes, `${log.sizeBytes} of ${sizeBytes} bytes`);
+    await log.retention.reclaim.run();
+    assert.equal(log.entries.firstIndex, 1);
+    assert.ok(
+      log.entries.sizeBytes < 0.2 * sizeBytes,
+      `${log.entries.sizeBytes} of ${sizeBytes} bytes`,
+    );
     assert.deepEqual([count(0), count(1), count(60), count(120)], [1, 0, 0, 1]);
     assert.deepEqual(await prices.read(), ["z0", "a119", "b120"]);
     const again = new PriceList(await openOn(disk.kill(), OPTIONS));
@@ -62,11 +65,14 @@ describe("the space of compacted records", () => {
     for (const [at, keys] of ["z", ""].entries()) {
       await prices.write(keys + "ab".repeat(30));
       await prices.trim();
-      const { firstIndex } = log;
+      const { firstIndex } = log.entries;
       await prices.round();
       await prices.endSegment();
       await prices.trim();
-      assert.ok(log.firstIndex > firstIndex + 40 && log.segmentCount <= 3, `round ${at}`);
+      assert.ok(
+        log.entries.firstIndex > firstIndex + 40 && log.entries.segmentCount <= 3,
+        `round ${at}`,
+      );
       assert.deepEqual(await prices.read(), ["z0", `a${59 + 60 * at}`, `b${60 + 60 * at}`]);
     }
   });
@@ -82,13 +88,13 @@ describe("the space of compacted records", () => {
     await prices.endSegment();
     await prices.trim();
     await switchToCopy(log, prices.putUncommitted, step);
-    await log.reclaim();
-    await log.findTopicFront();
-    assert.equal(log.planRetention(prices.nowMs), undefined);
+    await log.retention.reclaim.run();
+    await log.retention.topics.findFirstNeededIndex();
+    assert.equal(log.retention.planLogStart(prices.nowMs), undefined);
     assert.deepEqual(await prices.read(), before);
     assert.equal(count(62), 2);
     log.setCommitIndex(log.lastIndex);
-    await log.reclaim();
+    await log.retention.reclaim.run();
     assert.equal(count(30), 0);
     assert.deepEqual(await prices.read(), ["z0", "a61", "b62"]);
   });
@@ -96,7 +102,7 @@ describe("the space of compacted records", () => {
   test("is not looked for in a copy that begins at a high offset", async () => {
     const { disk, log, prices } = await start();
     await prices.write("a".repeat(100));
-    await prices.remove([await log.removalBefore(prices.partition, 100)]);
+    await prices.remove([await log.retention.topics.removalBefore(prices.partition, 100)]);
     await prices.write("abcdefghijklmnopqrst");
     await prices.endSegment();
     await prices.round();
@@ -106,15 +112,15 @@ describe("the space of compacted records", () => {
     disk.onCall = ({ kind, path }) => {
       if (kind === "open" && path.includes(".log.")) begun.add(path.replace(/\.log.*/, ".log"));
     };
-    await log.reclaim();
+    await log.retention.reclaim.run();
     assert.deepEqual([begun.has(original), begun.has(copy)], [true, false]);
   });
 });
 
 describe("retention", () => {
   async function pass(prices: PriceList): Promise<string[]> {
-    await prices.remove(await prices.log.planTopicRemovals(prices.nowMs));
-    await prices.remove(await prices.log.planBatchRemovals(prices.nowMs));
+    await prices.remove(await prices.log.retention.planTopicRemovals(prices.nowMs));
+    await prices.remove(await prices.log.retention.planBatchRemovals(prices.nowMs));
     return prices.read();
   }
 
@@ -194,8 +200,8 @@ describe("retention", () => {
     /** The smallest cut that some limit causes. */
     const cut = async (settings: TopicSettings, cutIndex = 0) => {
       await prices.setSettings(settings);
-      for (let bytesMax = log.sizeBytes; bytesMax > 0; bytesMax -= 100) {
-        const planned = await log.planTotalCut({ bytesMax, cutIndex });
+      for (let bytesMax = log.entries.sizeBytes; bytesMax > 0; bytesMax -= 100) {
+        const planned = await log.retention.planTotalCut({ bytesMax, cutIndex });
         if (planned !== undefined) return planned;
       }
       return assert.fail("no cut");
@@ -226,7 +232,7 @@ describe("an erasure", () => {
       await prices.write("x".repeat(round === 0 ? 40 : 20), kept);
       await prices.round({ batchBytes: 1_000 });
     }
-    await started.log.reclaim();
+    await started.log.retention.reclaim.run();
     assert.equal(count(0), 4);
     return started;
   }
@@ -240,9 +246,12 @@ describe("an erasure", () => {
         rewritten.add(path.replace(/\.log.*/, ".log"));
     };
     await prices.erase(0);
-    assert.deepEqual([await prices.read(), log.reclaimStatus.pendingErasures], [["-0", "a1"], 1]);
-    await log.reclaim();
-    assert.deepEqual([count(0), log.reclaimStatus.pendingErasures], [0, 0]);
+    assert.deepEqual(
+      [await prices.read(), log.retention.reclaimStatus.pendingErasures],
+      [["-0", "a1"], 1],
+    );
+    await log.retention.reclaim.run();
+    assert.deepEqual([count(0), log.retention.reclaimStatus.pendingErasures], [0, 0]);
     assert.deepEqual(await prices.read(), ["-0", "a1"]);
     assert.deepEqual(rewritten, wanted);
   });
@@ -256,7 +265,7 @@ describe("an erasure", () => {
     await disk.unlink(path.replace(/log$/, "parts"));
     const again = await openOn(disk, OPTIONS);
     again.setCommitIndex(again.lastIndex);
-    await again.reclaim();
+    await again.retention.reclaim.run();
     assert.deepEqual(segmentsWith(disk, priceAt(0)), []);
   });
 
@@ -265,16 +274,16 @@ describe("an erasure", () => {
     await beginCopy(log, prices.put, PRICES);
     await fillCopy(log, prices.put);
     await prices.erase(0);
-    await log.reclaim();
+    await log.retention.reclaim.run();
     assert.deepEqual([count(0), await prices.read()], [0, ["-0", "a1"]]);
   });
 
   test("leaves the other records of former copies under a hold", async () => {
     const { log, prices, count } = await copied();
-    log.committedEntries.hold(1);
+    log.entries.committed.hold(1);
     await prices.erase(0);
-    await log.reclaim();
-    assert.deepEqual([count(0), count(1), log.reclaimStatus.pendingErasures], [0, 4, 0]);
+    await log.retention.reclaim.run();
+    assert.deepEqual([count(0), count(1), log.retention.reclaimStatus.pendingErasures], [0, 4, 0]);
   });
 
   test("stays pending while a former copy cannot be rewritten, until the repair", async () => {
@@ -282,13 +291,13 @@ describe("an erasure", () => {
     const peer = await copyOf(log);
     const [, path = ""] = segmentsWith(disk, priceAt(0));
     disk.medium.flipBit(path, 8 * Buffer.from(disk.medium.bytes(path)).indexOf("other"));
-    await log.verify();
+    await log.repairs.verify();
     await prices.erase(0);
-    await log.reclaim();
-    assert.deepEqual([count(0), log.reclaimStatus.pendingErasures], [1, 1]);
+    await log.retention.reclaim.run();
+    assert.deepEqual([count(0), log.retention.reclaimStatus.pendingErasures], [1, 1]);
     await repair(log, peer);
-    await log.reclaim();
-    assert.deepEqual([count(0), log.reclaimStatus.pendingErasures], [0, 0]);
+    await log.retention.reclaim.run();
+    assert.deepEqual([count(0), log.retention.reclaimStatus.pendingErasures], [0, 0]);
   });
 });
 
@@ -301,7 +310,7 @@ async function copyOf(log: Log): Promise<Log> {
 
 async function follow(log: Log, leader: Log): Promise<void> {
   while (log.lastIndex < leader.lastIndex) {
-    for (const entry of await leader.readEntries(log.lastIndex + 1, { maxBytes: 1_000 }))
+    for (const entry of await leader.entries.read(log.lastIndex + 1, { maxBytes: 1_000 }))
       log.append(entry);
     await log.sync();
   }
@@ -310,16 +319,16 @@ async function follow(log: Log, leader: Log): Promise<void> {
 
 async function repair(log: Log, peer: Log): Promise<void> {
   const source = (from: number, toIndex: number) =>
-    peer.readEntries(from, { maxBytes: 4_000, toIndex });
-  assert.ok(await log.repair(source, log.lastIndex));
-  assert.deepEqual(log.damage, []);
+    peer.entries.read(from, { maxBytes: 4_000, toIndex });
+  assert.ok(await log.repairs.run(source, log.lastIndex));
+  assert.deepEqual(log.repairs.damage, []);
 }
 
 describe("a repair", () => {
   async function damage(disk: FaultDisk, log: Log, text: string): Promise<void> {
     const path = segmentsWith(disk, text).at(-1) ?? assert.fail("no segment has the text");
     disk.medium.flipBit(path, 8 * Buffer.from(disk.medium.bytes(path)).lastIndexOf(text));
-    assert.equal((await log.verify()).size, 1);
+    assert.equal((await log.repairs.verify()).size, 1);
   }
 
   test("brings back a batch of the copy, and no compacted record", async () => {
@@ -328,7 +337,7 @@ describe("a repair", () => {
     await prices.round();
     await prices.endSegment();
     const peer = await copyOf(log);
-    await log.reclaim();
+    await log.retention.reclaim.run();
     await damage(disk, log, priceAt(0));
     await assert.rejects(prices.read(), { code: "DATA_LOSS" });
     await repair(log, peer);
@@ -343,7 +352,7 @@ describe("a repair", () => {
     ahead.nowMs = prices.nowMs;
     await ahead.setSettings(COMPACT);
     await ahead.round();
-    await ahead.log.reclaim();
+    await ahead.log.retention.reclaim.run();
     await damage(disk, log, priceAt(0));
     await repair(log, ahead.log);
     await assert.rejects(prices.read(), awaitsCopy);

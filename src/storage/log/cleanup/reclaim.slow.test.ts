@@ -49,7 +49,7 @@ async function valuesOf(log: Log, name: string): Promise<string[]> {
   const { nextOffset: limitOffset } = partition;
   for (let next = partition.lowestOffset; next < limitOffset;) {
     const options = { maxBytes: 3_000, limitOffset };
-    const batches = await log.partition(partition).readBatches(next, options);
+    const batches = await log.records.partition(partition).readBatches(next, options);
     for (const { offset, value } of batches.flatMap((batch) => decodeBatch(batch))) {
       assert.equal(offset, next++);
       values.push(new TextDecoder().decode(value ?? undefined));
@@ -60,9 +60,9 @@ async function valuesOf(log: Log, name: string): Promise<string[]> {
 
 async function entriesOf(log: Log): Promise<Entry[]> {
   const entries: Entry[] = [];
-  while (entries.length < log.lastIndex - log.firstIndex + 1) {
-    const from = log.firstIndex + entries.length;
-    entries.push(...(await log.readEntries(from, { maxBytes: 5_000 })));
+  while (entries.length < log.lastIndex - log.entries.firstIndex + 1) {
+    const from = log.entries.firstIndex + entries.length;
+    entries.push(...(await log.entries.read(from, { maxBytes: 5_000 })));
   }
   return entries;
 }
@@ -98,7 +98,7 @@ async function fill(log: Log): Promise<{ readonly kept: string[] }> {
   const start = { ...log.control.logStart, offset: log.nextOffset - 1 };
   put(log, ENTRY_TYPE.logStart, encodeLogStart(start));
   await commit(log);
-  await log.startAt(start);
+  await log.retention.startAt(start);
   return { kept };
 }
 
@@ -108,30 +108,33 @@ test("removed records give their space back, and everything else stays", async (
   const log = await openOn(disk, OPTIONS);
   const { kept } = await fill(log);
   const before = await entriesOf(log);
-  const { sizeBytes } = log;
+  const { sizeBytes } = log.entries;
   const topics = log.topics.encode();
-  await log.reclaim();
-  assert.ok(log.sizeBytes < 0.15 * sizeBytes, `${log.sizeBytes} of ${sizeBytes} bytes`);
+  await log.retention.reclaim.run();
+  assert.ok(
+    log.entries.sizeBytes < 0.15 * sizeBytes,
+    `${log.entries.sizeBytes} of ${sizeBytes} bytes`,
+  );
   const check = async (found: Log): Promise<void> => {
     assert.deepEqual(await valuesOf(found, "kept"), kept);
     assert.deepEqual((await valuesOf(found, "expiring")).length, 2);
-    const [last] = await found.readBatches(found.lowestOffset, {
+    const [last] = await found.records.readBatches(found.records.lowestOffset, {
       maxBytes: 1,
-      limitOffset: found.syncedOffset,
+      limitOffset: found.entries.syncedOffset,
     });
     assert.equal(decodeBatch(last as Uint8Array).length, 1);
     assert.deepEqual((await entriesOf(found)).map(headerOf), before.map(headerOf));
     assert.deepEqual(found.topics.encode(), topics);
-    assert.equal((await found.verify()).size, 0);
+    assert.equal((await found.repairs.verify()).size, 0);
   };
   await check(log);
   await log.close();
   const again = await openOn(disk, OPTIONS);
-  assert.equal(again.recovery.clean, true);
+  assert.equal(again.repairs.recovery.clean, true);
   await check(again);
   const killed = await openOn(disk.kill(), OPTIONS);
   await check(killed);
-  assert.equal(killed.sizeBytes, again.sizeBytes);
+  assert.equal(killed.entries.sizeBytes, again.entries.sizeBytes);
 });
 
 test("a follower computes the same state from entries without removed records", async () => {
@@ -139,12 +142,12 @@ test("a follower computes the same state from entries without removed records", 
   await prepare(disk);
   const log = await openOn(disk, OPTIONS);
   const { kept } = await fill(log);
-  await log.reclaim();
+  await log.retention.reclaim.run();
   const other = new FaultDisk({ random: seededRandom(3) });
   await prepare(other);
   const follower = await openOn(other, { ...OPTIONS, segmentBytesMax: 9_000 });
   for (const entry of await entriesOf(log)) {
-    assert.equal(follower.conflictWith(entry), undefined);
+    assert.equal(follower.entries.conflictWith(entry), undefined);
     follower.append(entry);
     await follower.sync();
   }
@@ -152,17 +155,23 @@ test("a follower computes the same state from entries without removed records", 
   // It has not learned yet that the records are removed.
   const partition = follower.topics.named("expiring")?.partitions[0] as Partition;
   const limitOffset = partition.nextOffset;
-  await assert.rejects(follower.partition(partition).readBatches(0, { maxBytes: 1, limitOffset }), {
-    code: "UNKNOWN_LOG",
-  });
-  await assert.rejects(follower.readBatches(0, { maxBytes: 1, limitOffset: 3 }), {
+  await assert.rejects(
+    follower.records.partition(partition).readBatches(0, { maxBytes: 1, limitOffset }),
+    {
+      code: "UNKNOWN_LOG",
+    },
+  );
+  await assert.rejects(follower.records.readBatches(0, { maxBytes: 1, limitOffset: 3 }), {
     code: "OFFSET_OUT_OF_RANGE",
   });
   follower.setCommitIndex(follower.lastIndex);
-  await follower.startAt(follower.control.logStart);
-  await follower.reclaim();
+  await follower.retention.startAt(follower.control.logStart);
+  await follower.retention.reclaim.run();
   assert.deepEqual(await valuesOf(follower, "kept"), kept);
-  assert.ok(follower.sizeBytes < 1.5 * log.sizeBytes, `${follower.sizeBytes}, ${log.sizeBytes}`);
+  assert.ok(
+    follower.entries.sizeBytes < 1.5 * log.entries.sizeBytes,
+    `${follower.entries.sizeBytes}, ${log.entries.sizeBytes}`,
+  );
 });
 
 /** Begins to reclaim an erased record, and stops when the search opens the state of a segment. */
@@ -171,7 +180,7 @@ async function searching(seed: number) {
   await prepare(disk);
   const log = await openOn(disk, OPTIONS);
   const people = create(log, "people");
-  while (log.segmentCount < 4) {
+  while (log.entries.segmentCount < 4) {
     produce(log, [people], pad("secret"));
     await commit(log);
   }
@@ -180,7 +189,7 @@ async function searching(seed: number) {
   put(log, ENTRY_TYPE.topic, encodeTopicChange({ kind: "delete", topicId: people.topicId }));
   await commit(log);
   const hold = disk.hold({ kind: "open", path: ".side" });
-  const reclaimed = log.reclaim();
+  const reclaimed = log.retention.reclaim.run();
   const { path } = await hold.arrived;
   disk.onCall = (call) => {
     if (call.kind === "unlink" && call.path === path) setImmediate(() => hold.release());
@@ -192,10 +201,10 @@ test("retention can delete a segment during the search for erased records", asyn
   const { log, reclaimed } = await searching(6);
   const trim = async (): Promise<void> => {
     const start = { ...log.control.logStart, index: log.lastIndex };
-    while ((await log.startAt(start)) > 0);
+    while ((await log.retention.startAt(start)) > 0);
   };
   await Promise.all([reclaimed, trim()]);
-  assert.equal(log.reclaimStatus.pendingErasures, 0);
+  assert.equal(log.retention.reclaimStatus.pendingErasures, 0);
 });
 
 test("a log can be replaced during the search for erased records", async () => {
@@ -205,10 +214,10 @@ test("a log can be replaced during the search for erased records", async () => {
     encode: () => new Uint8Array(0),
     restore: () => undefined,
   };
-  const marker = await log.committedEntries.stateAt(log.lastIndex + 1, state);
+  const marker = await log.entries.committed.stateAt(log.lastIndex + 1, state);
   // The old files are deleted then, and the log still lists them.
   const hold = disk.hold({ kind: "open", path: `0${marker.firstIndex}.log` });
-  const reset = log.reset(marker);
+  const reset = log.truncation.reset(marker);
   await assert.rejects(reclaimed, { code: "UNAVAILABLE" });
   hold.release();
   await reset;
@@ -232,7 +241,7 @@ test("records stay if the entry that created their topic is damaged", async () =
   await prepare(disk);
   const log = await openOn(disk, OPTIONS);
   create(log, "early");
-  while (log.segmentCount < 2) {
+  while (log.entries.segmentCount < 2) {
     appendBatch(log, [pad("x")]);
     await log.sync();
   }
@@ -247,13 +256,13 @@ test("records stay if the entry that created their topic is damaged", async () =
   // The commit index on the disk is in the damaged segment, or before it.
   const again = await openOn(left, OPTIONS);
   await again.startAsOf(Math.min(again.commitIndex, again.lastIndex));
-  const segments = again.segmentCount;
-  while (again.segmentCount < segments + 1) {
+  const segments = again.entries.segmentCount;
+  while (again.entries.segmentCount < segments + 1) {
     appendBatch(again, [pad("y")]);
     await again.sync();
   }
   again.setCommitIndex(again.lastIndex);
-  await again.reclaim();
+  await again.retention.reclaim.run();
   const text = left.medium
     .names(DIRECTORY)
     .filter((name) => name.endsWith(".log"))
@@ -273,7 +282,7 @@ test("damage in a log without topics does not change the format of its state", a
   const left = disk.kill();
   await damage(left, "value 5");
   const again = await openOn(left, OPTIONS);
-  assert.equal(again.recovery.damage.length, 1);
+  assert.equal(again.repairs.recovery.damage.length, 1);
   await again.close();
   const sides = left.medium.names(DIRECTORY).filter((name) => name.endsWith(".side"));
   const side = decodeSide(left.medium.bytes(`${DIRECTORY}/${sides.toSorted().at(-1)}`));

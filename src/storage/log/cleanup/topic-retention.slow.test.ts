@@ -23,7 +23,7 @@ test("a removal finds its size in a few side files, and passes over a damaged on
     if (path.endsWith(".side")) paths.add(path);
   };
   const bytesBefore = async (offset: number): Promise<number> =>
-    (await log.removalBefore(prices.partition, offset)).removedBytes;
+    (await log.retention.topics.removalBefore(prices.partition, offset)).removedBytes;
   for (const [offset, bytes] of sizes.entries()) {
     paths.clear();
     assert.equal(await bytesBefore(offset), bytes);

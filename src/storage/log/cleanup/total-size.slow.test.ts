@@ -22,16 +22,17 @@ async function open(disk?: FaultDisk): Promise<Log & { readonly disk: FaultDisk 
   if (disk === undefined) await prepare(used);
   const log = await openOn(used, { segmentBytesMax: SEGMENT_BYTES, clock: new ManualClock() });
   log.setCommitIndex(log.lastIndex);
-  log.startReclaiming();
+  log.retention.reclaim.start();
   return Object.assign(log, { disk: used });
 }
 
 /** The smallest limit that causes no cut. */
 async function countedBytes(log: Log): Promise<number> {
-  let [low, high] = [0, log.sizeBytes];
+  let [low, high] = [0, log.entries.sizeBytes];
   while (high - low > 100) {
     const bytesMax = (low + high) >>> 1;
-    if ((await log.planTotalCut({ bytesMax, cutIndex: 0 })) === undefined) high = bytesMax;
+    if ((await log.retention.planTotalCut({ bytesMax, cutIndex: 0 })) === undefined)
+      high = bytesMax;
     else low = bytesMax;
   }
   return high;
@@ -70,7 +71,7 @@ const REMOVALS: Record<string, (log: Log) => Promise<number>> = {
   "a truncated topic": async (log) => {
     const liveBytes = await mixed(log, "busy", 1_500);
     const busy = partitionOf(log, "busy");
-    const removal = await log.removalBefore(busy, busy.nextOffset - 1);
+    const removal = await log.retention.topics.removalBefore(busy, busy.nextOffset - 1);
     await putter(log)(ENTRY_TYPE.removal, encodeRemovals([removal]));
     return liveBytes + 1_600;
   },
@@ -78,7 +79,7 @@ const REMOVALS: Record<string, (log: Log) => Promise<number>> = {
     const liveBytes = await mixed(log, "default", 1_500);
     const logStart = { ...log.control.logStart, offset: log.nextOffset };
     await putter(log)(ENTRY_TYPE.logStart, encodeLogStart(logStart));
-    await log.startAt(logStart);
+    await log.retention.startAt(logStart);
     return liveBytes;
   },
   "compacted originals, and replaced, cancelled and unfinished copies": async (log) => {
@@ -104,7 +105,7 @@ for (const [kind, remove] of Object.entries(REMOVALS)) {
       const ratio = (await countedBytes(each)) / liveBytes;
       assert.ok(ratio > 0.9 && ratio < 1.15, `${when}, it counts ${ratio} times the live bytes`);
     };
-    assert.ok(log.sizeBytes > 4 * liveBytes);
+    assert.ok(log.entries.sizeBytes > 4 * liveBytes);
     await check(log, "before a rewrite");
 
     const source = await MemoryArchive.of(log);
@@ -113,7 +114,7 @@ for (const [kind, remove] of Object.entries(REMOVALS)) {
     for (let from = 1; from < end; from += 25)
       packs.push(await source.pack(log, from, Math.min(end, from + 25)));
     await using joined = await open();
-    await joined.resetCold(packs, await log.committedEntries.stateAt(end, noSideState));
+    await joined.truncation.resetCold(packs, await log.entries.committed.stateAt(end, noSideState));
     await check(joined, "after a join");
 
     log.tiering.start({ source, localBytes: 1 });
@@ -139,8 +140,11 @@ test("whatever stays on the disk counts: few removed records, and the rest of re
   await mixed(tiny, "busy", 0);
   await deleteBusy(tiny);
   for (const log of [sparse, tiny]) {
-    await log.reclaim();
-    const uncounted = log.sizeBytes - (await countedBytes(log));
-    assert.ok(uncounted <= SEGMENT_BYTES, `${uncounted} of ${log.sizeBytes} bytes do not count`);
+    await log.retention.reclaim.run();
+    const uncounted = log.entries.sizeBytes - (await countedBytes(log));
+    assert.ok(
+      uncounted <= SEGMENT_BYTES,
+      `${uncounted} of ${log.entries.sizeBytes} bytes do not count`,
+    );
   }
 });

@@ -52,7 +52,7 @@ async function open(
 ): Promise<Log> {
   const log = await openOn(disk, { segmentBytesMax: 12_000, ...options });
   log.setCommitIndex(log.lastIndex);
-  log.startReclaiming();
+  log.retention.reclaim.start();
   if (source !== undefined) log.tiering.start({ source, localBytes });
   return log;
 }
@@ -114,7 +114,7 @@ async function crashesIn(disk: FaultDisk, work: () => Promise<unknown>): Promise
 
 /** Removes all records before an entry, and begins the log and the archive there. */
 async function removeBefore(log: Log, source: MemoryArchive, index: number): Promise<void> {
-  source.first = await log.committedEntries.stateAt(index, noSideState);
+  source.first = await log.entries.committed.stateAt(index, noSideState);
   const parts = source.entries.slice(0, index - 1).flatMap(partsIn);
   const removals = parts.map((part) => ({
     ...part,
@@ -149,7 +149,11 @@ test("with relaxed fsync, segments are evicted while the appender closes a file"
 test("cold segments give the same records, entries, terms and offsets by time", async () => {
   const { disk, log, source, content } = await archived();
   const answersOf = async (each: Log): Promise<unknown[]> => {
-    const answers: unknown[] = [await each.termRuns(), each.sizeBytes > 80_000, each.firstIndex];
+    const answers: unknown[] = [
+      await each.entries.termRuns(),
+      each.entries.sizeBytes > 80_000,
+      each.entries.firstIndex,
+    ];
     for (const topic of TOPICS) {
       for (let timeMs = 0; timeMs <= each.lastIndex + 1; timeMs += 9)
         answers.push(await withFetches(() => recordsOf(each, topic).offsetAtTime(timeMs)));
@@ -161,7 +165,7 @@ test("cold segments give the same records, entries, terms and offsets by time", 
   assert.deepEqual(await contentOf(log), content);
   await log.close();
   await using again = await open(disk, source);
-  assert.equal(again.tiering.status.coldSegments, again.segmentCount - 2);
+  assert.equal(again.tiering.status.coldSegments, again.entries.segmentCount - 2);
   assert.deepEqual(await answersOf(again), answers);
   assert.deepEqual(await contentOf(again), content);
   assert.deepEqual(await entriesOf(again), source.entries);
@@ -183,7 +187,7 @@ test("other work runs between reads of fetched entries", async () => {
   await contentOf(log);
   let turns = 0;
   setImmediate(() => (turns += 1));
-  await log.readBatches(0, { maxBytes: 1, limitOffset: 1 });
+  await log.records.readBatches(0, { maxBytes: 1, limitOffset: 1 });
   assert.equal(turns, 1);
 });
 
@@ -193,7 +197,7 @@ test("a log evicts only what the archive covers, and only above its limit", asyn
   await settle(log);
   assert.deepEqual([log.tiering.status.coldSegments, source.isOnlyCopy], [0, false]);
   source.coveredEnd = Infinity;
-  log.tiering.start({ source, localBytes: log.sizeBytes - 1 });
+  log.tiering.start({ source, localBytes: log.entries.sizeBytes - 1 });
   await settle(log);
   assert.deepEqual([log.tiering.status.coldSegments, source.isOnlyCopy], [1, true]);
 });
@@ -214,7 +218,7 @@ test("a start makes as many disk calls with a long cold history as with a short 
     const { disk, log } = await evicted(rounds);
     await log.close();
     const before = disk.callCount;
-    await (await open(disk)).termRuns();
+    await (await open(disk)).entries.termRuns();
     calls.push(disk.callCount - before);
   }
   assert.ok((calls[1] as number) <= (calls[0] as number) + 8, String(calls));
@@ -254,7 +258,7 @@ test("a lost pack costs exactly its offsets, until it is back", async () => {
   source.lost = { from: 27, to: 55 };
   assert.deepEqual(await contentOf(log), withLost(content, source, 27, 55));
   assert.ok(log.tiering.status.lostSegments >= 2);
-  assert.deepEqual(log.damage, []);
+  assert.deepEqual(log.repairs.damage, []);
   source.lost = { from: 0, to: 0 };
   clock.advance(limits.lostRetryMs);
   await until(() => log.tiering.status.lostSegments === 0);
@@ -379,7 +383,7 @@ test("no record counts as lost if the other replicas lack only what retention ha
   const { log, clock, source } = await evicted();
   const { first } = source;
   await removeBefore(log, source, 10);
-  await log.startAt(log.control.logStart);
+  await log.retention.startAt(log.control.logStart);
   const content = await contentOf(log);
   clock.advance(limits.fetchedIdleMs);
   Object.assign(source, { first, lost: { from: 1, to: 16 }, knowsLoss: true, coveredEnd: 0 });
@@ -427,7 +431,7 @@ test("a copy from other replicas has no erased content, and leaves room for appe
   const { topicId, highWatermark: to } = recordsOf(log, "busy");
   put(log, ENTRY_TYPE.removal, encodeRemovals([], [{ topicId, partition: 0, from: 1, to }]));
   await commit(log);
-  await log.reclaim();
+  await log.retention.reclaim.run();
   Object.assign(source, { lost: { from: 1, to: 20 }, knowsLoss: true, coveredEnd: 0 });
   peersOf(log, source);
   disk.capacityBytes = 2 ** 30;
@@ -460,14 +464,14 @@ test("cleanup downloads nothing and finds no damage, and erased content is in no
   );
   put(log, ENTRY_TYPE.removal, encodeRemovals([], erasures));
   await commit(log);
-  await log.reclaim();
-  assert.equal(log.reclaimStatus.pendingErasures, 4, "the archive was not asked yet");
+  await log.retention.reclaim.run();
+  assert.equal(log.retention.reclaimStatus.pendingErasures, 4, "the archive was not asked yet");
   await log.tiering.step();
-  assert.equal(log.reclaimStatus.pendingErasures, 1, "the .kept files have content");
+  assert.equal(log.retention.reclaimStatus.pendingErasures, 1, "the .kept files have content");
   await settle(log);
-  assert.equal(log.reclaimStatus.pendingErasures, 0);
-  assert.equal((await log.verify()).size, 0);
-  await assert.rejects(log.readBatches(0, { maxBytes: 100, limitOffset: 1 }), ColdRead);
+  assert.equal(log.retention.reclaimStatus.pendingErasures, 0);
+  assert.equal((await log.repairs.verify()).size, 0);
+  await assert.rejects(log.records.readBatches(0, { maxBytes: 100, limitOffset: 1 }), ColdRead);
   assert.equal(log.tiering.status.fetches, 0);
   const isClean = (): boolean => TOPICS.every((topic) => !hasText(disk, `<${topic} 3`));
   assert.ok(isClean());
@@ -494,13 +498,13 @@ test("a rare topic downloads a small part, and a replay each entry once, in larg
 
 test("damage to the list, an index or a .kept file loses nothing", async () => {
   const { disk, log, source, content } = await evicted();
-  const terms = await log.termRuns();
+  const terms = await log.entries.termRuns();
   await log.close();
   for (const end of [".list", ".index", ".time", ".parts", ".kept"]) {
     const damaged = disk.clone();
     for (const path of filesOf(damaged, end).slice(0, 2)) damaged.medium.flipBit(path, 70);
     await using again = await open(damaged, source);
-    assert.deepEqual(await again.termRuns(), terms);
+    assert.deepEqual(await again.entries.termRuns(), terms);
     for (let attempt = 0; attempt < 2; attempt++) {
       await contentOf(again).catch((error: unknown) =>
         assert.match(String(error), /being fetched/),
@@ -528,14 +532,14 @@ test("after a crash at each step of an eviction, the segment is whole or cold", 
 test("fetching back survives a crash at each step, also if the archive begins inside the first segment", async () => {
   const { disk, log, source } = await evicted(20);
   await removeBefore(log, source, 12);
-  await log.startAt(log.control.logStart);
+  await log.retention.startAt(log.control.logStart);
   const content = await contentOf(log);
   log.tiering.start({ source, localBytes: 0 });
   for (const crashed of await crashesIn(disk, () => settle(log))) {
     source.isOnlyCopy = true;
     await using again = await open(crashed, source, 0);
     await settle(again);
-    assert.deepEqual([again.firstIndex, source.isOnlyCopy], [12, false]);
+    assert.deepEqual([again.entries.firstIndex, source.isOnlyCopy], [12, false]);
     assert.deepEqual(
       [".list", ".kept", ".tmp"].flatMap((end) => filesOf(crashed, end)),
       [],
@@ -561,24 +565,24 @@ test("retention deletes cold segments safely, and a follower then gets entries f
   const { disk, log, clock, source } = await evicted();
   await removeBefore(log, source, 40);
   const crashes = await crashesIn(disk, async () => {
-    while ((await log.startAt(log.control.logStart)) > 0);
+    while ((await log.retention.startAt(log.control.logStart)) > 0);
   });
   const content = await contentOf(log);
   for (const crashed of crashes)
     assert.deepEqual(await contentOf(await open(crashed, source)), content);
-  assert.ok(log.firstIndex > 1 && log.firstIndex < 40);
+  assert.ok(log.entries.firstIndex > 1 && log.entries.firstIndex < 40);
   clock.advance(limits.fetchedIdleMs);
   assert.equal((await entriesOf(log))[0]?.index, 40);
-  assert.equal((await log.prefixMarker())?.firstIndex, 40);
+  assert.equal((await log.entries.prefixMarker())?.firstIndex, 40);
 });
 
 test("a marker replaces cold segments, also after a crash", async () => {
   const { disk, log, source, content } = await evicted(16);
   const marker = { ...source.first, firstIndex: 500 };
-  for (const crashed of await crashesIn(disk, () => log.reset(marker))) {
+  for (const crashed of await crashesIn(disk, () => log.truncation.reset(marker))) {
     await using again = await open(crashed, source);
-    if (again.firstIndex === 1) assert.deepEqual(await contentOf(again), content);
-    else assert.deepEqual([again.firstIndex, filesOf(crashed).length], [500, 3]);
+    if (again.entries.firstIndex === 1) assert.deepEqual(await contentOf(again), content);
+    else assert.deepEqual([again.entries.firstIndex, filesOf(crashed).length], [500, 3]);
   }
 });
 
@@ -586,15 +590,15 @@ test("a new log takes packs as cold segments, all or none, and then keeps its in
   const { log, source, content } = await archived(22);
   const end = log.lastIndex + 1;
   const packs = [await source.pack(log, 1, 30), await source.pack(log, 30, end)];
-  const marker = await log.committedEntries.stateAt(end, noSideState);
+  const marker = await log.entries.committed.stateAt(end, noSideState);
   const disk = await newDisk();
   const joined = await open(disk, source);
-  for (const crashed of await crashesIn(disk, () => joined.resetCold(packs, marker))) {
+  for (const crashed of await crashesIn(disk, () => joined.truncation.resetCold(packs, marker))) {
     await using again = await open(crashed, source);
-    if (again.lastIndex === 0) await again.resetCold(packs, marker);
+    if (again.lastIndex === 0) await again.truncation.resetCold(packs, marker);
     assert.deepEqual(await contentOf(again), content);
-    assert.deepEqual(await again.termRuns(), await log.termRuns());
-    assert.equal(await again.lastConfiguration(0, again.lastIndex), undefined);
+    assert.deepEqual(await again.entries.termRuns(), await log.entries.termRuns());
+    assert.equal(await again.entries.lastConfiguration(0, again.lastIndex), undefined);
   }
   await settle(joined);
   await joined.close();
@@ -609,13 +613,16 @@ for (const [error, code] of [
     const { log, source } = await archived(8);
     const end = log.lastIndex + 1;
     const packs = [await source.pack(log, 1, 10), await source.pack(log, 10, end)];
-    const marker = await log.committedEntries.stateAt(end, noSideState);
+    const marker = await log.entries.committed.stateAt(end, noSideState);
     // Four files for each pack, and the list.
     for (let nth = 1; nth <= 9; nth++) {
       const disk = await newDisk();
       const joined = await open(disk);
       disk.inject({ kind: "write", nth }, { error });
-      await assert.rejects(joined.resetCold(packs, marker), { name: "ProglogError", code });
+      await assert.rejects(joined.truncation.resetCold(packs, marker), {
+        name: "ProglogError",
+        code,
+      });
       assert.equal((await open(disk.kill())).lastIndex, 0);
     }
   });
@@ -624,10 +631,10 @@ for (const [error, code] of [
 test("a new log that is behind the archive keeps its internal topics as soon as it has caught up", async () => {
   const { log, source, content } = await archived(22);
   const end = (source.needs = log.lastIndex + 1);
-  const marker = await log.committedEntries.stateAt(end, noSideState);
+  const marker = await log.entries.committed.stateAt(end, noSideState);
   const disk = await newDisk();
   const joined = await open(disk, source, 1, { clock: new ManualClock() });
-  await joined.resetCold([await source.pack(log, 1, end)], marker);
+  await joined.truncation.resetCold([await source.pack(log, 1, end)], marker);
   await assert.rejects(settle(joined), { code: "UNAVAILABLE" });
   assert.equal(await joined.tiering.step(), false);
   put(joined, ENTRY_TYPE.noop, new Uint8Array());
@@ -648,17 +655,20 @@ test("a new log starts without the state before a lost first pack, and fetches t
     next: pack.side,
     sizeBytes: 1,
   };
-  await log.startAt(log.control.logStart);
+  await log.retention.startAt(log.control.logStart);
   const content = await contentOf(log);
   const disk = await newDisk();
   const joined = await open(disk);
-  await joined.resetCold([lost, pack], await log.committedEntries.stateAt(end, noSideState));
-  for (const entry of await log.readEntries(end, { maxBytes: 5_000 })) joined.append(entry);
+  await joined.truncation.resetCold(
+    [lost, pack],
+    await log.entries.committed.stateAt(end, noSideState),
+  );
+  for (const entry of await log.entries.read(end, { maxBytes: 5_000 })) joined.append(entry);
   await commit(joined);
   await joined.close();
   source.lost = { from: 40, to: 59 };
   const without = await open(disk, source);
-  assert.equal(await without.prefixMarker(), undefined);
+  assert.equal(await without.entries.prefixMarker(), undefined);
   const texts = source.entries
     .slice(39, 59)
     .map(({ payload }) => Buffer.from(payload))
@@ -683,13 +693,13 @@ test("a transaction whose marker is in a lost pack counts as lost in the archive
   rig.end("writer", "commit");
   await rig.commit();
   const source = await MemoryArchive.of(log);
-  const stateAt = (index: number) => log.committedEntries.stateAt(index, noSideState);
+  const stateAt = (index: number) => log.entries.committed.stateAt(index, noSideState);
   const [side, next] = [await stateAt(from), await stateAt(log.lastIndex + 1)];
   const lost = { start: cursorOfMarker(side), side, next, sizeBytes: 1 };
   source.lost = { from, to: log.lastIndex };
   const disk = await newDisk();
   const joined = await open(disk);
-  await joined.resetCold([await source.pack(log, 1, from), lost], next);
+  await joined.truncation.resetCold([await source.pack(log, 1, from), lost], next);
   await joined.close();
   const records = recordsOf(await open(disk, source), "a");
   await assert.rejects(

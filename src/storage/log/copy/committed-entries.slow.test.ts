@@ -10,11 +10,12 @@ import type { Log } from "../log.ts";
 import { segmentPath } from "../segment/segment-files.ts";
 import { encodeFrames, FrameReader } from "./frames.ts";
 
-async function entriesOf({ committedEntries, firstIndex }: Log): Promise<Entry[]> {
+async function entriesOf(log: Log): Promise<Entry[]> {
+  const { committed, firstIndex } = log.entries;
   const entries: Entry[] = [];
-  const { lastIndex } = committedEntries;
+  const { lastIndex } = committed;
   while (firstIndex + entries.length <= lastIndex)
-    entries.push(...(await committedEntries.read(firstIndex + entries.length, lastIndex)));
+    entries.push(...(await committed.read(firstIndex + entries.length, lastIndex)));
   return entries;
 }
 
@@ -33,11 +34,11 @@ describe("the committed entries of a log", () => {
     const small = await (await Server.open({ segmentBytesMax: 1 })).follow(program);
     const large = await (await Server.open()).follow(program);
     // A damaged state is computed from the one before it.
-    const [end = 0] = large.log.committedEntries.segmentEnds(1);
+    const [end = 0] = large.log.entries.committed.segmentEnds(1);
     large.disk.medium.flipBit(segmentPath(DIRECTORY, end + 1, "side"), 150 * 8);
     for (let index = 1; index <= program.lastIndex; index++) {
       const [stored, replayed] = await Promise.all(
-        [small, large].map(({ log }) => log.committedEntries.stateAt(index, new ProducerTable())),
+        [small, large].map(({ log }) => log.entries.committed.stateAt(index, new ProducerTable())),
       );
       assert.deepEqual(
         { ...replayed, topicBytes: replayed?.topicBytes ?? 0 },
@@ -54,7 +55,7 @@ describe("the committed entries of a log", () => {
     program.moveLogStart();
     const server = await (await Server.open()).follow(program);
     const { log, disk } = server;
-    log.committedEntries.hold(0);
+    log.entries.committed.hold(0);
     await server.clean();
     assert.equal((await valuesIn(await entriesOf(log))).length, 199);
     const first = Buffer.from(disk.medium.bytes(segmentPath(DIRECTORY, 1, "log")));
@@ -63,10 +64,13 @@ describe("the committed entries of a log", () => {
       [true, false],
     );
 
-    log.committedEntries.hold(100);
+    log.entries.committed.hold(100);
     await server.clean();
-    assert.ok(log.firstIndex > 80 && log.firstIndex <= 100, `begins at ${log.firstIndex}`);
-    await assert.rejects(log.committedEntries.read(3, 4), { code: "OFFSET_OUT_OF_RANGE" });
+    assert.ok(
+      log.entries.firstIndex > 80 && log.entries.firstIndex <= 100,
+      `begins at ${log.entries.firstIndex}`,
+    );
+    await assert.rejects(log.entries.committed.read(3, 4), { code: "OFFSET_OUT_OF_RANGE" });
   });
 
   test("a hold keeps segments from being rewritten, until it moves", async () => {
@@ -75,10 +79,10 @@ describe("the committed entries of a log", () => {
       await server.clean();
       return (await valuesIn(await entriesOf(server.log))).length;
     };
-    server.log.committedEntries.hold(103);
+    server.log.entries.committed.hold(103);
     const held = await count();
     assert.ok(held >= 100 && held < 120, `${held} records`);
-    server.log.committedEntries.hold(Infinity);
+    server.log.entries.committed.hold(Infinity);
     assert.ok((await count()) < 30);
   });
 
@@ -89,11 +93,11 @@ describe("the committed entries of a log", () => {
     const observer = { ...silentObserver, log: (_: string, event: string) => events.push(event) };
     const full = await (await Server.open()).follow(program);
     await full.log.close();
-    full.disk.capacityBytes = full.disk.usedBytes + full.log.sizeBytes / 2;
+    full.disk.capacityBytes = full.disk.usedBytes + full.log.entries.sizeBytes / 2;
     const server = await Server.open({ observer }, full.disk);
-    server.log.committedEntries.hold(0);
-    await server.log.startAt(server.log.control.logStart);
-    assert.ok(server.log.firstIndex > 1);
+    server.log.entries.committed.hold(0);
+    await server.log.retention.startAt(server.log.control.logStart);
+    assert.ok(server.log.entries.firstIndex > 1);
     assert.ok(events.includes("log.hold-ended"), events.join());
   });
 
@@ -103,12 +107,12 @@ describe("the committed entries of a log", () => {
     program.removeAll();
     const server = await (await Server.open({ segmentBytesMax: 600_000 })).follow(program);
     await server.clean();
-    assert.ok(server.log.reclaimStatus.reclaimedBytes > 500_000);
+    assert.ok(server.log.retention.reclaimStatus.reclaimedBytes > 500_000);
     for (let index = 1; index <= 2_500; index += 49) {
-      const [entry] = await server.log.committedEntries.read(index, index);
+      const [entry] = await server.log.entries.committed.read(index, index);
       assert.equal(entry?.appendedAt, program.timeOf(index));
     }
-    assert.deepEqual(server.log.damage, []);
+    assert.deepEqual(server.log.repairs.damage, []);
   });
 });
 

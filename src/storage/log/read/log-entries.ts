@@ -5,6 +5,7 @@ import type { CommittedEntries } from "../copy/committed-entries.ts";
 import { markerOf, type PrefixMarker } from "../format/side-file.ts";
 import type { TermRun } from "../segment/indexes.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
+import type { TopicTable } from "../topics/topic-table.ts";
 import { type ReadEntriesOptions, type Reader, readTwice } from "./reader.ts";
 import type { VisibleStart } from "./visible-start.ts";
 
@@ -15,7 +16,8 @@ export interface ConfigurationAt {
 
 export interface LogEntriesDeps {
   readonly segments: SegmentList;
-  readonly appender: Pick<Appender, "syncedIndex" | "written">;
+  readonly appender: Pick<Appender, "isTruncating" | "syncedIndex" | "written">;
+  readonly appendedTopics: TopicTable;
   readonly start: VisibleStart;
   /** Also reads cold segments. */
   readonly reader: Reader;
@@ -28,6 +30,7 @@ export class LogEntries {
   readonly committed: CommittedEntries;
   readonly #segments: SegmentList;
   readonly #appender: LogEntriesDeps["appender"];
+  readonly #appendedTopics: TopicTable;
   readonly #start: VisibleStart;
   readonly #reader: Reader;
 
@@ -35,6 +38,7 @@ export class LogEntries {
     this.committed = deps.committed;
     this.#segments = deps.segments;
     this.#appender = deps.appender;
+    this.#appendedTopics = deps.appendedTopics;
     this.#start = deps.start;
     this.#reader = deps.reader;
   }
@@ -56,6 +60,15 @@ export class LogEntries {
   }
   get segmentCount(): number {
     return this.#segments.all.length;
+  }
+
+  /**
+   * Why an entry from another replica does not continue the partitions of topics here; undefined if
+   * it does. `default` is checked by the entry's own offset.
+   */
+  conflictWith(entry: Entry): string | undefined {
+    // After a full disk, the topics are incomplete for a moment, and `append` rejects every entry.
+    return this.#appender.isTruncating ? undefined : this.#appendedTopics.conflictWith(entry);
   }
 
   /** Written entries from `fromIndex`. Waits for those of cold segments. */

@@ -37,8 +37,8 @@ test("every read is right with an index of 0.2.0 that names an entry inside a ru
   }
 
   const reads = [
-    async () => (await server.log.readEntries(150, { maxBytes: 1 }))[0]?.index === 150,
-    async () => (await server.log.offsetAtTime(program.timeOf(207))) === 205,
+    async () => (await server.log.entries.read(150, { maxBytes: 1 }))[0]?.index === 150,
+    async () => (await server.log.records.offsetAtTime(program.timeOf(207))) === 205,
     async () => {
       await server.log.startAsOf(program.lastIndex);
       await program.check(server.log, server.producers, program.lastIndex);
@@ -49,7 +49,7 @@ test("every read is right with an index of 0.2.0 that names an entry inside a ru
     // The first read of a process meets the row.
     server = await server.reopen();
     assert.ok(await read(), String(read));
-    assert.deepEqual(server.log.damage, []);
+    assert.deepEqual(server.log.repairs.damage, []);
   }
   await server.log.close();
 });
@@ -71,7 +71,7 @@ test("a search by the time of the append does not skip damaged records that may 
     disk.medium.flipBit(path, 8 * Buffer.from(disk.medium.bytes(path)).indexOf(text));
   log = await openOn(disk, ONE_SEGMENT);
   const found = [];
-  for (const timeMs of [10, 20, 30, 40, 50]) found.push(await log.offsetAtTime(timeMs));
+  for (const timeMs of [10, 20, 30, 40, 50]) found.push(await log.records.offsetAtTime(timeMs));
   assert.deepEqual(found, [1, 2, 2, 4, 5]);
   assert.equal((await readEach(log))[2], undefined);
   await log.close();

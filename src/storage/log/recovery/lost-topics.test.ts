@@ -46,7 +46,7 @@ async function filled(
     await log.sync();
     log.setCommitIndex(Math.min(log.lastIndex, commitIndexMax));
   }
-  const entries = await log.readEntries(1, { maxBytes: 1e6, toIndex: log.lastIndex });
+  const entries = await log.entries.read(1, { maxBytes: 1e6, toIndex: log.lastIndex });
   return { disk, log, entries, topics: log.topics.encode() };
 }
 
@@ -73,8 +73,8 @@ function damageRecord(disk: FaultDisk): FaultDisk {
 }
 
 async function assertRepairable(log: Log, { entries, topics }: Filled): Promise<void> {
-  assert.equal(log.tailDamage.length, 1);
-  await log.repair((from, to) => Promise.resolve(entries.slice(from - 1, to)), log.lastIndex);
+  assert.equal(log.repairs.tailDamage.length, 1);
+  await log.repairs.run((from, to) => Promise.resolve(entries.slice(from - 1, to)), log.lastIndex);
   assert.deepEqual(log.topics.encode(), topics);
 }
 
@@ -82,10 +82,10 @@ test("an erasure does not end a damaged segment before its repair", async () => 
   const before = await filled(3);
   const log = await openOn(damageRecord(before.disk.kill()), LARGE);
   log.setCommitIndex(log.lastIndex);
-  await log.reclaim();
+  await log.retention.reclaim.run();
   await assertRepairable(log, before);
-  await log.reclaim();
-  assert.equal(log.reclaimStatus.pendingErasures, 0);
+  await log.retention.reclaim.run();
+  assert.equal(log.retention.reclaimStatus.pendingErasures, 0);
 });
 
 for (const [role, voterCount] of [
@@ -113,10 +113,10 @@ test("erasures in other segments do not wait for the repair", async () => {
   const path = newest(next, ".log");
   next.medium.flipBit(path, Buffer.from(next.medium.bytes(path)).indexOf("lost") * 8);
   const again = await openOn(next, LARGE);
-  assert.equal(again.tailDamage.length, 1);
-  await again.reclaim();
+  assert.equal(again.repairs.tailDamage.length, 1);
+  await again.retention.reclaim.run();
   assert.equal(Buffer.from(next.medium.bytes(FIRST)).includes("order 0"), false);
-  assert.equal(again.reclaimStatus.pendingErasures, 1);
+  assert.equal(again.retention.reclaimStatus.pendingErasures, 1);
 });
 
 test("a truncation that finds damage stops the log, and the next start can repair it", async () => {
@@ -125,7 +125,7 @@ test("a truncation that finds damage stops the log, and the next start can repai
   appendToTopic(log);
   await log.sync();
   damageRecord(disk);
-  await assert.rejects(log.truncateBack(log.lastIndex), {
+  await assert.rejects(log.truncation.removeFrom(log.lastIndex), {
     code: "STORAGE_FAILED",
     message: /1\.log is damaged/,
   });
@@ -140,7 +140,9 @@ test("a truncation into an earlier segment with damage stops a log that is damag
   next.medium.flipBit(path, Buffer.from(next.medium.bytes(path)).indexOf("order 10") * 8);
   const log = await openOn(next, LARGE);
   assert.equal(log.topics.isIncomplete, true);
-  await assert.rejects(log.truncateBack(log.commitIndex + 1), { message: /1\.log is damaged/ });
+  await assert.rejects(log.truncation.removeFrom(log.commitIndex + 1), {
+    message: /1\.log is damaged/,
+  });
 });
 
 test("a sole voter continues behind damage, and stops cleanly", async () => {
@@ -148,16 +150,16 @@ test("a sole voter continues behind damage, and stops cleanly", async () => {
   appendToTopic(log);
   await log.sync();
   damageRecord(disk);
-  await log.truncateBack(log.lastIndex);
-  assert.equal(log.tailDamage.length, 1);
+  await log.truncation.removeFrom(log.lastIndex);
+  assert.equal(log.repairs.tailDamage.length, 1);
   await log.close();
-  assert.equal((await openOn(disk, LARGE)).recovery.clean, true);
+  assert.equal((await openOn(disk, LARGE)).repairs.recovery.clean, true);
 });
 
 test("a last .side that only a damaged segment could replace stops a replica of a cluster", async () => {
   const damaged = async (voterCount: number): Promise<FaultDisk> => {
     const { disk, log } = await filled(voterCount, { segmentBytesMax: 2_000 });
-    assert.equal(log.segmentCount, 2);
+    assert.equal(log.entries.segmentCount, 2);
     const next = damageRecord(disk.kill());
     const path = newest(next, ".side");
     next.medium.flipBit(path, next.medium.bytes(path).length * 8 - 1);

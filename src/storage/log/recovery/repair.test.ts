@@ -17,12 +17,12 @@ async function damagedLog(disk: FaultDisk): Promise<{ readonly log: Log; readonl
     await log.sync();
   }
   log.setCommitIndex(3);
-  const lost = await log.readEntries(2, { maxBytes: 1, toIndex: 2 });
+  const lost = await log.entries.read(2, { maxBytes: 1, toIndex: 2 });
   const file = await disk.open(FIRST, "write");
   await file.write(new Uint8Array(1), Buffer.from(disk.medium.bytes(FIRST)).indexOf("old1"));
   await file.close();
-  await log.verify();
-  assert.equal(log.damage.length, 1);
+  await log.repairs.verify();
+  assert.equal(log.repairs.damage.length, 1);
   return { log, lost };
 }
 
@@ -31,7 +31,7 @@ async function damagedLog(disk: FaultDisk): Promise<{ readonly log: Log; readonl
  * remain.
  */
 async function cutAndGoOn(disk: FaultDisk, log: Log, repairing: Promise<unknown>): Promise<void> {
-  await log.truncateBack(5);
+  await log.truncation.removeFrom(5);
   await repairing;
   for (let i = 0; i < 3; i++) {
     appendBatch(log, [`new${i}`]);
@@ -48,10 +48,10 @@ test("entries appended after a truncation remain when a repair of the segment en
   let give = (): void => undefined;
   const asked = new Promise<void>((resolve) => (give = resolve));
   const repairing = assert.rejects(
-    log.repair(() => asked.then(() => lost), 3),
+    log.repairs.run(() => asked.then(() => lost), 3),
     { code: "UNAVAILABLE" },
   );
-  await log.truncateBack(5);
+  await log.truncation.removeFrom(5);
   give();
   await cutAndGoOn(disk, log, repairing);
 });
@@ -60,7 +60,7 @@ test("a truncation waits for a repaired segment that is being put in place", asy
   const disk = new FaultDisk({ random: seededRandom(1) });
   const { log, lost } = await damagedLog(disk);
   const renaming = disk.hold({ kind: "rename", path: /\.log/ });
-  const repairing = log.repair(() => Promise.resolve(lost), 3);
+  const repairing = log.repairs.run(() => Promise.resolve(lost), 3);
   await renaming.arrived;
   const goingOn = cutAndGoOn(disk, log, repairing);
   setImmediate(() => {
@@ -73,10 +73,10 @@ test("a repair during a truncation does not replace the writer's file", async ()
   const disk = new FaultDisk({ random: seededRandom(1) });
   const { log, lost } = await damagedLog(disk);
   const beginning = disk.hold({ kind: "sync", path: /raft\.state/ });
-  const cut = log.truncateBack(5);
+  const cut = log.truncation.removeFrom(5);
   await beginning.arrived;
   await assert.rejects(
-    log.repair(() => Promise.resolve(lost), 3),
+    log.repairs.run(() => Promise.resolve(lost), 3),
     { code: "UNAVAILABLE" },
   );
   beginning.release();

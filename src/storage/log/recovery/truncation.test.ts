@@ -17,12 +17,12 @@ test("a scan during a truncation finds no damage", async () => {
   for (let i = 0; i < 30; i++) appendBatch(log, [`value${i}`]);
   await log.sync();
   const shortening = disk.hold({ kind: "truncate", path: /0001\.log/ });
-  const cut = log.truncateBack(3);
+  const cut = log.truncation.removeFrom(3);
   await shortening.arrived;
   const syncing = disk.hold({ kind: "sync", path: /0001\.log/ });
   shortening.release();
   await syncing.arrived;
-  const found = await log.verify();
+  const found = await log.repairs.verify();
   syncing.release();
   await cut;
   assert.deepEqual([...found], []);
@@ -39,7 +39,7 @@ test("a truncation that rebuilds the indexes of its segment finds no damage", as
   await disk.unlink(parts?.path ?? "");
   await using log = await openOn(disk);
   const seen: unknown[] = [];
-  disk.onCall = () => void seen.push(...log.damage);
-  await log.truncateBack(8);
+  disk.onCall = () => void seen.push(...log.repairs.damage);
+  await log.truncation.removeFrom(8);
   assert.deepEqual([log.lastIndex, seen], [7, []]);
 });

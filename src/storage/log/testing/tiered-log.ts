@@ -109,8 +109,12 @@ export async function contentOf(log: Log): Promise<string[][]> {
 
 export async function entriesOf(log: Log): Promise<Entry[]> {
   const entries: Entry[] = [];
-  for (let next = log.firstIndex; next <= log.lastIndex; next = (entries.at(-1) as Entry).index + 1)
-    entries.push(...(await log.readEntries(next, { maxBytes: 5_000 })));
+  for (
+    let next = log.entries.firstIndex;
+    next <= log.lastIndex;
+    next = (entries.at(-1) as Entry).index + 1
+  )
+    entries.push(...(await log.entries.read(next, { maxBytes: 5_000 })));
   return entries;
 }
 
@@ -134,7 +138,10 @@ export class MemoryArchive implements ColdSource {
   }
 
   static async of(log: Log): Promise<MemoryArchive> {
-    return new MemoryArchive(await entriesOf(log), (await log.prefixMarker()) as PrefixMarker);
+    return new MemoryArchive(
+      await entriesOf(log),
+      (await log.entries.prefixMarker()) as PrefixMarker,
+    );
   }
 
   readonly covers: ColdSource["covers"] = (_, { index }) =>
@@ -168,7 +175,7 @@ export class MemoryArchive implements ColdSource {
   };
 
   async pack(log: Log, from: number, to: number): Promise<ColdPack> {
-    const side = await log.committedEntries.stateAt(from, noSideState);
+    const side = await log.entries.committed.stateAt(from, noSideState);
     const { bytes, entries, positions } = encodeFrames(this.entries.slice(from - 1, to - 1));
     const sizeBytes = bytes.length;
     const indexes = new Indexes(side.previousTerm);

@@ -83,7 +83,7 @@ function produce(log: Log, to: readonly (readonly [Partition, readonly string[]]
 async function valuesOf(log: Log, name: string, partition = 0, maxBytes = 1000): Promise<string[]> {
   const topic = log.committedTopics.table.named(name);
   assert.ok(topic, `${name} exists`);
-  const reads = log.partition(topic.partitions[partition] as Partition);
+  const reads = log.records.partition(topic.partitions[partition] as Partition);
   const values: string[] = [];
   const limitOffset = reads.highWatermark;
   for (let next = reads.lowestOffset; next < limitOffset;) {
@@ -130,11 +130,11 @@ test("topics of all sizes are read from many segments, also after a clean stop",
   withDirectory(async (directory) => {
     const log = await open(directory);
     const expected = await fill(log);
-    assert.ok(log.segmentCount > 5);
+    assert.ok(log.entries.segmentCount > 5);
     await check(log, expected);
     await log.close();
     const again = await open(directory);
-    assert.equal(again.recovery.clean, true);
+    assert.equal(again.repairs.recovery.clean, true);
     await check(again, expected);
     const { partitions } = again.topics.named("topic-39") as Topic;
     produce(again, [[partitions[0] as Partition, ["one more"]]], 2000);
@@ -186,7 +186,7 @@ test("a log that was not closed has all topics, and so has one without its index
     const first = await open(directory, { clock: new ManualClock() });
     const expected = await fill(first);
     const log = await open(directory);
-    assert.equal(log.recovery.clean, false);
+    assert.equal(log.repairs.recovery.clean, false);
     await check(log, expected);
     await log.close();
     for (const name of await readdir(directory)) {
@@ -212,7 +212,7 @@ test("a truncation removes the records, topics and deletions behind it", () =>
     put(log, ENTRY_TYPE.topic, encodeTopicChange({ kind: "delete", topicId: kept.id }));
     assert.equal(log.topics.named("kept"), undefined);
     assert.deepEqual(await valuesOf(log, "kept"), ["a", "b"], "readers see what is committed");
-    await log.truncateBack(fromIndex);
+    await log.truncation.removeFrom(fromIndex);
     assert.equal(log.topics.named("lost"), undefined);
     produce(log, [[log.topics.named("kept")?.partitions[0] as Partition, ["d"]]]);
     await commit(log);
@@ -251,7 +251,7 @@ test("removed records stay removed, and a new topic with an old name is empty", 
     put(log, ENTRY_TYPE.removal, encodeRemovals([removal]));
     const former = log.topics.named("topic-2") as Topic;
     put(log, ENTRY_TYPE.topic, encodeTopicChange({ kind: "delete", topicId: former.id }));
-    const open2 = log.partition(former.partitions[0] as Partition);
+    const open2 = log.records.partition(former.partitions[0] as Partition);
     create(log, "topic-2");
     await commit(log);
     assert.throws(() => open2.highWatermark, { code: "UNKNOWN_LOG" });
@@ -274,7 +274,7 @@ test("a read ends before damaged records of a topic, and does not skip them", ()
     bytes.fill(0, 8000, 8010);
     await writeFile(path, bytes);
     const log = await open(directory);
-    const reads = log.partition(log.topics.named("topic-0")?.partitions[0] as Partition);
+    const reads = log.records.partition(log.topics.named("topic-0")?.partitions[0] as Partition);
     const limitOffset = reads.highWatermark;
     const batches = await reads.readBatches(0, { maxBytes: 1e6, limitOffset });
     const values = batches
@@ -292,7 +292,7 @@ test("the first record at or after a time is found in each topic", () =>
   withDirectory(async (directory) => {
     const log = await open(directory);
     await fill(log);
-    const reads = log.partition(log.topics.named("topic-3")?.partitions[0] as Partition);
+    const reads = log.records.partition(log.topics.named("topic-3")?.partitions[0] as Partition);
     // This topic got two records in every tenth round.
     assert.equal(await reads.offsetAtTime(0), 0);
     assert.equal(await reads.offsetAtTime(1010), 2);
@@ -310,7 +310,7 @@ test("watchers hear of their partition only, and of its deletion", () =>
     await commit(log);
     const heard: string[] = [];
     const watch = (name: string, partition: Partition): (() => void) =>
-      log.partition(partition).onCommit(() => heard.push(name));
+      log.records.partition(partition).onCommit(() => heard.push(name));
     const stop = watch("a", a.partitions[0] as Partition);
     watch("b/1", b.partitions[1] as Partition);
     const tell = async (): Promise<string[]> => {
@@ -357,17 +357,17 @@ test("retention by age and size removes the records of whole segments, topic by 
     await first.close();
     // The wall clock counts if it agrees with the log at a start.
     const log = await open(directory, { clock });
-    const removals = await log.planTopicRemovals(now);
+    const removals = await log.retention.planTopicRemovals(now);
     put(log, ENTRY_TYPE.removal, encodeRemovals(removals));
     await commit(log);
     const lowest = (name: string): number =>
-      log.partition(log.topics.named(name)?.partitions[0] as Partition).lowestOffset;
+      log.records.partition(log.topics.named(name)?.partitions[0] as Partition).lowestOffset;
     assert.equal(lowest("kept"), 0);
     // Records of the last second begin at 400. A segment has about 28 rounds.
     assert.ok(lowest("old") > 360 && lowest("old") <= 400, `${lowest("old")}`);
     // A batch has about 190 bytes, so 20,000 bytes are 105 records.
     assert.ok(lowest("large") > 350 && lowest("large") < 396, `${lowest("large")}`);
-    assert.deepEqual(await log.planTopicRemovals(now), []);
+    assert.deepEqual(await log.retention.planTopicRemovals(now), []);
     assert.equal((await valuesOf(log, "old")).length, 500 - lowest("old"));
     await log.close();
   }));
@@ -404,7 +404,7 @@ test("an expiry keeps all records for its time, however old they are, and none f
     await commit(first);
     await first.close();
     const log = await open(directory, { clock });
-    const removals = await log.planTopicRemovals(now);
+    const removals = await log.retention.planTopicRemovals(now);
     assert.deepEqual(
       removals.map(({ topicId }) => log.topics.withId(topicId)?.name),
       ["due"],
@@ -427,16 +427,16 @@ test("segments are deleted only when no topic needs them, also if default has no
     await commit(log);
     const retain = async (): Promise<number> => {
       for (let pass = 0; pass < 50; pass++) {
-        await log.planTopicRemovals(1);
-        const start = log.planRetention(1);
+        await log.retention.planTopicRemovals(1);
+        const start = log.retention.planLogStart(1);
         if (start === undefined) break;
         put(log, ENTRY_TYPE.logStart, encodeLogStart(start));
         await commit(log);
-        while ((await log.startAt(start)) > 0);
+        while ((await log.retention.startAt(start)) > 0);
       }
-      return log.segmentCount;
+      return log.entries.segmentCount;
     };
-    const { segmentCount } = log;
+    const { segmentCount } = log.entries;
     assert.ok(segmentCount > 5);
     assert.equal(await retain(), segmentCount, "the first segment has the only record of keeper");
     put(log, ENTRY_TYPE.topic, encodeTopicChange({ kind: "delete", topicId: keeper.id }));
@@ -482,7 +482,9 @@ test("offsets of damaged records are not used again, and reading them fails", ()
     const ends = (from: Log): (number | undefined)[] =>
       ["orders", "other"].map((name) => from.topics.named(name)?.partitions[0]?.nextOffset);
     assert.deepEqual(ends(readable), [3, 1]);
-    const reads = readable.partition(readable.topics.named("orders")?.partitions[0] as Partition);
+    const reads = readable.records.partition(
+      readable.topics.named("orders")?.partitions[0] as Partition,
+    );
     const lost = reads.readBatches(1, { maxBytes: 1, limitOffset: 3 });
     await assert.rejects(lost, { code: "DATA_LOSS" });
 
@@ -515,10 +517,10 @@ test("a topic without new records expires as a whole, unless the clock is wrong"
 
     const years = 10 * 365 * 86_400_000;
     await using wrong = await open(directory, at(now + years));
-    assert.deepEqual(await wrong.planTopicRemovals(now + years), []);
+    assert.deepEqual(await wrong.retention.planTopicRemovals(now + years), []);
     await wrong.close();
     await using log = await open(directory, at(now));
-    const removals = await log.planTopicRemovals(now);
+    const removals = await log.retention.planTopicRemovals(now);
     assert.deepEqual(
       removals.map(({ topicId, offset }) => [topicId, offset]),
       [[idle?.topicId, 2]],
@@ -548,7 +550,7 @@ test("retention removes nothing of a topic whose cleanup.policy is only compact"
       );
       await commit(log);
     }
-    const removals = await log.planTopicRemovals(now);
+    const removals = await log.retention.planTopicRemovals(now);
     assert.deepEqual(
       removals.map(({ topicId }) => log.topics.withId(topicId)?.name),
       ["window"],
