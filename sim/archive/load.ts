@@ -1,6 +1,7 @@
 import { below, chance, DEFAULT_TARGET, ProglogError } from "../../src/base/index.ts";
 import type { ProducerIdentity, Random, TopicPartition } from "../../src/base/index.ts";
 import type { Log } from "../../src/storage/log/index.ts";
+import { recordsAt } from "../../src/cluster/replica/index.ts";
 import type { Replica } from "../../src/cluster/replica/index.ts";
 import type { ReplicaMachine } from "../replica/machine.ts";
 import type { World } from "../world/index.ts";
@@ -51,14 +52,14 @@ export class Load {
     const isDefault = to === DEFAULT_TARGET;
     if (!isDefault && replica.topicTable.named(to.topic) === undefined) {
       const partitions = TOPICS[to.topic as keyof typeof TOPICS];
-      return replica.changeTopic({ kind: "create", name: to.topic, partitions });
+      return replica.appends.changeTopic({ kind: "create", name: to.topic, partitions });
     }
     this.appends += 1;
     const value = Buffer.from(`<${this.appends}>`.padEnd(below(this.#random, 500), "."));
     const producer = isDefault ? this.#producer : undefined;
     const stamp = producer && { ...producer, sequence: producer.sequence++ };
     try {
-      await replica.append({ value }, isDefault ? { stamp } : { to });
+      await replica.appends.append({ value }, isDefault ? { stamp } : { to });
     } catch (error) {
       if (stamp !== undefined) this.#producer = undefined;
       throw error;
@@ -72,18 +73,22 @@ export class Load {
     const to = this.#target();
     const draw = below(random, 20);
     const rangeOf = (of: TopicPartition) =>
-      of === DEFAULT_TARGET ? replica : replica.recordsAt(of);
+      of === DEFAULT_TARGET ? replica.partitions.default : recordsAt(replica, of);
     const { lowestOffset = 0, highWatermark = 0 } = rangeOf(to) ?? {};
     if (draw < 7) {
       // Also records that are deleted already.
       const from = Math.max(0, highWatermark - 1 - below(random, 12));
-      await replica.eraseRecords(to, { from, to: Math.min(highWatermark, from + 2) });
+      await replica.eraser.eraseRecords(to, { from, to: Math.min(highWatermark, from + 2) });
     } else if (draw < 11) {
-      await replica.removeBefore(to, Math.max(lowestOffset, highWatermark - below(random, 3)));
+      await replica.retention.removeBefore(
+        to,
+        Math.max(lowestOffset, highWatermark - below(random, 3)),
+      );
     } else if (draw < 13) {
-      if (to !== DEFAULT_TARGET) await replica.changeTopic({ kind: "delete", name: to.topic });
+      if (to !== DEFAULT_TARGET)
+        await replica.appends.changeTopic({ kind: "delete", name: to.topic });
     } else if (draw < 15) {
-      this.#producer = { ...(await replica.createProducer("")), sequence: 0 };
+      this.#producer = { ...(await replica.appends.createProducer("")), sequence: 0 };
     } else if (draw < 18) {
       await reclaim(log);
     } else {
@@ -92,7 +97,7 @@ export class Load {
       for (const each of [...TARGETS].reverse()) {
         const end = each === kept ? 0 : (rangeOf(each)?.highWatermark ?? 0);
         if (each === DEFAULT_TARGET) await log.findTopicFront();
-        if (end > 0) await replica.removeBefore(each, end);
+        if (end > 0) await replica.retention.removeBefore(each, end);
       }
     }
   }

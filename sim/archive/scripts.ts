@@ -3,6 +3,7 @@ import type { Row } from "../../src/storage/archive/packs/row.ts";
 import type { StoreRequest } from "../../src/storage/archive/testing/memory-store.ts";
 import { DEFAULT_TARGET, type TopicPartition } from "../../src/base/index.ts";
 import type { Log } from "../../src/storage/log/index.ts";
+import { recordsAt } from "../../src/cluster/replica/index.ts";
 import type { Replica } from "../../src/cluster/replica/index.ts";
 import type { Violation } from "../checkers/index.ts";
 import { collectRejections } from "../harness/index.ts";
@@ -135,7 +136,7 @@ export function lateRead(): Promise<readonly Violation[]> {
     const { bucket } = stage.archive;
     const { replica } = await script.leading(owner);
     const held = bucket.hold(owner.machine.process, "get", "packs/");
-    await play.answer(replica.eraseRecords(DEFAULT_TARGET, { from: 0, to: 2 }));
+    await play.answer(replica.eraser.eraseRecords(DEFAULT_TARGET, { from: 0, to: 2 }));
     await play.until("the owner reads a pack", () => !held.isEmpty);
     const former = bucket.direct.keys("packs/");
     rival.machine.start();
@@ -201,7 +202,9 @@ export function emptiedBeforePacked(): Promise<readonly Violation[]> {
     stage.archive.bucket.downUntilMs = Infinity;
     await script.append(owner, 30, ORDERS);
     const index = log.lastIndex;
-    await play.answer(replica.removeBefore(ORDERS, replica.recordsAt(ORDERS)?.highWatermark ?? 0));
+    await play.answer(
+      replica.retention.removeBefore(ORDERS, recordsAt(replica, ORDERS)?.highWatermark ?? 0),
+    );
     await play.answer(log.reclaim());
     play.expect("T7", log.reclaimStatus.reclaimedBytes > 0, "no segment was rewritten");
     stage.archive.bucket.downUntilMs = 0;
@@ -220,7 +223,9 @@ export function restartInOutage(): Promise<readonly Violation[]> {
     cluster.restart(owner.machine);
     const { replica } = await script.leading(owner);
     await script.append(owner, 1);
-    await play.answer(replica.removeBefore(DEFAULT_TARGET, replica.highWatermark));
+    await play.answer(
+      replica.retention.removeBefore(DEFAULT_TARGET, replica.partitions.default.highWatermark),
+    );
     await play.run(2_000);
   });
 }
@@ -232,7 +237,7 @@ export function removedAtTarget(): Promise<readonly Violation[]> {
     const { replica } = await script.leading(owner);
     await script.append(owner, 20, ORDERS);
     await script.archive(owner);
-    await play.answer(replica.removeBefore(ORDERS, 15));
+    await play.answer(replica.retention.removeBefore(ORDERS, 15));
     await script.archive(owner);
   });
 }
@@ -246,7 +251,7 @@ export function harmedTail(): Promise<readonly Violation[]> {
     const { play, owner, operator, stage } = script;
     const { replica } = await script.leading(owner);
     for (let i = 0; i < 4; i++) await script.archive(owner);
-    await play.answer(replica.eraseRecords(DEFAULT_TARGET, { from: 0, to: 2 }));
+    await play.answer(replica.eraser.eraseRecords(DEFAULT_TARGET, { from: 0, to: 2 }));
     for (let i = 0; i < 2; i++) await script.archive(owner);
     stage.archive.bucket.faults = { ...storeFaults, refused: 0.1, cut: 0.5 };
     for (const kind of HARM_KINDS)

@@ -44,7 +44,7 @@ export class Operator {
     ] as const;
     for (const [name, partitions, own] of shapes) {
       if (replica.topicTable.named(name) !== undefined) continue;
-      await replica.changeTopic({
+      await replica.appends.changeTopic({
         kind: "create",
         name,
         partitions,
@@ -52,7 +52,7 @@ export class Operator {
       });
     }
     const asReleased = { "compaction.enabled": "" };
-    await replica.changeTopic({ kind: "set", name: TOPICS.former, settings: asReleased });
+    await replica.appends.changeTopic({ kind: "set", name: TOPICS.former, settings: asReleased });
     return true;
   }
 
@@ -63,7 +63,7 @@ export class Operator {
     const records = stage.chance(0.6) ? survivorsOf(known) : known.records;
     const from = records[stage.below(Math.max(1, records.length))]?.offset ?? 0;
     const to = from + stage.pick(1, 1, 4);
-    return stage.atLeader(({ replica }) => replica.eraseRecords(of, { from, to }));
+    return stage.atLeader(({ replica }) => replica.eraser.eraseRecords(of, { from, to }));
   }
 
   /** Within the copy or behind it. */
@@ -71,29 +71,32 @@ export class Operator {
     const stage = this.#stage;
     const { lowestOffset, records } = stage.ledger.named(MIXED);
     const offset = lowestOffset + stage.below(records.length - lowestOffset + 1);
-    return stage.atLeader(({ replica }) => replica.removeBefore(MIXED, offset));
+    return stage.atLeader(({ replica }) => replica.retention.removeBefore(MIXED, offset));
   }
 
   changeSettings({ topic: name }: TopicPartition): Promise<unknown> {
     const settings = { "flush.ms": String(++this.#changes) };
     return this.#stage.atLeader(({ replica }) =>
-      replica.changeTopic({ kind: "set", name, settings }),
+      replica.appends.changeTopic({ kind: "set", name, settings }),
     );
   }
 
   /** Deletes the segments that no topic needs, sooner than retention would. */
   moveLogStart(): Promise<unknown> {
     return this.#stage.atLeader(async ({ replica, log, consumers }) => {
-      await Promise.all([consumers.rewrite(), replica.append({ value: Buffer.from("x") })]);
+      await Promise.all([consumers.rewrite(), replica.appends.append({ value: Buffer.from("x") })]);
       await log.findTopicFront();
-      await replica.removeBefore(DEFAULT_TARGET, replica.highWatermark);
+      await replica.retention.removeBefore(
+        DEFAULT_TARGET,
+        replica.partitions.default.highWatermark,
+      );
     });
   }
 
   /** L6. Resolves with true if the server has no pending erasure afterwards. */
   reclaim(server: Server): Promise<true | undefined> {
     const work = async ({ replica, log }: Served): Promise<true | undefined> => {
-      const index = replica.committedIndex;
+      const index = replica.consensus.commitIndex;
       await reclaim(log);
       if (log.reclaimStatus.pendingErasures > 0 || log.damage.length > 0) return undefined;
       this.#searchFiles(server, index);

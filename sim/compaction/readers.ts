@@ -108,9 +108,9 @@ export class Readers {
     if (signal.aborted) return;
     const begun = this.#begin(reader, server, served, tails);
     const who = `a stream of ${reader.format.kind} of ${server.machine.name}`;
-    const fromIndex = served.replica.committedIndex;
+    const fromIndex = served.replica.consensus.commitIndex;
     const take = (span: Span): void => {
-      const toIndex = served.replica.committedIndex;
+      const toIndex = served.replica.consensus.commitIndex;
       // The client of 0.2.0 would return them again.
       const repeats = span.records.some(({ offset }) => offset < begun.position);
       if (span.to <= begun.position || repeats) {
@@ -163,7 +163,7 @@ export class Readers {
       const what = `${nameOf(of)} begins at ${position} at ${machine.name}`;
       this.#stage.report("L2", `${what}, but only offsets below ${of.lowestOffset} were removed`);
     }
-    return (reader.begun = { of, index: replica.committedIndex, position });
+    return (reader.begun = { of, index: replica.consensus.commitIndex, position });
   }
 
   async #read(
@@ -175,7 +175,7 @@ export class Readers {
     mayUseCache: boolean,
   ): Promise<Span[]> {
     const of = this.#stage.ledger.named(log);
-    const fromIndex = replica.committedIndex;
+    const fromIndex = replica.consensus.commitIndex;
     const cached = mayUseCache ? log.readCached(offset, bytes) : undefined;
     const who = `a read of ${server.machine.name} (${cached ? "memory" : "disk"})`;
     const read = () => log.read(offset, bytes);
@@ -185,7 +185,7 @@ export class Readers {
         if (offset <= log.highWatermark) this.#checkError(error, who, server, of, offset);
         throw error;
       }));
-    const reading = { who, of, fromIndex, toIndex: replica.committedIndex };
+    const reading = { who, of, fromIndex, toIndex: replica.consensus.commitIndex };
     let position = offset;
     return batches.map((batch) => {
       const span = spanOf(batch);

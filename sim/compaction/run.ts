@@ -176,7 +176,7 @@ export class CompactionRun {
   #changed(server: Server): void {
     const { stage } = this;
     stage.follow();
-    const index = server.served?.replica.committedIndex ?? Infinity;
+    const index = server.served?.replica.consensus.commitIndex ?? Infinity;
     for (const target of [STATE, MIXED]) {
       if (index + BEHIND_ENTRIES_MIN > stage.ledger.named(target).switchIndex) continue;
       stage.count("readsBehindASwitch");

@@ -58,7 +58,7 @@ class Lab extends CompactionRun {
 
   erase(from: number): Promise<unknown> {
     return this.stage.atLeader(({ replica }) =>
-      replica.eraseRecords(STATE, { from, to: from + 1 }),
+      replica.eraser.eraseRecords(STATE, { from, to: from + 1 }),
     );
   }
 

@@ -53,7 +53,7 @@ export class Server implements Companion {
     const { clock } = process;
     const schedule = (task: () => void): void => void clock.after(0, task);
     const topics = new ClusterLog(replica, {
-      ask: () => Promise.reject(replica.notLeader()),
+      ask: () => Promise.reject(replica.appends.notLeader()),
       gate: { enter: () => undefined, leave: () => undefined },
       clock,
       random,
@@ -62,8 +62,8 @@ export class Server implements Companion {
     const consumers = new Consumers({
       topics,
       deleteBefore: (offset) =>
-        replica.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
-      changeTopic: (change) => replica.changeTopic({ ...change, isOfServer: true }),
+        replica.retention.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
+      changeTopic: (change) => replica.appends.changeTopic({ ...change, isOfServer: true }),
       mayProduce: () => true,
       onLeaderChange: (listener) => replica.onChange(listener),
       isKafkaGroup: () => Promise.resolve(false),

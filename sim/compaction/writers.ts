@@ -62,8 +62,8 @@ export class Writers {
     this.appends += 1;
     const answer = await stage.atLeader(({ replica }) =>
       transaction === undefined
-        ? replica.appendBatch(batch, { to })
-        : replica.appendBatch(asTransactional(batch), { to, transaction }),
+        ? replica.appends.appendBatch(batch, { to })
+        : replica.appends.appendBatch(asTransactional(batch), { to, transaction }),
     );
     if (answer !== undefined) this.acknowledged += 1;
     return answer !== undefined;

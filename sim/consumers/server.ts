@@ -87,8 +87,8 @@ export class Server {
       get leader(): ConfigurationMember | undefined {
         return known()?.member;
       },
-      levelRefusal: () => undefined,
-      notLeader,
+      levels: { refusal: () => undefined },
+      appends: { notLeader },
       onChange,
     };
     this.router = new WorkRouter({

@@ -1,4 +1,4 @@
-import { below, chance, type ProducerIdentity } from "../../src/base/index.ts";
+import { below, chance, DEFAULT_TARGET, type ProducerIdentity } from "../../src/base/index.ts";
 import type { RetentionRule } from "../../src/cluster/replica/index.ts";
 import { appendOutcome, Clients, type Cluster } from "../harness/index.ts";
 import type { DiskMachine } from "./machine.ts";
@@ -61,9 +61,11 @@ export class ReplicaClients<M extends DiskMachine = DiskMachine> extends Clients
     const rule = chance(this.random, 0.3) ? RULES[below(this.random, RULES.length)] : undefined;
     this.ask(
       async (_, { replica }) => {
-        const before = Math.max(0, (replica?.highWatermark ?? 0) - 20);
+        const before = Math.max(0, (replica?.partitions.default.highWatermark ?? 0) - 20);
         this.cluster.logStart.ordered(rule === undefined ? before : Infinity);
-        await (rule === undefined ? replica?.deleteBefore(before) : replica?.setRetention(rule));
+        await (rule === undefined
+          ? replica?.retention.removeBefore(DEFAULT_TARGET, before)
+          : replica?.retention.set(rule));
       },
       () => undefined,
       1,

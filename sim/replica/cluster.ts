@@ -55,7 +55,7 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
       (at, other) => {
         const machine = this.machines[at - 1];
         const { replicaId = 0 } = this.machines[other - 1] ?? {};
-        machine?.run(() => machine.replica?.unreachable(replicaId));
+        machine?.run(() => machine.replica?.consensus.unreachable(replicaId));
       },
     );
     const voters = Array.from({ length: replicas }, (_, i) => {
@@ -79,7 +79,7 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
     const leader = this.leader();
     leader?.run(() => {
       try {
-        leader.replica?.transferLeadership(to.replicaId);
+        leader.replica?.consensus.transferLeadership(to.replicaId);
       } catch (error) {
         // A replica that is no longer a member refuses it.
         if (!(error instanceof ProglogError)) throw error;
@@ -206,7 +206,7 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
     const { kind, term } = message.kind === "raft" ? message.message : { ...message, term: 0 };
     machine.run(() => {
       this.world.note(kind, message.from, message.to, term);
-      machine.replica?.receive(message);
+      machine.replica?.consensus.receive(message);
     });
   }
 }

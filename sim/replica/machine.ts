@@ -28,6 +28,9 @@ import { DurableEnd, durableVote, type LastEntry } from "./disk-log.ts";
 /** The directory of a replica's log. */
 export const DIRECTORY = "/data/logs/default";
 
+type ServedWithProducers = ServedLog & Pick<Replica["appends"], "append" | "createProducer">;
+type ServedReplica = ServedWithProducers & { readonly replica: Replica };
+
 /** A machine with a simulated disk and a replica on it, alone or in a whole server. */
 export abstract class DiskMachine extends Machine {
   disk: FaultDisk;
@@ -42,8 +45,7 @@ export abstract class DiskMachine extends Machine {
 
   abstract get replica(): Replica | undefined;
   abstract get log(): Log | undefined;
-  abstract override get served():
-    (ServedLog & Pick<Replica, "append" | "createProducer">) | undefined;
+  abstract override get served(): ServedWithProducers | undefined;
 
   override get status(): ReplicaStatus | undefined {
     return this.replica?.status;
@@ -159,6 +161,7 @@ export class ReplicaMachine extends DiskMachine {
   replica: Replica | undefined;
   log: Log | undefined;
   companion: Companion | undefined;
+  #served: ServedReplica | undefined;
   #producers: ProducerTable = new ProducerTable();
   /** The configuration of an empty log. */
   #initial: Configuration;
@@ -175,8 +178,8 @@ export class ReplicaMachine extends DiskMachine {
     this.#send = send;
   }
 
-  override get served(): Replica | undefined {
-    return this.replica;
+  override get served(): ServedReplica | undefined {
+    return this.#served;
   }
 
   /** A digest of the topics and producers after the last entry, committed or not. */
@@ -192,6 +195,7 @@ export class ReplicaMachine extends DiskMachine {
 
   protected override close(): void {
     this.replica = undefined;
+    this.#served = undefined;
     this.log = undefined;
   }
 
@@ -251,6 +255,25 @@ export class ReplicaMachine extends DiskMachine {
     });
     if (life !== this.process.life) return;
     this.replica = replica;
+    this.#served = servedBy(replica);
     this.companion?.started(replica);
   }
+}
+
+/** The topic `default` of a replica, as the clients of the simulator use it. */
+function servedBy(replica: Replica): ServedReplica {
+  const reader = replica.reader();
+  return {
+    replica,
+    get lowestOffset() {
+      return reader.lowestOffset;
+    },
+    get highWatermark() {
+      return reader.highWatermark;
+    },
+    read: (offset, maxBytes) => reader.read(offset, maxBytes),
+    readBarrier: () => replica.readBarrier(),
+    append: (...call: Parameters<Replica["appends"]["append"]>) => replica.appends.append(...call),
+    createProducer: (name) => replica.appends.createProducer(name),
+  };
 }

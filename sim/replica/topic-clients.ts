@@ -7,6 +7,7 @@ import type {
   RecordInput,
   TopicPartition,
 } from "../../src/base/index.ts";
+import { recordsAt } from "../../src/cluster/replica/index.ts";
 import type { Replica } from "../../src/cluster/replica/index.ts";
 import { checkDrain, checkTopicHistory } from "../checkers/index.ts";
 import type { TopicAttempt, TopicRead, TopicRecord, Violation } from "../checkers/index.ts";
@@ -94,16 +95,16 @@ export class TopicClients implements Guests {
     const values = this.#newValues();
     const invokedAt = this.#clients.recorder.moment();
     this.#clients.ask(
-      (replica) => this.#send(replica, to, values),
+      ({ replica }) => this.#send(replica, to, values),
       (outcome) => this.#record(to, values, invokedAt, outcome),
     );
   }
 
   /** One value is a record, two are records that share a proposal, and more are a batch. */
   async #send(replica: Replica, to: AppendTarget, values: string[]): Promise<AppendAnswer> {
-    if (values.length > 2) return replica.appendBatch(batchOf(values), { to });
+    if (values.length > 2) return replica.appends.appendBatch(batchOf(values), { to });
     const records = values.map((each) => ({ value: new TextEncoder().encode(each) }));
-    if (records.length === 1) return replica.append(records[0] as RecordInput, { to });
+    if (records.length === 1) return replica.appends.append(records[0] as RecordInput, { to });
     const answers = await replica.appends.appendRecords(records, { to });
     const [first, second] = answers as [AppendAnswer, AppendAnswer];
     if (second.baseOffset !== first.baseOffset + 1) {
@@ -119,8 +120,10 @@ export class TopicClients implements Guests {
     const group = ++this.#groups;
     const invokedAt = this.#clients.recorder.moment();
     this.#clients.ask(
-      (replica) =>
-        replica.appendAll(batches.map(({ to, values }) => ({ to, batch: batchOf(values) }))),
+      ({ replica }) =>
+        replica.appends.appendAll(
+          batches.map(({ to, values }) => ({ to, batch: batchOf(values) })),
+        ),
       (outcome) => {
         for (const [i, { to, values }] of batches.entries()) {
           const baseOffset = "value" in outcome ? (outcome.value[i]?.baseOffset ?? NaN) : NaN;
@@ -158,7 +161,7 @@ export class TopicClients implements Guests {
     this.#clients.later(PRODUCER_PAUSE_MS, () => {
       if (session === undefined) {
         this.#clients.ask(
-          (replica) => replica.createProducer(name),
+          ({ replica }) => replica.appends.createProducer(name),
           (outcome) => {
             const identity = "value" in outcome ? outcome.value : undefined;
             this.#produce(name, identity && { identity, sequences: new Map() });
@@ -173,9 +176,9 @@ export class TopicClients implements Guests {
       const value = `${name}.${identity.id}.${identity.epoch}/${key}#${sequence}`;
       const invokedAt = this.#clients.recorder.moment();
       this.#clients.ask(
-        (replica) => {
+        ({ replica }) => {
           const stamp = { ...identity, sequence };
-          return replica.append({ value: new TextEncoder().encode(value) }, { stamp, to });
+          return replica.appends.append({ value: new TextEncoder().encode(value) }, { stamp, to });
         },
         (outcome) => {
           this.#record(to, [value], invokedAt, outcome, { idempotent: true });
@@ -203,24 +206,24 @@ export class TopicClients implements Guests {
     const draw = below(this.#random, 10);
     const share = below(this.#random, 100) / 100;
     this.#clients.ask(
-      async (replica) => {
+      async ({ replica }) => {
         const id = replica.topicTable.named(name)?.id;
         if (id === undefined) {
-          await replica.changeTopic({ kind: "create", name, partitions });
+          await replica.appends.changeTopic({ kind: "create", name, partitions });
         } else if (draw < 3) {
-          await replica.changeTopic({
+          await replica.appends.changeTopic({
             kind: "delete",
             name,
             ifEmptyId: draw === 0 ? id : undefined,
           });
         } else if (draw < 5) {
           const settings = { "retention.bytes": draw === 3 ? "2000" : "" };
-          await replica.changeTopic({ kind: "set", name, partitions, settings });
+          await replica.appends.changeTopic({ kind: "set", name, partitions, settings });
         } else {
           const { lowestOffset = 0, highWatermark = 0 } =
-            replica.recordsAt({ topic: name, partition }) ?? {};
+            recordsAt(replica, { topic: name, partition }) ?? {};
           const offset = lowestOffset + Math.floor(share * (highWatermark - lowestOffset + 1));
-          if (draw < 8) await replica.removeBefore({ topic: name, partition }, offset);
+          if (draw < 8) await replica.retention.removeBefore({ topic: name, partition }, offset);
           else if (offset < highWatermark)
             await this.#erase(replica, { topic: name, partition }, offset);
         }
@@ -234,10 +237,10 @@ export class TopicClients implements Guests {
     const topicId = id();
     if (topicId === undefined) return;
     const { partition } = of;
-    const to = Math.min(from + 3, replica.recordsAt(of)?.highWatermark ?? 0);
+    const to = Math.min(from + 3, recordsAt(replica, of)?.highWatermark ?? 0);
     const erasing = { topicId, partition, from, to, acknowledgedAt: Infinity };
     this.#erasings.push(erasing);
-    await replica.eraseRecords(of, { from, to });
+    await replica.eraser.eraseRecords(of, { from, to });
     // Otherwise, the topic was deleted and created again, and the records of the new one are erased.
     if (id() === topicId) erasing.acknowledgedAt = this.#clients.recorder.moment();
   }
@@ -265,7 +268,7 @@ export class TopicClients implements Guests {
     const share = chance(this.#random, 0.4) ? 1 : below(this.#random, 1_000) / 1_000;
     const invokedAt = this.#clients.recorder.moment();
     this.#clients.ask(
-      (replica) => this.#readFrom(replica, to, share, invokedAt, isLinearizable),
+      ({ replica }) => this.#readFrom(replica, to, share, invokedAt, isLinearizable),
       (outcome) => {
         if (!("value" in outcome)) return;
         const returnedAt = this.#clients.recorder.moment();
@@ -287,14 +290,14 @@ export class TopicClients implements Guests {
     linearizable: boolean,
   ): Promise<readonly TopicRead[]> {
     if (linearizable) await replica.readBarrier();
-    const records = replica.recordsAt(to);
+    const records = recordsAt(replica, to);
     if (records === undefined) return [];
     const { topicId, partition, lowestOffset, highWatermark: next } = records;
     const place = { topicId, partition };
     const times = { invokedAt, returnedAt: invokedAt, linearizable };
     if (share === 1) return [{ ...place, operation: { kind: "tail", next, ...times } }];
     const from = lowestOffset + Math.floor(share * (next - lowestOffset));
-    const read = recordsIn(await replica.read(from, READ_BYTES, undefined, records), from);
+    const read = recordsIn(await replica.reader(records).read(from, READ_BYTES), from);
     const gap = read.findIndex(({ offset }, i) => offset !== from + i);
     if (gap >= 0) {
       const message = `a read of "${to.topic}" from ${from} returned ${read[gap]?.offset ?? "?"} instead of ${from + gap}`;
@@ -331,8 +334,8 @@ export class TopicClients implements Guests {
     records: readonly TopicRecord[],
   ): Promise<readonly Violation[]> {
     const members = this.#cluster.members().map(({ replicaId, replica }) => {
-      const of = replica?.recordsAt(to);
-      const served = replica && of && servedBy(replica, of);
+      const of = replica && recordsAt(replica, to);
+      const served = replica && of && replica.reader(of);
       return { replicaId, topicId: of?.topicId, served };
     });
     const pause = (): Promise<void> =>
@@ -352,20 +355,6 @@ export class TopicClients implements Guests {
 }
 
 /** A partition as `drain` reads a log. */
-function servedBy(
-  replica: Replica,
-  of: NonNullable<ReturnType<Replica["recordsAt"]>>,
-): NonNullable<Parameters<typeof drain>[0][number]["served"]> {
-  return {
-    get lowestOffset() {
-      return of.lowestOffset;
-    },
-    get highWatermark() {
-      return of.highWatermark;
-    },
-    read: (offset, maxBytes) => replica.read(offset, maxBytes, undefined, of),
-  };
-}
 
 function batchOf(values: readonly string[]): Uint8Array {
   const records = values.map((value) => ({ value: new TextEncoder().encode(value) }));

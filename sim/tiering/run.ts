@@ -19,6 +19,7 @@ import {
   type TopicPartition,
   withFetches,
 } from "../../src/base/index.ts";
+import { recordsAt } from "../../src/cluster/replica/index.ts";
 import { keyNumber } from "../../src/storage/archive/packs/row.ts";
 import { Bucket, type HeldRequests, NO_STORE_FAULTS } from "../archive/bucket.ts";
 import { earlyPackLimits } from "../archive/stage.ts";
@@ -253,7 +254,7 @@ class TieringRun {
     for (const tier of this.#members) this.#restart(tier);
     const readsLocally = (target: TopicPartition, first: "lowest" | "newest") =>
       stage.atLeader(async ({ replica }) => {
-        const records = replica.recordsAt(target);
+        const records = recordsAt(replica, target);
         if (records === undefined) return true;
         const from = first === "lowest" ? records.lowestOffset : records.highWatermark - 1;
         for (let at = from; at < records.highWatermark; at += 4)
@@ -312,14 +313,16 @@ class TieringRun {
     const { stage, writers, play } = this.base;
     const { cluster } = stage;
     const value = Buffer.alloc(LARGE_BYTES);
-    const append = () => stage.atLeader(({ replica }) => replica.append({ value }));
+    const append = () => stage.atLeader(({ replica }) => replica.appends.append({ value }));
     for (let i = 0; i < 3; i++) await play.answer(append());
     await this.#addBallast();
     const tier = this.#follower;
     const { replicaId, name, number } = tier.machine;
     cluster.isLost = ({ to }) => to === replicaId;
     await play.answer(
-      stage.atLeader(({ replica }) => replica.removeBefore(DEFAULT_TARGET, replica.highWatermark)),
+      stage.atLeader(({ replica }) =>
+        replica.retention.removeBefore(DEFAULT_TARGET, replica.partitions.default.highWatermark),
+      ),
     );
     for (let i = 0; i < 3; i++) await play.answer(writers.addBallast());
     await play.run(REWRITE_MS);
@@ -327,8 +330,12 @@ class TieringRun {
     this.#restart(tier);
     await play.run(5 * LOOK_MS);
     const read = stage.ask(stage.servers[number - 1], async ({ replica }) => {
-      for (let at = replica.lowestOffset; at < replica.highWatermark; at++) {
-        await withFetches(() => replica.read(at, 1)).catch((error: unknown) => {
+      for (
+        let at = replica.partitions.default.lowestOffset;
+        at < replica.partitions.default.highWatermark;
+        at++
+      ) {
+        await withFetches(() => replica.reader().read(at, 1)).catch((error: unknown) => {
           const { code } = worldsError(error);
           play.expect("E2", code === "UNAVAILABLE", `${name} fails at ${at} with ${code}`);
         });

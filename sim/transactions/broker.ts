@@ -44,7 +44,7 @@ export class Broker implements Companion {
     const { clock } = process;
     const observer = silentObserver;
     const topics = new ClusterLog(replica, {
-      ask: () => Promise.reject(replica.notLeader()),
+      ask: () => Promise.reject(replica.appends.notLeader()),
       gate: { enter: () => undefined, leave: () => undefined },
       clock,
       random: this.machine.random,
@@ -57,7 +57,8 @@ export class Broker implements Companion {
       topics,
       transactions: topics.transactions,
       consumers,
-      deleteBefore: (offset) => replica.removeBefore({ topic: GROUPS_TOPIC, partition: 0 }, offset),
+      deleteBefore: (offset) =>
+        replica.retention.removeBefore({ topic: GROUPS_TOPIC, partition: 0 }, offset),
       allowModernGroups: () => Promise.reject(new Error("these clients have classic groups")),
       onLeaderChange: (listener) => replica.onChange(listener),
       initialDelayMs: 0,

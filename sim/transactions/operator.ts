@@ -1,4 +1,5 @@
 import { below, chance, type Random, type TopicPartition } from "../../src/base/index.ts";
+import { recordsAt } from "../../src/cluster/replica/index.ts";
 import { OFFSET_COMMIT } from "../../src/protocols/kafka/messages/index.ts";
 import { ask, reclaim } from "../archive/load.ts";
 import type { Broker, Served } from "./broker.ts";
@@ -35,13 +36,13 @@ export class Operator {
     return [
       atLeader(120, createTopics),
       atLeader(90, ({ replica }) =>
-        replica.append({ value: Buffer.from("plain") }, { to: this.#target() }),
+        replica.appends.append({ value: Buffer.from("plain") }, { to: this.#target() }),
       ),
       atLeader(10, ({ coordinator }) => coordinator.rewrite()),
       atLeader(mixture.removals, (served) => this.#remove(served)),
       atLeader(mixture.operatorAborts, abortOldest),
       atLeader(mixture.topicDeletions, ({ replica }) =>
-        replica.changeTopic({ kind: "delete", name: TOPICS.brief }),
+        replica.appends.changeTopic({ kind: "delete", name: TOPICS.brief }),
       ),
       world.every(random, 60, () => void this.#commitOffset()),
       world.every(random, mixture.removals, () => {
@@ -57,10 +58,14 @@ export class Operator {
 
   async #remove({ replica }: Served): Promise<void> {
     const of = this.#target(2);
-    const { highWatermark = 0 } = replica.recordsAt(of) ?? {};
+    const { highWatermark = 0 } = recordsAt(replica, of) ?? {};
     const offset = Math.max(0, highWatermark - below(this.#random, 10));
-    if (chance(this.#random, 0.6)) await replica.removeBefore(of, offset);
-    else await replica.eraseRecords(of, { from: offset, to: Math.min(highWatermark, offset + 3) });
+    if (chance(this.#random, 0.6)) await replica.retention.removeBefore(of, offset);
+    else
+      await replica.eraser.eraseRecords(of, {
+        from: offset,
+        to: Math.min(highWatermark, offset + 3),
+      });
   }
 
   /** Another group, without transactions. Its records compete for the offsets of the groups' topic. */
@@ -78,7 +83,9 @@ export class Operator {
 /** Resolves with true when all topics exist. */
 export async function createTopics({ replica }: Served): Promise<true> {
   const missing = SHAPES.filter(({ name }) => replica.topicTable.named(name) === undefined);
-  await Promise.all(missing.map((shape) => replica.changeTopic({ kind: "create", ...shape })));
+  await Promise.all(
+    missing.map((shape) => replica.appends.changeTopic({ kind: "create", ...shape })),
+  );
   return true;
 }
 

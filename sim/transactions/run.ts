@@ -156,7 +156,7 @@ export class TransactionsRun {
     await this.#repeat("one leader stays", async () => {
       // A commit shows that the pauses of the leader and of a majority are over.
       await this.#atLeader("an append commits", ({ replica }) =>
-        replica.append({ value: Buffer.from("x") }),
+        replica.appends.append({ value: Buffer.from("x") }),
       );
       const term = termOf();
       await play.run(mixture.timeoutMs + TIMEOUT_SLACK_MS, () => ledger.open.size === 0);

@@ -92,7 +92,7 @@ class Lab extends TransactionsRun {
   }
 
   async lead({ machine }: Broker): Promise<void> {
-    this.leader.machine.replica?.transferLeadership(machine.replicaId);
+    this.leader.machine.replica?.consensus.transferLeadership(machine.replicaId);
     await this.play.until("the leader changes", () => machine.replica?.decides === true);
     this.session.close();
   }
@@ -229,14 +229,14 @@ export const emptiedOpenBatch: Script = script("version1", async (lab) => {
   const { leader, follower } = lab;
   const value = "0:0".padEnd(1_000);
   // A record of `default` keeps the log from starting behind the batch.
-  await lab.call(leader, ({ replica }) => replica.append({ value: Buffer.from("kept") }));
+  await lab.call(leader, ({ replica }) => replica.appends.append({ value: Buffer.from("kept") }));
   lab.stage.cluster.crash(follower.machine, "kill");
   await lab.must((session) => session.addPartition(EVEN));
   for (let i = 0; i < 6; i++) await lab.must((session) => session.produce(EVEN, [value]));
-  await lab.call(leader, ({ replica }) => replica.removeBefore(EVEN, 6));
+  await lab.call(leader, ({ replica }) => replica.retention.removeBefore(EVEN, 6));
   for (let i = 0; i < 3; i++) {
     await lab.call(leader, ({ replica }) =>
-      replica.append({ value: Buffer.from(value) }, { to: EVEN }),
+      replica.appends.append({ value: Buffer.from(value) }, { to: EVEN }),
     );
   }
   const { cluster } = lab.stage;

@@ -1,6 +1,5 @@
 import type { ArchiveStatus } from "#base";
 import type { Membership } from "#cluster/membership";
-import type { Replica } from "#cluster/replica";
 import { AgentCommitLog } from "./commit-log.ts";
 import type { ClusterCommitLog } from "./commit-log.ts";
 import { completeConfig } from "./config/config.ts";
@@ -14,6 +13,7 @@ import {
   startServices,
 } from "./parts.ts";
 import type { AgentOptions } from "./parts.ts";
+import { ReleasedReplica } from "./released/replica.ts";
 import type { Readiness } from "./status.ts";
 import { StopStack } from "./stop-stack.ts";
 
@@ -52,7 +52,7 @@ export interface Agent extends AsyncDisposable {
   /** The log, for a program that embeds the server. */
   readonly commitLog: ClusterCommitLog;
   /** The Raft replica of this server: leader, members, and changes of them. */
-  readonly replica: Replica;
+  readonly replica: ReleasedReplica;
   /** The continuous archive as this server sees it; undefined without the setting `archive`. */
   archiveStatus(): ArchiveStatus | undefined;
   /** Hands the leadership over, rejects new calls, completes running ones, and closes everything. */
@@ -118,7 +118,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
     dataDir: config.dataDir,
     commitLog: new AgentCommitLog(services.topics),
     membership: gossip.membership,
-    replica: cluster.replica,
+    replica: new ReleasedReplica(cluster.replica),
     archiveStatus: storage.archiveStatus,
     whenReady,
     whenClosing,

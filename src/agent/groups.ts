@@ -35,8 +35,8 @@ export function startGroups(
   const consumers = new Consumers({
     topics,
     deleteBefore: (offset) =>
-      replica.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
-    changeTopic: (change) => replica.changeTopic({ isOfServer: true, ...change }),
+      replica.retention.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
+    changeTopic: (change) => replica.appends.changeTopic({ isOfServer: true, ...change }),
     mayProduce: (subject, topic) => gate?.mayProduce(subject, topic) ?? true,
     onLeaderChange,
     isKafkaGroup: (name) => groups.isKafkaGroup(name),
@@ -52,9 +52,9 @@ export function startGroups(
         transactions,
         consumers,
         deleteBefore: (offset) =>
-          replica.removeBefore({ topic: GROUPS_TOPIC, partition: 0 }, offset),
+          replica.retention.removeBefore({ topic: GROUPS_TOPIC, partition: 0 }, offset),
         allowModernGroups: () =>
-          replica.changeTopic({
+          replica.appends.changeTopic({
             isOfServer: true,
             kind: "set",
             name: GROUPS_TOPIC,

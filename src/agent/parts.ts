@@ -232,7 +232,7 @@ export function startServices(
     topics,
     observer,
     latestSettingsOf: (topic) => data.log.topics.named(topic)?.settings,
-    levelRefusal: () => replica.levelRefusal(SCHEMAS_LEVEL),
+    levelRefusal: () => replica.levels.refusal(SCHEMAS_LEVEL),
   });
   replica.appends.validator = registry.validator;
   stops.started(() => registry[Symbol.asyncDispose]());
@@ -295,7 +295,7 @@ export async function openListeners(
     metrics,
   });
   drains.started(() => listeners.drain());
-  telemetry.onCollect(tieringCollector(cluster.replica, observer));
+  telemetry.onCollect(tieringCollector(cluster.replica.log.tiering, observer));
   telemetry.onCollect(() => {
     cluster.collect();
     archiving?.collect();

@@ -98,15 +98,15 @@ export class Status {
     const removed = this.#data?.log.reclaimStatus;
     return {
       ready: this.readiness.ready ? 1 : 0,
-      log_lowest_offset: replica.lowestOffset,
-      log_next_offset: replica.highWatermark,
+      log_lowest_offset: replica.partitions.default.lowestOffset,
+      log_next_offset: replica.partitions.default.highWatermark,
       log_size_bytes: this.#data?.log.sizeBytes ?? 0,
       retention_total_bytes: this.#config.retentionTotalBytes,
       log_segments: this.#data?.log.segmentCount ?? 0,
       log_reclaimable_bytes: removed?.reclaimableBytes ?? 0,
       log_pending_erasures: removed?.pendingErasures ?? 0,
       producers: this.#data?.producers.size ?? 0,
-      term: replica.term,
+      term: replica.consensus.term,
       leader: replica.isLeading ? 1 : 0,
       fsync_relaxed: this.#config.fsync === "relaxed" ? 1 : 0,
     };

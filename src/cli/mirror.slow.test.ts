@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { replicaBehind } from "../agent/released/replica.ts";
 import { beginCli, runCli, startServer } from "../../test/support/server.ts";
 import {
   BATCH_CODEC,
@@ -66,7 +67,7 @@ test("mirror resumes at the right offset if a server is behind its leader", asyn
     const records = replica.partitions.default;
     // Like a follower that learns of the last record only by asking the leader.
     Object.defineProperty(records, "highWatermark", { value: 1, configurable: true });
-    replica.readBarrier = () => {
+    replicaBehind(replica).readBarrier = () => {
       Reflect.deleteProperty(records, "highWatermark");
       return Promise.resolve();
     };

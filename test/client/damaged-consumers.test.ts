@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { replicaBehind } from "../../src/agent/released/replica.ts";
 import { CONSUMERS_TOPIC, encodeBatch } from "../../src/base/index.ts";
 import { ClusterLog } from "../../src/cluster/replica/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
@@ -20,7 +21,7 @@ test("unreadable state of consumers is named everywhere, and stops no group of K
   await http("/v1/records?topic=orders&create=true", { value: "first" });
   await work("billing");
   const gate = { enter: () => undefined, leave: () => undefined };
-  await new ClusterLog(replica, { gate, ask: () => assert.fail() }).appendBatch(
+  await new ClusterLog(replicaBehind(replica), { gate, ask: () => assert.fail() }).appendBatch(
     encodeBatch([{ value: Uint8Array.of(1, 99) }], { nowMs: 1 }),
     { to: { topic: CONSUMERS_TOPIC, partition: 0 } },
   );

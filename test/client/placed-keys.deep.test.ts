@@ -1,6 +1,7 @@
 /** Each way to append keys meets each change of the partitions, in a cluster. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { replicaBehind } from "../../src/agent/released/replica.ts";
 import { connect as connectOverHttp } from "../../src/clients/browser/index.ts";
 import { connect, text } from "../../src/clients/node/index.ts";
 import type { Client, ProducerOptions } from "../../src/clients/node/index.ts";
@@ -108,7 +109,7 @@ test("keys are placed again, once and in order", async (t) => {
   for (const [writerName, open] of Object.entries(WRITERS)) {
     await t.test(`by ${writerName}`, async (t) => {
       await Promise.all(CHANGES.map((change) => check(leader.rpcAddress, open, change)));
-      const forwarded = t.mock.getter(follower.replica, "isPlacementChecked");
+      const forwarded = t.mock.getter(replicaBehind(follower.replica).levels, "isPlacementChecked");
       await Promise.all(CHANGES.map((change) => check(follower.rpcAddress, open, change)));
       assert.ok(forwarded.mock.callCount() > 0, "the follower has forwarded appends");
     });
@@ -137,7 +138,7 @@ test("keys are placed again, once and in order", async (t) => {
   await t.test(
     "by a follower that catches up first, if the next leader may be older",
     async (t) => {
-      t.mock.getter(replica, "isPlacementAlwaysChecked", () => false);
+      t.mock.getter(replicaBehind(replica).levels, "isPlacementAlwaysChecked", () => false);
       const barrier = t.mock.method(ClusterLog.prototype, "readBarrier");
       await admin.createTopic("mixed", { partitions: 4 });
       await overHttp.topic("mixed", { partition: "all" }).produceAll(records);
@@ -147,8 +148,8 @@ test("keys are placed again, once and in order", async (t) => {
   );
 
   await t.test("by a follower that catches up first, if the leader is older", async (t) => {
-    t.mock.getter(replica, "isPlacementChecked", () => false);
-    const appendAll = t.mock.method(leader.replica, "appendAll");
+    t.mock.getter(replicaBehind(replica).levels, "isPlacementChecked", () => false);
+    const appendAll = t.mock.method(leader.replica.appends, "appendAll");
     await admin.createTopic("older", { partitions: 4 });
     await overHttp.topic("older", { partition: "all" }).produceAll(records);
     const batches = appendAll.mock.calls.flatMap((call) => call.arguments[0]);

@@ -13,6 +13,7 @@ import {
   readBatchHeader,
   seededRandom,
 } from "../../src/base/index.ts";
+import { replicaBehind } from "../../src/agent/released/replica.ts";
 import type { Isolation, Random, RecordInput } from "../../src/base/index.ts";
 import { ClusterClient } from "../../src/clients/node/index.ts";
 import { openBatch } from "../../src/storage/compression/index.ts";
@@ -25,7 +26,8 @@ import {
   OFFSET_COMMIT,
   PRODUCE,
 } from "../../src/protocols/kafka/messages/index.ts";
-import { ClusterLog, ReplicaPartition } from "../../src/cluster/replica/cluster-log.ts";
+import { ClusterLog } from "../../src/cluster/replica/cluster-log.ts";
+import { ReplicaPartition } from "../../src/cluster/replica/replica-partition.ts";
 import { COMPACT_AT_ONCE, compactWhole } from "../../src/cluster/replica/testing/compacted.ts";
 import { firstAtTime, processMeter } from "../../src/server/service/index.ts";
 import type { PartitionReader } from "../../src/server/service/index.ts";
@@ -66,7 +68,10 @@ class Subject implements AsyncDisposable {
   /** Another reader each time, for which no search has an index. */
   reader(): PartitionReader {
     const gate = { enter: () => undefined, leave: () => undefined };
-    const topics = new ClusterLog(this.server.agent.replica, { ask: () => assert.fail(), gate });
+    const topics = new ClusterLog(replicaBehind(this.server.agent.replica), {
+      ask: () => assert.fail(),
+      gate,
+    });
     return topics.partition({ topic: this.topic, partition: 0 }) ?? assert.fail();
   }
 

@@ -6,6 +6,7 @@ import type { Socket } from "node:net";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { ReplicaPartition } from "../../src/cluster/replica/replica-partition.ts";
 import { encodeBatch } from "../../src/base/index.ts";
 import * as limits from "../../src/protocols/kafka/limits.ts";
 import {
@@ -113,7 +114,7 @@ test("a fetch whose next batch does not fit is answered, or waits without readin
   using client = await withBatches(server, [[1e5, 9e5]]);
   assert.deepEqual(await fetched(client, fetchOf(1, MiB, { minBytes: 5e5, maxBytes: 5e5 })), [1]);
   assert.deepEqual(await fetched(client, fetchOf(1, 5e5, { minBytes: 5e5 })), [1]);
-  const reads = t.mock.method(server.agent.replica, "readCached");
+  const reads = t.mock.method(ReplicaPartition.prototype, "readCached");
   assert.deepEqual(await fetched(client, fetchOf(1, 5e5, { minBytes: MiB, maxWaitMs: 200 })), [1]);
   assert.equal(reads.mock.callCount(), 2);
 });

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
+import { replicaBehind } from "../../src/agent/released/replica.ts";
 import { BATCH_CODEC, encodeBatch, ProglogError } from "../../src/base/index.ts";
 import type { RecordInput, TopicSettings } from "../../src/base/index.ts";
 import { connect as connectBrowser } from "../../src/clients/browser/index.ts";
@@ -184,10 +185,10 @@ test("in a busy partition, a tombstone is appended, and never after a newer valu
   const { agent, operator, append, read } = await sceneOf(t, COMPACT);
   await append(0, batchOf("ann=1", "bob=1", "ann=2", "bob=2"));
   const { replica } = agent;
-  const appendBatch = replica.appendBatch.bind(replica);
+  const appendBatch = replica.appends.appendBatch.bind(replica.appends);
   const others: Promise<unknown>[] = [];
   // Each attempt finds the append of a client before it.
-  t.mock.method(replica, "appendBatch", (...args: Parameters<typeof appendBatch>) => {
+  t.mock.method(replica.appends, "appendBatch", (...args: Parameters<typeof appendBatch>) => {
     const batch = batchOf(others.length === 0 ? "bob=3" : "eve=1");
     others.push(appendBatch(batch, { to: { topic: TOPIC, partition: 0 } }));
     return appendBatch(...args);
@@ -205,14 +206,18 @@ test("a tombstone does not delete a newer value in another partition", async (t)
   await using table = await client.topic(TOPIC).table({ decode });
   const seen: (string | undefined)[] = [];
   table.onChange((_, value) => seen.push(value));
-  const appendBatch = agent.replica.appendBatch.bind(agent.replica);
-  t.mock.method(agent.replica, "appendBatch", async (...args: Parameters<typeof appendBatch>) => {
-    await appendBatch(at(3, "ann=3"), { to: { topic: TOPIC, partition: 1 } });
-    await table.sync();
-    const answer = await appendBatch(...args);
-    await table.sync();
-    return answer;
-  });
+  const appendBatch = agent.replica.appends.appendBatch.bind(agent.replica.appends);
+  t.mock.method(
+    agent.replica.appends,
+    "appendBatch",
+    async (...args: Parameters<typeof appendBatch>) => {
+      await appendBatch(at(3, "ann=3"), { to: { topic: TOPIC, partition: 1 } });
+      await table.sync();
+      const answer = await appendBatch(...args);
+      await table.sync();
+      return answer;
+    },
+  );
   await operator.ask("EraseRecords", { from: 0, partition: 1 });
   assert.deepEqual(seen, ["3"]);
 });
@@ -224,7 +229,7 @@ test("without a tombstone, the record is erased, and the command says what a tab
   assert.match((await erase("2")).stderr, /a table of people now shows the former value/);
   await client.changeTopic(TOPIC, { settings: COMPACT });
   const full = new ProglogError("RESOURCE_EXHAUSTED", "the disk is full");
-  t.mock.method(agent.replica, "appendBatch", () => Promise.reject(full));
+  t.mock.method(agent.replica.appends, "appendBatch", () => Promise.reject(full));
   const { code, stderr } = await erase("1");
   assert.match(stderr, /for lack of a tombstone \(the disk is full\)/);
   assert.deepEqual([code, await read(0)], [0, ["ann=1", "-", "-"]]);
@@ -246,7 +251,9 @@ test("an erasure leaves the letters and errors of other topics alone, and names 
   const erased = await operator.ask("EraseKey", { log: "people.a.dead", key: "ann" });
   assert.deepEqual([erased, replica.topicTable.erasures.count], [{ ...NONE, records: 1 }, 2]);
 
-  t.mock.method(replica, "eraseAll", () => Promise.reject(new ProglogError("UNAVAILABLE", "no")));
+  t.mock.method(replicaBehind(replica).eraser, "eraseAll", () =>
+    Promise.reject(new ProglogError("UNAVAILABLE", "no")),
+  );
   const { incomplete } = await operator.ask("EraseRecords", { from: 0 });
   assert.deepEqual(incomplete, ["The errors that consumers have reported are not erased (no)."]);
 });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeBatch, encodeBatch } from "../../src/base/index.ts";
 import type { LogStart } from "../../src/storage/log/index.ts";
-import { recoverAlone } from "../../src/cluster/replica/index.ts";
+import { recoverAlone, recordsAt } from "../../src/cluster/replica/index.ts";
 import { readIndexTimeoutMs } from "../../src/cluster/replica/limits.ts";
 import { COMPACT_AT_ONCE } from "../../src/cluster/replica/testing/compacted.ts";
 import { bytesOf, Cluster } from "./cluster.ts";
@@ -17,7 +17,9 @@ async function fallBehind(cluster: Cluster, keepsSegments = true): Promise<Serve
   const leader = await cluster.leader();
   const follower = cluster.servers.find((each) => each !== leader) ?? assert.fail();
   const { running } = leader;
-  await cluster.wait(running.changeTopic({ kind: "create", name: TO.topic, partitions: 1 }));
+  await cluster.wait(
+    running.appends.changeTopic({ kind: "create", name: TO.topic, partitions: 1 }),
+  );
   await cluster.caughtUp(leader);
   cluster.isolate(follower.id);
   for (let offset = 0; offset < COUNT; offset++) {
@@ -30,11 +32,11 @@ async function fallBehind(cluster: Cluster, keepsSegments = true): Promise<Serve
   }
   const withheldFrom = leader.opened.lastIndex + 1;
   await cluster.wait(
-    running.changeTopic({ kind: "set", name: TO.topic, settings: COMPACT_AT_ONCE }),
+    running.appends.changeTopic({ kind: "set", name: TO.topic, settings: COMPACT_AT_ONCE }),
   );
   await cluster.run(5);
   await cluster.wait(running.compaction.look());
-  assert.equal(running.recordsAt(TO)?.ownLowestOffset, COUNT);
+  assert.equal(recordsAt(running, TO)?.ownLowestOffset, COUNT);
   const others = cluster.servers.filter((each) => each !== follower);
   await cluster.caughtUp(leader, ...others.map(({ id }) => id));
   for (const server of others) await cluster.wait(server.opened.reclaim());
@@ -56,17 +58,17 @@ async function fallBehind(cluster: Cluster, keepsSegments = true): Promise<Serve
     const { message } = envelope;
     if (message.kind !== "appendEntries") return false;
     const entries = message.entries.filter(({ index }) => index < withheldFrom);
-    follower.replica?.receive({ ...envelope, message: { ...message, entries } });
+    follower.replica?.consensus.receive({ ...envelope, message: { ...message, entries } });
     return true;
   };
   cluster.heal();
-  await cluster.until(() => follower.running.recordsAt(TO)?.highWatermark === COUNT);
+  await cluster.until(() => recordsAt(follower.running, TO)?.highWatermark === COUNT);
   return follower;
 }
 
 async function readFromStart({ running }: Server): Promise<number[]> {
-  const records = running.recordsAt(TO) ?? assert.fail();
-  const batches = await running.read(records.lowestOffset, 1e6, undefined, records);
+  const records = recordsAt(running, TO) ?? assert.fail();
+  const batches = await running.reader(records).read(records.lowestOffset, 1e6);
   return batches.flatMap((batch) => decodeBatch(batch)).map(({ offset }) => offset);
 }
 
@@ -77,7 +79,7 @@ test("reads wait until it has the copy, or fail as unavailable", async () => {
   await assert.rejects(refused, { code: "UNAVAILABLE" });
 
   const read = readFromStart(follower);
-  const found = follower.running.offsetAtTime(0, undefined, follower.running.recordsAt(TO));
+  const found = follower.running.reader(recordsAt(follower.running, TO)).offsetAtTime(0);
   await cluster.run(50);
   cluster.lose = () => false;
   assert.deepEqual(await cluster.wait(Promise.all([read, found])), [[0, COUNT - 1], 0]);
@@ -86,7 +88,7 @@ test("reads wait until it has the copy, or fail as unavailable", async () => {
 test("reads also wait if its log was replaced by one that begins behind the originals", async () => {
   await using cluster = await Cluster.start({ compaction: {} });
   const follower = await fallBehind(cluster, false);
-  assert.equal(follower.running.recordsAt(TO)?.isCompacted, false);
+  assert.equal(recordsAt(follower.running, TO)?.isCompacted, false);
   assert.ok(follower.opened.firstIndex > 3);
   const read = readFromStart(follower);
   await cluster.run(50);

@@ -199,7 +199,7 @@ export class Cluster implements AsyncDisposable {
     this.sent.push(message);
     if (this.#cut.has(`${message.from}>${message.to}`) || this.lose(message)) return;
     this.clock.after(1, () => {
-      this.servers.find(({ id }) => id === message.to)?.replica?.receive(message);
+      this.servers.find(({ id }) => id === message.to)?.replica?.consensus.receive(message);
     });
   }
 
@@ -278,23 +278,26 @@ export class Cluster implements AsyncDisposable {
   }
 
   async append(server: Server, value: string): Promise<AppendAnswer> {
-    return this.wait(server.running.append({ value: bytesOf(value) }));
+    return this.wait(server.running.appends.append({ value: bytesOf(value) }));
   }
 
   /** Resolves when all running replicas among these have committed as much as `leader`. */
   async caughtUp(leader: Server, ...ids: readonly number[]): Promise<void> {
-    const { committedIndex } = leader.running;
+    const committedIndex = leader.running.consensus.commitIndex;
     await this.until(() =>
       this.servers
         .filter(({ id }) => ids.length === 0 || ids.includes(id))
-        .every(({ replica }) => (replica?.committedIndex ?? 0) >= committedIndex),
+        .every(({ replica }) => (replica?.consensus.commitIndex ?? 0) >= committedIndex),
     );
   }
 
   async readAll({ running }: Server): Promise<string[]> {
     const values: string[] = [];
-    for (let at = running.lowestOffset; at < running.highWatermark;) {
-      const batches = await running.read(at, 10_000);
+    for (
+      let at = running.partitions.default.lowestOffset;
+      at < running.partitions.default.highWatermark;
+    ) {
+      const batches = await running.reader().read(at, 10_000);
       for (const { offset, value } of batches.flatMap((batch) => decodeBatch(batch))) {
         if (offset < at) continue;
         values.push(textOf(value));

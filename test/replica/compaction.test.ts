@@ -10,6 +10,7 @@ import {
 } from "../../src/base/index.ts";
 import type { Fields, RecordInput, TopicSettings } from "../../src/base/index.ts";
 import { encodeTopicChange, ENTRY_TYPE } from "../../src/storage/log/index.ts";
+import { recordsAt } from "../../src/cluster/replica/index.ts";
 import type { CompactionOptions, ReplicaOptions } from "../../src/cluster/replica/index.ts";
 import { Meter } from "../../src/server/service/index.ts";
 import { COMPACT_AT_ONCE } from "../../src/cluster/replica/testing/compacted.ts";
@@ -74,7 +75,7 @@ class Rig implements AsyncDisposable {
       name: TO.topic,
       settings: { ...COMPACT_AT_ONCE, ...settings },
     } as const;
-    await rig.cluster.wait(rig.leader.running.changeTopic(create));
+    await rig.cluster.wait(rig.leader.running.appends.changeTopic(create));
     return rig;
   }
 
@@ -82,14 +83,14 @@ class Rig implements AsyncDisposable {
   async write(...batches: string[]): Promise<void> {
     const appends = batches.map((text) => {
       const batch = encodeBatch(text.split(" ").map(recordOf), { nowMs: 1 });
-      return this.leader.running.appendBatch(batch, { to: TO });
+      return this.leader.running.appends.appendBatch(batch, { to: TO });
     });
     await this.cluster.wait(Promise.all(appends));
   }
 
   set(settings: TopicSettings): Promise<void> {
     return this.cluster.wait(
-      this.leader.running.changeTopic({ kind: "set", name: TO.topic, settings }),
+      this.leader.running.appends.changeTopic({ kind: "set", name: TO.topic, settings }),
     );
   }
 
@@ -103,7 +104,7 @@ class Rig implements AsyncDisposable {
     const { running } = this.leader;
     await this.cluster.run(3);
     const looked = running.compaction.look();
-    const id = running.recordsAt(TO) ?? assert.fail();
+    const id = recordsAt(running, TO) ?? assert.fail();
     await this.cluster.until(() =>
       phase === "marking"
         ? running.compaction.isRunningOn(id)
@@ -116,7 +117,7 @@ class Rig implements AsyncDisposable {
 
   /** The records as "offset:k=v". */
   async read({ running }: Server = this.leader): Promise<string> {
-    const records = running.recordsAt(TO) ?? assert.fail();
+    const records = recordsAt(running, TO) ?? assert.fail();
     const texts: string[] = [];
     for (let from = records.lowestOffset; from < records.stableOffset;) {
       const options = { maxBytes: 1e6, limitOffset: records.stableOffset };
@@ -157,14 +158,14 @@ const LAST = ALL.split(" ").slice(10).join(" ");
 
 test("the timer finds a due round, which raises the feature level, and all replicas switch", async () => {
   await using rig = await Rig.start({ replicas: 3, limits: { intervalMs: 40 } });
-  assert.ok(rig.leader.running.featureLevel < COMPACTION_LEVEL);
+  assert.ok(rig.leader.running.levels.current < COMPACTION_LEVEL);
   await rig.write("a=1 b=1", "a=2 c=1 b");
   assert.ok((rig.gauge("compaction_dirty_bytes") ?? 0) > 122);
   await rig.cluster.wait(rig.heard.told("compaction.finished"));
   await rig.cluster.caughtUp(rig.leader);
   for (const server of rig.cluster.servers) {
     assert.equal(await rig.read(server), "2:a=2 3:c=1 4:b");
-    assert.equal(server.running.featureLevel, COMPACTION_LEVEL);
+    assert.equal(server.running.levels.current, COMPACTION_LEVEL);
   }
   assert.deepEqual(rig.events("removed_count"), ["finished 2"]);
   assert.equal(rig.gauge("compaction_dirty_bytes"), 0);
@@ -260,7 +261,7 @@ test("a round that would remove too little writes nothing, and is not repeated w
   await rig.look();
   assert.deepEqual([rig.events(), rig.leader.opened.lastIndex], [["skipped"], lastIndex]);
   assert.equal(rig.gauge("compaction_oldest_due_seconds"), 0);
-  rig.leader.running.compaction.relocate(rig.leader.running.recordsAt(TO) ?? assert.fail());
+  rig.leader.running.compaction.relocate(recordsAt(rig.leader.running, TO) ?? assert.fail());
   await rig.look();
   assert.deepEqual(rig.events("removed_count"), ["finished 1"]);
 });
@@ -275,7 +276,7 @@ test("pending records are marked exactly only if a sample shows a gain", async (
   const to = { topic: delayedTopicOf(1), partition: 0 };
   const settings = { "cleanup.policy": "compact", "segment.bytes": "1" };
   await rig.cluster.wait(
-    running.changeTopic({ kind: "create", name: to.topic, settings, isOfServer: true }),
+    running.appends.changeTopic({ kind: "create", name: to.topic, settings, isOfServer: true }),
   );
   // Long keys fill the table of the sample with few records.
   const write = async (parts: readonly number[]): Promise<void> => {
@@ -283,7 +284,9 @@ test("pending records are marked exactly only if a sample shows a gain", async (
       const records = Array.from({ length: 800 }, (_, at) =>
         recordOf(`${part} ${at}=1`.padStart(1_000)),
       );
-      await rig.cluster.wait(running.appendBatch(encodeBatch(records, { nowMs: 1 }), { to }));
+      await rig.cluster.wait(
+        running.appends.appendBatch(encodeBatch(records, { nowMs: 1 }), { to }),
+      );
     }
     await rig.look();
   };
@@ -303,7 +306,7 @@ test("aborted and open records replace nothing, and a round ends before an open 
   const send = (text: string): Promise<unknown> => {
     const batch = encodeBatch([recordOf(text)], { stamp: { ...producer, sequence: 0 }, nowMs: 1 });
     const options = { to: TO, transaction: { ...id, addsPartition: true }, adoptsProducer: true };
-    return rig.cluster.wait(running.appendBatch(asTransactional(batch), options));
+    return rig.cluster.wait(running.appends.appendBatch(asTransactional(batch), options));
   };
   const end = async (commit: boolean): Promise<void> => {
     const request = { ...id, producer, commit, raisesEpoch: true };
@@ -324,22 +327,23 @@ test("aborted and open records replace nothing, and a round ends before an open 
 test("an erased record is dropped, and replaces nothing", async () => {
   await using rig = await Rig.start();
   await rig.write("a=1 a=2 b=1");
-  await rig.cluster.wait(rig.leader.running.eraseRecords(TO, { from: 1, to: 2 }));
+  await rig.cluster.wait(rig.leader.running.eraser.eraseRecords(TO, { from: 1, to: 2 }));
   await rig.look();
   assert.equal(await rig.read(), "0:a=1 2:b=1");
 });
 
 for (const phase of ["marking", "copying"] as const) {
   const changes: Record<string, (rig: Rig) => Promise<unknown>> = {
-    "an erasure": (rig) => rig.leader.running.eraseRecords(TO, { from: 19, to: 20 }),
-    "a removal": (rig) => rig.leader.running.removeBefore(TO, 1),
+    "an erasure": (rig) => rig.leader.running.eraser.eraseRecords(TO, { from: 19, to: 20 }),
+    "a removal": (rig) => rig.leader.running.retention.removeBefore(TO, 1),
     "a change of settings": (rig) =>
-      rig.leader.running.changeTopic({
+      rig.leader.running.appends.changeTopic({
         kind: "set",
         name: TO.topic,
         settings: { "compaction.enabled": "false" },
       }),
-    "a deletion": (rig) => rig.leader.running.changeTopic({ kind: "delete", name: TO.topic }),
+    "a deletion": (rig) =>
+      rig.leader.running.appends.changeTopic({ kind: "delete", name: TO.topic }),
   };
   for (const [name, change] of Object.entries(changes)) {
     test(`${name} while ${phase} cancels the round`, async () => {
@@ -354,8 +358,9 @@ for (const phase of ["marking", "copying"] as const) {
 test("the leader refuses entries of a round that a change or another term has made obsolete", async () => {
   await using rig = await Rig.start();
   await rig.write("a=1");
-  const { appends, term } = rig.leader.running;
-  const { topicId } = rig.leader.running.recordsAt(TO) ?? assert.fail();
+  const { appends } = rig.leader.running;
+  const { term } = rig.leader.running.consensus;
+  const { topicId } = recordsAt(rig.leader.running, TO) ?? assert.fail();
   const begin = { kind: "begin", topicId, partition: 0, offset: 0 } as const;
   const batches = { kind: "batches", copyId: 1, offset: 0, payload: new Uint8Array(0) } as const;
   for (const [fields, message] of [
@@ -367,7 +372,7 @@ test("the leader refuses entries of a round that a change or another term has ma
       message,
     });
   }
-  assert.ok(rig.leader.running.featureLevel < COMPACTION_LEVEL);
+  assert.ok(rig.leader.running.levels.current < COMPACTION_LEVEL);
 });
 
 test("after an election during a round, the next leader deletes the copy and compacts", async () => {
@@ -469,7 +474,7 @@ test("rounds wait until all servers support them", async () => {
 /** Stores settings without a check, as release 0.2.0 does, and restarts the server. */
 async function storeUnchecked(rig: Rig, settings: TopicSettings): Promise<void> {
   const { running, opened: log } = rig.leader;
-  const { topicId } = running.recordsAt(TO) ?? assert.fail();
+  const { topicId } = recordsAt(running, TO) ?? assert.fail();
   await rig.cluster.wait(running.close());
   const payload = encodeTopicChange({ kind: "change", topicId, partitions: 1, settings });
   const place = {

@@ -29,7 +29,7 @@ describe("appends", () => {
     const leader = await cluster.leader();
     const [follower] = followersOf(cluster, leader);
     await cluster.until(() => follower.running.status.leader === leader.id);
-    const refused = follower.running.append({ value: null });
+    const refused = follower.running.appends.append({ value: null });
     await assert.rejects(refused, {
       code: "NOT_LEADER",
       notAppended: true,
@@ -42,23 +42,23 @@ describe("appends", () => {
     const leader = await cluster.leader();
     await cluster.append(leader, "a");
     cluster.isolate(leader.id);
-    const refused = leader.running.append({ value: null }, { expectedOffset: 7 });
+    const refused = leader.running.appends.append({ value: null }, { expectedOffset: 7 });
     assert.equal(await outcome(cluster, refused), "UNAVAILABLE, not appended");
     cluster.heal();
     const next = await cluster.leader();
-    const mismatch = next.running.append({ value: null }, { expectedOffset: 7 });
+    const mismatch = next.running.appends.append({ value: null }, { expectedOffset: 7 });
     assert.equal(await outcome(cluster, mismatch), "OFFSET_MISMATCH, not appended");
   });
 
   test("of an idempotent producer are recognised by the next leader (G7)", async () => {
     await using cluster = await Cluster.start();
     const leader = await cluster.leader();
-    const producer = await cluster.wait(leader.running.createProducer("p"));
+    const producer = await cluster.wait(leader.running.appends.createProducer("p"));
     const stamp = { ...producer, sequence: 0 };
-    const first = await cluster.wait(leader.running.append({ value: null }, { stamp }));
+    const first = await cluster.wait(leader.running.appends.append({ value: null }, { stamp }));
     cluster.crash(leader);
     const next = await cluster.leader();
-    const again = await cluster.wait(next.running.append({ value: null }, { stamp }));
+    const again = await cluster.wait(next.running.appends.append({ value: null }, { stamp }));
     assert.deepEqual([again.baseOffset, again.duplicate], [first.baseOffset, true]);
     await cluster.open(leader);
   });
@@ -74,8 +74,8 @@ describe("appends", () => {
     const stream: AppendStream = {};
     const batch = compressed(encodeBatch([{ value: null }], { nowMs: 1 }));
     const waiting = [
-      leader.running.appendBatch(batch, { stream }),
-      leader.running.append({ value: null }, { stream }),
+      leader.running.appends.appendBatch(batch, { stream }),
+      leader.running.appends.append({ value: null }, { stream }),
     ].map((each) => outcome(cluster, each));
     await cluster.until(() => isInflating);
     let closedBy: string | undefined;
@@ -90,7 +90,7 @@ describe("appends", () => {
     await using cluster = await Cluster.start({ log: { freeBytesMin: 1 } });
     const leader = await cluster.leader();
     const [follower] = followersOf(cluster, leader);
-    const append = (): Promise<unknown> => leader.running.append({ value: null });
+    const append = (): Promise<unknown> => leader.running.appends.append({ value: null });
     assert.equal(await outcome(cluster, append()), "ok");
     follower.disk.capacityBytes = 4096;
     // A voter checks its disk once a second, and reports the result with its next response.
@@ -108,7 +108,7 @@ describe("leadership", () => {
     const leader = await cluster.leader();
     await cluster.append(leader, "a");
     const [target] = followersOf(cluster, leader);
-    leader.running.transferLeadership(target.id);
+    leader.running.consensus.transferLeadership(target.id);
     await cluster.until(() => target.running.status.role === "leader", 500);
     await cluster.append(await cluster.leader(target.id), "b");
     await cluster.caughtUp(target);
@@ -121,7 +121,7 @@ describe("leadership", () => {
     await cluster.append(leader, "a");
     await cluster.run(100);
     leader.disk.inject({ kind: "sync" }, { error: "EIO" });
-    const append = leader.running.append({ value: bytesOf("b") });
+    const append = leader.running.appends.append({ value: bytesOf("b") });
     const isUnknown = await outcome(cluster, append);
     assert.equal(isUnknown, "STORAGE_FAILED");
     assert.equal(leader.failure?.code, "STORAGE_FAILED");
@@ -141,7 +141,7 @@ describe("leadership", () => {
     await cluster.append(leader, "a");
     await cluster.run(100);
     const full = leader.disk.inject({ kind: "write", path: /\.log$/ }, { error: "ENOSPC" });
-    const append = leader.running.append({ value: bytesOf("b") });
+    const append = leader.running.appends.append({ value: bytesOf("b") });
     assert.equal(await outcome(cluster, append), "UNAVAILABLE");
     assert.ok(full.hits > 0);
     const next = await cluster.leader();
@@ -160,12 +160,15 @@ describe("reads", () => {
     const [follower, other] = followersOf(cluster, leader);
     await cluster.append(leader, "a");
     await cluster.wait(follower.running.readBarrier());
-    assert.equal(follower.running.highWatermark, 1);
-    assert.equal(await outcome(cluster, follower.running.read(5, 10)), "OFFSET_OUT_OF_RANGE");
+    assert.equal(follower.running.partitions.default.highWatermark, 1);
+    assert.equal(
+      await outcome(cluster, follower.running.reader().read(5, 10)),
+      "OFFSET_OUT_OF_RANGE",
+    );
     cluster.isolate(follower.id);
     await cluster.append(leader, "b");
     assert.equal(await outcome(cluster, follower.running.readBarrier()), "UNAVAILABLE");
-    assert.equal(await outcome(cluster, follower.running.read(2, 10)), "UNAVAILABLE");
+    assert.equal(await outcome(cluster, follower.running.reader().read(2, 10)), "UNAVAILABLE");
     cluster.heal();
     cluster.isolate(leader.id);
     const stale = outcome(cluster, leader.running.readBarrier());
@@ -173,7 +176,11 @@ describe("reads", () => {
     await cluster.append(next, "c");
     cluster.heal();
     await stale;
-    assert.equal(leader.running.highWatermark >= 3, true, "it was fresh at the time of the answer");
+    assert.equal(
+      leader.running.partitions.default.highWatermark >= 3,
+      true,
+      "it was fresh at the time of the answer",
+    );
   });
 });
 
@@ -225,10 +232,10 @@ describe("messages that no correct replica sends", () => {
       await cluster.append(leader, "b");
       const { lastIndex } = follower.running.status;
       const good = await cluster.until(() => caught);
-      follower.running.receive(change(good));
+      follower.running.consensus.receive(change(good));
       await cluster.run(20);
       assert.equal(follower.running.status.lastIndex, lastIndex);
-      follower.running.receive(good);
+      follower.running.consensus.receive(good);
       await cluster.run(20);
       assert.equal(
         follower.running.status.lastIndex,

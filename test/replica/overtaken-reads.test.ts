@@ -60,9 +60,9 @@ for (const [name, firstValue] of Object.entries(READERS)) {
         await rig.produce(["d"]);
         await rig.produce([{ value: null }, { value: null }], 1);
         // Leaves only the first partition to the consumer.
-        await rig.replica.removeBefore({ topic: "orders", partition: 1 }, 2);
+        await rig.replica.retention.removeBefore({ topic: "orders", partition: 1 }, 2);
         const reads = eraseDuringRead(t, rig, () =>
-          rig.replica.eraseRecords(
+          rig.replica.eraser.eraseRecords(
             { topic: "orders", partition },
             { from: offset, to: offset + 1 },
           ),

@@ -7,8 +7,9 @@ const RETENTION_MS = 60_000;
 test("all servers of a quiet cluster hide a record after its time, and not before", async () => {
   const lab = new ReplicaLab(3);
   const leader = lab.replica(await lab.leader());
-  await lab.answer(leader.setRetention({ retentionBytes: 0, retentionMs: RETENTION_MS }));
-  const lowest = (): number[] => lab.cluster.machines.map((each) => lab.replica(each).lowestOffset);
+  await lab.answer(leader.retention.set({ retentionBytes: 0, retentionMs: RETENTION_MS }));
+  const lowest = (): number[] =>
+    lab.cluster.machines.map((each) => lab.replica(each).partitions.default.lowestOffset);
   await lab.append(1);
   await lab.run(RETENTION_MS - 1_000);
   assert.deepEqual(lowest(), [0, 0, 0]);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { NO_MEMBERS } from "../../src/base/index.ts";
+import { DEFAULT_TARGET, NO_MEMBERS } from "../../src/base/index.ts";
 import type { ProglogError } from "../../src/base/index.ts";
 import { FENCE_BYTES } from "../../src/storage/log/index.ts";
 import * as raftLimits from "../../src/cluster/raft/limits.ts";
@@ -45,7 +45,7 @@ describe("a replica behind the log's start (E6, G3, G5)", () => {
     const [follower] = cluster.servers.filter(({ id }) => id !== leader.id) as [Server];
     cluster.crash(follower);
     const values = await fill(cluster, leader, 0, 120);
-    await cluster.wait(leader.running.deleteBefore(90));
+    await cluster.wait(leader.running.retention.removeBefore(DEFAULT_TARGET, 90));
     await cluster.until(() => leader.opened.firstIndex > 50, 60_000);
     await cluster.open(follower);
     await cluster.caughtUp(leader);
@@ -56,7 +56,7 @@ describe("a replica behind the log's start (E6, G3, G5)", () => {
       ),
     );
     assert.ok(follower.opened.firstIndex > 50);
-    assert.equal(follower.running.lowestOffset, 90);
+    assert.equal(follower.running.partitions.default.lowestOffset, 90);
     assert.deepEqual(await cluster.readAll(follower), values.slice(90));
     // The same must hold after a restart.
     await cluster.restart(follower);
@@ -76,7 +76,7 @@ describe("a replica behind the log's start (E6, G3, G5)", () => {
     const [follower] = cluster.servers.filter(({ id }) => id !== leader.id) as [Server];
     cluster.crash(follower);
     const values = await fill(cluster, leader, 0, 120);
-    await cluster.wait(leader.running.deleteBefore(90));
+    await cluster.wait(leader.running.retention.removeBefore(DEFAULT_TARGET, 90));
     await cluster.until(() => leader.opened.firstIndex > 50, 60_000);
     await cluster.open(follower);
     await cluster.caughtUp(leader);
@@ -92,7 +92,7 @@ describe("a replica behind the log's start (E6, G3, G5)", () => {
     const [follower] = cluster.servers.filter(({ id }) => id !== leader.id) as [Server];
     cluster.crash(follower);
     await fill(cluster, leader, 0, 120);
-    await cluster.wait(leader.running.deleteBefore(90));
+    await cluster.wait(leader.running.retention.removeBefore(DEFAULT_TARGET, 90));
     await cluster.until(() => leader.opened.firstIndex > 50, 60_000);
     let lost = 0;
     cluster.lose = (m) => m.kind === "raft" && m.message.kind === "installSnapshot" && lost++ === 0;
@@ -106,7 +106,7 @@ describe("a replica behind the log's start (E6, G3, G5)", () => {
         to === leader.id,
     );
     assert.ok(old !== undefined, "an answer from before the marker");
-    leader.running.receive(old);
+    leader.running.consensus.receive(old);
     await cluster.caughtUp(leader);
     assert.equal(lost, 2);
   });
@@ -116,17 +116,17 @@ describe("a replica behind the log's start (E6, G3, G5)", () => {
     const leader = await cluster.leader();
     const [follower] = cluster.servers.filter(({ id }) => id !== leader.id) as [Server];
     cluster.crash(follower);
-    const producer = await cluster.wait(leader.running.createProducer("p"));
+    const producer = await cluster.wait(leader.running.appends.createProducer("p"));
     const stamp = { ...producer, sequence: 0 };
-    const first = await cluster.wait(leader.running.append({ value: null }, { stamp }));
+    const first = await cluster.wait(leader.running.appends.append({ value: null }, { stamp }));
     await fill(cluster, leader, 0, 120);
-    await cluster.wait(leader.running.deleteBefore(100));
+    await cluster.wait(leader.running.retention.removeBefore(DEFAULT_TARGET, 100));
     await cluster.until(() => leader.opened.firstIndex > 50, 60_000);
     await cluster.open(follower);
     await cluster.caughtUp(leader);
-    leader.running.transferLeadership(follower.id);
+    leader.running.consensus.transferLeadership(follower.id);
     const next = await cluster.leader(follower.id);
-    const again = await cluster.wait(next.running.append({ value: null }, { stamp }));
+    const again = await cluster.wait(next.running.appends.append({ value: null }, { stamp }));
     assert.deepEqual([again.baseOffset, again.duplicate], [first.baseOffset, true]);
   });
 });
@@ -214,7 +214,9 @@ describe("damage (A14 to A16)", () => {
         sent.kind === "raft" && "message" in sent && sent.message.kind === "appendEntriesResponse";
       const answers = [];
       for (let i = 5; i < 9; i++) {
-        answers.push(leader.running.append({ value: new TextEncoder().encode("v".repeat(1_000)) }));
+        answers.push(
+          leader.running.appends.append({ value: new TextEncoder().encode("v".repeat(1_000)) }),
+        );
         await cluster.run(20);
       }
       cluster.crash(follower);
@@ -241,7 +243,7 @@ describe("damage (A14 to A16)", () => {
     const last = (await segmentsOf(follower)).at(-1) as string;
     const path = `${DIRECTORY}/${last}`;
     const from = follower.disk.medium.bytes(path).length;
-    first.running.transferLeadership(next.id);
+    first.running.consensus.transferLeadership(next.id);
     const leader = await cluster.leader(next.id);
     values.push(...(await fill(cluster, leader, 5, 8)));
     await cluster.caughtUp(leader);
@@ -266,7 +268,7 @@ describe("damage (A14 to A16)", () => {
       const follower = cluster.servers.find((server) => server !== leader) as Server;
       const path = `${DIRECTORY}/${(await segmentsOf(follower)).at(-1)}`;
       const from = follower.disk.medium.bytes(path).length;
-      await cluster.wait(leader.running.deleteBefore(3));
+      await cluster.wait(leader.running.retention.removeBefore(DEFAULT_TARGET, 3));
       await cluster.caughtUp(leader);
       await cluster.run(100);
       const to = follower.disk.medium.bytes(path).length;
@@ -275,9 +277,13 @@ describe("damage (A14 to A16)", () => {
       cluster.crash(follower);
       loseFrom(follower, path, from, to);
       await cluster.open(follower);
-      assert.equal(follower.running.lowestOffset, 0, "it does not know the deletion");
+      assert.equal(
+        follower.running.partitions.default.lowestOffset,
+        0,
+        "it does not know the deletion",
+      );
       await cluster.until(() => !follower.running.status.damaged);
-      assert.equal(follower.running.lowestOffset, 3);
+      assert.equal(follower.running.partitions.default.lowestOffset, 3);
     });
   }
 
@@ -295,12 +301,12 @@ describe("damage (A14 to A16)", () => {
     cluster.heal();
     await cluster.caughtUp(first);
     values.push(...(await fill(cluster, first, 5, 40)));
-    await cluster.wait(first.running.deleteBefore(25));
+    await cluster.wait(first.running.retention.removeBefore(DEFAULT_TARGET, 25));
     await cluster.caughtUp(first);
     // Clears the entries in memory.
     await cluster.restart(next);
     await cluster.caughtUp(first);
-    first.running.transferLeadership(next.id);
+    first.running.consensus.transferLeadership(next.id);
     const leader = await cluster.leader(next.id);
     const { firstIndex, control } = leader.opened;
     assert.ok(
@@ -458,7 +464,7 @@ describe("a log that was lost completely, in a cluster that was formed by severa
     cluster.crash(lost);
     lost.disk = cluster.newDisk();
     await cluster.open(lost, { ifMissing: "damaged" });
-    await cluster.wait(lost.running.begin(configuration));
+    await cluster.wait(lost.running.consensus.begin(configuration));
     await cluster.until(() => !lost.running.status.damaged);
     cluster.crash(lagging);
     await fill(cluster, leader, 20, 25);

@@ -34,7 +34,7 @@ describe("three replicas", () => {
     );
     const [earliest] = answers;
     assert(earliest !== undefined && answers.length > 1);
-    leader.running.receive(earliest);
+    leader.running.consensus.receive(earliest);
     await cluster.run(5);
     assert.equal(members.matched(id), status.commitIndex);
     assert(members.isCaughtUp(id));
@@ -77,7 +77,7 @@ describe("three replicas", () => {
     const old = await cluster.leader();
     await cluster.append(old, "a");
     cluster.isolate(old.id);
-    const lost = [1, 2, 3].map((i) => old.running.append({ value: new Uint8Array([i]) }));
+    const lost = [1, 2, 3].map((i) => old.running.appends.append({ value: new Uint8Array([i]) }));
     const outcomes = Promise.allSettled(lost);
     const next = await cluster.leader(
       ...cluster.servers.map(({ id }) => id).filter((id) => id !== old.id),

@@ -4,6 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { DEFAULT_TARGET } from "../../src/base/index.ts";
 import type { AppendAnswer } from "../../src/base/index.ts";
 import { ENTRY_TYPE } from "../../src/storage/log/index.ts";
 import { bytesOf, Cluster } from "./cluster.ts";
@@ -26,7 +27,7 @@ async function assertHeld(cluster: Cluster, values: readonly string[]): Promise<
 }
 
 function appendAll(server: Server, values: readonly string[]): Promise<AppendAnswer>[] {
-  return values.map((value) => server.running.append({ value: bytesOf(value) }));
+  return values.map((value) => server.running.appends.append({ value: bytesOf(value) }));
 }
 
 function numbered(word: string, count: number): string[] {
@@ -37,7 +38,7 @@ describe("time", () => {
   test("A17, F6: a wall clock that jumps by an hour ends no leadership and no lease", async () => {
     await using cluster = await Cluster.start();
     const leader = await cluster.leader();
-    const { term } = leader.running;
+    const { term } = leader.running.consensus;
     const values: string[] = [];
     for (const jumpMs of [HOUR_MS, -2 * HOUR_MS, HOUR_MS]) {
       cluster.clock.wallOffsetMs += jumpMs;
@@ -45,7 +46,10 @@ describe("time", () => {
       values.push(`after ${jumpMs}`);
       await cluster.append(leader, `after ${jumpMs}`);
       await cluster.wait(leader.running.readBarrier());
-      assert.deepEqual([leader.running.status.role, leader.running.term], ["leader", term]);
+      assert.deepEqual(
+        [leader.running.status.role, leader.running.consensus.term],
+        ["leader", term],
+      );
     }
     await assertHeld(cluster, values);
   });
@@ -54,11 +58,11 @@ describe("time", () => {
     await using cluster = await Cluster.start();
     const leader = await cluster.leader();
     await cluster.append(leader, "a");
-    const { term } = leader.running;
+    const { term } = leader.running.consensus;
     // As after a blocked event loop: all timers are late, and messages are waiting.
     cluster.clock.ms += 30_000;
     await cluster.run(2_000);
-    assert.deepEqual([leader.running.status.role, leader.running.term], ["leader", term]);
+    assert.deepEqual([leader.running.status.role, leader.running.consensus.term], ["leader", term]);
     await cluster.append(leader, "b");
     await assertHeld(cluster, ["a", "b"]);
   });
@@ -164,7 +168,7 @@ describe("one turn of the event loop", () => {
     // The old leader was paused during the election, and gets both messages in one turn.
     const change = leader.running.members.addLearner({ replicaId: 9, name: "nine" });
     const refused = assert.rejects(change, { code: "UNAVAILABLE" });
-    leader.running.receive({
+    leader.running.consensus.receive({
       kind: "raft",
       log: "default",
       ...place,
@@ -207,11 +211,11 @@ describe("reads", () => {
     cluster.isolate(old.id);
     const lost = appendAll(old, ["lost 0", "lost 1"]).map((each) => each.catch(() => undefined));
     await cluster.run(100);
-    assert.equal(old.running.highWatermark, 1);
+    assert.equal(old.running.partitions.default.highWatermark, 1);
     assert.deepEqual(await cluster.readAll(old), ["a"]);
     const next = await cluster.leader(...others(cluster, old).map(({ id }) => id));
     await cluster.append(next, "b");
-    assert.equal(old.running.highWatermark, 1, "it is still partitioned");
+    assert.equal(old.running.partitions.default.highWatermark, 1, "it is still partitioned");
     cluster.heal();
     await cluster.wait(Promise.all(lost));
     await assertHeld(cluster, ["a", "b"]);
@@ -232,11 +236,12 @@ describe("reads", () => {
     await cluster.run(20);
     await cluster.wait(follower.running.readBarrier());
     await cluster.wait(leader.running.readBarrier());
-    for (const { running } of [leader, follower]) assert.equal(running.highWatermark, 1);
+    for (const { running } of [leader, follower])
+      assert.equal(running.partitions.default.highWatermark, 1);
     cluster.lose = () => false;
     await cluster.wait(Promise.all(pending));
     await cluster.wait(other.running.readBarrier());
-    assert.equal(other.running.highWatermark, 3);
+    assert.equal(other.running.partitions.default.highWatermark, 3);
   });
 });
 
@@ -248,13 +253,13 @@ describe("offsets", () => {
     cluster.isolate(old.id);
     const settled = (asked: Promise<unknown>): Promise<unknown> => asked.catch(() => undefined);
     const lost = [
-      settled(old.running.append({ value: bytesOf("lost") })),
-      settled(old.running.createProducer("lost")),
-      settled(old.running.append({ value: bytesOf("lost too") })),
+      settled(old.running.appends.append({ value: bytesOf("lost") })),
+      settled(old.running.appends.createProducer("lost")),
+      settled(old.running.appends.append({ value: bytesOf("lost too") })),
     ];
     await cluster.run(50);
     const next = await cluster.leader(...others(cluster, old).map(({ id }) => id));
-    await cluster.wait(next.running.createProducer("kept"));
+    await cluster.wait(next.running.appends.createProducer("kept"));
     await cluster.append(next, "b");
     cluster.heal();
     await cluster.wait(Promise.all(lost));
@@ -274,11 +279,12 @@ describe("offsets", () => {
     const told = new Map<number, string>();
     const asked: Promise<unknown>[] = [];
     for (const [i, value] of values.entries()) {
-      const answer = leader.running.append({ value: bytesOf(value) });
+      const answer = leader.running.appends.append({ value: bytesOf(value) });
       const note = ({ baseOffset }: AppendAnswer): void => void told.set(baseOffset, value);
       asked.push(answer.then(note, () => undefined));
       if (i % 10 === 9) await cluster.run(1);
-      if (i === 30) leader.running.transferLeadership((others(cluster, leader)[0] as Server).id);
+      if (i === 30)
+        leader.running.consensus.transferLeadership((others(cluster, leader)[0] as Server).id);
     }
     await cluster.wait(Promise.all(asked));
     const next = await cluster.leader();
@@ -300,7 +306,10 @@ describe("offsets", () => {
     const rule = { retentionBytes: 5, retentionMs: 6 };
     for (let i = 0; i < 2; i++) {
       const { running } = leader;
-      for (const asked of [running.deleteBefore(3), running.setRetention(rule)]) {
+      for (const asked of [
+        running.retention.removeBefore(DEFAULT_TARGET, 3),
+        running.retention.set(rule),
+      ]) {
         asked.then(
           () => told.push("done"),
           () => told.push("failed"),
@@ -321,10 +330,12 @@ describe("offsets", () => {
     const answers: Promise<AppendAnswer>[] = [];
     const deletions: Promise<void>[] = [];
     for (const [i, value] of values.entries()) {
-      answers.push(running.append({ value: bytesOf(`${value} ${"x".repeat(100)}`) }));
+      answers.push(running.appends.append({ value: bytesOf(`${value} ${"x".repeat(100)}`) }));
       if (i % 20 === 19) {
         await cluster.run(3);
-        deletions.push(running.deleteBefore(running.highWatermark));
+        deletions.push(
+          running.retention.removeBefore(DEFAULT_TARGET, running.partitions.default.highWatermark),
+        );
       }
     }
     const told = await cluster.wait(Promise.all(answers));
@@ -334,10 +345,10 @@ describe("offsets", () => {
       values.map((_, i) => i),
     );
     await cluster.caughtUp(leader);
-    const { lowestOffset } = running;
+    const { lowestOffset } = running.partitions.default;
     assert.ok(lowestOffset > 100, `it begins at ${lowestOffset}`);
     for (const server of cluster.servers) {
-      assert.equal(server.running.lowestOffset, lowestOffset);
+      assert.equal(server.running.partitions.default.lowestOffset, lowestOffset);
       const held = await cluster.readAll(server);
       assert.deepEqual(
         held.map((value) => value.split(" x")[0]),

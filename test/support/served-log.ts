@@ -82,7 +82,7 @@ export class ServedLog extends ClusterLog {
 
   /** Deletes the records of `default` below an offset. */
   deleteBefore(offset: number): Promise<void> {
-    return this.fixture.replica.deleteBefore(offset);
+    return this.fixture.replica.retention.removeBefore(DEFAULT_TARGET, offset);
   }
 
   /** Runs `work` within each later search by time, after the search has its result. */

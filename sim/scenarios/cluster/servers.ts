@@ -30,7 +30,7 @@ export async function twoBootstraps(): Promise<readonly Violation[]> {
     lab.expect("X2", isAlone, `${host.name} has added a member of another cluster`);
     lab.expect(
       "X2",
-      host.replica?.highWatermark === 1,
+      host.replica?.partitions.default.highWatermark === 1,
       `${host.name} has records of another cluster`,
     );
   }
@@ -77,12 +77,16 @@ export async function removedComesBack(): Promise<readonly Violation[]> {
   const { control } = lab.services(leader).cluster;
   await lab.answer(control.ask("RemoveMember", { name, force: false }));
   await lab.append(leader, "without the removed server");
-  const term = leader.replica?.term;
+  const term = leader.replica?.consensus.term;
   lab.cluster.restart(removed);
   await lab.until("the server learns that it was removed", () => {
     return lab.cluster.exits.includes(`${name} REMOVED`);
   });
-  lab.expect("X2", leader.replica?.term === term, "a removed server disturbed the others");
+  lab.expect(
+    "X2",
+    leader.replica?.consensus.term === term,
+    "a removed server disturbed the others",
+  );
   await lab.until("the server joins with a new id", () => lab.cluster.hasConverged());
   lab.expect("X2", removed.replicaId !== replicaId, `the removed id ${replicaId} is a voter again`);
   return lab.violations;

@@ -23,7 +23,7 @@ export async function crashInCatchUp(): Promise<readonly Violation[]> {
     await lab.append(60);
     const { replica } = leader;
     if (replica === undefined) throw new Error("the leader does not run");
-    const before = replica.highWatermark - 10;
+    const before = replica.partitions.default.highWatermark - 10;
     await lab.deleteBefore(before);
     const hasDeleted = (): boolean => (leader.log?.firstIndex ?? 0) > behind + 1;
     await lab.until("the leader has deleted the entries", hasDeleted, 60_000);

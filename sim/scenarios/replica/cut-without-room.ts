@@ -14,7 +14,7 @@ export async function cutWithoutRoom(): Promise<readonly Violation[]> {
   await lab.untilAgreed();
   lab.cluster.isolate(old);
   for (let i = 0; i < 3; i++) {
-    old.replica?.append({ value: new Uint8Array(8) }).catch(() => undefined);
+    old.replica?.appends.append({ value: new Uint8Array(8) }).catch(() => undefined);
   }
   await lab.successorOf(old);
   await goesOnWithoutRoom(lab, old, () => lab.cluster.network.healAll());

@@ -1,3 +1,4 @@
+import { DEFAULT_TARGET } from "../../../src/base/index.ts";
 import type { Violation } from "../../checkers/index.ts";
 import { ReplicaLab } from "./replica-lab.ts";
 
@@ -15,7 +16,7 @@ export async function deletions(): Promise<readonly Violation[]> {
   settle(lab, before);
   const { replica } = await lab.leader();
   const keepMuch = { retentionBytes: 6_000, retentionMs: 0 };
-  await lab.answer(replica?.setRetention(keepMuch) ?? Promise.resolve());
+  await lab.answer(replica?.retention.set(keepMuch) ?? Promise.resolve());
   await lab.run(70_000);
   await restartAll(lab);
   settle(lab, before);
@@ -32,12 +33,12 @@ export async function uncommittedDeletion(): Promise<readonly Violation[]> {
   await lab.append(20);
   lab.cluster.isolate(old);
   lab.cluster.logStart.ordered(15);
-  old.replica?.deleteBefore(15).catch(() => undefined);
+  old.replica?.retention.removeBefore(DEFAULT_TARGET, 15).catch(() => undefined);
   await lab.run(200);
   lab.cluster.crash(old, "kill");
   lab.cluster.restart(old);
   await lab.until("the old leader runs again", () => old.replica !== undefined);
-  const start = old.replica?.lowestOffset ?? 0;
+  const start = old.replica?.partitions.default.lowestOffset ?? 0;
   if (start > 0) {
     const message = `the log begins at ${start} because of a deletion that is not committed`;
     lab.violations.push({ rule: "D3", message });
@@ -54,7 +55,7 @@ async function restartAll(lab: ReplicaLab): Promise<void> {
 
 function settle(lab: ReplicaLab, before: number): void {
   for (const machine of lab.cluster.machines) {
-    const { lowestOffset } = lab.replica(machine);
+    const { lowestOffset } = lab.replica(machine).partitions.default;
     if (lowestOffset >= before) continue;
     const message = `the log of ${machine.name} begins at ${lowestOffset}, but everything below ${before} was deleted`;
     lab.violations.push({ rule: "I12", message });

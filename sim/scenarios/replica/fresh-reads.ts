@@ -12,7 +12,7 @@ interface FreshRead {
 function readAt({ replica }: ReplicaMachine): FreshRead {
   const read: FreshRead = { seen: undefined };
   replica?.readBarrier().then(
-    () => (read.seen = replica.highWatermark),
+    () => (read.seen = replica.partitions.default.highWatermark),
     () => undefined,
   );
   return read;
@@ -112,7 +112,7 @@ export async function readOverADivergentLog(): Promise<readonly Violation[]> {
   const isOld = (id: number): boolean => id === old.replicaId;
   lab.cluster.isLost = ({ from, to }) => isOld(from) || isOld(to);
   const value = new TextEncoder().encode("only at the old leader");
-  for (let i = 0; i < 10; i++) old.replica?.append({ value }).catch(() => undefined);
+  for (let i = 0; i < 10; i++) old.replica?.appends.append({ value }).catch(() => undefined);
   await lab.successorOf(old);
   const [, offset] = await lab.append(2);
   const least = (offset ?? 0) + 1;
@@ -127,7 +127,7 @@ export async function readOverADivergentLog(): Promise<readonly Violation[]> {
     read.seen === undefined,
     `the read returned ${read.seen ?? 0} records too early`,
   );
-  const committed = old.replica?.highWatermark ?? 0;
+  const committed = old.replica?.partitions.default.highWatermark ?? 0;
   lab.expect(
     "I9",
     committed === (last ?? 0) + 1,

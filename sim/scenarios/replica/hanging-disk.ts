@@ -11,7 +11,7 @@ export async function hangingDisk(): Promise<readonly Violation[]> {
   await lab.append(3);
   const hold = old.disk.hold({ kind: "sync" });
   const value = new TextEncoder().encode("appended during the hanging sync");
-  old.replica?.append({ value }).catch(() => undefined);
+  old.replica?.appends.append({ value }).catch(() => undefined);
   await lab.successorOf(old);
   const offsets = await lab.append(3);
   lab.expect("X2", offsets.length === 3, "the appends did not succeed while a disk hung");

@@ -105,12 +105,12 @@ export async function lateMarkers(): Promise<readonly Violation[]> {
   await lab.append(60);
   await untilLevel(lab, away);
   await handAgain("after further entries");
-  leader.replica?.transferLeadership(away.replicaId);
+  leader.replica?.consensus.transferLeadership(away.replicaId);
   await lab.until("the follower leads", () => away.replica?.isLeading === true);
   await handAgain("as a leader");
   await lab.append(1);
   await deleteBefore(lab, 150);
-  away.replica?.transferLeadership(leader.replicaId);
+  away.replica?.consensus.transferLeadership(leader.replicaId);
   await lab.until("the replica follows again", () => leader.replica?.isLeading === true);
   await lab.append(1);
   await untilLevel(lab, away);
@@ -125,6 +125,7 @@ export async function lateMarkers(): Promise<readonly Violation[]> {
 /** Positions that must not decrease. */
 function placeOf({ replica }: ReplicaMachine): readonly number[] {
   if (replica === undefined) return [];
-  const { lowestOffset, highWatermark, status } = replica;
+  const { status } = replica;
+  const { lowestOffset, highWatermark } = replica.partitions.default;
   return [lowestOffset, highWatermark, status.commitIndex, status.term, status.lastIndex];
 }

@@ -14,7 +14,7 @@ export async function ledAgain(): Promise<readonly Violation[]> {
   lab.cluster.isolate(old);
   const told: { offset?: number; isRefused?: boolean } = {};
   const value = new TextEncoder().encode("of the first term");
-  old.replica?.append({ value }).then(
+  old.replica?.appends.append({ value }).then(
     ({ baseOffset }) => (told.offset = baseOffset),
     (error: unknown) => (told.isRefused = ProglogError.from(error).notAppended),
   );
@@ -23,11 +23,12 @@ export async function ledAgain(): Promise<readonly Violation[]> {
   lab.cluster.network.healAll();
   await lab.untilAgreed();
   const { replica } = await lab.leader();
-  replica?.transferLeadership(old.replicaId);
+  replica?.consensus.transferLeadership(old.replicaId);
   await lab.until("the old leader leads again", () => old.replica?.isLeading === true);
   await lab.append(2);
   await lab.until("the append has a result", () => Object.keys(told).length > 0, 60_000);
-  const batches = (await lab.answer(old.replica?.read(0, 1 << 20) ?? Promise.resolve([]))) ?? [];
+  const batches =
+    (await lab.answer(old.replica?.reader().read(0, 1 << 20) ?? Promise.resolve([]))) ?? [];
   const copies = recordsIn(batches, 0).filter((record) => record.value === "of the first term");
   lab.expect("X2", copies.length <= 1, `the log has ${copies.length} copies of the record`);
   if (told.isRefused === true)

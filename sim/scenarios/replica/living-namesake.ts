@@ -19,7 +19,7 @@ export async function livingNamesake(): Promise<readonly Violation[]> {
     throw new Error("the cluster does not have three replicas");
   // The new leader is elected by the two others before the third contacts it.
   lab.cluster.isLost = ({ from, to }) => from === other.replicaId && to === next.replicaId;
-  old.replica?.transferLeadership(next.replicaId);
+  old.replica?.consensus.transferLeadership(next.replicaId);
   await lab.until("another replica leads", () => next.replica?.isLeading === true);
   const letIn = (replicaId: number): Promise<string> => {
     const { replica } = next;

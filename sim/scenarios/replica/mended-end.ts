@@ -43,13 +43,13 @@ export async function mendedBehindLeader(): Promise<readonly Violation[]> {
   lab.cluster.crash(next, "kill");
   lab.cluster.restart(next);
   await lab.untilAgreed();
-  old.replica?.transferLeadership(next.replicaId);
+  old.replica?.consensus.transferLeadership(next.replicaId);
   await lab.until("the replica leads", () => next.replica?.isLeading === true);
   const path = segmentNames(next.disk, DIRECTORY, "durable").at(-1) ?? "";
   next.disk.medium.flipBit(`${DIRECTORY}/${path}`, 8 * 300);
   const isFound = (): boolean => (next.log?.tailDamage.length ?? 0) > 0;
   for (let offset = 50; offset < 70 && !isFound(); offset++) {
-    await lab.answer(next.replica?.read(offset, 1) ?? Promise.resolve([]));
+    await lab.answer(next.replica?.reader().read(offset, 1) ?? Promise.resolve([]));
   }
   lab.expect("X2", isFound(), "no read has found the damage");
   const holds = [1, 2, 3, 4].map((nth) => next.disk.hold({ kind: "open", path, nth }));

@@ -38,7 +38,7 @@ async function mendWhileAppending(pauseMs: number): Promise<readonly Violation[]
   };
   await lab.until("the leader requests the entries from the others", () => isAsked);
   for (let left = 20; left > 0; left--) {
-    leader.replica?.append({ value: null }).catch(() => undefined);
+    leader.replica?.appends.append({ value: null }).catch(() => undefined);
     await lab.run(pauseMs);
   }
   await lab.until("the segment is repaired", () => leader.log?.damage.length === 0);

@@ -1,4 +1,5 @@
 import { encodeBatch, seededRandom, stampBatch } from "../../../src/base/index.ts";
+import { recordsAt } from "../../../src/cluster/replica/index.ts";
 import {
   encodeParts,
   encodeRemovals,
@@ -24,10 +25,10 @@ const valueOf = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 async function valuesAt(lab: ReplicaLab, machine: ReplicaMachine, topic: string): Promise<string> {
   const replica = lab.replica(machine);
-  const records = replica.recordsAt({ topic, partition: 0 });
+  const records = recordsAt(replica, { topic, partition: 0 });
   if (records === undefined) return "none";
   const from = records.lowestOffset;
-  const batches = await lab.answer(replica.read(from, LENGTH_MAX, undefined, records));
+  const batches = await lab.answer(replica.reader(records).read(from, LENGTH_MAX));
   return recordsIn(batches ?? [], from)
     .map(({ value }) => value)
     .join();
@@ -42,19 +43,22 @@ export async function newcomerAfterRewrites(): Promise<readonly Violation[]> {
   const leader = await lab.leader();
   const away = await lab.follower();
   const replica = lab.replica(leader);
-  const producer = await lab.answer(replica.createProducer("p"));
+  const producer = await lab.answer(replica.appends.createProducer("p"));
   if (producer === undefined) return lab.violations;
   const append = async (topic: string, sequence: number, value: string): Promise<number> => {
     const to = { topic, partition: 0, create: true };
     const options = { stamp: { ...producer, sequence }, to };
     const present = lab.replica(await lab.leader());
-    return (await lab.answer(present.append({ value: valueOf(value) }, options)))?.baseOffset ?? -1;
+    return (
+      (await lab.answer(present.appends.append({ value: valueOf(value) }, options)))?.baseOffset ??
+      -1
+    );
   };
   await append("kept", 0, "the first");
   for (let i = 0; i < 60; i++) await append("gone", i, `${i}`.padEnd(200, "."));
   await append("kept", 1, "the last");
   await lab.append(20);
-  await lab.answer(replica.removeBefore({ topic: "gone", partition: 0 }, 60));
+  await lab.answer(replica.retention.removeBefore({ topic: "gone", partition: 0 }, 60));
   await lab.run(RECLAIM_MS);
   const saved = leader.log?.reclaimStatus.reclaimedBytes ?? 0;
   lab.expect("T7", saved > 5_000, `rewriting has given back ${saved} bytes`);
@@ -73,7 +77,7 @@ export async function newcomerAfterRewrites(): Promise<readonly Violation[]> {
   );
   const kept = await valuesAt(lab, away, "kept");
   lab.expect("T3", kept === "the first,the last", `the new server has the records ${kept}`);
-  lab.replica(await lab.leader()).transferLeadership(away.replicaId);
+  lab.replica(await lab.leader()).consensus.transferLeadership(away.replicaId);
   await lab.until("the new server leads", () => away.replica?.isLeading === true);
   const offsets = [await append("gone", 59, `59`.padEnd(200, ".")), await append("gone", 60, "x")];
   lab.expect(
@@ -95,11 +99,12 @@ export async function uncommittedRemoval(): Promise<readonly Violation[]> {
   const replica = lab.replica(old);
   const to = { topic: "orders", partition: 0, create: true };
   const values = Array.from({ length: 40 }, (_, i) => `${i}`.padEnd(200, "."));
-  for (const value of values) await lab.answer(replica.append({ value: valueOf(value) }, { to }));
+  for (const value of values)
+    await lab.answer(replica.appends.append({ value: valueOf(value) }, { to }));
   await lab.append(20);
   await lab.untilAgreed();
   lab.cluster.isolate(old);
-  replica.removeBefore(to, 40).catch(() => undefined);
+  replica.retention.removeBefore(to, 40).catch(() => undefined);
   await lab.run(RECLAIM_MS);
   // In the background, segments are looked at again only after a committed removal.
   await lab.answer((old.log as Log).reclaim());

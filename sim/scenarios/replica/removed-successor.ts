@@ -14,7 +14,7 @@ export async function removedSuccessor(): Promise<readonly Violation[]> {
   const last = replica?.status.lastIndex ?? 0;
   const removed = replica?.members.remove(replicaId);
   await lab.until("the change is proposed", () => (replica?.status.lastIndex ?? 0) > last);
-  replica?.transferLeadership(replicaId);
+  replica?.consensus.transferLeadership(replicaId);
   await lab.answer(removed ?? Promise.resolve());
   const { length } = replica?.status.configuration.voters ?? [];
   lab.expect("X2", length === 2, "the replica was not removed");

@@ -1,3 +1,4 @@
+import { DEFAULT_TARGET } from "../../../src/base/index.ts";
 import type { Replica } from "../../../src/cluster/replica/index.ts";
 import { Play } from "../../harness/index.ts";
 import { ReplicaCluster } from "../../replica/cluster.ts";
@@ -35,7 +36,7 @@ export class ReplicaLab extends Play<ReplicaCluster> {
       const { replica } = await this.leader();
       if (replica === undefined) continue;
       const value = new TextEncoder().encode(`value ${i} of ${count}`);
-      const appended = await this.answer(replica.append({ value }));
+      const appended = await this.answer(replica.appends.append({ value }));
       if (appended !== undefined) offsets.push(appended.baseOffset);
     }
     return offsets;
@@ -43,7 +44,9 @@ export class ReplicaLab extends Play<ReplicaCluster> {
 
   async deleteBefore(offset: number): Promise<void> {
     this.cluster.logStart.ordered(offset);
-    await this.answer(this.replica(await this.leader()).deleteBefore(offset));
+    await this.answer(
+      this.replica(await this.leader()).retention.removeBefore(DEFAULT_TARGET, offset),
+    );
   }
 
   /** Waits until another machine leads and all members agree. */

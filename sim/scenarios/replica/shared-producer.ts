@@ -11,7 +11,7 @@ const LENGTH_MAX = 1 << 20;
  */
 export async function sharedProducer(): Promise<readonly Violation[]> {
   const lab = new ReplicaLab(3);
-  const created = lab.replica(await lab.leader()).createProducer("", undefined, {
+  const created = lab.replica(await lab.leader()).appends.createProducer("", undefined, {
     subject: "alice",
     deadlineMs: undefined,
   });
@@ -26,7 +26,7 @@ export async function sharedProducer(): Promise<readonly Violation[]> {
     const { replica } = await lab.leader();
     const bytes = new TextEncoder().encode(value);
     const origin = { subject, deadlineMs: undefined };
-    const answer = replica?.append({ value: bytes }, { stamp, origin });
+    const answer = replica?.appends.append({ value: bytes }, { stamp, origin });
     return answer && lab.answer(answer);
   };
   const first = { ...producer, sequence: 0 };
@@ -37,7 +37,7 @@ export async function sharedProducer(): Promise<readonly Violation[]> {
   }
   const old = await lab.leader();
   const heir = await lab.follower();
-  old.replica?.transferLeadership(heir.replicaId);
+  old.replica?.consensus.transferLeadership(heir.replicaId);
   await lab.until("another replica leads", () => heir.replica?.isLeading === true);
   for (const attempt of ["third", "first"]) {
     if ((await append(attempt, first)) !== undefined) acknowledged.push(attempt);
@@ -45,7 +45,7 @@ export async function sharedProducer(): Promise<readonly Violation[]> {
   const stolen = await append("stranger", next, "bob");
   lab.expect("D1", stolen === undefined, "another subject has used the producer");
 
-  const batches = (await lab.answer(lab.replica(heir).read(0, LENGTH_MAX))) ?? [];
+  const batches = (await lab.answer(lab.replica(heir).reader().read(0, LENGTH_MAX))) ?? [];
   const values = recordsIn(batches, 0).map(({ value }) => value);
   lab.expect("D1", values.join() === "first", `the log contains ${values.join() || "nothing"}`);
   const lost = acknowledged.filter((value) => !values.includes(value));

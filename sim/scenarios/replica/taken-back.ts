@@ -19,7 +19,7 @@ export async function takenBack(): Promise<readonly Violation[]> {
   const { lastIndex } = lab.replica(follower).status;
   const append = (value: string): void => {
     const bytes = new TextEncoder().encode(value);
-    leader.replica?.append({ value: bytes }).catch(() => undefined);
+    leader.replica?.appends.append({ value: bytes }).catch(() => undefined);
   };
   append("does not fit");
   await lab.until("the follower begins the write", () => {

@@ -1,4 +1,5 @@
 import { encodeBatch, type AppendOptions } from "../../../src/base/index.ts";
+import { recordsAt } from "../../../src/cluster/replica/index.ts";
 import type { Violation } from "../../checkers/index.ts";
 import { recordsIn } from "../../harness/index.ts";
 import type { ReplicaMachine } from "../../replica/machine.ts";
@@ -18,7 +19,9 @@ async function put(
     const replica = lab.replica(await lab.leader());
     const record = { value: new TextEncoder().encode(value) };
     const to = { topic, partition: 0 };
-    offsets.push((await lab.answer(replica.append(record, { to, ...options })))?.baseOffset);
+    offsets.push(
+      (await lab.answer(replica.appends.append(record, { to, ...options })))?.baseOffset,
+    );
   }
   return offsets;
 }
@@ -31,9 +34,9 @@ async function expectRecords(
   expected: readonly string[] | undefined,
 ): Promise<void> {
   const replica = lab.replica(machine);
-  const records = replica.recordsAt({ topic, partition: 0 });
+  const records = recordsAt(replica, { topic, partition: 0 });
   const from = records?.lowestOffset ?? 0;
-  const batches = records && (await lab.answer(replica.read(from, LENGTH_MAX, undefined, records)));
+  const batches = records && (await lab.answer(replica.reader(records).read(from, LENGTH_MAX)));
   const values = batches && recordsIn(batches, from).map(({ value }) => value);
   const message = `the topic "${topic}" of ${machine.name} has the records ${values?.join() ?? "of none"}, not ${expected?.join() ?? "of none"}`;
   lab.expect("T3", values?.join() === expected?.join(), message);
@@ -49,15 +52,15 @@ export async function uncommittedTopics(): Promise<readonly Violation[]> {
   const { replica } = old;
   if (replica === undefined) throw new Error("the leader is not running");
   for (const name of ["kept", "used"])
-    await lab.answer(replica.changeTopic({ kind: "create", name }));
+    await lab.answer(replica.appends.changeTopic({ kind: "create", name }));
   await put(lab, "kept", ["a", "b"]);
   await put(lab, "used", ["c"]);
   await lab.untilAgreed();
   lab.cluster.isolate(old);
   const lost = [
-    replica.append({ value: new Uint8Array(300) }, { to: { topic: "used", partition: 0 } }),
-    replica.changeTopic({ kind: "create", name: "lost" }),
-    replica.changeTopic({ kind: "delete", name: "kept" }),
+    replica.appends.append({ value: new Uint8Array(300) }, { to: { topic: "used", partition: 0 } }),
+    replica.appends.changeTopic({ kind: "create", name: "lost" }),
+    replica.appends.changeTopic({ kind: "delete", name: "kept" }),
   ];
   for (const each of lost) each.catch(() => undefined);
   await lab.run(100);
@@ -92,12 +95,12 @@ export async function truncatedParts(): Promise<readonly Violation[]> {
   const { replica } = old;
   if (replica === undefined) throw new Error("the leader is not running");
   for (const name of ["one", "two"])
-    await lab.answer(replica.changeTopic({ kind: "create", name }));
+    await lab.answer(replica.appends.changeTopic({ kind: "create", name }));
   await lab.untilAgreed();
   lab.cluster.isolate(old);
   for (const topic of ["two", "one"]) {
     const value = new TextEncoder().encode("lost");
-    replica.append({ value }, { to: { topic, partition: 0 } }).catch(() => undefined);
+    replica.appends.append({ value }, { to: { topic, partition: 0 } }).catch(() => undefined);
     await lab.run(20);
   }
   await lab.successorOf(old);
@@ -122,15 +125,15 @@ export async function markerWithTopics(): Promise<readonly Violation[]> {
   lab.cluster.crash(away, "kill");
   const { replica } = leader;
   if (replica === undefined) throw new Error("the leader is not running");
-  const producer = await lab.answer(replica.createProducer("p"));
+  const producer = await lab.answer(replica.appends.createProducer("p"));
   if (producer === undefined) return lab.violations;
-  await lab.answer(replica.changeTopic({ kind: "create", name: "orders" }));
+  await lab.answer(replica.appends.changeTopic({ kind: "create", name: "orders" }));
   const values = Array.from({ length: 40 }, (_, i) => `${i}`.padEnd(200, "."));
   for (const [sequence, value] of values.entries()) {
     await put(lab, "orders", [value], { stamp: { ...producer, sequence } });
   }
   await lab.append(40);
-  await lab.answer(replica.removeBefore({ topic: "orders", partition: 0 }, 35));
+  await lab.answer(replica.retention.removeBefore({ topic: "orders", partition: 0 }, 35));
   // Segments are deleted after retention has found out that topics no longer need them.
   await lab.run(25_000);
   await lab.deleteBefore(35);
@@ -147,7 +150,7 @@ export async function markerWithTopics(): Promise<readonly Violation[]> {
   lab.cluster.restart(away);
   await lab.until("the follower has the same log", () => markers > 0 && lab.cluster.hasConverged());
   await expectRecords(lab, away, "orders", values.slice(35));
-  replica.transferLeadership(away.replicaId);
+  replica.consensus.transferLeadership(away.replicaId);
   await lab.until("the follower leads", () => away.replica?.isLeading === true);
   const next = { stamp: { ...producer, sequence: 40 } };
   const offsets = await put(lab, "orders", ["next", "next"], next);
@@ -161,7 +164,7 @@ export async function topicKeepsSegments(): Promise<readonly Violation[]> {
   const lab = new ReplicaLab(3);
   const { replica } = await lab.leader();
   if (replica === undefined) throw new Error("the leader is not running");
-  await lab.answer(replica.changeTopic({ kind: "create", name: "orders" }));
+  await lab.answer(replica.appends.changeTopic({ kind: "create", name: "orders" }));
   await put(lab, "orders", ["a", "b"]);
   await lab.append(60);
   await lab.deleteBefore(60);
@@ -182,8 +185,8 @@ export async function appendsTogether(): Promise<readonly Violation[]> {
     const to = { topic, partition: 0, create: true };
     return { to, batch: encodeBatch([{ value }], { nowMs: 1 }) };
   });
-  const both = replica.appendAll(batches);
-  const next = replica.append({ value }, { to: { topic: "orders", partition: 0 } });
+  const both = replica.appends.appendAll(batches);
+  const next = replica.appends.append({ value }, { to: { topic: "orders", partition: 0 } });
   const answers = await lab.answer(Promise.all([both, next]));
   const offsets = answers?.flat().map(({ baseOffset }) => baseOffset);
   lab.expect("T1", offsets?.join() === "0,0,1", `the offsets are ${offsets?.join()}`);
@@ -197,8 +200,8 @@ export async function firstRecordAfterFailover(): Promise<readonly Violation[]> 
   const old = await lab.leader();
   const { replica } = old;
   if (replica === undefined) throw new Error("the leader is not running");
-  const producer = await lab.answer(replica.createProducer("p"));
-  await lab.answer(replica.changeTopic({ kind: "create", name: "orders" }));
+  const producer = await lab.answer(replica.appends.createProducer("p"));
+  await lab.answer(replica.appends.changeTopic({ kind: "create", name: "orders" }));
   lab.cluster.crash(old, "power");
   const heir = await lab.successorOf(old);
   const to = { topic: "orders", partition: 0, create: true };

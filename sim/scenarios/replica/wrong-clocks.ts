@@ -14,7 +14,7 @@ async function wrongClock(errorMs: number, machines: "all" | "leader"): Promise<
   const lab = new ReplicaLab(3);
   const leader = await lab.leader();
   const rule = { retentionBytes: 0, retentionMs: LIMIT_MS };
-  await lab.answer(leader.replica?.setRetention(rule) ?? Promise.resolve());
+  await lab.answer(leader.replica?.retention.set(rule) ?? Promise.resolve());
   const appendedMs: number[] = [];
   const live = async (ms: number): Promise<void> => {
     const untilMs = lab.world.nowMs + ms;
@@ -41,7 +41,7 @@ async function wrongClock(errorMs: number, machines: "all" | "leader"): Promise<
   lab.cluster.crash(leader, "kill");
   lab.cluster.restart(leader);
   await live(4 * LIMIT_MS);
-  const { lowestOffset } = lab.replica(leader);
+  const { lowestOffset } = lab.replica(leader).partitions.default;
   lab.expect(
     "I11",
     lowestOffset >= wrong,

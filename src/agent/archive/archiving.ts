@@ -77,7 +77,7 @@ export class Archiving {
     });
     const { localBytes } = config;
     startTiering(data, { store, localBytes, held: heldEntries, signal: this.#closing.signal });
-    const isSupported = (): boolean => this.#replica?.levelRefusal(TIERING_LEVEL) === undefined;
+    const isSupported = (): boolean => this.#replica?.levels.refusal(TIERING_LEVEL) === undefined;
     this.#writer = new ArchiveWriter({
       store,
       observer,

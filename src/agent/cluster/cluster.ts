@@ -260,7 +260,7 @@ export class Cluster {
       },
       adopt: async (proposal) => {
         if (directory.meta.clusterId === "") await links.join(proposal.clusterId);
-        await replica.begin(initialConfiguration(proposal));
+        await replica.consensus.begin(initialConfiguration(proposal));
       },
     });
   }

@@ -10,7 +10,7 @@ import type { AgentControlDeps } from "./control.ts";
 test("commands for a topic are not forwarded to a leader of an earlier version", async () => {
   const topicsRefusal = new ProglogError("UNAVAILABLE", "topics need a newer version on b");
   const deps = {
-    replica: { decides: false, leader: { name: "b", replicaId: 2 }, topicsRefusal },
+    replica: { decides: false, leader: { name: "b", replicaId: 2 }, levels: { topicsRefusal } },
     calls: { handle: () => undefined, call: () => assert.fail("the leader was called") },
   };
   const control = new AgentControl(deps as unknown as AgentControlDeps);
@@ -26,7 +26,7 @@ test("commands for a topic are not forwarded to a leader of an earlier version",
 test("an error about an unknown command names the leader that has an earlier version", async () => {
   const unknown = new ProglogError("UNKNOWN_METHOD", 'this version has no method "ListGroups"');
   const deps = {
-    replica: { decides: false, leader: { name: "b", replicaId: 2 } },
+    replica: { decides: false, leader: { name: "b", replicaId: 2 }, levels: {} },
     calls: { handle: () => undefined, call: () => Promise.reject(unknown) },
   };
   const control = new AgentControl(deps as unknown as AgentControlDeps);
@@ -60,7 +60,7 @@ test("the leader knows which topics the client of a forwarded erasure may admini
   // It registers its handler.
   assert.ok(new AgentControl(leader as unknown as AgentControlDeps));
   const follower = new AgentControl({
-    replica: { decides: false, leader: { name: "b", replicaId: 2 } },
+    replica: { decides: false, leader: { name: "b", replicaId: 2 }, levels: {} },
     calls: {
       handle: () => undefined,
       call: (_to: unknown, _name: string, payload: Uint8Array) => answer(payload),
@@ -77,7 +77,7 @@ test("the leader knows which topics the client of a forwarded erasure may admini
 
 test("a command for another partition of default is not forwarded", async () => {
   const deps = {
-    replica: { decides: false, leader: { name: "b", replicaId: 2 } },
+    replica: { decides: false, leader: { name: "b", replicaId: 2 }, levels: {} },
     calls: { handle: () => undefined, call: () => assert.fail("the leader was called") },
   };
   const control = new AgentControl(deps as unknown as AgentControlDeps);
@@ -100,16 +100,19 @@ function transferring(
     isLeading: true,
     leader: voters[0],
     status: { configuration: { voters } },
+    levels: {},
     members: {
       isCaughtUp: () => true,
       silentMs: () => target.silentMs,
       keepsPace: () => target.keepsPace,
     },
     onChange: () => () => undefined,
-    notLeader: () => new ProglogError("NOT_LEADER", "another server leads"),
-    transferLeadership: (to: number) => {
-      replica.leader = voters[onAttempt(attempts.push(to)) - 1];
-      replica.decides = replica.leader === voters[0];
+    appends: { notLeader: () => new ProglogError("NOT_LEADER", "another server leads") },
+    consensus: {
+      transferLeadership: (to: number) => {
+        replica.leader = voters[onAttempt(attempts.push(to)) - 1];
+        replica.decides = replica.leader === voters[0];
+      },
     },
   };
   const call = () =>

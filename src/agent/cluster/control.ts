@@ -108,11 +108,11 @@ export class AgentControl implements ClusterControl {
     CreateTopic: (request) => this.#changeTopic("create", request),
     SetTopic: (request) => this.#changeTopic("set", request),
     DeleteTopic: async ({ name, topicEpoch }) => {
-      await this.#deps.replica.changeTopic({ kind: "delete", name, topicId: topicEpoch });
+      await this.#deps.replica.appends.changeTopic({ kind: "delete", name, topicId: topicEpoch });
       return {};
     },
     TruncateTopic: async ({ name }, _access, signal) => {
-      const ends = await this.#deps.replica.truncateTopic(name, signal);
+      const ends = await this.#deps.replica.retention.truncateTopic(name, signal);
       return { partitions: ends.map((lowest, partition) => ({ partition, lowest })) };
     },
     SetRetention: (request) => this.#setRetention(request),
@@ -208,7 +208,7 @@ export class AgentControl implements ClusterControl {
   ): Promise<ControlResponse<Name>> {
     // This throws for other partitions of `default`: a leader of 0.2.0 would use partition 0.
     partitionOf(request);
-    const { topicsRefusal } = this.#deps.replica;
+    const { topicsRefusal } = this.#deps.replica.levels;
     const { scope, slow = false } = METHODS[name];
     const { encodeRequest, decodeResponse } = CONTROL_METHODS[name];
     const isOfTopics = scope === "topic" || topicOf(request) !== undefined;
@@ -251,7 +251,7 @@ export class AgentControl implements ClusterControl {
     caller: ForwardedCall["caller"],
   ): Promise<Uint8Array> {
     const { replica, gate } = this.#deps;
-    if (!replica.decides) throw replica.notLeader();
+    if (!replica.decides) throw replica.appends.notLeader();
     const { decodeRequest, encodeResponse } = CONTROL_METHODS[name];
     const { path } = CLUSTER_METHODS[name];
     const access =
@@ -274,7 +274,7 @@ export class AgentControl implements ClusterControl {
     if (name !== "GetStatus") {
       // A new leader can decide as soon as it has committed an entry.
       await this.#leadingOr(() => !replica.decides);
-      if (!replica.isLeading) throw replica.notLeader();
+      if (!replica.isLeading) throw replica.appends.notLeader();
       if (METHODS[name].changes) {
         observer.log("info", "cluster.control", {
           method: name,
@@ -306,7 +306,7 @@ export class AgentControl implements ClusterControl {
     const isNew =
       !members.some(({ replicaId }) => replicaId === replica.replicaId) &&
       (clusterId === "" || members.some(({ name }) => name === id));
-    const tiering = tieringOf(replica);
+    const tiering = tieringOf(replica.log.tiering.status);
     const archive = this.#deps.archiveStatus?.();
     return {
       clusterName,
@@ -317,15 +317,15 @@ export class AgentControl implements ClusterControl {
       damaged,
       answeredBy: id,
       leader: replica.leader?.name ?? "",
-      lowest: replica.lowestOffset,
-      next: replica.highWatermark,
-      retention: replica.retention,
+      lowest: replica.partitions.default.lowestOffset,
+      next: replica.partitions.default.highWatermark,
+      retention: replica.retention.rule,
       storage: {
         // The table lacks `default`.
         topics: replica.topicTable.size + 1,
         partitions: replica.topicTable.partitionCount + 1,
-        sizeBytes: replica.sizeBytes,
-        retentionTotalBytes: replica.retentionTotalBytes,
+        sizeBytes: replica.log.sizeBytes,
+        retentionTotalBytes: replica.retention.totalBytesMax,
         ...(tiering !== undefined && { tiering }),
       },
       ...(archive !== undefined && { archive }),
@@ -369,7 +369,7 @@ export class AgentControl implements ClusterControl {
     const leader = await transferTo(replica, target, this.#clock, signal);
     if (leader !== undefined) {
       // If a third server has won the election, the command is repeated there.
-      if (target !== undefined && leader.replicaId !== target) throw replica.notLeader();
+      if (target !== undefined && leader.replicaId !== target) throw replica.appends.notLeader();
       return { leader: leader.name };
     }
     const what = to === "" ? "no other voter could" : `${to} could not`;
@@ -406,7 +406,7 @@ export class AgentControl implements ClusterControl {
       if (!force) this.#checkMajorityWithout(replicaId);
       if (replicaId === replica.replicaId) {
         await this.#transfer({ to: "" }, signal);
-        throw replica.notLeader();
+        throw replica.appends.notLeader();
       }
       await this.#letDepart(member);
       await replica.members.remove(replicaId);
@@ -450,7 +450,7 @@ export class AgentControl implements ClusterControl {
     { name, partitions, settings = {}, creator }: ControlRequest<"CreateTopic">,
   ): Promise<ControlResponse<"CreateTopic">> {
     const { replica } = this.#deps;
-    await replica.changeTopic({
+    await replica.appends.changeTopic({
       kind,
       name,
       partitions: partitions || undefined,
@@ -464,12 +464,12 @@ export class AgentControl implements ClusterControl {
     const { replica } = this.#deps;
     const topic = topicOf(request);
     if (topic !== undefined) return this.#setTopicRetention(topic, request);
-    const { retentionBytes, retentionMs } = replica.retention;
-    await replica.setRetention({
+    const { retentionBytes, retentionMs } = replica.retention.rule;
+    await replica.retention.set({
       retentionBytes: request.retentionBytes ?? retentionBytes,
       retentionMs: request.retentionMs ?? retentionMs,
     });
-    return replica.retention;
+    return replica.retention.rule;
   }
 
   async #setTopicRetention(
@@ -484,7 +484,7 @@ export class AgentControl implements ClusterControl {
       ...(retentionBytes !== undefined && { "retention.bytes": textOf(retentionBytes) }),
       ...(retentionMs !== undefined && { "retention.ms": textOf(retentionMs) }),
     };
-    await replica.changeTopic({ kind: "set", name, settings });
+    await replica.appends.changeTopic({ kind: "set", name, settings });
     const present = retentionOf(replica.topicTable.named(name)?.settings ?? {});
     return {
       retentionBytes: Math.max(0, present.retentionBytes),
@@ -497,7 +497,7 @@ export class AgentControl implements ClusterControl {
   ): Promise<ControlResponse<"DeleteBefore">> {
     const { replica } = this.#deps;
     const of = partitionOf(request);
-    await replica.removeBefore(of, request.offset);
+    await replica.retention.removeBefore(of, request.offset);
     // The topic may have been deleted meanwhile.
     const id = partitionNamed(replica.topicTable, of);
     return {

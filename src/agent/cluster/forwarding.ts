@@ -24,6 +24,8 @@ export function openClusterLog(
       calls.call(leader, "forwardAppends", payload, { timeoutMs }),
     observer,
   });
-  calls.handle("forwardAppends", (payload, { replicaId }) => log.answer(payload, replicaId));
+  calls.handle("forwardAppends", (payload, { replicaId }) =>
+    log.forwarded.answer(payload, replicaId),
+  );
   return log;
 }

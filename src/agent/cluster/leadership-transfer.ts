@@ -17,7 +17,7 @@ export async function handOver(
   for (const { replicaId } of successors(replica, ownId).slice(0, limits.transferAttemptsMax)) {
     if (!replica.isLeading) return;
     try {
-      replica.transferLeadership(replicaId);
+      replica.consensus.transferLeadership(replicaId);
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       return;
@@ -55,7 +55,7 @@ export async function transferTo(
     const next = replica.isLeading ? ready[attempts % ready.length] : undefined;
     if (next !== undefined) {
       attempts += 1;
-      replica.transferLeadership(next.replicaId);
+      replica.consensus.transferLeadership(next.replicaId);
     }
     const waitMs = next === undefined ? limits.transferPauseMs : limits.transferTimeoutMs;
     await changeOrTimeout(replica, () => another() !== undefined, clock, waitMs);

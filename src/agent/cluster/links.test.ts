@@ -41,8 +41,11 @@ test("a server without a cluster joins that of the first leader, and ignores ano
     {
       status: { damaged: false, configuration: NO_MEMBERS },
       onChange: () => () => undefined,
-      receive: (message: PeerMessage) => void received.push(message),
-      unreachable: () => undefined,
+      levels: { current: 0 },
+      consensus: {
+        receive: (message: PeerMessage) => void received.push(message),
+        unreachable: () => undefined,
+      },
     } as unknown as Replica,
     {
       answered: () => undefined,

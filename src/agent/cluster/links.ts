@@ -96,7 +96,7 @@ export class Links {
       resolve: (member) => addresses.addressOf(member),
       dial,
       random,
-      onUnreachable: ({ replicaId }) => this.#replica?.unreachable(replicaId),
+      onUnreachable: ({ replicaId }) => this.#replica?.consensus.unreachable(replicaId),
       onAnswer: (member, answer) => {
         if (answer.kind === "welcome") this.#noteLevel(answer.from);
         this.#handler?.answered(member, answer);
@@ -181,7 +181,7 @@ export class Links {
 
   /** An older version cannot read this log. It would stop at the first entry that it does not know. */
   #tooOld({ from }: Hello): Refused | undefined {
-    const level = this.#replica?.featureLevel ?? 0;
+    const level = this.#replica?.levels.current ?? 0;
     if (from.featureLevelMax >= level) return undefined;
     const text = `the log has feature level ${level}, and your version supports ${from.featureLevelMax}: upgrade proglog`;
     return { refusal: "featureLevel", text };
@@ -206,7 +206,7 @@ export class Links {
       return;
     }
     if (this.#directory.meta.clusterId !== "") {
-      this.#replica?.receive(message);
+      this.#replica?.consensus.receive(message);
       return;
     }
     const whenFree = this.#handler?.whenFree;
@@ -215,7 +215,7 @@ export class Links {
     return whenFree(() => this.join(clusterId)).then(
       () => {
         // Leaders of two clusters may send messages at the same time: this server joins the first one.
-        if (this.#directory.meta.clusterId === clusterId) this.#replica?.receive(message);
+        if (this.#directory.meta.clusterId === clusterId) this.#replica?.consensus.receive(message);
       },
       (error: unknown) => this.#options.onFailure(ProglogError.from(error, "STORAGE_FAILED")),
     );

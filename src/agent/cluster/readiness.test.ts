@@ -32,12 +32,8 @@ function watched(configuration = membersWith([OWN, OTHER, THIRD])) {
     get isLeading() {
       return status.isEstablished;
     },
-    get isIncomplete() {
-      return status.isIncomplete;
-    },
-    get lacksTopics() {
-      return status.lacksTopics;
-    },
+    peerEntries: status,
+    repair: status,
     onChange: (listener: () => void) => {
       changed = listener;
       return () => undefined;

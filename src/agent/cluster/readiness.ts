@@ -13,7 +13,7 @@ const REPAIRING =
 
 type WatchedReplica = Pick<
   Replica,
-  "replicaId" | "status" | "isLeading" | "isIncomplete" | "lacksTopics" | "onChange" | "readBarrier"
+  "replicaId" | "status" | "isLeading" | "peerEntries" | "repair" | "onChange" | "readBarrier"
 >;
 
 /**
@@ -91,13 +91,14 @@ export class ClusterReadiness {
     if (isAlone) [this.#isCaughtUp, this.#isBehind] = [true, false];
     else this.#cancelTick ??= this.#clock.after(limits.readinessTickMs, () => this.#tick());
 
-    const { lacksTopics, isLeading } = this.#replica;
+    const { isLeading } = this.#replica;
+    const { lacksTopics } = this.#replica.repair;
     let reason: string | undefined;
     if (!isMember) reason = NOT_JOINED;
     else if (lacksTopics) reason = REPAIRING;
     else if (!isAlone && leader === 0) reason = NO_LEADER;
     else if (!this.#isCaughtUp) reason = CATCHING_UP;
-    else if (this.#replica.isIncomplete) reason = INCOMPLETE;
+    else if (this.#replica.peerEntries.isIncomplete) reason = INCOMPLETE;
     // Without a majority, an operator needs the records that the remaining voters have.
     const isLastResort =
       this.#leaderlessMs >= limits.leaderlessReadsAfterMs && !configuration.learners.some(isOwn);

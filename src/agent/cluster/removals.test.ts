@@ -21,7 +21,7 @@ function believes(from: ConfigurationMember, leader: number, silentMs: number): 
       lastIndex: 9,
       configuration: { ...NO_MEMBERS, voters: [OWN, OTHER, LEADER] },
     },
-    tiering: { limitBytes: 0, coldSegments: 0 },
+    log: { tiering: { status: { limitBytes: 0, coldSegments: 0 } } },
     members: { silentMs: () => silentMs },
     onChange: () => () => undefined,
   };

@@ -123,7 +123,7 @@ export class Removals {
   #reportOwnRemoval(reason: string): void {
     if (this.#isReported) return;
     this.#isReported = true;
-    const { limitBytes, coldSegments } = this.#deps.replica.tiering;
+    const { limitBytes, coldSegments } = this.#deps.replica.log.tiering.status;
     const before = limitBytes > 0 || coldSegments > 0 ? `. ${LAST_COPY_ADVICE}` : "";
     const text =
       `${reason}, and cannot rejoin with this data: ` +

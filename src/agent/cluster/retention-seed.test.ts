@@ -11,17 +11,18 @@ const WANTED = { retentionBytes: 0, retentionMs: 60_000 };
 class Follower {
   isLeading = false;
   readonly status = { lastIndex: 0 };
-  retention: RetentionRule = { retentionBytes: 0, retentionMs: 0 };
+  readonly retention = {
+    rule: { retentionBytes: 0, retentionMs: 0 },
+    set(rule: RetentionRule): Promise<void> {
+      this.rule = rule;
+      return Promise.resolve();
+    },
+  };
   readonly #listeners = new Set<() => void>();
 
   onChange(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
-  }
-
-  setRetention(rule: RetentionRule): Promise<void> {
-    this.retention = rule;
-    return Promise.resolve();
   }
 
   /** Makes it the leader of a log with this many entries. */
@@ -36,7 +37,7 @@ test("the first leader of a log sets the retention of its settings", async () =>
   const follower = new Follower();
   await seedRetention(follower as unknown as Replica, WANTED, hearing().observer);
   follower.leads(1);
-  assert.deepEqual(follower.retention, WANTED);
+  assert.deepEqual(follower.retention.rule, WANTED);
 });
 
 test("if the first leader crashed before that, the next one logs that its settings are ignored", async () => {
@@ -46,5 +47,5 @@ test("if the first leader crashed before that, the next one logs that its settin
   const told = heard.told("retention.settings-ignored");
   follower.leads(2);
   assert.equal((await told).fields["retention_ms"], 0);
-  assert.equal(follower.retention.retentionMs, 0);
+  assert.equal(follower.retention.rule.retentionMs, 0);
 });

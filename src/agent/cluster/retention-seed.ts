@@ -15,11 +15,11 @@ export async function seedRetention(
   if (retentionBytes === 0 && retentionMs === 0) return;
   const rule = { retentionBytes, retentionMs };
   if (!isNew(replica)) {
-    warnIfDifferent(replica.retention, rule, observer);
+    warnIfDifferent(replica.retention.rule, rule, observer);
     return;
   }
   if (replica.isLeading) {
-    await replica.setRetention(rule);
+    await replica.retention.set(rule);
     return;
   }
   const stop = replica.onChange(() => {
@@ -27,10 +27,10 @@ export async function seedRetention(
     stop();
     // An earlier leader may have crashed before it could set the retention.
     if (!isNew(replica)) {
-      warnIfDifferent(replica.retention, rule, observer);
+      warnIfDifferent(replica.retention.rule, rule, observer);
       return;
     }
-    replica.setRetention(rule).catch((caught: unknown) => {
+    replica.retention.set(rule).catch((caught: unknown) => {
       const { code, message } = ProglogError.from(caught);
       observer.log("warn", "retention.not-set", { code, reason: message });
     });

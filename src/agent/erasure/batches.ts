@@ -34,7 +34,7 @@ export class Batches {
   ): AsyncGenerator<Uint8Array, void> {
     const read = (offset: number, maxBytes: number): Promise<readonly Uint8Array[]> =>
       withFetches(
-        () => this.#replica.read(offset, maxBytes, this.#signal, records, isolation),
+        () => this.#replica.reader(records).read(offset, maxBytes, this.#signal, isolation),
         "",
         this.#signal,
       );

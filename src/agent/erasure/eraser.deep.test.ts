@@ -5,6 +5,7 @@ import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import kafkajs from "kafkajs";
+import { replicaBehind } from "../released/replica.ts";
 import { ALL_PORTS, answersWith } from "../../../test/protocols/all-answers.ts";
 import { ArchivedServers, untilArchived } from "../../../test/support/archived-server.ts";
 import { startCluster, until } from "../../../test/support/cluster.ts";
@@ -266,9 +267,10 @@ test("the same command completes an erasure that has failed in its middle", asyn
     .consumer("mail", { attempts: 1, follow: false, onError: () => undefined })
     .run((record) => assert.fail(record.text()));
   const { replica } = agent;
-  const eraseAll = replica.eraseAll.bind(replica);
+  const { eraser } = replicaBehind(replica);
+  const eraseAll = eraser.eraseAll.bind(eraser);
   const failing = t.mock.method(
-    replica,
+    eraser,
     "eraseAll",
     async (erasures: Parameters<typeof eraseAll>[0]) => {
       if (replica.topicTable.erasures.count === 0) await eraseAll(erasures.slice(0, 1));

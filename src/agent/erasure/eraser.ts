@@ -81,12 +81,12 @@ export class Eraser {
     if (partition !== undefined && hasCompactPolicy(partition.topic.settings)) {
       // Otherwise, each of two erasures could rely on the record that the other one erases.
       await this.#inTurn(of.topic, () =>
-        replica.eraseRecords(of, range, async () => {
+        replica.eraser.eraseRecords(of, range, async () => {
           tables.tombstones = await this.#preventRevival(partition, range, incomplete);
         }),
       );
     } else {
-      await replica.eraseRecords(of, range, async () => {
+      await replica.eraser.eraseRecords(of, range, async () => {
         tables.mayRevive = await this.#hasKeyAfterOthers(of, range);
       });
     }
@@ -165,14 +165,14 @@ export class Eraser {
       const delayed = await this.#eraseDelayed(topic, topicId, key, administers);
       await search.searchReadable();
       await search.searchRemoved(topicId);
-      replica.checkRoomForErasures(search.found.count);
+      replica.eraser.checkRoom(search.found.count);
       this.#checkShare(topicId, search.found.count, administers);
       const tombstones = await this.#announce(topicId, key, search.readable.all);
       await search.searchReadable();
       const counts = { records: delayed - tombstones, deadLetters: 0, removedRecords: 0 };
       const { problems } = search;
       const erase = async ({ found, readable }: Search): Promise<void> => {
-        await replica.eraseAll(found.all);
+        await replica.eraser.eraseAll(found.all);
         for (const { from, to } of found.all) counts.removedRecords += to - from;
         for (const { topicId: id, from, to } of readable.all) {
           counts[id === topicId || id === this.#delayedIdOf(topicId) ? "records" : "deadLetters"] +=
@@ -224,9 +224,9 @@ export class Eraser {
       const { all } = search.found;
       const total = all.reduce((sum, { from, to }) => sum + to - from, 0);
       if (total === count) return count;
-      replica.checkRoomForErasures(all.length);
+      replica.eraser.checkRoom(all.length);
       this.#checkShare(topicId, all.length, administers);
-      await replica.eraseAll(all);
+      await replica.eraser.eraseAll(all);
       // After a failure, the leader has dropped what it had decided.
       await consumers()?.settle().catch(failureOf);
       count = total;
@@ -370,7 +370,7 @@ export class Eraser {
       if (rewrites === 2 || (await consumers()?.rewrite()) !== true)
         throw new ProglogError("UNAVAILABLE", "the state of consumers cannot be written");
     }
-    await replica.eraseAll(search.found.all);
+    await replica.eraser.eraseAll(search.found.all);
     return [...search.problems];
   }
 

@@ -118,20 +118,22 @@ export class Search {
   async searchRemoved(archiveFromIndex: number | undefined): Promise<void> {
     const { replica } = this.#deps;
     const removed = this.#partitionsOf(this.#sought.topicIds).map((id) => {
-      const to = replica.topicTable.partition(id)?.ownLowestOffset ?? replica.lowestOffset;
+      const to =
+        replica.topicTable.partition(id)?.ownLowestOffset ??
+        replica.partitions.default.lowestOffset;
       return { topicId: id.topicId, partition: id.partition, from: 0, to };
     });
     await this.#searchDisk();
     const ranges = removed.flatMap((range) => without(range, this.#seen));
     // No table remembers a deleted topic of dead letters, so any disk or object can have some.
-    const seeksLetters = this.#sought.kind === "key" && replica.featureLevel >= CONSUMERS_LEVEL;
+    const seeksLetters = this.#sought.kind === "key" && replica.levels.current >= CONSUMERS_LEVEL;
     if (ranges.length === 0 && !seeksLetters) return;
     // If this disk has lost nothing, the others cannot have more, and their absence is no problem.
     const [firstId = 0] = this.#sought.topicIds;
     this.#hasAll =
       ranges.length === 0 &&
-      replica.reclaimStatus.reclaimedBytes === 0 &&
-      replica.tiering.coldSegments === 0 &&
+      replica.log.reclaimStatus.reclaimedBytes === 0 &&
+      replica.log.tiering.status.coldSegments === 0 &&
       this.#deps.log.firstIndex <= Math.max(1, firstId);
     const others = membersOf(replica.status.configuration).filter(
       ({ replicaId }) => replicaId !== replica.replicaId,

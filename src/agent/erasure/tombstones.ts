@@ -43,7 +43,7 @@ export async function appendTombstones(
   const records = tombstones.map((each) => ({ ...each, value: null }));
   const batch = encodeBatch(records, { nowMs: Math.floor(clock.now()) });
   // The key may be older than the schema of its topic.
-  await replica.appendBatch(batch, {
+  await replica.appends.appendBatch(batch, {
     to: { topic: topic.name, partition },
     isChecked: true,
     ...options,
@@ -198,7 +198,7 @@ export class Tombstones {
     range: OffsetRange,
     visit: (record: RecordCursor, isFinal: boolean) => void,
   ): Promise<void> {
-    const records = this.#deps.replica.recordsOf(partition);
+    const records = this.#deps.replica.log.partition(partition);
     const stable = Math.min(records.stableOffset, range.to);
     const parts = [
       [{ from: range.from, to: stable }, undefined],

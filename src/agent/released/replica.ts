@@ -1,12 +1,426 @@
-/** `startReplica` in the shape that released programs use. */
-import type { Replica } from "#cluster/replica";
+/**
+ * `agent.replica` and the result of `startReplica`: a replica in the shape that release 0.4.0 gave to
+ * programs. The server itself uses `Replica`. Add no member here unless it is meant to be released.
+ */
+import { DEFAULT_TARGET, DEFAULT_TOPIC } from "#base";
+import type {
+  AppendAnswer,
+  AppendedBatch,
+  AppendOptions,
+  AppendOrigin,
+  Configuration,
+  ConfigurationMember,
+  Isolation,
+  ProducerIdentity,
+  ProglogError,
+  ReclaimStatus,
+  RecordInput,
+  ServersInfo,
+  TargetedBatch,
+  TopicPartition,
+} from "#base";
+import type {
+  CommittedPartition,
+  Erasure,
+  OffsetRange,
+  Partition,
+  PartitionId,
+  PartitionRecords,
+  TieringStatus,
+  TopicRequest,
+  TopicTable,
+} from "#storage/log";
+import type { ReplicaId } from "#cluster/raft";
+import { recordsAt } from "#cluster/replica";
+import type { PeerMessage, Replica, ReplicaStatus, RetentionRule } from "#cluster/replica";
 import { startReplica } from "../data-log.ts";
-import { realDataLogOf, type ReleasedDataLog } from "./log.ts";
+import { realDataLogOf } from "./log.ts";
+import type { ReleasedDataLog } from "./log.ts";
+
+// Programs get the parts themselves, with these members. To rename one of them is a type error here.
+type Appends = Pick<
+  Replica["appends"],
+  | "agreed"
+  | "append"
+  | "appendAll"
+  | "appendBatch"
+  | "appendRecords"
+  | "campaignIfWanted"
+  | "changeTopic"
+  | "changeTransaction"
+  | "close"
+  | "committed"
+  | "confirmed"
+  | "createProducer"
+  | "decide"
+  | "diskFull"
+  | "hold"
+  | "isChanging"
+  | "isLeading"
+  | "logFailed"
+  | "notLeader"
+  | "propose"
+  | "reportTables"
+  | "roleChanged"
+  | "validator"
+>;
+type Transactions = Pick<
+  Replica["transactions"],
+  | "abort"
+  | "addOffsets"
+  | "addPartitions"
+  | "allPendingOffsets"
+  | "describe"
+  | "end"
+  | "hasIds"
+  | "init"
+  | "list"
+  | "pendingOffsets"
+  | "producersOf"
+  | "through"
+>;
+type Compaction = Pick<
+  Replica["compaction"],
+  "close" | "collect" | "deferredUntilMs" | "isRunningOn" | "look" | "relocate" | "start"
+>;
+type Partitions = Pick<Replica["partitions"], "countRecords" | "default" | "find" | "recordsOf">;
+type Members = Pick<
+  Replica["members"],
+  | "addLearner"
+  | "applied"
+  | "fail"
+  | "isCaughtUp"
+  | "keepsPace"
+  | "leadershipLost"
+  | "matched"
+  | "missedMs"
+  | "promote"
+  | "remove"
+  | "silentMs"
+>;
+
+/** What `read` and `readCached` use of a partition. */
+type CommittedRecords = Pick<
+  CommittedPartition,
+  "highWatermark" | "lowestOffset" | "readBatches" | "readCached"
+>;
 
 /** Starts the replica of an opened log. All appends go through it, with or without a server. */
-export function startReleasedReplica(
+export async function startReleasedReplica(
   data: ReleasedDataLog,
   options: Parameters<typeof startReplica>[1],
-): Promise<Replica> {
-  return startReplica(realDataLogOf(data), options);
+): Promise<ReleasedReplica> {
+  return new ReleasedReplica(await startReplica(realDataLogOf(data), options));
+}
+
+const replicas = new WeakMap<ReleasedReplica, Replica>();
+
+/** The replica that the server itself uses, for tests that observe or replace its members. Not released. */
+export function replicaBehind(released: ReleasedReplica): Replica {
+  return replicas.get(released) as Replica;
+}
+
+/** One replica of a log: appends, committed reads, retention, erasure and membership changes. */
+export class ReleasedReplica implements AsyncDisposable {
+  readonly name: string = DEFAULT_TOPIC;
+  /** This replica in the log's configuration. */
+  readonly replicaId: ReplicaId;
+  readonly appends: Appends;
+  readonly transactions: Transactions;
+  readonly compaction: Compaction;
+  /** The committed records of all partitions, including that of `default`. */
+  readonly partitions: Partitions;
+  /** Membership changes; only the leader can make them. */
+  readonly members: Members;
+  readonly #replica: Replica;
+
+  constructor(replica: Replica) {
+    this.replicaId = replica.replicaId;
+    this.appends = replica.appends;
+    this.transactions = replica.transactions;
+    this.compaction = replica.compaction;
+    this.partitions = replica.partitions;
+    this.members = replica.members;
+    this.#replica = replica;
+    replicas.set(this, replica);
+  }
+
+  // --- Raft --------------------------------------------------------------------------------------
+
+  /** Receives a message from another replica. The link has verified the sender. */
+  receive(message: PeerMessage): void {
+    this.#replica.consensus.receive(message);
+  }
+
+  /** Reports a broken link: messages in flight may be lost. */
+  unreachable(replicaId: ReplicaId): void {
+    this.#replica.consensus.unreachable(replicaId);
+  }
+
+  /** Sets the initial configuration of a new cluster. Ignored if a configuration is already known. */
+  begin(configuration: Configuration): Promise<void> {
+    return this.#replica.consensus.begin(configuration);
+  }
+
+  /** Starts a leadership transfer to another voter. It takes up to an election timeout and may fail. */
+  transferLeadership(target: ReplicaId): void {
+    this.#replica.consensus.transferLeadership(target);
+  }
+
+  get status(): ReplicaStatus {
+    return this.#replica.status;
+  }
+
+  get term(): number {
+    return this.#replica.consensus.term;
+  }
+
+  get committedIndex(): number {
+    return this.#replica.consensus.commitIndex;
+  }
+
+  /** Whether this replica leads and can decide appends and membership changes. */
+  get isLeading(): boolean {
+    return this.#replica.isLeading;
+  }
+
+  /** Whether this replica is the leader, or is alone and will be. */
+  get decides(): boolean {
+    return this.#replica.decides;
+  }
+
+  /** The leader, if it is known. */
+  get leader(): ConfigurationMember | undefined {
+    return this.#replica.leader;
+  }
+
+  /** The error for requests to a server that is not the leader. */
+  notLeader(): ProglogError {
+    return this.appends.notLeader();
+  }
+
+  /** Whether this is a new replica that still has to ask the others for entries that the archive has lost. */
+  get isIncomplete(): boolean {
+    return this.#replica.peerEntries.isIncomplete;
+  }
+
+  /** Calls back when the known leader or the membership changes. Returns a function that unsubscribes. */
+  onChange(listener: () => void): () => void {
+    return this.#replica.onChange(listener);
+  }
+
+  /** The servers of the cluster. Only the leader knows the high watermarks of the others. */
+  servers(): ServersInfo {
+    return this.#replica.servers();
+  }
+
+  // --- appends -----------------------------------------------------------------------------------
+
+  append(record: RecordInput, options?: AppendOptions): Promise<AppendAnswer> {
+    return this.appends.append(record, options);
+  }
+
+  appendBatch(batch: Uint8Array, options?: AppendOptions): Promise<AppendAnswer> {
+    return this.appends.appendBatch(batch, options);
+  }
+
+  appendAll(
+    batches: readonly TargetedBatch[],
+    options?: Parameters<Appends["appendAll"]>[1],
+  ): Promise<readonly AppendedBatch[]> {
+    return this.appends.appendAll(batches, options);
+  }
+
+  createProducer(
+    name: string,
+    signal?: AbortSignal,
+    origin?: AppendOrigin,
+  ): Promise<ProducerIdentity> {
+    return this.appends.createProducer(name, signal, origin);
+  }
+
+  /** Creates, changes or deletes a topic on all replicas. */
+  changeTopic(request: TopicRequest, signal?: AbortSignal): Promise<void> {
+    return this.appends.changeTopic(request, signal);
+  }
+
+  // --- reads -------------------------------------------------------------------------------------
+
+  /** The first readable offset of `default`. */
+  get lowestOffset(): number {
+    return this.partitions.default.lowestOffset;
+  }
+
+  /** The offset after the last committed record of `default`. */
+  get highWatermark(): number {
+    return this.partitions.default.highWatermark;
+  }
+
+  /** Calls back whenever `highWatermark` rises. Returns a function that unsubscribes. */
+  onCommit(listener: () => void): () => void {
+    return this.partitions.default.onCommit(listener);
+  }
+
+  /** The committed topics besides `default`. */
+  get topicTable(): TopicTable {
+    return this.#replica.topicTable;
+  }
+
+  /** The committed records of a partition in `topicTable`; undefined if it is not there. */
+  recordsAt(of: TopicPartition): CommittedPartition | undefined {
+    return recordsAt(this.#replica, of);
+  }
+
+  /** The committed records of a partition in `topicTable`. */
+  recordsOf(partition: Partition): CommittedPartition {
+    return this.#replica.log.partition(partition);
+  }
+
+  /** Whole batches of committed records, by default of `default`; see `CommitLog.read`. */
+  read(
+    offset: number,
+    maxBytes: number,
+    signal?: AbortSignal,
+    from?: CommittedRecords,
+    isolation?: Isolation,
+  ): Promise<readonly Uint8Array[]> {
+    return this.#replica.reader(from as PartitionRecords).read(offset, maxBytes, signal, isolation);
+  }
+
+  /** Like `read`, but from memory. Undefined if a disk read is needed or the offset is out of range. */
+  readCached(
+    offset: number,
+    maxBytes: number,
+    from?: CommittedRecords,
+    isolation?: Isolation,
+  ): readonly Uint8Array[] | undefined {
+    return this.#replica.reader(from as PartitionRecords).readCached(offset, maxBytes, isolation);
+  }
+
+  /** The first committed offset with a timestamp at or after `timestampMs` (ms since 1970). */
+  offsetAtTime(
+    timestampMs: number,
+    signal?: AbortSignal,
+    from?: PartitionRecords,
+  ): Promise<number | undefined> {
+    return this.#replica.reader(from).offsetAtTime(timestampMs, signal);
+  }
+
+  /** Resolves when this replica has everything that was committed before the call. */
+  readBarrier(signal?: AbortSignal, onConfirmed?: () => void): Promise<void> {
+    return this.#replica.readBarrier(signal, onConfirmed);
+  }
+
+  // --- feature levels ----------------------------------------------------------------------------
+
+  /** The feature level of the log. Versions that support only lower ones cannot read it. */
+  get featureLevel(): number {
+    return this.#replica.levels.current;
+  }
+
+  /** Why the log cannot be raised to a feature level yet; undefined if it can, or has it. */
+  levelRefusal(level: number): ProglogError | undefined {
+    return this.#replica.levels.refusal(level);
+  }
+
+  /** Why this cluster cannot have topics yet; undefined if it can. */
+  get topicsRefusal(): ProglogError | undefined {
+    return this.#replica.levels.topicsRefusal;
+  }
+
+  /** Whether the leader is known, and has said that it checks `partitionCount` of appends. */
+  get isPlacementChecked(): boolean {
+    return this.#replica.levels.isPlacementChecked;
+  }
+
+  /** Whether that also holds for any next leader. */
+  get isPlacementAlwaysChecked(): boolean {
+    return this.#replica.levels.isPlacementAlwaysChecked;
+  }
+
+  // --- retention ---------------------------------------------------------------------------------
+
+  /** The size of this replica's segments. */
+  get sizeBytes(): number {
+    return this.#replica.log.sizeBytes;
+  }
+
+  /** The removed records on this replica's disk. */
+  get reclaimStatus(): ReclaimStatus {
+    return this.#replica.log.reclaimStatus;
+  }
+
+  get tiering(): TieringStatus {
+    return this.#replica.log.tiering.status;
+  }
+
+  /** The limit for `sizeBytes` that this replica applies while it leads; 0: none. */
+  get retentionTotalBytes(): number {
+    return this.#replica.retention.totalBytesMax;
+  }
+
+  /** The current retention rule of `default`, as last decided. */
+  get retention(): RetentionRule {
+    return this.#replica.retention.rule;
+  }
+
+  /** Sets the retention rule on all replicas, durably. */
+  setRetention(rule: RetentionRule): Promise<void> {
+    return this.#replica.retention.set(rule);
+  }
+
+  /** `removeBefore` for `default`. */
+  deleteBefore(offset: number): Promise<void> {
+    return this.removeBefore(DEFAULT_TARGET, offset);
+  }
+
+  /** Removes the records of a partition below `offset`, which must not exceed the high watermark. */
+  removeBefore(of: TopicPartition, offset: number): Promise<void> {
+    return this.#replica.retention.removeBefore(of, offset);
+  }
+
+  /** Removes all records of a topic. Resolves with the end of each partition. */
+  truncateTopic(name: string, signal?: AbortSignal): Promise<number[]> {
+    return this.#replica.retention.truncateTopic(name, signal);
+  }
+
+  // --- erasure -----------------------------------------------------------------------------------
+
+  /** Another number after each erasure of records. Batches that were read before may have them. */
+  get erasures(): number {
+    return this.#replica.log.committedTopics.erasures;
+  }
+
+  /** Whether a record of the range may have changed since `erasures` had this value. */
+  hasChanged(erasures: number, of: PartitionId, range: OffsetRange): boolean {
+    return this.#replica.log.committedTopics.changes.hasSince(erasures, of, range);
+  }
+
+  /** Erases the content of records for good. `prepare` runs between the checks and the erasure. */
+  eraseRecords(
+    of: TopicPartition,
+    range: OffsetRange,
+    prepare?: () => Promise<void>,
+  ): Promise<void> {
+    return this.#replica.eraser.eraseRecords(of, range, prepare);
+  }
+
+  /** Erases committed records that the caller has tried to erase. Rejects like `checkRoomForErasures`. */
+  eraseAll(erasures: readonly Erasure[]): Promise<void> {
+    return this.#replica.eraser.eraseAll(erasures);
+  }
+
+  /** Throws `RESOURCE_EXHAUSTED` unless the log can remember `count` more ranges of erased records. */
+  checkRoomForErasures(count: number): void {
+    this.#replica.eraser.checkRoom(count);
+  }
+
+  /** Refuses new appends, answers the accepted ones, and removes all listeners. */
+  close(): Promise<void> {
+    return this.#replica.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
 }

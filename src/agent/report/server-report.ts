@@ -70,7 +70,8 @@ export class ServerReport {
 
   async status(): Promise<ServerStatus> {
     const { cluster, log, version } = this.#deps;
-    const { leader, term, decides } = cluster.replica;
+    const { leader, decides } = cluster.replica;
+    const { term } = cluster.replica.consensus;
     if (leader !== undefined && !decides) await this.#leader.refresh({ leader: leader.name, term });
     // After the wait, because there may be another leader now.
     const own = await cluster.control.ownStatus();
@@ -113,8 +114,8 @@ export class ServerReport {
   }
 
   get #committedRecords(): number {
-    const { highWatermark, topicTable } = this.#deps.cluster.replica;
-    return highWatermark + topicTable.appliedRecords;
+    const { partitions, topicTable } = this.#deps.cluster.replica;
+    return partitions.default.highWatermark + topicTable.appliedRecords;
   }
 
   /** The gauges are as old as the previous request, which may be hours ago. A slow update is for a later answer. */

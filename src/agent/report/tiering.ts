@@ -1,9 +1,9 @@
 /** The state of tiering, for the status and the metrics. */
 import type { Observer, Tiering } from "#base";
-import type { Replica } from "#cluster/replica";
+import type { TieringStatus } from "#storage/log";
 
 /** Undefined for a server that keeps its whole log on its disk. */
-export function tieringOf({ tiering }: Pick<Replica, "tiering">): Tiering | undefined {
+export function tieringOf(tiering: TieringStatus): Tiering | undefined {
   const { limitBytes, coldBytes, lostSegments } = tiering;
   if (limitBytes === 0 && tiering.coldSegments === 0) return undefined;
   const { fetches, failedFetches, fetchedBytes } = tiering;
@@ -38,12 +38,12 @@ const COUNTERS = [
 
 /** Returns a function that updates the metrics. */
 export function tieringCollector(
-  replica: Pick<Replica, "tiering">,
+  source: { readonly status: TieringStatus },
   observer: Observer,
 ): () => void {
-  let before: Replica["tiering"] | undefined;
+  let before: TieringStatus | undefined;
   return () => {
-    const { tiering } = replica;
+    const tiering = source.status;
     const now = { ...tiering, localBytes: tiering.localBytes + tiering.indexBytes };
     for (const [name, field] of GAUGES) observer.gauge(name, now[field]);
     for (const [name, field] of COUNTERS) observer.count(name, now[field] - (before?.[field] ?? 0));

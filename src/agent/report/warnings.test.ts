@@ -342,9 +342,9 @@ describe("the report of a server", () => {
     const { observer, read, clock, facts } = server();
     const replica = {
       leader: { name: "a" },
-      term: 1,
+      consensus: { term: 1 },
       decides: own.answeredBy === "a",
-      highWatermark: 7,
+      partitions: { default: { highWatermark: 7 } },
       topicTable: { appliedRecords: 5 },
       appends: { reportTables: () => undefined },
       compaction: { collect: () => undefined },
@@ -381,7 +381,7 @@ describe("the report of a server", () => {
 
   test("of a follower has the leader's figures, and counts records since its own start", async () => {
     const { made, replica } = report({ ...HEALTHY, answeredBy: "b" }, () => assert.fail());
-    replica.highWatermark += 2;
+    replica.partitions.default.highWatermark += 2;
     const { members, archive, warnings, activity } = await made.status();
     assert.deepEqual(
       [members.map(({ behindEntries }) => behindEntries), archive, activity.appendedRecords],

@@ -53,7 +53,7 @@ function setUp({ isLeaderOld = false, hasUsersTopic = false } = {}) {
       replica: {
         decides,
         leader: { name: "a", replicaId: 1 },
-        levelRefusal: () => undefined,
+        levels: { refusal: () => undefined },
         onChange: () => () => undefined,
       },
       topics: {

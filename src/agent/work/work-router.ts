@@ -29,7 +29,10 @@ import { WorkReceiver, WorkSender } from "./work-link.ts";
 import type { WorkLeader } from "./work-link.ts";
 
 export interface WorkRouterDeps {
-  readonly replica: Pick<Replica, "decides" | "leader" | "levelRefusal" | "notLeader" | "onChange">;
+  readonly replica: Pick<Replica, "decides" | "leader" | "onChange"> & {
+    readonly appends: Pick<Replica["appends"], "notLeader">;
+    readonly levels: Pick<Replica["levels"], "refusal">;
+  };
   readonly topics: Pick<Topics, "named" | "partition">;
   readonly calls: Pick<PeerCalls, "call" | "handle">;
   /** Answers while this server leads. */
@@ -148,8 +151,8 @@ export class WorkRouter implements WorkControl {
 
   #local(level: number = CONSUMERS_LEVEL): WorkControl {
     const { replica, topics, consumers } = this.#deps;
-    if (!replica.decides) throw replica.notLeader();
-    const refusal = replica.levelRefusal(level);
+    if (!replica.decides) throw replica.appends.notLeader();
+    const refusal = replica.levels.refusal(level);
     if (refusal !== undefined) throw refusal;
     if (!isInternalName(CONSUMERS_TOPIC, topics)) throw nameTaken();
     return consumers;
@@ -166,7 +169,8 @@ export class WorkRouter implements WorkControl {
       return await send(() => {
         signal?.throwIfAborted();
         this.#followLeader();
-        if (this.#leader === undefined || replica.leader === undefined) throw replica.notLeader();
+        if (this.#leader === undefined || replica.leader === undefined)
+          throw replica.appends.notLeader();
         leaderName = this.#leader.member.name;
         return this.#leader;
       });

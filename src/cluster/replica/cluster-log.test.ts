@@ -43,7 +43,7 @@ test("an append passes the gate, is counted once, and leaves the gate when it is
   await rejects(log.append(record, { stream }), "UNAVAILABLE", true);
   assert.equal(stream.failed?.code, "UNAVAILABLE", "later appends of the stream are refused too");
   await rejects(log.createProducer("p"), "UNAVAILABLE", true);
-  assert.deepEqual([gate.inFlight, replica.highWatermark], [0, 1]);
+  assert.deepEqual([gate.inFlight, replica.partitions.default.highWatermark], [0, 1]);
   assert.deepEqual(counts, {
     appended_records_total: 1,
     appended_bytes_total: 1,
@@ -80,7 +80,8 @@ for (const role of ["leader", "follower"]) {
       const leader = new ClusterLog(replica, { gate: new Gate(), ask });
       const follower = {
         decides: false,
-        term: replica.term,
+        consensus: replica.consensus,
+        levels: { isPlacementChecked: false },
         leader: { name: "one", replicaId: 7 },
         onChange: () => undefined,
         transactions: replica.transactions,
@@ -90,12 +91,12 @@ for (const role of ["leader", "follower"]) {
       const gate = new Gate();
       const log = new ClusterLog(role === "leader" ? replica : follower, {
         gate,
-        ask: (_, payload) => leader.answer(payload, 8),
+        ask: (_, payload) => leader.forwarded.answer(payload, 8),
         observer: { ...silentObserver, count, measure: (name) => count(name) },
       });
       const settings = { "message.timestamp.type": "LogAppendTime" };
-      await replica.changeTopic({ kind: "create", name: "timed", settings });
-      await replica.changeTopic({ kind: "create", name: "plain" });
+      await replica.appends.changeTopic({ kind: "create", name: "timed", settings });
+      await replica.appends.changeTopic({ kind: "create", name: "plain" });
       const records = [record, { value: record.value, timestampMs: 7 }, record];
       const codes = (outcomes: readonly AppendOutcome[]): unknown[] =>
         outcomes.map((each) => each instanceof ProglogError && each.notAppended && each.code);
@@ -113,7 +114,7 @@ for (const role of ["leader", "follower"]) {
           stored.map(({ offset, timestampMs }) => ({
             baseOffset: offset,
             recordCount: 1,
-            term: replica.term,
+            term: replica.consensus.term,
             timestampMs,
             duplicate: false,
             ...(topic !== "default" && { topicEpoch: reader.topicId }),

@@ -16,8 +16,6 @@ import type {
   AppendOrigin,
   AppendOutcome,
   Clock,
-  Isolation,
-  Labels,
   Observer,
   ProducerIdentity,
   Random,
@@ -31,8 +29,7 @@ import type {
   TopicState,
 } from "#base";
 import { partitionNamed, topicNamed, topicWithId } from "#storage/log";
-import type { PartitionId, PartitionRecords, TopicTable } from "#storage/log";
-import type { ReplicaId } from "#cluster/raft";
+import type { PartitionId, TopicTable } from "#storage/log";
 import { leaderTarget, refuseEarly } from "./appends/checks.ts";
 import { LeaderWait } from "./forward/leader-wait.ts";
 import { ForwardedAppends } from "./forward/receiver.ts";
@@ -40,11 +37,10 @@ import type { ResumeTrace } from "./forward/receiver.ts";
 import { Forwarder } from "./forward/sender.ts";
 import type { AskLeader } from "./forward/sender.ts";
 import type { AppendAllOptions } from "./options.ts";
+import type { ReplicaPartition } from "./replica-partition.ts";
 import type { Replica } from "./replica.ts";
+import type { RetentionRule } from "./retention.ts";
 import type { ReplicaTransactions } from "./transactions/replica-transactions.ts";
-
-const FROM_MEMORY: Labels = { from: "memory" };
-const FROM_DISK: Labels = { from: "disk" };
 
 /** Controls whether this server accepts appends, and counts the unanswered ones. */
 export interface AppendGate {
@@ -84,15 +80,15 @@ export class ClusterLog {
   /** Changes are not forwarded, because only the leader has connections of transactional producers. */
   readonly transactions: ReplicaTransactions;
   readonly readRefusal: () => ProglogError | undefined;
+  /** Answers the appends that other servers have forwarded. */
+  readonly forwarded: ForwardedAppends;
   readonly #replica: Replica;
   readonly #gate: AppendGate;
   readonly #clock: Clock;
   readonly #observer: Observer;
   readonly #trace: (call: Span) => Span | undefined;
   readonly #forwarder: Forwarder;
-  readonly #forwarded: ForwardedAppends;
   readonly #wait: LeaderWait;
-  readonly #partitionDeps: PartitionDeps;
   /** One object for each partition, so that its readers share their work. */
   readonly #partitions = new WeakMap<PartitionId, ReplicaPartition>();
 
@@ -109,7 +105,7 @@ export class ClusterLog {
     this.#observer = observer;
     this.#trace = options.trace ?? (() => undefined);
     this.#forwarder = new Forwarder({ local: replica, ask, clock, random, observer, schedule });
-    this.#forwarded = new ForwardedAppends({
+    this.forwarded = new ForwardedAppends({
       local: replica,
       clock,
       observer,
@@ -121,7 +117,6 @@ export class ClusterLog {
       return propose(asked, call).finally(() => gate.leave());
     });
     this.#wait = new LeaderWait(replica, clock);
-    this.#partitionDeps = { replica, clock, observer };
   }
 
   get validator(): RecordValidator | undefined {
@@ -130,11 +125,6 @@ export class ClusterLog {
 
   isChanging(topic: string): boolean {
     return this.#replica.appends.isChanging(topic);
-  }
-
-  /** Answers appends that another server has forwarded. */
-  answer(payload: Uint8Array, from: ReplicaId): Promise<Uint8Array> {
-    return this.#forwarded.answer(payload, from);
   }
 
   append(record: RecordInput, options: AppendOptions = {}): Promise<AppendAnswer> {
@@ -188,7 +178,7 @@ export class ClusterLog {
     batches: readonly TargetedBatch[],
     options: AppendAllOptions = {},
   ): Promise<readonly AppendedBatch[]> {
-    const refusal = this.#replica.topicsRefusal ?? this.#gate.enter();
+    const refusal = this.#replica.levels.topicsRefusal ?? this.#gate.enter();
     if (refusal !== undefined) {
       this.#countFailure(refusal);
       return Promise.reject(refuseEarly(refusal, {}));
@@ -230,7 +220,7 @@ export class ClusterLog {
     let reader = this.#partitions.get(id);
     if (reader === undefined) {
       const records = this.#replica.partitions.recordsOf(id);
-      reader = new ReplicaPartition(of.topic, records, this.#partitionDeps);
+      reader = this.#replica.reader(records, this.#observer);
       this.#partitions.set(id, reader);
     }
     return reader;
@@ -244,12 +234,12 @@ export class ClusterLog {
     return this.#replica.compaction.deferredUntilMs(of);
   }
 
-  get retention(): Replica["retention"] {
-    return this.#replica.retention;
+  get retention(): RetentionRule {
+    return this.#replica.retention.rule;
   }
 
   get reclaimStatus(): ReclaimStatus {
-    return this.#replica.reclaimStatus;
+    return this.#replica.log.reclaimStatus;
   }
 
   get isLeading(): boolean {
@@ -257,11 +247,11 @@ export class ClusterLog {
   }
 
   get takesLargeRecords(): boolean {
-    return this.#replica.levelRefusal(LARGE_RECORDS_LEVEL) === undefined;
+    return this.#replica.levels.refusal(LARGE_RECORDS_LEVEL) === undefined;
   }
 
   get isPlacementAlwaysChecked(): boolean {
-    return this.#replica.isPlacementAlwaysChecked;
+    return this.#replica.levels.isPlacementAlwaysChecked;
   }
 
   readBarrier(signal?: AbortSignal): Promise<void> {
@@ -297,7 +287,7 @@ export class ClusterLog {
   /** Lets appends pass the gate, or returns the reason to refuse them. */
   #enter(options: AppendOptions, count: number): ProglogError | undefined {
     // A leader of an older version could not read the forwarded append.
-    const tooEarly = leaderTarget(options.to) && this.#replica.topicsRefusal;
+    const tooEarly = leaderTarget(options.to) && this.#replica.levels.topicsRefusal;
     const refusal = tooEarly ?? this.#gate.enter(count);
     if (refusal === undefined) return undefined;
     this.#countFailure(refusal, count);
@@ -364,105 +354,6 @@ export class ClusterLog {
   #withLeader<T>(options: AppendOptions, attempt: () => Promise<T>): Promise<T> {
     const seen = this.#wait.changes;
     return attempt().catch((error: unknown) => this.#wait.again(error, seen, attempt, options));
-  }
-}
-
-interface PartitionDeps {
-  readonly replica: Replica;
-  readonly clock: Clock;
-  readonly observer: Observer;
-}
-
-/** The committed records of a partition on this server: `PartitionReader` of the services. */
-export class ReplicaPartition {
-  readonly topic: string;
-  readonly topicId: number;
-  readonly partition: number;
-  readonly #records: PartitionRecords;
-  readonly #deps: PartitionDeps;
-
-  constructor(topic: string, records: PartitionRecords, deps: PartitionDeps) {
-    this.topic = topic;
-    this.topicId = records.topicId;
-    this.partition = records.partition;
-    this.#records = records;
-    this.#deps = deps;
-  }
-
-  get lowestOffset(): number {
-    return this.#records.lowestOffset;
-  }
-
-  get highWatermark(): number {
-    return this.#records.highWatermark;
-  }
-
-  get stableOffset(): number {
-    return this.#records.stableOffset;
-  }
-
-  get visibleEnd(): number | undefined {
-    return this.#records.visibleEnd;
-  }
-
-  get erasures(): number {
-    return this.#deps.replica.erasures;
-  }
-
-  hasChanged(erasures: number, from: number, to: number): boolean {
-    return this.#deps.replica.hasChanged(erasures, this, { from, to });
-  }
-
-  get isCompacted(): boolean {
-    return this.#records.isCompacted;
-  }
-
-  get lastErasure(): number | undefined {
-    return this.#deps.replica.topicTable.erasures.lastIndexIn(this) || undefined;
-  }
-
-  erasedIn(range: { readonly from: number; readonly to: number }): number {
-    const { erasures } = this.#deps.replica.topicTable;
-    const ranges = erasures.within(this, range);
-    return ranges.reduce((sum, { from, to }) => sum + to - from, 0);
-  }
-
-  isErased(offset: number): boolean {
-    const { erasures } = this.#deps.replica.topicTable;
-    return erasures.within(this, { from: offset, to: offset + 1 }).length > 0;
-  }
-
-  async read(
-    offset: number,
-    maxBytes: number,
-    signal?: AbortSignal,
-    isolation?: Isolation,
-  ): Promise<readonly Uint8Array[]> {
-    const { replica, clock, observer } = this.#deps;
-    const startedAt = clock.monotonic();
-    const batches = await replica.read(offset, maxBytes, signal, this.#records, isolation);
-    observer.measure("read_duration_seconds", secondsSince(clock, startedAt));
-    observer.count("reads_total", 1, FROM_DISK);
-    return batches;
-  }
-
-  readCached(
-    offset: number,
-    maxBytes: number,
-    isolation?: Isolation,
-  ): readonly Uint8Array[] | undefined {
-    const { replica, observer } = this.#deps;
-    const batches = replica.readCached(offset, maxBytes, this.#records, isolation);
-    if (batches !== undefined) observer.count("reads_total", 1, FROM_MEMORY);
-    return batches;
-  }
-
-  offsetAtTime(timestampMs: number, signal?: AbortSignal): Promise<number | undefined> {
-    return this.#deps.replica.offsetAtTime(timestampMs, signal, this.#records);
-  }
-
-  onCommit(listener: () => void): () => void {
-    return this.#records.onCommit(listener);
   }
 }
 

@@ -33,24 +33,27 @@ test("an append that names default needs no topics, and its answer has no epoch"
   reader.onCommit(() => seen.push(reader.highWatermark));
   const answer = await topics.append(record, { to: { ...DEFAULT_TARGET, create: true } });
   assert.deepEqual([answer.topicEpoch, topicEpochOf(reader.topicId)], [undefined, undefined]);
-  assert.deepEqual([seen, replica.featureLevel], [[1], 0]);
+  assert.deepEqual([seen, replica.levels.current], [[1], 0]);
   assert.equal((await reader.read(0, 1_000)).length, 1);
 });
 
 test("other partitions of default get no appends and lose no records", async () => {
   const { replica } = await startFixture();
   const to = { topic: "default", partition: 7 };
-  await replica.append(record);
+  await replica.appends.append(record);
   await rejects(topicsOf(replica).append(record, { to }), "UNKNOWN_LOG", true);
-  await rejects(replica.removeBefore(to, 1), "UNKNOWN_LOG", true);
-  assert.deepEqual([replica.lowestOffset, replica.highWatermark], [0, 1]);
+  await rejects(replica.retention.removeBefore(to, 1), "UNKNOWN_LOG", true);
+  assert.deepEqual(
+    [replica.partitions.default.lowestOffset, replica.partitions.default.highWatermark],
+    [0, 1],
+  );
 });
 
 test("records of default are removed by a log start, which needs no topics", async () => {
   const { replica } = await startFixture();
-  await replica.append(record);
-  await replica.removeBefore(DEFAULT_TARGET, 1);
-  assert.deepEqual([replica.lowestOffset, replica.featureLevel], [1, 0]);
+  await replica.appends.append(record);
+  await replica.retention.removeBefore(DEFAULT_TARGET, 1);
+  assert.deepEqual([replica.partitions.default.lowestOffset, replica.levels.current], [1, 0]);
 });
 
 test("default has no part in an append to several topics", async () => {
@@ -62,14 +65,14 @@ test("default has no part in an append to several topics", async () => {
 test("a partition whose creation is not committed has no records to remove", () =>
   withReplica(async (replica, log) => {
     const orders = { topic: "orders", partition: 0 };
-    const created = replica.changeTopic({ kind: "create", name: "orders" });
+    const created = replica.appends.changeTopic({ kind: "create", name: "orders" });
     for (let turns = 0; log.topics.named("orders") === undefined && turns < 1_000; turns++) {
       await nextTurn();
     }
     assert.equal(replica.topicTable.named("orders"), undefined);
     await Promise.all([
-      replica.removeBefore(orders, 0),
-      assert.rejects(replica.removeBefore(orders, 1), { code: "OFFSET_OUT_OF_RANGE" }),
+      replica.retention.removeBefore(orders, 0),
+      assert.rejects(replica.retention.removeBefore(orders, 1), { code: "OFFSET_OUT_OF_RANGE" }),
     ]);
     await created;
   }));

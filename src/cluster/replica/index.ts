@@ -52,6 +52,7 @@ export type { PeerMessage, RaftEnvelope } from "#cluster/raft";
 export type { Peers } from "./dependencies.ts";
 export { changeOrTimeout, LeaderWait } from "./forward/leader-wait.ts";
 export { ProducerTable } from "./producers/producers.ts";
+export { recordsAt } from "./records-at.ts";
 export { recoverAlone } from "./recover.ts";
 export { Replica } from "./replica.ts";
 export type { RetentionRule } from "./retention.ts";

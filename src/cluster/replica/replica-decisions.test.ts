@@ -9,56 +9,60 @@ import { bytesOf, isPending, offsets, record, rejects, startFixture } from "./te
 
 test("a repeated committed batch gets the first answer", async () => {
   const { log, clock, replica } = await startFixture();
-  const stamp = { ...(await replica.createProducer("p")), sequence: 0 };
+  const stamp = { ...(await replica.appends.createProducer("p")), sequence: 0 };
   const batch = encodeBatch([record, record], { nowMs: 1, stamp });
-  const first = await replica.appendBatch(batch.slice());
+  const first = await replica.appends.appendBatch(batch.slice());
   clock.ms += 1_000;
   const entries = log.lastIndex;
-  assert.deepEqual(await replica.appendBatch(batch), { ...first, duplicate: true });
+  assert.deepEqual(await replica.appends.appendBatch(batch), { ...first, duplicate: true });
   assert.equal(log.lastIndex, entries);
 });
 
 test("a repeated batch that is being written waits for it", async () => {
   const { disk, replica } = await startFixture();
-  const stamp = { ...(await replica.createProducer("p")), sequence: 0 };
+  const stamp = { ...(await replica.appends.createProducer("p")), sequence: 0 };
   disk.holds = "sync";
   const together = [
-    replica.append(record, { stamp }),
-    replica.append(record, { stamp }),
-    replica.append(record),
+    replica.appends.append(record, { stamp }),
+    replica.appends.append(record, { stamp }),
+    replica.appends.append(record),
   ];
   await disk.held();
-  const later = replica.append(record, { stamp });
+  const later = replica.appends.append(record, { stamp });
   assert.ok(await isPending(Promise.race([...together, later])));
   disk.release();
   const [first, second, other] = await Promise.all(together);
   assert.deepEqual(second, { ...first, duplicate: true });
   assert.deepEqual([first?.duplicate, first?.baseOffset, other?.baseOffset], [false, 0, 1]);
   assert.deepEqual(await later, { ...first, duplicate: true });
-  assert.equal(replica.highWatermark, 2);
+  assert.equal(replica.partitions.default.highWatermark, 2);
 });
 
 test("creating a producer with a used name fences the earlier one", async () => {
   const { replica } = await startFixture();
-  const old = await replica.createProducer("p");
-  await replica.append(record, { stamp: { ...old, sequence: 0 } });
-  const next = await replica.createProducer("p");
+  const old = await replica.appends.createProducer("p");
+  await replica.appends.append(record, { stamp: { ...old, sequence: 0 } });
+  const next = await replica.appends.createProducer("p");
   assert.deepEqual(next, { id: old.id, epoch: old.epoch + 1 });
   await rejects(
-    replica.append(record, { stamp: { ...old, sequence: 1 } }),
+    replica.appends.append(record, { stamp: { ...old, sequence: 1 } }),
     "PRODUCER_FENCED",
     true,
   );
-  await replica.append(record, { stamp: { ...next, sequence: 0 } });
-  assert.equal(replica.highWatermark, 2);
+  await replica.appends.append(record, { stamp: { ...next, sequence: 0 } });
+  assert.equal(replica.partitions.default.highWatermark, 2);
 });
 
 test("the earlier producer is fenced even before the new one is committed", async () => {
   const { replica } = await startFixture();
-  const old = await replica.createProducer("p");
+  const old = await replica.appends.createProducer("p");
   const [next, fenced] = await Promise.all([
-    replica.createProducer("p"),
-    rejects(replica.append(record, { stamp: { ...old, sequence: 0 } }), "PRODUCER_FENCED", true),
+    replica.appends.createProducer("p"),
+    rejects(
+      replica.appends.append(record, { stamp: { ...old, sequence: 0 } }),
+      "PRODUCER_FENCED",
+      true,
+    ),
   ]);
   assert.equal(fenced.details["epoch"], "0");
   assert.equal(next.epoch, 1);
@@ -66,9 +70,9 @@ test("the earlier producer is fenced even before the new one is committed", asyn
 
 test("of six batches in flight, the sixth is refused and can be repeated", async () => {
   const { replica } = await startFixture();
-  const producer = await replica.createProducer("");
+  const producer = await replica.appends.createProducer("");
   const send = (sequence: number): Promise<AppendAnswer> =>
-    replica.append(record, { stamp: { ...producer, sequence } });
+    replica.appends.append(record, { stamp: { ...producer, sequence } });
   const sent = [0, 1, 2, 3, 4].map(send);
   await rejects(send(5), "TOO_MANY_IN_FLIGHT", true);
   assert.deepEqual(offsets(await Promise.all(sent)), [0, 1, 2, 3, 4]);
@@ -77,10 +81,10 @@ test("of six batches in flight, the sixth is refused and can be repeated", async
 
 test("a refused sequence is answered after the batches that the decision depends on", async () => {
   const { disk, replica } = await startFixture();
-  const producer = await replica.createProducer("");
+  const producer = await replica.appends.createProducer("");
   disk.holds = "sync";
-  const first = replica.append(record, { stamp: { ...producer, sequence: 0 } });
-  const gap = replica.append(record, { stamp: { ...producer, sequence: 2 } });
+  const first = replica.appends.append(record, { stamp: { ...producer, sequence: 0 } });
+  const gap = replica.appends.append(record, { stamp: { ...producer, sequence: 2 } });
   const refused = rejects(gap, "SEQUENCE_GAP", true);
   await disk.held();
   assert.ok(await isPending(gap));
@@ -90,9 +94,9 @@ test("a refused sequence is answered after the batches that the decision depends
 
 test("unknown producers, gaps and forgotten sequences are refused, and nothing is appended", async () => {
   const { log, replica } = await startFixture();
-  const producer = await replica.createProducer("");
+  const producer = await replica.appends.createProducer("");
   const send = (sequence: number, id = producer.id): Promise<AppendAnswer> =>
-    replica.append(record, { stamp: { ...producer, id, sequence } });
+    replica.appends.append(record, { stamp: { ...producer, id, sequence } });
   for (let sequence = 0; sequence < 6; sequence++) await send(sequence);
   const entries = log.lastIndex;
   await rejects(send(0, 4711), "UNKNOWN_PRODUCER", true);
@@ -104,7 +108,7 @@ test("unknown producers, gaps and forgotten sequences are refused, and nothing i
 test("by Kafka's rule, an unknown producer is accepted with its epoch", async () => {
   const { log, replica } = await startFixture();
   const send = (sequence: number, epoch = 3, id = 4711): Promise<AppendAnswer> =>
-    replica.append(record, { stamp: { id, epoch, sequence }, adoptsProducer: true });
+    replica.appends.append(record, { stamp: { id, epoch, sequence }, adoptsProducer: true });
   // In `default`, released servers would ignore a first batch with another sequence.
   await rejects(send(7), "UNKNOWN_PRODUCER", true);
   assert.deepEqual(offsets(await Promise.all([send(0), send(1)])), [0, 1]);
@@ -116,31 +120,35 @@ test("by Kafka's rule, an unknown producer is accepted with its epoch", async ()
   await rejects(send(2), "PRODUCER_FENCED", true);
   // Without the rule, the producer is one like any other.
   const stamp = { id: 4711, epoch: 4, sequence: 1 };
-  assert.equal((await replica.append(record, { stamp })).baseOffset, 3);
+  assert.equal((await replica.appends.append(record, { stamp })).baseOffset, 3);
   const raised = { ...stamp, epoch: 5, sequence: 0 };
-  await rejects(replica.append(record, { stamp: raised }), "UNKNOWN_PRODUCER", true);
+  await rejects(replica.appends.append(record, { stamp: raised }), "UNKNOWN_PRODUCER", true);
   assert.equal(log.nextOffset, 4);
 });
 
 test("Kafka's rule does not open the producer of another subject", async () => {
   const { replica } = await startFixture();
   const origin = { subject: "owner", deadlineMs: undefined };
-  const { id } = await replica.createProducer("", undefined, origin);
+  const { id } = await replica.appends.createProducer("", undefined, origin);
   const stamp = { id, epoch: 1, sequence: 0 };
-  await rejects(replica.append(record, { stamp, adoptsProducer: true }), "UNKNOWN_PRODUCER", true);
+  await rejects(
+    replica.appends.append(record, { stamp, adoptsProducer: true }),
+    "UNKNOWN_PRODUCER",
+    true,
+  );
   const options = { stamp, adoptsProducer: true, origin };
-  assert.equal((await replica.append(record, options)).baseOffset, 0);
+  assert.equal((await replica.appends.append(record, options)).baseOffset, 0);
 });
 
 test("a new producer fences one of another cluster that has its id", async () => {
   const { log, replica } = await startFixture();
   const id = log.lastIndex + 3;
   const stamp = { id, epoch: 0, sequence: 0 };
-  await replica.append(record, { stamp, adoptsProducer: true });
-  assert.deepEqual(await replica.createProducer(""), { id, epoch: 1 });
+  await replica.appends.append(record, { stamp, adoptsProducer: true });
+  assert.deepEqual(await replica.appends.createProducer(""), { id, epoch: 1 });
   const next = { ...stamp, sequence: 1 };
   await rejects(
-    replica.append(record, { stamp: next, adoptsProducer: true }),
+    replica.appends.append(record, { stamp: next, adoptsProducer: true }),
     "PRODUCER_FENCED",
     true,
   );
@@ -152,22 +160,22 @@ const other: RecordInput = { value: bytesOf("other") };
 
 test("different records with a used sequence are refused as not appended", async () => {
   const { log, replica } = await startFixture();
-  const stamp = { ...(await replica.createProducer("p")), sequence: 0 };
+  const stamp = { ...(await replica.appends.createProducer("p")), sequence: 0 };
   // In the same turn, and later.
-  const sent = replica.append(record, { stamp });
-  await rejects(replica.append(other, { stamp }), "SEQUENCE_GAP", true);
+  const sent = replica.appends.append(record, { stamp });
+  await rejects(replica.appends.append(other, { stamp }), "SEQUENCE_GAP", true);
   await sent;
-  const error = await rejects(replica.append(other, { stamp }), "SEQUENCE_GAP", true);
+  const error = await rejects(replica.appends.append(other, { stamp }), "SEQUENCE_GAP", true);
   assert.equal(error.details["expectedSequence"], "1");
   const batch = encodeBatch([other], { nowMs: 1, stamp });
-  await rejects(replica.appendBatch(batch), "SEQUENCE_GAP", true);
+  await rejects(replica.appends.appendBatch(batch), "SEQUENCE_GAP", true);
   assert.equal(log.nextOffset, 1);
-  assert.equal((await replica.append(record, { stamp })).duplicate, true);
+  assert.equal((await replica.appends.append(record, { stamp })).duplicate, true);
 });
 
 test("all parts of a record are compared, except a timestamp assigned by the server", async () => {
   const { clock, replica } = await startFixture();
-  const producer = await replica.createProducer("p");
+  const producer = await replica.appends.createProducer("p");
   const headers = [{ key: "h", value: null }];
   const whole: RecordInput = { key: bytesOf("k"), value: null, headers };
   const others: RecordInput[] = [
@@ -179,15 +187,16 @@ test("all parts of a record are compared, except a timestamp assigned by the ser
     { ...whole, headers: [{ key: "h", value: bytesOf("") }] },
   ];
   const stamp = { ...producer, sequence: 0 };
-  await replica.append(whole, { stamp });
+  await replica.appends.append(whole, { stamp });
   clock.ms += 5_000;
-  assert.equal((await replica.append(whole, { stamp })).duplicate, true);
-  for (const each of others) await rejects(replica.append(each, { stamp }), "SEQUENCE_GAP", true);
+  assert.equal((await replica.appends.append(whole, { stamp })).duplicate, true);
+  for (const each of others)
+    await rejects(replica.appends.append(each, { stamp }), "SEQUENCE_GAP", true);
   // One record has a timestamp and one gets the server's, so the batch differs at each attempt.
   const both = { ...producer, sequence: 1 };
   const timed = { ...record, timestampMs: 77 };
   const attempt = (nowMs: number): Promise<AppendAnswer> =>
-    replica.appendBatch(encodeBatch([timed, record], { nowMs, stamp: both }));
+    replica.appends.appendBatch(encodeBatch([timed, record], { nowMs, stamp: both }));
   await attempt(1_000);
   assert.equal((await attempt(900_000)).duplicate, true);
 });
@@ -197,7 +206,9 @@ test("all parts of a record are compared, except a timestamp assigned by the ser
 test("of many appends for the same offset one succeeds; the others are refused after it is committed", async () => {
   const { disk, replica } = await startFixture();
   disk.holds = "sync";
-  const appends = Array.from({ length: 10 }, () => replica.append(record, { expectedOffset: 0 }));
+  const appends = Array.from({ length: 10 }, () =>
+    replica.appends.append(record, { expectedOffset: 0 }),
+  );
   await disk.held();
   assert.ok(await isPending(Promise.race(appends)));
   disk.release();
@@ -216,42 +227,42 @@ test("of many appends for the same offset one succeeds; the others are refused a
 test("a refusal that depends on no pending entry is answered without a write", async () => {
   const { disk, replica } = await startFixture();
   disk.holds = "sync";
-  await rejects(replica.append(record, { expectedOffset: 9 }), "OFFSET_MISMATCH", true);
+  await rejects(replica.appends.append(record, { expectedOffset: 9 }), "OFFSET_MISMATCH", true);
 });
 
 test("a duplicate is recognised before its expected offset is checked", async () => {
   const { replica } = await startFixture();
-  const stamp = { ...(await replica.createProducer("")), sequence: 0 };
+  const stamp = { ...(await replica.appends.createProducer("")), sequence: 0 };
   const options = { stamp, expectedOffset: 0 };
-  await replica.append(record, options);
-  assert.equal((await replica.append(record, options)).duplicate, true);
+  await replica.appends.append(record, options);
+  assert.equal((await replica.appends.append(record, options)).duplicate, true);
 });
 
 test("after a failed append, later ones of the stream are refused", async () => {
   const { log, replica } = await startFixture();
   const stream: AppendStream = {};
   const sent = [
-    replica.append(record, { stream }),
-    replica.append(record, { stream, expectedOffset: 5 }),
-    replica.append(record, { stream }),
-    replica.append(record),
+    replica.appends.append(record, { stream }),
+    replica.appends.append(record, { stream, expectedOffset: 5 }),
+    replica.appends.append(record, { stream }),
+    replica.appends.append(record),
   ];
   const results = Promise.allSettled(sent);
-  const late = rejects(replica.append(record, { stream }), "OFFSET_MISMATCH", true);
+  const late = rejects(replica.appends.append(record, { stream }), "OFFSET_MISMATCH", true);
   assert.deepEqual(
     (await results).map(({ status }) => status),
     ["fulfilled", "rejected", "rejected", "fulfilled"],
   );
   await late;
-  await rejects(replica.append(record, { stream }), "OFFSET_MISMATCH", true);
+  await rejects(replica.appends.append(record, { stream }), "OFFSET_MISMATCH", true);
   assert.equal(log.nextOffset, 2);
 });
 
 test("a malformed batch also ends its stream", async () => {
   const { replica } = await startFixture();
   const stream: AppendStream = {};
-  await rejects(replica.appendBatch(new Uint8Array(70), { stream }), "CORRUPT_BATCH", true);
-  await rejects(replica.append(record, { stream }), "CORRUPT_BATCH", true);
+  await rejects(replica.appends.appendBatch(new Uint8Array(70), { stream }), "CORRUPT_BATCH", true);
+  await rejects(replica.appends.append(record, { stream }), "CORRUPT_BATCH", true);
 });
 
 // --- bad input ------------------------------------------------------------------------------------
@@ -259,23 +270,23 @@ test("a malformed batch also ends its stream", async () => {
 test("invalid arguments are refused on arrival", async () => {
   const { log, replica } = await startFixture();
   const bad = [
-    replica.append(record, { expectedOffset: -1 }),
-    replica.append(record, { expectedOffset: 1.5 }),
-    replica.append(record, { stamp: { id: 1, epoch: 32_768, sequence: 0 } }),
-    replica.append(record, { stamp: { id: 1, epoch: 0, sequence: 2_147_483_648 } }),
-    replica.append(record, { stamp: { id: -1, epoch: 0, sequence: 0 } }),
-    replica.append({ ...record, timestampMs: -5 }),
-    replica.appendBatch(encodeBatch([record], { nowMs: 1 }), {
+    replica.appends.append(record, { expectedOffset: -1 }),
+    replica.appends.append(record, { expectedOffset: 1.5 }),
+    replica.appends.append(record, { stamp: { id: 1, epoch: 32_768, sequence: 0 } }),
+    replica.appends.append(record, { stamp: { id: 1, epoch: 0, sequence: 2_147_483_648 } }),
+    replica.appends.append(record, { stamp: { id: -1, epoch: 0, sequence: 0 } }),
+    replica.appends.append({ ...record, timestampMs: -5 }),
+    replica.appends.appendBatch(encodeBatch([record], { nowMs: 1 }), {
       stamp: { id: 1, epoch: 0, sequence: 0 },
     }),
-    replica.createProducer("x".repeat(baseLimits.producerNameBytesMax + 1)),
-    replica.createProducer("\ud800"),
+    replica.appends.createProducer("x".repeat(baseLimits.producerNameBytesMax + 1)),
+    replica.appends.createProducer("\ud800"),
   ];
   for (const append of bad) await rejects(append, "INVALID_ARGUMENT", true);
   const value = new Uint8Array(baseLimits.recordBytesMax + 1);
-  await rejects(replica.append({ value }), "RECORD_TOO_LARGE", true);
+  await rejects(replica.appends.append({ value }), "RECORD_TOO_LARGE", true);
   const batch = encodeBatch([record], { nowMs: 1 });
   batch[batch.length - 1] = 99;
-  await rejects(replica.appendBatch(batch), "CORRUPT_BATCH", true);
+  await rejects(replica.appends.appendBatch(batch), "CORRUPT_BATCH", true);
   assert.equal(log.nextOffset, 0);
 });

@@ -3,7 +3,15 @@ import { cp, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { below, decodeBatch, encodeBatch, ProglogError, seededRandom, soleVoter } from "#base";
+import {
+  below,
+  decodeBatch,
+  DEFAULT_TARGET,
+  encodeBatch,
+  ProglogError,
+  seededRandom,
+  soleVoter,
+} from "#base";
 import type { AppendAnswer, ProducerIdentity } from "#base";
 import { Log, realDisk } from "#storage/log";
 import type { Disk, LogOptions } from "#storage/log";
@@ -48,8 +56,11 @@ async function withDirectory(work: (directory: string) => Promise<void>): Promis
 
 async function readAll({ replica }: Server): Promise<string[]> {
   const values: string[] = [];
-  for (let at = replica.lowestOffset; at < replica.highWatermark;) {
-    const batches = await replica.read(at, 10_000);
+  for (
+    let at = replica.partitions.default.lowestOffset;
+    at < replica.partitions.default.highWatermark;
+  ) {
+    const batches = await replica.reader().read(at, 10_000);
     assert.ok(batches.length > 0, `records are read at ${at}`);
     for (const batch of batches) {
       for (const { offset, value } of decodeBatch(batch)) {
@@ -68,7 +79,7 @@ const send = (
   producer: ProducerIdentity,
   sequence: number,
 ): Promise<AppendAnswer> =>
-  replica.append(
+  replica.appends.append(
     { value: bytesOf(`${producer.id}/${sequence}`) },
     { stamp: { ...producer, sequence } },
   );
@@ -82,14 +93,14 @@ async function fill(server: Server): Promise<{
   readonly answers: readonly AppendAnswer[];
 }> {
   const producers = [
-    await server.replica.createProducer("a"),
-    await server.replica.createProducer(""),
-    await server.replica.createProducer("b"),
+    await server.replica.appends.createProducer("a"),
+    await server.replica.appends.createProducer(""),
+    await server.replica.appends.createProducer("b"),
   ];
   const answers: AppendAnswer[] = [];
   for (let sequence = 0; sequence < 40; sequence++) {
     const sent = producers.map((producer) => send(server, producer, sequence));
-    await server.replica.append({ value: bytesOf("plain") });
+    await server.replica.appends.append({ value: bytesOf("plain") });
     answers.push(...(await Promise.all(sent)));
   }
   assert.ok(server.log.segmentCount > 3, "the table was stored in `.side` files");
@@ -111,7 +122,7 @@ async function checkProducers(
     await assert.rejects(send(server, producer, 41), { code: "SEQUENCE_GAP" });
   }
   const [a, unnamed] = producers as [ProducerIdentity, ProducerIdentity];
-  assert.deepEqual(await server.replica.createProducer("a"), { id: a.id, epoch: 1 });
+  assert.deepEqual(await server.replica.appends.createProducer("a"), { id: a.id, epoch: 1 });
   await assert.rejects(send(server, a, 40), { code: "PRODUCER_FENCED" });
   assert.equal((await send(server, unnamed, 40)).duplicate, false);
 }
@@ -122,11 +133,11 @@ test("producers are restored after a clean restart", async () => {
     {
       await using server = await open(directory);
       filled = await fill(server);
-      assert.equal(server.replica.term, 1);
+      assert.equal(server.replica.consensus.term, 1);
     }
     await using server = await open(directory);
-    assert.equal(server.replica.term, 2);
-    assert.equal(server.replica.highWatermark, 160);
+    assert.equal(server.replica.consensus.term, 2);
+    assert.equal(server.replica.partitions.default.highWatermark, 160);
     await checkProducers(server, filled);
   });
 });
@@ -140,7 +151,7 @@ test("producers are restored after a crash, from the disk as of the last answer"
     const filled = await fill(server);
     await cp(before, after, { recursive: true });
     await using crashed = await open(after);
-    assert.equal(crashed.replica.term, 2);
+    assert.equal(crashed.replica.consensus.term, 2);
     await checkProducers(crashed, filled);
   });
 });
@@ -153,7 +164,7 @@ test("with many concurrent appends of all kinds, each record is at the offset of
     {
       await using server = await open(directory, { segmentBytesMax: 64 * 1024 });
       const { replica } = server;
-      const producer = await replica.createProducer("p");
+      const producer = await replica.appends.createProducer("p");
       let sequence = 0;
       for (let round = 0; round < 60; round++) {
         let stamped = 0;
@@ -170,16 +181,19 @@ test("with many concurrent appends of all kinds, each record is at the offset of
             const stamp = { ...producer, sequence };
             sequence += values.length;
             const batch = encodeBatch(records, { nowMs: 1, stamp });
-            const twice = replica.appendBatch(batch.slice());
-            answer = replica.appendBatch(batch);
+            const twice = replica.appends.appendBatch(batch.slice());
+            answer = replica.appends.appendBatch(batch);
             assert.equal((await answer).baseOffset, (await twice).baseOffset);
           } else if (kind === 1) {
-            answer = replica.appendBatch(encodeBatch(records, { nowMs: 1 }));
+            answer = replica.appends.appendBatch(encodeBatch(records, { nowMs: 1 }));
           } else {
             values.length = 1;
             const expectedOffset =
-              kind === 2 ? replica.highWatermark + below(random, 9) : undefined;
-            answer = replica.append({ value: bytesOf(values[0] as string) }, { expectedOffset });
+              kind === 2 ? replica.partitions.default.highWatermark + below(random, 9) : undefined;
+            answer = replica.appends.append(
+              { value: bytesOf(values[0] as string) },
+              { expectedOffset },
+            );
           }
           const done = await answer.catch((error: unknown) => error as ProglogError);
           if (done instanceof ProglogError) {
@@ -195,7 +209,7 @@ test("with many concurrent appends of all kinds, each record is at the offset of
         await Promise.all(appends);
       }
       assert.ok(refused > 0 && expected.size > 1000);
-      assert.equal(replica.highWatermark, expected.size);
+      assert.equal(replica.partitions.default.highWatermark, expected.size);
       assert.ok(server.log.lastIndex < expected.size, "some records share an entry");
     }
     await using server = await open(directory);
@@ -247,7 +261,7 @@ test("on a full disk, appends are refused as not appended and never read; later 
     const { disk } = limited;
     {
       await using server = await open(directory, { disk });
-      const producer = await server.replica.createProducer("p");
+      const producer = await server.replica.appends.createProducer("p");
       await send(server, producer, 0);
       limited.full = true;
       const refused = [1, 2, 3].map((sequence) => send(server, producer, sequence));
@@ -280,15 +294,18 @@ test("appends that arrive while a failed group is truncated are not mixed with i
   await withDirectory(async (directory) => {
     const limited = limitedDisk();
     await using server = await open(directory, { disk: limited.disk });
-    await server.replica.append({ value: bytesOf("first") });
+    await server.replica.appends.append({ value: bytesOf("first") });
     limited.full = true;
     const cutting = limited.holdCut();
-    const refused = assert.rejects(server.replica.append({ value: bytesOf("did not fit") }), {
-      code: "RESOURCE_EXHAUSTED",
-      notAppended: true,
-    });
+    const refused = assert.rejects(
+      server.replica.appends.append({ value: bytesOf("did not fit") }),
+      {
+        code: "RESOURCE_EXHAUSTED",
+        notAppended: true,
+      },
+    );
     const release = await cutting;
-    const meanwhile = server.replica.append({ value: bytesOf("came meanwhile") });
+    const meanwhile = server.replica.appends.append({ value: bytesOf("came meanwhile") });
     // Enough turns to expose an append that does not wait for the truncation.
     for (let turn = 0; turn < 10; turn++) await new Promise(setImmediate);
     limited.full = false;
@@ -306,17 +323,17 @@ test("with a nearly full disk, new data is refused until there is space", async 
     let ms = 0;
     const clock = { now: () => ms, monotonic: () => ms, after: () => () => undefined };
     await using server = await open(directory, { disk, clock, freeBytesMin: 1000 });
-    await assert.rejects(server.replica.append({ value: null }), {
+    await assert.rejects(server.replica.appends.append({ value: null }), {
       code: "RESOURCE_EXHAUSTED",
       notAppended: true,
     });
-    assert.deepEqual(await server.replica.read(0, 10), []);
+    assert.deepEqual(await server.replica.reader().read(0, 10), []);
     freeBytes = 1e9;
     ms += 2_000;
     // The first append triggers the measurement, whose result comes a moment later.
     let answer: AppendAnswer | undefined;
     for (let attempt = 0; attempt < 100 && answer === undefined; attempt++) {
-      answer = await server.replica.append({ value: null }).catch(() => undefined);
+      answer = await server.replica.appends.append({ value: null }).catch(() => undefined);
     }
     assert.equal(answer?.baseOffset, 0, "writes resume automatically");
   });
@@ -338,19 +355,19 @@ test("after a failed fsync, nothing is acknowledged", async () => {
       },
     };
     await using server = await open(directory, { disk });
-    await server.replica.append({ value: null });
+    await server.replica.appends.append({ value: null });
     broken = true;
-    await assert.rejects(server.replica.append({ value: null }), {
+    await assert.rejects(server.replica.appends.append({ value: null }), {
       code: "STORAGE_FAILED",
       notAppended: false,
     });
     broken = false;
-    await assert.rejects(server.replica.append({ value: null }), {
+    await assert.rejects(server.replica.appends.append({ value: null }), {
       code: "STORAGE_FAILED",
       notAppended: true,
     });
-    assert.equal(server.replica.highWatermark, 1);
-    assert.equal((await server.replica.read(0, 10)).length, 1);
+    assert.equal(server.replica.partitions.default.highWatermark, 1);
+    assert.equal((await server.replica.reader().read(0, 10)).length, 1);
   });
 });
 
@@ -362,16 +379,16 @@ test("after a restart, deleted records stay deleted, and the retention rule is k
       await using server = await open(directory);
       await fill(server);
       const { segmentCount } = server.log;
-      await server.replica.deleteBefore(100);
-      lowest = server.replica.lowestOffset;
+      await server.replica.retention.removeBefore(DEFAULT_TARGET, 100);
+      lowest = server.replica.partitions.default.lowestOffset;
       assert.equal(lowest, 100);
-      await server.replica.setRetention(rule);
-      await server.replica.append({ value: null });
+      await server.replica.retention.set(rule);
+      await server.replica.appends.append({ value: null });
       assert.ok(server.log.segmentCount < segmentCount, "segments were deleted");
-      await assert.rejects(server.replica.read(99, 10), { code: "OFFSET_OUT_OF_RANGE" });
+      await assert.rejects(server.replica.reader().read(99, 10), { code: "OFFSET_OUT_OF_RANGE" });
     }
     await using server = await open(directory);
-    assert.equal(server.replica.lowestOffset, lowest);
+    assert.equal(server.replica.partitions.default.lowestOffset, lowest);
     const { retentionBytes, retentionMs } = server.log.control.logStart;
     assert.deepEqual({ retentionBytes, retentionMs }, rule);
     assert.equal((await readAll(server)).length, 161 - lowest);
@@ -382,18 +399,18 @@ test("a batch with an erased record is still recognised as a duplicate", async (
   await withDirectory(async (directory) => {
     await using server = await open(directory);
     const { replica } = server;
-    const stamp = { ...(await replica.createProducer("p")), sequence: 0 };
+    const stamp = { ...(await replica.appends.createProducer("p")), sequence: 0 };
     const [secret, other] = [{ value: bytesOf("secret") }, { value: bytesOf("other") }];
-    await replica.append(secret, { stamp });
-    await replica.append(other, { stamp: { ...stamp, sequence: 1 } });
-    await replica.eraseRecords({ topic: "default", partition: 0 }, { from: 0, to: 1 });
+    await replica.appends.append(secret, { stamp });
+    await replica.appends.append(other, { stamp: { ...stamp, sequence: 1 } });
+    await replica.eraser.eraseRecords({ topic: "default", partition: 0 }, { from: 0, to: 1 });
     for (let round = 0; round < 2; round++) {
-      const again = await replica.append(secret, { stamp });
+      const again = await replica.appends.append(secret, { stamp });
       assert.deepEqual([again.baseOffset, again.duplicate], [0, true]);
       // Also when the content has left the disk.
       await server.log.reclaim();
     }
-    const changed = replica.append(secret, { stamp: { ...stamp, sequence: 1 } });
+    const changed = replica.appends.append(secret, { stamp: { ...stamp, sequence: 1 } });
     await assert.rejects(changed, { code: "SEQUENCE_GAP" });
   });
 });

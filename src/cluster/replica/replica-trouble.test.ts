@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { setImmediate as afterTurn } from "node:timers/promises";
 import { test } from "node:test";
+import { DEFAULT_TARGET } from "#base";
 import type { AppendAnswer, AppendStream, ConfigurationMember } from "#base";
 import { ENTRY_TYPE } from "#storage/log";
 import * as baseLimits from "../../base/limits.ts";
@@ -22,16 +23,16 @@ import {
 test("when the log fails, pending appends have an unknown outcome, and others are refused as not appended", async () => {
   const { disk, replica } = await startFixture();
   disk.holds = "sync";
-  const written = replica.append(record);
-  const refused = replica.append(record, { expectedOffset: 77 });
+  const written = replica.appends.append(record);
+  const refused = replica.appends.append(record, { expectedOffset: 77 });
   await disk.held();
-  const waiting = replica.append(record);
+  const waiting = replica.appends.append(record);
   disk.fail("EIO");
   await rejects(written, "STORAGE_FAILED", false);
   await rejects(refused, "STORAGE_FAILED", true);
   await rejects(waiting, "STORAGE_FAILED", true);
-  await rejects(replica.append(record), "STORAGE_FAILED", true);
-  assert.equal(replica.highWatermark, 0);
+  await rejects(replica.appends.append(record), "STORAGE_FAILED", true);
+  assert.equal(replica.partitions.default.highWatermark, 0);
   assert.equal(replica.servers().servers[0]?.isLeader, false);
   await replica.close();
 });
@@ -44,41 +45,41 @@ test("a log that failed while idle fails the next append", async () => {
   disk.fail("EIO");
   await afterTurn();
   assert.equal(log.failure?.code, "STORAGE_FAILED", "the fsync of the idle fence has failed");
-  await rejects(replica.append(record), "STORAGE_FAILED", false);
+  await rejects(replica.appends.append(record), "STORAGE_FAILED", false);
 });
 
 test("on a full disk the group is refused, and appends continue when there is space", async () => {
   const { disk, replica } = await startFixture();
-  const producer = await replica.createProducer("");
+  const producer = await replica.appends.createProducer("");
   const stamp = { ...producer, sequence: 0 };
   disk.holds = "write";
   const stream: AppendStream = {};
   const sent = [
-    replica.append(record),
-    replica.append(record, { stamp }),
-    replica.append(record, { stamp }),
-    replica.append(record, { stream }),
+    replica.appends.append(record),
+    replica.appends.append(record, { stamp }),
+    replica.appends.append(record, { stamp }),
+    replica.appends.append(record, { stream }),
   ].map((append) => rejects(append, "RESOURCE_EXHAUSTED", true));
   await disk.held();
-  const behind = rejects(replica.append(record, { stream }), "RESOURCE_EXHAUSTED", true);
-  const free = replica.append(record);
+  const behind = rejects(replica.appends.append(record, { stream }), "RESOURCE_EXHAUSTED", true);
+  const free = replica.appends.append(record);
   disk.fail("ENOSPC");
   disk.resume();
   await Promise.all([...sent, behind]);
   const answer = await free;
   assert.deepEqual([answer.baseOffset, answer.term], [0, 2], "a new leadership, as after a crash");
-  const again = await replica.append(record, { stamp });
+  const again = await replica.appends.append(record, { stamp });
   assert.deepEqual([again.baseOffset, again.duplicate], [1, false]);
 });
 
 test("entries that were durable before the disk was full are acknowledged", async () => {
   // Each entry has a segment of its own, so one round needs several writes.
   const { disk, replica } = await startFixture({ segmentBytesMax: 1 });
-  const stamp = { ...(await replica.createProducer("")), sequence: 0 };
+  const stamp = { ...(await replica.appends.createProducer("")), sequence: 0 };
   disk.holds = "write";
-  const kept = replica.append(record, { stamp });
-  const lost = replica.append(record);
-  const repeated = replica.append(record, { stamp });
+  const kept = replica.appends.append(record, { stamp });
+  const lost = replica.appends.append(record);
+  const repeated = replica.appends.append(record, { stamp });
   await disk.held();
   disk.release();
   await disk.held();
@@ -86,7 +87,7 @@ test("entries that were durable before the disk was full are acknowledged", asyn
   assert.equal((await kept).baseOffset, 0);
   await rejects(lost, "RESOURCE_EXHAUSTED", true);
   assert.equal((await repeated).baseOffset, 0);
-  assert.equal(replica.highWatermark, 1);
+  assert.equal(replica.partitions.default.highWatermark, 1);
 });
 
 test("a learner added while the disk is full receives messages", async () => {
@@ -110,7 +111,7 @@ test("a learner added while the disk is full receives messages", async () => {
   const member = { replicaId: 9, name: "two" };
   const added = replica.members.addLearner(member);
   await disk.held();
-  const lost = rejects(replica.append(record), "UNAVAILABLE", false);
+  const lost = rejects(replica.appends.append(record), "UNAVAILABLE", false);
   disk.release();
   await saving;
   await disk.held();
@@ -132,17 +133,17 @@ test("below the reserve, new data is refused, duplicates are answered, and log s
     log.admission();
     await afterTurn();
   };
-  const stamp = { ...(await replica.createProducer("")), sequence: 0 };
-  await replica.append(record, { stamp });
-  await replica.append(record);
+  const stamp = { ...(await replica.appends.createProducer("")), sequence: 0 };
+  await replica.appends.append(record, { stamp });
+  await replica.appends.append(record);
   await setCapacity(logLimits.freeBytesMin);
-  await rejects(replica.append(record), "RESOURCE_EXHAUSTED", true);
-  await rejects(replica.createProducer("new"), "RESOURCE_EXHAUSTED", true);
-  assert.equal((await replica.append(record, { stamp })).duplicate, true);
-  await replica.deleteBefore(1);
-  assert.equal(replica.lowestOffset, 1);
+  await rejects(replica.appends.append(record), "RESOURCE_EXHAUSTED", true);
+  await rejects(replica.appends.createProducer("new"), "RESOURCE_EXHAUSTED", true);
+  assert.equal((await replica.appends.append(record, { stamp })).duplicate, true);
+  await replica.retention.removeBefore(DEFAULT_TARGET, 1);
+  assert.equal(replica.partitions.default.lowestOffset, 1);
   await setCapacity(Infinity);
-  assert.equal((await replica.append(record)).baseOffset, 2);
+  assert.equal((await replica.appends.append(record)).baseOffset, 2);
 });
 
 test("with a full disk at the start, the first entry is delayed, not the start", async () => {
@@ -153,12 +154,12 @@ test("with a full disk at the start, the first entry is delayed, not the start",
   disk.fail("ENOSPC");
   const replica = await starting;
   assert.equal(replica.servers().servers[0]?.isLeader, false);
-  const refused = rejects(replica.append(record), "RESOURCE_EXHAUSTED", true);
+  const refused = rejects(replica.appends.append(record), "RESOURCE_EXHAUSTED", true);
   await disk.held();
   disk.fail("ENOSPC");
   await refused;
   disk.resume();
-  assert.equal((await replica.append(record)).baseOffset, 0);
+  assert.equal((await replica.appends.append(record)).baseOffset, 0);
   assert.equal((await entriesOf(log))[0]?.type, ENTRY_TYPE.noop);
 });
 
@@ -168,25 +169,27 @@ test("too many pending appends are refused, by bytes and by number, until some a
   const value = new Uint8Array(baseLimits.recordBytesMax);
   const waiting: Promise<AppendAnswer>[] = [];
   for (let bytes = 0; bytes + value.length < baseLimits.proposalsBytesMax; bytes += value.length) {
-    waiting.push(replica.append({ value }));
+    waiting.push(replica.appends.append({ value }));
   }
-  await rejects(replica.append({ value }), "RESOURCE_EXHAUSTED", true);
+  await rejects(replica.appends.append({ value }), "RESOURCE_EXHAUSTED", true);
   await disk.held();
   disk.resume();
   await Promise.all(waiting);
-  await replica.append({ value });
+  await replica.appends.append({ value });
 
-  const many = Array.from({ length: limits.proposalsMax }, () => replica.append({ value: null }));
-  await rejects(replica.append({ value: null }), "RESOURCE_EXHAUSTED", true);
+  const many = Array.from({ length: limits.proposalsMax }, () =>
+    replica.appends.append({ value: null }),
+  );
+  await rejects(replica.appends.append({ value: null }), "RESOURCE_EXHAUSTED", true);
   await Promise.all(many);
-  await replica.append({ value: null });
+  await replica.appends.append({ value: null });
 });
 
 // --- callers that give up -------------------------------------------------------------------------
 
 test("an append with an aborted signal is refused", async () => {
   const { log, replica } = await startFixture();
-  await rejects(replica.append(record, { signal: AbortSignal.abort() }), "CANCELLED", true);
+  await rejects(replica.appends.append(record, { signal: AbortSignal.abort() }), "CANCELLED", true);
   assert.equal(log.nextOffset, 0);
 });
 
@@ -195,10 +198,10 @@ test("an abort rejects the caller, but the append continues", async () => {
   disk.holds = "sync";
   const controller = new AbortController();
   const { signal } = controller;
-  const written = replica.append(record, { signal });
+  const written = replica.appends.append(record, { signal });
   await disk.held();
-  const queued = replica.append(record, { signal });
-  const other = replica.append(record);
+  const queued = replica.appends.append(record, { signal });
+  const other = replica.appends.append(record);
   clock.advance(limits.abandonedSweepIntervalMs);
   assert.ok(await isPending(written));
   controller.abort(new DOMException("too late", "TimeoutError"));
@@ -214,12 +217,12 @@ test("an abort rejects the caller, but the append continues", async () => {
 test("close answers accepted appends, refuses others, and leaves no timers", async () => {
   const { disk, clock, replica } = await startFixture();
   let calls = 0;
-  replica.onCommit(() => (calls += 1));
+  replica.partitions.default.onCommit(() => (calls += 1));
   disk.holds = "sync";
-  const append = replica.append(record, { signal: new AbortController().signal });
+  const append = replica.appends.append(record, { signal: new AbortController().signal });
   await disk.held();
   const closing = replica.close();
-  await rejects(replica.append(record), "UNAVAILABLE", true);
+  await rejects(replica.appends.append(record), "UNAVAILABLE", true);
   assert.ok(await isPending(closing));
   disk.release();
   await append;

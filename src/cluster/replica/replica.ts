@@ -1,100 +1,70 @@
 import {
   abortError,
   COMPACTION_LEVEL,
-  DEFAULT_TARGET,
   DEFAULT_TOPIC,
   Deferred,
-  offsetOutOfRange,
-  PLACEMENT_LEVEL,
   ProglogError,
   silentObserver,
   systemClock,
   systemRandom,
-  TOPICS_LEVEL,
-  unknownTopic,
 } from "#base";
-import type {
-  AppendAnswer,
-  AppendedBatch,
-  AppendOptions,
-  AppendOrigin,
-  Configuration,
-  ConfigurationMember,
-  Isolation,
-  ProducerIdentity,
-  ReclaimStatus,
-  RecordInput,
-  ServerInfo,
-  ServersInfo,
-  TargetedBatch,
-  TopicPartition,
-} from "#base";
-import {
-  awaitsCopy,
-  checkErasure,
-  checkRoomForErasures,
-  partitionNamed,
-  Partitions,
-  topicNamed,
-  tryErasure,
-} from "#storage/log";
-import type {
-  CommittedPartition,
-  Erasure,
-  OffsetRange,
-  Partition,
-  PartitionId,
-  PartitionRecords,
-  TieringStatus,
-  TopicRequest,
-  TopicTable,
-} from "#storage/log";
-import type { PeerMessage, ReadState, ReplicaId } from "#cluster/raft";
+import type { Configuration, ConfigurationMember, Observer, ServerInfo, ServersInfo } from "#base";
+import { Partitions } from "#storage/log";
+import type { PartitionRecords, TopicTable } from "#storage/log";
+import type { ReadState, ReplicaId } from "#cluster/raft";
 import { Appends } from "./appends/appends.ts";
-import { checkOffset } from "./appends/checks.ts";
-import { levelRefusal } from "./appends/topic-rules.ts";
 import { Compaction } from "./compaction/compaction.ts";
 import { Consensus } from "./consensus/consensus.ts";
 import { noPeers } from "./dependencies.ts";
-import type { ReplicaPorts } from "./dependencies.ts";
+import type { ReplicaLog, ReplicaPorts } from "./dependencies.ts";
+import { FeatureLevels } from "./feature-levels.ts";
 import * as raftLimits from "../raft/limits.ts";
 import * as limits from "./limits.ts";
 import { ReadRounds } from "./linearizable-reads.ts";
 import { Members } from "./members.ts";
-import type {
-  AppendAllOptions,
-  PeerDescription,
-  ReplicaOptions,
-  ReplicaStatus,
-  ReplicaTiming,
-} from "./options.ts";
+import type { PeerDescription, ReplicaOptions, ReplicaStatus, ReplicaTiming } from "./options.ts";
 import { PeerEntries } from "./peer-entries.ts";
+import { RangeEraser } from "./range-eraser.ts";
 import { Repair } from "./repair.ts";
+import { ReplicaPartition } from "./replica-partition.ts";
+import type { ReplicaPartitionDeps } from "./replica-partition.ts";
 import { Retention } from "./retention.ts";
-import type { RetentionRule } from "./retention.ts";
 import { ReplicaTransactions } from "./transactions/replica-transactions.ts";
 
 /**
- * One replica of a log, with the operations that its server offers: appends, committed reads,
- * retention, repair and membership changes.
+ * One replica of a log. It builds its parts, passes the events of `Consensus` to them, and tells who
+ * leads. Callers use the parts directly. Programs that embed a server get
+ * `agent/released/replica.ts` in its place, so a new member here is not released.
  */
 export class Replica implements AsyncDisposable {
-  readonly name: string;
   /** This replica in the log's configuration. */
   readonly replicaId: ReplicaId;
+  /** What the log reports about itself. Only the parts of the replica change it. */
+  readonly log: Pick<
+    ReplicaLog,
+    "committedTopics" | "partition" | "reclaimStatus" | "sizeBytes" | "tiering"
+  >;
+  /** The input from other replicas and from operators, and the position of this replica. */
+  readonly consensus: Pick<
+    Consensus,
+    "begin" | "commitIndex" | "receive" | "term" | "transferLeadership" | "unreachable"
+  >;
+  /** Finds the committed records of all partitions, including that of `default`. See `reader`. */
+  readonly partitions: Partitions;
+  readonly levels: FeatureLevels;
   readonly appends: Appends;
   readonly transactions: ReplicaTransactions;
   readonly compaction: Compaction;
-  /** The committed records of all partitions, including that of `default`. */
-  readonly partitions: Partitions;
+  readonly retention: Retention;
+  readonly eraser: RangeEraser;
+  readonly peerEntries: PeerEntries;
   /** Membership changes; only the leader can make them. */
   readonly members: Members;
+  readonly repair: Repair;
   readonly #options: ReplicaOptions;
   readonly #consensus: Consensus;
   readonly #reads: ReadRounds;
-  readonly #retention: Retention;
-  readonly #peerEntries: PeerEntries;
-  readonly #repair: Repair;
+  readonly #readerDeps: ReplicaPartitionDeps;
   readonly #changeListeners = new Set<() => void>();
   /** The configuration last reported to the change listeners. */
   #configuration: Configuration;
@@ -108,71 +78,104 @@ export class Replica implements AsyncDisposable {
    */
   #starting: Deferred<void> | undefined;
 
+  /**
+   * Builds each part after those that it needs. There is one cycle: a read barrier waits for repair,
+   * which gets its entries from `PeerEntries`, which uses read barriers for entries of the archive.
+   */
   private constructor(options: ReplicaOptions, ports: ReplicaPorts, consensus: Consensus) {
-    const { log, producers, replicaId, inflate, olderServers = () => [] } = options;
-    this.name = options.name ?? DEFAULT_TOPIC;
+    const { log, producers, replicaId, inflate, lastSource } = options;
+    const { name = DEFAULT_TOPIC, olderServers = () => [] } = options;
+    const { peers, clock, random, observer, schedule } = ports;
     this.replicaId = replicaId;
+    this.log = log;
+    this.consensus = this.#consensus = consensus;
     this.#options = options;
-    this.#consensus = consensus;
     this.#highWatermark = consensus.commitOffset;
-    this.partitions = new Partitions(log, () => this.#highWatermark);
     this.#configuration = consensus.configuration;
-    const leader = (): { name: string; rpcAddress: string } | undefined => this.#leaderServer();
-    const appends = { log, producers, inflate, consensus, leader, olderServers, ...ports };
-    this.appends = new Appends(appends);
+
+    const partitions = (this.partitions = new Partitions(log, () => this.#highWatermark));
+    const levels = (this.levels = new FeatureLevels({
+      log,
+      olderServers,
+      leader: () => this.leader,
+    }));
+    this.#reads = new ReadRounds({
+      clock,
+      begin: () => consensus.readIndex(),
+      appliedIndex: () => (this.repair.lacksTopics ? -1 : consensus.commitIndex),
+      wake: () => consensus.wake(),
+      roundMs: consensus.timing.tickMs * consensus.timing.electionTimeoutTicks,
+    });
+    const readBarrier = (signal?: AbortSignal): Promise<void> => this.readBarrier(signal);
+
+    const appends = (this.appends = new Appends({
+      log,
+      consensus,
+      producers,
+      clock,
+      observer,
+      inflate,
+      olderServers,
+      leader: () => this.#leaderServer(),
+    }));
     this.transactions = new ReplicaTransactions({
       log,
       producers,
-      propose: (asked, call) => this.appends.changeTransaction(asked, call),
+      propose: (asked, call) => appends.changeTransaction(asked, call),
     });
-    this.#reads = new ReadRounds({
-      begin: () => consensus.readIndex(),
-      appliedIndex: () => (this.lacksTopics ? -1 : consensus.commitIndex),
-      wake: () => consensus.wake(),
-      roundMs: consensus.timing.tickMs * consensus.timing.electionTimeoutTicks,
-      ...ports,
-    });
-    const tooEarly = (): ProglogError | undefined => this.levelRefusal(COMPACTION_LEVEL);
-    const parts = { log, appends: this.appends, consensus, levelRefusal: tooEarly, ...ports };
-    this.compaction = new Compaction(parts, options.compaction);
-    this.#retention = new Retention({
+    const levelRefusal = (): ProglogError | undefined => levels.refusal(COMPACTION_LEVEL);
+    const compaction = (this.compaction = new Compaction(
+      { log, consensus, appends, levelRefusal, clock, random, observer, schedule },
+      options.compaction,
+    ));
+    this.retention = new Retention({
       log,
-      appends: this.appends,
+      partitions,
+      appends,
+      readBarrier,
       trimMore: () => consensus.trimMore(),
       total: options.totalRetention,
-      isCompacting: (id) => this.compaction.isRunningOn(id),
-      relocate: (id) => this.compaction.relocate(id),
-      ...ports,
+      isCompacting: (id) => compaction.isRunningOn(id),
+      relocate: (id) => compaction.relocate(id),
+      clock,
+      observer,
     });
-    const peerEntries = (this.#peerEntries = new PeerEntries({
+    this.eraser = new RangeEraser({ log, partitions, appends });
+
+    const peerEntries = (this.peerEntries = new PeerEntries({
       log,
-      name: this.name,
+      name,
       replicaId,
       consensus,
-      readBarrier: () => this.readBarrier(),
-      ...ports,
+      readBarrier,
+      peers,
+      clock,
     }));
     log.tiering.copyLostFrom({
       exist: () => !consensus.isAlone,
       haveLeader: () => consensus.leader !== 0,
       read: (range) => peerEntries.fromAny(range),
     });
-    this.members = new Members(consensus, ports.clock, peerEntries);
-    this.#repair = new Repair({
+    this.members = new Members(consensus, clock, peerEntries);
+    const repair = (this.repair = new Repair({
       log,
       peerEntries,
       // Includes committed entries that cannot be applied because they are damaged.
       commitIndex: () => consensus.agreedIndex,
       sources: () => this.#sources(),
-      lastSource: options.lastSource,
+      lastSource,
       keepIndex: () => (consensus.damaged ? consensus.commitIndex : Number.MAX_SAFE_INTEGER),
       inTurn: consensus.inTurn,
       onRepaired: () => this.#coreRestarted(),
       onFailed: (error) => consensus.fail(error),
       onTried: () => this.#checkTopics(),
-      ...ports,
-    });
-    this.#lackedTopics = this.lacksTopics;
+      clock,
+      observer,
+    }));
+    this.#lackedTopics = repair.lacksTopics;
+    const topics = log.committedTopics;
+    const repairsFromArchive = lastSource !== undefined;
+    this.#readerDeps = { topics, clock, readBarrier, repair, repairsFromArchive };
   }
 
   /**
@@ -182,6 +185,7 @@ export class Replica implements AsyncDisposable {
    */
   static async start(options: ReplicaOptions): Promise<Replica> {
     const ports = portsOf(options);
+    const { peers, clock, random, observer, schedule } = ports;
     const { log, replicaId, name = DEFAULT_TOPIC } = options;
     const { catchUpBytesPerSecond = limits.catchUpBytesPerSecond } = options;
     const consensus = await Consensus.open({
@@ -190,22 +194,22 @@ export class Replica implements AsyncDisposable {
       replicaId,
       catchUpBytesPerSecond,
       timing: timingOf(options),
-      ...ports,
+      peers,
+      clock,
+      random,
+      observer,
+      schedule,
     });
     const replica = new Replica(options, ports, consensus);
     await replica.#start();
     return replica;
   }
 
-  /** Receives a message from another replica. The link has verified the sender. */
-  receive(message: PeerMessage): void {
-    this.#consensus.receive(message);
-  }
-
-  /** Reports a broken link: messages in flight may be lost. */
-  unreachable(replicaId: ReplicaId): void {
-    this.#consensus.unreachable(replicaId);
-  }
+  readonly append: Appends["append"] = (...call) => this.appends.append(...call);
+  readonly createProducer: Appends["createProducer"] = (...call) =>
+    this.appends.createProducer(...call);
+  readonly removeBefore: Retention["removeBefore"] = (...call) =>
+    this.retention.removeBefore(...call);
 
   get status(): ReplicaStatus {
     const { role, term, leader, commitIndex, lastIndex, configuration, damaged } = this.#consensus;
@@ -215,24 +219,6 @@ export class Replica implements AsyncDisposable {
   /** Whether this replica leads and can decide appends and membership changes. */
   get isLeading(): boolean {
     return this.appends.isLeading;
-  }
-
-  /**
-   * Sets the initial configuration of a new cluster. Ignored if a configuration is already known.
-   */
-  begin(configuration: Configuration): Promise<void> {
-    return this.#consensus.begin(configuration);
-  }
-
-  /**
-   * Starts a leadership transfer to another voter. It takes up to an election timeout and may fail.
-   */
-  transferLeadership(target: ReplicaId): void {
-    this.#consensus.transferLeadership(target);
-  }
-
-  get term(): number {
-    return this.#consensus.term;
   }
 
   /** Whether this replica is the leader, or is alone and will be. */
@@ -250,164 +236,17 @@ export class Replica implements AsyncDisposable {
     );
   }
 
-  /** The error for requests to a server that is not the leader. */
-  notLeader(): ProglogError {
-    return this.appends.notLeader();
-  }
-
-  get committedIndex(): number {
-    return this.#consensus.commitIndex;
-  }
-
-  /** The first readable offset. */
-  get lowestOffset(): number {
-    return this.partitions.default.lowestOffset;
-  }
-
-  /** The offset after the last committed record. */
-  get highWatermark(): number {
-    return this.#highWatermark;
-  }
-
-  /** See `Appends.append`. */
-  append(record: RecordInput, options?: AppendOptions): Promise<AppendAnswer> {
-    return this.appends.append(record, options);
-  }
-
-  /** See `Appends.appendBatch`. */
-  appendBatch(batch: Uint8Array, options?: AppendOptions): Promise<AppendAnswer> {
-    return this.appends.appendBatch(batch, options);
-  }
-
-  /** See `Appends.createProducer`. */
-  createProducer(
-    name: string,
-    signal?: AbortSignal,
-    origin?: AppendOrigin,
-  ): Promise<ProducerIdentity> {
-    return this.appends.createProducer(name, signal, origin);
-  }
-
-  /** See `Appends.appendAll`. */
-  appendAll(
-    batches: readonly TargetedBatch[],
-    options?: AppendAllOptions,
-  ): Promise<readonly AppendedBatch[]> {
-    return this.appends.appendAll(batches, options);
-  }
-
   /** The committed topics besides `default`. */
   get topicTable(): TopicTable {
     return this.#options.log.committedTopics.table;
   }
 
-  /** Another number after each erasure of records. Batches that were read before may have them. */
-  get erasures(): number {
-    return this.#options.log.committedTopics.erasures;
-  }
-
-  /** Whether a record of the range may have changed since `erasures` had this value. */
-  hasChanged(erasures: number, of: PartitionId, range: OffsetRange): boolean {
-    return this.#options.log.committedTopics.changes.hasSince(erasures, of, range);
-  }
-
-  /** The removed records on this replica's disk. */
-  get reclaimStatus(): ReclaimStatus {
-    return this.#options.log.reclaimStatus;
-  }
-
-  get tiering(): TieringStatus {
-    return this.#options.log.tiering.status;
-  }
-
-  /** See `PeerEntries.isIncomplete`. */
-  get isIncomplete(): boolean {
-    return this.#peerEntries.isIncomplete;
-  }
-
-  /** See `Repair.lacksTopics`. No read barrier passes meanwhile, and the end is reported to `onChange`. */
-  get lacksTopics(): boolean {
-    return this.#repair.lacksTopics;
-  }
-
-  /** The committed records of a partition in `topicTable`; undefined if it is not there. */
-  recordsAt({ topic, partition }: TopicPartition): CommittedPartition | undefined {
-    const found = this.topicTable.named(topic)?.partitions[partition];
-    return found && this.recordsOf(found);
-  }
-
-  /** The committed records of a partition in `topicTable`. */
-  recordsOf(partition: Partition): CommittedPartition {
-    return this.#options.log.partition(partition);
-  }
-
-  /** Returns whole batches of committed records; see `PartitionReader.read`. */
-  async read(
-    offset: number,
-    maxBytes: number,
-    signal?: AbortSignal,
-    from: CommittedRecords = this.partitions.default,
-    isolation?: Isolation,
-  ): Promise<readonly Uint8Array[]> {
-    if (signal?.aborted === true) throw abortError(signal);
-    checkOffset(offset);
-    // The leader may have committed more than this replica knows. Offsets below the start were
-    // deleted everywhere.
-    if (offset > from.highWatermark) await this.readBarrier(signal);
-    const { lowestOffset, highWatermark: limitOffset } = from;
-    if (offset < lowestOffset || offset > limitOffset) throw offsetOutOfRange(offset, from);
-    if (offset === limitOffset) return [];
-    const options = { maxBytes, limitOffset, isolation };
-    try {
-      return await from.readBatches(offset, options);
-    } catch (error) {
-      if (!awaitsCopy(error)) throw this.#temporaryIfRepairable(error);
-      return this.#caughtUp(() => from.readBatches(offset, options), signal);
-    }
-  }
-
-  /**
-   * Repeats a read of records that other replicas have compacted, when this one has their copy. If the
-   * leader has none either, as after a forced recovery, they are lost.
-   */
-  async #caughtUp<T>(read: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-    const { erasures } = this;
-    await this.readBarrier(signal);
-    return read().catch((error: unknown) => {
-      if (!awaitsCopy(error)) throw this.#temporaryIfRepairable(error);
-      if (erasures === this.erasures) throw error;
-      const message = "this server is behind a further round of compaction: try again";
-      throw new ProglogError("UNAVAILABLE", message, { cause: error });
-    });
-  }
-
-  /**
-   * Records that this disk has lost are being restored from other servers, so the error is
-   * temporary.
-   */
-  #temporaryIfRepairable(error: unknown): unknown {
-    if (!(error instanceof ProglogError) || error.code !== "DATA_LOSS") return error;
-    if (!this.#repair.hasUntriedSources || "cold" in error.details) return error;
-    const { details } = error;
-    const orArchive = this.#options.lastSource === undefined ? "" : " or the archive";
-    const message = `${error.message}; they are being restored from the other servers${orArchive}`;
-    return new ProglogError("UNAVAILABLE", message, { cause: error, details });
-  }
-
-  /**
-   * Like `read`, but from memory. Returns undefined if a disk read is needed or the offset is out
-   * of range.
-   */
-  readCached(
-    offset: number,
-    maxBytes: number,
-    from: CommittedRecords = this.partitions.default,
-    isolation?: Isolation,
-  ): readonly Uint8Array[] | undefined {
-    const { lowestOffset, highWatermark: limitOffset } = from;
-    if (!(offset >= lowestOffset && offset <= limitOffset)) return undefined;
-    if (offset === limitOffset) return [];
-    return from.readCached(offset, { maxBytes, limitOffset, isolation });
+  /** Reads the records of a partition, by default of `default`. `observer` gets the metrics of the reads. */
+  reader(
+    records: PartitionRecords = this.partitions.default,
+    observer: Observer = silentObserver,
+  ): ReplicaPartition {
+    return new ReplicaPartition(records, this.#readerDeps, observer);
   }
 
   /**
@@ -417,34 +256,13 @@ export class Replica implements AsyncDisposable {
    */
   readBarrier(signal?: AbortSignal, onConfirmed?: () => void): Promise<void> {
     if (signal?.aborted === true) return Promise.reject(abortError(signal));
-    if (this.#consensus.isAlone && !this.lacksTopics) return Promise.resolve();
+    if (this.#consensus.isAlone && !this.repair.lacksTopics) return Promise.resolve();
     return this.#reads.barrier(signal, onConfirmed);
   }
 
-  /** The first committed offset with a timestamp at or after `timestampMs` (ms since 1970). */
-  offsetAtTime(
-    timestampMs: number,
-    signal?: AbortSignal,
-    from: PartitionRecords = this.partitions.default,
-  ): Promise<number | undefined> {
-    if (signal?.aborted === true) return Promise.reject(abortError(signal));
-    return from.offsetAtTime(timestampMs).catch((error: unknown) => {
-      if (!awaitsCopy(error)) throw error;
-      return this.#caughtUp(() => from.offsetAtTime(timestampMs), signal);
-    });
-  }
-
   /**
-   * Registers a listener that is called whenever the high watermark rises; returns the unsubscribe
-   * function.
-   */
-  onCommit(listener: () => void): () => void {
-    return this.partitions.default.onCommit(listener);
-  }
-
-  /**
-   * Registers a listener that is called when the known leader or the membership changes; returns
-   * the unsubscribe function.
+   * Registers a listener that is called when the known leader, the membership or
+   * `repair.lacksTopics` changes; returns the unsubscribe function.
    */
   onChange(listener: () => void): () => void {
     this.#changeListeners.add(listener);
@@ -458,7 +276,7 @@ export class Replica implements AsyncDisposable {
    * the others, from their acknowledgements.
    */
   servers(): ServersInfo {
-    const { replicaId, isLeading, highWatermark } = this;
+    const { replicaId, isLeading } = this;
     const { describe, describePeer } = this.#options;
     const consensus = this.#consensus;
     const own = describe();
@@ -475,7 +293,7 @@ export class Replica implements AsyncDisposable {
         fsyncRelaxed,
         role,
         isLeader: isOwn ? isLeading : member.replicaId === consensus.leader,
-        highWatermark: isOwn ? highWatermark : consensus.highWatermarkOf(member.replicaId),
+        highWatermark: isOwn ? this.#highWatermark : consensus.highWatermarkOf(member.replicaId),
       });
     };
     for (const member of [...learners, ...learnersNext]) add(member, "learner");
@@ -483,128 +301,15 @@ export class Replica implements AsyncDisposable {
     return { clusterId: own.clusterId, term: consensus.term, servers: [...servers.values()] };
   }
 
-  /** The feature level of the log. Versions that support only lower ones cannot read it. */
-  get featureLevel(): number {
-    return this.#options.log.control.featureLevel;
-  }
-
-  /** Why this cluster cannot have topics yet; undefined if it can. */
-  get topicsRefusal(): ProglogError | undefined {
-    return this.levelRefusal(TOPICS_LEVEL);
-  }
-
-  /** Why the log cannot be raised to a feature level yet; undefined if it can, or has it. */
-  levelRefusal(level: number): ProglogError | undefined {
-    const { log, olderServers } = this.#options;
-    return olderServers && levelRefusal(level, { log, olderServers });
-  }
-
-  /** Whether the leader is known, and has said that it checks `partitionCount` of appends. */
-  get isPlacementChecked(): boolean {
-    const { leader } = this;
-    const older = this.#options.olderServers?.(PLACEMENT_LEVEL) ?? [];
-    return leader !== undefined && !older.some(({ name }) => name === leader.name);
-  }
-
-  /** Whether that also holds for any next leader. */
-  get isPlacementAlwaysChecked(): boolean {
-    return this.isPlacementChecked && !this.#options.olderServers?.(PLACEMENT_LEVEL).length;
-  }
-
-  /** Creates, changes or deletes a topic on all replicas. See `Appends.changeTopic`. */
-  changeTopic(request: TopicRequest, signal?: AbortSignal): Promise<void> {
-    return this.appends.changeTopic(request, signal);
-  }
-
-  /** The size of this replica's segments. */
-  get sizeBytes(): number {
-    return this.#options.log.sizeBytes;
-  }
-
-  /** The limit for `sizeBytes` that this replica applies while it leads; 0: none. */
-  get retentionTotalBytes(): number {
-    return this.#options.totalRetention?.bytesMax ?? 0;
-  }
-
-  /** The current retention rule of `default`, as last decided. */
-  get retention(): RetentionRule {
-    const { retentionBytes, retentionMs } = this.#options.log.control.logStart;
-    return { retentionBytes, retentionMs };
-  }
-
-  /** Sets the retention rule on all replicas, durably. */
-  setRetention(rule: RetentionRule): Promise<void> {
-    return this.#retention.set(rule);
-  }
-
-  /** `removeBefore` for `default`. */
-  deleteBefore(offset: number): Promise<void> {
-    return this.removeBefore(DEFAULT_TARGET, offset);
-  }
-
-  /**
-   * Removes the records of a partition below `offset`. Rejects with `UNKNOWN_LOG`, and with
-   * `OFFSET_OUT_OF_RANGE` above the high watermark.
-   */
-  async removeBefore(of: TopicPartition, offset: number): Promise<void> {
-    checkOffset(offset);
-    const records = this.partitions.find(of, this.#options.log.topics);
-    // A partition has no records until its creation is committed.
-    const isCommitted = partitionNamed(this.topicTable, of)?.topicId === records.topicId;
-    const range = isCommitted ? records : { lowestOffset: 0, highWatermark: 0 };
-    if (offset > range.highWatermark) throw offsetOutOfRange(offset, range);
-    if (isCommitted) await this.#retention.removeBefore(records, offset);
-  }
-
-  /** Removes all records of a topic. Resolves with the end of each partition, or rejects with `UNKNOWN_LOG`. */
-  async truncateTopic(name: string, signal?: AbortSignal): Promise<number[]> {
-    // A leader that was replaced would find nothing to remove, and report success.
-    await this.readBarrier(signal);
-    const topic = topicNamed(this.topicTable, name);
-    if (topic === undefined) throw unknownTopic(name, this.topicTable.names);
-    return this.#retention.removeAll(topic.partitions.map((id) => this.partitions.recordsOf(id)));
-  }
-
-  /**
-   * Erases the content of records for good; see `EraseRecords` of the protocol. Tries it first,
-   * because each server has to be able to do it. Rejects with `UNKNOWN_LOG`, with `OFFSET_OUT_OF_RANGE` unless all of the records
-   * were appended, and with the errors of `tryErasure`. `prepare` runs between these checks and the erasure.
-   */
-  async eraseRecords(
-    of: TopicPartition,
-    range: OffsetRange,
-    prepare?: () => Promise<void>,
-  ): Promise<void> {
-    const { log } = this.#options;
-    const records = this.partitions.find(of, log.topics);
-    const { topicId, partition } = records;
-    const erasure = { topicId, partition, from: range.from, to: range.to };
-    checkErasure(records, erasure, log.topics.erasures);
-    await tryErasure(records, range);
-    if (prepare !== undefined) await prepare();
-    await this.#retention.erase([erasure]);
-  }
-
-  /** Erases committed records that the caller has tried to erase. Rejects like `checkRoomForErasures`. */
-  async eraseAll(erasures: readonly Erasure[]): Promise<void> {
-    this.checkRoomForErasures(erasures.length);
-    await this.#retention.erase(erasures);
-  }
-
-  /** Throws `RESOURCE_EXHAUSTED` unless the log can remember `count` more ranges of erased records. */
-  checkRoomForErasures(count: number): void {
-    checkRoomForErasures(this.#options.log.topics.erasures, count);
-  }
-
   /** Refuses new appends, answers the accepted ones, and removes all listeners. */
   async close(): Promise<void> {
-    this.#retention.stop();
+    this.retention.stop();
     const closed = new ProglogError("UNAVAILABLE", "the server is stopping");
     const compacted = this.compaction.close();
     await this.appends.close();
     await compacted;
-    await this.#repair.close();
-    this.#peerEntries.close();
+    await this.repair.close();
+    this.peerEntries.close();
     await this.#consensus.close();
     this.#reads.fail(closed);
     this.members.fail(closed);
@@ -629,12 +334,12 @@ export class Replica implements AsyncDisposable {
       coreRestarted: () => this.#coreRestarted(),
       diskFull: (error) => this.#diskFull(error),
       logFailed: (error) => this.#logFailed(error),
-      received: (message) => this.#peerEntries.take(message),
-      holdsAppends: () => this.#repair.holdsAppends,
+      received: (message) => this.peerEntries.take(message),
+      holdsAppends: () => this.repair.holdsAppends,
     });
-    this.#retention.start();
+    this.retention.start();
     this.compaction.start();
-    if (started === undefined || this.#options.lastSource !== undefined) this.#repair.start();
+    if (started === undefined || this.#options.lastSource !== undefined) this.repair.start();
     await started;
     this.#coreRestarted();
   }
@@ -644,7 +349,7 @@ export class Replica implements AsyncDisposable {
    * confirmation.
    */
   #coreRestarted(): void {
-    if (!this.#consensus.damaged || this.#repair.isNeeded()) return;
+    if (!this.#consensus.damaged || this.repair.isNeeded()) return;
     // The entry that moved the log start may have been among the lost ones.
     this.#consensus.trim();
     this.#consensus.repaired();
@@ -666,8 +371,8 @@ export class Replica implements AsyncDisposable {
   }
 
   #checkTopics(): void {
-    if (this.#lackedTopics === this.lacksTopics) return;
-    this.#lackedTopics = this.lacksTopics;
+    if (this.#lackedTopics === this.repair.lacksTopics) return;
+    this.#lackedTopics = this.repair.lacksTopics;
     this.#reads.applied();
     this.#tellChange();
   }
@@ -678,7 +383,7 @@ export class Replica implements AsyncDisposable {
     if (configuration === this.#configuration && isEstablished === this.#wasEstablished) return;
     this.#configuration = configuration;
     // A replica that was alone now has other replicas to repair from.
-    if (!this.#consensus.isAlone) this.#repair.start();
+    if (!this.#consensus.isAlone) this.repair.start();
     this.#tellChange();
   }
 
@@ -739,12 +444,6 @@ export class Replica implements AsyncDisposable {
     for (const listener of this.partitions.default.listeners) listener();
   }
 }
-
-/** The committed records of one partition. */
-export type CommittedRecords = Pick<
-  CommittedPartition,
-  "highWatermark" | "lowestOffset" | "readBatches" | "readCached"
->;
 
 function portsOf(options: ReplicaOptions): ReplicaPorts {
   return {

@@ -1,8 +1,23 @@
-import { assert, DEFAULT_TOPIC_ID, ProglogError, withFields } from "#base";
-import type { Clock } from "#base";
-import { emptiedTopics, encodeRemovals, removalOfAll, REMOVALS_MAX } from "#storage/log";
-import type { Erasure, LogStart, PartitionRecords, Removal } from "#storage/log";
+import {
+  assert,
+  DEFAULT_TOPIC_ID,
+  offsetOutOfRange,
+  ProglogError,
+  unknownTopic,
+  withFields,
+} from "#base";
+import type { Clock, TopicPartition } from "#base";
+import {
+  emptiedTopics,
+  encodeRemovals,
+  partitionNamed,
+  removalOfAll,
+  REMOVALS_MAX,
+  topicNamed,
+} from "#storage/log";
+import type { LogStart, PartitionRecords, Partitions, Removal } from "#storage/log";
 import type { Appends } from "./appends/appends.ts";
+import { checkOffset } from "./appends/checks.ts";
 import type { ReplicaLog } from "./dependencies.ts";
 import * as baseLimits from "../../base/limits.ts";
 import type { TotalRetentionOptions } from "./options.ts";
@@ -16,6 +31,8 @@ export interface RetentionRule {
 }
 
 export interface RetentionDeps extends TotalRetentionDeps {
+  readonly partitions: Partitions;
+  readonly readBarrier: (signal: AbortSignal | undefined) => Promise<void>;
   /** Continues to delete segments that an earlier log start left. */
   readonly trimMore: () => void;
   readonly total: TotalRetentionOptions | undefined;
@@ -53,7 +70,18 @@ export class Retention {
     this.#cancel = undefined;
   }
 
-  /** Changes the rule. Appends nothing if the rule is unchanged. */
+  /** The current rule of `default`, as last decided. */
+  get rule(): RetentionRule {
+    const { retentionBytes, retentionMs } = this.#log.control.logStart;
+    return { retentionBytes, retentionMs };
+  }
+
+  /** The limit for the size of all segments that this replica applies while it leads; 0: none. */
+  get totalBytesMax(): number {
+    return this.#deps.total?.bytesMax ?? 0;
+  }
+
+  /** Changes the rule on all replicas, durably. Appends nothing if the rule is unchanged. */
   async set(rule: RetentionRule): Promise<void> {
     const { retentionBytes, retentionMs } = rule;
     const present = this.#log.control.logStart;
@@ -67,17 +95,37 @@ export class Retention {
     await this.#appends.propose({ kind: "logStart", plan }, {});
   }
 
-  /** Removes the records of a partition below `offset`, which must be committed. */
-  async removeBefore(records: PartitionRecords, offset: number): Promise<void> {
+  /**
+   * Removes the records of a partition below `offset`. Rejects with `UNKNOWN_LOG`, and with
+   * `OFFSET_OUT_OF_RANGE` above the high watermark.
+   */
+  async removeBefore(of: TopicPartition, offset: number): Promise<void> {
+    checkOffset(offset);
+    const records = this.#deps.partitions.find(of, this.#log.topics);
+    // A partition has no records until its creation is committed.
+    const committed = partitionNamed(this.#log.committedTopics.table, of);
+    const isCommitted = committed?.topicId === records.topicId;
+    const range = isCommitted ? records : { lowestOffset: 0, highWatermark: 0 };
+    if (offset > range.highWatermark) throw offsetOutOfRange(offset, range);
+    if (!isCommitted) return;
     if (records.topicId === DEFAULT_TOPIC_ID) return this.#startDefaultAt(offset);
     const row = this.#log.topics.partition(records);
-    assert(row !== undefined, "the caller has just found the partition");
+    assert(row !== undefined, "the partition was just found");
     if (offset <= records.lowestOffset) return;
     await this.#remove([await this.#log.removalBefore(row, offset)]);
   }
 
-  /** Removes the committed records of the partitions of one topic, by one entry. Resolves with their ends. */
-  async removeAll(partitions: readonly PartitionRecords[]): Promise<number[]> {
+  /**
+   * Removes all committed records of a topic, by one entry. Resolves with the end of each partition,
+   * or rejects with `UNKNOWN_LOG`.
+   */
+  async truncateTopic(name: string, signal?: AbortSignal): Promise<number[]> {
+    // A leader that was replaced would find nothing to remove, and report success.
+    await this.#deps.readBarrier(signal);
+    const { table } = this.#log.committedTopics;
+    const topic = topicNamed(table, name);
+    if (topic === undefined) throw unknownTopic(name, table.names);
+    const partitions = topic.partitions.map((id) => this.#deps.partitions.recordsOf(id));
     const ends = new Map(partitions.map((records) => [records, records.highWatermark]));
     const removals: Removal[] = [];
     for (const [records, end] of ends) {
@@ -145,14 +193,6 @@ export class Retention {
       return isDue ? this.#log.logStartAt(offset) : present;
     };
     await this.#appends.propose({ kind: "logStart", plan }, {});
-  }
-
-  /** Erases the content of records, in the order of the ranges. */
-  async erase(erasures: readonly Erasure[]): Promise<void> {
-    for (let at = 0; at < erasures.length; at += REMOVALS_MAX) {
-      const payload = encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX));
-      await this.#appends.propose({ kind: "removal", payload }, {});
-    }
   }
 
   /**

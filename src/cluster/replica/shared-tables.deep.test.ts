@@ -100,7 +100,7 @@ async function createTopics(
       batch: encodeBatch([record], { nowMs: 1 }),
     }));
     try {
-      await replica.appendAll(batches, { origin: { subject, deadlineMs: undefined } });
+      await replica.appends.appendAll(batches, { origin: { subject, deadlineMs: undefined } });
     } catch (error) {
       assert.equal(ProglogError.from(error).code, "RESOURCE_EXHAUSTED");
       break;
@@ -116,7 +116,10 @@ test("after one subject has created all 100,000 partitions, others create topics
     const options = { stream: {}, origin: { subject: "alice", deadlineMs: undefined } };
     await Promise.allSettled(
       Array.from({ length: 20 }, (_, at) =>
-        replica.append(record, { ...options, to: { topic: `s${at}`, partition: 0, create: true } }),
+        replica.appends.append(record, {
+          ...options,
+          to: { topic: `s${at}`, partition: 0, create: true },
+        }),
       ),
     );
     assert.equal(replica.topicTable.partitionCount, 100_000);
@@ -128,10 +131,16 @@ test("after one subject has created all 100,000 partitions, others create topics
     assert.equal(await createTopics(replica, "anonymous", 1), 0);
     assert.equal(await createTopics(replica, "bob", 3_000), 1_000);
     assert.equal(await createTopics(replica, "carol", 3_000), 500);
-    await replica.append(record, { to: { topic: GROUPS_TOPIC, partition: 0, create: true } });
-    await replica.changeTopic({ kind: "set", name: "t", settings: { "retention.ms": "1000" } });
+    await replica.appends.append(record, {
+      to: { topic: GROUPS_TOPIC, partition: 0, create: true },
+    });
+    await replica.appends.changeTopic({
+      kind: "set",
+      name: "t",
+      settings: { "retention.ms": "1000" },
+    });
     for (const name of ["bob0", "bob1"]) {
-      await replica.changeTopic({ kind: "delete", name: name.padEnd(12, "x") });
+      await replica.appends.changeTopic({ kind: "delete", name: name.padEnd(12, "x") });
     }
     assert.equal(await createTopics(replica, "dave", 1), 1);
   }));

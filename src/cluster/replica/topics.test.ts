@@ -11,6 +11,7 @@ import {
   isInternalName,
 } from "#base";
 import type { AppendedBatch, AppendOptions, ProducerStamp } from "#base";
+import { recordsAt } from "./records-at.ts";
 import { inflateInPieces } from "#storage/compression";
 import { ENTRY_TYPE } from "#storage/log";
 import type { Replica } from "./replica.ts";
@@ -25,12 +26,12 @@ const to = (
 });
 
 const put = (replica: Replica, value: string, options: AppendOptions): Promise<number> =>
-  replica.append({ value: bytesOf(value) }, options).then(({ baseOffset }) => baseOffset);
+  replica.appends.append({ value: bytesOf(value) }, options).then(({ baseOffset }) => baseOffset);
 
 async function valuesOf(replica: Replica, topic: string, partition = 0): Promise<string[]> {
-  const records = replica.recordsAt({ topic, partition });
+  const records = recordsAt(replica, { topic, partition });
   assert.ok(records, `${topic} exists`);
-  const batches = await replica.read(0, 1e6, undefined, records);
+  const batches = await replica.reader(records).read(0, 1e6);
   return batches.flatMap((batch) =>
     decodeBatch(batch).map(({ value }) => new TextDecoder().decode(value ?? undefined)),
   );
@@ -38,8 +39,8 @@ async function valuesOf(replica: Replica, topic: string, partition = 0): Promise
 
 test("each topic has its own offsets, and appends that arrive together share entries", () =>
   withReplica(async (replica, log) => {
-    await replica.changeTopic({ kind: "create", name: "orders" });
-    await replica.changeTopic({ kind: "create", name: "stock", partitions: 2 });
+    await replica.appends.changeTopic({ kind: "create", name: "orders" });
+    await replica.appends.changeTopic({ kind: "create", name: "stock", partitions: 2 });
     const before = log.lastIndex;
     const offsets = await Promise.all([
       put(replica, "a", to("orders")),
@@ -51,13 +52,13 @@ test("each topic has its own offsets, and appends that arrive together share ent
     assert.deepEqual(offsets, [0, 1, 0, 0, 2]);
     assert.deepEqual(await valuesOf(replica, "orders"), ["a", "b", "e"]);
     assert.deepEqual(await valuesOf(replica, "stock", 1), ["c"]);
-    assert.equal(replica.highWatermark, 1);
+    assert.equal(replica.partitions.default.highWatermark, 1);
     assert.ok(log.lastIndex - before <= 4, "the first three records share an entry");
   }));
 
 test("the new topics of a stream are created together, each once and only if its append asks", () =>
   withReplica(async (replica, log) => {
-    await replica.changeTopic({ kind: "create", name: "old" });
+    await replica.appends.changeTopic({ kind: "create", name: "old" });
     const before = log.lastIndex;
     const stream = {};
     const offsets = ["a", "b", "old", "b", "c"].map((name) =>
@@ -97,7 +98,7 @@ test("topics are refused as long as a server does not know them, which is named"
   withReplica(
     async (replica, log) => {
       const refused = [
-        replica.changeTopic({ kind: "create", name: "orders" }),
+        replica.appends.changeTopic({ kind: "create", name: "orders" }),
         put(replica, "a", to("orders", { create: true })),
       ];
       for (const each of refused) {
@@ -131,11 +132,15 @@ test("the topic of consumers raises the feature level once all servers support i
 test("a deleted topic is gone at once, and a new one with its name begins at 0", () =>
   withReplica(async (replica) => {
     await put(replica, "a", to("orders", { create: true }));
-    const old = replica.recordsAt({ topic: "orders", partition: 0 });
-    await replica.changeTopic({ kind: "delete", name: "orders" });
+    const old = recordsAt(replica, { topic: "orders", partition: 0 });
+    await replica.appends.changeTopic({ kind: "delete", name: "orders" });
     await rejects(put(replica, "b", to("orders")), "UNKNOWN_LOG", true);
-    await rejects(replica.changeTopic({ kind: "delete", name: "orders" }), "UNKNOWN_LOG", true);
-    assert.equal(replica.recordsAt({ topic: "orders", partition: 0 }), undefined);
+    await rejects(
+      replica.appends.changeTopic({ kind: "delete", name: "orders" }),
+      "UNKNOWN_LOG",
+      true,
+    );
+    assert.equal(recordsAt(replica, { topic: "orders", partition: 0 }), undefined);
     assert.equal(await put(replica, "c", to("orders", { create: true })), 0);
     assert.equal(old?.exists, false);
     assert.deepEqual(await valuesOf(replica, "orders"), ["c"]);
@@ -144,26 +149,30 @@ test("a deleted topic is gone at once, and a new one with its name begins at 0",
 test("settings and partitions change, and a topic created twice at once exists once", () =>
   withReplica(async (replica) => {
     const twice = await Promise.allSettled([
-      replica.changeTopic({ kind: "create", name: "orders", settings: { "retention.ms": "1" } }),
-      replica.changeTopic({ kind: "create", name: "orders" }),
+      replica.appends.changeTopic({
+        kind: "create",
+        name: "orders",
+        settings: { "retention.ms": "1" },
+      }),
+      replica.appends.changeTopic({ kind: "create", name: "orders" }),
     ]);
     assert.deepEqual(
       twice.map((result) => (result.status === "rejected" ? (result.reason as Error).message : "")),
       ["", 'the topic "orders" exists'],
     );
     const settings = { "retention.ms": "", "max.message.bytes": "9" };
-    await replica.changeTopic({ kind: "set", name: "orders", partitions: 3, settings });
+    await replica.appends.changeTopic({ kind: "set", name: "orders", partitions: 3, settings });
     const topic = replica.topicTable.named("orders");
     assert.deepEqual(topic?.settings, { "max.message.bytes": "9" });
     assert.equal(topic.partitions.length, 3);
-    const fewer = replica.changeTopic({ kind: "set", name: "orders", partitions: 2 });
+    const fewer = replica.appends.changeTopic({ kind: "set", name: "orders", partitions: 2 });
     await rejects(fewer, "INVALID_ARGUMENT", true);
   }));
 
 test("a near miss of a setting with an effect is rejected, and other names are stored", () =>
   withReplica(async (replica) => {
     const create = (settings: Record<string, string>): Promise<void> =>
-      replica.changeTopic({ kind: "create", name: "orders", settings });
+      replica.appends.changeTopic({ kind: "create", name: "orders", settings });
     for (const name of [
       "retention.sm",
       "retention_ms",
@@ -178,7 +187,7 @@ test("a near miss of a setting with an effect is rejected, and other names are s
     const own = { "retention.id": "7", "local.retention.ms": "x", retention_ms: "1" };
     await create({ ...own, "retention.ms": "-1" });
     const set = (settings: Record<string, string>): Promise<void> =>
-      replica.changeTopic({ kind: "set", name: "orders", settings });
+      replica.appends.changeTopic({ kind: "set", name: "orders", settings });
     await assert.rejects(set({ retention_bytes: "1" }), /did you mean retention\.bytes/);
     // Now the topic has only the misspelt name, as release 0.2.0 has stored it.
     await set({ "retention.ms": "" });
@@ -190,7 +199,7 @@ test("a near miss of a setting with an effect is rejected, and other names are s
 
 test("a producer's sequences are separate in each partition, and repetitions are recognised", () =>
   withReplica(async (replica, log) => {
-    const { id, epoch } = await replica.createProducer("p");
+    const { id, epoch } = await replica.appends.createProducer("p");
     const stamped = (topic: string, sequence: number): AppendOptions => {
       const stamp: ProducerStamp = { id, epoch, sequence };
       return { ...to(topic, { create: true }), stamp };
@@ -204,7 +213,7 @@ test("a producer's sequences are separate in each partition, and repetitions are
     await rejects(put(replica, "d", stamped("x", 5)), "SEQUENCE_GAP", true);
     assert.deepEqual(await valuesOf(replica, "x"), ["a", "c"]);
     assert.deepEqual(await valuesOf(replica, "y"), ["b"]);
-    await replica.changeTopic({ kind: "delete", name: "x" });
+    await replica.appends.changeTopic({ kind: "delete", name: "x" });
     assert.equal(await put(replica, "d", stamped("x", 2)), 0, "it goes on in the new topic");
     assert.equal(await put(replica, "d", stamped("x", 2)), 0);
     await rejects(put(replica, "e", stamped("x", 4)), "SEQUENCE_GAP", true);
@@ -215,18 +224,18 @@ test("a producer's sequences are separate in each partition, and repetitions are
 test("topics take batches with all codecs of Kafka as they came; default only plain and gzip", () =>
   withReplica(
     async (replica) => {
-      await replica.changeTopic({ kind: "create", name: "orders" });
+      await replica.appends.changeTopic({ kind: "create", name: "orders" });
       const target = to("orders");
       for (const [codec, batch] of Object.entries(JAVA_BATCHES)) {
-        const { baseOffset, recordCount } = await replica.appendBatch(
+        const { baseOffset, recordCount } = await replica.appends.appendBatch(
           Uint8Array.from(batch),
           target,
         );
-        const records = replica.recordsAt({ topic: "orders", partition: 0 });
-        const [stored] = await replica.read(baseOffset, 1, undefined, records);
+        const records = recordsAt(replica, { topic: "orders", partition: 0 });
+        const [stored] = await replica.reader(records).read(baseOffset, 1);
         assert.equal(recordCount, 3);
         assert.deepEqual(Buffer.from(stored?.subarray(16) ?? []), batch.subarray(16), codec);
-        const inDefault = replica.appendBatch(Uint8Array.from(batch));
+        const inDefault = replica.appends.appendBatch(Uint8Array.from(batch));
         if (codec === "gzip") await inDefault;
         else await rejects(inDefault, "UNSUPPORTED_COMPRESSION", true);
       }
@@ -236,17 +245,17 @@ test("topics take batches with all codecs of Kafka as they came; default only pl
       wrong[100] = 1;
       const garbage = compressed(plain, bytesOf("no gzip"));
       const unknown = compressed(plain, bytesOf("?"), 5);
-      await rejects(replica.appendBatch(wrong, target), "CORRUPT_BATCH", true);
-      await rejects(replica.appendBatch(garbage, target), "CORRUPT_BATCH", true);
+      await rejects(replica.appends.appendBatch(wrong, target), "CORRUPT_BATCH", true);
+      await rejects(replica.appends.appendBatch(garbage, target), "CORRUPT_BATCH", true);
       await rejects(
-        replica.appendBatch(Uint8Array.from(unknown), target),
+        replica.appends.appendBatch(Uint8Array.from(unknown), target),
         "UNSUPPORTED_COMPRESSION",
         true,
       );
       const together = [{ to: { topic: "orders", partition: 0 }, batch: unknown }];
-      await rejects(replica.appendAll(together), "UNSUPPORTED_COMPRESSION", true);
+      await rejects(replica.appends.appendAll(together), "UNSUPPORTED_COMPRESSION", true);
       const withGarbage = [{ to: { topic: "orders", partition: 0 }, batch: garbage }];
-      await rejects(replica.appendAll(withGarbage), "CORRUPT_BATCH", true);
+      await rejects(replica.appends.appendAll(withGarbage), "CORRUPT_BATCH", true);
     },
     { inflate: inflateInPieces },
   ));
@@ -254,7 +263,7 @@ test("topics take batches with all codecs of Kafka as they came; default only pl
 test("a repeated batch is recognised if it has another codec", () =>
   withReplica(
     async (replica) => {
-      const stamp = { ...(await replica.createProducer("p")), sequence: 0 };
+      const stamp = { ...(await replica.appends.createProducer("p")), sequence: 0 };
       const batch = (value: string, codec: "snappy" | "lz4"): Uint8Array => {
         const plain = encodeBatch([{ value: bytesOf(value) }], { nowMs: 1, stamp });
         const records = plain.subarray(BATCH_OVERHEAD_BYTES);
@@ -262,9 +271,12 @@ test("a repeated batch is recognised if it has another codec", () =>
         return compressed(plain, block, BATCH_CODEC[codec]);
       };
       const target = to("orders", { create: true });
-      assert.equal((await replica.appendBatch(batch("a", "snappy"), target)).duplicate, false);
-      assert.equal((await replica.appendBatch(batch("a", "lz4"), target)).duplicate, true);
-      await rejects(replica.appendBatch(batch("b", "lz4"), target), "SEQUENCE_GAP", true);
+      assert.equal(
+        (await replica.appends.appendBatch(batch("a", "snappy"), target)).duplicate,
+        false,
+      );
+      assert.equal((await replica.appends.appendBatch(batch("a", "lz4"), target)).duplicate, true);
+      await rejects(replica.appends.appendBatch(batch("b", "lz4"), target), "SEQUENCE_GAP", true);
     },
     { inflate: inflateInPieces },
   ));
@@ -277,7 +289,7 @@ test("an append to several topics is one entry, or nothing", () =>
     const batch = (value: string): Uint8Array =>
       encodeBatch([{ value: bytesOf(value) }], { nowMs: 1 });
     await put(replica, "a", to("orders", { create: true }));
-    const offsets = await replica.appendAll([
+    const offsets = await replica.appends.appendAll([
       { to: { topic: "orders", partition: 0 }, batch: batch("b"), expectedOffset: 1 },
       { to: { topic: "stock", partition: 0, create: true }, batch: batch("c") },
       { to: { topic: "orders", partition: 0 }, batch: batch("d") },
@@ -285,12 +297,12 @@ test("an append to several topics is one entry, or nothing", () =>
     assert.deepEqual(offsetsIn(offsets), [1, 0, 2]);
     const [entry] = await log.readEntries(log.lastIndex, { maxBytes: 1 });
     assert.equal(entry?.type, ENTRY_TYPE.topicRecords);
-    const half = replica.appendAll([
+    const half = replica.appends.appendAll([
       { to: { topic: "stock", partition: 0 }, batch: batch("e") },
       { to: { topic: "orders", partition: 0 }, batch: batch("f"), expectedOffset: 9 },
     ]);
     await rejects(half, "OFFSET_MISMATCH", true);
-    const unknown = replica.appendAll([
+    const unknown = replica.appends.appendAll([
       { to: { topic: "stock", partition: 0 }, batch: batch("e") },
       { to: { topic: "stick", partition: 0 }, batch: batch("f") },
     ]);
@@ -305,7 +317,7 @@ test("appends that arrive together with one to several topics follow its records
     const batch = (value: string): Uint8Array =>
       encodeBatch([{ value: bytesOf(value) }], { nowMs: 1 });
     const target = { topic: "orders", partition: 0 };
-    const both = replica.appendAll(
+    const both = replica.appends.appendAll(
       ["b", "c"].map((value) => ({ to: target, batch: batch(value) })),
     );
     const offsets = [put(replica, "d", to("orders")), put(replica, "e", to("orders"))];
@@ -329,7 +341,7 @@ test("an expected offset is that of the partition", () =>
 test("by Kafka's rule, an unknown producer goes on in a topic with any sequence", () =>
   withReplica(async (replica) => {
     const send = (sequence: number, topic = "t"): Promise<{ duplicate: boolean }> =>
-      replica.append(
+      replica.appends.append(
         { value: bytesOf(`${sequence}`) },
         {
           ...to(topic, { create: true }),
@@ -357,7 +369,7 @@ test("a new producer does not inherit the batches of an adopted one that took it
       // The adoption and the batch are the next two entries.
       const stamp = { id: log.lastIndex + 3, epoch: 0, sequence: 0 };
       await put(replica, "b", { ...to("t"), stamp, adoptsProducer: true });
-      const identity = await replica.createProducer(name);
+      const identity = await replica.appends.createProducer(name);
       assert.equal(identity.id, stamp.id);
       await put(replica, "c", { ...to("t"), stamp: { ...identity, sequence: 0 } });
     }

@@ -55,7 +55,7 @@ async function sendWhileConnectionsBreak(compression: Compression, count: number
     numbers,
   );
   assert.deepEqual(seen, numbers);
-  assert.equal(replica.highWatermark, count);
+  assert.equal(replica.partitions.default.highWatermark, count);
   assert.ok(cuts > count / 2_000, `${cuts} connections were cut`);
   await replica.close();
 }
@@ -75,7 +75,7 @@ test("once a producer is identified, an earlier producer with the same name cann
   await assert.rejects(late.ack, { code: "PRODUCER_FENCED" });
   assert.equal((await (await second.send({ value: Buffer.from("two") })).ack).offset, next);
   await assert.rejects(first.close(), { code: "PRODUCER_FENCED" });
-  assert.equal(replica.highWatermark, 2);
+  assert.equal(replica.partitions.default.highWatermark, 2);
   await second.close();
   await replica.close();
 });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { compressed } from "../../../../test/support/compressed.ts";
-import { BATCH_OVERHEAD_BYTES, encodeBatch, ProglogError } from "#base";
+import { BATCH_OVERHEAD_BYTES, DEFAULT_TARGET, encodeBatch, ProglogError } from "#base";
 import type { AppendAnswer, AppendStream, ProducerStamp, RecordInput } from "#base";
 import { inflateInPieces } from "#storage/compression";
 import * as limits from "../limits.ts";
@@ -33,15 +33,15 @@ const UNCACHED = { tailCacheBytesMax: 0 };
 async function startWithOriginal(): Promise<Fixture & { readonly stamp: ProducerStamp }> {
   const fixture = await startFixture(UNCACHED);
   const { replica } = fixture;
-  const stamp = { ...(await replica.createProducer("p")), sequence: 0 };
-  await replica.append(record, { stamp });
+  const stamp = { ...(await replica.appends.createProducer("p")), sequence: 0 };
+  await replica.appends.append(record, { stamp });
   return { ...fixture, stamp };
 }
 
 test("equal records are duplicates independent of compression; different records are not", async () => {
   for (const logOptions of [{}, UNCACHED]) {
     const { log, replica } = await startFixture(logOptions, { inflate: inflateInPieces });
-    const stamp = { ...(await replica.createProducer("p")), sequence: 0 };
+    const stamp = { ...(await replica.appends.createProducer("p")), sequence: 0 };
     const text = { key: bytesOf("k"), value: bytesOf("abc ".repeat(50_000)), headers: [] };
     const headers = [{ key: "h", value: bytesOf("w") }];
     const plain = (nowMs: number, second: RecordInput = { ...record, headers }): Uint8Array =>
@@ -53,11 +53,11 @@ test("equal records are duplicates independent of compression; different records
     const others = [gzipped(plain(1, record), 9), plain(1, other)];
     assert.notDeepEqual(again[0], first);
     // In the turn of the first attempt, and then from memory or from disk.
-    const sent = replica.appendBatch(first);
+    const sent = replica.appends.appendBatch(first);
     for (let attempt = 0; attempt < 2; attempt++) {
-      const answers = again.map((batch) => replica.appendBatch(batch.slice()));
+      const answers = again.map((batch) => replica.appends.appendBatch(batch.slice()));
       const refused = others.map((batch) =>
-        rejects(replica.appendBatch(batch.slice()), "SEQUENCE_GAP", true),
+        rejects(replica.appends.appendBatch(batch.slice()), "SEQUENCE_GAP", true),
       );
       for (const answer of await Promise.all(answers)) {
         assert.deepEqual(answer, { ...(await sent), duplicate: true });
@@ -70,18 +70,25 @@ test("equal records are duplicates independent of compression; different records
 
 test("while a repeated batch is read, its producer waits in order, and other appends continue", async (t) => {
   const { log, disk, replica } = await startFixture(UNCACHED);
-  const [a, b] = [await replica.createProducer("a"), await replica.createProducer("b")];
+  const [a, b] = [
+    await replica.appends.createProducer("a"),
+    await replica.appends.createProducer("b"),
+  ];
   const send = (stamp: ProducerStamp, its = record): Promise<AppendAnswer> =>
-    replica.append(its, { stamp });
+    replica.appends.append(its, { stamp });
   for (const sequence of [0, 1]) await send({ ...a, sequence });
   const reads = t.mock.method(log, "readBatches");
   disk.holds = "read";
   const stream: AppendStream = {};
   const inStream = (its: RecordInput, stamp?: ProducerStamp): Promise<AppendAnswer> =>
-    replica.append(its, { stream, stamp });
+    replica.appends.append(its, { stream, stamp });
   const waiting = [0, 0, 1, 2].map((sequence) => send({ ...a, sequence }));
   const streamed = [inStream(record, { ...a, sequence: 1 }), inStream(record)];
-  const going = [send({ ...b, sequence: 0 }), replica.append(record), send({ ...b, sequence: 1 })];
+  const going = [
+    send({ ...b, sequence: 0 }),
+    replica.appends.append(record),
+    send({ ...b, sequence: 1 }),
+  ];
   assert.deepEqual(offsets(await Promise.all(going)), [2, 3, 4]);
   assert.ok(await isPending(Promise.race([...waiting, ...streamed])));
   disk.resume();
@@ -103,8 +110,8 @@ test("after a refused repetition, later appends of the stream are refused, even 
   const { log, replica, stamp } = await startWithOriginal();
   const stream: AppendStream = {};
   await Promise.all([
-    rejects(replica.append(other, { stamp, stream }), "SEQUENCE_GAP", true),
-    rejects(replica.append(record, { stream }), "SEQUENCE_GAP", true),
+    rejects(replica.appends.append(other, { stamp, stream }), "SEQUENCE_GAP", true),
+    rejects(replica.appends.append(record, { stream }), "SEQUENCE_GAP", true),
   ]);
   assert.equal(log.nextOffset, 1);
 });
@@ -112,8 +119,8 @@ test("after a refused repetition, later appends of the stream are refused, even 
 test("a producer that is fenced while its batch is read gets `PRODUCER_FENCED`", async () => {
   const { disk, replica, stamp } = await startWithOriginal();
   disk.holds = "read";
-  const refused = rejects(replica.append(record, { stamp }), "PRODUCER_FENCED", true);
-  await replica.createProducer("p");
+  const refused = rejects(replica.appends.append(record, { stamp }), "PRODUCER_FENCED", true);
+  await replica.appends.createProducer("p");
   disk.resume();
   await refused;
 });
@@ -123,13 +130,13 @@ test("the wait for the disk has a timeout, after which the outcome is unknown", 
   const reads = t.mock.method(log, "readBatches");
   disk.holds = "read";
   for (let attempt = 0; attempt < 3; attempt++) {
-    const refused = rejects(replica.append(record, { stamp }), "UNAVAILABLE", false);
+    const refused = rejects(replica.appends.append(record, { stamp }), "UNAVAILABLE", false);
     await isPending(refused);
     clock.advance(limits.comparisonMsMax);
     await refused;
   }
   disk.resume();
-  assert.equal((await replica.append(record, { stamp })).duplicate, true);
+  assert.equal((await replica.appends.append(record, { stamp })).duplicate, true);
   assert.deepEqual(
     reads.mock.calls.map(({ arguments: [offset] }) => offset),
     [0],
@@ -141,21 +148,21 @@ test("a damaged original is not acknowledged", async () => {
   const { disk, replica, stamp } = await startWithOriginal();
   disk.inject({ kind: "read", always: true }, { error: "EIO" });
   for (const its of [record, other]) {
-    await rejects(replica.append(its, { stamp }), "DATA_LOSS", false);
+    await rejects(replica.appends.append(its, { stamp }), "DATA_LOSS", false);
   }
 });
 
 test("for a deleted original, the stamp decides", async () => {
   const { disk, replica, stamp } = await startWithOriginal();
   disk.holds = "read";
-  const answer = replica.append(other, { stamp });
+  const answer = replica.appends.append(other, { stamp });
   assert.ok(await isPending(answer));
-  await replica.deleteBefore(1);
+  await replica.retention.removeBefore(DEFAULT_TARGET, 1);
   // The deletion of a segment closes its file.
   disk.fail("EBADF");
   disk.resume();
   assert.equal((await answer).duplicate, true, "deleted during the read");
-  assert.equal((await replica.append(other, { stamp })).duplicate, true);
+  assert.equal((await replica.appends.append(other, { stamp })).duplicate, true);
 });
 
 test("while other servers may have the damaged batch, the error allows a retry", async () => {

@@ -59,36 +59,39 @@ test("while a batch is decompressed, other callers append, and its own stream wa
   const { replica, held } = await start();
   const [one, two] = [{}, {}];
   const first = [
-    replica.appendBatch(packed(), { stream: one }),
-    replica.append(record, { stream: one }),
-    replica.appendBatch(packed(), { stream: one }),
-    replica.append(record, { stream: one }),
+    replica.appends.appendBatch(packed(), { stream: one }),
+    replica.appends.append(record, { stream: one }),
+    replica.appends.appendBatch(packed(), { stream: one }),
+    replica.appends.append(record, { stream: one }),
   ];
-  assert.equal((await replica.append(record, { stream: two })).baseOffset, 0);
+  assert.equal((await replica.appends.append(record, { stream: two })).baseOffset, 0);
   assert.equal(held.startedCount, 1, "a stream decompresses one batch at a time");
   await held.endNext();
   assert.deepEqual(offsets(await Promise.all(first.slice(0, 2))), [1, 2]);
-  assert.equal((await replica.append(record, { stream: two })).baseOffset, 3);
-  const last = replica.append(record, { stream: one });
+  assert.equal((await replica.appends.append(record, { stream: two })).baseOffset, 3);
+  const last = replica.appends.append(record, { stream: one });
   await held.endNext();
   assert.deepEqual(offsets(await Promise.all([...first.slice(2), last])), [4, 5, 6]);
 });
 
 test("the order of a connection, of a producer and of this process is kept", async () => {
   const { replica, held } = await start();
-  const { id, epoch } = await replica.createProducer("p");
+  const { id, epoch } = await replica.appends.createProducer("p");
   const pairs: Promise<AppendAnswer>[][] = [
     [
-      replica.appendBatch(packed(), { stream: {}, origin: origin("a") }),
-      replica.append(record, { origin: origin("a") }),
+      replica.appends.appendBatch(packed(), { stream: {}, origin: origin("a") }),
+      replica.appends.append(record, { origin: origin("a") }),
     ],
     [
-      replica.appendBatch(packed({ id, epoch, sequence: 0 }), { stream: {}, origin: origin("b") }),
-      replica.append(record, { stamp: { id, epoch, sequence: 1 }, origin: origin("c") }),
+      replica.appends.appendBatch(packed({ id, epoch, sequence: 0 }), {
+        stream: {},
+        origin: origin("b"),
+      }),
+      replica.appends.append(record, { stamp: { id, epoch, sequence: 1 }, origin: origin("c") }),
     ],
-    [replica.appendBatch(packed()), replica.append(record)],
+    [replica.appends.appendBatch(packed()), replica.appends.append(record)],
   ];
-  assert.equal((await replica.append(record, { origin: origin("d") })).baseOffset, 0);
+  assert.equal((await replica.appends.append(record, { origin: origin("d") })).baseOffset, 0);
   for (const [at, pair] of pairs.entries()) {
     await held.endNext();
     assert.deepEqual(offsets(await Promise.all(pair)), [1 + 2 * at, 2 + 2 * at]);
@@ -98,12 +101,12 @@ test("the order of a connection, of a producer and of this process is kept", asy
 test("another subject's batches with a producer's id do not delay its owner", async () => {
   const { replica, held } = await start();
   const alice = { ...origin("a"), subject: "alice" };
-  const { id, epoch } = await replica.createProducer("p", undefined, alice);
+  const { id, epoch } = await replica.appends.createProducer("p", undefined, alice);
   const stamp = { id, epoch, sequence: 0 };
   const bob = { ...origin("b"), subject: "bob" };
-  const batch = replica.appendBatch(packed(stamp), { origin: bob });
+  const batch = replica.appends.appendBatch(packed(stamp), { origin: bob });
   const refused = rejects(batch, "UNKNOWN_PRODUCER", true);
-  assert.equal((await replica.append(record, { stamp, origin: alice })).baseOffset, 0);
+  assert.equal((await replica.appends.append(record, { stamp, origin: alice })).baseOffset, 0);
   await held.endNext();
   await refused;
 });
@@ -112,14 +115,14 @@ test("a batch with corrupt records fails, and later appends of its stream are re
   const { replica, held } = await start();
   const stream = {};
   const bad = compressed(encodeBatch([{ value: null }], { nowMs: 1 }), Buffer.from("no gzip"));
-  const before = replica.appendBatch(packed(), { stream });
-  const corrupt = rejects(replica.appendBatch(bad, { stream }), "CORRUPT_BATCH", true);
-  const behind = rejects(replica.append(record, { stream }), "CORRUPT_BATCH", true);
+  const before = replica.appends.appendBatch(packed(), { stream });
+  const corrupt = rejects(replica.appends.appendBatch(bad, { stream }), "CORRUPT_BATCH", true);
+  const behind = rejects(replica.appends.append(record, { stream }), "CORRUPT_BATCH", true);
   await held.endNext();
   assert.equal((await before).baseOffset, 0);
   await held.endNext();
   await Promise.all([corrupt, behind]);
-  assert.equal((await replica.append(record)).baseOffset, 1);
+  assert.equal((await replica.appends.append(record)).baseOffset, 1);
 });
 
 test("a batch beyond the decompression limit is refused; earlier appends of the stream succeed", async () => {
@@ -132,13 +135,15 @@ test("a batch beyond the decompression limit is refused; earlier appends of the 
     new DataView(lie.buffer).setUint32(lie.length - 4, baseLimits.inflatedBatchBytesMax, true);
     return compressed(encodeBatch([{ value: null }], { nowMs: 1 }), lie.subarray(61));
   };
-  const first = replica.appendBatch(packed(), { stream });
+  const first = replica.appends.appendBatch(packed(), { stream });
   const room = Math.floor(limits.inflationBacklogBytesMax / 2 / baseLimits.inflatedBatchBytesMax);
-  const waiting = Array.from({ length: room }, () => replica.appendBatch(claiming(), { stream }));
+  const waiting = Array.from({ length: room }, () =>
+    replica.appends.appendBatch(claiming(), { stream }),
+  );
   const ends = Promise.allSettled(waiting);
-  await rejects(replica.appendBatch(claiming(), { stream }), "RESOURCE_EXHAUSTED", true);
-  await rejects(replica.append(record, { stream }), "RESOURCE_EXHAUSTED", true);
-  const other = replica.appendBatch(packed(), { stream: {} });
+  await rejects(replica.appends.appendBatch(claiming(), { stream }), "RESOURCE_EXHAUSTED", true);
+  await rejects(replica.appends.append(record, { stream }), "RESOURCE_EXHAUSTED", true);
+  const other = replica.appends.appendBatch(packed(), { stream: {} });
   await held.endNext();
   assert.equal((await first).baseOffset, 0, "an earlier append is not affected");
   await held.endNext();
@@ -151,29 +156,33 @@ test("an append refused on arrival does not affect earlier ones of its stream", 
   const { disk, replica, held } = await start();
   const stream = {};
   disk.holds = "sync";
-  const undecided = replica.append(record, { stream });
+  const undecided = replica.appends.append(record, { stream });
   const waiting = [
-    replica.appendBatch(packed(), { stream }),
-    replica.append(record, { stream }),
-    replica.appendBatch(packed(), { stream }),
+    replica.appends.appendBatch(packed(), { stream }),
+    replica.appends.append(record, { stream }),
+    replica.appends.appendBatch(packed(), { stream }),
   ];
-  await rejects(replica.appendBatch(bytesOf("not a batch"), { stream }), "CORRUPT_BATCH", true);
-  await rejects(replica.append(record, { stream }), "CORRUPT_BATCH", true);
-  await rejects(replica.appendBatch(packed(), { stream }), "CORRUPT_BATCH", true);
+  await rejects(
+    replica.appends.appendBatch(bytesOf("not a batch"), { stream }),
+    "CORRUPT_BATCH",
+    true,
+  );
+  await rejects(replica.appends.append(record, { stream }), "CORRUPT_BATCH", true);
+  await rejects(replica.appends.appendBatch(packed(), { stream }), "CORRUPT_BATCH", true);
   disk.resume();
   await held.endNext();
   await held.endNext();
   assert.deepEqual(offsets(await Promise.all([undecided, ...waiting])), [0, 1, 2, 3]);
-  await rejects(replica.append(record, { stream }), "CORRUPT_BATCH", true);
+  await rejects(replica.appends.append(record, { stream }), "CORRUPT_BATCH", true);
 });
 
 test("a batch whose caller has aborted is not appended; the next one is", async () => {
   const { replica, held } = await start();
   const caller = new AbortController();
-  const first = replica.appendBatch(packed());
-  const abandoned = replica.appendBatch(packed(), { signal: caller.signal });
+  const first = replica.appends.appendBatch(packed());
+  const abandoned = replica.appends.appendBatch(packed(), { signal: caller.signal });
   const refused = rejects(abandoned, "DEADLINE_EXCEEDED", true);
-  const next = replica.append(record);
+  const next = replica.appends.append(record);
   caller.abort(new ProglogError("DEADLINE_EXCEEDED", "too late"));
   await held.endNext();
   await refused;
@@ -183,7 +192,11 @@ test("a batch whose caller has aborted is not appended; the next one is", async 
 
 test("a stopping server refuses the batch in decompression and those behind it", async () => {
   const { replica } = await start();
-  const waiting = [replica.appendBatch(packed()), replica.append(record), replica.append(record)];
+  const waiting = [
+    replica.appends.appendBatch(packed()),
+    replica.appends.append(record),
+    replica.appends.append(record),
+  ];
   const refused = waiting.map((each) => rejects(each, "UNAVAILABLE", true));
   await replica.close();
   await Promise.all(refused);

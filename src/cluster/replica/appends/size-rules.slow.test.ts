@@ -12,8 +12,8 @@ const batchOf = (bytes: number): Uint8Array =>
   encodeBatch([recordOf(bytes)], { nowMs: 1, recordBytesMax: bytes });
 
 const APPENDS: Record<string, (replica: Replica, bytes: number) => Promise<unknown>> = {
-  "a record": (replica, bytes) => replica.append(recordOf(bytes), { to }),
-  "a batch": (replica, bytes) => replica.appendBatch(batchOf(bytes), { to }),
+  "a record": (replica, bytes) => replica.appends.append(recordOf(bytes), { to }),
+  "a batch": (replica, bytes) => replica.appends.appendBatch(batchOf(bytes), { to }),
   "an append to several topics": (replica, bytes) =>
     replica.appends.appendAll([{ to, batch: batchOf(bytes) }]),
 };
@@ -25,10 +25,10 @@ for (const [name, append] of Object.entries(APPENDS)) {
     const tooLarge = { code: /_TOO_LARGE$/, notAppended: true };
     return withReplica(
       async (replica) => {
-        await replica.changeTopic({ kind: "create", name: to.topic });
+        await replica.appends.changeTopic({ kind: "create", name: to.topic });
         await assert.rejects(append(replica, LIMIT), tooLarge);
         const settings = { "max.message.bytes": String(LIMIT) };
-        await replica.changeTopic({ kind: "set", name: to.topic, settings });
+        await replica.appends.changeTopic({ kind: "set", name: to.topic, settings });
         await assert.rejects(append(replica, LIMIT + 1), tooLarge);
 
         const validated = append(replica, LIMIT);
@@ -39,11 +39,11 @@ for (const [name, append] of Object.entries(APPENDS)) {
         });
         await assert.rejects(append(replica, 2 ** 20 + 1), tooLarge);
         await append(replica, 2 ** 20);
-        assert.equal(replica.featureLevel, TOPICS_LEVEL);
+        assert.equal(replica.levels.current, TOPICS_LEVEL);
 
         older.pop();
         await append(replica, LIMIT);
-        assert.equal(replica.featureLevel, LARGE_RECORDS_LEVEL);
+        assert.equal(replica.levels.current, LARGE_RECORDS_LEVEL);
       },
       { olderServers },
     );

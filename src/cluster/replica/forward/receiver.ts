@@ -6,13 +6,13 @@ import * as limits from "../limits.ts";
 import { SharedMap } from "../producers/shared-map.ts";
 import { decodeForwardRequest, decodeTargetedBatches, encodeForwardResults } from "./codec.ts";
 import type { ForwardedAppend, ForwardRequest, ForwardResult } from "./codec.ts";
-import type { LocalAppends } from "./sender.ts";
+import type { LocalReplica } from "./sender.ts";
 
 /** Continues a trace from another server's `traceparent`. Returns undefined if tracing is off. */
 export type ResumeTrace = (traceparent: string) => Span | undefined;
 
 export interface ForwardedDeps {
-  readonly local: LocalAppends;
+  readonly local: LocalReplica;
   readonly clock: Clock;
   readonly observer: Observer;
   readonly resumeTrace?: ResumeTrace | undefined;
@@ -74,7 +74,7 @@ export class ForwardedAppends {
     } catch (error) {
       throw notAppended(ProglogError.from(error));
     }
-    if (!local.decides || local.term !== request.term) throw local.notLeader();
+    if (!local.decides || local.consensus.term !== request.term) throw local.appends.notLeader();
     if (request.term !== this.#term) {
       this.#streams.clear();
       this.#overLimit.clear();
@@ -118,11 +118,14 @@ export class ForwardedAppends {
     const origin: AppendOrigin = { subject, deadlineMs: undefined };
     if (kind === "producer") {
       const name = new TextDecoder().decode(body);
-      return { kind: "producer", identity: await local.createProducer(name, signal, origin) };
+      return {
+        kind: "producer",
+        identity: await local.appends.createProducer(name, signal, origin),
+      };
     }
     if (kind === "batches") {
       const batches = decodeTargetedBatches(body);
-      const batchesAppended = await local.appendAll(batches, { signal, span, origin });
+      const batchesAppended = await local.appends.appendAll(batches, { signal, span, origin });
       return { kind: "appendedAll", batches: batchesAppended };
     }
     const stream = this.#streamOf(append, from);
@@ -131,8 +134,8 @@ export class ForwardedAppends {
     // into it.
     const answer =
       kind === "batch"
-        ? await local.appendBatch(body.slice(), options)
-        : await local.append(recordOf(body), options);
+        ? await local.appends.appendBatch(body.slice(), options)
+        : await local.appends.append(recordOf(body), options);
     return { kind: "appended", answer };
   }
 

@@ -13,7 +13,7 @@ import {
 import type { ForwardRequest, ForwardResult } from "./codec.ts";
 import { ForwardedAppends } from "./receiver.ts";
 import { Forwarder } from "./sender.ts";
-import type { LocalAppends } from "./sender.ts";
+import type { LocalReplica } from "./sender.ts";
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 const LEADER = { name: "one", replicaId: 1 };
@@ -31,10 +31,13 @@ const ok = (baseOffset: number): ForwardResult => ({
 const tick = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
 /** A local server whose appends the test answers. */
-class Local implements LocalAppends {
+class Local implements LocalReplica {
   decides = false;
   term = 3;
-  leader: LocalAppends["leader"] = LEADER;
+  readonly consensus = this;
+  readonly appends = this;
+  readonly levels = { isPlacementChecked: false };
+  leader: LocalReplica["leader"] = LEADER;
   readonly appended: { value: string; options: AppendOptions }[] = [];
   refusal: ProglogError | undefined;
 

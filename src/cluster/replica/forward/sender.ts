@@ -32,6 +32,7 @@ import { checkBatches, checkConditions, leaderTarget, refuseEarly } from "../app
 import { PendingAppends, turnsOfAppend } from "../appends/pending.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
+import type { Appends } from "../appends/appends.ts";
 import type { AppendAllOptions } from "../options.ts";
 import { checkProducerName } from "../producers/codec.ts";
 import {
@@ -43,29 +44,22 @@ import {
 } from "./codec.ts";
 import type { ForwardedAppend, ForwardKind, ForwardResult } from "./codec.ts";
 
-/** Appends on this server, implemented by `Replica`. */
-export interface LocalAppends {
+/** What forwarding uses of the `Replica` on this server. */
+export interface LocalReplica {
   /** Whether this replica is the leader, or is alone and will be. */
   readonly decides: boolean;
-  readonly term: number;
   /** The leader, if it is known. */
   readonly leader: ConfigurationMember | undefined;
-  append(record: RecordInput, options: AppendOptions): Promise<AppendAnswer>;
-  appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
-  appendAll(
-    batches: readonly TargetedBatch[],
-    options: AppendAllOptions,
-  ): Promise<readonly AppendedBatch[]>;
-  createProducer(
-    name: string,
-    signal?: AbortSignal,
-    origin?: AppendOrigin,
-  ): Promise<ProducerIdentity>;
-  /** The error for requests to a server that is not the leader. */
-  notLeader(): ProglogError;
+  readonly consensus: { readonly term: number };
+  readonly appends: Pick<
+    Appends,
+    "append" | "appendAll" | "appendBatch" | "createProducer" | "notLeader"
+  >;
   /** Whether the leader can read `partitionCount` of a target. */
-  readonly isPlacementChecked?: boolean;
+  readonly levels: { readonly isPlacementChecked: boolean };
 }
+
+export type LocalAppends = LocalReplica & { readonly term: number };
 
 /**
  * Sends a request to another server, without retries. Rejects with `notAppended` if the request was
@@ -78,7 +72,7 @@ export type AskLeader = (
 ) => Promise<Uint8Array>;
 
 export interface ForwarderDeps {
-  readonly local: LocalAppends;
+  readonly local: LocalReplica;
   readonly ask: AskLeader;
   readonly clock: Clock;
   readonly random: Random;
@@ -129,7 +123,7 @@ interface Waiting {
  */
 export class Forwarder {
   readonly #deps: ForwarderDeps;
-  readonly #local: LocalAppends;
+  readonly #local: LocalReplica;
   readonly #queue = new Turns<Waiting>();
   readonly #sessions = new WeakMap<AppendStream, Session>();
   #hasSessions = false;
@@ -160,14 +154,14 @@ export class Forwarder {
       "record",
       () => encodeBatch([record], { nowMs: 0, recordBytesMax }),
       {
-        local: () => this.#local.append(record, options).then(appended),
+        local: () => this.#local.appends.append(record, options).then(appended),
       },
     ).then(answerOf);
   }
 
   appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
     return this.#forward(options, "batch", () => checkedBatch(batch, options.to), {
-      local: () => this.#local.appendBatch(batch, options).then(appended),
+      local: () => this.#local.appends.appendBatch(batch, options).then(appended),
     }).then(answerOf);
   }
 
@@ -176,7 +170,10 @@ export class Forwarder {
     options: AppendAllOptions,
   ): Promise<readonly AppendedBatch[]> {
     const local = async (): Promise<ForwardResult> => {
-      return { kind: "appendedAll", batches: await this.#local.appendAll(batches, options) };
+      return {
+        kind: "appendedAll",
+        batches: await this.#local.appends.appendAll(batches, options),
+      };
     };
     const body = (): Uint8Array => {
       checkBatches(batches, highestLimit);
@@ -198,7 +195,10 @@ export class Forwarder {
       return new TextEncoder().encode(name);
     };
     const local = async (): Promise<ForwardResult> => {
-      return { kind: "producer", identity: await this.#local.createProducer(name, signal, origin) };
+      return {
+        kind: "producer",
+        identity: await this.#local.appends.createProducer(name, signal, origin),
+      };
     };
     return this.#forward({ signal, origin }, "producer", body, { local }).then(identityOf);
   }
@@ -249,7 +249,7 @@ export class Forwarder {
     const failure = stream?.failed ?? stream?.closed;
     if (failure !== undefined) return failure;
     if (this.#local.decides) return this.#isElsewhere(options) ? otherWay() : undefined;
-    return this.#local.leader === undefined ? this.#local.notLeader() : undefined;
+    return this.#local.leader === undefined ? this.#local.appends.notLeader() : undefined;
   }
 
   #sessionOf({ stream }: AppendOptions): Session | undefined {
@@ -282,7 +282,8 @@ export class Forwarder {
 
   #pump(): void {
     while (this.#queue.length > 0 && this.#calls < limits.forwardCallsMax) {
-      const { decides, leader, term } = this.#local;
+      const { decides, leader } = this.#local;
+      const { term } = this.#local.consensus;
       if (decides) this.#keep();
       else if (leader === undefined) this.#refuseAll();
       else this.#send(leader, term, this.#take(leader.replicaId, term));
@@ -305,7 +306,7 @@ export class Forwarder {
 
   #refuseAll(): void {
     for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
-      this.#refuse(next, this.#local.notLeader());
+      this.#refuse(next, this.#local.appends.notLeader());
     }
   }
 
@@ -358,7 +359,7 @@ export class Forwarder {
     const spans = carried.map(({ options }) =>
       options.span?.child("log.forward", { leader: leader.name }),
     );
-    const isOlder = this.#local.isPlacementChecked !== true;
+    const isOlder = !this.#local.levels.isPlacementChecked;
     const appends = carried.map(({ append, session }, at) =>
       placed(
         isOlder ? withoutPartitionCounts(append) : append,
@@ -390,7 +391,7 @@ export class Forwarder {
     const error = problemOf(caught);
     if (error.code !== "UNAVAILABLE") return error;
     if (error.notAppended) {
-      const { details } = this.#local.notLeader();
+      const { details } = this.#local.appends.notLeader();
       const text = `this server is not the leader and cannot connect to the leader, ${leader.name}`;
       return new ProglogError("NOT_LEADER", text, { details, notAppended: true, cause: error });
     }

@@ -10,7 +10,12 @@ export const COMPACT_AT_ONCE: TopicSettings = {
 };
 
 /** Runs rounds on a leader with a real clock, until the first partition of a topic has no own records. */
-export async function compactWhole(replica: Replica, topic: string): Promise<void> {
+export async function compactWhole(
+  replica: Pick<Replica, "topicTable"> & {
+    readonly compaction: Pick<Replica["compaction"], "look">;
+  },
+  topic: string,
+): Promise<void> {
   const partition = replica.topicTable.named(topic)?.partitions[0] ?? assert.fail("no such topic");
   // The rest after a round grows with its duration, so a slow machine needs more looks.
   const deadline = AbortSignal.timeout(30_000);

@@ -30,7 +30,7 @@ export class Writer {
       origin: { subject: this.subject, deadlineMs: undefined },
     };
     try {
-      if ((await this.#replica.append(record, options)).duplicate) return "duplicate";
+      if ((await this.#replica.appends.append(record, options)).duplicate) return "duplicate";
       this.#sequences.set(partition, sequence + 1);
       return "appended";
     } catch (error) {
@@ -80,14 +80,18 @@ export function withSharing(
   };
   return withReplica(
     async (replica) => {
-      await replica.changeTopic({ kind: "create", name: "t", partitions: 1_024 });
+      await replica.appends.changeTopic({ kind: "create", name: "t", partitions: 1_024 });
       await work({
         replica,
         producers,
         warnings,
         writer: async (subject) => {
           const origin = { subject, deadlineMs: undefined };
-          return new Writer(replica, subject, await replica.createProducer("", undefined, origin));
+          return new Writer(
+            replica,
+            subject,
+            await replica.appends.createProducer("", undefined, origin),
+          );
         },
         usedRatio: (table) => {
           replica.appends.reportTables();

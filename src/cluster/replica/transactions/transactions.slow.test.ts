@@ -12,6 +12,7 @@ import {
   transactionRefusalOf,
 } from "#base";
 import type { AppendOptions, ProducerIdentity, TransactionRefusal } from "#base";
+import { recordsAt } from "../records-at.ts";
 import { realDisk } from "#storage/log";
 import type { Disk, Log } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
@@ -67,7 +68,7 @@ class Client {
     const transaction = { transactionalId: "t", addsPartition: this.#version === 2 };
     const options = { ...this.#call, to, transaction, adoptsProducer: true };
     const batch = asTransactional(this.batch(value, sequence));
-    const { baseOffset, duplicate } = await this.#replica.appendBatch(batch, options);
+    const { baseOffset, duplicate } = await this.#replica.appends.appendBatch(batch, options);
     return `${baseOffset}${duplicate ? " again" : ""}`;
   }
 
@@ -85,8 +86,8 @@ function withTopics(
 ): Promise<void> {
   return withReplica(
     async (replica, log) => {
-      await replica.changeTopic({ kind: "create", name: "orders" });
-      await replica.changeTopic({ kind: "create", name: "stock", partitions: 2 });
+      await replica.appends.changeTopic({ kind: "create", name: "orders" });
+      await replica.appends.changeTopic({ kind: "create", name: "stock", partitions: 2 });
       await work(replica, log);
     },
     options,
@@ -96,7 +97,7 @@ function withTopics(
 
 /** What a native reader gets. */
 async function visible(replica: Replica, of = ORDERS): Promise<string[]> {
-  const batches = await replica.read(0, 1e6, undefined, replica.recordsAt(of));
+  const batches = await replica.reader(recordsAt(replica, of)).read(0, 1e6);
   return batches
     .filter((batch) => !isGapBatch(batch))
     .flatMap((batch) => decodeBatch(batch))
@@ -113,7 +114,7 @@ async function refused(promise: Promise<unknown>, reason: TransactionRefusal): P
 test("one entry commits the records of all partitions and the offsets", () =>
   withTopics(async (replica, log) => {
     const groups = { topic: GROUPS_TOPIC, partition: 0 };
-    await replica.append({ value: bytesOf("plain") }, { to: { ...groups, create: true } });
+    await replica.appends.append({ value: bytesOf("plain") }, { to: { ...groups, create: true } });
     const client = await new Client(replica, 1).init();
     await refused(client.offsets(bytesOf("early")), "invalid-state");
     await client.add(ORDERS, STOCK);
@@ -236,7 +237,7 @@ test("a timeout aborts only its own transaction, and the producer can continue w
       const client = await new Client(replica, 1).init();
       const stateAfter = async (ms: number): Promise<string | undefined> => {
         clock.advance(ms);
-        await replica.append({ value: null });
+        await replica.appends.append({ value: null });
         return replica.transactions.describe("t")?.state;
       };
       await client.add(ORDERS);
@@ -245,7 +246,7 @@ test("a timeout aborts only its own transaction, and the producer can continue w
       await client.end("commit");
       await client.add(ORDERS);
       await client.send("a", 0);
-      await replica.append({ value: bytesOf("behind") }, { to: ORDERS });
+      await replica.appends.append({ value: bytesOf("behind") }, { to: ORDERS });
       assert.ok(!(await replica.transactions.abort({ transactionalId: "t", firstIndex }, {})));
       assert.equal(await stateAfter(TIMEOUT_MS - 1), "open");
       assert.equal(await stateAfter(limits.transactionSweepMsMin), "aborted");
@@ -271,19 +272,27 @@ test("other appends can write neither transactional batches nor markers, nor use
     const transaction = { transactionalId: "t", addsPartition: true };
     const origin = { subject: "alice", deadlineMs: undefined };
     for (const batch of [asTransactional(client.batch("a", 0)), marker()]) {
-      await rejects(replica.appendBatch(batch, { to, origin }), "INVALID_ARGUMENT", true);
-      await rejects(replica.appendAll([{ to, batch }]), "INVALID_ARGUMENT", true);
+      await rejects(replica.appends.appendBatch(batch, { to, origin }), "INVALID_ARGUMENT", true);
+      await rejects(replica.appends.appendAll([{ to, batch }]), "INVALID_ARGUMENT", true);
     }
     for (const batch of [client.batch("a", 0), marker()]) {
-      const appended = replica.appendBatch(batch, { to, origin, transaction });
+      const appended = replica.appends.appendBatch(batch, { to, origin, transaction });
       await rejects(appended, "INVALID_ARGUMENT", true);
     }
     // In one turn, where the second batch continues the sequence of the first.
     const inside = client.send("a", 0);
-    const plain = replica.appendBatch(client.batch("b", 1), { to, origin, adoptsProducer: true });
+    const plain = replica.appends.appendBatch(client.batch("b", 1), {
+      to,
+      origin,
+      adoptsProducer: true,
+    });
     await Promise.all([inside, refused(plain, "invalid-state")]);
     const stamp = { ...producer, sequence: 0 };
-    await rejects(replica.append({ value: null }, { stamp, origin }), "UNKNOWN_PRODUCER", true);
+    await rejects(
+      replica.appends.append({ value: null }, { stamp, origin }),
+      "UNKNOWN_PRODUCER",
+      true,
+    );
   }));
 
 test("an idempotent producer from another cluster keeps its sequences beside one with its id", () =>
@@ -292,11 +301,11 @@ test("an idempotent producer from another cluster keeps its sequences beside one
     // Its own entry, its batch and the feature level come first.
     foreign.producer = { id: log.lastIndex + 4, epoch: 0 };
     const options = { to: ORDERS, adoptsProducer: true };
-    await replica.appendBatch(foreign.batch("a", 0), options);
+    await replica.appends.appendBatch(foreign.batch("a", 0), options);
     const client = await new Client(replica, 2).init();
     assert.deepEqual(client.producer, foreign.producer);
     assert.equal(await client.send("b", 0), "1");
-    await replica.appendBatch(foreign.batch("c", 1), options);
+    await replica.appends.appendBatch(foreign.batch("c", 1), options);
     const [producers = []] = replica.transactions.producersOf([ORDERS]);
     const facts = producers.map((each) => [each.lastSequence, each.transactionOffset]);
     assert.deepEqual(facts.sort(), [
@@ -317,7 +326,7 @@ test("requests beyond the limits, or for topics that cannot take part, are refus
       await refused(client.init({ timeoutMs }), "invalid-timeout");
     }
     await client.init();
-    await replica.changeTopic({ kind: "create", name: GROUPS_TOPIC });
+    await replica.appends.changeTopic({ kind: "create", name: GROUPS_TOPIC });
     for (const topic of ["default", GROUPS_TOPIC]) {
       await refused(client.add(ORDERS, { topic, partition: 0 }), "invalid-topic");
       await refused(client.send("a", 0, { topic, partition: 0 }), "invalid-topic");
@@ -331,7 +340,7 @@ test("requests beyond the limits, or for topics that cannot take part, are refus
       partition: at % 1_000,
     }));
     for (const name of new Set(wide.map(({ topic }) => topic))) {
-      await replica.changeTopic({ kind: "create", name, partitions: 1_000 });
+      await replica.appends.changeTopic({ kind: "create", name, partitions: 1_000 });
     }
     await client.add(...wide);
     const last = client.send("a", 0);
@@ -344,11 +353,11 @@ test("a transaction commits without a topic that was deleted meanwhile", () =>
   withTopics(async (replica) => {
     const client = await new Client(replica, 2).init();
     await Promise.all([client.send("a", 0), client.send("b", 0, STOCK)]);
-    await replica.changeTopic({ kind: "delete", name: "stock" });
-    await replica.changeTopic({ kind: "create", name: "stock", partitions: 2 });
+    await replica.appends.changeTopic({ kind: "delete", name: "stock" });
+    await replica.appends.changeTopic({ kind: "create", name: "stock", partitions: 2 });
     await client.end("commit");
     assert.deepEqual(await visible(replica), ["a"]);
-    assert.equal(replica.recordsAt(STOCK)?.highWatermark, 0);
+    assert.equal(recordsAt(replica, STOCK)?.highWatermark, 0);
   }));
 
 test("on a full disk, an open transaction can end, and nothing else is appended", (t) =>
@@ -377,12 +386,12 @@ test("after a failed write, a sole voter aborts an expired transaction without a
     async (replica) => {
       const client = await new Client(replica, 2).init();
       await client.send("a", 0);
-      await replica.append({ value: bytesOf("behind") }, { to: ORDERS });
+      await replica.appends.append({ value: bytesOf("behind") }, { to: ORDERS });
       isFull = true;
       await rejects(client.end("commit"), "RESOURCE_EXHAUSTED", true);
       isFull = false;
       await new Promise<void>((resolve) => {
-        replica.recordsAt(ORDERS)?.onCommit(resolve);
+        recordsAt(replica, ORDERS)?.onCommit(resolve);
         clock.advance(TIMEOUT_MS);
       });
       assert.deepEqual(await visible(replica), ["behind"]);
@@ -399,13 +408,13 @@ for (const use of ["a transactional id", "a gap batch"]) {
       async (replica) => {
         const attempt = (): Promise<unknown> =>
           use === "a gap batch"
-            ? replica.appendAll([{ to: ORDERS, batch: gapBatch(0, 3), expectedOffset: 0 }])
+            ? replica.appends.appendAll([{ to: ORDERS, batch: gapBatch(0, 3), expectedOffset: 0 }])
             : new Client(replica, 1).init();
         assert.match((await rejects(attempt(), "UNAVAILABLE", true)).message, /on two: upgrade/);
-        assert.equal(replica.featureLevel, 1);
+        assert.equal(replica.levels.current, 1);
         older = [];
         await attempt();
-        assert.equal(replica.featureLevel, 3);
+        assert.equal(replica.levels.current, 3);
       },
       { olderServers: (level) => (level === 3 ? older : []) },
     );
@@ -415,12 +424,19 @@ for (const use of ["a transactional id", "a gap batch"]) {
 test("only an exact gap batch with an expected offset is stored", () =>
   withTopics(async (replica) => {
     const store = (batch: Uint8Array, expectedOffset?: number): Promise<unknown> =>
-      replica.appendAll([{ to: ORDERS, batch, expectedOffset }]);
+      replica.appends.appendAll([{ to: ORDERS, batch, expectedOffset }]);
     await rejects(store(gapBatch(0, 3)), "INVALID_ARGUMENT", true);
     await rejects(store(gapBatch(0, baseLimits.batchRecordsMax + 1), 0), "INVALID_ARGUMENT", true);
     await rejects(store(asTransactional(gapBatch(0, 3)), 0), "CORRUPT_BATCH", true);
-    await rejects(replica.appendBatch(gapBatch(0, 3), { to: ORDERS }), "INVALID_ARGUMENT", true);
+    await rejects(
+      replica.appends.appendBatch(gapBatch(0, 3), { to: ORDERS }),
+      "INVALID_ARGUMENT",
+      true,
+    );
     await store(gapBatch(0, 3), 0);
-    assert.equal((await replica.append({ value: bytesOf("a") }, { to: ORDERS })).baseOffset, 3);
+    assert.equal(
+      (await replica.appends.append({ value: bytesOf("a") }, { to: ORDERS })).baseOffset,
+      3,
+    );
     assert.deepEqual(await visible(replica), ["a"]);
   }));

@@ -44,7 +44,8 @@ async function start(ports: Map<string, number>, at: number, directory: string):
   const server = new PeerServer(ports, {
     ...member,
     handle: (message) => {
-      if (message.kind !== "call" && message.kind !== "reply") early.replica?.receive(message);
+      if (message.kind !== "call" && message.kind !== "reply")
+        early.replica?.consensus.receive(message);
     },
   });
   const peers: Peers = server.links;
@@ -89,7 +90,7 @@ async function leaderOf(machines: readonly Machine[]): Promise<Machine> {
 }
 
 async function valuesOf({ replica }: Machine): Promise<string[]> {
-  const batches = await replica.read(0, 1_000_000);
+  const batches = await replica.reader().read(0, 1_000_000);
   return batches.flatMap((batch) =>
     [...decodeBatch(batch)].map(({ value }) => new TextDecoder().decode(value ?? undefined)),
   );
@@ -101,12 +102,14 @@ test("three replicas elect a leader, replicate, and continue after interrupted c
   const append = async (part: readonly string[]): Promise<void> => {
     const { replica } = await leaderOf(machines);
     const records = part.map((value) => ({ value: new TextEncoder().encode(value) }));
-    await Promise.all(records.map((record) => replica.append(record, {})));
+    await Promise.all(records.map((record) => replica.appends.append(record, {})));
   };
   await append(values.slice(0, 30));
   const { server } = await leaderOf(machines);
   for (const socket of server.dialled.splice(0)) socket.destroy();
   await append(values.slice(30));
-  await until(() => machines.every(({ replica }) => replica.highWatermark === 60));
+  await until(() =>
+    machines.every(({ replica }) => replica.partitions.default.highWatermark === 60),
+  );
   for (const machine of machines) assert.deepEqual(await valuesOf(machine), values);
 });

@@ -9,7 +9,7 @@ test("a lease has several records of its key, which the next leader repeats and 
     const poll = { runRecords: 4, requestId: "first" };
     const leases = await rig.lease(poll);
     assert.deepEqual(offsetsOf(leases), [0, 2, 4, 5, 1, 3]);
-    assert.deepEqual([rig.summary.leasedRecords, rig.replica.featureLevel], [6, CONTROLS_LEVEL]);
+    assert.deepEqual([rig.summary.leasedRecords, rig.replica.levels.current], [6, CONTROLS_LEVEL]);
     await rig.failOver();
     assert.deepEqual(await rig.lease(poll), leases);
     await rig.report(resultOf(leases[0] ?? assert.fail(), "fail", { offset: 4, delayMs: 0 }));

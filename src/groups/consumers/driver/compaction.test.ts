@@ -7,7 +7,7 @@ import type { Rig } from "./testing/rig.ts";
 const POLL = { waitMs: 30_000 };
 
 async function compact({ replica }: Rig): Promise<void> {
-  await replica.changeTopic({ kind: "set", name: KEY.topic, settings: COMPACT_AT_ONCE });
+  await replica.appends.changeTopic({ kind: "set", name: KEY.topic, settings: COMPACT_AT_ONCE });
   await compactWhole(replica, KEY.topic);
 }
 

@@ -72,15 +72,22 @@ test("a pause stops new leases, lets handlers finish, and outlasts a rewrite and
 test("only a change of a group raises the level, and it changes nothing if that is refused", () =>
   withRig(async (rig) => {
     await rig.work();
-    await rig.replica.changeTopic({ kind: "set", name: KEY.topic, settings: CONTROLS_SETTINGS });
+    await rig.replica.appends.changeTopic({
+      kind: "set",
+      name: KEY.topic,
+      settings: CONTROLS_SETTINGS,
+    });
     await assert.rejects(change(rig, { group: "other", paused: true }), { code: "UNKNOWN_GROUP" });
     const refusal = new ProglogError("UNAVAILABLE", "upgrade all servers first");
     await rig.failOver({ changeTopic: () => Promise.reject(refusal) });
     await assert.rejects(change(rig, { paused: true }), refusal);
-    assert.deepEqual([rig.replica.featureLevel, rig.summary.paused], [CONSUMERS_LEVEL, undefined]);
+    assert.deepEqual(
+      [rig.replica.levels.current, rig.summary.paused],
+      [CONSUMERS_LEVEL, undefined],
+    );
     await rig.failOver();
     await change(rig, { paused: true });
-    assert.equal(rig.replica.featureLevel, CONTROLS_LEVEL);
+    assert.equal(rig.replica.levels.current, CONTROLS_LEVEL);
   }));
 
 test("a retry ends one wait, or more waits than fit into an entry", (t) =>
@@ -158,7 +165,7 @@ test("retention skips only chosen letters, and a new topic of letters has no set
   withRig(async (rig) => {
     await makeLetters(rig, keys(6));
     await change(rig, { redrive: at(1, 5), discard: at(0) });
-    await rig.replica.removeBefore({ topic: DEAD_TOPIC, partition: 0 }, 4);
+    await rig.replica.retention.removeBefore({ topic: DEAD_TOPIC, partition: 0 }, 4);
     assert.deepEqual([await drain(rig), rig.summary.skippedRecords], [["dead 5"], 1]);
     await rig.deleteTopic(DEAD_TOPIC);
     await makeLetters(rig, keys(2));
@@ -170,7 +177,7 @@ test("an erased letter is not counted, and one that fails again loses its error 
   withRig(async (rig) => {
     await makeLetters(rig, keys(4));
     const erase = (from: number) =>
-      rig.replica.eraseRecords({ topic: DEAD_TOPIC, partition: 0 }, { from, to: from + 1 });
+      rig.replica.eraser.eraseRecords({ topic: DEAD_TOPIC, partition: 0 }, { from, to: from + 1 });
     await erase(1);
     assert.equal((await change(rig, { redrive: at(1, 3) })).redriven, 1);
     await rig.report(resultOf(await rig.leaseOne(), "fail", { error: "secret", delayMs: HOUR_MS }));

@@ -70,10 +70,13 @@ for (const [name, valueBytes, headerCount] of [
           ...leases.map((each) => resultOf(each, "reject", { error: "e".repeat(999) })),
         );
         await rig.until(() => rig.counts["dead"] === 2 * (round + 1));
-        await rig.replica.removeBefore({ topic: "orders", partition: 0 }, 2);
+        await rig.replica.retention.removeBefore({ topic: "orders", partition: 0 }, 2);
         assert.equal(await table.redrive(KEY), 2);
       }
-      await rig.replica.eraseRecords({ topic: DEAD_TOPIC, partition: 0 }, { from: 4, to: 5 });
+      await rig.replica.eraser.eraseRecords(
+        { topic: DEAD_TOPIC, partition: 0 },
+        { from: 4, to: 5 },
+      );
       assert.deepEqual(offsetsOf(await rig.lease(POLL)), [5]);
     }));
 }
@@ -106,7 +109,7 @@ test("a redrive finds the value for a letter that 0.3.0 has written without it",
 test("without room for the topic of dead letters, only their lanes wait", (t) =>
   withRig(async (rig) => {
     await rig.produce(["a", "a", "b"]);
-    const full = t.mock.method(rig.replica, "changeTopic", () =>
+    const full = t.mock.method(rig.replica.appends, "changeTopic", () =>
       Promise.reject(new ProglogError("RESOURCE_EXHAUSTED", "too many topics")),
     );
     await rig.report(resultOf(await rig.leaseOne(), "reject"));

@@ -27,11 +27,11 @@ async function append(rig: Rig, record: RecordInput): Promise<void> {
 
 /** Without any note. */
 function createAsReleased(rig: Rig): Promise<void> {
-  return rig.replica.changeTopic({ kind: "create", name: DEAD_TOPIC, isOfServer: true });
+  return rig.replica.appends.changeTopic({ kind: "create", name: DEAD_TOPIC, isOfServer: true });
 }
 
 function set(rig: Rig, name: string, settings: TopicSettings): Promise<void> {
-  return rig.replica.changeTopic({ kind: "set", name, settings });
+  return rig.replica.appends.changeTopic({ kind: "set", name, settings });
 }
 
 async function rejectOne(rig: Rig, record: string | RecordInput = "a"): Promise<void> {
@@ -95,7 +95,7 @@ test("a topic of 0.3.0 serves its group, and a new one only if it has letters of
     await rig.work();
 
     await rejectOne(rig, { value: new Uint8Array(2 ** 20) });
-    await rig.replica.removeBefore({ topic: DEAD_TOPIC, partition: 0 }, 1);
+    await rig.replica.retention.removeBefore({ topic: DEAD_TOPIC, partition: 0 }, 1);
     await deleteGroup(rig);
     await rig.work();
 
@@ -169,11 +169,11 @@ test("erased letters are not counted as letters to handle", () =>
   withRig(async (rig) => {
     const letters = { topic: DEAD_TOPIC, partition: 0 };
     for (let count = 0; count < 4; count++) await rejectOne(rig);
-    await rig.replica.eraseRecords(letters, { from: 0, to: 2 });
+    await rig.replica.eraser.eraseRecords(letters, { from: 0, to: 2 });
     assert.equal(rig.summary.deadRecords, 2);
-    await rig.replica.removeBefore(letters, 1);
+    await rig.replica.retention.removeBefore(letters, 1);
     assert.equal(rig.summary.deadRecords, 2);
-    await rig.replica.eraseRecords(letters, { from: 3, to: 4 });
+    await rig.replica.eraser.eraseRecords(letters, { from: 3, to: 4 });
     assert.equal(rig.summary.deadRecords, 1);
   }));
 
@@ -184,7 +184,12 @@ test("a leader confirms the due expiry of an earlier one only if the group is ab
     const inherit = async (): Promise<void> => {
       const atMs = Math.floor(rig.clock.now());
       const settings = settingsOfExpiry({ atMs, keptMs: 60_000, term: term - 1 });
-      await rig.replica.changeTopic({ kind: "set", name: DEAD_TOPIC, settings, isOfServer: true });
+      await rig.replica.appends.changeTopic({
+        kind: "set",
+        name: DEAD_TOPIC,
+        settings,
+        isOfServer: true,
+      });
       assert.equal(expiryIn(rig)?.term, term - 1);
       await rig.failOver();
     };
@@ -196,7 +201,7 @@ test("a leader confirms the due expiry of an earlier one only if the group is ab
     await inherit();
     await rig.until(() => expiryIn(rig)?.term === term, 1_000);
 
-    await rig.replica.removeBefore({ topic: DEAD_TOPIC, partition: 0 }, 1);
+    await rig.replica.retention.removeBefore({ topic: DEAD_TOPIC, partition: 0 }, 1);
     assert.ok(isEmptied(rig.replica.topicTable.named(DEAD_TOPIC) ?? assert.fail()));
   }));
 

@@ -9,10 +9,10 @@ const OF = { topic: KEY.topic, partition: 0 };
 const HOUR_MS = 3_600_000;
 
 const REMOVALS: Readonly<Record<string, (rig: Rig) => Promise<void>>> = {
-  erased: ({ replica }) => replica.eraseRecords(OF, { from: 0, to: 1 }),
-  deleted: ({ replica }) => replica.removeBefore(OF, 1),
+  erased: ({ replica }) => replica.eraser.eraseRecords(OF, { from: 0, to: 1 }),
+  deleted: ({ replica }) => replica.retention.removeBefore(OF, 1),
   replaced: async ({ replica }) => {
-    await replica.changeTopic({ kind: "set", name: KEY.topic, settings: COMPACT_AT_ONCE });
+    await replica.appends.changeTopic({ kind: "set", name: KEY.topic, settings: COMPACT_AT_ONCE });
     await compactWhole(replica, KEY.topic);
   },
 };
@@ -80,7 +80,7 @@ test("an error is stored once, apart from the state, which stays valid without i
 
     const state = await rig.read(CONSUMERS_TOPIC);
     const from = state.findIndex(({ value }) => textOf(value)?.includes("secret"));
-    await rig.replica.eraseRecords(
+    await rig.replica.eraser.eraseRecords(
       { topic: CONSUMERS_TOPIC, partition: 0 },
       { from, to: from + 1 },
     );

@@ -52,7 +52,7 @@ test("a waiting poll gets the records of a new partition", () =>
     await rig.work();
     const waiting = rig.lease(POLL);
     await rig.pass(0);
-    await rig.replica.changeTopic({ kind: "set", name: "orders", partitions: 2 });
+    await rig.replica.appends.changeTopic({ kind: "set", name: "orders", partitions: 2 });
     await rig.produce(["a"], 1);
     assert.equal(rig.summary.lagRecords, 1);
     rig.clock.advance(1_000);

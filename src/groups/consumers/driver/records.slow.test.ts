@@ -49,8 +49,8 @@ test("erased records are skipped and counted, also from the cache; an empty one 
   withRig(async (rig) => {
     await rig.produce(["a", "a", "a", "b", "c", { value: null }]);
     const first = await rig.lease({ maxLeases: 2 });
-    await rig.replica.eraseRecords(TO, { from: 1, to: 2 });
-    await rig.replica.eraseRecords(TO, { from: 4, to: 5 });
+    await rig.replica.eraser.eraseRecords(TO, { from: 1, to: 2 });
+    await rig.replica.eraser.eraseRecords(TO, { from: 4, to: 5 });
     await rig.report(...first.map((lease) => resultOf(lease)));
     const offsets: number[] = [];
     while (offsets.length < 2) offsets.push(...offsetsOf(await rig.lease(POLL)));
@@ -65,7 +65,7 @@ test("retention does not wait, and the group counts what it has missed", () =>
     await rig.produce(["a", "a", "b", "c", "a"]);
     const leases = await rig.lease({ maxLeases: 2 });
     await rig.report(...leases.map((lease) => resultOf(lease, "release")));
-    await rig.replica.removeBefore(TO, 4);
+    await rig.replica.retention.removeBefore(TO, 4);
     await rig.failOver();
     assert.equal(rig.summary.lagRecords, 1);
     assert.deepEqual(offsetsOf(await rig.lease(POLL)), [4]);
@@ -116,7 +116,7 @@ test("a partition waits at a damaged batch, says why, and continues after its er
       (await waiting).map((lease) => lease.partition),
       [1],
     );
-    await rig.replica.eraseRecords(TO, { from: 1, to: 3 });
+    await rig.replica.eraser.eraseRecords(TO, { from: 1, to: 3 });
     rig.clock.advance(5_000);
     assert.deepEqual(offsetsOf(await rig.lease(POLL)), [3]);
     assert.deepEqual(rig.events, ["consumer.read-failed", "consumer.records-skipped"]);
@@ -161,7 +161,7 @@ test("while a server is older, large outputs fail, and a large letter gets its v
   withRig(async (rig) => {
     t.mock.getter(rig.topics, "takesLargeRecords", () => false);
     const settings = { "max.message.bytes": "9000000" };
-    await rig.replica.changeTopic({ kind: "create", name: "bills", settings });
+    await rig.replica.appends.changeTopic({ kind: "create", name: "bills", settings });
     await rig.topics.appendBatch(lz4Batch(1, encodeLz4(recordOf(0, 3_000_000))), { to: TO });
     await rig.report(resultOf(await rig.leaseOne(POLL), "reject"));
     await rig.until(() => rig.counts["dead"] === 1);
@@ -172,5 +172,5 @@ test("while a server is older, large outputs fail, and a large letter gets its v
     assert.equal(value?.length, 3_000_000);
     const outputs = [{ topic: "bills", record: { value } }];
     assert.deepEqual(await rig.report(resultOf(lease, "done", { outputs })), ["BATCH_TOO_LARGE"]);
-    assert.equal(rig.replica.featureLevel, CONSUMERS_LEVEL);
+    assert.equal(rig.replica.levels.current, CONSUMERS_LEVEL);
   }));

@@ -69,6 +69,7 @@ test("an output is placed by its key among the partitions that its topic is gett
       if (result.offset > 0) return;
       assert.equal((await rig.read("pages", partitionOfKey(key, 7))).length, 1);
     },
-    (rig, turns) => rig.replica.changeTopic({ kind: "set", name: "pages", partitions: 7 + turns }),
+    (rig, turns) =>
+      rig.replica.appends.changeTopic({ kind: "set", name: "pages", partitions: 7 + turns }),
   );
 });

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { GROUPS_TOPIC } from "#base";
 import type { Observer } from "#base";
 import { ClusterClient } from "#clients/node";
+import { replicaBehind } from "../../../agent/released/replica.ts";
 import { encodeOffsetsEntry } from "../core/entry-codec.ts";
 import { ClusterLog } from "#cluster/replica";
 import { startTestServer } from "#clients/test-server";
@@ -21,7 +22,10 @@ const start = (): Promise<TestServer> => startTestServer({ settings: { kafkaPort
 
 function openLog(server: TestServer, events: string[] = []): Promise<GroupLog> {
   const gate = { enter: () => undefined, leave: () => undefined };
-  const topics = new ClusterLog(server.agent.replica, { gate, ask: () => assert.fail() });
+  const topics = new ClusterLog(replicaBehind(server.agent.replica), {
+    gate,
+    ask: () => assert.fail(),
+  });
   const observer = { log: (_level: string, event: string) => events.push(event) };
   const deleteBefore = (): Promise<void> => Promise.resolve();
   const options = { topics, deleteBefore, clock, observer: observer as unknown as Observer };

@@ -56,11 +56,11 @@ test("more records than fit into memory keep their order through compaction and 
       { id: "20", cancel: true },
       later("last", { id: "0", delayMs: limits.recordDelayMsMax }),
     ]);
-    assert.equal(rig.replica.featureLevel, DELAYS_LEVEL);
+    assert.equal(rig.replica.levels.current, DELAYS_LEVEL);
     rig.clock.advance(4);
     assert.equal(await released(rig, 3), "1 2 3");
     const name = storeOf(rig).topic;
-    await rig.replica.changeTopic({ kind: "set", name, settings: COMPACT_AT_ONCE });
+    await rig.replica.appends.changeTopic({ kind: "set", name, settings: COMPACT_AT_ONCE });
     await compactWhole(rig.replica, name);
     await rig.failOver(SMALL);
     const { count, approximate, records } = await rig.consumers.delayed("orders");
@@ -79,7 +79,7 @@ test("the key chooses the partition at the release, and the record is unchanged"
       timestampMs: 7,
     };
     await send(rig, [{ record, delayMs: 5 }]);
-    await rig.replica.changeTopic({ kind: "set", name: "orders", partitions: 7 });
+    await rig.replica.appends.changeTopic({ kind: "set", name: "orders", partitions: 7 });
     rig.clock.advance(5);
     const partition = partitionOfKey(record.key, 7);
     assert.notEqual(partition, 0);
@@ -90,7 +90,7 @@ test("the key chooses the partition at the release, and the record is unchanged"
 test("a named partition holds against the key, after an election and for each occurrence", () =>
   withRig(async (rig) => {
     await rig.produce(["a"]);
-    await rig.replica.changeTopic({ kind: "set", name: "orders", partitions: 7 });
+    await rig.replica.appends.changeTopic({ kind: "set", name: "orders", partitions: 7 });
     const key = bytes("k");
     const partition = (partitionOfKey(key, 7) % 6) + 1;
     await send(rig, [
@@ -163,7 +163,7 @@ test("unreadable records are reported, wait for their repair, and hold up no oth
 test("a topic's schema applies when a record is accepted, and not at its release", () =>
   withRig(async (rig) => {
     await send(rig, [later("before", { delayMs: 5 })]);
-    await rig.replica.changeTopic({
+    await rig.replica.appends.changeTopic({
       kind: "set",
       name: "orders",
       settings: { "schema.validation": "value" },
@@ -240,7 +240,7 @@ test("cancellations and refused times create no topic, and leave the feature lev
       await assert.rejects(send(rig, [later("bad", bad)]), { notAppended: true });
     }
     assert.throws(() => storeOf(rig), { code: "UNKNOWN_LOG" });
-    assert.ok(rig.replica.featureLevel < DELAYS_LEVEL);
+    assert.ok(rig.replica.levels.current < DELAYS_LEVEL);
   }));
 
 test("delayed outputs take effect once, and a missing topic fails only their record", () =>
@@ -297,7 +297,7 @@ test("a record that is erased between its read and its round is not released", (
     await send(rig, [later("erased", { delayMs: 5 }), later("kept", { delayMs: 5 })]);
     const store = storeOf(rig);
     const before = await store.read(0, 1);
-    await rig.replica.eraseRecords(store, { from: 0, to: 1 });
+    await rig.replica.eraser.eraseRecords(store, { from: 0, to: 1 });
     t.mock.method(store, "read", () => Promise.resolve(before));
     rig.clock.advance(5);
     assert.equal(await released(rig, 1), "kept");

@@ -49,8 +49,8 @@ export class Rig {
     return new Consumers({
       topics: this.topics,
       deleteBefore: (offset) =>
-        this.replica.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
-      changeTopic: (change) => this.replica.changeTopic({ ...change, isOfServer: true }),
+        this.replica.retention.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
+      changeTopic: (change) => this.replica.appends.changeTopic({ ...change, isOfServer: true }),
       mayProduce: () => true,
       onLeaderChange: (listener) => this.replica.onChange(listener),
       isKafkaGroup: () => Promise.resolve(false),
@@ -78,11 +78,11 @@ export class Rig {
   }
 
   createTopic(name: string, partitions = 1): Promise<void> {
-    return this.replica.changeTopic({ kind: "create", name, partitions });
+    return this.replica.appends.changeTopic({ kind: "create", name, partitions });
   }
 
   deleteTopic(name: string): Promise<void> {
-    return this.replica.changeTopic({ kind: "delete", name });
+    return this.replica.appends.changeTopic({ kind: "delete", name });
   }
 
   /** One batch. A text is the key and the value of a record. */

@@ -1,0 +1,73 @@
+import type { TopicPartition } from "#base";
+import {
+  checkErasure,
+  checkRoomForErasures,
+  encodeRemovals,
+  REMOVALS_MAX,
+  tryErasure,
+} from "#storage/log";
+import type { Erasure, OffsetRange, Partitions } from "#storage/log";
+import type { Appends } from "./appends/appends.ts";
+import type { ReplicaLog } from "./dependencies.ts";
+
+export interface RangeEraserDeps {
+  readonly log: Pick<ReplicaLog, "topics">;
+  readonly partitions: Partitions;
+  readonly appends: Pick<Appends, "propose">;
+}
+
+/**
+ * Appends the entries that erase ranges of offsets, on the leader. `agent/erasure/eraser.ts` finds
+ * the ranges, and explains what follows from such an entry.
+ */
+export class RangeEraser {
+  readonly #deps: RangeEraserDeps;
+
+  constructor(deps: RangeEraserDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Erases the content of records for good; see `EraseRecords` of the protocol. It erases them in
+   * memory first, because a committed erasure cannot be revoked, and each server must be able to
+   * carry it out. `prepare` runs between these checks and the erasure.
+   *
+   * Rejects with `UNKNOWN_LOG`, with `OFFSET_OUT_OF_RANGE` unless all of the records were appended,
+   * and with the errors of `tryErasure`.
+   */
+  async eraseRecords(
+    of: TopicPartition,
+    range: OffsetRange,
+    prepare?: () => Promise<void>,
+  ): Promise<void> {
+    const { log, partitions } = this.#deps;
+    const records = partitions.find(of, log.topics);
+    const { topicId, partition } = records;
+    const erasure = { topicId, partition, from: range.from, to: range.to };
+    checkErasure(records, erasure, log.topics.erasures);
+    await tryErasure(records, range);
+    if (prepare !== undefined) await prepare();
+    await this.#propose([erasure]);
+  }
+
+  /**
+   * Erases committed records that the caller has already erased in memory. It may take several
+   * entries, so after a failure the first ranges can be erased. Rejects like `checkRoom`.
+   */
+  async eraseAll(erasures: readonly Erasure[]): Promise<void> {
+    this.checkRoom(erasures.length);
+    await this.#propose(erasures);
+  }
+
+  /** Throws `RESOURCE_EXHAUSTED` unless the log can remember `count` more ranges of erased records. */
+  checkRoom(count: number): void {
+    checkRoomForErasures(this.#deps.log.topics.erasures, count);
+  }
+
+  async #propose(erasures: readonly Erasure[]): Promise<void> {
+    for (let at = 0; at < erasures.length; at += REMOVALS_MAX) {
+      const payload = encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX));
+      await this.#deps.appends.propose({ kind: "removal", payload }, {});
+    }
+  }
+}
