@@ -145,7 +145,7 @@ export const peerNameBytesMax = 255;
 /** A call between servers, or its reply. The largest request of a client fits. */
 export const peerCallBytesMax: number = 40 * MiB;
 
-/** A batch that decompresses to more than this is large: it waits for memory and for its turn. */
+/** A batch that decompresses to more than this is large: it waits in a queue for memory. */
 export const smallInflatedBytesMax: number = 2 * MiB;
 
 /** Batches remembered per producer, which is also the maximum number of unanswered ones. */

@@ -10,9 +10,9 @@ export const exportPartitionsMax: number = 2 * partitionsMax;
 /** The reads of one partition, while rounds of compaction pass the end of its export. */
 export const exportReadsMax = 8;
 
-/** Partitions of a topic that `mirror` follows with a stream each. It copies the others in turns. */
+/** Partitions of a topic that `mirror` follows with a stream each. It visits the others round robin. */
 export const mirrorStreamsMax = 16;
-/** Partitions whose turn it is at the same time. Each has a read window and the buffer of a producer. */
+/** Partitions that are visited at the same time. Each has a read window and the buffer of a producer. */
 export const mirrorVisitsMax = 16;
 /** How often `mirror` looks for added partitions, and for new records in those without a stream. */
 export const mirrorPollMs = 500;

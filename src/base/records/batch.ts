@@ -89,7 +89,7 @@ export interface InflateInPiecesOptions {
    * decompression.
    */
   readonly take: (piece: Uint8Array) => void;
-  /** Subjects take turns if blocks have to wait. */
+  /** Subjects are served round robin if blocks have to wait. */
   readonly subject?: string | undefined;
 }
 

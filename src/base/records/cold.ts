@@ -39,7 +39,7 @@ export function needsFetch(error: unknown, fetches: number): error is ColdRead {
   return error instanceof ColdRead && fetches < fetchesPerReadMax;
 }
 
-/** Repeats `attempt` after each fetch that it needs, in the subject's turn. */
+/** Repeats `attempt` after each fetch that it needs, in the subject's queue. */
 export async function withFetches<T>(
   attempt: () => Promise<T>,
   subject = "",

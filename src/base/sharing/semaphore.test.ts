@@ -35,7 +35,7 @@ test("a subject alone gets at least three quarters of the slots, also of few", (
   assert.deepEqual(held, [1, 2, 3, 3, 4, 6]);
 });
 
-test("a subject leaves slots to others, who then take turns with it", async () => {
+test("a subject leaves slots to others, and is then served round robin with them", async () => {
   const semaphore = new Semaphore(4);
   const begun: string[] = [];
   const ask = (subject: string, count: number, slots = 1): void => {

@@ -5,7 +5,7 @@ import { Turns } from "./turns.ts";
 export interface SemaphoreOptions {
   /**
    * The slots that one subject with a name can hold, so that its slow tasks leave some for others. Default:
-   * what a `Quota` gives to a subject alone, rounded up. So up to 3 slots have only turns: to keep one of
+   * what a `Quota` gives to a subject alone, rounded up. So up to 3 slots are only served round robin: to keep one of
    * them free would cost a single subject a third or half of its concurrency.
    */
   readonly perSubjectMax?: number;
@@ -17,7 +17,7 @@ interface Waiter {
   readonly start: () => void;
 }
 
-/** Limits the number of concurrent tasks. Further tasks wait, and their subjects take turns. */
+/** Limits the number of concurrent tasks. Further tasks wait, and their subjects are served round robin. */
 export class Semaphore {
   readonly #runningMax: number;
   readonly #perSubjectMax: number;
@@ -80,7 +80,7 @@ export class Semaphore {
         passed += 1;
         continue;
       }
-      // No task passes the one whose turn it is, so a large one cannot starve.
+      // No task passes the next one, so a large one cannot starve.
       if (!this.#isFree(slots)) return;
       waiters.shift(slots);
       this.#running.add(subject, slots);

@@ -20,14 +20,14 @@ function drain(turns: Turns<string>, costOf: (item: string) => number = () => 1)
   return items.join(" ");
 }
 
-test("subjects take turns, and the items of each keep their order", () => {
+test("subjects are served round robin, and the items of each keep their order", () => {
   const turns = turnsOf("a1 a2 a3 a4 b1 c1 c2");
   turns.unshift("c", "c0");
   assert.deepEqual([...turns.firsts()], ["a1", "b1", "c0"]);
   assert.equal(drain(turns), "a1 b1 c0 a2 c1 a3 c2 a4");
 });
 
-test("cheap items share a turn, and an expensive one is paid for by later turns", () => {
+test("cheap items share a quantum, and an expensive one is paid for in later rounds", () => {
   const turns = turnsOf("a1 a2 b1 b2 b3 b4 b5 b6 b7 b8");
   const costOf = (item: string): number => (item.startsWith("a") ? 3 : 0.5);
   assert.equal(drain(turns, costOf), "a1 b1 b2 b3 b4 b5 b6 a2 b7 b8");

@@ -4,20 +4,20 @@ import { usedRatio } from "./quota.ts";
 interface Line<T> {
   subject: string;
   readonly items: Deque<T>;
-  /** The turns that it has used in advance. */
+  /** The quanta that it has used in advance. */
   used: number;
 }
 
 /**
- * A queue in which subjects take turns, and the items of each subject keep their order. So the wait of a
+ * A queue that serves subjects round robin, and keeps the order of the items of each. So the wait of a
  * subject depends on the number of other subjects, and not on the number of their items.
  *
- * Costs are given in turns. A subject continues until it has used one, and sits out those that it has
- * used beyond it (surplus round robin).
+ * Costs are given in quanta. A subject continues until it has used one, and sits out a round for each
+ * that it has used beyond it (surplus round robin).
  */
 export class Turns<T> {
   readonly #lines = new Map<string, Line<T>>();
-  /** The subjects with items. The first has the turn. */
+  /** The subjects with items. The first is served next. */
   readonly #order = new Deque<Line<T>>();
   /** A busy queue is emptied often, and should not grow a new buffer each time. */
   #spare: Line<T> | undefined;
@@ -88,7 +88,7 @@ export class Turns<T> {
     this.#advance();
   }
 
-  /** Gives the turn to the next subject, because the next item cannot be served now. */
+  /** Moves on to the next subject, because the next item cannot be served now. */
   pass(): void {
     const line = this.#order.shift();
     if (line !== undefined) this.#order.push(line);
@@ -99,7 +99,7 @@ export class Turns<T> {
     for (const { items } of this.#order) yield items.peek() as T;
   }
 
-  /** By subject, not in the order of the turns. */
+  /** By subject, not in the order of service. */
   *[Symbol.iterator](): Generator<T, void> {
     for (const { items } of this.#order) yield* items;
   }

@@ -91,7 +91,7 @@ describe("the commands that messages suggest", () => {
     assert.deepEqual(await restoredValues(), ["one", "two"]);
   });
 
-  test("back up into a new place after the loss of an earlier pack", async (t) => {
+  test("back up into a new destination after the loss of an earlier pack", async (t) => {
     const { servers, agent, dataDir, restoredValues } = await setUp(t);
     const env = { PROGLOG_ADDRESS: agent.rpcAddress };
     const [old, next] = [servers.path("old"), servers.path("next")];

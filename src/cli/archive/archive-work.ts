@@ -94,7 +94,7 @@ export function noticeRetry(context: Context, error: ProglogError): void {
   notice(context, `${error.message}; trying again`);
 }
 
-/** Shows a share from 0 to 1. */
+/** Shows a fraction from 0 to 1. */
 type ShowProgress = (fraction: number, doneBytes: number) => void;
 
 /** Runs long work with a progress bar. `whenInterrupted` is printed after a signal: the state, and what to do. */

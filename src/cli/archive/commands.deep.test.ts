@@ -299,7 +299,7 @@ describe("backup and restore", () => {
     await run(...restore);
   });
 
-  test("places that are used or missing are rejected, and stay as they are", async (t) => {
+  test("destinations that are used or missing are rejected, and stay as they are", async (t) => {
     const { server, at, run, fails } = await setUp(t);
     await run("backup", at("backup"));
     await using other = await startTestServer();

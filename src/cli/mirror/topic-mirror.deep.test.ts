@@ -11,7 +11,7 @@ import { oversizedBatch } from "../copied-record.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 
-test("mirror, export and import copy more partitions than take turns, and an oversized record", async (t) => {
+test("mirror, export and import copy more partitions than are visited at once, and an oversized record", async (t) => {
   const start = async (): Promise<string> =>
     (await startServer(t, { fsync: "relaxed" })).rpcAddress;
   const [from, mirrored, restored] = [await start(), await start(), await start()];

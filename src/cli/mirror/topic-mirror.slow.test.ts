@@ -122,7 +122,7 @@ test("partitions that no longer begin at 0 need a shift each", async (t) => {
   assert.deepEqual(await contentOf(to), ["", "b", "e"]);
 });
 
-test("mirror follows added partitions, also those that take turns", async (t) => {
+test("mirror follows added partitions, also those that it only visits", async (t) => {
   const { from, to, args } = await pairWith(t, 1);
   const run = beginCli(args);
   t.after(() => run.signal("SIGINT"));

@@ -34,7 +34,7 @@ export interface TopicMirrorOptions {
  * Copies each partition of a topic to the partition with the same number.
  *
  * A partition that is being copied holds a read window and the buffer of a producer. So only the first
- * `limits.mirrorStreamsMax` are followed all the time. The others take turns, whenever the description of the source
+ * `limits.mirrorStreamsMax` are followed all the time. The others are visited round robin, whenever the description of the source
  * shows new records.
  */
 export class TopicMirror {
@@ -53,7 +53,7 @@ export class TopicMirror {
   constructor(context: Context, options: TopicMirrorOptions) {
     this.#context = context;
     this.#options = options;
-    // The number of calls that use the signal is limited by the streams and turns.
+    // The number of calls that use the signal is limited by the streams and visits.
     setMaxListeners(0, this.#stop.signal);
   }
 
@@ -208,7 +208,7 @@ export class TopicMirror {
         await this.#visitAll(source, this.#due(source));
         failures = 0;
       } catch (error) {
-        // Like the streams, this outlasts the restart of a server. A turn finds its start again.
+        // Like the streams, this outlasts the restart of a server. A visit finds its start again.
         failures += 1;
         if (!ProglogError.from(error).retryable || failures > baseLimits.followRetryAttemptsMax)
           throw error;

@@ -49,7 +49,7 @@ async function exported(dataDir: string, ...more: string[]): Promise<string> {
   return stdout;
 }
 
-/** Flips a bit in a record of the oldest segment, and returns its place. */
+/** Flips a bit in a record of the oldest segment, and returns its position. */
 async function damage(dataDir: string): Promise<{ path: string; position: number }> {
   const directory = join(dataDir, "logs", "default");
   const [oldest = ""] = (await readdir(directory)).filter((name) => name.endsWith(".log")).sort();

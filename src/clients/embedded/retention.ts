@@ -34,7 +34,7 @@ export class EmbeddedRetention {
     this.#loop.stop();
   }
 
-  /** Stores a new start of the log, and deletes the segments before it. Call it in turn. */
+  /** Stores a new start of the log, and deletes the segments before it. Call it within `exclusively`. */
   async startAt(start: LogStart): Promise<void> {
     const { log } = this.#writer;
     this.#writer.put(ENTRY_TYPE.logStart, encodeLogStart(start));
@@ -42,7 +42,7 @@ export class EmbeddedRetention {
     while ((await log.startAt(start)) > 0);
   }
 
-  /** Deletes the segments without a record that can still be read. Call it in turn. */
+  /** Deletes the segments without a record that can still be read. Call it within `exclusively`. */
   async freeSegments(): Promise<void> {
     const { log } = this.#writer;
     for (;;) {

@@ -71,7 +71,7 @@ export class BackupReader {
     }
   }
 
-  /** Frees the place of this backup on the server. */
+  /** Frees the slot of this backup on the server. */
   close(): void {
     this.#session?.release();
     this.#session = undefined;

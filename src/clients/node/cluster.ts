@@ -18,7 +18,7 @@ const ERASURES: Partial<Record<ControlMethodName, Readonly<Record<string, true>>
 
 /**
  * The operator's calls to a cluster, named as in `cluster/v1/cluster.proto`. A call is
- * repeated only if it has not begun: calls go to all servers in turn, also to one that was just removed.
+ * repeated only if it has not begun: calls go to all servers round robin, also to one that was just removed.
  */
 export class ClusterClient implements AsyncDisposable {
   readonly #connection: Connection;

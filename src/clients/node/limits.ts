@@ -110,9 +110,9 @@ export const producerBatchesSentMax = 1_000;
 export const producerMessageBytesMax: number = 256 * KiB;
 /** The buffers that a producer keeps for the records of its next batches. */
 export const producerSpareBytesMax: number = 8 * MiB;
-/** While this share of the buffer is in flight, the batches of several partitions go on growing. */
+/** While this fraction of the buffer is in flight, the batches of several partitions go on growing. */
 export const producerSealedFraction: number = 1 / 4;
-/** With this share of the buffer in open batches, a loop of `send` lets the producer send some. */
+/** With this fraction of the buffer in open batches, a loop of `send` lets the producer send some. */
 export const producerGrownFraction: number = 5 / 8;
 /** A batch that is due stops growing when the producer has sent this many times its buffer without it. */
 export const producerTurnoversMax = 2;

@@ -18,6 +18,6 @@ export const snapshotBytesMax: number = 1 * MiB;
 export const snapshotMembersMax = 1_024;
 /**
  * A listener of membership events can cause further events, for example by sending a user event.
- * `Membership` handles them in the same turn, and takes more than this many rounds for an endless loop.
+ * `Membership` handles them in the same call, and takes more than this many rounds for an endless loop.
  */
 export const membershipRoundsMax = 1_000;

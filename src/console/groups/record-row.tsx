@@ -25,7 +25,7 @@ export function previewOf(bytes: Uint8Array | null): string | null {
 }
 
 interface RecordRowProps {
-  /** The key of the record, or else its place. */
+  /** The key of the record, or else its position. */
   readonly title: string;
   /** Undefined if the client may not read the record. */
   readonly href: string | undefined;

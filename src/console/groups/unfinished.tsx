@@ -33,7 +33,7 @@ const LISTS = {
 } as const;
 
 interface Row extends GroupLane {
-  /** The topic that has the record, and a name for its place. */
+  /** The topic that has the record, and a name for its position. */
   readonly topic: string;
   readonly id: string;
 }
@@ -72,7 +72,7 @@ function positionOf({ redriven, partition, offset }: Row): string {
     : `Partition ${partition}, offset ${formatCount(offset)}`;
 }
 
-/** A short attempt is in no list of its own, so that the rows of a busy group keep their places. */
+/** A short attempt is in no list of its own, so that the rows of a busy group keep their positions. */
 function listOf(lane: GroupLane): GroupLaneState | undefined {
   const state = laneStateOf(lane);
   if (state !== "running" || runningMsOf(lane) >= limits.handlerShownAfterMs) return state;

@@ -114,7 +114,7 @@ describe("the Backup call", () => {
     assert.deepEqual(await reader.cursorAt(3), CURSOR);
   });
 
-  test("a subject has two of the four places, and an ended backup frees its place", async (t) => {
+  test("a subject has two of the four slots, and an ended backup frees its slot", async (t) => {
     const who = { subject: "" };
     await using server = await start({ backups: new Source(), gate: gateOf(who).gate });
     const readerOf = async (subject: string) => {

@@ -115,7 +115,7 @@ export class GrpcConnections {
     }
   }
 
-  /** Closes the oldest unused connection, to free its place. */
+  /** Closes the oldest unused connection, to free its slot. */
   closeUnused(): void {
     for (const connection of this.#connections) {
       if (!connection.isUnused) continue;

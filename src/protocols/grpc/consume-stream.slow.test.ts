@@ -71,7 +71,7 @@ test("an invalid or deleted offset ends the stream at once", async () => {
   }
 });
 
-test("a deadline ends a waiting stream and frees its place", async () => {
+test("a deadline ends a waiting stream and frees its slot", async () => {
   const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   const options = { deadline: Date.now() + 50 };

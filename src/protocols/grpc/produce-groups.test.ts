@@ -15,7 +15,7 @@ const codesOf = (message: Buffer | undefined): string[] =>
     part instanceof ProglogError ? part.code : "",
   );
 
-test("each request of a group has its own result, at its place", async () => {
+test("each request of a group has its own result, at its position", async () => {
   await using server = await LogServer.start(await ServedLog.start());
   const stream = server.client().bidirectional("ProduceGroups");
   const parts = [produceRequest("a"), produceRequest("b", { log: "other" }), Buffer.of(1, 2, 3)];

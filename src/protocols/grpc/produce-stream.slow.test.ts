@@ -142,7 +142,7 @@ test("the error is that of the first unanswered request, not the first in time",
   assert.equal(error.notAppended, true);
 });
 
-test("a request that is rejected before it is proposed ends the stream at its place", async () => {
+test("a request that is rejected before it is proposed ends the stream at its position", async () => {
   const log = await ServedLog.start();
   await using server = await LogServer.start(log);
   const stream = server.client().bidirectional("ProduceStream");

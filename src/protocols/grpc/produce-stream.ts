@@ -115,7 +115,7 @@ export class ProduceStream {
     return slot;
   }
 
-  /** Adds a request that was never proposed at its place in the order. */
+  /** Adds a request that was never proposed at its position in the order. */
   #refuse(error: ProglogError, bytes: number): void {
     this.#enter(bytes).error = error;
     this.#call.release(bytes);

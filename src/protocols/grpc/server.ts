@@ -135,7 +135,7 @@ export class GrpcServer implements AsyncDisposable {
     this.#connections.accept(socket);
   }
 
-  /** Closes a connection without calls, so that a new one can take its place. */
+  /** Closes a connection without calls, so that a new one can take its slot. */
   closeUnused(): void {
     this.#connections.closeUnused();
   }

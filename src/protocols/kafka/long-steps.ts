@@ -4,7 +4,7 @@
  */
 import { Turns } from "#base";
 
-/** At most one entry for each running request. Subjects take turns. */
+/** At most one entry for each running request. Subjects are served round robin. */
 const waiting = new Turns<() => void>();
 
 /** Resolves in a later turn of the event loop, in which no other long step runs. */
@@ -15,7 +15,7 @@ export function ownTurn(subject: string): Promise<void> {
   });
 }
 
-/** Whether long steps wait for their turn. */
+/** Whether long steps wait for a turn of their own. */
 export function areStepsWaiting(): boolean {
   return waiting.length > 0;
 }

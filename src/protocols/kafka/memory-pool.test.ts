@@ -28,7 +28,7 @@ test("allocations of one size leave room for smaller ones", () => {
   assert.equal(ask(pool, 4_096).bytes, 4_096);
 });
 
-test("size classes take turns, and each serves its oldest allocation first", () => {
+test("size classes are served round robin, and each serves its oldest allocation first", () => {
   const pool = poolOf();
   const many = askOften(pool, 10, 20 * MiB);
   const other = ask(pool, 10 * MiB);

@@ -19,8 +19,8 @@ interface Part {
 /**
  * Memory that requests allocate before they use it, and wait for if it is taken.
  *
- * - The main part serves waiting allocations in turns: one of each size class, and in a class one of each
- *   subject. No allocation passes the one whose turn it is, so a large one cannot starve.
+ * - The main part serves waiting allocations round robin: one of each size class, and in a class one of each
+ *   subject. No allocation passes the next one, so a large one cannot starve.
  * - An allocation that would have to wait may take a quarter of what is left of the reserve. So allocations of one
  *   size never use it up, and smaller ones are still served at once.
  * - An allocation that is larger than half of the main part waits until half is free, and may then exceed it.
@@ -70,7 +70,7 @@ export class Pool {
     return true;
   }
 
-  /** Call it after `tryTake` has failed. Resolves with false if the allocation is released before its turn. */
+  /** Call it after `tryTake` has failed. Resolves with false if the allocation is released before it is granted. */
   wait(allocation: Allocation, bytes: number, subject = ""): Promise<boolean> {
     return new Promise((resolve) => {
       const sizeClass = Math.min(Math.ceil(Math.log2(bytes + 1)), SIZE_CLASSES - 1);

@@ -26,7 +26,7 @@ interface Range {
 
 /**
  * Reads the next batches of a connection's partitions from the disk while the client works on the
- * last ones. Kafka's clients have one fetch in flight, so the disk and the client would take turns.
+ * last ones. Kafka's clients have one fetch in flight, so the disk and the client would wait for each other.
  *
  * - A read begins when two fetches in a row have continued each other. A client that reads once, or
  *   seldom, causes none.

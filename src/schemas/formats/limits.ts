@@ -27,7 +27,7 @@ export const inflatedBatchesMax = 4;
 export const deadlineMs = 2_000;
 /** For all records of a batch. */
 export const batchDeadlineMs = 10_000;
-/** After this time, a thread begins no further record before other clients have had their turns. */
+/** After this time, a thread begins no further record before other clients were served. */
 export const sliceMs = 20;
 /** What a thread gets at once. It also stops when it has made this much JSON. */
 export const sliceBytesMax: number = 1 * MiB;

@@ -23,7 +23,7 @@ describe("SchemaFormats", () => {
     name === 1 ? avro : name === GUID ? proto : `no ${name}`;
   const framed = (id: number, byte: number) => Uint8Array.of(0, 0, 0, 0, id, byte);
 
-  test("finds the first invalid record of a batch that takes several turns", async () => {
+  test("finds the first invalid record of a batch that takes several slices", async () => {
     const records = Array.from({ length: 9_000 }, (_, at) => ({
       value: framed(1, at < 8_500 ? 1 : 2),
     }));

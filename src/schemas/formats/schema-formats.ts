@@ -53,7 +53,7 @@ interface Reading extends Requester {
   readonly count?: number;
 }
 
-/** The result of one turn in a thread. The records before `end` are finished. */
+/** The result of one use of a thread. The records before `end` are finished. */
 interface Slice {
   readonly end: number;
   readonly outcomes: readonly Outcome[];
@@ -148,7 +148,7 @@ export class SchemaFormats implements AsyncDisposable {
     return found.filter(({ position }, at) => position !== found[at - 1]?.position);
   }
 
-  /** Decodes the next records of a cursor: at least one, and up to `count` if they fit into a turn. */
+  /** Decodes the next records of a cursor: at least one, and up to `count` if they fit into one slice. */
   async decode(
     cursor: RecordCursor,
     count: number,
@@ -214,7 +214,7 @@ async function schemaFor({ part, name }: SchemaName, find: FindSchema): Promise<
 
 /**
  * If a schema or a payload ends the thread, it gets the reason in place of its schema, and nothing
- * counts as read. The next turn then reads the others again.
+ * counts as read. The next slice then reads the others again.
  */
 async function readIn(
   thread: Thread,

@@ -14,7 +14,7 @@ export const idMax: number = 2 ** 31 - 1;
 export const listBytesMax: number = 8 * MiB;
 /** The reasons in one answer about an incompatible schema. */
 export const reasonsMax = 20;
-/** The changes that wait for their turn on one server. */
+/** The changes that wait for the write lock on one server. */
 export const waitingChangesMax = 1_000;
 /** How often a change is decided, if other changes come first each time. */
 export const attemptsMax = 200;

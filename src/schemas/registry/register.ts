@@ -28,7 +28,7 @@ interface Wanted {
 }
 
 /**
- * Parsing and comparing can take seconds, so they come before the turn to write. They are repeated if what
+ * Parsing and comparing can take seconds, so they come before the write lock. They are repeated if what
  * they relied on has changed by then.
  */
 export async function register(call: Call, subject: string): Promise<object> {

@@ -66,7 +66,7 @@ export class Passwords {
       : new ScramLogin(this.#users, mechanism as ScramMechanism);
   }
 
-  /** Turns go by the claimed name, so that a client that logs in again and again keeps out only its own user. */
+  /** Slots go by the claimed name, so that a client that logs in again and again keeps out only its own user. */
   async #inSlot<T>(work: () => Promise<T>, name: string): Promise<T> {
     if (!this.#slots.mayWait(name, limits.passwordChecksWaitingMax)) {
       reportLimit(this.#observer, "password_checks", this.#users.value.find(name)?.name);

@@ -115,7 +115,7 @@ async function readStable<T>(
       const found = isLarge ? undefined : recordOf(run, next, encode);
       return { found, endOffset: batchEndOffset(batch), isLarge };
     }, subject);
-    // This may wait long, so it does not hold a place of `recordReads`.
+    // This may wait long, so it does not hold a slot of `recordReads`.
     const range = { offset: next, endOffset };
     const { chunk: record, nextOffset } = isLarge
       ? await readLargeRecord(source, range, encode, signal(), subject)

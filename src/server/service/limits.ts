@@ -31,7 +31,7 @@ export const callsMax = 200_000;
 export const callsHeapFraction = 0.4;
 /**
  * The additional memory for calls of all connections: requests and unsent answers. Limited in
- * bytes, and as a share of the process's memory and of its heap, because the log needs as much
+ * bytes, and as a fraction of the process's memory and of its heap, because the log needs as much
  * again, and so does uncollected garbage.
  */
 export const callersBytesMax: number = 1024 * MiB;
@@ -57,11 +57,11 @@ export const drainTimeoutMs = 10_000;
 export const largeBatchesMax = 2;
 /** The share of the memory for callers that one large batch, or one large record, waits for. */
 export const largeBatchMeterFraction: number = 1 / 3;
-/** `heldEntries` take at most this share of the meter, so that a small server can still serve their readers. */
+/** `heldEntries` take at most this fraction of the meter, so that a small server can still serve their readers. */
 export const heldEntriesMeterFraction: number = 1 / 2;
 /**
  * While others wait, a large batch stays in memory for this time, or for this multiple of the time
- * of its decompression, which limits the share of repeated work.
+ * of its decompression, which limits the fraction of repeated work.
  */
 export const largeBatchStayMs = 1_000;
 export const largeBatchStayPerLoad = 16;

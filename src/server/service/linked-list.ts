@@ -74,7 +74,7 @@ export class LinkedList<T extends Linked> extends Linked {
   }
 }
 
-/** The same queue, in which subjects take turns. */
+/** The same queue, in which subjects are served round robin. */
 export class LinkedRoundRobin<T extends Linked> {
   /** One list for each subject. Members leave at any time, so it can be empty. */
   readonly #lists = new Turns<LinkedList<T>>();
@@ -92,7 +92,7 @@ export class LinkedRoundRobin<T extends Linked> {
     return lists.peek()?.next as T | undefined;
   }
 
-  /** Removes the next member, and ends the turn of its subject. */
+  /** Removes the next member, and moves on to the next subject. */
   shift(): T | undefined {
     const first = this.peek();
     first?.unlink();

@@ -84,7 +84,7 @@ export class TimestampIndex {
     this.#spans = joined(this.#spans, (2 * totalBytes) / (countMax - 1));
   }
 
-  /** The place of the span with an offset, or the number of spans. */
+  /** The position of the span with an offset, or the number of spans. */
   #positionOf(offset: number): number {
     return firstIndexWhere(this.#spans.length, (at) => (this.#spans[at] as Span).to > offset);
   }

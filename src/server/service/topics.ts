@@ -230,7 +230,7 @@ export interface PartitionReader extends TopicPartition {
   viewOf?(other: PartitionReader): PartitionReader;
 }
 
-/** The call for which records are read. Subjects take turns in fetches from the archive. */
+/** The call for which records are read. Subjects are served round robin in fetches from the archive. */
 export interface ReadCaller {
   readonly subject: string;
   readonly signal?: AbortSignal | undefined;

@@ -182,7 +182,7 @@ export class WorkCalls {
     const bytes = recordBytesOf(response);
     if (room === undefined || bytes <= limits.answersBytesMin) return make();
     this.#checkMemory(bytes, access?.caller.subject);
-    // The records are in memory while the answer waits for its turn.
+    // The records are in memory while the answer waits for its slot.
     holding?.hold(bytes);
     return room.run(signal, () => {
       holding?.hold(-bytes);

@@ -166,7 +166,7 @@ for (const [name, block] of Object.entries(LARGE_BLOCKS)) {
   });
 }
 
-test("a cancelled decompression frees its place for the next", async () => {
+test("a cancelled decompression frees its slot for the next", async () => {
   const block = gzipSync(Buffer.alloc(8 * limits.inflatedPieceBytes));
   const take = (): void => {
     throw new ProglogError("CANCELLED", "no longer wanted");

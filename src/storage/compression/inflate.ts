@@ -45,7 +45,7 @@ export function inflateBounded(
 /**
  * Decompresses the records of a batch in pieces of `limits.inflatedPieceBytes`, without blocking the
  * event loop: in another thread, or piece by piece. At most `limits.inflationsMax` blocks are
- * decompressed at once in this process; the others wait for their turn. Rejects with the errors of
+ * decompressed at once in this process; the others wait for a slot. Rejects with the errors of
  * `inflateBounded`, or with the error that `take` throws.
  */
 export async function inflateInPieces(

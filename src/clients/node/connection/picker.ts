@@ -39,9 +39,9 @@ export type OnDoubt = (server: ServerConnection, doubt: Doubt) => void;
  *
  * - An append goes to the leader. If the leader is unknown or not connected, it goes to any server,
  *   which forwards the append or rejects it.
- * - A read goes to the followers that pass their health check, in turn. Without such followers it goes
+ * - A read goes to the followers that pass their health check, round robin. Without such followers it goes
  *   to the leader, and otherwise to any server.
- * - Other calls go to all servers in turn.
+ * - Other calls go to all servers round robin.
  *
  * A server that has refused a call or failed its health check is skipped if there is another one. A
  * call waits for connections that are being opened. If no server is left, it fails at once.

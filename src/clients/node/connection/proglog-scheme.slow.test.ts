@@ -117,7 +117,7 @@ describe("a plain grpc-js channel to proglog://", () => {
     listener.close();
   });
 
-  test("sends reads to the followers in turn", async () => {
+  test("sends reads to the followers round robin", async () => {
     await using cluster = await FakeCluster.start(3);
     add(...cluster.servers);
     using channel = new PlainChannel(`proglog:///${cluster.address}`);

@@ -28,7 +28,7 @@ import { heldByOldServer } from "./held-by-old-server.ts";
 import { leaseKeepersOf } from "./lease-keeper.ts";
 import { WorkStreams } from "./work-streams.ts";
 
-/** The consumers of a client. Their calls take no turns with its other calls. */
+/** The consumers of a client. Their calls take no slots from its other calls. */
 export class ClientConsumers {
   readonly #connection: Connection;
   readonly #ports: WorkerPorts;

@@ -42,7 +42,7 @@ export class Destination {
   }
 }
 
-/** The server's answer, or the new places of records that were placed later, or again. */
+/** The server's answer, or the new positions of records that were placed later, or again. */
 type Answer = BatchAnswer | Sent[];
 type Outcome = { readonly answer: Answer } | { readonly error: ProglogError };
 

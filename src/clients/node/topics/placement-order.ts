@@ -63,7 +63,7 @@ export class PlacementOrder {
     const calls = this.#topics.get(topic) as TopicCalls;
     calls.running -= 1;
     if (calls.running > 0) return;
-    // Not at once, because the append that leaves may enter again, and must keep its place.
+    // Not at once, because the append that leaves may enter again, and must keep its position.
     if (calls.isHeld) queueMicrotask(() => this.#resume(topic, calls));
     else this.#topics.delete(topic);
   }

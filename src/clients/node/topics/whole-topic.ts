@@ -69,7 +69,7 @@ export class WholeTopic {
 
   /** Appends a record later, by a schedule, or unless it is a duplicate. Resolves when that is durable. */
   produce(input: ProducerRecord, options: ScheduleOptions): Promise<ScheduleAnswer>;
-  /** Like `Topic.produce`. Records without a key go to the partitions in turn. */
+  /** Like `Topic.produce`. Records without a key go to the partitions round robin. */
   produce(input: ProducerRecord, options?: CallOptions): Promise<TopicProduceAnswer>;
   async produce(
     input: ProducerRecord,
@@ -108,7 +108,7 @@ export class WholeTopic {
   }
 
   /**
-   * Like `Topic.records`, for all partitions in turn. Each partition keeps its order, and there is none
+   * Like `Topic.records`, for all partitions, which are read round robin. Each partition keeps its order, and there is none
    * among them. With `follow`, new partitions are read from their start.
    */
   records(options: TopicRecordsOptions = {}): TopicStream {

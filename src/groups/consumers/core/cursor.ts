@@ -13,7 +13,7 @@ export interface Budget {
 }
 
 /**
- * Advances until a record opens a lane, and returns that lane, which has no place yet. Otherwise
+ * Advances until a record opens a lane, and returns that lane, which is in no list yet. Otherwise
  * returns why it has stopped.
  */
 export function advance(

@@ -95,7 +95,7 @@ test("with endless attempts, expiries make no dead letter", () => {
   }
 });
 
-test("dead letters follow the records of their key from before the redrive, and take turns with later ones", () => {
+test("dead letters follow the records of their key from before the redrive, and alternate with later ones", () => {
   const fixture = new Fixture("key");
   fixture.records.keys = [7, 7];
   fixture.letters.keys = [7, 7];
@@ -112,7 +112,7 @@ test("dead letters follow the records of their key from before the redrive, and 
   assert.deepEqual(partitions, [0, 0, -1, 0, -1, 0]);
 });
 
-test("partitions take turns", () => {
+test("partitions are served round robin", () => {
   const fixture = new Fixture("none", 3);
   for (const records of fixture.partitions) records.keys = new Array<number>(1_000).fill(1);
   const leases = Array.from({ length: 20 }, () => fixture.lease()).flat();

@@ -19,7 +19,7 @@ export function hasRoomForLane({ laneCount, context, owner }: Group): boolean {
   return laneCount < context.limits.groupLanesMax && context.lanes.admits(owner, 1);
 }
 
-/** A lane with one record. It has no place yet. */
+/** A lane with one record. It is in no list yet. */
 export function openLane(source: Source, key: number, offset: number): Lane {
   const { group } = source;
   const lane = new Lane(source, key, offset);
@@ -130,7 +130,7 @@ function forgetBelow({ later, source }: Lane, to: number): number {
 
 /**
  * In the order `partition`, a lane has all records from its front to the cursor. It does not store where
- * gaps are between them, so their number is a share that is exact at the lane's end.
+ * gaps are between them, so their number is a fraction that is exact at the lane's end.
  */
 function recordsBelow({ from, count, source }: Lane, to: number, least: number): number {
   if (to >= source.cursor) return count;

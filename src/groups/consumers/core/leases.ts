@@ -81,7 +81,7 @@ function countLease({ holders }: Group, worker: string, more: number): void {
 }
 
 /**
- * Sets a lane aside while its key has both a dead letter and other records, and it is not its turn. The
+ * Sets a lane aside while its key has both a dead letter and other records, and the other lane goes first. The
  * letter follows the records from before the redrive. It precedes later ones, or a busy key would never
  * let it begin.
  */

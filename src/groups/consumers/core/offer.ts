@@ -20,7 +20,7 @@ import type { Throttle } from "./throttle.ts";
 import { tokenOf } from "./token.ts";
 import type { GrantValue, RetryPolicy } from "./values.ts";
 
-/** The lanes that a cursor opens before the next partition has its turn. */
+/** The lanes that a cursor opens before the next partition is visited. */
 const LANES_PER_VISIT = 32;
 
 /** A call that wants leases. */
@@ -53,7 +53,7 @@ export class Offer implements Budget {
   steps: number = limits.groupStepsPerTurn;
   /** Further polls would get nothing in this turn. */
   isExhausted = false;
-  /** The group may have work that it could not give yet, because it reads or has used its turn. */
+  /** The group may have work that it could not give yet, because it reads or has used its steps for this turn. */
   isBusy = false;
   readonly #group: Group;
   readonly #recordsOf: (source: Source) => SourceRecords;
@@ -164,7 +164,7 @@ export class Offer implements Budget {
     return undefined;
   }
 
-  /** One step, for the oldest and the newest lane in turns: a long search must not delay all others. */
+  /** One step, for the oldest and the newest lane alternately: a long search must not delay all others. */
   #scan(): boolean {
     const group = this.#group;
     const { first, last } = group.starved;
@@ -215,7 +215,7 @@ export class Offer implements Budget {
     const lane = advance(source, this.#recordsOf(source), this);
     if (typeof lane === "string") {
       if (lane !== "end") this.isBusy = true;
-      // A partition with a long backlog of one key must not use all turns.
+      // A partition with a long backlog of one key must not keep the others waiting.
       if (lane === "paused") group.visitedPartition += 1;
       sources.pop();
       return true;
@@ -238,7 +238,7 @@ export class Offer implements Budget {
     return [...sources.slice(passed.length), ...passed].reverse();
   }
 
-  /** The first record of a lane, if it can be leased now. Otherwise the lane gets another place. */
+  /** The first record of a lane, if it can be leased now. Otherwise the lane moves to another list. */
   #frontOf(lane: Lane, poll: Poll): Front | undefined {
     if (parkIfTwinned(lane)) return undefined;
     const group = this.#group;

@@ -43,7 +43,7 @@ export interface Report extends Record<Outcome, number> {
 }
 
 /**
- * An open lane is in one place: leased or waiting for its next attempt, with a timer, or else in one
+ * An open lane is in one state: leased or waiting for its next attempt, with a timer, or else in one
  * of the lists of its group.
  */
 export class Lane implements LaneValue {

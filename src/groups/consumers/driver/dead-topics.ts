@@ -147,7 +147,7 @@ export class DeadTopics {
     if (topic !== undefined) await this.#startExpiry(topic, group.topicId);
   }
 
-  /** Runs the creation of a group, which takes the place of its topic in the share. */
+  /** Runs the creation of a group, which takes the slot of its topic in the share. */
   creating<T>(group: Named, create: () => T): T {
     const created = this.#created.get(deadTopicOf(group));
     if (created !== undefined) this.#count(created, undefined);

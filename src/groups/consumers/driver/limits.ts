@@ -14,7 +14,7 @@ export const promptAnswerMsMax = 100;
 export const heldPollKnownMs = 2_000;
 /** The work in one turn of the event loop for calls, and then for groups; see `groupStepsPerTurn`. */
 export const roundStepsMax = 20_000;
-/** The steps, or the bytes of an entry, after which the calls or groups of the next subject have their turn. */
+/** The steps, or the bytes of an entry, after which the calls or groups of the next subject are served. */
 export const quantumSteps = 512;
 export const quantumEntryBytes: number = 16 * KiB;
 /** The steps that a call, or a visit of a group, counts for. */
@@ -50,7 +50,7 @@ export const storedValueBytes = 64;
 export const reloadPauseMsMin = 50;
 export const reloadPauseMsMax = 2_000;
 
-/** Records in memory for all groups, at most; and as a share of the memory for callers. */
+/** Records in memory for all groups, at most; and as a fraction of the memory for callers. */
 export const recordCacheBytesMax: number = 64 * MiB;
 export const recordCacheMeterFraction: number = 1 / 4;
 /** Unused records leave the memory after one to two times this. */

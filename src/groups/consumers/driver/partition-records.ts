@@ -14,7 +14,7 @@ import type { RecordCache } from "./record-cache.ts";
 export interface RecordsOwner {
   readonly cache: RecordCache;
   readonly clock: Clock;
-  /** The subject in whose turns the records are read. */
+  /** The subject in whose queue the records are read. */
   readonly subject: string;
   /** The size of a read that others will follow. */
   readonly readBytes: number;

@@ -21,7 +21,7 @@ import * as consumerLimits from "../core/limits.ts";
 import * as limits from "./limits.ts";
 
 /**
- * What waits for a round. Subjects take turns in both queues, and continue in the next round where they
+ * What waits for a round. Subjects are served round robin in both queues, and continue in the next round where they
  * stopped.
  */
 export class Backlog {
@@ -31,9 +31,9 @@ export class Backlog {
   /** The groups that were awake at the start of a round, and the same as a set. */
   readonly groups: Turns<Group> = new Turns();
   readonly queued: Set<Group> = new Set();
-  /** Calls have filled the last entry, so that no group had a turn. */
+  /** Calls have filled the last entry, so that no group was served. */
   areGroupsFirst = false;
-  /** Delays and consumers come first in turn, so that large records of one cannot keep the other out. */
+  /** Delays and consumers come first alternately, so that large records of one cannot keep the other out. */
   areDelaysFirst = false;
 
   push(call: Call): void {
@@ -129,7 +129,7 @@ export class ConsumerRound {
     core.expire(this.#nowMs, (group, dueAtMs) => dueAtMs > untilMs && backlog.hasCallsFor(group));
     this.#steps = limits.roundStepsMax;
     const { awake } = core.context;
-    // A group that is woken again comes last, and has its next turn in the next round.
+    // A group that is woken again comes last, and is served again in the next round.
     for (const group of awake) {
       if (!queued.has(group)) groups.push(group.owner, group);
       queued.add(group);
@@ -142,7 +142,7 @@ export class ConsumerRound {
     }
   }
 
-  /** The work and the bytes of this round so far, in turns. */
+  /** The work and the bytes of this round so far, in quanta. */
   get #used(): number {
     const { bytes, attachedBytes } = this.#changes;
     const steps = limits.roundStepsMax - this.#steps;

@@ -140,7 +140,7 @@ function update(group: GroupContext, member: Member, event: JoinEvent): void {
 }
 
 /**
- * A static member has restarted (KIP-345): the new id takes over its place and its assignment, and
+ * A static member has restarted (KIP-345): the new id replaces the old one, takes over its assignment, and
  * the former id is refused from now on.
  */
 function replace(group: GroupContext, former: Member, id: string, event: JoinEvent): void {

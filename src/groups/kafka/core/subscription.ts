@@ -39,7 +39,7 @@ export function topicsOf(protocols: readonly GroupProtocol[]): Set<string> {
   let left = baseLimits.partitionsMax;
   for (const { metadata } of protocols) {
     const names = topicsIn(metadata, left);
-    // Bytes of another form can have had names before the place where that showed.
+    // Bytes of another form can have had names before the position where that showed.
     left -= names?.length ?? Math.min(left, metadata.length >> 1);
     for (const name of names ?? []) if (isTopicName(name)) topics.add(name);
   }

@@ -144,7 +144,7 @@ describe("the table of groups", () => {
   });
 });
 
-test("an offset that is committed again keeps its place for a list that is read in parts", () => {
+test("an offset that is committed again keeps its position for a list that is read in parts", () => {
   const commit = (partition: number, offset: number): Uint8Array =>
     encodeOffsetsEntry("a", [{ topicId: 1, partition, offset, leaderEpoch: -1, metadata: "" }]);
   const table = tableOf([commit(0, 1), commit(1, 1)]);

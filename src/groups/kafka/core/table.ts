@@ -412,7 +412,7 @@ export class GroupTable {
       this.#topics.set(topicId, (this.#topics.get(topicId) ?? new Set<string>()).add(row.id));
     }
     const known = partitions.get(partition);
-    // A known offset keeps its place, so that a listing in several turns does not meet it again.
+    // A known offset keeps its position, so that a listing in several turns does not meet it again.
     partitions.set(partition, stored);
     row.bytes +=
       offsetBytes(stored.metadata) - (known === undefined ? 0 : offsetBytes(known.metadata));

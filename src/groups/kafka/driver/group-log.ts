@@ -29,7 +29,7 @@ interface GroupLogOptions {
   readonly observer: Observer;
 }
 
-/** An entry with its place in the topic. */
+/** An entry with its position in the topic. */
 interface PlacedEntry extends AppliedEntry {
   readonly offset: number;
 }

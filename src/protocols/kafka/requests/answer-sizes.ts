@@ -31,7 +31,7 @@ import { statedFactors } from "../replicas.ts";
 import { TOPIC_CONFIGS } from "../topic-configs.ts";
 import { answerPartitions, checkElementCount, sumEach } from "./elements.ts";
 
-/** An object with a few numbers, its place in a list, and its encoding. */
+/** An object with a few numbers, its position in a list, and its encoding. */
 const ROW_BYTES = 160;
 /** A replica stands in two lists of a partition. */
 const REPLICA_BYTES = 8;

@@ -52,7 +52,7 @@ export async function listOffsets(
     endMs: performance.now() + serviceLimits.kafkaSearchMs,
     signal: call.ending,
   };
-  // A request for many partitions gets no more turns than a request for one.
+  // A request for many partitions gets no more slots than a request for one.
   const oneAtATime = new Semaphore(1);
   const { term } = call.topics.servers();
   const answers = await answerPartitions(call, topics, async (asked, { name }) => {

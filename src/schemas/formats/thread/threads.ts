@@ -23,7 +23,7 @@ export interface Requester {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The one whose turn it is. */
+/** The name under which a requester waits for a thread. */
 export function partyOf({ client, topic = "" }: Requester): string {
   return client ? `client ${client}` : `topic ${topic}`;
 }
@@ -31,10 +31,10 @@ export function partyOf({ client, topic = "" }: Requester): string {
 /** A deadline is counted in ticks, so that a pause of the whole process does not refuse valid input. */
 const TICK_MS = 100;
 
-/** The threads of a server. They start at first use, and clients take turns. */
+/** The threads of a server. They start at first use, and clients are served round robin. */
 export class Threads implements AsyncDisposable {
   readonly #slots = new Semaphore(limits.threadsMax, { perSubjectMax: 1 });
-  /** Clients without names cannot be told apart, so their topics take turns, and leave a thread free. */
+  /** Clients without names cannot be told apart, so their topics are served round robin, and leave a thread free. */
   readonly #unnamedSlots = new Semaphore(limits.threadsMax - 1, { perSubjectMax: 1 });
   readonly #all = new Set<Thread>();
   readonly #observer: Observer;
@@ -80,7 +80,7 @@ function stopped(cause?: unknown): ProglogError {
 
 /** Runs one job at a time. It ends if a job needs too much time or memory. */
 export class Thread {
-  /** The time of the jobs of this turn. */
+  /** The time of the jobs of this use. */
   spentMs = 0;
   /** See `Jobs`. */
   readonly progress: Int32Array = new Int32Array(new SharedArrayBuffer(4));

@@ -30,7 +30,7 @@ export function fieldChecksOf(model: PolicyModel): ReadonlyMap<string, readonly 
 }
 
 /**
- * The places of the fields in which `*` is a name like any other. Casbin's functions, such as
+ * The positions of the fields in which `*` is a name like any other. Casbin's functions, such as
  * `keyMatch`, would take it for every name.
  */
 export function nameFieldsOf({ roles, request, fields, matcher }: PolicyModel): number[] {

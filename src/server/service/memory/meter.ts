@@ -6,7 +6,7 @@ import * as limits from "../limits.ts";
 
 /** The reason for closing a connection, as it is logged. */
 const REASON = "the memory held for callers exceeds the limit, and this connection holds the most";
-/** When the limit is exceeded, connections are closed until this share of it is in use. */
+/** When the limit is exceeded, connections are closed until this fraction of it is in use. */
 const GOAL_FRACTION = 15 / 16;
 /** This share of the memory for calls is reserved for connections with few calls. */
 const RESERVED_FRACTION = 1 / 8;
@@ -14,7 +14,7 @@ const RESERVED_FRACTION = 1 / 8;
 export interface MeterOptions {
   /** The limit for requests and answers. Default: derived from the memory of the process. */
   readonly bytesMax?: number | undefined;
-  /** The limit for the calls themselves. Default: a share of the heap. */
+  /** The limit for the calls themselves. Default: a fraction of the heap. */
   readonly callsBytesMax?: number | undefined;
   /** Entries that the server holds itself, and that take from the same room. Default: none. */
   readonly held?: typeof heldEntries;
@@ -98,7 +98,7 @@ export class Meter {
 
   /**
    * Whether a connection whose calls cost `callsBytes` may start another call. The last part of the
-   * memory is reserved for connections with few calls, and each gets only a share of what is left
+   * memory is reserved for connections with few calls, and each gets only a fraction of what is left
    * of it. So one connection with very many calls cannot block the others. A subject can have many
    * connections, so it has a share too.
    */

@@ -9,7 +9,7 @@ export class SearchRange {
   to: number;
   /** No record of the range ranks before this. It only rises, which keeps the order of the partition. */
   rank: number = -Infinity;
-  /** One of its records had no place in the answer, so the next page continues there. */
+  /** One of its records did not fit into the answer, so the next page continues there. */
   isClosed = false;
   deleted = 0;
   readonly #isBackward: boolean;

@@ -27,13 +27,13 @@ export class Ranking {
     return this.#entries.map(({ record }) => record);
   }
 
-  /** Whether a record of this rank can still get a place. */
+  /** Whether a record of this rank can still be kept. */
   wants(rank: number): boolean {
     const last = this.#entries[this.#countMax - 1];
     return rank < (last?.rank ?? this.#droppedRank);
   }
 
-  /** Calls `onDropped` for each record that has no place afterwards, from the last one on. */
+  /** Calls `onDropped` for each record that is not kept, from the last one on. */
   add({ record, bytes }: SizedRecord, rank: number): void {
     if (!this.wants(rank)) {
       this.#onDropped(record);

@@ -47,11 +47,11 @@ export class LargeBatch {
   /** The same for the readers that can share it. */
   readonly key: string;
   readonly readers: Set<LargeReader> = new Set<LargeReader>();
-  /** The subjects in whose turns it waits. */
+  /** The subjects in whose queues it waits. */
   readonly subjects: Set<string> = new Set<string>();
   content: Content | undefined;
   failure: { readonly error: unknown } | undefined;
-  /** The log has another batch in its place. */
+  /** The log has replaced it by another batch. */
   #isGone = false;
   /** `erasures` of the log at a time at which the batch was not outdated. */
   #erasures: number;
@@ -106,9 +106,9 @@ export class LargeBatch {
  * on the disk can be 64 MiB in memory, so:
  *
  * - Readers of the same batch share one copy, which the meter counts.
- * - Batches are decompressed one after another, when the meter has room, and subjects take turns.
- *   A waiting one holds no memory, because it is read from the log when its turn comes.
- * - While others wait, a batch stays only for its turn, and only while it is read. Its remaining
+ * - Batches are decompressed one after another, when the meter has room, and subjects are served round robin.
+ *   A waiting one holds no memory, because it is read from the log when it is next.
+ * - While others wait, a batch stays only for a limited time, and only while it is read. Its remaining
  *   readers then wait for it again, so that a slow reader blocks no other one.
  */
 export class LargeBatches {

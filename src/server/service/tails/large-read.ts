@@ -203,7 +203,7 @@ export async function readLargeRecord<T>(
 }
 
 /**
- * Runs `work` on a whole large batch, when it is in memory. If its turn ends before the work does, its
+ * Runs `work` on a whole large batch, when it is in memory. If its stay ends before the work does, its
  * memory counts for the caller from then on. Resolves with false if compaction has replaced the batch.
  */
 export async function withLargeBatch(

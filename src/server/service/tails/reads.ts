@@ -11,7 +11,7 @@ export class TailRead {
   error: unknown;
   /** `erasures` of the log when the read began. */
   erasures = 0;
-  /** The subjects that wait for a place for it, and the one whose place it has got. */
+  /** The subjects that wait for a slot for it, and the one whose slot it has got. */
   readonly askers: Set<string> = new Set<string>();
   holder: string | undefined;
   /** Streams that have not processed the result yet. */
@@ -35,13 +35,13 @@ export type ReadKind = TailFormat["kind"] | "cut";
 
 export interface TailReader {
   readonly subject: string;
-  /** The result is available. The reader calls `TailReads.release` in its next turn. */
+  /** The result is available. The reader calls `TailReads.release` when it is served next. */
   onRead(): void;
 }
 
 /**
  * Reads records that are not in memory for the streams that follow the log. At most
- * `tailReadsMax` reads hold memory at a time. A read releases its place when all of its
+ * `tailReadsMax` reads hold memory at a time. A read releases its slot when all of its
  * streams have processed the result. Each stream does so before it starts another read, so all of
  * them make progress.
  */
@@ -75,7 +75,7 @@ export class TailReads {
     if (finished) this.#slots.release(read.holder);
   }
 
-  /** A read begins in the first turn of any of its subjects. */
+  /** A read begins when the first of its subjects gets a slot. */
   #ask(read: TailRead, subject: string): void {
     if (read.holder !== undefined || read.askers.has(subject)) return;
     read.askers.add(subject);

@@ -75,7 +75,7 @@ export interface TailSink {
 }
 
 export interface TailOptions {
-  /** The subject in whose share and turns the stream is. Default: a client without a name. */
+  /** The subject in whose share and queues the stream is. Default: a client without a name. */
   readonly subject?: string | undefined;
   readonly format: TailFormat;
   /** The first offset. If it cannot be read yet, the stream waits for it. */
@@ -96,7 +96,7 @@ export interface TailOptions {
 
 /**
  * One stream that follows the log: it sends the committed records from its offset on, then waits
- * for new ones. Between its turns it is in exactly one list of `Tails`: waiting (for a commit),
+ * for new ones. While it is not served, it is in exactly one list of `Tails`: waiting (for a commit),
  * ready, or held (by a full sink, a read or a fetch).
  */
 export class TailStream extends TailEntry implements TailReader {
@@ -177,7 +177,7 @@ export class TailStream extends TailEntry implements TailReader {
     this.#sentRecords = 0;
   }
 
-  /** Waits without a place for a read, a large batch or an answer. */
+  /** Waits without a slot for a read, a large batch or an answer. */
   async #fetch(cold: ColdRead): Promise<void> {
     this.#fetching = new AbortController();
     this.#tails.hold(this);
@@ -301,7 +301,7 @@ export class TailStream extends TailEntry implements TailReader {
     return undefined;
   }
 
-  /** Undefined for a large batch, which is read in turns with others. */
+  /** Undefined for a large batch, which waits in a queue with others. */
   #open(run: Run): Page | undefined {
     const first = run.batches[0] as Uint8Array;
     if (run.isLarge !== true && !isStoredLarge(first)) return this.#enter(this.#pageOf(run));

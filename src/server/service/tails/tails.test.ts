@@ -309,7 +309,7 @@ test("a read that fails ends the streams that waited for it", async () => {
   assert.equal(tails.all.count, 0);
 });
 
-test("more reads than the limit are all served, and closing a stream frees its place", async () => {
+test("more reads than the limit are all served, and closing a stream frees its slot", async () => {
   const log = await ServedLog.start({ cached: false });
   const tails = new Tails(log).of(log.reader);
   for (let batch = 0; batch < 3 * limits.tailReadsMax; batch++) await append(log, 2);

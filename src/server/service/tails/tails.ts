@@ -33,7 +33,7 @@ import type { TailHost, TailOptions, TailSink } from "./stream.ts";
  * same offset.
  *
  * All partitions share the turns of the event loop, the memory for pages and large batches, and the
- * number of reads from the disk. Subjects take turns in these, and each has a share of the entries.
+ * number of reads from the disk. Subjects are served round robin in these, and each has a share of the entries.
  */
 export class Tails {
   readonly topics: Topics;
@@ -105,7 +105,7 @@ export class Tails {
     endAll(this.#ready, error);
   }
 
-  /** Counts places in the share of whole topics, besides `admit`. Throws `RESOURCE_EXHAUSTED`. */
+  /** Counts slots in the share of whole topics, besides `admit`. Throws `RESOURCE_EXHAUSTED`. */
   takeShare(slots: number, subject = ""): void {
     this.#take(this.#wholeTopics, subject, slots, "read whole topics");
   }
@@ -122,7 +122,7 @@ export class Tails {
     this.#take(this.#entries, subject, 1, "follow the log");
   }
 
-  /** Like `admit`, for a place that the subject has left just now. Others may have made its share smaller. */
+  /** Like `admit`, for a slot that the subject has left just now. Others may have made its share smaller. */
   readmit(subject: string): void {
     if (this.#closed !== undefined) throw this.#closed;
     this.#entries.add(subject, 1);

@@ -67,7 +67,7 @@ test("a server without a leader ends the stream, and nothing stays counted", asy
   assert.deepEqual([seen.error, tails.count], ["NOT_LEADER", 0]);
 });
 
-test("a running stream continues when all places are taken", async () => {
+test("a running stream continues when all slots are taken", async () => {
   const { tails, stream: first, seen, log, sink, options } = await slowStream();
   first.close();
   const offsets = options.partitions.map(() => 1);
@@ -82,7 +82,7 @@ test("a running stream continues when all places are taken", async () => {
   assert.equal(tails.count, limits.tailWaitersMax - COUNT - 1);
 });
 
-test("streams of whole topics take only their share of the places", async () => {
+test("streams of whole topics take only their share of the slots", async () => {
   const { tails, stream, sink, options } = await slowStream();
   tails.takeShare(limits.wholeTopicWaitersMax - 2 * COUNT - 1);
   assert.throws(() => new WholeTopicStream(tails, sink, options), /read whole topics/);

@@ -33,7 +33,7 @@ export interface TopicStreamOptions extends Pick<TailOptions, "subject"> {
   /** Over all partitions; 0: no limit. Only for formats of records. */
   readonly maxRecords: number;
   readonly formatOf: (partition: PartitionReader) => TailFormat;
-  /** Partitions whose first turn begins one offset earlier, if that still exists. */
+  /** Partitions whose first visit begins one offset earlier, if that still exists. */
   readonly resumed?: readonly number[];
 }
 
@@ -45,9 +45,9 @@ interface Source {
 }
 
 /**
- * Writes all partitions of a topic to one sink. Partitions with records take turns, and a turn is one
+ * Writes all partitions of a topic to one sink. Partitions with records are visited round robin, and a visit is one
  * read of the log. So the stream holds one page, read or large batch at a time, as the stream of a
- * partition does, and a client that stops reading holds none of the places for reads.
+ * partition does, and a client that stops reading holds none of the slots for reads.
  */
 export class WholeTopicStream implements ChangeListener {
   readonly subject: string;
@@ -58,23 +58,23 @@ export class WholeTopicStream implements ChangeListener {
   readonly #resumed: Set<number>;
   readonly #sources: Source[] = [];
   readonly #offsets: number[] = [];
-  /** The partitions that have records, in the order of their turns. */
+  /** The partitions that have records, in the order of their visits. */
   readonly #queue = new Set<number>();
   /** The partitions that have not reached their ends. An open transaction can keep them waiting. */
   #unfinishedCount = 0;
   #visit: { readonly partition: number; readonly stream: TailStream } | undefined;
   /** The partitions that wait for the archive outside of `#queue`, in the order of their fetches. */
   readonly #cold = new Map<number, ColdRead>();
-  /** The next fetch begins after the turn of this one, so a slow client causes no downloads that expire unread. */
+  /** The next fetch begins after the visit of this one, so a slow client causes no downloads that expire unread. */
   #fetch:
     { readonly partition: number; readonly stop: AbortController; isDone: boolean } | undefined;
   #recordsLeft: number;
-  /** The turns that are left in this round, and the part of the limit that each of them gets. */
+  /** The visits that are left in this round, and the part of the limit that each of them gets. */
   #roundVisits = 0;
   #roundRecords = 0;
-  /** The places in the share of whole topics: one for the turns, and one for each watch. */
+  /** The slots in the share of whole topics: one for the visits, and one for each watch. */
   #shareSlots = 0;
-  /** Between turns, the stream keeps their place, so that it continues on a full server. */
+  /** Between visits, the stream keeps their slot, so that it continues on a full server. */
   #keepsSlot = false;
   #isFull = false;
   #ended = false;
@@ -241,7 +241,7 @@ export class WholeTopicStream implements ChangeListener {
   }
 
   /**
-   * Ends a turn that needs the archive, so that other partitions send their new records meanwhile. The turn
+   * Ends a visit that needs the archive, so that other partitions send their new records meanwhile. The visit
    * after the fetch waits by itself if it needs another one, which limits the attempts.
    */
   #postpone(cold: ColdRead): boolean {
@@ -258,9 +258,9 @@ export class WholeTopicStream implements ChangeListener {
     return true;
   }
 
-  /** Takes over the offset of the current turn, and returns its partition. */
+  /** Takes over the offset of the current visit, and returns its partition. */
   #advance(isInRecord: boolean): number {
-    assert(this.#visit !== undefined, "only the stream of the turn calls its sink");
+    assert(this.#visit !== undefined, "only the stream of the visit calls its sink");
     const { partition, stream } = this.#visit;
     this.#offsets[partition] = stream.offset + (isInRecord ? 1 : 0);
     return partition;
@@ -288,7 +288,7 @@ export class WholeTopicStream implements ChangeListener {
   }
 
   readonly #visitSink: TailSink = {
-    // The sink can be full from the last record of the turn before.
+    // The sink can be full from the last record of the visit before.
     hasRoom: () => !this.#isFull && this.#sink.hasRoom?.() !== false,
     releaseRoom: () => this.#sink.releaseRoom?.(),
     write: (chunk, isPartial = false) => {

@@ -110,7 +110,7 @@ export class Positions {
 
   /** Removes the rows that fail the test, which may call `at` and `dueAt` for its row. */
   retain(stays: (row: number) => boolean): void {
-    // The parent of a removed row can move into its place, and is then tested there.
+    // The parent of a removed row can move into its position, and is then tested there.
     for (let row = this.size - 1; row >= 0; row--) {
       while (row < this.size && !stays(row)) this.remove(row);
     }

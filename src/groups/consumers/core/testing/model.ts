@@ -184,7 +184,7 @@ export class Model {
   #rewrite(): void {
     const fixture = this.#fixture;
     const from = fixture.log.length;
-    // Changes before the group's turn refer to records that are then deleted.
+    // Changes before the group is reached refer to records that are then deleted.
     this.#lease();
     Array.from(fixture.core.rewrite());
     this.#commit();

@@ -45,7 +45,7 @@ export class Delays implements PlanContext {
   readonly topics: DelayedTopics;
   keylessSerial = 0;
   readonly #requestRound: () => void;
-  /** Calls, and topics with due records or markers. Subjects take turns. */
+  /** Calls, and topics with due records or markers. Subjects are served round robin. */
   readonly #queue = new Turns<ScheduleCall | DelayedTopic>();
   readonly #awake = new Set<DelayedTopic>();
   readonly #callQuota = new Quota(limits.queuedCallsMax);
@@ -205,7 +205,7 @@ export class Delays implements PlanContext {
     return steps;
   }
 
-  /** One turn of a topic. Returns like `#decide`. */
+  /** One quantum of a topic. Returns like `#decide`. */
   #release(topic: DelayedTopic, entry: Attachments, endBytes: number): number | undefined {
     if (!topic.exists) return 1;
     const { fetched, markers } = topic;

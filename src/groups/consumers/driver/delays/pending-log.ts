@@ -21,7 +21,7 @@ import { decodeFloor, encodeFloor } from "./stored.ts";
 export interface PendingLogOptions {
   readonly deps: Dependencies;
   readonly reader: PartitionReader;
-  /** Shared by all topics, whose owners take turns. */
+  /** Shared by all topics, whose owners are served round robin. */
   readonly reads: Semaphore;
   readonly owner: string;
   readonly signal: AbortSignal;
@@ -192,7 +192,7 @@ function scanBatch(table: Timetable, batch: Uint8Array): void {
   }
 }
 
-/** About the size from one place to the last that follows it closely. */
+/** About the size from one extent to the last that follows it closely. */
 function spanBytes(sorted: readonly Extent[], from: number): number {
   let bytes = 1;
   for (let at = from + 1; at < sorted.length && bytes < limits.delayReadBytes; at++) {

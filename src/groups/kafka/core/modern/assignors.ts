@@ -14,7 +14,7 @@ export interface MemberKeys {
 export interface SubscribedTopic {
   readonly id: number;
   readonly partitionCount: number;
-  /** Positions in the list of shares, in ascending order; at least one. */
+  /** Positions in the list of assignments, in ascending order; at least one. */
   readonly subscribers: readonly number[];
 }
 
@@ -72,7 +72,7 @@ function* uniform(assignments: readonly MemberKeys[], topics: readonly Subscribe
   // Partitions with few subscribers go first, so that the others can even out the result.
   const ordered = [...pools.values()].sort((a, b) => a.held.size - b.held.size);
   for (const pool of ordered) yield* distribute(pool);
-  // Each move lowers the sum of the squared sizes of the shares, so this ends.
+  // Each move lowers the sum of the squared sizes of the assignments, so this ends.
   for (let moves = 1; moves > 0;) {
     moves = 0;
     for (const pool of ordered) moves += yield* balance(pool);
@@ -102,7 +102,7 @@ function* distribute(pool: Pool): Steps {
 /** A prime. Taking neighbours instead would give a new member whole topics, whose loads can differ widely. */
 const STRIDE = 7_919;
 
-/** Moves partitions from the largest share to the smallest, and returns their number. */
+/** Moves partitions from the largest assignment to the smallest, and returns their number. */
 function* balance(pool: Pool): Steps<number> {
   const smallest = new Deadlines<MemberKeys>();
   const largest = new Deadlines<MemberKeys>();

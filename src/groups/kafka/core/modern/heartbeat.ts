@@ -56,7 +56,7 @@ function answer(group: GroupContext, modern: ModernGroup, event: Heartbeat): Rep
   return reply;
 }
 
-/** The member whose place the client takes, or a new one, which is not in the group yet. */
+/** The member that the client replaces, or a new one, which is not in the group yet. */
 function joiner(group: GroupContext, modern: ModernGroup, event: Heartbeat): ModernMember | Reply {
   if (group.state !== "empty") return CLASSIC;
   const { memberId, instanceId } = event;
