@@ -129,6 +129,8 @@ export class Cluster {
       tickMs: this.tickMs,
       random: seededRandom(this.#random.u32()),
       codec: this.codec,
+      // The simulation sends no queries with filters for tags.
+      compileExpression: () => undefined,
     });
   }
 

@@ -5,6 +5,7 @@ import { Membership } from "../../src/cluster/membership/index.ts";
 import type { MembershipOptions } from "../../src/cluster/membership/index.ts";
 import type { Observer } from "../../src/base/index.ts";
 import {
+  compileExpression,
   formatIp,
   GossipSocket,
   Keyring,
@@ -47,6 +48,7 @@ export async function startMember(
     wire,
     keys: keyring,
     codec: serfCodec,
+compileExpression,
     addresses: { resolve, format: formatIp },
     observer,
     ...rest,

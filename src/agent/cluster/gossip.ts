@@ -6,6 +6,7 @@ import type { Address, Profile, Tags } from "#cluster/gossip";
 import { fileSnapshot, Membership, readSnapshot } from "#cluster/membership";
 import type { GossipWire, SnapshotStore } from "#cluster/membership";
 import {
+  compileExpression,
   formatIp,
   GossipSocket,
   IpcLog,
@@ -71,6 +72,7 @@ export async function startGossip(
       wire: socket satisfies GossipWire,
       keys,
       codec: serfCodec,
+compileExpression,
       addresses: { resolve: resolveHost, format: formatIp },
       snapshot: snapshotIn(config.dataDir),
       observer: log,

@@ -16,6 +16,7 @@ export class GossipContext {
   readonly versions: Versions = VERSIONS;
   readonly profile: Profile;
   readonly codec: Codec;
+  readonly compileExpression: GossipOptions["compileExpression"];
   readonly random: Random;
   readonly schedule: Schedule = new Schedule();
   readonly outbox: ReadyBuilder = new ReadyBuilder();
@@ -28,6 +29,7 @@ export class GossipContext {
     this.address = options.address;
     this.profile = options.profile;
     this.codec = options.codec;
+    this.compileExpression = options.compileExpression;
     this.random = options.random;
     this.members = new MemberList(options.random);
     this.awareness = new Awareness(options.profile.awarenessMax);

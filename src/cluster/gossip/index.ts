@@ -7,10 +7,9 @@
  *
  * This folder is a deterministic state machine without clock and sockets: `step` handles a packet
  * or the end of a stream, `tick` advances the time, and `ready` returns packets, streams and
- * events. The random source and the codec are parameters.
+ * events. The random source, the codec and the compiler of regular expressions are parameters.
  */
-export type { Codec } from "./options.ts";
-export { matchesExpression } from "./expression.ts";
+export type { Codec, Matcher } from "./options.ts";
 export { Gossip, type GossipStatus } from "./gossip.ts";
 export type * from "./message.ts";
 export { type Clocks, type GossipOptions, type QueryOptions, VERSIONS } from "./options.ts";

@@ -43,9 +43,6 @@ export const gossipQueryFiltersMax = 64;
 export const gossipQueriesMax = 256;
 /** The maximum timeout of a query. */
 export const gossipQueryTimeoutMsMax: number = 10 * 60 * 1000;
-/** The regular expression of a filter, in characters and in compiled steps. */
-export const gossipExpressionCharsMax = 256;
-export const gossipExpressionStepsMax = 2_048;
 /** Members through which an answer is also sent. */
 export const gossipRelayFactorMax = 5;
 /**

@@ -15,11 +15,19 @@ export interface GossipOptions {
   readonly tickMs: number;
   readonly random: Random;
   readonly codec: Codec;
+  /**
+   * Compiles the regular expression of a query's filter. Other members send it, so the work must be
+   * limited. Returns undefined if it is invalid, unsupported or too large.
+   */
+  readonly compileExpression: (expression: string) => Matcher | undefined;
   /** The bytes that the codec adds to a packet for encryption and CRC. */
   readonly packetOverheadBytes?: number;
   /** The clocks before a restart, so that old events are not delivered again. */
   readonly clocks?: Clocks;
 }
+
+/** Whether a part of the text matches, like Go's `MatchString`; `^(…)$` matches the whole text. */
+export type Matcher = (text: string) => boolean;
 
 /** The three Lamport clocks. */
 export interface Clocks {
@@ -34,10 +42,7 @@ export interface QueryOptions {
   readonly payload: Uint8Array;
   /** If empty or undefined, all members. */
   readonly names?: readonly string[];
-  /**
-   * Maps tags to regular expressions that must match a part of their values; see
-   * `matchesExpression`.
-   */
+  /** Maps tags to regular expressions that must match a part of their values. */
   readonly tags?: Tags;
   readonly ack?: boolean;
   readonly relayFactor?: number;

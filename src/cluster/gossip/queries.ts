@@ -1,6 +1,5 @@
 import { invalid, ProglogError } from "#base";
 import type { GossipContext } from "./context.ts";
-import { matchesExpression } from "./expression.ts";
 import * as limits from "./limits.ts";
 import type { Query, QueryFilter, QueryResponse, Tags } from "./message.ts";
 import type { QueryOptions } from "./options.ts";
@@ -203,9 +202,9 @@ export class Queries {
     if (filter.kind === "names") return filter.names.includes(this.#context.name);
     const tags = this.#tags();
     const value = Object.hasOwn(tags, filter.tag) ? (tags[filter.tag] ?? "") : "";
-    const matches = matchesExpression(filter.expression, value);
+    const matches = this.#context.compileExpression(filter.expression);
     if (matches === undefined) this.#context.outbox.count("query_filter_refused");
-    return matches ?? false;
+    return matches?.(value) ?? false;
   }
 
   #defaultTimeoutMs(): number {

@@ -13,7 +13,7 @@ import { systemRandom } from "#base";
 import type { Observer } from "#base";
 import { Gossip, PROFILES, VERSIONS } from "#cluster/gossip";
 import { encodePacket } from "../transport/gossip/packet.ts";
-import { Keyring, resolveHost, serfCodec } from "#cluster/transport";
+import { compileExpression, Keyring, resolveHost, serfCodec } from "#cluster/transport";
 import { readSnapshot } from "./index.ts";
 import type { MembershipEvent, SnapshotStore } from "./index.ts";
 import * as limits from "./limits.ts";
@@ -218,7 +218,7 @@ describe("membership", () => {
   test("a restarted member refutes the leave message of its last run", () => {
     const address = { ip: Uint8Array.of(127, 0, 0, 1), port: 7_946 };
     const options = { profile: PROFILES.lan, tickMs: 10, random: systemRandom, codec: serfCodec };
-    const gossip = new Gossip({ name: "one", address, tags: {}, ...options });
+    const gossip = new Gossip({ name: "one", address, tags: {}, compileExpression, ...options });
     const serf = {
       kind: "serf-state",
       time: 10,

@@ -16,6 +16,7 @@ import type {
   Address,
   Codec,
   GossipEvent,
+  GossipOptions,
   GossipStatus,
   IncomingQuery,
   Input,
@@ -45,6 +46,7 @@ export interface MembershipOptions {
   readonly wire: GossipWire;
   readonly keys: GossipKeys;
   readonly codec: Codec;
+  readonly compileExpression: GossipOptions["compileExpression"];
   readonly addresses: Addresses;
   /** Default: `PROFILES.lan`. */
   readonly profile?: Profile | undefined;
@@ -120,6 +122,7 @@ export class Membership implements AsyncDisposable {
       tickMs: TICK_MS,
       random,
       codec,
+      compileExpression: options.compileExpression,
       packetOverheadBytes: wire.packetOverheadBytes,
       ...(remembered === undefined ? {} : { clocks: remembered.clocks }),
     });

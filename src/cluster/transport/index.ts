@@ -22,6 +22,7 @@
  * Not handled here: certificates and the names in them (`auth`).
  */
 export { formatIp, resolveHost } from "./port/address.ts";
+export { compileExpression } from "./gossip/expression.ts";
 export { Keyring } from "./gossip/keyring.ts";
 export { serfCodec } from "./gossip/message.ts";
 export { GossipSocket } from "./gossip/socket.ts";

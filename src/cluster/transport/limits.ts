@@ -103,3 +103,6 @@ export const peerSameComplaintIntervalMs = 600_000;
 export const peerComplaintsMax = 64;
 /** Connections from other replicas: two per member, and the same number while they are replaced. */
 export const peerConnectionsMax: number = 4 * raftMembersMax;
+/** The regular expression of a filter, in characters and in compiled instructions. */
+export const gossipExpressionCharsMax = 256;
+export const gossipExpressionStepsMax = 2_048;

@@ -1,5 +1,6 @@
 /** A single core. The test plays all other members. */
 import { seededRandom } from "#base";
+import { compileExpression } from "#cluster/transport";
 import { type SimulatedCodec, simulatedCodec } from "../../../../sim/gossip/index.ts";
 import {
   type Address,
@@ -88,6 +89,7 @@ export class Lone {
       tickMs: TICK_MS,
       random: seededRandom(7),
       codec: this.codec,
+      compileExpression,
       ...options,
     });
     for (const name of others) if (typeof name === "string") this.hear(alive(name));

@@ -1,6 +1,6 @@
 import { invalid } from "#base";
-import { matchesExpression } from "#cluster/gossip";
-import type { KeyOperation, Member, QueryAnswer } from "#cluster/gossip";
+import type { KeyOperation, Matcher, Member, QueryAnswer } from "#cluster/gossip";
+import { compileExpression } from "../gossip/expression.ts";
 import type { Encodable, StructFields } from "../gossip/msgpack.ts";
 import { shownMember } from "./session.ts";
 import type { IpcCommand, IpcSession } from "./session.ts";
@@ -75,12 +75,15 @@ export const COMMANDS: Readonly<Record<string, IpcCommand>> = {
 
 /** Name, status and tags are regular expressions that must match the whole value. */
 function filterOf(body: StructFields): (member: Member) => boolean {
-  const tags = Object.entries(body.tags("Tags"));
+  const tags = Object.entries(body.tags("Tags")).map(
+    ([tag, expression]) => [tag, wholeMatcher(expression)] as const,
+  );
   const [name, status] = [body.text("Name"), body.text("Status")];
+  const [matchesName, matchesStatus] = [wholeMatcher(name), wholeMatcher(status)];
   return (member) =>
-    (name === "" || matches(name, member.name)) &&
-    (status === "" || matches(status, member.status)) &&
-    tags.every(([tag, expression]) => matches(expression, tagOf(member, tag)));
+    (name === "" || matchesName(member.name)) &&
+    (status === "" || matchesStatus(member.status)) &&
+    tags.every(([tag, matches]) => matches(tagOf(member, tag)));
 }
 
 /** The value of a tag; empty if it is missing. Names such as `constructor` are handled too. */
@@ -88,10 +91,14 @@ function tagOf({ tags }: Member, tag: string): string {
   return Object.hasOwn(tags, tag) ? (tags[tag] ?? "") : "";
 }
 
-function matches(expression: string, text: string): boolean {
-  const found = matchesExpression(`^(?:${expression})$`, text);
-  if (found !== undefined) return found;
-  throw invalid(`the regular expression "${expression}" is invalid or not supported`);
+/** Compiles at the first use, once for all members. */
+function wholeMatcher(expression: string): Matcher {
+  let matches: Matcher | undefined;
+  return (text) => {
+    matches ??= compileExpression(`^(?:${expression})$`);
+    if (matches !== undefined) return matches(text);
+    throw invalid(`the regular expression "${expression}" is invalid or not supported`);
+  };
 }
 
 /** Confirms the query at once. The answers follow as records until the query ends. */

@@ -1,10 +1,24 @@
 import assert from "node:assert/strict";
+import { createRequire } from "node:module";
 import { describe, test } from "node:test";
 
 import fc from "fast-check";
 
-import { evaluateExpression, matchesExpression } from "./expression.ts";
-import * as limits from "./limits.ts";
+import type * as Re2 from "re2js";
+
+import * as limits from "../limits.ts";
+import { compileExpression } from "./expression.ts";
+
+const require = createRequire(import.meta.url);
+const wasLoadedAtImport = require.resolve("re2js") in require.cache;
+const { RE2JS } = require("re2js") as typeof Re2;
+
+const matchesExpression = (expression: string, text: string): boolean | undefined =>
+  compileExpression(expression)?.(text);
+
+test("the library is not loaded before the first expression", () => {
+  assert.equal(wasLoadedAtImport, false);
+});
 
 describe("expressions of query filters", () => {
   const cases: readonly [expression: string, text: string, matches: boolean | undefined][] = [
@@ -23,6 +37,12 @@ describe("expressions of query filters", () => {
     ["\\.", "ab", false],
     ["^\\S+$", "a b", false],
     ["^é$", "é", true],
+    ["^\\é$", "é", true],
+    ["^[\\.-9]$", "5", false],
+    ["^a{02}$", "aa", true],
+    ["^a{0,1010}$", "aa", true],
+    ["\\pL", "a", undefined],
+    ["[[:alpha:]]", "a", undefined],
     ["(a", "a", undefined],
     ["a)", "a", undefined],
     ["a**", "a", undefined],
@@ -63,11 +83,6 @@ describe("expressions of query filters", () => {
 });
 
 describe("the work for an expression is limited", () => {
-  /** Each character visits every step and the end once, and tests each part of a class once. */
-  const workMax = (text: string): number =>
-    limits.gossipExpressionStepsMax +
-    (text.length + 1) * (limits.gossipExpressionStepsMax + 1 + limits.gossipExpressionCharsMax);
-
   const copies = (count: number, expression: string): string =>
     Array(count).fill(expression).join("|");
   const tooLong: readonly string[] = [
@@ -79,35 +94,29 @@ describe("the work for an expression is limited", () => {
     `a{${"9".repeat(200)}}`,
   ];
   for (const expression of tooLong) {
-    test(`/${expression.slice(0, 30)}/ has too many steps`, () => {
+    test(`/${expression.slice(0, 30)}/ has too many steps, and is not compiled`, (t) => {
+      const compile = t.mock.method(RE2JS, "compile");
       assert.equal(matchesExpression(expression, "a"), undefined);
+      assert.equal(compile.mock.callCount(), 0);
     });
   }
 
   test("repeating an empty expression has no cost, at any depth", () => {
-    assert.equal(evaluateExpression(`${"(".repeat(20)}${"){999}".repeat(20)}`, "a")?.work, 1);
-    assert.equal(evaluateExpression(`${"(".repeat(20)}a{0}${"){999}".repeat(20)}`, "a")?.work, 1);
+    assert.equal(matchesExpression(`${"(".repeat(20)}${"){999}".repeat(20)}`, "a"), true);
+    assert.equal(matchesExpression(`${"(".repeat(20)}a{0}${"){999}".repeat(20)}`, "a"), true);
   });
 
-  test("a class with many members is tested once per character", () => {
-    const members = "bcdefghijklmnopqrstuvwxyz0123456789".repeat(6);
-    const text = "a".repeat(512);
-    const evaluation = evaluateExpression(`[${members}a]{600}`, text);
-    assert.ok(evaluation !== undefined && evaluation.work <= workMax(text), `${evaluation?.work}`);
-  });
-
-  test("the work is limited for random expressions and texts", () => {
+  test("the program is limited for random expressions", (t) => {
+    const compile = t.mock.method(RE2JS, "compile");
     const counts = ["", "*", "+", "?", "{2}", "{40}", "{0,90}", "{700}", "{1,}", "{0}"];
-    const text = fc.string({ unit: fc.constantFrom("a", "b"), minLength: 20, maxLength: 60 });
-    let evaluated = 0;
-    const check = fc.property(nested(counts), text, (expression, value) => {
-      const evaluation = evaluateExpression(expression, value);
-      if (evaluation === undefined) return;
-      evaluated += 1;
-      assert.ok(evaluation.work <= workMax(value), `${evaluation.work} for ${value.length}`);
-    });
-    fc.assert(check, { numRuns: 2_000, seed: 2 });
-    assert.ok(evaluated > 500, `${evaluated} expressions were within the limits`);
+    const expressions = fc.sample(nested(counts), { numRuns: 2_000, seed: 2 });
+    const accepted = expressions.filter((each) => compileExpression(each) !== undefined);
+    assert.ok(accepted.length > 500, `${accepted.length} expressions were within the limits`);
+    for (const { result, arguments: given } of compile.mock.calls) {
+      // Each program also has an instruction to fail, and one to match.
+      const size = (result?.programSize() ?? 0) - 2;
+      assert.ok(size <= limits.gossipExpressionStepsMax, `${size} for ${given[0]}`);
+    }
   });
 });
 

@@ -1,0 +1,108 @@
+/**
+ * The regular expressions of Serf's filters. Other members send them, and `RegExp` can take
+ * exponential time, so RE2 matches them: its work is at most the size of the program times the
+ * length of the text.
+ *
+ * Compiling cannot be interrupted, and repetitions can make the program a thousand times as long as
+ * its text. So the size is computed from the text first. That needs every token to be understood
+ * here, and only a part of RE2's syntax is: literals, `.`, classes, groups, `|`, `* + ?`, `{n,m}`,
+ * `^ $` and `\d \w \s`. The part has no Unicode classes and no case folding, which are slow to
+ * compile whatever their size.
+ */
+import { createRequire } from "node:module";
+import type * as Re2 from "re2js";
+import type { Matcher } from "#cluster/gossip";
+import * as limits from "../limits.ts";
+
+const require = createRequire(import.meta.url);
+
+/** A class, an escape, the beginning of a group, a counted repetition, or any other character. */
+const TOKEN =
+  /\[(?:\^|(?!\^))(?:\\.|[^\\])(?:\\.|[^\\\]])*\]|\\.|\(\?:|\{(\d+)(?:,(\d*))?\}|./gsu;
+/**
+ * RE2 refuses a higher count, and nested counts whose product is higher. No tag or name is as long,
+ * so a single higher count can be lowered to this one, with the same matches.
+ */
+const COUNT_MAX = 1_000;
+
+/** A part of an expression as RE2 gets it, and the number of instructions that it compiles to. */
+interface Piece {
+  readonly text: string;
+  readonly steps: number;
+  readonly isRepeatable: boolean;
+}
+
+/** See `GossipOptions.compileExpression`. */
+export function compileExpression(expression: string): Matcher | undefined {
+  if (expression.length > limits.gossipExpressionCharsMax) return undefined;
+  const text = measured(expression)?.text;
+  if (text === undefined) return undefined;
+  // Most servers never see a filter, and need not load the library.
+  const { RE2JS, RE2JSException } = require("re2js") as typeof Re2;
+  try {
+    const compiled = RE2JS.compile(text);
+    // Unlike `test`, this builds no cache of states, which could grow to 8 MiB for each expression.
+    return (value) => compiled.matcher(value).find();
+  } catch (error) {
+    if (error instanceof RE2JSException) return undefined;
+    throw error;
+  }
+}
+
+/** Undefined if the expression is not supported, or a part of it exceeds `gossipExpressionStepsMax`. */
+function measured(expression: string): Piece | undefined {
+  /** The pieces before each open group. */
+  const outer: Piece[][] = [];
+  let pieces: Piece[] = [];
+  for (const [token, min, max = min] of expression.matchAll(TOKEN)) {
+    let piece: Piece | undefined;
+    if (token === "(" || token === "(?:") {
+      outer.push(pieces);
+      pieces = [];
+      continue;
+    } else if (token === ")") {
+      const before = outer.pop();
+      if (before === undefined) return undefined;
+      piece = groupOf(pieces);
+      pieces = before;
+    } else if (token === "|") piece = { text: token, steps: 2, isRepeatable: false };
+    else if (token === "*") piece = repeated(pieces.pop(), 0, Infinity);
+    else if (token === "+") piece = repeated(pieces.pop(), 1, Infinity);
+    else if (token === "?") piece = repeated(pieces.pop(), 0, 1);
+    else if (min === undefined) piece = atomOf(token);
+    else piece = repeated(pieces.pop(), Number(min), max === "" ? Infinity : Number(max));
+    if (piece === undefined || piece.steps > limits.gossipExpressionStepsMax) return undefined;
+    pieces.push(piece);
+  }
+  const whole = groupOf(pieces);
+  return outer.length > 0 || whole.steps > limits.gossipExpressionStepsMax ? undefined : whole;
+}
+
+/** Pieces without steps are left out. RE2 would copy them in each repetition, and nothing counts them. */
+function groupOf(pieces: readonly Piece[]): Piece {
+  const filled = pieces.filter(({ steps }) => steps > 0);
+  const text = `(?:${filled.map((piece) => piece.text).join("")})`;
+  return { text, steps: filled.reduce((sum, { steps }) => sum + steps, 0), isRepeatable: true };
+}
+
+/** Each optional copy needs a branch, and a loop one more to jump back. */
+function repeated(piece: Piece | undefined, min: number, max: number): Piece | undefined {
+  if (piece?.isRepeatable !== true || max < min) return undefined;
+  const { steps } = piece;
+  const optional = max === Infinity ? steps + 2 : (max - min) * (steps + 1);
+  const upTo = max === Infinity ? "" : Math.min(max, COUNT_MAX);
+  const text = `${piece.text}{${Math.min(min, COUNT_MAX)},${upTo}}`;
+  return { text, steps: steps === 0 ? 0 : min * steps + optional, isRepeatable: false };
+}
+
+function atomOf(token: string): Piece | undefined {
+  const withoutEscapes = token.replace(/\\(?:[dDwWsS]|[^a-zA-Z0-9])/gu, "_");
+  // An unfinished class or count, another escape, or a named class.
+  if (/^[[{]$|\\|.\[:/su.test(withoutEscapes)) return undefined;
+  // Any punctuation may be escaped, also beyond ASCII, and an escape never begins a range.
+  const text = token.replace(
+    /\\(.)(-?)/gsu,
+    (_, char: string, dash: string) => (char > "~" ? char : `\\${char}`) + (dash && "\\-"),
+  );
+  return { text, steps: 1, isRepeatable: true };
+}
