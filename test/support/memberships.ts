@@ -48,7 +48,7 @@ export async function startMember(
     wire,
     keys: keyring,
     codec: serfCodec,
-compileExpression,
+    compileExpression,
     addresses: { resolve, format: formatIp },
     observer,
     ...rest,

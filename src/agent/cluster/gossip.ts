@@ -72,7 +72,7 @@ export async function startGossip(
       wire: socket satisfies GossipWire,
       keys,
       codec: serfCodec,
-compileExpression,
+      compileExpression,
       addresses: { resolve: resolveHost, format: formatIp },
       snapshot: snapshotIn(config.dataDir),
       observer: log,

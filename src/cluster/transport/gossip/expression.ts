@@ -17,8 +17,7 @@ import * as limits from "../limits.ts";
 const require = createRequire(import.meta.url);
 
 /** A class, an escape, the beginning of a group, a counted repetition, or any other character. */
-const TOKEN =
-  /\[(?:\^|(?!\^))(?:\\.|[^\\])(?:\\.|[^\\\]])*\]|\\.|\(\?:|\{(\d+)(?:,(\d*))?\}|./gsu;
+const TOKEN = /\[(?:\^|(?!\^))(?:\\.|[^\\])(?:\\.|[^\\\]])*\]|\\.|\(\?:|\{(\d+)(?:,(\d*))?\}|./gsu;
 /**
  * RE2 refuses a higher count, and nested counts whose product is higher. No tag or name is as long,
  * so a single higher count can be lowered to this one, with the same matches.

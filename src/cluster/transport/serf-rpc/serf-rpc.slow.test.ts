@@ -89,6 +89,20 @@ describe("Serf's agent RPC", () => {
     await assert.rejects(long, { code: "INVALID_ARGUMENT" });
   });
 
+  test("a filter of members must match a whole value, and an invalid one is an error", async (t) => {
+    const tool = new Tool(t, (await start(t)).port);
+    tool.send(...HELLO);
+    for (const filter of [{ Name: "o.e", Tags: { role: "x|y" } }, { Name: "on" }, { Name: "[" }]) {
+      tool.send({ Command: "members-filtered", Seq: 1 }, filter);
+    }
+    const [, , found, , none, invalid] = await tool.values(6);
+    assert.deepEqual(
+      [found, none].map((body) => (body?.["Members"] as unknown[]).length),
+      [1, 0],
+    );
+    assert.match(String(invalid?.["Error"]), /is invalid or not supported/);
+  });
+
   test("requires a handshake, and a token if one is configured", async (t) => {
     const { port } = await start(t, "token");
     const tool = new Tool(t, port);
