@@ -49,7 +49,7 @@ export const REPLICA_BUGS: readonly Mistake[] = [
     name: "uncommitted-is-served",
     file: "src/cluster/replica/replica.ts",
     find: "    const { commitOffset } = this.#consensus;",
-    replace: "    const commitOffset = this.#consensus.nextPlace.baseOffset;",
+    replace: "    const commitOffset = this.#consensus.nextPosition.baseOffset;",
     why: "consumers see uncommitted records",
   },
   {

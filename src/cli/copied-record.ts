@@ -30,7 +30,8 @@ export function isOversized(record: RecordInput): boolean {
 
 /**
  * A batch for an oversized record. Beyond `recordLimit`, the target accepts it only in a compressed batch that the
- * server does not look into. Throws `RECORD_TOO_LARGE` if it does not fit into one; `where` is the start of the message.
+ * server does not look into. Throws `RECORD_TOO_LARGE` if it does not fit into one; `where` is the
+ * start of the message.
  */
 export function oversizedBatch(
   record: RecordInput,

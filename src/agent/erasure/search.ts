@@ -9,7 +9,7 @@ import type { BatchSearch } from "#storage/archive";
 import { isUnreadable } from "#storage/compression";
 import { eraseRecords, Erasures, isErasable, offsetsOf, topicWithId } from "#storage/log";
 import type { Erasure, Log, OffsetRange, PartitionId, StoredBatch } from "#storage/log";
-import { placeOfError } from "#groups/consumers/driver";
+import { positionOfError } from "#groups/consumers/driver";
 import type { Replica } from "#cluster/replica";
 import type { PeerCalls } from "#cluster/transport";
 import { Batches } from "./batches.ts";
@@ -226,7 +226,7 @@ export class Search {
     let errors = 0;
     try {
       await this.#batches.visit(batch, (record) => {
-        if (placeOfError(record.key()) !== undefined) errors += 1;
+        if (positionOfError(record.key()) !== undefined) errors += 1;
       });
     } catch (error) {
       if (isUnreadable(error)) return;

@@ -1,8 +1,8 @@
 /** Which records an erasure looks for. Servers send each other a `Sought` as JSON. */
 import { limits, sourcesOf } from "#base";
 import type { RecordCursor } from "#base";
-import { keyOfPending, originOfLetter, placeOfError } from "#groups/consumers/driver";
-import type { RecordPlace } from "#groups/consumers/driver";
+import { keyOfPending, originOfLetter, positionOfError } from "#groups/consumers/driver";
+import type { RecordPosition } from "#groups/consumers/driver";
 import { topicWithId } from "#storage/log";
 import type { TopicTable } from "#storage/log";
 
@@ -40,13 +40,13 @@ export function testsOf(
   table: TopicTable,
 ): (topicId: number) => RecordTest | undefined {
   const { topicIds } = sought;
-  const isErased = (place: RecordPlace | undefined): boolean =>
+  const isErased = (place: RecordPosition | undefined): boolean =>
     place !== undefined &&
     table.erasures.within(place, { from: place.offset, to: place.offset + 1 }).length > 0;
   const isDeleted = (topicId: number): boolean => topicWithId(table, topicId) === undefined;
   if (sought.kind === "errors") {
     const isError: RecordTest = (record) => {
-      const place = placeOfError(record.key());
+      const place = positionOfError(record.key());
       const id = place?.topicId ?? -1;
       return (sought.sourceIds.includes(id) || isDeleted(id)) && isErased(place);
     };

@@ -34,8 +34,8 @@ export interface TopicMirrorOptions {
  * Copies each partition of a topic to the partition with the same number.
  *
  * A partition that is being copied holds a read window and the buffer of a producer. So only the first
- * `limits.mirrorStreamsMax` are followed all the time. The others are visited round robin, whenever the description of the source
- * shows new records.
+ * `limits.mirrorStreamsMax` are followed all the time. The others are visited round robin, whenever the
+ * description of the source shows new records.
  */
 export class TopicMirror {
   readonly #context: Context;

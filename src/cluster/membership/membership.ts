@@ -326,7 +326,7 @@ export class Membership implements AsyncDisposable {
     observer.gauge("gossip_broadcasts_waiting", waiting);
   }
 
-  /** Gives an input to the core, and executes its output. Inputs from within a turn are processed in the same turn. */
+  /** Gives an input to the core, and executes its output. Inputs that arise meanwhile are processed in the same call. */
   #drive<T>(give: () => T): T {
     if (this.#isTurning) return give();
     this.#isTurning = true;

@@ -6,7 +6,7 @@ import { RaftLog } from "./log/raft-log.ts";
 import type { HardState, InitialState, Storage } from "./log/storage.ts";
 import { SortedConfiguration } from "./members/membership.ts";
 import type { Message, StorageResponse } from "./message.ts";
-import type { Settings, NextPlace } from "./options.ts";
+import type { Settings, NextPosition } from "./options.ts";
 import type { ReadState, SoftState } from "./ready.ts";
 import type { StepResult } from "./result.ts";
 import type { RoleState } from "./role.ts";
@@ -176,12 +176,12 @@ export class Core {
 
   /** An entry that the core appends itself. */
   withoutRecords(type: EntryType, payload: Uint8Array = NOTHING): NewEntry {
-    return withFields(this.nextPlace, { type, recordCount: 0, payload });
+    return withFields(this.nextPosition, { type, recordCount: 0, payload });
   }
 
   /** Offset and timestamp of the leader's next entry. */
-  get nextPlace(): NextPlace {
-    return this.settings.nextPlace(this.log.unstable.last);
+  get nextPosition(): NextPosition {
+    return this.settings.nextPosition(this.log.unstable.last);
   }
 
   emit(event: RaftEvent): void {

@@ -23,7 +23,7 @@ export {
 export type * from "./entry.ts";
 export type * from "./event.ts";
 export type * from "./message.ts";
-export type { RaftOptions, NextPlace } from "./options.ts";
+export type { RaftOptions, NextPosition } from "./options.ts";
 export { Raft } from "./raft.ts";
 export type { Progress, ProgressState } from "./progress.ts";
 export type * from "./peer-message.ts";

@@ -4,7 +4,7 @@ import type { RaftObserver } from "./event.ts";
 import type { Snapshot, Storage } from "./log/storage.ts";
 
 /** Offset and timestamp of a leader's next entry. */
-export type NextPlace = Pick<Entry, "baseOffset" | "appendedAt">;
+export type NextPosition = Pick<Entry, "baseOffset" | "appendedAt">;
 
 export interface RaftOptions {
   readonly id: ReplicaId;
@@ -78,7 +78,7 @@ export interface RaftOptions {
    * `last` is undefined, of the entry after the stored log. Default: the offset after `last`, and
    * its timestamp.
    */
-  readonly nextPlace?: (last: Entry | Snapshot | undefined) => NextPlace;
+  readonly nextPosition?: (last: Entry | Snapshot | undefined) => NextPosition;
   readonly observe?: RaftObserver;
 }
 
@@ -106,14 +106,14 @@ export function settingsOf(options: RaftOptions): Settings {
     inflightBytesMax: options.inflightBytesMax ?? Number.MAX_SAFE_INTEGER,
     storageTimeoutTicks: options.storageTimeoutTicks ?? 0,
     damaged: options.damaged ?? false,
-    nextPlace: options.nextPlace ?? positionAfter,
+    nextPosition: options.nextPosition ?? positionAfter,
     observe: options.observe ?? (() => undefined),
   };
   checkSettings(settings);
   return settings;
 }
 
-function positionAfter(last: Entry | Snapshot | undefined): NextPlace {
+function positionAfter(last: Entry | Snapshot | undefined): NextPosition {
   if (last === undefined || "data" in last) return { baseOffset: 0, appendedAt: 0 };
   return { baseOffset: last.baseOffset + last.recordCount, appendedAt: last.appendedAt };
 }

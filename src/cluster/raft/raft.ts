@@ -10,7 +10,7 @@ import { encodeConfigurationEntry } from "./members/configuration-entry.ts";
 import { changeConfiguration } from "./members/configuration.ts";
 import { switchConfiguration } from "./members/switch.ts";
 import type { Message, StorageAppendResponse, StorageResponse } from "./message.ts";
-import { type RaftOptions, settingsOf, type NextPlace } from "./options.ts";
+import { type RaftOptions, settingsOf, type NextPosition } from "./options.ts";
 import type { Progress } from "./progress.ts";
 import { proposeAsLeader } from "./proposals.ts";
 import { requestRead } from "./reads.ts";
@@ -273,8 +273,8 @@ export class Raft {
   }
 
   /** Offset and timestamp of the next entry, if this replica appends it. */
-  get nextPlace(): NextPlace {
-    return this.#core.nextPlace;
+  get nextPosition(): NextPosition {
+    return this.#core.nextPosition;
   }
 
   /** The term at `index`; undefined if the entry is compacted or does not exist. */

@@ -108,8 +108,8 @@ export class WholeTopic {
   }
 
   /**
-   * Like `Topic.records`, for all partitions, which are read round robin. Each partition keeps its order, and there is none
-   * among them. With `follow`, new partitions are read from their start.
+   * Like `Topic.records`, for all partitions, which are read round robin. Each partition keeps its order, and
+   * there is none among them. With `follow`, new partitions are read from their start.
    */
   records(options: TopicRecordsOptions = {}): TopicStream {
     warnings.ofOptions("records() of a whole topic", options, TOPIC_RECORDS_OPTIONS);

@@ -439,7 +439,7 @@ export class Appends {
   /** Updates the gauges of the tables that clients share, and of open transactions. */
   reportTables(): void {
     // Batches cease to be recent also while nothing is appended.
-    if (this.isLeading) this.#producers.beginRound(this.#consensus.nextPlace.appendedAt);
+    if (this.isLeading) this.#producers.beginRound(this.#consensus.nextPosition.appendedAt);
     this.#tables.report(this.isLeading);
     const { open } = this.#log.committedTopics.table.transactions;
     const [oldest] = open;
@@ -449,11 +449,11 @@ export class Appends {
   }
 
   #decideRound(): void {
-    const { term, commitIndex, isAlone, lastIndex, nextPlace } = this.#consensus;
+    const { term, commitIndex, isAlone, lastIndex, nextPosition } = this.#consensus;
     const round: DecisionRound = {
       term,
       committedIndex: commitIndex,
-      appendedAt: nextPlace.appendedAt,
+      appendedAt: nextPosition.appendedAt,
       admission: this.#admission(),
       confirmsRefusals: !isAlone,
     };

@@ -181,7 +181,7 @@ const TOPIC_AHEAD_COST = 1 / 8;
 
 export interface DeciderDeps {
   readonly log: Pick<ReplicaLog, "control" | "topics">;
-  readonly consensus: Pick<Consensus, "append" | "lastIndex" | "nextPlace">;
+  readonly consensus: Pick<Consensus, "append" | "lastIndex" | "nextPosition">;
   /** The table that was passed to the log when it was opened; the log applies each entry to it. */
   readonly producers: ProducerTable;
   readonly olderServers: OlderServers;
@@ -232,8 +232,8 @@ export class Decider {
    * `UNAVAILABLE` if leadership is ending, and errors of the log.
    */
   decide(round: DecisionRound): void {
-    const { lastIndex, nextPlace } = this.#consensus;
-    this.#entries.begin(lastIndex, nextPlace.baseOffset, round.appendedAt);
+    const { lastIndex, nextPosition } = this.#consensus;
+    this.#entries.begin(lastIndex, nextPosition.baseOffset, round.appendedAt);
     this.#topics.beginRound(round.term);
     this.#producers.beginRound(round.appendedAt);
     try {

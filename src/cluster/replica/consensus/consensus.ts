@@ -16,7 +16,7 @@ import type {
   Ready,
   ReplicaId,
   Snapshot,
-  NextPlace,
+  NextPosition,
   StorageAppend,
   StorageApply,
   StorageResponse,
@@ -175,8 +175,8 @@ export class Consensus {
     return this.#core.lastIndex;
   }
   /** Offset and timestamp of the next entry, if this replica appends it now. */
-  get nextPlace(): NextPlace {
-    return this.#core.nextPlace;
+  get nextPosition(): NextPosition {
+    return this.#core.nextPosition;
   }
   get isIdle(): boolean {
     return this.#persister.isIdle && this.#applier.isIdle;
@@ -520,12 +520,12 @@ export class Consensus {
       applied,
       damaged,
       ...coreOptions(this.#deps),
-      nextPlace: (last) => this.#placeAfter(last),
+      nextPosition: (last) => this.#placeAfter(last),
       observe: (event) => this.#observe(event),
     });
   }
 
-  #placeAfter(last: Entry | Snapshot | undefined): NextPlace {
+  #placeAfter(last: Entry | Snapshot | undefined): NextPosition {
     const { nextOffset, lastAppendedAt } = this.#log;
     let end = { baseOffset: nextOffset, appendedAt: lastAppendedAt };
     if (last !== undefined && "data" in last) {
@@ -543,7 +543,7 @@ export class Consensus {
     // A damaged replica exposes its log only up to the loss, so its last index is not the end of
     // the file.
     const isEnd = index === this.lastIndex && index >= this.#log.lastIndex;
-    if (isEnd) return this.nextPlace.baseOffset;
+    if (isEnd) return this.nextPosition.baseOffset;
     const isDurable = index <= this.#storage.lastIndex() && index < this.lastIndex;
     return isDurable ? this.#storage.nextOffsetAfter(index) : undefined;
   }

@@ -3,7 +3,7 @@ import { deadTopicOf, recordSize } from "#base";
 import type { LeasedRecord, RecordHeader, RecordInput } from "#base";
 import { DEAD_LETTERS } from "#groups/consumers/core";
 import type { Found, Lane } from "#groups/consumers/core";
-import type { RecordPlace } from "./error-records.ts";
+import type { RecordPosition } from "./error-records.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 
@@ -65,7 +65,7 @@ export function deadLetterOf(
   return { key: isKeyKept ? key : null, value: null, headers: own, timestampMs };
 }
 
-export interface LetterOrigin extends RecordPlace {
+export interface LetterOrigin extends RecordPosition {
   readonly topic: string;
   /** The letter lacks the content of the record. */
   readonly isOmitted: boolean;

@@ -126,9 +126,9 @@ test("skip ends a lease, and the deletion of the letters ends their redrive", ()
     await rig.produce(["a", "a", "b"]);
     const table = await rig.consumers.loaded();
     const lease = await rig.leaseOne();
-    const place = { topic: "orders", partition: 0, offset: 0 };
-    await assert.rejects(table.skip(KEY, { ...place, offset: 1 }), { code: "INVALID_ARGUMENT" });
-    await table.skip(KEY, place);
+    const position = { topic: "orders", partition: 0, offset: 0 };
+    await assert.rejects(table.skip(KEY, { ...position, offset: 1 }), { code: "INVALID_ARGUMENT" });
+    await table.skip(KEY, position);
     assert.equal(rig.summary.deadRecords, 1);
     assert.deepEqual(await rig.report(resultOf(lease, "extend")), ["LEASE_LOST"]);
     await table.redrive(KEY);

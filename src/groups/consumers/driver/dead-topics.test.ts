@@ -205,7 +205,7 @@ test("a leader confirms the due expiry of an earlier one only if the group is ab
     assert.ok(isEmptied(rig.replica.topicTable.named(DEAD_TOPIC) ?? assert.fail()));
   }));
 
-test("a topic without its group takes the group's place in the share of its owner", () =>
+test("a topic without its group takes the group's slot in the share of its owner", () =>
   withRig(async (rig) => {
     await rig.work({}, { subject: "reader" });
     await rejectOne(rig);

@@ -7,31 +7,34 @@ import type { Source, StoredError } from "#groups/consumers/core";
 import type { RecordInput } from "#base";
 import { recordOfState } from "./state-log.ts";
 
-export interface RecordPlace {
+export interface RecordPosition {
   readonly topicId: number;
   readonly partition: number;
   readonly offset: number;
 }
 
-const PLACE = /^(\d+)\/(\d+)\/(\d+)$/;
+const POSITION = /^(\d+)\/(\d+)\/(\d+)$/;
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 
-export function placeIn({ group, partition, redriveTopicId }: Source, offset: number): RecordPlace {
+export function positionIn(
+  { group, partition, redriveTopicId }: Source,
+  offset: number,
+): RecordPosition {
   return partition === DEAD_LETTERS
     ? { topicId: redriveTopicId, partition: 0, offset }
     : { topicId: group.topicId, partition, offset };
 }
 
 export function recordOfError(error: StoredError): RecordInput {
-  const { topicId, partition, offset } = placeIn(error.source, error.offset);
+  const { topicId, partition, offset } = positionIn(error.source, error.offset);
   return { key: encoder.encode(`${topicId}/${partition}/${offset}`), ...recordOfState(error) };
 }
 
 /** Undefined for the key of any other record of the state. */
-export function placeOfError(key: Uint8Array | null): RecordPlace | undefined {
-  const [, topicId, partition, offset] = (key && PLACE.exec(decoder.decode(key))) ?? [];
+export function positionOfError(key: Uint8Array | null): RecordPosition | undefined {
+  const [, topicId, partition, offset] = (key && POSITION.exec(decoder.decode(key))) ?? [];
   if (offset === undefined) return undefined;
   return { topicId: Number(topicId), partition: Number(partition), offset: Number(offset) };
 }

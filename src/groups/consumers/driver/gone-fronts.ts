@@ -6,7 +6,7 @@ import { forgetError, isOpen, isWaiting, skipFront } from "#groups/consumers/cor
 import type { Lane, Source, SourceRecords } from "#groups/consumers/core";
 import { findPartition } from "#server/service";
 import type { PartitionReader, Topics } from "#server/service";
-import { placeIn } from "./error-records.ts";
+import { positionIn } from "./error-records.ts";
 import * as consumerLimits from "../core/limits.ts";
 
 /** Whether a record of a source is erased. */
@@ -15,7 +15,7 @@ export function isErasedIn(topics: Topics, source: Source, offset: number): bool
 }
 
 function logOf(topics: Topics, source: Source): PartitionReader | undefined {
-  const { topicId, partition } = placeIn(source, 0);
+  const { topicId, partition } = positionIn(source, 0);
   const topic = topics.withId(topicId);
   return topic && findPartition(topics, { topic: topic.name, partition });
 }

@@ -20,6 +20,6 @@
 export { Consumers } from "./consumers.ts";
 export { originOfLetter } from "./dead-letter.ts";
 export { keyOfPending } from "./delays/stored.ts";
-export { placeOfError, type RecordPlace } from "./error-records.ts";
+export { positionOfError, type RecordPosition } from "./error-records.ts";
 export type { ConsumersOptions } from "./options.ts";
 export { checkWorkRequest } from "./request.ts";

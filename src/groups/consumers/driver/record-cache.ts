@@ -71,7 +71,7 @@ export class RecordCache {
     return this.#keep(log, [...chunksOf(log, opened, offset)], offset);
   }
 
-  /** Reads the chunk with an offset, in the subject's queue. Rejects like `read` of the log, and like `inflateBatch`. */
+  /** Reads the chunk with an offset, in the subject's queue. Rejects like `read` of the log and `inflateBatch`. */
   load(log: PartitionReader, offset: number, readBytes: number, subject: string): Promise<void> {
     return withFetches(() => this.#load(log, offset, readBytes, subject), subject);
   }
