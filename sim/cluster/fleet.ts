@@ -186,14 +186,11 @@ export class Fleet extends Cluster<Host> implements HostSite {
     this.restartLater(host, ms);
   }
 
-  #operate(
-    random: Random,
-    ask: (control: Services["cluster"]["control"]) => Promise<unknown>,
-  ): void {
+  #operate(random: Random, ask: (control: Services["methods"]) => Promise<unknown>): void {
     const host = this.machines[below(random, this.machines.length)] as Host;
     host.run(() => {
       if (host.services === undefined) return;
-      ask(host.services.cluster.control).catch((error: unknown) => {
+      ask(host.services.methods).catch((error: unknown) => {
         if (!(error instanceof ProglogError)) throw error;
       });
     }, true);

@@ -1,11 +1,14 @@
 import { Cluster } from "../../src/agent/cluster/cluster.ts";
-import { openClusterLog } from "../../src/agent/cluster/forwarding.ts";
+import { openClusterLog } from "../../src/agent/cluster/cluster-log-setup.ts";
 import { AgentCommitLog } from "../../src/agent/commit-log.ts";
 import { openDataLog } from "../../src/agent/data-log.ts";
 import type { DataLog } from "../../src/agent/data-log.ts";
 import type { MembersSeen } from "../../src/agent/cluster/known-servers.ts";
 import type { AgentPorts } from "../../src/agent/environment.ts";
-import { ProglogError, silentObserver } from "../../src/base/index.ts";
+import { type MemberChanges, startMemberChanges } from "../../src/agent/cluster/member-changes.ts";
+import { LeaderMethods } from "../../src/agent/methods/leader-methods.ts";
+import { MemberMethods } from "../../src/agent/methods/member-methods.ts";
+import { type Clock, ProglogError, silentObserver } from "../../src/base/index.ts";
 import type { Replica } from "../../src/cluster/replica/index.ts";
 import { Tails } from "../../src/server/service/tails/tails.ts";
 import type { Site } from "../harness/index.ts";
@@ -22,6 +25,9 @@ export interface Services {
   readonly log: AgentCommitLog;
   readonly tails: Tails;
   readonly cluster: Cluster;
+  /** Has only the methods that change members. */
+  readonly methods: LeaderMethods;
+  readonly changes: MemberChanges;
 }
 
 /** What a host needs from the fleet. */
@@ -91,6 +97,7 @@ export class Host extends DiskMachine {
     const { life } = this.process;
     if (services === undefined || data === undefined || this.#isStopping) return;
     this.#isStopping = true;
+    await services.changes.close();
     await services.cluster.retire();
     services.tails.close(new ProglogError("UNAVAILABLE", "the server is shutting down"));
     await services.cluster.close();
@@ -140,7 +147,8 @@ export class Host extends DiskMachine {
         rejectsPeers: false,
         remedyFor: () => "",
       },
-      status: { describe: () => this.#describe(), stands: () => undefined },
+      fsyncRelaxed: false,
+      onReadiness: () => undefined,
       catchUpBytesPerSecond: this.site.swarm.catchUpBytesPerSecond,
       expect: this.expect,
       onFailure,
@@ -150,23 +158,35 @@ export class Host extends DiskMachine {
       observer: this.observer,
     });
     if (life !== this.process.life) return;
-    const { replica, links, appendDrain } = cluster;
-    const topics = openClusterLog(
-      { replica, calls: links.calls, appendDrain },
-      silentObserver,
-      ports,
-    );
-    this.services = {
-      log: new AgentCommitLog(topics),
-      tails: new Tails(topics, clock, schedule),
-      cluster,
-    };
-    this.accept = (socket) => links.protocol.accept(socket as never);
-    cluster.begin(this.#site.gossip(this), `${this.name}:${PORT}`, Promise.resolve());
+    this.services = this.#serve(cluster, ports, { clock, schedule });
   }
 
-  #describe(): ReturnType<Parameters<typeof Cluster.start>[1]["status"]["describe"]> {
-    const addresses = { rpcAddress: `${this.name}:${PORT}`, httpAddress: "" };
-    return { clusterId: this.clusterId, id: this.name, ...addresses, fsyncRelaxed: false };
+  #serve(
+    cluster: Cluster,
+    ports: AgentPorts,
+    { clock, schedule }: { clock: Clock; schedule: (task: () => void) => void },
+  ): Services {
+    const { name, observer } = this;
+    const { replica, links, appendDrain, ownRemoval } = cluster;
+    const { calls } = links;
+    const topics = openClusterLog({ replica, calls, appendDrain }, silentObserver, ports);
+    const tails = new Tails(topics, clock, schedule);
+    const methods = new LeaderMethods({
+      replica,
+      calls,
+      ownName: name,
+      appendDrain,
+      ownRemoval,
+      gate: undefined,
+      observer,
+      clock,
+    });
+    methods.register(new MemberMethods(cluster, clock).handlers);
+    this.accept = (socket) => links.protocol.accept(socket as never);
+    const membership = this.#site.gossip(this);
+    cluster.servers.follow(membership, { rpcAddress: `${name}:${PORT}`, httpAddress: "" });
+    const firstJoin = Promise.resolve();
+    const changes = startMemberChanges(cluster, { membership, firstJoin, observer, clock });
+    return { log: new AgentCommitLog(topics), tails, cluster, methods, changes };
   }
 }

@@ -71,6 +71,7 @@ export class Broker implements Companion {
       name,
       addressOf: (host) => ({ host, port: 9092 }),
       control,
+      coordinator,
       timeoutsMs: { sessionMin: 6_000, sessionMax: 1_800_000, transactionMax: 900_000 },
       createsTopics: false,
       newTopics: { partitions: 1, settings: {} },
@@ -80,7 +81,6 @@ export class Broker implements Companion {
       calls: silentCallObserver,
       room: new Room(new Meter({ bytesMax: MEMORY_BYTES })),
     });
-    server.start(coordinator);
     this.#served = { replica, topics, coordinator, server };
   }
 

@@ -13,7 +13,7 @@ import { ProglogError } from "#base";
 import { connect } from "#clients/node";
 import { realDisk } from "#storage/log";
 import type { Disk } from "#storage/log";
-import { startAgent } from "./agent.ts";
+import { startAgent } from "./start.ts";
 import { completeConfig } from "./config/config.ts";
 import { openDataLog } from "./data-log.ts";
 

@@ -1,21 +1,38 @@
-import type { ArchiveStatus } from "#base";
+/** What a program passes to `startAgent`, and what it gets. */
+import type { ArchiveStatus, ProglogError } from "#base";
+import type { Profile } from "#cluster/gossip";
 import type { Membership } from "#cluster/membership";
-import { AgentCommitLog } from "./commit-log.ts";
+import type { ReplicaTiming } from "#cluster/replica";
+import type { Disk } from "#storage/log";
 import type { ClusterCommitLog } from "./commit-log.ts";
-import { completeConfig } from "./config/config.ts";
-import type { AgentConfig } from "./config/settings.ts";
-import {
-  joinOthers,
-  openListeners,
-  openStorage,
-  startCluster,
-  startMonitoring,
-  startServices,
-} from "./parts.ts";
-import type { AgentOptions } from "./parts.ts";
-import { ReleasedReplica } from "./released/replica.ts";
-import type { Readiness } from "./status.ts";
-import { StopStack } from "./stop-stack.ts";
+import type { KafkaListener } from "./listeners.ts";
+import type { ObservationOptions } from "./observation.ts";
+import type { ReleasedReplica } from "./released/replica.ts";
+import type { Readiness } from "./server-state.ts";
+
+export interface AgentOptions extends ObservationOptions {
+  /**
+   * Called once when this server cannot continue: its disk failed, it was removed from its cluster, or with
+   * `archiveRestore`, another server took its archive. After a failed
+   * fsync, a retry could report data as durable that is lost, so the process should end immediately, without `close`.
+   */
+  readonly onFailure?: ((error: ProglogError) => void) | undefined;
+  /** Default: the disk of this machine. The data directory is locked only there. */
+  readonly disk?: Disk | undefined;
+  /** Replaces the usual timing of the replica. */
+  readonly timing?: Partial<ReplicaTiming> | undefined;
+  /** Timing of gossip, which should be the same on all servers of a cluster. Default: `PROFILES.lan`. */
+  readonly gossipProfile?: Profile | undefined;
+  /**
+   * Gives the port for Kafka's clients another host than that of `bindAddr`. Beyond loopback and without TLS, every
+   * client that reaches the port can read and write everything.
+   */
+  readonly kafkaListener?: KafkaListener | undefined;
+  /** Opens a further port on this host, which has only the schema registry. The same warning applies. */
+  readonly registryListener?: KafkaListener | undefined;
+  /** Cancels the start, and stops the parts that have started. Has no effect after the start. */
+  readonly signal?: AbortSignal | undefined;
+}
 
 /** A running server. */
 export interface Agent extends AsyncDisposable {
@@ -57,75 +74,4 @@ export interface Agent extends AsyncDisposable {
   archiveStatus(): ArchiveStatus | undefined;
   /** Hands the leadership over, rejects new calls, completes running ones, and closes everything. */
   close(): Promise<void>;
-}
-
-/**
- * Starts a server, with defaults for missing settings. Rejects with `CONFIGURATION` (a setting is invalid), `LOCKED`
- * (another process has the data directory open), `ADDRESS_IN_USE`, `UNSUPPORTED_FORMAT`, `STORAGE_FAILED` or
- * `DATA_LOSS`. Nothing is left open then.
- */
-export async function startAgent(
-  settings: Partial<AgentConfig>,
-  options: AgentOptions = {},
-): Promise<Agent> {
-  const config = completeConfig(settings);
-  const stops = new StopStack();
-  try {
-    return await start(config, options, stops);
-  } catch (error) {
-    await stops.stop();
-    throw error;
-  }
-}
-
-/** Starts the parts in order. Each needs those before it, and they stop in reverse. */
-async function start(config: AgentConfig, options: AgentOptions, stops: StopStack): Promise<Agent> {
-  const startup = await startMonitoring(config, options, stops);
-  const storage = await openStorage(startup);
-  const cluster = await startCluster(startup, storage);
-  const services = startServices(startup, storage, cluster);
-  const listeners = await openListeners(startup, storage, cluster, services);
-  const gossip = await joinOthers(startup, storage, cluster, listeners);
-
-  const { status, health } = startup;
-  const { rpcAddress, httpAddress, externalAddress, kafkaAddress, consoleUrl } = listeners;
-  const whenReady = new Promise<void>((resolve) => {
-    status.onChange((isReady) => {
-      listeners.setServing(isReady);
-      health?.setReady(isReady);
-      if (isReady) resolve();
-    });
-  });
-  health?.setStarted();
-  status.listening(rpcAddress, httpAddress);
-  const whenClosing = new Promise<void>((resolve) => {
-    stops.started(() => {
-      status.closing();
-      resolve();
-    });
-  });
-  const close = (): Promise<void> => stops.stop();
-  return {
-    rpcAddress,
-    httpAddress,
-    externalAddress,
-    kafkaAddress,
-    advertisedKafka: listeners.advertisedKafka,
-    registryAddress: listeners.registryAddress,
-    consoleUrl,
-    gossipAddress: gossip.address,
-    healthAddress: health?.address,
-    dataDir: config.dataDir,
-    commitLog: new AgentCommitLog(services.topics),
-    membership: gossip.membership,
-    replica: new ReleasedReplica(cluster.replica),
-    archiveStatus: storage.archiveStatus,
-    whenReady,
-    whenClosing,
-    get readiness() {
-      return status.readiness;
-    },
-    close,
-    [Symbol.asyncDispose]: close,
-  };
 }

@@ -8,9 +8,20 @@ import { decodeAssignment } from "#protocols/kafka";
 import type { Gate, Topics, Transactions, WorkControl } from "#server/service";
 import type { Cluster } from "./cluster/cluster.ts";
 import type { AgentConfig } from "./config/settings.ts";
+import { groupMethods } from "./methods/group-methods.ts";
+import type { LeaderMethods } from "./methods/leader-methods.ts";
 import { WorkRouter } from "./work/work-router.ts";
 
+export interface GroupsDeps {
+  readonly cluster: Cluster;
+  readonly topics: Topics & { readonly transactions: Transactions };
+  readonly gate: Gate | undefined;
+  readonly methods: Pick<LeaderMethods, "register">;
+  readonly observer: Observer;
+}
+
 export interface AgentGroups {
+  readonly consumers: Consumers;
   readonly groups: GroupService;
   /** Answers the workers of this server, whichever server leads. */
   readonly work: WorkControl;
@@ -24,10 +35,7 @@ export function startGroups(
     AgentConfig,
     "kafkaGroupDelay" | "kafkaSessionTimeoutMin" | "kafkaSessionTimeoutMax"
   >,
-  cluster: Cluster,
-  topics: Topics & { readonly transactions: Transactions },
-  observer: Observer,
-  gate: Gate | undefined,
+  { cluster, topics, gate, methods, observer }: GroupsDeps,
 ): AgentGroups {
   const { replica, links, appendDrain } = cluster;
   const clock = systemClock;
@@ -39,6 +47,7 @@ export function startGroups(
     changeTopic: (change) => replica.appends.changeTopic({ isOfServer: true, ...change }),
     mayProduce: (subject, topic) => gate?.mayProduce(subject, topic) ?? true,
     onLeaderChange,
+    // Both kinds have one set of names, so each asks the other. Only a worker's call asks, and none arrives before the ports open.
     isKafkaGroup: (name) => groups.isKafkaGroup(name),
     clock,
     observer,
@@ -68,11 +77,10 @@ export function startGroups(
       }),
   );
   const admin = new GroupAdmin({ topics, consumers, kafka: groups, decodeAssignment });
-  cluster.manageGroups({
-    admin,
-    consumers,
-    rewrite: (topic) => (topic === CONSUMERS_TOPIC ? consumers.rewrite() : groups.rewrite()),
-  });
+  methods.register(groupMethods(admin, consumers));
+  cluster.onRewriteGroups((topic) =>
+    topic === CONSUMERS_TOPIC ? consumers.rewrite() : groups.rewrite(),
+  );
   const table = () => groups.running?.table;
   const metrics = new GroupMetrics({ topics, consumers, table, decodeAssignment, observer });
   const work = new WorkRouter({
@@ -86,6 +94,7 @@ export function startGroups(
     observer,
   });
   return {
+    consumers,
     groups,
     work,
     updateMetrics: () => {

@@ -1,8 +1,11 @@
 /**
  * # agent: assembles a server from its parts
  *
- * `startAgent` starts the parts of a server in order: monitoring, storage, cluster, services, listeners, gossip. `close` stops
- * them in reverse. No other folder knows all parts. The settings are in one table (`config/settings.ts`), from which flags,
+ * `startAgent` (`start.ts`) starts the parts of a server in the order of their needs: monitoring, storage, cluster, services,
+ * groups, ports, gossip. `close` stops them in reverse. Where two parts need each other, the later one subscribes to the
+ * earlier one, whose method says why. `methods/` has the handlers of the operators' methods.
+ *
+ * No other folder knows all parts. The settings are in one table (`config/settings.ts`), from which flags,
  * variables and the keys of a file follow.
  *
  * ```ts
@@ -28,7 +31,7 @@
  * Signals, exit codes and messages for people belong to the command line (`cli/`).
  */
 export { letHeapGrow } from "#storage/log";
-export { type Agent, startAgent } from "./agent.ts";
+export type { Agent, AgentOptions } from "./agent.ts";
 export {
   restoreDataDirectory,
   type RestoreDirectoryOptions,
@@ -39,7 +42,7 @@ export {
 export { completeConfig, type ConfigSources, loadConfig } from "./config/config.ts";
 export type { DataLogOptions, DataLogSettings } from "./data-log.ts";
 export type { KafkaListener } from "./listeners.ts";
-export type { AgentOptions } from "./parts.ts";
+export { startAgent } from "./start.ts";
 export {
   type AgentConfig,
   keyOf,
@@ -53,6 +56,6 @@ export {
   type ReleasedDataLog as DataLog,
 } from "./released/log.ts";
 export { startReleasedReplica as startReplica } from "./released/replica.ts";
-export type { Readiness } from "./status.ts";
+export type { Readiness } from "./server-state.ts";
 export { parseAddress } from "./config/values.ts";
 export { IpcClient, type IpcMember } from "#cluster/transport";

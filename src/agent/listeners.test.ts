@@ -20,7 +20,8 @@ import { startServer } from "../../test/support/server.ts";
 import { silentObserver } from "#base";
 import { completeConfig } from "./config/config.ts";
 import type { AgentConfig } from "./config/settings.ts";
-import { acceptedHosts, HealthListener, ownHosts } from "./listeners.ts";
+import { acceptedHosts, ownHosts } from "./accepted-hosts.ts";
+import { HealthListener } from "./health-listener.ts";
 
 /** The port without TLS: its answers during the start, while the server runs, and at its end. */
 describe("the health port", () => {

@@ -1,11 +1,9 @@
-import { isIP } from "node:net";
 import type { AddressInfo } from "node:net";
 import { hostname } from "node:os";
 import { formatAddress, ProglogError, silentCallObserver } from "#base";
 import type { CallObserver, Observer, TopicSettings } from "#base";
 import type { GroupService } from "#groups/kafka/driver";
-import { GrpcServer, HealthServer } from "#protocols/grpc";
-import type { HealthServerOptions } from "#protocols/grpc";
+import { GrpcServer } from "#protocols/grpc";
 import { CONSOLE_PATH, HttpGateway } from "#protocols/http";
 import type { HttpGatewayOptions } from "#protocols/http";
 import { KafkaServer, sniffKafka } from "#protocols/kafka";
@@ -13,17 +11,18 @@ import type {
   BackupControl,
   ClusterControl,
   ExternalPort,
+  Gate,
   Tails,
   Transactions,
 } from "#server/service";
 import { http1Protocol, http2Protocol, Mux, processSlots } from "#cluster/transport";
 import type { Protocol } from "#cluster/transport";
+import { acceptedHosts, ownHosts, registryHosts } from "./accepted-hosts.ts";
 import { explainTakenAddress, KAFKA_PORT } from "./config/settings.ts";
 import type { AgentConfig, SettingName } from "./config/settings.ts";
-import { isLoopback, parseAddress } from "./config/values.ts";
+import { parseAddress } from "./config/values.ts";
 import { ConnectionShares } from "./connection-shares.ts";
 import * as baseLimits from "../base/limits.ts";
-import * as limits from "./limits.ts";
 import type { Security } from "./security.ts";
 
 /** The hosts of the port for Kafka's clients. */
@@ -34,9 +33,19 @@ export interface KafkaListener {
   readonly advertisedHost: string;
 }
 
-interface ListenersOptions extends Pick<
-  HttpGatewayOptions,
-  "readiness" | "metrics" | "status" | "work" | "registry"
+/** The open ports, as `host:port`, with the host name of this machine in place of 0.0.0.0 or ::. See `Agent`. */
+export interface ListenerAddresses {
+  readonly rpcAddress: string;
+  readonly httpAddress: string | undefined;
+  readonly externalAddress: string | undefined;
+  readonly kafkaAddress: string | undefined;
+  readonly advertisedKafka: string | undefined;
+  readonly registryAddress: string | undefined;
+  readonly consoleUrl: string | undefined;
+}
+
+interface ListenersOptions extends Required<
+  Pick<HttpGatewayOptions, "readiness" | "metrics" | "status" | "work" | "registry">
 > {
   readonly tails: Tails;
   readonly transactions: Transactions;
@@ -49,6 +58,8 @@ interface ListenersOptions extends Pick<
   readonly control: ClusterControl;
   readonly backups?: BackupControl | undefined;
   readonly security: Security;
+  /** Undefined: every client has all permissions. */
+  readonly gate: Gate | undefined;
   /** The `host:port` of the named server for clients outside the network. */
   readonly externalOf: ExternalPort["addressOf"];
   /** The same for Kafka's clients; undefined if that server has no port for them. */
@@ -68,22 +79,18 @@ interface ListenersOptions extends Pick<
  * for Kafka's clients.
  */
 export class Listeners {
-  /** `open` sets these to `host:port`, with the host name of this machine in place of 0.0.0.0 or ::. */
-  rpcAddress = "";
-  httpAddress: string | undefined;
-  externalAddress: string | undefined;
-  kafkaAddress: string | undefined;
-  registryAddress: string | undefined;
   readonly #config: AgentConfig;
   readonly #observer: Observer;
   readonly #host: string;
   readonly #kafkaListener: KafkaListener | undefined;
   readonly #grpc: GrpcServer;
   readonly #gateway: HttpGateway;
-  readonly #kafka: KafkaServer;
+  /** Undefined without the setting for its port. */
+  readonly #kafka: KafkaServer | undefined;
   readonly #registry: (KafkaListener & { readonly gateway: HttpGateway }) | undefined;
   readonly #groups: GroupService;
   readonly #security: Security;
+  readonly #gate: Gate | undefined;
   readonly #peers: Protocol;
   readonly #shares: ConnectionShares;
   #draining: Promise<unknown> | undefined;
@@ -94,6 +101,7 @@ export class Listeners {
   #registryMux: Mux | undefined;
   /** Kept after the port is closed, because its last connections still need it. */
   #externalPort: number | undefined;
+  #advertisedKafka: string | undefined;
 
   constructor(config: AgentConfig, options: ListenersOptions) {
     this.#config = config;
@@ -101,19 +109,22 @@ export class Listeners {
     this.#host = parseAddress(config.bindAddr)?.host ?? "";
     this.#kafkaListener = options.kafkaListener;
     this.#security = options.security;
+    this.#gate = options.gate;
     this.#peers = options.peers;
     this.#groups = options.groups;
     const connectionsMax = Math.min(processSlots().max, baseLimits.connectionsMax);
     this.#shares = new ConnectionShares(connectionsMax, options.observer);
-    const { tails, name, observer, calls, control, kafkaOf } = options;
-    const { gate } = options.security;
+    const { tails, control, status, registry, work, gate, observer, calls } = options;
+    const { name, backups, readiness, metrics, registryListener } = options;
+    const ofAllPorts = { tails, control, status, registry, work, gate, observer, calls };
     const external: ExternalPort = {
       isAt: (port) => port !== undefined && port === this.#externalPort,
       addressOf: options.externalOf,
     };
     this.#gateway = new HttpGateway({
-      ...options,
-      gate,
+      ...ofAllPorts,
+      readiness,
+      metrics,
       external,
       allowedOrigins: config.httpAllowOrigin,
       allowedHosts: acceptedHosts(config),
@@ -121,22 +132,27 @@ export class Listeners {
       hasTls: config.serverTlsCertFile !== "",
       console: config.console,
     });
-    const { registryListener } = options;
     if (registryListener !== undefined) {
-      const own = registryListener.advertisedHost.toLowerCase();
-      const allowedHosts: HostCheck = (host) => host === own || isAddress(host) || isPrivate(host);
-      const gateway = new HttpGateway({ ...options, gate, allowedHosts, isRegistryOnly: true });
+      const allowedHosts = registryHosts(registryListener.advertisedHost);
+      const gateway = new HttpGateway({ ...ofAllPorts, allowedHosts, isRegistryOnly: true });
       this.#registry = { ...registryListener, gateway };
     }
     const http = this.#gateway.receiveStream;
-    this.#grpc = new GrpcServer({ ...options, gate, external, http });
+    this.#grpc = new GrpcServer({ ...ofAllPorts, name, backups, external, http });
     this.#grpc.setServing(false);
-    this.#kafka = new KafkaServer({
+    this.#kafka = config.kafkaPort === 0 ? undefined : this.#startKafka(options);
+  }
+
+  #startKafka(options: ListenersOptions): KafkaServer {
+    const config = this.#config;
+    const { tails, name, control, gate, observer, calls, kafkaOf } = options;
+    return new KafkaServer({
+      coordinator: options.groups.start(),
       topics: tails.topics,
       transactions: options.transactions,
       name,
       addressOf: (each) =>
-        parseAddress((each === name ? this.advertisedKafka : kafkaOf(each)) ?? ""),
+        parseAddress((each === name ? this.#advertisedKafka : kafkaOf(each)) ?? ""),
       isDown: (each) => each !== name && !options.reaches(each),
       control,
       createsTopics: config.kafkaCreateTopics,
@@ -161,7 +177,7 @@ export class Listeners {
   }
 
   /** The address of the console for a browser on this machine; undefined if it is off. */
-  get consoleUrl(): string | undefined {
+  get #consoleUrl(): string | undefined {
     const address = (this.#httpMux ?? this.#mux)?.address;
     if (!this.#config.console || address === undefined) return undefined;
     const scheme = this.#config.serverTlsCertFile === "" ? "http" : "https";
@@ -170,16 +186,16 @@ export class Listeners {
   }
 
   /** The address by which Kafka's clients reach this server. */
-  get advertisedKafka(): string | undefined {
+  #advertisedKafkaFor(kafkaAddress: string | undefined): string | undefined {
     const { advertiseKafkaAddr, advertiseRpcAddr } = this.#config;
-    const own = parseAddress(this.kafkaAddress ?? "");
+    const own = parseAddress(kafkaAddress ?? "");
     if (own === undefined || advertiseKafkaAddr !== "") return own && advertiseKafkaAddr;
-    if (this.#kafkaListener !== undefined) return this.kafkaAddress;
+    if (this.#kafkaListener !== undefined) return kafkaAddress;
     return formatAddress(parseAddress(advertiseRpcAddr)?.host ?? own.host, own.port);
   }
 
   /** Opens the ports. Rejects with `ADDRESS_IN_USE`, or `CONFIGURATION` if an address cannot be used. */
-  async open(): Promise<void> {
+  async open(): Promise<ListenerAddresses> {
     const { rpcPort, httpPort, externalPort } = this.#config;
     const http = this.#shared(http1Protocol(this.#gateway.server));
     const grpc = this.#shared(
@@ -189,24 +205,35 @@ export class Listeners {
       ),
     );
     this.#mux = await this.#listen("rpcPort", rpcPort, [this.#peers, grpc, http]);
-    this.rpcAddress = this.#addressOf(this.#mux.address);
+    const rpcAddress = this.#addressOf(this.#mux.address);
     if (httpPort !== 0) {
       this.#httpMux = await this.#listen("httpPort", httpPort, [http]);
-      this.httpAddress = this.#addressOf(this.#httpMux.address);
     }
+    const httpAddress = this.#httpMux && this.#addressOf(this.#httpMux.address);
     if (externalPort !== 0) {
       this.#externalMux = await this.#listen("externalPort", externalPort, [grpc, http]);
       this.#externalPort = this.#externalMux.address.port;
-      this.externalAddress = this.#addressOf(this.#externalMux.address);
     }
-    await this.#openKafka();
-    await this.#openRegistry();
+    const externalAddress = this.#externalMux && this.#addressOf(this.#externalMux.address);
+    const kafkaAddress = await this.#openKafka();
+    this.#advertisedKafka = this.#advertisedKafkaFor(kafkaAddress);
+    const registryAddress = await this.#openRegistry();
     this.#security.onRenewal(() => this.#renew());
+    return {
+      rpcAddress,
+      httpAddress,
+      externalAddress,
+      kafkaAddress,
+      advertisedKafka: this.#advertisedKafka,
+      registryAddress,
+      consoleUrl: this.#consoleUrl,
+    };
   }
 
   /** The protocol, for connections within the share of their subject. */
   #shared(protocol: Protocol): Protocol {
-    const { gate, logins } = this.#security;
+    const gate = this.#gate;
+    const { logins } = this.#security;
     if (gate === undefined) return protocol;
     const accept: Protocol["accept"] = (socket) => {
       const { subject } = gate.callerOf(socket);
@@ -221,8 +248,8 @@ export class Listeners {
     return { ...protocol, accept };
   }
 
-  async #openRegistry(): Promise<void> {
-    if (this.#registry === undefined) return;
+  async #openRegistry(): Promise<string | undefined> {
+    if (this.#registry === undefined) return undefined;
     const { gateway, host, advertisedHost } = this.#registry;
     const protocols = [this.#shared(http1Protocol(gateway.server))];
     const { tls } = this.#security;
@@ -233,14 +260,14 @@ export class Listeners {
       observer: this.#observer,
       tls,
     });
-    this.registryAddress = this.#addressOf(this.#registryMux.address, advertisedHost);
+    return this.#addressOf(this.#registryMux.address, advertisedHost);
   }
 
-  async #openKafka(): Promise<void> {
+  async #openKafka(): Promise<string | undefined> {
     const { kafkaPort } = this.#config;
-    if (kafkaPort === 0) return;
-    this.#kafka.start(this.#groups.start());
-    const accept: Protocol["accept"] = (socket) => this.#kafka.accept(socket);
+    const kafka = this.#kafka;
+    if (kafka === undefined) return undefined;
+    const accept: Protocol["accept"] = (socket) => kafka.accept(socket);
     const protocols = [{ name: "kafka", sniff: sniffKafka, accept }];
     const isOptional = kafkaPort === "if-free";
     try {
@@ -253,12 +280,9 @@ export class Listeners {
       if (!isOptional || ProglogError.from(error).code !== "ADDRESS_IN_USE") throw error;
       const reason = `another program uses port ${KAFKA_PORT}, so this server has no port for Kafka clients: choose another with --kafka-port`;
       this.#observer.log("warn", "kafka.port-taken", { reason });
-      return;
+      return undefined;
     }
-    this.kafkaAddress = this.#addressOf(
-      this.#kafkaMux.address,
-      this.#kafkaListener?.advertisedHost,
-    );
+    return this.#addressOf(this.#kafkaMux.address, this.#kafkaListener?.advertisedHost);
   }
 
   /** Sets the answer to gRPC health checks. */
@@ -278,9 +302,9 @@ export class Listeners {
     await this.#draining;
   }
 
-  #drainKafka(): Promise<void> {
+  async #drainKafka(): Promise<void> {
     this.#groups.close();
-    return this.#kafka.drain();
+    await this.#kafka?.drain();
   }
 
   /** Drains, then closes all remaining connections. */
@@ -329,149 +353,4 @@ function kafkaTopicSettings(config: AgentConfig): TopicSettings {
   if (ms > 0) settings["retention.ms"] = String(ms);
   if (bytes > 0) settings["retention.bytes"] = String(bytes);
   return settings;
-}
-
-type HostCheck = (host: string) => boolean;
-
-/**
- * The port for health checks and metrics, without TLS. It opens before the log, whose recovery can take minutes, and
- * closes last, because a server that does not answer health checks could be restarted meanwhile.
- */
-export class HealthListener {
-  readonly #server: HealthServer;
-  readonly #mux: Mux;
-  readonly address: string;
-  /** A request is answered if one of these accepts its host. */
-  readonly #hostChecks: HostCheck[];
-
-  private constructor(server: HealthServer, mux: Mux, host: string, hostChecks: HostCheck[]) {
-    this.#hostChecks = hostChecks;
-    this.#server = server;
-    this.#mux = mux;
-    this.address = formatAddress(host, mux.address.port);
-  }
-
-  /** Undefined if no health port is configured. Rejects like `Mux.listen`. */
-  static async open(
-    config: AgentConfig,
-    options: HealthServerOptions & { readonly observer: Observer },
-  ): Promise<HealthListener | undefined> {
-    const { healthPort, bindAddr } = config;
-    if (healthPort === 0) return undefined;
-    const host = parseAddress(bindAddr)?.host ?? "";
-    // No certificate protects this port against DNS rebinding, also if the others have one.
-    const hostChecks = [acceptedHosts({ ...config, serverTlsCertFile: "" })];
-    const allowedHosts = (name: string): boolean => hostChecks.some((accepts) => accepts(name));
-    const origins = { allowedOrigins: config.httpAllowOrigin, allowedHosts };
-    const server = new HealthServer({ ...options, origins });
-    // Health checks are never refused for lack of resources: a healthy server would be restarted.
-    const protocols = [
-      http2Protocol((socket) => server.accept(socket)),
-      http1Protocol(server.http),
-    ].map((protocol) => ({ ...protocol, isEssential: true }));
-    const listening = Mux.listen({
-      host,
-      port: healthPort === "auto" ? 0 : healthPort,
-      protocols,
-      connectionsMax: limits.healthConnectionsMax,
-      observer: options.observer,
-    });
-    const mux = await explainTakenAddress("healthPort", listening);
-    return new HealthListener(server, mux, host, hostChecks);
-  }
-
-  /** From now on, requests may also have a name of the server's certificate as their host. */
-  acceptNamesOf(certificate: Pick<Security, "certifies">): void {
-    this.#hostChecks.push((name) => certificate.certifies(name));
-  }
-
-  setStarted(): void {
-    this.#server.setStarted();
-  }
-
-  setReady(isReady: boolean): void {
-    this.#server.setReady(isReady);
-  }
-
-  async close(): Promise<void> {
-    this.#mux.stop();
-    this.#server.close();
-    await this.#mux.close();
-  }
-}
-
-/**
- * Domains that do not exist in the public DNS: reserved ones (RFC 6761, RFC 6762, RFC 8375, ICANN's `internal`), and
- * others that are common in private networks and not delegated. `svc` belongs to Kubernetes Services.
- */
-const PRIVATE_DOMAINS: readonly string[] = [
-  "localhost",
-  "local",
-  "home.arpa",
-  "internal",
-  "svc",
-  "lan",
-  "home",
-  "corp",
-];
-
-type HostSettings = Pick<
-  AgentConfig,
-  | "bindAddr"
-  | "serverTlsCertFile"
-  | "advertiseRpcAddr"
-  | "advertiseHttpAddr"
-  | "advertiseExternalAddr"
-  | "httpAllowHost"
-  | "httpAllowOrigin"
->;
-
-/**
- * Returns a function that says whether the HTTP API accepts a value of `Host`, besides those of loopback. It takes a host
- * without port, in lower case, with an IPv6 address in brackets.
- *
- * This protects against DNS rebinding: if the domain of a web page resolves to the address of this server, the page can
- * read from the server as from its own site. Its GET requests have no `Origin`, so only `Host` shows the domain.
- *
- * - With TLS, all hosts are accepted, because the browser rejects the certificate.
- * - Beyond loopback, hosts are accepted that the domain of an attacker cannot be: addresses, and names that do not exist
- *   in the public DNS.
- * - On loopback, only configured names are accepted, because a name of the local network (mDNS) could resolve there too.
- */
-export function acceptedHosts(config: HostSettings): HostCheck {
-  if (config.httpAllowHost.includes("*") || config.httpAllowOrigin.includes("*")) return () => true;
-  const isOwn = ownHosts(config);
-  return isOnLoopback(config) ? isOwn : (host) => isOwn(host) || isPrivate(host);
-}
-
-/**
- * Those of them that certainly mean this server, so that a page with such a host in its origin may change data. A
- * wildcard, or a private name that any machine of the network can claim, is not enough for that.
- */
-export function ownHosts(config: HostSettings): HostCheck {
-  if (config.serverTlsCertFile !== "") return () => true;
-  const { bindAddr, advertiseRpcAddr, advertiseHttpAddr, advertiseExternalAddr } = config;
-  const addresses = [bindAddr, advertiseRpcAddr, advertiseHttpAddr, advertiseExternalAddr];
-  const known = new Set([
-    ...addresses.flatMap((address) => parseAddress(address)?.host.toLowerCase() ?? []),
-    ...config.httpAllowHost,
-    ...config.httpAllowOrigin.flatMap((origin) => (origin === "*" ? [] : new URL(origin).hostname)),
-  ]);
-  known.delete("*");
-  if (isOnLoopback(config)) return (host) => known.has(host);
-  known.add(hostname().toLowerCase());
-  return (host) => known.has(host) || isAddress(host);
-}
-
-function isOnLoopback({ bindAddr }: HostSettings): boolean {
-  return isLoopback(parseAddress(bindAddr)?.host ?? "");
-}
-
-function isAddress(host: string): boolean {
-  return isIP(host.replace(/^\[(.*)\]$/, "$1")) !== 0;
-}
-
-/** Names without a dot are private too: those of containers, machines and Services. */
-function isPrivate(host: string): boolean {
-  return !host.includes(".") || PRIVATE_DOMAINS.some((domain) => host.endsWith(`.${domain}`));
 }

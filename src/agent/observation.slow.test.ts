@@ -22,9 +22,9 @@ import { makeFolder } from "../../test/support/program.ts";
 import { startServer } from "../../test/support/server.ts";
 import { connect } from "#clients/node";
 import { DEFINITIONS } from "#server/telemetry";
-import { startAgent } from "./agent.ts";
+import { startAgent } from "./start.ts";
 import type { Agent } from "./agent.ts";
-import type { AgentOptions } from "./parts.ts";
+import type { AgentOptions } from "./agent.ts";
 import type { AgentConfig } from "./config/settings.ts";
 
 type Line = Readonly<Record<string, unknown>>;

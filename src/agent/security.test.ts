@@ -38,7 +38,7 @@ describe("certificates and an access list", async () => {
   for (const [name, save] of Object.entries(SAVED)) {
     test(`are read, the list in ${name}`, async (t) => {
       using security = await Security.open(configIn(makeFolder(t), save), OPTIONS);
-      assert.notEqual(security.gate, undefined);
+      assert.notEqual(security.openGate(undefined), undefined);
       assert.notEqual(security.tls, undefined);
     });
   }

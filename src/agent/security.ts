@@ -21,6 +21,7 @@ import { decodeText, ProglogError, systemClock } from "#base";
 import type { Observer } from "#base";
 import type { Authentication } from "#protocols/kafka";
 import { Gate } from "#server/service";
+import type { GateOptions } from "#server/service";
 import type { TlsListenerOptions } from "#cluster/transport";
 import { keyOf } from "./config/settings.ts";
 import type { AgentConfig } from "./config/settings.ts";
@@ -48,13 +49,13 @@ interface Files {
 
 /** The certificates, authorities and access list of a server. They follow changes of their files. */
 export class Security implements Disposable {
-  /** Absent: clients are not identified, and every client has all permissions. */
-  readonly gate: Gate | undefined;
   /** Identifies Kafka's clients. Absent: they need no password. */
   readonly kafkaLogin: Authentication | undefined;
   /** Absent: HTTP and gRPC accept no passwords. */
   readonly logins: BasicLogins | undefined;
   readonly #authorizer: Authorizer;
+  /** Absent: clients are not identified. */
+  readonly #gateOptions: Omit<GateOptions, "topics"> | undefined;
   readonly #files: Files;
   readonly #clusterName: string;
   readonly #allowsSharedPeers: boolean;
@@ -101,7 +102,7 @@ export class Security implements Disposable {
     }
     if (files.policy === undefined && config.serverTlsCaFile === "" && !config.basicAuth) return;
     const auditAll = config.aclAudit === "all";
-    this.gate = new Gate({ authorizer, logins: this.logins, observer, auditAll });
+    this.#gateOptions = { authorizer, logins: this.logins, observer, auditAll };
   }
 
   /** Rejects with `CONFIGURATION` when a file cannot be used. No file is watched then. */
@@ -127,6 +128,11 @@ export class Security implements Disposable {
       closeAll(files);
       throw namingSetting(config, error);
     }
+  }
+
+  /** Checks the permissions of clients. Undefined: they are not identified, and every client has all permissions. */
+  openGate(topics: GateOptions["topics"]): Gate | undefined {
+    return this.#gateOptions && new Gate({ ...this.#gateOptions, topics });
   }
 
   /** Whether the certificate for clients has a host among its DNS names or addresses. */
@@ -256,7 +262,7 @@ function openPolicy(config: AgentConfig, options: SecurityOptions): Promise<Relo
   };
   let previous: Policy | undefined;
   return Reloaded.open({
-    ...options,
+    observer: options.observer,
     name: "policy",
     paths: [aclPolicyFile, ...(aclModelFile === "" ? [] : [aclModelFile])],
     load: async ([policy = Buffer.alloc(0), model]) => {
@@ -274,7 +280,7 @@ function openUsers(config: AgentConfig, options: SecurityOptions): Promise<Reloa
   const { kafkaUsersFile: path } = config;
   const name = `--${keyOf("kafkaUsersFile")} ${path}`;
   return Reloaded.open({
-    ...options,
+    observer: options.observer,
     name: "kafka_users",
     paths: [path],
     load: ([bytes = Buffer.alloc(0)]) => {
@@ -334,7 +340,7 @@ const FILE_SETTINGS = [
   ...(["aclModelFile", "aclPolicyFile", "kafkaUsersFile"] as const),
 ];
 
-/** Puts the setting in front of errors that begin with the path of its file. */
+/** Puts the setting before errors that begin with the path of its file. */
 function namingSetting(config: AgentConfig, caught: unknown): unknown {
   if (!(caught instanceof ProglogError)) return caught;
   const { code, message } = caught;

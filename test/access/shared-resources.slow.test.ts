@@ -7,7 +7,7 @@ import { PassThrough } from "node:stream";
 import { describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
-import { CommandSender } from "../../src/agent/cluster/command-sender.ts";
+import { CommandSender } from "../../src/agent/methods/command-sender.ts";
 import { ConnectionShares } from "../../src/agent/connection-shares.ts";
 import * as agentLimits from "../../src/agent/limits.ts";
 import * as baseLimits from "../../src/base/limits.ts";

@@ -74,8 +74,8 @@ export async function removedComesBack(): Promise<readonly Violation[]> {
   const removed = lab.cluster.machines.find((host) => host !== leader) as Host;
   const { name, replicaId } = removed;
   lab.cluster.crash(removed, "power");
-  const { control } = lab.services(leader).cluster;
-  await lab.answer(control.ask("RemoveMember", { name, force: false }));
+  const { methods } = lab.services(leader);
+  await lab.answer(methods.ask("RemoveMember", { name, force: false }));
   await lab.append(leader, "without the removed server");
   const term = leader.replica?.consensus.term;
   lab.cluster.restart(removed);

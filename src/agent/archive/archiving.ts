@@ -100,6 +100,9 @@ export class Archiving {
   /**
    * Archives whenever the replica leads. With `archive-restore`, this rejects if another server has the
    * archive, so await it before the ports open.
+   *
+   * The replica is no argument of the constructor, because it repairs its log from `entries`, and its retention must
+   * find the archive's hold on the log from the first moment.
    */
   async follow(replica: Replica, signal: AbortSignal | undefined): Promise<void> {
     this.#replica = replica;

@@ -1,14 +1,5 @@
 import { systemClock } from "#base";
-import type {
-  ArchiveStatus,
-  ClusterStatus,
-  ConfigurationMember,
-  Observer,
-  ProglogError,
-  StatusWarning,
-} from "#base";
-import type { GroupAdmin } from "#groups/admin";
-import type { Consumers } from "#groups/consumers/driver";
+import type { Clock, ConfigurationMember, Observer, ProglogError } from "#base";
 import type { DataDirectory, EntrySource } from "#storage/log";
 import { initialConfiguration } from "#cluster/replica";
 import type {
@@ -17,29 +8,18 @@ import type {
   ReplicaTiming,
   TotalRetentionOptions,
 } from "#cluster/replica";
-import type { Gate } from "#server/service";
 import { startReplica } from "../data-log.ts";
 import type { DataLog } from "../data-log.ts";
 import type { AgentPorts } from "../environment.ts";
-import { Eraser } from "../erasure/eraser.ts";
-import type { ErasedConsumers } from "../erasure/eraser.ts";
-import type { ArchiveSearch } from "../erasure/search.ts";
-import type { Status } from "../status.ts";
 import { AppendDrain } from "./append-drain.ts";
-import { Autopilot } from "./autopilot.ts";
-import type { AutopilotOptions } from "./autopilot.ts";
 import { Bootstrapper } from "./bootstrapper.ts";
-import { AgentControl } from "./control.ts";
-import { replicasSeen } from "./known-servers.ts";
-import type { MembersSeen } from "./known-servers.ts";
-import type { PeerSecurity } from "./links.ts";
+import { KnownServers } from "./known-servers.ts";
 import { answeringFollowers, handOver } from "./leadership-transfer.ts";
 import { Links } from "./links.ts";
+import type { PeerSecurity } from "./links.ts";
 import { ClusterMetrics } from "./metrics.ts";
-import { PeerAddresses } from "./known-servers.ts";
 import { ClusterReadiness } from "./readiness.ts";
-import { Reconciler } from "./reconciler.ts";
-import { Removals } from "./removals.ts";
+import { OwnRemoval, Removals } from "./removals.ts";
 import { TopicMetrics } from "./topic-metrics.ts";
 
 /** File in the data directory with the promises of this server about a new cluster. */
@@ -51,18 +31,13 @@ export const LOG_NAME = "default";
 export interface ClusterOptions {
   /** Number of servers that create a cluster together. 0: this server does not create one. */
   readonly expect: number;
-  /** Absent: only an operator removes servers. */
-  readonly autopilot?: AutopilotOptions | undefined;
   readonly security: PeerSecurity;
-  /** Checks commands that other servers forward for their clients. Undefined without access control. */
-  readonly gate?: Gate | undefined;
-  readonly status: Pick<Status, "describe" | "stands">;
+  /** The setting `fsync` is `relaxed`, which the list of servers shows. */
+  readonly fsyncRelaxed: boolean;
+  /** Gets the reason why this server is not ready as a member of its cluster, or undefined. */
+  readonly onReadiness: (reason: string | undefined) => void;
   /** Repairs the log if no other server can. */
   readonly lastSource?: EntrySource | undefined;
-  /** Finds records to erase that only the archive has. */
-  readonly archiveSearch?: ArchiveSearch | undefined;
-  /** For the answer to `GetStatus`. */
-  readonly archiveStatus?: (() => ArchiveStatus | undefined) | undefined;
   readonly observer: Observer;
   readonly onFailure: (error: ProglogError) => void;
   /** This server was removed from its cluster. */
@@ -77,237 +52,122 @@ export interface ClusterOptions {
   readonly ports?: AgentPorts | undefined;
 }
 
-/** What the cluster needs of both kinds of groups. They start after it, because they read its log. */
-interface ManagedGroups {
-  readonly admin: GroupAdmin;
-  readonly consumers: ErasedConsumers & Pick<Consumers, "delayed">;
-  readonly rewrite: TotalRetentionOptions["rewriteGroups"];
+type RewriteGroups = TotalRetentionOptions["rewriteGroups"];
+
+/** The replica, and what must exist before it. */
+interface ReplicaParts {
+  readonly servers: KnownServers;
+  readonly links: Links;
+  /** Has the listener of `onRewriteGroups`. */
+  readonly groups: { rewrite: RewriteGroups };
+  readonly replica: Replica;
 }
 
-/** Finds what needs attention on this server. */
-interface WarningSource {
-  warnings(status: ClusterStatus): Promise<readonly StatusWarning[]>;
+interface ClusterParts
+  extends ReplicaParts, Pick<Cluster, "readiness" | "appendDrain" | "ownRemoval" | "bootstrapper"> {
+  readonly metrics: readonly { collect(): void }[];
 }
 
-/** The replica of this server, its connections to other servers, and the changes of the cluster's members. */
+/**
+ * The replica of this server, and its connections to other servers. It needs only the data directory and the
+ * certificates. What needs gossip too is in `member-changes.ts`.
+ */
 export class Cluster {
   readonly replica: Replica;
   readonly links: Links;
+  readonly servers: KnownServers;
+  readonly readiness: ClusterReadiness;
   /** Stops appends before this server is removed. */
   readonly appendDrain: AppendDrain;
-  readonly #replicaId: number;
-  readonly addresses: PeerAddresses;
-  /** Answers the commands of operators. */
-  readonly control: AgentControl;
-  readonly readiness: ClusterReadiness;
-  readonly #observer: Observer;
-  readonly #metrics: ClusterMetrics;
-  readonly #topicMetrics: TopicMetrics;
-  readonly #ports: AgentPorts;
-  #membership: MembersSeen | undefined;
-  #groups: ManagedGroups | undefined;
-  #warningSource: WarningSource | undefined;
-  readonly #eraser: Eraser;
-  #bootstrapper: Bootstrapper | undefined;
-  #reconciler: Reconciler | undefined;
-  readonly #autopilotOptions: AutopilotOptions | undefined;
+  readonly ownRemoval: OwnRemoval;
+  readonly bootstrapper: Bootstrapper;
+  readonly #groups: ReplicaParts["groups"];
+  readonly #metrics: ClusterParts["metrics"];
+  readonly #clock: Clock;
+  readonly #closingListeners: (() => Promise<void>)[] = [];
   #formerFollowers: readonly ConfigurationMember[] = [];
-  #autopilot: Autopilot | undefined;
 
-  private constructor(
-    data: DataLog,
-    {
-      status,
-      observer,
-      onRemoved,
-      autopilot,
-      gate,
-      archiveSearch,
-      archiveStatus,
-      ports = {},
-    }: ClusterOptions,
-    made: Pick<Cluster, "replica" | "links" | "addresses">,
-  ) {
-    this.replica = made.replica;
-    this.links = made.links;
-    this.addresses = made.addresses;
-    this.#replicaId = data.directory.meta.replicaId;
-    this.readiness = new ClusterReadiness(
-      made.replica,
-      (reason) => status.stands(reason),
-      ports.clock,
-    );
-    this.#observer = observer;
-    this.#ports = ports;
-    this.#autopilotOptions = autopilot;
-    this.appendDrain = new AppendDrain(ports.clock);
-    this.#eraser = new Eraser({
-      replica: made.replica,
-      log: data.log,
-      calls: made.links.calls,
-      archive: archiveSearch,
-      hasShares: gate !== undefined,
-      consumers: () => this.#groups?.consumers,
-      clock: ports.clock ?? systemClock,
-      observer,
-    });
-    this.control = new AgentControl({
-      eraser: this.#eraser,
-      appendDrain: this.appendDrain,
-      replica: made.replica,
-      calls: made.links.calls,
-      clusterName: data.directory.meta.clusterName,
-      describe: () => status.describe(),
-      describePeer: made.addresses.describe,
-      membership: () => this.#membership,
-      learn: (member) => made.links.links.learn(member),
-      groups: () => this.#groups?.admin,
-      consumers: () => this.#groups?.consumers,
-      archiveStatus,
-      warnings: (own) => this.#warningSource?.warnings(own) ?? Promise.resolve([]),
-      gate,
-      observer,
-      clock: ports.clock,
-    });
-    this.#metrics = new ClusterMetrics(made.replica, observer);
-    this.#topicMetrics = new TopicMetrics(() => made.replica.topicTable, observer);
-    const removals = new Removals({
-      replica: made.replica,
-      cut: (replicaId) => made.links.cut(replicaId),
-      onRemoved: (error) => {
-        this.appendDrain.complete();
-        this.control.ownRemoval.told();
-        onRemoved(error);
-      },
-    });
-    made.links.begin(made.replica, {
-      answered: (member, answer) => {
-        removals.answered(member, answer);
-        this.#reconciler?.answered(member, answer);
-      },
-      refuses: (hello) => removals.refuses(hello),
-      whenFree: async (join) => (await this.#bootstrapper?.whenFree(join)) ?? false,
-    });
+  private constructor(parts: ClusterParts, clock: Clock) {
+    this.replica = parts.replica;
+    this.links = parts.links;
+    this.servers = parts.servers;
+    this.readiness = parts.readiness;
+    this.appendDrain = parts.appendDrain;
+    this.ownRemoval = parts.ownRemoval;
+    this.bootstrapper = parts.bootstrapper;
+    this.#groups = parts.groups;
+    this.#metrics = parts.metrics;
+    this.#clock = clock;
   }
 
   /** An only voter is the leader when this resolves. Other servers are connected as soon as gossip finds them. */
   static async start(data: DataLog, options: ClusterOptions): Promise<Cluster> {
-    const { security, status, observer, onFailure, ports = {} } = options;
-    const { timing, catchUpBytesPerSecond, retentionTotalBytes, compaction, lastSource } = options;
-    const addresses = new PeerAddresses();
-    const links = new Links({
-      directory: data.directory,
-      log: LOG_NAME,
-      security,
-      addresses,
-      observer,
-      onFailure,
-      ports,
+    const { observer, onReadiness, onRemoved } = options;
+    const clock = options.ports?.clock ?? systemClock;
+    const started = await startLinkedReplica(data, options);
+    const { replica, links } = started;
+    const readiness = new ClusterReadiness(replica, onReadiness, clock);
+    const appendDrain = new AppendDrain(clock);
+    const ownRemoval = new OwnRemoval(clock);
+    const metrics = [
+      new ClusterMetrics(replica, observer),
+      new TopicMetrics(() => replica.topicTable, observer),
+    ];
+    const removals = new Removals({
+      replica,
+      cut: (replicaId) => links.cut(replicaId),
+      onRemoved: (error) => {
+        appendDrain.complete();
+        ownRemoval.told();
+        onRemoved(error);
+      },
     });
-    let cluster: Cluster | undefined;
-    const rewriteGroups = (topic: string): Promise<boolean> =>
-      cluster === undefined || cluster.#groups === undefined
-        ? Promise.resolve(false)
-        : cluster.#groups.rewrite(topic);
+    links.onAnswer((member, answer) => removals.answered(member, answer));
+    links.deliverTo(replica);
     try {
-      const replica = await startReplica(data, {
-        describe: () => status.describe(),
-        describePeer: addresses.describe,
-        olderServers: (level) => links.below(level),
-        peers: links.links,
-        timing,
-        catchUpBytesPerSecond,
-        totalRetention:
-          retentionTotalBytes === undefined
-            ? undefined
-            : { bytesMax: retentionTotalBytes, rewriteGroups },
-        compaction,
-        lastSource,
-        observer,
-        clock: ports.clock,
-        random: ports.random,
-        schedule: ports.schedule,
+      const bootstrapper = await openBootstrapper(data.directory, started, options);
+      links.admitBy({
+        refuses: (hello) => removals.refuses(hello),
+        whenFree: (join) => bootstrapper.whenFree(join),
       });
-      cluster = new Cluster(data, options, { replica, links, addresses });
-      cluster.#bootstrapper = await cluster.#openBootstrapper(data.directory, options);
-      return cluster;
+      return new Cluster(
+        { ...started, readiness, appendDrain, ownRemoval, metrics, bootstrapper },
+        clock,
+      );
     } catch (error) {
-      cluster?.readiness.close();
+      readiness.close();
       await links.close();
       throw error;
     }
   }
 
-  #openBootstrapper(
-    directory: DataDirectory,
-    { expect, observer, onFailure, ports: { clock, random } = {} }: ClusterOptions,
-  ): Promise<Bootstrapper> {
-    const { replica, links } = this;
-    const { name, replicaId } = directory.meta;
-    return Bootstrapper.open({
-      own: { name, replicaId },
-      expect,
-      observer,
-      onFailure,
-      clock,
-      random,
-      calls: links.calls,
-      seen: () => replicasSeen(this.#membership),
-      hasState: () => directory.meta.clusterId !== "" || replica.status.lastIndex > 0,
-      store: {
-        load: () => directory.readSmallFile(BOOTSTRAP_FILE),
-        save: (bytes) => directory.replaceSmallFile(BOOTSTRAP_FILE, bytes),
-      },
-      adopt: async (proposal) => {
-        if (directory.meta.clusterId === "") await links.join(proposal.clusterId);
-        await replica.consensus.begin(initialConfiguration(proposal));
-      },
-    });
+  /**
+   * The replica's retention asks the groups to write their state again, and the groups read the replica's log. So they
+   * start later, and subscribe here. Until then a rewrite fails, and retention repeats it in its next pass.
+   */
+  onRewriteGroups(rewrite: RewriteGroups): void {
+    this.#groups.rewrite = rewrite;
   }
 
-  /** Connects the groups with the commands of operators, erasures and retention. */
-  manageGroups(groups: ManagedGroups): void {
-    this.#groups = groups;
-  }
-
-  /** Adds warnings to the answer to `GetStatus`. */
-  includeWarningsOf(source: WarningSource): void {
-    this.#warningSource = source;
+  /**
+   * For a later part whose work waits for the replica, and may end only when that closes. `close` calls the listener
+   * before it closes the replica, and awaits its result afterwards.
+   */
+  onClosing(listener: () => Promise<void>): void {
+    this.#closingListeners.push(listener);
   }
 
   /** Updates the gauges of the cluster. */
   collect(): void {
-    this.#metrics.collect();
-    this.#topicMetrics.collect();
+    for (const metrics of this.#metrics) metrics.collect();
     this.replica.compaction.collect();
   }
 
-  /**
-   * Connects the replica with gossip, which knows the addresses of the others and new servers. After `lookedFor`, when
-   * all seeds have been tried, a server without a cluster may create one.
-   */
-  begin(membership: MembersSeen, rpcAddress: string, lookedFor: Promise<void>): void {
-    const { replica, links } = this;
-    const { clock } = this.#ports;
-    this.#membership = membership;
-    this.addresses.begin(membership, rpcAddress);
-    void lookedFor.then(() => this.#bootstrapper?.begin());
-    const observer = this.#observer;
-    this.#reconciler = new Reconciler({ replica, membership, links, observer, clock });
-    const autopilot = this.#autopilotOptions;
-    if (autopilot !== undefined) {
-      this.#autopilot = new Autopilot({ ...autopilot, replica, membership, observer, clock });
-    }
-  }
-
-  /** Stops changes of the members, and hands the leadership over. */
+  /** Hands the leadership over. Stop the changes of the members first. */
   async retire(): Promise<void> {
-    await this.#autopilot?.close();
-    await this.#bootstrapper?.close();
-    await this.#reconciler?.close();
     this.readiness.close();
     if (this.replica.isLeading) this.#formerFollowers = answeringFollowers(this.replica);
-    await handOver(this.replica, this.#replicaId, this.#ports.clock);
+    await handOver(this.replica, this.replica.replicaId, this.#clock);
   }
 
   /**
@@ -320,13 +180,78 @@ export class Cluster {
 
   /** Completes running appends, then closes all connections. */
   async close(): Promise<void> {
-    await this.#autopilot?.close();
-    await this.#bootstrapper?.close();
-    await this.#reconciler?.close();
+    await this.bootstrapper.close();
     this.readiness.close();
-    const erased = this.#eraser.close();
+    const ended = Promise.all(this.#closingListeners.map((listener) => listener()));
     await this.replica.close();
-    await erased;
+    await ended;
     await this.links.close();
   }
+}
+
+async function startLinkedReplica(data: DataLog, options: ClusterOptions): Promise<ReplicaParts> {
+  const { security, observer, onFailure, ports = {} } = options;
+  const { timing, catchUpBytesPerSecond, retentionTotalBytes, compaction, lastSource } = options;
+  const servers = new KnownServers(data.directory, options.fsyncRelaxed);
+  const links = new Links({
+    directory: data.directory,
+    log: LOG_NAME,
+    security,
+    addresses: servers,
+    observer,
+    onFailure,
+    ports,
+  });
+  const groups: ReplicaParts["groups"] = { rewrite: () => Promise.resolve(false) };
+  try {
+    const replica = await startReplica(data, {
+      describe: () => servers.describeOwn(),
+      describePeer: servers.describe,
+      olderServers: (level) => links.below(level),
+      peers: links.links,
+      timing,
+      catchUpBytesPerSecond,
+      totalRetention:
+        retentionTotalBytes === undefined
+          ? undefined
+          : { bytesMax: retentionTotalBytes, rewriteGroups: (topic) => groups.rewrite(topic) },
+      compaction,
+      lastSource,
+      observer,
+      clock: ports.clock,
+      random: ports.random,
+      schedule: ports.schedule,
+    });
+    return { servers, links, groups, replica };
+  } catch (error) {
+    await links.close();
+    throw error;
+  }
+}
+
+function openBootstrapper(
+  directory: DataDirectory,
+  { replica, links, servers }: ReplicaParts,
+  { expect, observer, onFailure, ports: { clock, random } = {} }: ClusterOptions,
+): Promise<Bootstrapper> {
+  const { name, replicaId } = directory.meta;
+  return Bootstrapper.open({
+    own: { name, replicaId },
+    expect,
+    observer,
+    onFailure,
+    clock,
+    random,
+    calls: links.calls,
+    seen: () => servers.alive(),
+    hasState: () => directory.meta.clusterId !== "" || replica.status.lastIndex > 0,
+    store: {
+      load: () => directory.readSmallFile(BOOTSTRAP_FILE),
+      save: (bytes) => directory.replaceSmallFile(BOOTSTRAP_FILE, bytes),
+    },
+    adopt: async (proposal) => {
+      if (directory.meta.clusterId === "") await links.join(proposal.clusterId);
+      await replica.consensus.begin(initialConfiguration(proposal));
+    },
+  });
 }

@@ -1,28 +1,51 @@
 import type { ConfigurationMember } from "#base";
 import { replicaOf } from "#cluster/membership";
 import type { Membership } from "#cluster/membership";
-import type { PeerDescription } from "#cluster/replica";
+import type { PeerDescription, ServerDescription } from "#cluster/replica";
 import type { PeerAddress } from "#cluster/transport";
+import type { DataDirectory } from "#storage/log";
 import { parseAddress } from "../config/values.ts";
 import { REPLICA_ROLE, TAG } from "./gossip-tags.ts";
 
 /** The part of `Membership` that lists members. */
 export type MembersSeen = Pick<Membership, "name" | "members" | "subscribe">;
 
-/**
- * The current addresses of the other servers. The log stores members only by name, because addresses can change. They
- * come from gossip, or else from DNS names that follow the pattern of this server's own name.
- */
-export class PeerAddresses {
-  #membership: MembersSeen | undefined;
-  #ownName = "";
-  #ownAddress = "";
+/** The addresses that this server announces. Empty: it has no such port. */
+export type OwnAddresses = Pick<ServerDescription, "rpcAddress" | "httpAddress">;
 
-  /** Starts to use gossip. `ownAddress` is the pattern for addresses that gossip does not know. */
-  begin(membership: MembersSeen, ownAddress: string): void {
+/**
+ * The current addresses of this server and of the others. The log stores members only by name, because addresses can
+ * change. They come from gossip, or else from DNS names that follow the pattern of this server's own name.
+ *
+ * The replica needs this object, the ports need the replica, and gossip announces the ports. So it exists before gossip,
+ * and knows no address until `follow`.
+ */
+export class KnownServers {
+  readonly #directory: Pick<DataDirectory, "meta">;
+  readonly #fsyncRelaxed: boolean;
+  #membership: MembersSeen | undefined;
+  #own: OwnAddresses = { rpcAddress: "", httpAddress: "" };
+
+  constructor(directory: Pick<DataDirectory, "meta">, fsyncRelaxed: boolean) {
+    this.#directory = directory;
+    this.#fsyncRelaxed = fsyncRelaxed;
+  }
+
+  /** Starts to use gossip. The own address is also the pattern for addresses that gossip does not know. */
+  follow(membership: MembersSeen, own: OwnAddresses): void {
     this.#membership = membership;
-    this.#ownName = membership.name;
-    this.#ownAddress = ownAddress;
+    this.#own = own;
+  }
+
+  describeOwn(): ServerDescription {
+    const { clusterId, name: id } = this.#directory.meta;
+    const { rpcAddress, httpAddress } = this.#own;
+    return { clusterId, id, rpcAddress, httpAddress, fsyncRelaxed: this.#fsyncRelaxed };
+  }
+
+  /** The other servers that gossip reports as alive. */
+  alive(): readonly ConfigurationMember[] {
+    return this.#membership === undefined ? [] : replicasSeen(this.#membership);
   }
 
   /** The address to connect to. Throws if it is unknown. */
@@ -57,19 +80,19 @@ export class PeerAddresses {
 
   /** In a StatefulSet, host names begin with the name of the server and are otherwise the same. */
   #guess(name: string): PeerAddress | undefined {
-    const own = parseAddress(this.#ownAddress);
+    const own = parseAddress(this.#own.rpcAddress);
     if (own === undefined) return undefined;
-    const isNamed = own.host === this.#ownName || own.host.startsWith(`${this.#ownName}.`);
+    const ownName = this.#directory.meta.name;
+    const isNamed = own.host === ownName || own.host.startsWith(`${ownName}.`);
     if (!isNamed) return undefined;
-    return { host: `${name}${own.host.slice(this.#ownName.length)}`, port: own.port };
+    return { host: `${name}${own.host.slice(ownName.length)}`, port: own.port };
   }
 }
 
 const NAMED = { role: TAG.role, isRole: REPLICA_ROLE, replicaId: TAG.replicaId };
 
-/** The other servers that gossip reports as alive; none before gossip has started. */
-export function replicasSeen(membership: MembersSeen | undefined): readonly ConfigurationMember[] {
-  if (membership === undefined) return [];
+/** The other servers that gossip reports as alive. */
+export function replicasSeen(membership: MembersSeen): readonly ConfigurationMember[] {
   return membership
     .members()
     .filter(({ status, name }) => status === "alive" && name !== membership.name)

@@ -8,7 +8,7 @@ import { decodeMulti, encode } from "@msgpack/msgpack";
 import { until } from "../../../test/support/memberships.ts";
 import { makeFolder } from "../../../test/support/program.ts";
 import { PROFILES } from "#cluster/gossip";
-import { startAgent } from "../agent.ts";
+import { startAgent } from "../start.ts";
 
 test("on serf leave, a server leaves gossip, answers the tool and closes", async (t) => {
   const folder = makeFolder(t);

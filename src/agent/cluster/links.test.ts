@@ -8,7 +8,7 @@ import { ManualClock, PeerServer, until } from "../../cluster/transport/testing/
 import * as transportLimits from "../../cluster/transport/limits.ts";
 import type { Security } from "../security.ts";
 import { Links } from "./links.ts";
-import { PeerAddresses } from "./known-servers.ts";
+import { KnownServers } from "./known-servers.ts";
 
 const CLUSTER_X = "00".repeat(16);
 const CLUSTER_Y = "11".repeat(16);
@@ -32,30 +32,27 @@ test("a server without a cluster joins that of the first leader, and ignores ano
     } as unknown as DataDirectory,
     log: "default",
     security: { context: undefined } as unknown as Security,
-    addresses: new PeerAddresses(),
+    addresses: new KnownServers(directory as unknown as DataDirectory, false),
     observer: silentObserver,
     onFailure: (error) => void failures.push(error),
   });
   const received: PeerMessage[] = [];
-  links.begin(
-    {
-      status: { damaged: false, configuration: NO_MEMBERS },
-      onChange: () => () => undefined,
-      levels: { current: 0 },
-      consensus: {
-        receive: (message: PeerMessage) => void received.push(message),
-        unreachable: () => undefined,
-      },
-    } as unknown as Replica,
-    {
-      answered: () => undefined,
-      refuses: () => undefined,
-      whenFree: async (join) => {
-        await join();
-        return true;
-      },
+  links.deliverTo({
+    status: { damaged: false, configuration: NO_MEMBERS },
+    onChange: () => () => undefined,
+    levels: { current: 0 },
+    consensus: {
+      receive: (message: PeerMessage) => void received.push(message),
+      unreachable: () => undefined,
     },
-  );
+  } as unknown as Replica);
+  links.admitBy({
+    refuses: () => undefined,
+    whenFree: async (join) => {
+      await join();
+      return true;
+    },
+  });
   const protocols = [links.protocol];
   const mux = await Mux.listen({ host: "127.0.0.1", port: 0, protocols });
   t.after(() => Promise.all([mux.close(), links.close()]));
@@ -102,7 +99,7 @@ test("a server is connected immediately after its hello, even during the pause a
         if (port === undefined) throw new Error("the address is unknown");
         return { host: "127.0.0.1", port };
       },
-    } as unknown as PeerAddresses,
+    } as unknown as KnownServers,
     observer: {
       ...silentObserver,
       count: (name) => {
@@ -149,7 +146,7 @@ test("two servers that accept and then close each other's connections pause befo
         addressOf: ({ name }: { readonly name: string }) => {
           return { host: "127.0.0.1", port: ports.get(name) ?? 0 };
         },
-      } as unknown as PeerAddresses,
+      } as unknown as KnownServers,
       observer: silentObserver,
       onFailure: (error) => assert.fail(error),
       ports: {

@@ -35,7 +35,7 @@ import { PREPARED_FOR_FILE } from "../data-log.ts";
 import type { AgentPorts } from "../environment.ts";
 import type { Security } from "../security.ts";
 import * as transportLimits from "../../cluster/transport/limits.ts";
-import type { PeerAddresses } from "./known-servers.ts";
+import type { KnownServers } from "./known-servers.ts";
 
 /** The part of `Security` that authenticates other servers. */
 export type PeerSecurity = Pick<
@@ -47,17 +47,18 @@ interface LinksOptions {
   readonly directory: DataDirectory;
   readonly log: string;
   readonly security: PeerSecurity;
-  readonly addresses: PeerAddresses;
+  readonly addresses: Pick<KnownServers, "addressOf">;
   readonly observer: Observer;
   /** Called if the disk failed, or if the leader sends an entry that this version does not know. */
   readonly onFailure: (error: ProglogError) => void;
   readonly ports?: AgentPorts | undefined;
 }
 
-/** Decides about other servers from what they say in their hello and its answer. */
-interface LinksHandler {
-  /** Another server has accepted our hello, or rejected it with a reason. */
-  answered(member: ConfigurationMember, answer: HelloAnswer): void;
+/** Another server has accepted our hello, or rejected it with a reason. */
+type AnswerListener = (member: ConfigurationMember, answer: HelloAnswer) => void;
+
+/** Decides about the servers that connect to this one. */
+interface PeerAdmission {
   /** Runs `join`, unless this server has promised to take part in another cluster. Resolves to false then. */
   readonly whenFree: (join: () => Promise<void>) => Promise<boolean>;
   /** The reason to reject a hello; undefined to accept it. */
@@ -69,6 +70,10 @@ interface LinksHandler {
  *
  * A server without a cluster joins one with the first message of its leader. A leader sends messages only to servers
  * that a committed entry has added. The id of the cluster is durable before the message is processed.
+ *
+ * The replica sends through these connections, and they deliver to it. So they exist first, and the replica and the
+ * parts that need it subscribe when they start. No connection opens before that: no address is known before gossip,
+ * and the port opens later too.
  */
 export class Links {
   /** Calls to and from other servers. */
@@ -79,7 +84,8 @@ export class Links {
   readonly #directory: DataDirectory;
   readonly #listener: PeerListener;
   #replica: Replica | undefined;
-  #handler: LinksHandler | undefined;
+  #admission: PeerAdmission | undefined;
+  readonly #answerListeners: AnswerListener[] = [];
   #joining: Promise<void> | undefined;
   /** The feature level that each server has named last. */
   readonly #levels = new Map<number, number>();
@@ -99,7 +105,7 @@ export class Links {
       onUnreachable: ({ replicaId }) => this.#replica?.consensus.unreachable(replicaId),
       onAnswer: (member, answer) => {
         if (answer.kind === "welcome") this.#noteLevel(answer.from);
-        this.#handler?.answered(member, answer);
+        for (const listener of this.#answerListeners) listener(member, answer);
       },
     });
     this.calls = new PeerCalls({ links: this.links, identity, log, clock, random, observer });
@@ -108,7 +114,7 @@ export class Links {
       members: () =>
         this.#replica === undefined ? [] : membersOf(this.#replica.status.configuration),
       identify: (socket) => this.#identify(socket),
-      refuses: (hello) => this.#tooOld(hello) ?? this.#handler?.refuses(hello),
+      refuses: (hello) => this.#tooOld(hello) ?? this.#admission?.refuses(hello),
       // A server that connects to us needs our answers, and can be reached now.
       onHello: ({ from }) => {
         this.#noteLevel(from);
@@ -148,10 +154,18 @@ export class Links {
   }
 
   /** Delivers messages to the replica from now on. */
-  begin(replica: Replica, handler: LinksHandler): void {
+  deliverTo(replica: Replica): void {
     this.#replica = replica;
-    this.#handler = handler;
     replica.onChange(() => this.#listener.membersChanged());
+  }
+
+  /** Lets `admission` decide about hellos, and about joining the cluster of a leader. Call it before the port opens. */
+  admitBy(admission: PeerAdmission): void {
+    this.#admission = admission;
+  }
+
+  onAnswer(listener: AnswerListener): void {
+    this.#answerListeners.push(listener);
   }
 
   /** Stores the cluster id. Must resolve before a message of that cluster is processed. */
@@ -209,7 +223,7 @@ export class Links {
       this.#replica?.consensus.receive(message);
       return;
     }
-    const whenFree = this.#handler?.whenFree;
+    const whenFree = this.#admission?.whenFree;
     if (whenFree === undefined || !isFromLeader(message)) return;
     const { clusterId } = hello.from;
     return whenFree(() => this.join(clusterId)).then(

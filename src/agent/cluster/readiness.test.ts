@@ -44,7 +44,7 @@ function watched(configuration = membersWith([OWN, OTHER, THIRD])) {
   let reason: string | undefined;
   const readiness = new ClusterReadiness(replica, (why) => (reason = why), clock);
   const dismissed: string[] = [];
-  readiness.dismissReads = ({ code }) => void dismissed.push(code);
+  readiness.onDismissal(({ code }) => void dismissed.push(code));
   return {
     dismissed,
     readiness,

@@ -29,13 +29,12 @@ type WatchedReplica = Pick<
  * Times are counted in ticks, so a pause of the process counts as one tick and does not look like a lag.
  */
 export class ClusterReadiness {
-  /** Ends the reads that wait for new records, so that their clients continue with another server. */
-  dismissReads: (error: ProglogError) => void = () => undefined;
   readonly #replica: WatchedReplica;
   readonly #clock: Clock;
   readonly #ended = new AbortController();
   readonly #unsubscribe: () => void;
   readonly #onChange: (reason: string | undefined) => void;
+  readonly #dismissalListeners: ((error: ProglogError) => void)[] = [];
   #refusal: string | undefined;
   /** A barrier has passed in time since the last time without a leader. */
   #isCaughtUp = false;
@@ -65,6 +64,11 @@ export class ClusterReadiness {
     return new ProglogError("UNAVAILABLE", `${this.#refusal}: read from another server`, {
       notAppended: true,
     });
+  }
+
+  /** Calls back when the reads that wait for new records should end, so that their clients continue with another server. */
+  onDismissal(listener: (error: ProglogError) => void): void {
+    this.#dismissalListeners.push(listener);
   }
 
   close(): void {
@@ -124,12 +128,16 @@ export class ClusterReadiness {
     if (reason === CATCHING_UP || follows) void this.#passBarrier();
     // Also at later ticks, because streams that were reading old records reach the end later.
     const refusal = this.readRefusal;
-    if (refusal !== undefined) this.dismissReads(refusal);
+    if (refusal !== undefined) this.#dismissReads(refusal);
     else if (leader === 0 && this.#leaderlessMs % limits.leaderlessWaitMsMax === 0) {
       const message =
         "this server knows no leader: read from another one, which may have newer records";
-      this.dismissReads(new ProglogError("NOT_LEADER", message));
+      this.#dismissReads(new ProglogError("NOT_LEADER", message));
     }
+  }
+
+  #dismissReads(error: ProglogError): void {
+    for (const listener of this.#dismissalListeners) listener(error);
   }
 
   /** A linearizable read waits for exactly the entries that this server lacks. */

@@ -42,8 +42,7 @@ export interface EraserDeps extends Omit<SearchDeps, "signal" | "errorless"> {
   readonly clock: Clock;
   /** Whether topics can have different administrators, who must leave ranges of erased records to each other. */
   readonly hasShares: boolean;
-  /** Undefined until the ports are created. */
-  readonly consumers: () => ErasedConsumers | undefined;
+  readonly consumers: ErasedConsumers;
 }
 
 /** A search for the errors of consumers that has not begun. Further erasures share it. */
@@ -228,7 +227,7 @@ export class Eraser {
       this.#checkShare(topicId, all.length, administers);
       await replica.eraser.eraseAll(all);
       // After a failure, the leader has dropped what it had decided.
-      await consumers()?.settle().catch(failureOf);
+      await consumers.settle().catch(failureOf);
       count = total;
     }
     const message = `clients keep delaying records with this key in "${topic}": stop them, and repeat the erasure`;
@@ -308,7 +307,7 @@ export class Eraser {
   /** Resolves with the problem, if there is one. */
   async #settleConsumers(): Promise<readonly string[]> {
     try {
-      if (this.#stateId !== undefined) await this.#deps.consumers()?.settle();
+      if (this.#stateId !== undefined) await this.#deps.consumers.settle();
       return [];
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
@@ -367,7 +366,7 @@ export class Eraser {
     // A leader of 0.3.0 cannot read a state with an erased record, so these are deleted first. A rewrite
     // that is running may have begun before them.
     for (let rewrites = 0; (state?.lowestOffset ?? end) < end; rewrites++) {
-      if (rewrites === 2 || (await consumers()?.rewrite()) !== true)
+      if (rewrites === 2 || !(await consumers.rewrite()))
         throw new ProglogError("UNAVAILABLE", "the state of consumers cannot be written");
     }
     await replica.eraser.eraseAll(search.found.all);

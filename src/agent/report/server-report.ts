@@ -1,11 +1,12 @@
 import { ProglogError, systemClock } from "#base";
 import type { Clock, ClusterStatus, MemberStatus, ServerStatus, StatusWarning } from "#base";
+import type { Replica } from "#cluster/replica";
+import type { ClusterControl } from "#server/service";
 import type { Telemetry } from "#server/telemetry";
-import type { Cluster } from "../cluster/cluster.ts";
 import type { AgentConfig } from "../config/settings.ts";
 import type { DataLog } from "../data-log.ts";
 import * as limits from "../limits.ts";
-import type { Status } from "../status.ts";
+import type { ServerState } from "../server-state.ts";
 import { LeaderStatus } from "./leader-status.ts";
 import type { ReachedLimit } from "./limit-log.ts";
 import { Readings } from "./readings.ts";
@@ -14,9 +15,13 @@ import { differencesOf, warningsOf } from "./warnings.ts";
 export interface ServerReportDeps {
   readonly config: AgentConfig;
   readonly version: string;
-  readonly status: Pick<Status, "readiness">;
+  readonly state: Pick<ServerState, "readiness">;
   readonly log: Pick<DataLog["log"], "space" | "admission">;
-  readonly cluster: Pick<Cluster, "control" | "replica">;
+  readonly replica: Replica;
+  /** Asks the leader for its status. */
+  readonly methods: ClusterControl;
+  /** The status of this server without warnings. */
+  readonly clusterStatus: () => ClusterStatus;
   readonly read: Telemetry["read"];
   readonly reached: () => readonly ReachedLimit[];
   /** Updates the gauges of consumer groups. */
@@ -42,20 +47,27 @@ export class ServerReport {
     this.#deps = deps;
     this.#clock = deps.clock ?? systemClock;
     this.#readings = new Readings(deps.read, this.#clock);
-    this.#leader = new LeaderStatus(() => deps.cluster.control.ask("GetStatus", {}), this.#clock);
+    this.#leader = new LeaderStatus(() => deps.methods.ask("GetStatus", {}), this.#clock);
     this.#startedAtMs = this.#clock.monotonic();
     this.#recordsAtStart = this.#committedRecords;
   }
 
+  /** The answer to `GetStatus` as this server knows it. */
+  async ownStatus(): Promise<ClusterStatus> {
+    const status = this.#deps.clusterStatus();
+    const warnings = await this.warnings(status);
+    return warnings.length === 0 ? status : { ...status, warnings };
+  }
+
   /** The warnings of this server, for its answer to `GetStatus`. */
   async warnings(own: ClusterStatus): Promise<StatusWarning[]> {
-    const { config, status, log, cluster } = this.#deps;
+    const { config, state, log, replica } = this.#deps;
     // An idle log does not read its free space by itself.
     log.admission();
-    cluster.replica.appends.reportTables();
-    cluster.replica.compaction.collect();
+    replica.appends.reportTables();
+    replica.compaction.collect();
     if (own.leader === own.answeredBy) await this.#refreshGroups();
-    const { readiness } = status;
+    const { readiness } = state;
     const nowMs = this.#clock.now();
     return warningsOf(own, {
       config,
@@ -69,12 +81,12 @@ export class ServerReport {
   }
 
   async status(): Promise<ServerStatus> {
-    const { cluster, log, version } = this.#deps;
-    const { leader, decides } = cluster.replica;
-    const { term } = cluster.replica.consensus;
+    const { replica, log, version } = this.#deps;
+    const { leader, decides } = replica;
+    const { term } = replica.consensus;
     if (leader !== undefined && !decides) await this.#leader.refresh({ leader: leader.name, term });
     // After the wait, because there may be another leader now.
-    const own = await cluster.control.ownStatus();
+    const own = await this.ownStatus();
     const isLeader = own.leader === own.answeredBy;
     const ofLeader = isLeader ? own : this.#leader.of(own);
     const warnings = [...(own.warnings ?? [])];
@@ -114,7 +126,7 @@ export class ServerReport {
   }
 
   get #committedRecords(): number {
-    const { partitions, topicTable } = this.#deps.cluster.replica;
+    const { partitions, topicTable } = this.#deps.replica;
     return partitions.default.highWatermark + topicTable.appliedRecords;
   }
 

@@ -350,12 +350,13 @@ describe("the report of a server", () => {
       compaction: { collect: () => undefined },
     };
     const ofLeader = { ...HEALTHY, archive: ARCHIVE, members: [member("a"), member("b", 19_990)] };
-    const control = { ask: () => Promise.resolve(ofLeader), ownStatus: () => Promise.resolve(own) };
     const deps = {
       config: facts.config,
-      status: facts,
+      state: facts,
       log: { space: facts.space, admission: () => undefined },
-      cluster: { control, replica },
+      replica,
+      methods: { ask: () => Promise.resolve(ofLeader) },
+      clusterStatus: () => own,
       updateGroups: () => updateGroups(observer),
       read,
       reached: () => [],

@@ -8,7 +8,7 @@ import type { ClusterStatus, SharedTable, StatusWarning } from "#base";
 import type { AgentConfig } from "../config/settings.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
-import type { Readiness } from "../status.ts";
+import type { Readiness } from "../server-state.ts";
 import type { ReachedLimit } from "./limit-log.ts";
 import type { Readings } from "./readings.ts";
 import { evictionAdvice, isAboveLimit, isTiered, roomAdvice } from "./tiering-advice.ts";

@@ -13,7 +13,7 @@ type PollTopics = Pick<Topics, "named" | "partition">;
 export class HeldPoll {
   readonly #group: PollGroup;
   readonly #onLeave: () => void;
-  #resume: ((isTurn: boolean) => void) | undefined;
+  #resume: ((asksAgain: boolean) => void) | undefined;
   #isEnded = false;
 
   constructor(group: PollGroup, onLeave: () => void) {
@@ -28,27 +28,27 @@ export class HeldPoll {
   }
 
   /** After an answer without leases. Resolves with true when the poll should ask again, and with false at its end. */
-  turn(last: WorkResponse, waitMs: number, signal: AbortSignal | undefined): Promise<boolean> {
+  hold(last: WorkResponse, waitMs: number, signal: AbortSignal | undefined): Promise<boolean> {
     if (this.#isEnded || waitMs <= 0 || signal?.aborted === true) return Promise.resolve(false);
     const group = this.#group;
     return new Promise((resolve) => {
       const end = (): void => this.resume(false);
       const cancel = group.clock.after(waitMs, end);
       const release = onAbort(signal, end);
-      this.#resume = (isTurn) => {
+      this.#resume = (asksAgain) => {
         cancel();
         release();
-        resolve(isTurn);
+        resolve(asksAgain);
       };
       group.wait(this, last.lagRecords);
     });
   }
 
-  resume(isTurn: boolean): void {
+  resume(asksAgain: boolean): void {
     const resume = this.#resume;
     this.#resume = undefined;
     this.#group.waiting.delete(this);
-    resume?.(isTurn);
+    resume?.(asksAgain);
   }
 
   end(): void {
@@ -195,7 +195,7 @@ export class HeldPolls {
     for (const topic of this.#byTopic.values()) topic.close();
   }
 
-  /** Groups are forgotten only here, so that a worker's next poll finds the listeners in place. */
+  /** Groups are forgotten only here, so that a worker's next poll finds the listeners still subscribed. */
   #tick(): void {
     for (const [name, topic] of this.#byTopic) {
       for (const [groupName, group] of topic.groups) {

@@ -112,7 +112,7 @@ test("a follower holds empty polls, and one of them asks again after a while or 
   assert.equal(listeners.size, 0);
 });
 
-test("one subject cannot take all places for polls on a follower", () => {
+test("one subject cannot take all slots for polls on a follower", () => {
   const polls = new HeldPolls(
     { named: () => undefined, partition: () => undefined },
     new ManualClock(),

@@ -98,7 +98,7 @@ export class WorkRouter implements WorkControl {
           ).finally(() => appendDrain.leave());
           if (poll === undefined || response.leases.length > 0) return response;
           failsAtMs = undefined;
-          if (!(await poll.turn(response, endMs - clock.monotonic(), signal))) {
+          if (!(await poll.hold(response, endMs - clock.monotonic(), signal))) {
             mayBeMore = false;
             return response;
           }

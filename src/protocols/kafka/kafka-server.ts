@@ -1,7 +1,5 @@
 import type { Socket } from "node:net";
-import { assert } from "#base";
 import type { CallObserver } from "#base";
-import type { Coordinator } from "#groups/kafka/driver";
 import type { KafkaServices } from "./call.ts";
 import { KafkaConnection } from "./connection.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -10,7 +8,7 @@ import * as limits from "./limits.ts";
 import { processRoom } from "./request-memory.ts";
 import type { Room } from "./request-memory.ts";
 
-export interface KafkaServerOptions extends Omit<KafkaServices, "coordinator"> {
+export interface KafkaServerOptions extends KafkaServices {
   /** Observes all requests, for metrics, traces and the access log. */
   readonly calls: CallObserver;
   /** The memory for requests. Default: that of the process. */
@@ -24,16 +22,10 @@ export class KafkaServer {
   readonly #refusals = new Set<string>();
   #accepted = 0;
   #isDraining = false;
-  #coordinator: Coordinator | undefined;
 
   constructor(options: KafkaServerOptions) {
     this.#options = options;
-  }
-
-  /** Call this before `accept`. */
-  start(coordinator: Coordinator): void {
-    this.#coordinator = coordinator;
-    coordinator.onElected(() => this.#closeOlderConnections());
+    options.coordinator.onElected(() => this.#closeOlderConnections());
   }
 
   /**
@@ -52,9 +44,7 @@ export class KafkaServer {
       return;
     }
     const { calls, room = processRoom() } = this.#options;
-    const coordinator = this.#coordinator;
-    assert(coordinator !== undefined, "the server has started");
-    const services = { ...this.#options, coordinator };
+    const services = this.#options;
     const onRefused = (reason: string, client: string): void => this.#refused(reason, client);
     const number = ++this.#accepted;
     const connection = new KafkaConnection(socket, { services, calls, room, number, onRefused });

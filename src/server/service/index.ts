@@ -18,7 +18,7 @@
  * and the implementation of the topics (`replica`).
  */
 export type { CallAccess, Caller, GroupClaims } from "./access/call-access.ts";
-export { Gate } from "./access/gate.ts";
+export { Gate, type GateOptions } from "./access/gate.ts";
 export {
   type KafkaApiName,
   OPERATIONS,

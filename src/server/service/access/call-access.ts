@@ -59,7 +59,7 @@ export interface AccessContext {
   consumers: WeakMap<Iterable<string>, Set<string>>;
   hidden: HiddenTopics;
   /** Undefined until the log is open. */
-  topics: TopicLookup | undefined;
+  readonly topics: TopicLookup | undefined;
   /** See `sourcesOf` of `base`. Open calls are checked again if the topic gets its first source. */
   sourcesOf(topic: string): readonly string[];
   report(decision: Decision): void;

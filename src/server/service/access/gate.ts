@@ -33,6 +33,8 @@ type GateTopics = TopicLookup & Partial<Pick<Topics, "partition">>;
 
 export interface GateOptions {
   readonly authorizer: Authorizer;
+  /** Tells an internal or a derived topic from a user's topic. Absent: the name decides. */
+  readonly topics?: GateTopics | undefined;
   readonly logins?: Logins | undefined;
   readonly observer?: Observer | undefined;
   /** Log allowed calls too, not only denied ones. */
@@ -53,27 +55,23 @@ export class Gate {
   readonly #open = new PendingMap<{ access: CallAccess; revoke: (error: ProglogError) => void }>();
   /** The topics whose names may be shortened ones, so that only their settings may show their source. */
   readonly #watched = new Set<string>();
-  #topics: GateTopics | undefined;
+  readonly #topics: GateTopics | undefined;
   #lastId = 0;
 
   constructor(options: GateOptions) {
     this.#authorizer = options.authorizer;
+    this.#topics = options.topics;
     this.logins = options.logins;
     this.#observer = options.observer ?? silentObserver;
     this.#context = {
       auditAll: options.auditAll ?? false,
       consumers: new WeakMap(),
       hidden: new HiddenTopics(),
-      topics: undefined,
+      topics: options.topics,
       sourcesOf: (topic) => this.#sourcesOf(topic),
       report: (decision) => this.#report(decision),
     };
     this.#authorizer.onChange(() => this.#recheckAll());
-  }
-
-  /** Lets the gate tell an internal or a derived topic from a user's topic. Before, the name decides. */
-  useTopics(topics: GateTopics): void {
-    this.#context.topics = this.#topics = topics;
   }
 
   /** Whether the lines for the topic itself let a subject produce. For what the server writes in its name. */

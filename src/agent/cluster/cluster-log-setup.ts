@@ -15,10 +15,22 @@ interface ForwardingDeps {
 export function openClusterLog(
   { replica, calls, appendDrain }: ForwardingDeps,
   observer: Observer,
-  options: AgentPorts & Pick<ClusterLogOptions, "trace" | "resumeTrace" | "readRefusal"> = {},
+  {
+    clock,
+    random,
+    schedule,
+    trace,
+    resumeTrace,
+    readRefusal,
+  }: AgentPorts & Pick<ClusterLogOptions, "trace" | "resumeTrace" | "readRefusal"> = {},
 ): ClusterLog {
   const log = new ClusterLog(replica, {
-    ...options,
+    clock,
+    random,
+    schedule,
+    trace,
+    resumeTrace,
+    readRefusal,
     gate: appendDrain,
     ask: (leader, payload, timeoutMs) =>
       calls.call(leader, "forwardAppends", payload, { timeoutMs }),

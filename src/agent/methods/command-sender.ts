@@ -4,12 +4,12 @@ import type { PeerCalls } from "#cluster/transport";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 
-/** Sends a follower's commands to the leader. A limited number runs at a time, and subjects take turns. */
+/** Sends a follower's commands to the leader. A limited number runs at a time, and the subjects that wait are served round robin. */
 export class CommandSender {
   readonly #calls: Pick<PeerCalls, "call">;
   readonly #clock: Clock;
   readonly #observer: Observer;
-  readonly #turns = new Semaphore(limits.forwardedCommandsMax);
+  readonly #slots = new Semaphore(limits.forwardedCommandsMax);
 
   constructor(calls: Pick<PeerCalls, "call">, clock: Clock, observer: Observer) {
     this.#calls = calls;
@@ -17,7 +17,7 @@ export class CommandSender {
     this.#observer = observer;
   }
 
-  /** Rejects like `PeerCalls.call`. A command that gets no turn within `baseLimits.controlTimeoutMs` is never sent. */
+  /** Rejects like `PeerCalls.call`. A command that gets no slot within `baseLimits.controlTimeoutMs` is never sent. */
   send(
     leader: ConfigurationMember,
     payload: Uint8Array,
@@ -30,7 +30,7 @@ export class CommandSender {
         isRefused = true;
         reject(reported(this.#observer, busy(), subject));
       };
-      if (!this.#turns.mayWait(subject, limits.forwardedCommandsWaitingMax)) {
+      if (!this.#slots.mayWait(subject, limits.forwardedCommandsWaitingMax)) {
         refuse();
         return;
       }
@@ -39,7 +39,7 @@ export class CommandSender {
         cancelRefusal();
         if (!isRefused) resolve(await this.#calls.call(leader, "control", payload, { timeoutMs }));
       };
-      this.#turns.run(exchange, subject).catch(reject);
+      this.#slots.run(exchange, subject).catch(reject);
     });
   }
 }

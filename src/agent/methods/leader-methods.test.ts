@@ -4,8 +4,26 @@ import { CONTROL_METHODS } from "#api/codecs";
 import { ProglogError, silentObserver } from "#base";
 import { FakeClock, isPending } from "../../cluster/replica/testing/harness.ts";
 import type { CallAccess } from "#server/service";
-import { AgentControl } from "./control.ts";
-import type { AgentControlDeps } from "./control.ts";
+import type { Cluster } from "../cluster/cluster.ts";
+import { erasureMethods } from "./erasure-methods.ts";
+import { LeaderMethods } from "./leader-methods.ts";
+import type { LeaderMethodsDeps } from "./leader-methods.ts";
+import { MemberMethods } from "./member-methods.ts";
+
+test("a method answers that the server is starting until it has its handler", async () => {
+  const methods = new LeaderMethods({
+    replica: { decides: true, isLeading: true, onChange: () => () => undefined },
+    calls: { handle: () => undefined },
+    observer: silentObserver,
+    clock: new FakeClock(),
+  } as unknown as LeaderMethodsDeps);
+  const starting = { code: "UNAVAILABLE", message: /is starting/, notAppended: true };
+  await assert.rejects(methods.ask("DeleteTopic", { name: "orders" }), starting);
+  methods.register({ DeleteTopic: () => ({}) });
+  assert.deepEqual(await methods.ask("DeleteTopic", { name: "orders" }), {});
+  assert.throws(() => methods.register({ DeleteTopic: () => ({}) }), /DeleteTopic has only one/);
+  assert.throws(() => methods.assertComplete(), /a handler for GetStatus/);
+});
 
 test("commands for a topic are not forwarded to a leader of an earlier version", async () => {
   const topicsRefusal = new ProglogError("UNAVAILABLE", "topics need a newer version on b");
@@ -13,7 +31,7 @@ test("commands for a topic are not forwarded to a leader of an earlier version",
     replica: { decides: false, leader: { name: "b", replicaId: 2 }, levels: { topicsRefusal } },
     calls: { handle: () => undefined, call: () => assert.fail("the leader was called") },
   };
-  const control = new AgentControl(deps as unknown as AgentControlDeps);
+  const control = new LeaderMethods(deps as unknown as LeaderMethodsDeps);
   const asked = [
     control.ask("CreateTopic", { name: "orders", partitions: 1, settings: {} }),
     control.ask("DeleteTopic", { name: "orders" }),
@@ -28,8 +46,9 @@ test("an error about an unknown command names the leader that has an earlier ver
   const deps = {
     replica: { decides: false, leader: { name: "b", replicaId: 2 }, levels: {} },
     calls: { handle: () => undefined, call: () => Promise.reject(unknown) },
+    clock: new FakeClock(),
   };
-  const control = new AgentControl(deps as unknown as AgentControlDeps);
+  const control = new LeaderMethods(deps as unknown as LeaderMethodsDeps);
   const answer = control.ask("ListGroups", { prefix: "", limit: 0 });
   await assert.rejects(answer, {
     code: "UNKNOWN_METHOD",
@@ -47,8 +66,8 @@ test("the leader knows which topics the client of a forwarded erasure may admini
   const leader = {
     replica: { decides: true, isLeading: true, onChange: () => () => undefined },
     calls: { handle: (_name: string, handler: typeof answer) => (answer = handler) },
-    eraser: { eraseKey: erase, eraseRange: erase },
     observer: { log: () => undefined },
+    clock: new FakeClock(),
     gate: {
       callerAt: (subject: string) => ({ subject }),
       accessOf: (caller: { subject: string }) => ({
@@ -57,15 +76,17 @@ test("the leader knows which topics the client of a forwarded erasure may admini
       }),
     },
   };
-  // It registers its handler.
-  assert.ok(new AgentControl(leader as unknown as AgentControlDeps));
-  const follower = new AgentControl({
+  new LeaderMethods(leader as unknown as LeaderMethodsDeps).register(
+    erasureMethods({ eraseKey: erase, eraseRange: erase }, silentObserver),
+  );
+  const follower = new LeaderMethods({
     replica: { decides: false, leader: { name: "b", replicaId: 2 }, levels: {} },
     calls: {
       handle: () => undefined,
       call: (_to: unknown, _name: string, payload: Uint8Array) => answer(payload),
     },
-  } as unknown as AgentControlDeps);
+    clock: new FakeClock(),
+  } as unknown as LeaderMethodsDeps);
   const access = { caller: { subject: "shop", peer: "" } } as CallAccess;
   await follower.ask("EraseKey", { log: "shop", key: "k" }, access);
   await follower.ask("EraseRecords", { log: "shop", from: 0, to: 1 }, access);
@@ -80,7 +101,7 @@ test("a command for another partition of default is not forwarded", async () => 
     replica: { decides: false, leader: { name: "b", replicaId: 2 }, levels: {} },
     calls: { handle: () => undefined, call: () => assert.fail("the leader was called") },
   };
-  const control = new AgentControl(deps as unknown as AgentControlDeps);
+  const control = new LeaderMethods(deps as unknown as LeaderMethodsDeps);
   await assert.rejects(control.ask("DeleteBefore", { offset: 3, partition: 7 }), {
     code: "UNKNOWN_LOG",
   });
@@ -123,7 +144,8 @@ function transferring(
     observer: silentObserver,
     calls: { handle: () => undefined, call },
   };
-  const control = new AgentControl(deps as unknown as AgentControlDeps);
+  const control = new LeaderMethods(deps as unknown as LeaderMethodsDeps);
+  control.register(new MemberMethods({ replica } as unknown as Cluster, clock).handlers);
   const transfer = async (to: string, signal?: AbortSignal): Promise<string> => {
     const answer = control.ask("TransferLeadership", { to }, undefined, signal);
     for (let step = 0; step < 1_000 && (await isPending(answer)); step++) clock.advance(50);
@@ -133,7 +155,7 @@ function transferring(
   return { attempts, transfer };
 }
 
-test("a transfer tries again, and without a target tries the voters in turn", async () => {
+test("a transfer tries again, and without a target tries one voter after another", async () => {
   const named = transferring((count) => (count < 4 ? 1 : 2));
   assert.deepEqual([await named.transfer("b"), named.attempts], ["b", [2, 2, 2, 2]]);
   const any = transferring((count) => (count < 3 ? 1 : 2));

@@ -1,13 +1,35 @@
+/** The methods of operators that list and abort open transactions. */
+import { unknownTopic } from "#base";
 import type {
+  Clock,
   ListedTransaction,
   ListTransactionsRequest,
   OpenTransactions,
   TransactionInfo,
 } from "#base";
+import type { Replica } from "#cluster/replica";
+import { partitionNamed } from "#storage/log";
 import * as limits from "../limits.ts";
+import type { SomeHandlers } from "./leader-methods.ts";
+
+export function transactionMethods(replica: Replica, clock: Clock): SomeHandlers {
+  return {
+    ListTransactions: (request) => {
+      const { transactions, topicTable } = replica;
+      const { inTopic: topic = "" } = request;
+      const isMissing =
+        topic !== "" && partitionNamed(topicTable, { topic, partition: 0 }) === undefined;
+      if (isMissing) throw unknownTopic(topic);
+      return listOpen(transactions.list("open"), request, clock.now());
+    },
+    AbortTransaction: async (request) => ({
+      aborted: await replica.transactions.abort(request, {}),
+    }),
+  };
+}
 
 /** The answer to `ListTransactions`. `nowMs`: since 1970. */
-export function listOpen(
+function listOpen(
   all: Iterable<TransactionInfo>,
   { inTopic = "", limit = 0 }: ListTransactionsRequest,
   nowMs: number,

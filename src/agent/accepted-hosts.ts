@@ -1,0 +1,89 @@
+/** Which values of the header `Host` the HTTP ports accept. */
+import { isIP } from "node:net";
+import { hostname } from "node:os";
+import type { AgentConfig } from "./config/settings.ts";
+import { isLoopback, parseAddress } from "./config/values.ts";
+
+export type HostCheck = (host: string) => boolean;
+
+/**
+ * Domains that do not exist in the public DNS: reserved ones (RFC 6761, RFC 6762, RFC 8375, ICANN's `internal`), and
+ * others that are common in private networks and not delegated. `svc` belongs to Kubernetes Services.
+ */
+const PRIVATE_DOMAINS: readonly string[] = [
+  "localhost",
+  "local",
+  "home.arpa",
+  "internal",
+  "svc",
+  "lan",
+  "home",
+  "corp",
+];
+
+type HostSettings = Pick<
+  AgentConfig,
+  | "bindAddr"
+  | "serverTlsCertFile"
+  | "advertiseRpcAddr"
+  | "advertiseHttpAddr"
+  | "advertiseExternalAddr"
+  | "httpAllowHost"
+  | "httpAllowOrigin"
+>;
+
+/**
+ * Returns a function that says whether the HTTP API accepts a value of `Host`, besides those of loopback. It takes a host
+ * without port, in lower case, with an IPv6 address in brackets.
+ *
+ * This protects against DNS rebinding: if the domain of a web page resolves to the address of this server, the page can
+ * read from the server as from its own site. Its GET requests have no `Origin`, so only `Host` shows the domain.
+ *
+ * - With TLS, all hosts are accepted, because the browser rejects the certificate.
+ * - Beyond loopback, hosts are accepted that the domain of an attacker cannot be: addresses, and names that do not exist
+ *   in the public DNS.
+ * - On loopback, only configured names are accepted, because a name of the local network (mDNS) could resolve there too.
+ */
+export function acceptedHosts(config: HostSettings): HostCheck {
+  if (config.httpAllowHost.includes("*") || config.httpAllowOrigin.includes("*")) return () => true;
+  const isOwn = ownHosts(config);
+  return isOnLoopback(config) ? isOwn : (host) => isOwn(host) || isPrivate(host);
+}
+
+/**
+ * Those of them that certainly mean this server, so that a page with such a host in its origin may change data. A
+ * wildcard, or a private name that any machine of the network can claim, is not enough for that.
+ */
+export function ownHosts(config: HostSettings): HostCheck {
+  if (config.serverTlsCertFile !== "") return () => true;
+  const { bindAddr, advertiseRpcAddr, advertiseHttpAddr, advertiseExternalAddr } = config;
+  const addresses = [bindAddr, advertiseRpcAddr, advertiseHttpAddr, advertiseExternalAddr];
+  const known = new Set([
+    ...addresses.flatMap((address) => parseAddress(address)?.host.toLowerCase() ?? []),
+    ...config.httpAllowHost,
+    ...config.httpAllowOrigin.flatMap((origin) => (origin === "*" ? [] : new URL(origin).hostname)),
+  ]);
+  known.delete("*");
+  if (isOnLoopback(config)) return (host) => known.has(host);
+  known.add(hostname().toLowerCase());
+  return (host) => known.has(host) || isAddress(host);
+}
+
+/** For the port of `registryListener`, which clients reach by the name `own`. */
+export function registryHosts(own: string): HostCheck {
+  const name = own.toLowerCase();
+  return (host) => host === name || isAddress(host) || isPrivate(host);
+}
+
+function isOnLoopback({ bindAddr }: HostSettings): boolean {
+  return isLoopback(parseAddress(bindAddr)?.host ?? "");
+}
+
+function isAddress(host: string): boolean {
+  return isIP(host.replace(/^\[(.*)\]$/, "$1")) !== 0;
+}
+
+/** Names without a dot are private too: those of containers, machines and Services. */
+function isPrivate(host: string): boolean {
+  return !host.includes(".") || PRIVATE_DOMAINS.some((domain) => host.endsWith(`.${domain}`));
+}

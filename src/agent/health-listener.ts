@@ -1,0 +1,87 @@
+import { formatAddress } from "#base";
+import type { Observer } from "#base";
+import { http1Protocol, http2Protocol, Mux } from "#cluster/transport";
+import { HealthServer } from "#protocols/grpc";
+import type { HealthServerOptions } from "#protocols/grpc";
+import { acceptedHosts } from "./accepted-hosts.ts";
+import type { HostCheck } from "./accepted-hosts.ts";
+import { explainTakenAddress } from "./config/settings.ts";
+import type { AgentConfig } from "./config/settings.ts";
+import { parseAddress } from "./config/values.ts";
+import * as limits from "./limits.ts";
+import type { Security } from "./security.ts";
+
+/**
+ * The port for health checks and metrics, without TLS. It opens before the log, whose recovery can take minutes, and
+ * closes last, because a server that does not answer health checks could be restarted meanwhile.
+ */
+export class HealthListener {
+  readonly #server: HealthServer;
+  readonly #mux: Mux;
+  readonly address: string;
+  /** A request is answered if one of these accepts its host. */
+  readonly #hostChecks: HostCheck[];
+
+  private constructor(server: HealthServer, mux: Mux, host: string, hostChecks: HostCheck[]) {
+    this.#hostChecks = hostChecks;
+    this.#server = server;
+    this.#mux = mux;
+    this.address = formatAddress(host, mux.address.port);
+  }
+
+  /** Undefined if no health port is configured. Rejects like `Mux.listen`. */
+  static async open(
+    config: AgentConfig,
+    {
+      readiness,
+      metrics,
+      silenceMsMax,
+      observer,
+    }: Omit<HealthServerOptions, "origins"> & { readonly observer: Observer },
+  ): Promise<HealthListener | undefined> {
+    const { healthPort, bindAddr } = config;
+    if (healthPort === 0) return undefined;
+    const host = parseAddress(bindAddr)?.host ?? "";
+    // No certificate protects this port against DNS rebinding, also if the others have one.
+    const hostChecks = [acceptedHosts({ ...config, serverTlsCertFile: "" })];
+    const allowedHosts = (name: string): boolean => hostChecks.some((accepts) => accepts(name));
+    const origins = { allowedOrigins: config.httpAllowOrigin, allowedHosts };
+    const server = new HealthServer({ readiness, metrics, silenceMsMax, observer, origins });
+    // Health checks are never refused for lack of resources: a healthy server would be restarted.
+    const protocols = [
+      http2Protocol((socket) => server.accept(socket)),
+      http1Protocol(server.http),
+    ].map((protocol) => ({ ...protocol, isEssential: true }));
+    const listening = Mux.listen({
+      host,
+      port: healthPort === "auto" ? 0 : healthPort,
+      protocols,
+      connectionsMax: limits.healthConnectionsMax,
+      observer,
+    });
+    const mux = await explainTakenAddress("healthPort", listening);
+    return new HealthListener(server, mux, host, hostChecks);
+  }
+
+  /**
+   * From now on, requests may also have a name of the server's certificate as their host. The certificate is checked
+   * against the name in the data directory, so it is opened after the log, and thus after this port.
+   */
+  acceptNamesOf(certificate: Pick<Security, "certifies">): void {
+    this.#hostChecks.push((name) => certificate.certifies(name));
+  }
+
+  setStarted(): void {
+    this.#server.setStarted();
+  }
+
+  setReady(isReady: boolean): void {
+    this.#server.setReady(isReady);
+  }
+
+  async close(): Promise<void> {
+    this.#mux.stop();
+    this.#server.close();
+    await this.#mux.close();
+  }
+}

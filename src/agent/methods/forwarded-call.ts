@@ -1,0 +1,48 @@
+/** The message in which a follower forwards the command of an operator to the leader. */
+import { isLeaderMethod } from "#api/methods";
+import type { LeaderMethodName } from "#api/methods";
+import { ProglogError } from "#base";
+import type { Caller } from "#server/service";
+
+/** The leader sends this to a server that it will remove. */
+export const DEPART = "Depart";
+
+/** Precedes the name of a command whose permission the leader must check. A leader of 0.2.0 rejects it. */
+const CHECKED = "Checked";
+
+/** A forwarded command: the name of the method, and the request in the encoding of clients. */
+export interface ForwardedCall {
+  readonly name: LeaderMethodName | typeof DEPART;
+  readonly request: Buffer;
+  /** The client, if the leader must check its permission, or count a topic or an erasure to it. */
+  readonly caller?: Pick<Caller, "subject" | "peer"> | undefined;
+}
+
+/** Texts, each after its length u8, then the request: the name, or `CHECKED` · subject · peer · name. */
+export function encodeForwardedCall({ name, request, caller }: ForwardedCall): Uint8Array {
+  const texts = caller === undefined ? [name] : [CHECKED, caller.subject, caller.peer, name];
+  return Buffer.concat([
+    ...texts.flatMap((text) => [Buffer.of(text.length), Buffer.from(text)]),
+    request,
+  ]);
+}
+
+export function decodeForwardedCall(payload: Uint8Array): ForwardedCall {
+  const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.length);
+  let end = 0;
+  const nextText = (): string => {
+    const at = end + 1;
+    end = at + (bytes[end] ?? 0);
+    return bytes.toString("utf8", at, end);
+  };
+  const first = nextText();
+  const caller = first === CHECKED ? { subject: nextText(), peer: nextText() } : undefined;
+  const name = caller === undefined ? first : nextText();
+  if (name !== DEPART && !isLeaderMethod(name)) {
+    throw new ProglogError(
+      "UNKNOWN_METHOD",
+      `this version has no method ${JSON.stringify(name.slice(0, 64))}`,
+    );
+  }
+  return { name, request: bytes.subarray(end), caller };
+}

@@ -1,0 +1,217 @@
+import { CLUSTER_METHODS, CONTROL_METHODS } from "#api/codecs";
+import { isLeaderMethod, METHOD_NAMES, METHODS } from "#api/methods";
+import type { ControlRequest, ControlResponse, LeaderMethodName } from "#api/methods";
+import { assert, ProglogError } from "#base";
+import type { Clock, ConfigurationMember, Observer } from "#base";
+import { changeOrTimeout } from "#cluster/replica";
+import type { Replica } from "#cluster/replica";
+import type { PeerCalls } from "#cluster/transport";
+import { permissionOfMethod } from "#server/service";
+import type { CallAccess, ClusterControl, Gate, Handlers } from "#server/service";
+import { erasureTimeoutMs } from "../../api/codecs/limits.ts";
+import * as baseLimits from "../../base/limits.ts";
+import type { AppendDrain } from "../cluster/append-drain.ts";
+import type { OwnRemoval } from "../cluster/removals.ts";
+import * as limits from "../limits.ts";
+import { CommandSender } from "./command-sender.ts";
+import { decodeForwardedCall, DEPART, encodeForwardedCall } from "./forwarded-call.ts";
+import type { ForwardedCall } from "./forwarded-call.ts";
+import { partitionOf, topicOf } from "./request-fields.ts";
+import type { CommonFields } from "./request-fields.ts";
+
+/** The handlers of one part of the server. All but that of `GetStatus` are called only on the leader. */
+export type SomeHandlers = Partial<Handlers<LeaderMethodName>>;
+
+export interface LeaderMethodsDeps {
+  readonly replica: Replica;
+  readonly calls: PeerCalls;
+  readonly ownName: string;
+  /** Stops the appends of this server before it is removed. */
+  readonly appendDrain: AppendDrain;
+  readonly ownRemoval: OwnRemoval;
+  /** Undefined: every client has all permissions. */
+  readonly gate: Gate | undefined;
+  readonly observer: Observer;
+  readonly clock: Clock;
+}
+
+const UNREACHABLE: ReadonlySet<string> = new Set([
+  "UNAVAILABLE",
+  "NOT_LEADER",
+  "DEADLINE_EXCEEDED",
+]);
+
+/**
+ * Commands of operators. The leader executes them; other servers forward them to it, one hop, and return the answer. The
+ * server that receives the command checks the permission of the operator. Only for a client that may use some
+ * consumer groups, and not all, the leader decides by its own access list.
+ *
+ * This class only brings a command to the leader. What it does is in the files beside this one: each part of the server
+ * registers its handlers when it starts.
+ */
+export class LeaderMethods implements ClusterControl {
+  readonly #deps: LeaderMethodsDeps;
+  readonly #sender: CommandSender;
+  readonly #handlers: SomeHandlers = {};
+
+  constructor(deps: LeaderMethodsDeps) {
+    this.#deps = deps;
+    this.#sender = new CommandSender(deps.calls, deps.clock, deps.observer);
+    deps.calls.handle("control", (payload) => this.#answer(decodeForwardedCall(payload)));
+  }
+
+  /** Until a method has its handler, it answers that the server is starting. */
+  register(handlers: SomeHandlers): void {
+    for (const name of Object.keys(handlers)) {
+      assert(!Object.hasOwn(this.#handlers, name), `${name} has only one handler`);
+    }
+    Object.assign(this.#handlers, handlers);
+  }
+
+  /** Call it when all parts have started. A method without a handler would answer "starting" for ever. */
+  assertComplete(): void {
+    for (const name of METHOD_NAMES.filter(isLeaderMethod)) {
+      assert(this.#handlers[name] !== undefined, `a part has registered a handler for ${name}`);
+    }
+  }
+
+  async ask<Name extends LeaderMethodName>(
+    name: Name,
+    request: ControlRequest<Name>,
+    access?: CallAccess,
+    signal?: AbortSignal,
+  ): Promise<ControlResponse<Name>> {
+    const { replica } = this.#deps;
+    for (let attempt = 1; ; attempt++) {
+      const { leader } = replica;
+      try {
+        if (replica.decides || leader === undefined)
+          return await this.#decide(name, request, access, signal);
+        const answer = this.#forward(leader, name, request, access);
+        if (!this.#isOwnRemoval(name, request)) return await answer;
+        return await this.#deps.ownRemoval.asked(answer, {});
+      } catch (error) {
+        const { code } = ProglogError.from(error);
+        // Without a leader, the status of this server is still useful.
+        if (name === "GetStatus" && UNREACHABLE.has(code)) return this.#decide(name, request);
+        // Nothing was changed. The leadership has moved, possibly because of this command.
+        if (code !== "NOT_LEADER" || attempt === limits.controlAttemptsMax) throw error;
+      }
+      const isOther = (): boolean => replica.leader?.replicaId !== leader?.replicaId;
+      await this.#leadingOr(isOther);
+    }
+  }
+
+  /** Waits until this server leads or `isSo` is true, for a limited time. */
+  #leadingOr(isSo: () => boolean): Promise<boolean> {
+    const { replica } = this.#deps;
+    const isOver = (): boolean => replica.isLeading || isSo();
+    return changeOrTimeout(replica, isOver, this.#deps.clock, limits.transferTimeoutMs);
+  }
+
+  #isOwnRemoval(name: LeaderMethodName, request: CommonFields): boolean {
+    return name === "RemoveMember" && request.name === this.#deps.ownName;
+  }
+
+  async #forward<Name extends LeaderMethodName>(
+    leader: ConfigurationMember,
+    name: Name,
+    request: ControlRequest<Name>,
+    access: CallAccess | undefined,
+  ): Promise<ControlResponse<Name>> {
+    // This throws for other partitions of `default`: a leader of 0.2.0 would use partition 0.
+    partitionOf(request);
+    const { topicsRefusal } = this.#deps.replica.levels;
+    const { scope, slow = false } = METHODS[name];
+    const { encodeRequest, decodeResponse } = CONTROL_METHODS[name];
+    const isOfTopics = scope === "topic" || topicOf(request) !== undefined;
+    // A leader of an earlier version would ignore the topic, and for example delete records of `default`.
+    if (isOfTopics && topicsRefusal !== undefined) throw topicsRefusal;
+    const log = topicOf(request) ?? "";
+    const { creator = "" }: CommonFields = request;
+    const named = creator === "" ? undefined : { subject: creator, peer: "" };
+    const isErasure = name === "EraseRecords" || name === "EraseKey";
+    const needsCaller = isErasure || (scope === "groups" && access?.allowsAllGroups === false);
+    const caller = needsCaller ? access?.caller : named;
+    const payload = encodeForwardedCall({
+      name,
+      request: encodeRequest({ ...request, log }),
+      caller,
+    });
+    const timeoutMs = slow ? erasureTimeoutMs : baseLimits.controlTimeoutMs;
+    const answer = this.#sender.send(leader, payload, access?.caller.subject ?? creator, timeoutMs);
+    return decodeResponse(
+      await answer.catch((caught: unknown) => {
+        const error = ProglogError.from(caught);
+        if (error.code !== "UNKNOWN_METHOD") throw error;
+        // The client adds that the version may be an earlier one.
+        const text = `the leader ${leader.name} does not know ${name}`;
+        throw new ProglogError(error.code, text, { cause: error, notAppended: true });
+      }),
+    );
+  }
+
+  async #answer({ name, request, caller }: ForwardedCall): Promise<Uint8Array> {
+    if (name !== DEPART) return this.#answerCommand(name, request, caller);
+    await this.#deps.appendDrain.begin();
+    return new Uint8Array();
+  }
+
+  // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- it ties the codec to the handler
+  async #answerCommand<Name extends LeaderMethodName>(
+    name: Name,
+    request: Buffer,
+    caller: ForwardedCall["caller"],
+  ): Promise<Uint8Array> {
+    const { replica, gate } = this.#deps;
+    if (!replica.decides) throw replica.appends.notLeader();
+    const { decodeRequest, encodeResponse } = CONTROL_METHODS[name];
+    const { path } = CLUSTER_METHODS[name];
+    const access =
+      caller &&
+      gate?.accessOf(gate.callerAt(caller.subject, caller.peer), permissionOfMethod(path), path);
+    const decoded = decodeRequest(request);
+    const asked = name === "CreateTopic" ? { ...decoded, creator: caller?.subject } : decoded;
+    return encodeResponse(await this.#decide(name, asked, access));
+  }
+
+  async #decide<Name extends LeaderMethodName>(
+    name: Name,
+    request: ControlRequest<Name>,
+    access?: CallAccess,
+    signal?: AbortSignal,
+  ): Promise<ControlResponse<Name>> {
+    const { replica, observer } = this.#deps;
+    // A wrong partition of `default` is refused before the wait and the log line.
+    partitionOf(request);
+    if (name !== "GetStatus") {
+      // A new leader can decide as soon as it has committed an entry.
+      await this.#leadingOr(() => !replica.decides);
+      if (!replica.isLeading) throw replica.appends.notLeader();
+      if (METHODS[name].changes) {
+        observer.log("info", "cluster.control", {
+          method: name,
+          subject: access?.caller.subject,
+          ...loggable(request),
+        });
+      }
+    }
+    const handler = this.#handlers[name];
+    if (handler === undefined) throw starting();
+    return handler(request, access, signal);
+  }
+}
+
+function starting(): ProglogError {
+  return new ProglogError("UNAVAILABLE", "the server is starting: retry", { notAppended: true });
+}
+
+function loggable(request: object): Record<string, string> {
+  // An empty text is an absent field. An erased key must not stay in the server's log.
+  const given = Object.entries(request).filter(
+    ([name, value]) => value !== undefined && value !== "" && name !== "key",
+  );
+  const textOf = (value: unknown): string =>
+    typeof value === "string" ? value : JSON.stringify(value);
+  return Object.fromEntries(given.map(([name, value]) => [name, textOf(value)]));
+}

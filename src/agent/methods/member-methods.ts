@@ -1,0 +1,129 @@
+/** The methods of operators that change the members of the cluster, or its leader. */
+import type { ControlRequest, ControlResponse } from "#api/methods";
+import { membersOf, ProglogError } from "#base";
+import type { Clock, ConfigurationMember } from "#base";
+import type { Cluster } from "../cluster/cluster.ts";
+import { transferTo } from "../cluster/leadership-transfer.ts";
+import * as limits from "../limits.ts";
+import { clusterMemberOf } from "../report/cluster-status.ts";
+import { DEPART, encodeForwardedCall } from "./forwarded-call.ts";
+import type { SomeHandlers } from "./leader-methods.ts";
+
+type ChangedCluster = Pick<Cluster, "replica" | "servers" | "links">;
+
+export class MemberMethods {
+  readonly #cluster: ChangedCluster;
+  readonly #clock: Clock;
+
+  readonly handlers: SomeHandlers = {
+    TransferLeadership: (request, _access, signal) => this.#transfer(request, signal),
+    AddMember: (request) => this.#add(request),
+    RemoveMember: (request, _access, signal) => this.#remove(request, signal),
+  };
+
+  constructor(cluster: ChangedCluster, clock: Clock) {
+    this.#cluster = cluster;
+    this.#clock = clock;
+  }
+
+  async #transfer(
+    { to = "" }: ControlRequest<"TransferLeadership">,
+    signal: AbortSignal | undefined,
+  ): Promise<ControlResponse<"TransferLeadership">> {
+    const { replica } = this.#cluster;
+    const target = to === "" ? undefined : this.#voter(to).replicaId;
+    if (target === undefined && replica.status.configuration.voters.length === 1) {
+      throw new ProglogError("UNAVAILABLE", "the cluster has no other voter that could lead");
+    }
+    const leader = await transferTo(replica, target, this.#clock, signal);
+    if (leader !== undefined) {
+      // If a third server has won the election, the command is repeated there.
+      if (target !== undefined && leader.replicaId !== target) throw replica.appends.notLeader();
+      return { leader: leader.name };
+    }
+    const what = to === "" ? "no other voter could" : `${to} could not`;
+    const text = `${what} take over in time: see proglog cluster status for voters that are behind or unreachable`;
+    throw new ProglogError("UNAVAILABLE", text);
+  }
+
+  /** Adds a learner. The reconciler makes it a voter when it has caught up. */
+  async #add({ name }: ControlRequest<"AddMember">): Promise<ControlResponse<"AddMember">> {
+    const { replica, servers, links } = this.#cluster;
+    const member = servers.alive().find((seen) => seen.name === name);
+    if (member === undefined) {
+      const text = `gossip knows no running server ${name}: start it with --start-join-addrs`;
+      throw new ProglogError("CONFIGURATION", text);
+    }
+    links.links.learn(member);
+    await replica.members.addLearner(member);
+    return { member: clusterMemberOf(replica, servers, member) };
+  }
+
+  /**
+   * A leader does not remove itself. It first transfers the leadership, and the new leader removes it, so that the
+   * remaining servers learn that the removal is committed.
+   */
+  async #remove(
+    { name, force = false }: ControlRequest<"RemoveMember">,
+    signal: AbortSignal | undefined,
+  ): Promise<ControlResponse<"RemoveMember">> {
+    const { replica } = this.#cluster;
+    const named = membersOf(replica.status.configuration).filter((member) => member.name === name);
+    if (named.length === 0) throw unknownMember(name);
+    for (const member of named) {
+      const { replicaId } = member;
+      if (!force) this.#checkMajorityWithout(replicaId);
+      if (replicaId === replica.replicaId) {
+        await this.#transfer({ to: "" }, signal);
+        throw replica.appends.notLeader();
+      }
+      await this.#letDepart(member);
+      await replica.members.remove(replicaId);
+    }
+    return {};
+  }
+
+  /** Lets a server complete its appends before the removal. Does not wait for one that is unreachable or of an earlier version. */
+  async #letDepart(member: ConfigurationMember): Promise<void> {
+    const { replica, links } = this.#cluster;
+    if (replica.members.silentMs(member.replicaId) >= limits.promotedSilentMs) return;
+    const payload = encodeForwardedCall({ name: DEPART, request: Buffer.alloc(0) });
+    try {
+      await links.calls.call(member, "control", payload, {
+        timeoutMs: limits.appendDrainAskedMsMax,
+      });
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+    }
+  }
+
+  /** Rejects a removal after which no majority is reachable, because the cluster could not change anything any more. */
+  #checkMajorityWithout(gone: number): void {
+    const { replica } = this.#cluster;
+    const left = replica.status.configuration.voters.filter(({ replicaId }) => replicaId !== gone);
+    if (left.length === 0) {
+      throw new ProglogError(
+        "CONFIGURATION",
+        "it is the only voter, and a cluster needs at least one",
+      );
+    }
+    const isHeard = ({ replicaId }: ConfigurationMember): boolean =>
+      replicaId === replica.replicaId ||
+      replica.members.silentMs(replicaId) < limits.promotedSilentMs;
+    const heard = left.filter(isHeard).length;
+    if (heard > left.length / 2) return;
+    const text = `only ${heard} of the ${left.length} remaining voters are reachable, which is no majority`;
+    throw new ProglogError("CONFIGURATION", `${text}: start the others first, or use --force`);
+  }
+
+  #voter(name: string): ConfigurationMember {
+    const { voters } = this.#cluster.replica.status.configuration;
+    const voter = voters.find((each) => each.name === name);
+    if (voter === undefined) throw unknownMember(name);
+    return voter;
+  }
+}
+
+function unknownMember(name: string): ProglogError {
+  return new ProglogError("INVALID_ARGUMENT", `no voter or learner is called ${name}`);
+}

@@ -1,0 +1,24 @@
+/** Which topic and partition the request of an operator names. */
+import type { TopicPartition } from "#base";
+import { leaderTarget } from "#cluster/replica";
+import { partitionIn } from "#server/service";
+
+/** The fields that are read before a request reaches its handler. A request has some of them. */
+export interface CommonFields {
+  readonly log?: string | undefined;
+  readonly name?: string | undefined;
+  readonly topic?: string | undefined;
+  readonly partition?: number | undefined;
+  readonly creator?: string | undefined;
+}
+
+/** The topic in `log`; undefined for `default`, which has its own retention and is older than topics. */
+export function topicOf({ log = "" }: CommonFields): string | undefined {
+  return leaderTarget(partitionIn({ log }))?.topic;
+}
+
+/** Throws like `partitionIn`. */
+export function partitionOf({ log = "", topic, partition = 0 }: CommonFields): TopicPartition {
+  // Only in the field `log` does an empty name mean `default`.
+  return topic === "" ? { topic, partition } : partitionIn({ log: topic ?? log, partition });
+}

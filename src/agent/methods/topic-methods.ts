@@ -1,0 +1,87 @@
+/** The methods of operators that change topics and their retention. */
+import type { ControlRequest, ControlResponse } from "#api/methods";
+import { retentionOf } from "#base";
+import type { RetentionSettings } from "#base";
+import type { Replica } from "#cluster/replica";
+import { partitionNamed } from "#storage/log";
+import type { SomeHandlers } from "./leader-methods.ts";
+import { partitionOf, topicOf } from "./request-fields.ts";
+
+export function topicMethods(replica: Replica): SomeHandlers {
+  return {
+    CreateTopic: (request) => changeTopic(replica, "create", request),
+    SetTopic: (request) => changeTopic(replica, "set", request),
+    DeleteTopic: async ({ name, topicEpoch }) => {
+      await replica.appends.changeTopic({ kind: "delete", name, topicId: topicEpoch });
+      return {};
+    },
+    TruncateTopic: async ({ name }, _access, signal) => {
+      const ends = await replica.retention.truncateTopic(name, signal);
+      return { partitions: ends.map((lowest, partition) => ({ partition, lowest })) };
+    },
+    SetRetention: (request) => setRetention(replica, request),
+    DeleteBefore: (request) => deleteBefore(replica, request),
+  };
+}
+
+async function changeTopic(
+  replica: Replica,
+  kind: "create" | "set",
+  { name, partitions, settings = {}, creator }: ControlRequest<"CreateTopic">,
+): Promise<ControlResponse<"CreateTopic">> {
+  await replica.appends.changeTopic({
+    kind,
+    name,
+    partitions: partitions || undefined,
+    settings,
+    creator,
+  });
+  return {};
+}
+
+async function setRetention(
+  replica: Replica,
+  request: ControlRequest<"SetRetention">,
+): Promise<RetentionSettings> {
+  const topic = topicOf(request);
+  if (topic !== undefined) return setTopicRetention(replica, topic, request);
+  const { retentionBytes, retentionMs } = replica.retention.rule;
+  await replica.retention.set({
+    retentionBytes: request.retentionBytes ?? retentionBytes,
+    retentionMs: request.retentionMs ?? retentionMs,
+  });
+  return replica.retention.rule;
+}
+
+async function setTopicRetention(
+  replica: Replica,
+  name: string,
+  request: ControlRequest<"SetRetention">,
+): Promise<RetentionSettings> {
+  // Without a limit, the field is 0 and the setting of the topic is absent.
+  const textOf = (limit: number): string => (limit === 0 ? "" : String(limit));
+  const { retentionBytes, retentionMs } = request;
+  const settings = {
+    ...(retentionBytes !== undefined && { "retention.bytes": textOf(retentionBytes) }),
+    ...(retentionMs !== undefined && { "retention.ms": textOf(retentionMs) }),
+  };
+  await replica.appends.changeTopic({ kind: "set", name, settings });
+  const present = retentionOf(replica.topicTable.named(name)?.settings ?? {});
+  return {
+    retentionBytes: Math.max(0, present.retentionBytes),
+    retentionMs: Math.max(0, present.retentionMs),
+  };
+}
+
+async function deleteBefore(
+  replica: Replica,
+  request: ControlRequest<"DeleteBefore">,
+): Promise<ControlResponse<"DeleteBefore">> {
+  const of = partitionOf(request);
+  await replica.retention.removeBefore(of, request.offset);
+  // The topic may have been deleted meanwhile.
+  const id = partitionNamed(replica.topicTable, of);
+  return {
+    lowest: id === undefined ? request.offset : replica.partitions.recordsOf(id).lowestOffset,
+  };
+}

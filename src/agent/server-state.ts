@@ -1,0 +1,70 @@
+import type { ProglogError } from "#base";
+import type { Readiness } from "#protocols/http";
+
+export type { Readiness };
+
+/** Whether the server is starting, ready, stopping or has failed. It exists before all parts, for the health port. */
+export class ServerState {
+  readonly #onFailure: ((error: ProglogError) => void) | undefined;
+  /** Why the process is not ready: it is starting, is shutting down, or has failed. */
+  #reason: string | undefined = "the server is starting";
+  /** Why the server is not ready as a member of its cluster. */
+  #clusterReason: string | undefined;
+  #wasReady = false;
+  #hasServed = false;
+  readonly #listeners: ((isReady: boolean) => void)[] = [];
+
+  constructor(onFailure: ((error: ProglogError) => void) | undefined) {
+    this.#onFailure = onFailure;
+  }
+
+  /** Sets why the server is not ready as a member of its cluster; undefined if it is ready. */
+  setClusterReason(reason: string | undefined): void {
+    this.#clusterReason = reason;
+    this.#notify();
+  }
+
+  /** All parts have started. The server is ready if its cluster is. */
+  started(): void {
+    this.#hasServed = true;
+    this.#become(undefined);
+  }
+
+  closing(): void {
+    this.#become("the server is shutting down");
+  }
+
+  failed(error: ProglogError): void {
+    this.#become(error.message);
+    this.#onFailure?.(error);
+  }
+
+  /** Calls `listener` at once and after each change. */
+  onChange(listener: (isReady: boolean) => void): void {
+    this.#listeners.push(listener);
+    this.#wasReady = this.readiness.ready;
+    listener(this.#wasReady);
+  }
+
+  /** Whether the start was completed. */
+  get hasServed(): boolean {
+    return this.#hasServed;
+  }
+
+  get readiness(): Readiness {
+    const reason = this.#reason ?? this.#clusterReason;
+    return reason === undefined ? { ready: true } : { ready: false, reason };
+  }
+
+  #become(reason: string | undefined): void {
+    this.#reason = reason;
+    this.#notify();
+  }
+
+  #notify(): void {
+    const { ready } = this.readiness;
+    if (ready === this.#wasReady) return;
+    this.#wasReady = ready;
+    for (const listener of this.#listeners) listener(ready);
+  }
+}

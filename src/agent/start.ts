@@ -1,0 +1,477 @@
+/** The start of a server, step by step. Each step registers how its parts stop, and they stop in reverse order. */
+import { SCHEMAS_LEVEL, silentObserver, systemClock } from "#base";
+import type { ProglogError } from "#base";
+import type { ClusterLog } from "#cluster/replica";
+import { SchemaRegistry } from "#schemas/registry";
+import { Tails } from "#server/service";
+import type { Gate } from "#server/service";
+import type { ObjectStore } from "#storage/archive";
+import type { Agent, AgentOptions } from "./agent.ts";
+import { Archiving, storeOf } from "./archive/archiving.ts";
+import { checkColdArchive } from "./archive/cold-source-setup.ts";
+import { backupsOf } from "./archive/pack-source.ts";
+import { prepareDirectory } from "./archive/prepare-directory.ts";
+import { openClusterLog } from "./cluster/cluster-log-setup.ts";
+import { Cluster, LOG_NAME } from "./cluster/cluster.ts";
+import { type AgentGossip, hadOthers, startGossip } from "./cluster/gossip.ts";
+import { startMemberChanges } from "./cluster/member-changes.ts";
+import { seedRetention } from "./cluster/retention-seed.ts";
+import { AgentCommitLog } from "./commit-log.ts";
+import { compactionOptionsOf } from "./compaction-options.ts";
+import { completeConfig } from "./config/config.ts";
+import { warnOfFormerDataDir } from "./config/default-data-dir.ts";
+import { defaultNodeName } from "./config/settings.ts";
+import type { AgentConfig } from "./config/settings.ts";
+import { openDataLog } from "./data-log.ts";
+import type { DataLog } from "./data-log.ts";
+import { archiveSearchOf } from "./erasure/archive-search.ts";
+import { Eraser } from "./erasure/eraser.ts";
+import { startGroups } from "./groups.ts";
+import type { AgentGroups } from "./groups.ts";
+import { HealthListener } from "./health-listener.ts";
+import { Listeners } from "./listeners.ts";
+import type { ListenerAddresses } from "./listeners.ts";
+import { erasureMethods } from "./methods/erasure-methods.ts";
+import { LeaderMethods } from "./methods/leader-methods.ts";
+import { MemberMethods } from "./methods/member-methods.ts";
+import { topicMethods } from "./methods/topic-methods.ts";
+import { transactionMethods } from "./methods/transaction-methods.ts";
+import { AppendSpans, hearingSyncs, startObservation } from "./observation.ts";
+import type { Observation } from "./observation.ts";
+import { ReleasedReplica } from "./released/replica.ts";
+import { clusterStatusOf } from "./report/cluster-status.ts";
+import { logGauges } from "./report/gauges.ts";
+import { ServerReport } from "./report/server-report.ts";
+import { tieringCollector } from "./report/tiering.ts";
+import { Security } from "./security.ts";
+import { ServerState } from "./server-state.ts";
+import { StopStack } from "./stop-stack.ts";
+
+/**
+ * Starts a server, with defaults for missing settings. Rejects with `CONFIGURATION` (a setting is invalid), `LOCKED`
+ * (another process has the data directory open), `ADDRESS_IN_USE`, `UNSUPPORTED_FORMAT`, `STORAGE_FAILED` or
+ * `DATA_LOSS`. Nothing is left open then.
+ */
+export async function startAgent(
+  settings: Partial<AgentConfig>,
+  options: AgentOptions = {},
+): Promise<Agent> {
+  const config = completeConfig(settings);
+  const stops = new StopStack();
+  try {
+    return await start(config, options, stops);
+  } catch (error) {
+    await stops.stop();
+    throw error;
+  }
+}
+
+/** Each step gets the parts that it needs as arguments, so it cannot use one that starts later. */
+async function start(config: AgentConfig, options: AgentOptions, stops: StopStack): Promise<Agent> {
+  const startup = await startMonitoring(config, options, stops);
+  const storage = await openStorage(startup);
+  const cluster = await startCluster(startup, storage);
+  const services = startServices(startup, storage, cluster);
+  const groups = startBothKindsOfGroups(startup, cluster, services);
+  startEraser(startup, storage, cluster, services, groups);
+  const report = startReport(startup, storage, cluster, services, groups);
+  services.methods.assertComplete();
+  const listeners = createListeners(startup, storage, cluster, services, groups, report);
+  collectGauges(startup, storage, cluster, services, listeners);
+  const addresses = await openPorts(startup, cluster, listeners);
+  const gossip = await joinOthers(startup, storage, cluster, listeners, addresses);
+  const { whenReady, whenClosing } = beginServing(startup, listeners);
+
+  const close = (): Promise<void> => stops.stop();
+  return {
+    ...addresses,
+    gossipAddress: gossip.address,
+    healthAddress: startup.health?.address,
+    dataDir: config.dataDir,
+    commitLog: new AgentCommitLog(services.topics),
+    membership: gossip.membership,
+    replica: new ReleasedReplica(cluster.replica),
+    archiveStatus: () => storage.archiving?.status,
+    whenReady,
+    whenClosing,
+    get readiness() {
+      return startup.state.readiness;
+    },
+    close,
+    [Symbol.asyncDispose]: close,
+  };
+}
+
+/** What all parts use. */
+interface Startup {
+  readonly config: AgentConfig;
+  readonly options: AgentOptions;
+  readonly stops: StopStack;
+  /** Completes the running calls of clients. A removed server does that before it reports its failure. */
+  readonly drains: StopStack;
+  readonly telemetry: Observation;
+  readonly spans: AppendSpans;
+  readonly state: ServerState;
+  readonly onFailure: (error: ProglogError) => void;
+  readonly health: HealthListener | undefined;
+}
+
+/** Logs, metrics and the health port. They come first, because the recovery of a log can take minutes. */
+async function startMonitoring(
+  config: AgentConfig,
+  options: AgentOptions,
+  stops: StopStack,
+): Promise<Startup> {
+  const telemetry = startObservation(config, config.nodeName || defaultNodeName(), options);
+  stops.started(() => telemetry.close());
+  const { observer, metrics } = telemetry;
+  if (options.disk === undefined) warnOfFormerDataDir(config.dataDir, observer);
+  const state = new ServerState(options.onFailure);
+  options.signal?.throwIfAborted();
+
+  const health = await HealthListener.open(config, {
+    observer,
+    readiness: () => state.readiness,
+    metrics,
+  });
+  stops.started(() => health?.close());
+  const onFailure = (error: ProglogError): void => state.failed(error);
+  const [drains, spans] = [new StopStack(), new AppendSpans()];
+  return { config, options, stops, drains, telemetry, spans, state, onFailure, health };
+}
+
+/** The data directory, its archive, and the certificates for the name in it. */
+interface Storage {
+  readonly data: DataLog;
+  readonly store: ObjectStore | undefined;
+  readonly archiving: Archiving | undefined;
+  readonly security: Security;
+}
+
+async function openStorage(startup: Startup): Promise<Storage> {
+  const { config, stops, spans, onFailure } = startup;
+  const { signal, disk, env = process.env } = startup.options;
+  const { observer } = startup.telemetry;
+  await checkSecurity(config);
+  const store = storeOf(config, env, observer);
+  await prepareDirectory(config, store, startsAs(config).waitsIfNew, { observer, disk, signal });
+  const heard = hearingSyncs(observer, (seconds) => spans.synced(seconds));
+  const data = await openDataLog(config, { observer: heard, disk, onFailure, ...startsAs(config) });
+  stops.started(() => data.close());
+  await checkColdArchive(data, store, observer);
+  const archiving = store && new Archiving(config, { store, data, observer, onFailure });
+  stops.started(() => archiving?.close());
+  signal?.throwIfAborted();
+
+  const { clusterName, name } = data.directory.meta;
+  const security = await Security.open(config, { clusterName, name, logName: LOG_NAME, observer });
+  stops.started(() => security.close());
+  startup.health?.acceptNamesOf(security);
+  return { data, store, archiving, security };
+}
+
+/** Reads the certificates before the data directory is created, so that an error in them leaves no files. */
+async function checkSecurity(config: AgentConfig): Promise<void> {
+  const { clusterName } = config;
+  const options = { clusterName, logName: LOG_NAME, observer: silentObserver };
+  (await Security.open(config, options)).close();
+}
+
+/**
+ * How to open the data directory. A new server with seeds does not create a cluster, because it should join theirs.
+ * The server that created the cluster has no seeds, so gossip's memory (`hadOthers`) says whether it has others.
+ */
+function startsAs({ startJoinAddrs, bootstrapExpect, dataDir }: AgentConfig) {
+  const hasOthers = startJoinAddrs.length > 0;
+  return {
+    hasOthers,
+    waitsIfNew: hasOthers || bootstrapExpect > 0,
+    hadOthers: (name: string) => hadOthers(dataDir, name),
+  };
+}
+
+/** The replica of this server. It has no connections to other servers before `joinOthers`. */
+async function startCluster(
+  { config, options, stops, drains, telemetry: { observer }, state, onFailure }: Startup,
+  { data, archiving, security }: Storage,
+): Promise<Cluster> {
+  const cluster = await Cluster.start(data, {
+    security,
+    fsyncRelaxed: config.fsync === "relaxed",
+    onReadiness: (reason) => state.setClusterReason(reason),
+    observer,
+    onFailure,
+    onRemoved: (error) => {
+      state.closing();
+      const end = (): void => onFailure(error);
+      drains.stop().then(end, end);
+    },
+    expect: config.bootstrap ? 1 : config.bootstrapExpect,
+    catchUpBytesPerSecond: config.catchUpBytesPerSecond,
+    retentionTotalBytes: config.retentionTotalBytes,
+    compaction: compactionOptionsOf(config),
+    lastSource: archiving?.entries,
+    timing: options.timing,
+  });
+  stops.started(() => cluster.close());
+  await archiving?.follow(cluster.replica, options.signal);
+  stops.started(() => (state.hasServed ? archiving?.finish() : archiving?.close()));
+  await seedRetention(cluster.replica, config, observer);
+  options.signal?.throwIfAborted();
+  return cluster;
+}
+
+/** What answers the requests of all protocols about topics. */
+interface Services {
+  readonly topics: ClusterLog;
+  /** Undefined: every client has all permissions. */
+  readonly gate: Gate | undefined;
+  readonly registry: SchemaRegistry;
+  readonly tails: Tails;
+  /** Later steps register the methods of their parts. */
+  readonly methods: LeaderMethods;
+}
+
+function startServices(
+  { stops, telemetry, spans }: Startup,
+  { data, security }: Storage,
+  cluster: Cluster,
+): Services {
+  const { observer } = telemetry;
+  const { replica, links, appendDrain, ownRemoval } = cluster;
+  const topics = openClusterLog({ replica, calls: links.calls, appendDrain }, observer, {
+    trace: (call) => spans.begin(() => call.child("log.append")),
+    resumeTrace: (traceparent) =>
+      spans.begin(() => telemetry.resumeTrace(traceparent, "log.forwarded")),
+    readRefusal: () => cluster.readiness.readRefusal,
+  });
+  const gate = security.openGate(topics);
+  const registry = new SchemaRegistry({
+    topics,
+    observer,
+    latestSettingsOf: (topic) => data.log.topics.named(topic)?.settings,
+    levelRefusal: () => replica.levels.refusal(SCHEMAS_LEVEL),
+  });
+  // The registry reads its schemas from the log whose appends it checks.
+  replica.appends.validator = registry.validator;
+  stops.started(() => registry[Symbol.asyncDispose]());
+  const tails = new Tails(topics);
+  tails.observer = observer;
+  tails.decoded = (log, access) => registry.decoded(log, access);
+  tails.onRead = (records) => observer.count("read_records_total", records);
+  cluster.readiness.onDismissal((error) => tails.dismiss(error));
+  const clock = systemClock;
+  const methods = new LeaderMethods({
+    replica,
+    calls: links.calls,
+    ownName: data.directory.meta.name,
+    appendDrain,
+    ownRemoval,
+    gate,
+    observer,
+    clock,
+  });
+  methods.register(new MemberMethods(cluster, clock).handlers);
+  methods.register(topicMethods(replica));
+  methods.register(transactionMethods(replica, clock));
+  return { topics, gate, registry, tails, methods };
+}
+
+function startBothKindsOfGroups(
+  { config, stops, telemetry }: Startup,
+  cluster: Cluster,
+  { topics, gate, methods }: Services,
+): AgentGroups {
+  const groups = startGroups(config, {
+    cluster,
+    topics,
+    gate,
+    methods,
+    observer: telemetry.observer,
+  });
+  stops.started(groups.close);
+  telemetry.onScrape(groups.updateMetrics);
+  return groups;
+}
+
+/** It needs the consumers, because their state has errors that may quote an erased record. */
+function startEraser(
+  { telemetry: { observer } }: Startup,
+  { data, store, archiving }: Storage,
+  cluster: Cluster,
+  { gate, methods }: Services,
+  { consumers }: AgentGroups,
+): void {
+  const eraser = new Eraser({
+    replica: cluster.replica,
+    log: data.log,
+    calls: cluster.links.calls,
+    archive: store && archiveSearchOf(store, data, () => archiving?.status),
+    hasShares: gate !== undefined,
+    consumers,
+    clock: systemClock,
+    observer,
+  });
+  cluster.onClosing(() => eraser.close());
+  methods.register(erasureMethods(eraser, observer));
+}
+
+/** The status and the warnings of this server. */
+function startReport(
+  { config, options, telemetry, state }: Startup,
+  { data, archiving }: Storage,
+  cluster: Cluster,
+  { methods }: Services,
+  groups: AgentGroups,
+): ServerReport {
+  const { clusterName } = data.directory.meta;
+  const report = new ServerReport({
+    config,
+    version: options.version ?? "",
+    state,
+    log: data.log,
+    replica: cluster.replica,
+    methods,
+    clusterStatus: () => clusterStatusOf(cluster, clusterName, archiving?.status),
+    read: telemetry.read,
+    reached: () => telemetry.limitLog.recent(),
+    updateGroups: groups.updateMetrics,
+  });
+  methods.register({ GetStatus: () => report.ownStatus() });
+  return report;
+}
+
+/** The servers of all protocols. No request reaches them before `openPorts`. */
+function createListeners(
+  { config, options, stops, drains, telemetry, state }: Startup,
+  { data, security }: Storage,
+  cluster: Cluster,
+  { topics, gate, registry, tails, methods }: Services,
+  { groups, work }: AgentGroups,
+  report: ServerReport,
+): Listeners {
+  const { observer, observesCalls, metrics } = telemetry;
+  const listeners = new Listeners(config, {
+    status: () => report.status(),
+    tails,
+    transactions: topics.transactions,
+    backups: backupsOf(data, cluster.replica),
+    name: data.directory.meta.name,
+    control: methods,
+    security,
+    gate,
+    peers: cluster.links.protocol,
+    externalOf: cluster.servers.externalOf,
+    kafkaOf: cluster.servers.kafkaOf,
+    reaches: (server) => cluster.links.reaches(server),
+    kafkaListener: options.kafkaListener,
+    registryListener: options.registryListener,
+    registry,
+    groups,
+    work,
+    observer,
+    readiness: () => state.readiness,
+    calls: observesCalls ? observer : undefined,
+    metrics,
+  });
+  drains.started(() => listeners.drain());
+  stops.started(() => listeners.close());
+  return listeners;
+}
+
+function collectGauges(
+  { config, telemetry, state }: Startup,
+  { data, archiving }: Storage,
+  cluster: Cluster,
+  { tails }: Services,
+  listeners: Listeners,
+): void {
+  const { observer } = telemetry;
+  telemetry.onCollect(tieringCollector(cluster.replica.log.tiering, observer));
+  telemetry.onCollect(() => {
+    cluster.collect();
+    archiving?.collect();
+    const gauges = {
+      ready: state.readiness.ready ? 1 : 0,
+      ...logGauges(config, data, cluster.replica),
+      followers: tails.count,
+      connections: listeners.connections,
+      appends_in_flight: cluster.appendDrain.inFlight,
+    };
+    for (const [name, value] of Object.entries(gauges)) observer.gauge(name, value);
+  });
+}
+
+/** The ports for clients and other servers. */
+async function openPorts(
+  { options, stops }: Startup,
+  cluster: Cluster,
+  listeners: Listeners,
+): Promise<ListenerAddresses> {
+  stops.started(() => cluster.drainPeers());
+  const addresses = await listeners.open();
+  options.signal?.throwIfAborted();
+  return addresses;
+}
+
+/** Announces the addresses of the listeners by gossip, and lets the replica connect to the servers that gossip finds. */
+async function joinOthers(
+  { config, options, stops, telemetry: { observer }, onFailure }: Startup,
+  { data, archiving }: Storage,
+  cluster: Cluster,
+  listeners: Listeners,
+  addresses: ListenerAddresses,
+): Promise<AgentGossip> {
+  const { name, replicaId } = data.directory.meta;
+  const own = {
+    rpcAddress: config.advertiseRpcAddr || addresses.rpcAddress,
+    httpAddress: config.advertiseHttpAddr || (addresses.httpAddress ?? ""),
+  };
+  const facts = { name, replicaId, ...own, kafkaAddress: addresses.advertisedKafka };
+  const gossip = await startGossip(config, facts, {
+    observer,
+    onConflictLost: onFailure,
+    profile: options.gossipProfile,
+    // A failure is reported by the promise of `close`.
+    onLeaveAsked: () => void stops.stop().catch(() => undefined),
+  });
+  stops.started(() => gossip.close());
+  options.signal?.throwIfAborted();
+  const { membership, firstJoin } = gossip;
+  cluster.servers.follow(membership, own);
+  const autopilot = {
+    removeAfterMs: config.autopilotRemoveAfter,
+    votersMin: config.autopilotVotersMin,
+  };
+  const changes = startMemberChanges(cluster, { membership, firstJoin, autopilot, observer });
+  // A stop begins with the last of these: flush the archive, end the changes of members, hand over the leadership, and
+  // complete running calls.
+  stops.started(() => listeners.drain());
+  stops.started(() => cluster.retire());
+  stops.started(() => changes.close());
+  stops.started(() => archiving?.flushBeforeHandOver());
+  return gossip;
+}
+
+/** From now on, health checks pass while the server is ready. They fail again before any part stops. */
+function beginServing(
+  { stops, state, health }: Startup,
+  listeners: Listeners,
+): Pick<Agent, "whenReady" | "whenClosing"> {
+  const whenReady = new Promise<void>((resolve) => {
+    state.onChange((isReady) => {
+      listeners.setServing(isReady);
+      health?.setReady(isReady);
+      if (isReady) resolve();
+    });
+  });
+  health?.setStarted();
+  state.started();
+  const whenClosing = new Promise<void>((resolve) => {
+    stops.started(() => {
+      state.closing();
+      resolve();
+    });
+  });
+  return { whenReady, whenClosing };
+}
