@@ -1,5 +1,6 @@
 import {
   assert,
+  BackgroundLoop,
   DEFAULT_TOPIC_ID,
   offsetOutOfRange,
   ProglogError,
@@ -49,7 +50,7 @@ export class Retention {
   readonly #appends: Appends;
   readonly #total: TotalRetention | undefined;
   readonly #clock: Clock;
-  #cancel: (() => void) | undefined;
+  readonly #loop: BackgroundLoop;
 
   constructor(deps: RetentionDeps) {
     this.#log = deps.log;
@@ -58,16 +59,17 @@ export class Retention {
     const { total } = deps;
     if (total !== undefined && total.bytesMax > 0) this.#total = new TotalRetention(deps, total);
     this.#clock = deps.clock;
+    const step = (): Promise<number> => this.#pass().then(() => baseLimits.retentionIntervalMs);
+    this.#loop = new BackgroundLoop({ name: "replica.retention", clock: deps.clock, step });
   }
 
   /** Applies the rule every `retentionIntervalMs`. */
   start(): void {
-    this.#cancel = this.#clock.after(baseLimits.retentionIntervalMs, () => void this.#pass());
+    this.#loop.start(baseLimits.retentionIntervalMs);
   }
 
   stop(): void {
-    this.#cancel?.();
-    this.#cancel = undefined;
+    this.#loop.stop();
   }
 
   /** The current rule of `default`, as last decided. */
@@ -159,7 +161,7 @@ export class Retention {
     const removals = await this.#log.planTopicRemovals(this.#clock.now());
     if (!this.#appends.isLeading) return;
     await this.#removeOutsideRounds(removals);
-    const mayContinue = (): boolean => this.#cancel !== undefined && this.#appends.isLeading;
+    const mayContinue = (): boolean => !this.#loop.signal.aborted && this.#appends.isLeading;
     const inSegments = await this.#log.planBatchRemovals(this.#clock.now(), mayContinue);
     await this.#removeOutsideRounds(inSegments);
     for (const { id, name } of await emptiedTopics(this.#log.committedTopics.table)) {
@@ -213,11 +215,10 @@ export class Retention {
       else await this.#appends.propose({ kind: "logStart", plan }, {});
       if (this.#appends.isLeading && planned() === undefined) await this.#expire();
       await this.#removeFromTopics();
-      if (this.#total !== undefined && this.#cancel !== undefined) await this.#total.pass();
+      if (this.#total !== undefined && !this.#loop.signal.aborted) await this.#total.pass();
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       this.#deps.observer.log("warn", "replica.retention-failed", { code: error.code });
     }
-    if (this.#cancel !== undefined) this.start();
   }
 }
