@@ -1,4 +1,4 @@
-import { BackgroundLoop, ENTRY_TYPE } from "#base";
+import { BackgroundLoop, ENTRY_TYPE, problemOf } from "#base";
 import {
   emptiedTopics,
   encodeLogStart,
@@ -66,7 +66,7 @@ export class EmbeddedRetention {
 
   async #step(): Promise<number> {
     // A failure of the log is reported by the next append.
-    await this.#writer.inTurn(() => this.#pass()).catch(() => undefined);
+    await this.#writer.inTurn(() => this.#pass()).catch(problemOf);
     return this.#isNeeded ? baseLimits.retentionIntervalMs : Infinity;
   }
 

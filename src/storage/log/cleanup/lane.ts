@@ -1,4 +1,4 @@
-import { BackgroundLoop, errorText, hasCode, isError } from "#base";
+import { AssertionError, BackgroundLoop, errorText, hasCode, isError } from "#base";
 import type { ProglogError } from "#base";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
@@ -110,6 +110,7 @@ export class Lane {
 
   #report(error: unknown): void {
     const { options, onFailed } = this.#deps;
+    if (error instanceof AssertionError) throw error;
     if (hasCode(error, "STORAGE_FAILED")) onFailed(error);
     // Otherwise the segment was changed or deleted meanwhile. The next pass looks at it again.
     else if (!hasCode(error, "UNAVAILABLE"))

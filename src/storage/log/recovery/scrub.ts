@@ -1,4 +1,4 @@
-import { BackgroundLoop, errorText } from "#base";
+import { AssertionError, BackgroundLoop, errorText } from "#base";
 import { durably } from "../disk/disk-errors.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
@@ -115,6 +115,7 @@ export class Scrub {
       isRoundOver = await this.step(bytes);
       this.#options.observer.count("log_scrub_bytes_total", bytes);
     } catch (error) {
+      if (error instanceof AssertionError) throw error;
       this.#at = undefined;
       if (this.#loop.signal.aborted) return Infinity;
       this.#options.observer.log("warn", "log.scrub-stopped", { reason: errorText(error) });
