@@ -21,6 +21,7 @@ import * as baseLimits from "../base/limits.ts";
 import { notice } from "./output/notice.ts";
 import type { CommonOptions, Context } from "./run.ts";
 import { pathVariable, typedPath, variable } from "./user-input.ts";
+import * as limits from "./limits.ts";
 
 /** Options for the connection to a server, without its address. */
 export interface ConnectionOptions extends CommonOptions {
@@ -39,7 +40,6 @@ export interface ClientOptions extends ConnectionOptions {
 }
 
 const ADDRESS = "127.0.0.1:8400";
-const TIMEOUT_SECONDS = 10;
 
 export function addClientOptions(command: Command): void {
   const text = `RPC addresses of one or more servers of the cluster (default: PROGLOG_ADDRESS, else ${ADDRESS})`;
@@ -182,7 +182,7 @@ export function addressOf({ env }: Context, options: ClientOptions): string {
 
 export function timeoutOption(): Option {
   return new Option("--timeout <seconds>", "seconds to wait for the answer of a server")
-    .default(TIMEOUT_SECONDS)
+    .default(limits.timeoutSecondsDefault)
     .helpGroup(CONNECTION_OPTIONS)
     .argParser((text) => {
       const seconds = Number(text);

@@ -37,3 +37,18 @@ export const describeTransactionsTimeoutMs = 10_000;
 export const describeDelayedTimeoutMs = 10_000;
 /** A file of `schema`, or an answer of another registry. An export repeats a schema for each of its subjects. */
 export const schemaInputBytesMax: number = 256 * 1024 * 1024;
+
+/** The default of `--timeout`. */
+export const timeoutSecondsDefault = 10;
+
+/** After this time without an acknowledgement, a warning says which server is not answering. */
+export const produceSilenceWarningMs = 2_000;
+
+/** The servers of `proglog dev`. They share one process, and more of them show nothing new. */
+export const devReplicasMax = 9;
+
+/** Two signals within this time count as one: npm forwards Ctrl-C to its child, which has already received it. */
+export const repeatedSignalMs = 300;
+
+/** A record that runs for longer gets advice, also if it has not failed. */
+export const slowHandlerAdviceMs = 30_000;

@@ -41,9 +41,6 @@ export interface Context {
 export type Work = (context: Context) => Promise<void> | Promise<number | undefined>;
 export type Run = (options: CommonOptions, work: Work) => Promise<void>;
 
-/** Two signals within this time count as one: npm forwards Ctrl-C to its child, which has already received it. */
-const SAME_REQUEST_MS = 300;
-
 const EXIT_BY_SIGNAL: Readonly<Record<EndSignal, number>> = {
   SIGINT: EXIT.interrupted,
   SIGTERM: EXIT.terminated,
@@ -173,7 +170,7 @@ function onSignals(host: Host, controller: AbortController): () => void {
     // after SIGTERM.
     if (signal !== "SIGHUP") {
       const now = performance.now();
-      if (firstSignalAt !== undefined && now - firstSignalAt > SAME_REQUEST_MS)
+      if (firstSignalAt !== undefined && now - firstSignalAt > limits.repeatedSignalMs)
         host.exit(EXIT.failed);
       firstSignalAt ??= now;
     }

@@ -9,6 +9,7 @@ import { makeDevSecurity } from "../certificates/dev-security.ts";
 import type { Run } from "../run.ts";
 import { devName, serveCluster } from "../serve-cluster.ts";
 import { serve, untilSignal } from "../serve.ts";
+import * as limits from "../limits.ts";
 
 interface DevOptions extends ServerOptions {
   readonly replicas: string;
@@ -25,14 +26,12 @@ const DEFAULTS = {
   // Flink's sink asks for an hour.
   kafkaTransactionTimeoutMax: 3_600_000,
 } as const;
-/** All servers share one process, and more of them show nothing new. */
-const REPLICAS_MAX = 9;
 
 export function define(command: Command, run: Run): void {
   command
     .option(
       "--replicas <number>",
-      `number of servers to start as one cluster in this process, up to ${REPLICAS_MAX}; each has ports 10 above those of the one before, but any free one for Kafka unless --kafka-port is a number`,
+      `number of servers to start as one cluster in this process, up to ${limits.devReplicasMax}; each has ports 10 above those of the one before, but any free one for Kafka unless --kafka-port is a number`,
       "1",
     )
     .option(
@@ -82,6 +81,6 @@ export function define(command: Command, run: Run): void {
 
 function countOf(replicas: string): number {
   const count = /^\d+$/.test(replicas) ? Number(replicas) : 0;
-  if (count >= 1 && count <= REPLICAS_MAX) return count;
-  throw misconfigured(`--replicas ${replicas} must be a number from 1 to ${REPLICAS_MAX}`);
+  if (count >= 1 && count <= limits.devReplicasMax) return count;
+  throw misconfigured(`--replicas ${replicas} must be a number from 1 to ${limits.devReplicasMax}`);
 }

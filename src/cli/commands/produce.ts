@@ -33,6 +33,7 @@ import { notice, noticeOnce } from "../output/notice.ts";
 import { counted } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 import { findTopic, noticeOfPartitions } from "../topic-shape.ts";
+import * as limits from "../limits.ts";
 
 type Format = "value" | "json" | "base64";
 
@@ -47,9 +48,6 @@ interface ProduceOptions extends ClientOptions, PartitionsChoice, DelayChoice {
   readonly format: Format;
   readonly recordBytesMax?: number;
 }
-
-/** After this time without an acknowledgement, a warning says which server is not answering. */
-const WARN_OF_SILENCE_MS = 2_000;
 
 const LINE_BYTES_MAX: Readonly<Record<Format, number>> = {
   value: baseLimits.recordBytesMax,
@@ -160,7 +158,7 @@ async function produce(context: Context, options: ProduceOptions): Promise<void>
   const producer = log.producer({ deliveryTimeoutMs: 1_000 * options.timeout, compression });
   const silenceTimer = setTimeout(
     () => acks.warnOfSilence(address, options.timeout),
-    WARN_OF_SILENCE_MS,
+    limits.produceSilenceWarningMs,
   );
   let isOutputClosed = false;
   try {

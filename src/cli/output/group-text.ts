@@ -3,14 +3,13 @@ import { laneStateOf, printable, printableLines, runningMsOf, stuckKeysOf } from
 import type { GroupDetails, GroupLane, GroupTopic } from "#base";
 import { table } from "./table.ts";
 import { counted, namesInWords } from "./words.ts";
+import * as limits from "../limits.ts";
 
 const MEMBER_HEADINGS = ["member", "client id", "host"];
 const PARTITION_HEADINGS = ["topic", "partition", "committed", "end", "lag"];
 const LANE_HEADINGS = ["partition", "offset", "state", "failed", "expired", "age", "last error"];
 /** The lanes of a topic in the table. `--json` has more. */
 const LANES_SHOWN_MAX = 20;
-/** A record that runs for longer gets advice, also if it has not failed. */
-const SLOW_HANDLER_MS = 30_000;
 /** Stands for a value that does not exist. */
 export const NONE = "-";
 
@@ -122,7 +121,7 @@ function adviceFor(name: string, group: GroupTopic, command: CommandLine): strin
   const stuck = lanes.find(
     (lane) =>
       laneStateOf(lane) !== "postponed" &&
-      (lane.failures + lane.expiries > 0 || runningMsOf(lane) >= SLOW_HANDLER_MS),
+      (lane.failures + lane.expiries > 0 || runningMsOf(lane) >= limits.slowHandlerAdviceMs),
   );
   if (stuck !== undefined) {
     const { partition, offset, redriven } = stuck;
@@ -172,7 +171,7 @@ function causeOf(lane: GroupLane): string {
   if (expiries > 0) {
     causes.push(`its worker has died or was blocked ${counted(expiries, "time")}`);
   }
-  if (runningMsOf(lane) >= SLOW_HANDLER_MS) causes.push("its handler has not returned");
+  if (runningMsOf(lane) >= limits.slowHandlerAdviceMs) causes.push("its handler has not returned");
   return causes.join(", and ");
 }
 

@@ -151,3 +151,6 @@ export const unnamedCloseMs = 250;
 
 /** The changes that share a call of `Schedule`, unless one is larger. To release one, the leader reads all of them. */
 export const scheduleCallBytes: number = 64 * 1024;
+
+/** The time that a server has to end the stream after the client has ended its side. */
+export const halfCloseTimeoutMs = 1_000;

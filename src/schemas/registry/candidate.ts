@@ -107,7 +107,7 @@ export async function incompatibilities(
       ? []
       : await compare(old, schema, `version ${version} cannot read its data`);
     const reasons = [...backward, ...forward];
-    const more = reasons.splice(limits.reasonsMax).length;
+    const more = reasons.splice(limits.answerReasonsMax).length;
     if (reasons.length > 0) return more === 0 ? reasons : [...reasons, `and ${more} more`];
   }
   return [];

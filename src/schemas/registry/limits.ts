@@ -13,7 +13,7 @@ export const idMax: number = 2 ** 31 - 1;
 /** The schemas in one list. Many subjects can have the same schema, so the size of the rows is no bound. */
 export const listBytesMax: number = 8 * MiB;
 /** The reasons in one answer about an incompatible schema. */
-export const reasonsMax = 20;
+export const answerReasonsMax = 20;
 /** The changes that wait for the write lock on one server. */
 export const waitingChangesMax = 1_000;
 /** How often a change is decided, if other changes come first each time. */

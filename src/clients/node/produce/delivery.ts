@@ -48,9 +48,6 @@ export interface DeliveryEvents {
   failed(error: ProglogError, hadRecords: boolean): void;
 }
 
-/** The time that a server has to end the stream after the client has ended its side. */
-const HALF_CLOSE_TIMEOUT_MS = 1_000;
-
 /**
  * Sends the batches of a queue: one task opens a stream, keeps a few batches in flight, and opens
  * another stream after a failure.
@@ -194,7 +191,7 @@ export class Delivery {
     this.#cancelDue?.();
     this.#wake?.();
     this.#call?.end();
-    const timer = setTimeout(() => this.#stop.abort(), HALF_CLOSE_TIMEOUT_MS);
+    const timer = setTimeout(() => this.#stop.abort(), limits.halfCloseTimeoutMs);
     await this.#running;
     clearTimeout(timer);
     this.#identity.reject(new ProglogError("CLOSED", "the producer is closed"));

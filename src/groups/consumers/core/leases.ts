@@ -51,7 +51,7 @@ export function beginLease(lane: Lane, lease: LaneLease): void {
 export function extendLease(lane: Lane, { grant }: LaneLease): void {
   const { context, slow } = lane.source.group;
   context.timers.set(lane, context.nowMs + grant.leaseMs);
-  const slowMs = Math.max(limits.slowHandlerLeases * grant.leaseMs, limits.slowHandlerMsMin);
+  const slowMs = Math.max(limits.slowHandlerLeasesMin * grant.leaseMs, limits.slowHandlerMsMin);
   if (context.nowMs - lane.runsSinceMs >= slowMs) slow.add(lane);
 }
 

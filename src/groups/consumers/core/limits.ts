@@ -22,7 +22,7 @@ export const shortErrorBytesMax = 256;
 export const allLetterRangesMax = 200_000;
 
 /** A handler is slow if it has run for this many leases, and for this time. */
-export const slowHandlerLeases = 2;
+export const slowHandlerLeasesMin = 2;
 export const slowHandlerMsMin = 30_000;
 /** If the time of day and the monotonic time move apart by more than this, the clock was set. */
 export const clockStepMsMin = 250;

@@ -88,7 +88,7 @@ export const delays: Readonly<Record<"positionsMax" | "positionsMin" | "markersM
 };
 /** The topics that have due records in memory, the size of those of one topic, and the objects of one record. */
 export const fetchingTopicsMax = 4;
-export const fetchedBytesMax: number = 16 * MiB;
+export const fetchedTopicBytesMax: number = 16 * MiB;
 export const fetchedRecordBytes = 800;
 /** The reads of a backlog begin small and grow by this factor, so that its first records do not wait for thousands. */
 export const fetchedRecordsFirst = 256;

@@ -156,7 +156,7 @@ export class DelayedTopic {
     const due = this.records.table.earliest(({ atMs, offset, sizeBytes }, count) => {
       if (count === this.#fetchCountMax) return false;
       bytes += sizeBytes + limits.fetchedRecordBytes;
-      return atMs <= nowMs && bytes <= limits.fetchedBytesMax && this.#isCommitted(offset);
+      return atMs <= nowMs && bytes <= limits.fetchedTopicBytesMax && this.#isCommitted(offset);
     });
     this.#fetchCountMax = Math.max(limits.fetchedRecordsFirst, limits.fetchGrowth * due.length);
     const found = await this.records.read(due, decodePending);
