@@ -80,8 +80,8 @@ async function append(log: Log): Promise<void> {
   const payload = encodeBatch([{ value: new Uint8Array(5000) }], { nowMs: 1 });
   stampBatch(payload, log.nextOffset, 1);
   const { records: type } = ENTRY_TYPE;
-  const place = { index: log.lastIndex + 1, term: 1, baseOffset: log.nextOffset };
-  log.append({ ...place, type, appendedAt: 1, recordCount: 1, payload });
+  const position = { index: log.lastIndex + 1, term: 1, baseOffset: log.nextOffset };
+  log.append({ ...position, type, appendedAt: 1, recordCount: 1, payload });
   await log.sync();
 }
 

@@ -93,7 +93,7 @@ const EVICTION_FILE = /(cold\.list|\.kept)\.tmp$/;
  * A disk on which existing bytes can be overwritten even if the file system is full.
  *
  * The log needs this: it overwrites `raft.state` and the end of the newest segment, also while
- * appends are refused. But btrfs, ZFS and bcachefs write new bytes to a free place before they free
+ * appends are refused. But btrfs, ZFS and bcachefs write new bytes to a free block before they free
  * the old one. XFS and APFS do the same for files that are shared with a snapshot or clone.
  *
  * Therefore the file `sparePath` reserves space. If overwriting or truncating a file fails with
@@ -128,7 +128,7 @@ class SpareFile {
   readonly #path: string;
   #isFull = false;
   /** The last call. Calls run one after another. */
-  #turn: Promise<unknown> = Promise.resolve();
+  #lastWork: Promise<unknown> = Promise.resolve();
 
   constructor(disk: Disk, path: string) {
     this.#disk = disk;
@@ -138,7 +138,7 @@ class SpareFile {
   /** Extends the file to its full size. After a failure, the next call tries again. */
   fill(): Promise<void> {
     if (this.#isFull) return Promise.resolve();
-    return this.#inTurn(async () => {
+    return this.#exclusively(async () => {
       try {
         await this.#use("grow", async (file) => {
           for (let at = await file.size(); at < limits.spareBytes; at += limits.sparePieceBytes) {
@@ -157,7 +157,7 @@ class SpareFile {
 
   /** Frees one piece. Returns false if none is left. */
   free(): Promise<boolean> {
-    return this.#inTurn(async () => {
+    return this.#exclusively(async () => {
       this.#isFull = false;
       try {
         return await this.#use("shrink", async (file) => {
@@ -186,9 +186,9 @@ class SpareFile {
     }
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const done = this.#turn.then(work);
-    this.#turn = done;
+  #exclusively<T>(work: () => Promise<T>): Promise<T> {
+    const done = this.#lastWork.then(work);
+    this.#lastWork = done;
     return done;
   }
 }

@@ -1,6 +1,6 @@
 import { setFlagsFromString } from "node:v8";
 
-/** The heap may grow by this share of the live data, to four times its size. V8 chooses the same if marking is fast. */
+/** The heap may grow by this fraction of the live data, to four times its size. V8 chooses the same if marking is fast. */
 const HEAP_GROWING_PERCENT = 300;
 
 /**

@@ -7,6 +7,10 @@
  * stored and served unchanged. Each entry has an *index* among all entries and the *base offset* of
  * its records, so no translation table is needed.
  *
+ * `Log` appends and commits. Callers use its parts directly: `entries` and `records` read (`read/`),
+ * `retention` removes old records (`cleanup/`), `truncation` and `repairs` change what was written
+ * (`recovery/`). Programs get the members of earlier releases from `released-log.ts`.
+ *
  * Waiting entries share one write and one fsync (`appender.ts`, `zeros-ahead.ts`). Every
  * write starts with a *fence* that records what was durable before it. With the fences, recovery
  * after a crash distinguishes an incomplete write, which was never acknowledged and is truncated,
@@ -30,7 +34,12 @@
  * The file formats are described in `docs/internals/format.md`.
  */
 export { type Entry, ENTRY_TYPE, type EntryType } from "#base";
-export { isRemovedIn, type Removed, shareBelow, topicBytesBetween } from "./cleanup/reclaimable.ts";
+export {
+  isRemovedIn,
+  type Removed,
+  fractionBelow,
+  topicBytesBetween,
+} from "./cleanup/reclaimable.ts";
 export { nextAppendedAt, SegmentAges } from "./cleanup/segment-ages.ts";
 export { emptiedTopics, isEmptied, removalOfAll, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
 export type { TotalCut } from "./cleanup/total-retention.ts";

@@ -79,16 +79,16 @@ export const freeBytesMin: number = 64 * MiB;
 export const freeBytesCheckIntervalMs = 1_000;
 /** The number of written bytes after which the free space is read earlier. */
 export const freeBytesCheckBytes: number = 4 * MiB;
-/** The share of segments that one retention pass may delete; at least one segment. */
-export const retentionShareMax = 0.1;
+/** The fraction of segments that one retention pass may delete; at least one segment. */
+export const retentionFractionMax = 0.1;
 /** It may also delete as many as were filled in this time. That is several passes, so it catches up. */
 export const retentionCatchUpMs = 30_000;
 /** The emptied entries that a segment stores as one, before their compression. */
 export const emptiedRunBytesMax: number = 128 * KiB;
 /** The size at which such a run ends. Compressing it blocks the event loop. */
 export const emptiedRunBytesWanted: number = 16 * KiB;
-/** A segment is rewritten if it has at least this share of removed records. */
-export const reclaimShareMin = 0.25;
+/** A segment is rewritten if it has at least this fraction of removed records. */
+export const reclaimFractionMin = 0.25;
 /** The pause between two searches for such segments; and the same while they are being found. */
 export const reclaimPauseMs = 10_000;
 export const reclaimBusyPauseMs = 1_000;
@@ -164,12 +164,12 @@ export const diskPageBytes = 4_096;
 export const erasedBatchesKeptMax = 8;
 
 /**
- * Retention looks inside a segment when a partition exceeds its limit by this share, at most by this
+ * Retention looks inside a segment when a partition exceeds its limit by this fraction, at most by this
  * time. Busy partitions lose whole segments before that, which needs no read.
  */
-export const retentionSlackShare = 0.01;
+export const retentionSlackFraction = 0.01;
 export const retentionSlackMsMax: number = 10 * 60 * 1000;
-export const retentionSlackBytesShare = 0.1;
+export const retentionSlackBytesFraction = 0.1;
 /** What one retention pass reads for this, and the least that it counts for each read. */
 export const retentionReadBytesMax: number = 32 * MiB;
 export const retentionReadBytesMin: number = 16 * 1024;
@@ -199,8 +199,8 @@ export const coldErasuresPollMs = 5_000;
 export const hurriedEvictionRatio = 1.5;
 /** Cold segments of one log. Each eviction writes the list of all. */
 export const coldSegmentsMax = 100_000;
-/** Delayed records of cold segments stay on the disk up to this share of `localBytes`. */
-export const keptDelayedShareMax = 0.5;
+/** Delayed records of cold segments stay on the disk up to this fraction of `localBytes`. */
+export const keptDelayedFractionMax = 0.5;
 /** Fetched entries in memory, and the time for which they stay without a read. */
 export const fetchedBytesMax: number = 48 * MiB;
 export const fetchedIdleMs = 30_000;

@@ -182,7 +182,7 @@ class Originals {
     return cached ?? this.#kept.get(keyOf(location));
   }
 
-  /** Reads the batch from disk. Rejects with the errors of `Log.readBatches`. */
+  /** Reads the batch from disk. Rejects with the errors of `LogRecords.readBatches`. */
   read(location: Location, subject: string | undefined): Promise<Uint8Array> {
     const key = keyOf(location);
     const known = this.#reading.get(key);

@@ -9,7 +9,7 @@ import {
   flagsOfTable,
   isRemovedIn,
   ReplayedState,
-  shareBelow,
+  fractionBelow,
   topicBytesBetween,
   TopicRows,
   topicsIn,
@@ -248,7 +248,7 @@ export async function* packsWithRemoved(
     if (row.after.index > state.cursor.index || topics.isIncomplete) return;
     if (next?.before.index !== row.after.index) continue;
     if (row.after.index <= state.control.logStart.index) continue;
-    const removedFraction = shareBelow(lowestOffset, row.before.offset, row.after.offset);
+    const removedFraction = fractionBelow(lowestOffset, row.before.offset, row.after.offset);
     const goesAtMostBytes = row.batchBytes - row.defaultBytes * (1 - removedFraction);
     const wantedBytes = row.sectionBytes.log * limits.rewrittenFractionMin;
     if (goesAtMostBytes < wantedBytes) continue;

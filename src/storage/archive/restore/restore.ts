@@ -6,7 +6,7 @@ import {
   Erasures,
   isRemovedIn,
   partsIn,
-  shareBelow,
+  fractionBelow,
   withoutRemoved,
 } from "#storage/log";
 import type { Frames, Log, PrefixMarker, Removed, SideState } from "#storage/log";
@@ -297,7 +297,7 @@ function bytesWithout({ topics, lowestOffset }: Removed, rows: readonly Row[]): 
   const sum = (of: (row: Row) => number): number => rows.reduce((all, row) => all + of(row), 0);
   let keptBytes = sum(
     ({ defaultBytes, before, after }) =>
-      defaultBytes * (1 - shareBelow(lowestOffset, before.offset, after.offset)),
+      defaultBytes * (1 - fractionBelow(lowestOffset, before.offset, after.offset)),
   );
   for (const { partitions } of topics.all)
     for (const each of partitions) keptBytes += each.sizeBytes;

@@ -304,7 +304,7 @@ test("a slow erasure does not delay the freeing of other segments", async () => 
   assert.ok(!rig.onDisk("people").includes(0));
 });
 
-test("erasing and freeing take turns in the same segments", async () => {
+test("erasing and freeing alternate in the same segments", async () => {
   const rig = await Rig.with(["people", "busy"]);
   await rig.fill(40, { people: 0, busy: 3_900 });
   await rig.erase(
@@ -317,7 +317,7 @@ test("erasing and freeing take turns in the same segments", async () => {
   assert.equal((await valuesOf(rig.log, "people"))[39], "<people 39>");
 });
 
-test("one pass of retention serves topics with many different limits, and finds the front", async () => {
+test("one pass of retention serves topics with many different limits, and finds the first needed index", async () => {
   const rig = await Rig.with([]);
   const names = Array.from({ length: 20 }, (_, n) => `t${n}`);
   for (const [n, name] of names.entries())

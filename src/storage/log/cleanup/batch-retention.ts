@@ -48,7 +48,7 @@ interface Front {
   first?: Pick<FoundBatch, "appendedAt" | "formerBytes"> | undefined;
   /** The exact size of all batches before it. The table's can be too small. */
   removedBytes?: number | undefined;
-  /** While that size is determined: a later place with a known size, and the batches counted so far. */
+  /** While that size is determined: a later position with a known size, and the batches counted so far. */
   count?: { readonly end: TopicRow; nextOffset: number; bytes: number } | undefined;
   /** The number of the next pass that may read, after a failure. */
   pausedUntil?: number;
@@ -241,7 +241,7 @@ export class BatchRetention {
   async #countRemoved(partition: Partition, front: Front, pass: Pass): Promise<void> {
     const { lowestOffset } = front;
     const count = (front.count ??= {
-      end: await this.#knownPlace(partition, lowestOffset, pass),
+      end: await this.#knownPosition(partition, lowestOffset, pass),
       nextOffset: lowestOffset,
       bytes: 0,
     });
@@ -255,8 +255,8 @@ export class BatchRetention {
     if (count.nextOffset === end.nextOffset) front.removedBytes = end.appendedBytes - count.bytes;
   }
 
-  /** The first place from `offset` on for which the size of all earlier batches is stored. */
-  async #knownPlace(partition: Partition, offset: number, pass: Pass): Promise<TopicRow> {
+  /** The first position from `offset` on for which the size of all earlier batches is stored. */
+  async #knownPosition(partition: Partition, offset: number, pass: Pass): Promise<TopicRow> {
     const { nextOffset, appendedBytes } = partition;
     const segment = await this.#finder.segmentWith(partition, offset);
     for (const each of [segment, segment && this.#segments.after(segment)]) {
@@ -311,19 +311,19 @@ function ruleOf(settings: TopicSettings, { olderThan }: Pass): Rule | undefined 
   // Kafka is late by at most one segment. Other ports store any text for these settings.
   const segmentOf = (name: string): number =>
     Number(settings[name]) > 0 ? Number(settings[name]) : Infinity;
-  const bytesShare = retentionBytes * limits.retentionSlackBytesShare;
+  const slackBytes = retentionBytes * limits.retentionSlackBytesFraction;
   return {
     retentionMs,
     retentionBytes,
     old: retentionMs < 0 ? NEVER : olderThan(retentionMs),
     slackMs: Math.min(slackMsOf(retentionMs), segmentOf("segment.ms")),
-    slackBytes: Math.min(bytesShare, segmentOf("segment.bytes")),
+    slackBytes: Math.min(slackBytes, segmentOf("segment.bytes")),
     laterBytes: 0,
   };
 }
 
 function slackMsOf(retentionMs: number): number {
-  return Math.min(retentionMs * limits.retentionSlackShare, limits.retentionSlackMsMax);
+  return Math.min(retentionMs * limits.retentionSlackFraction, limits.retentionSlackMsMax);
 }
 
 /** Whether the excess is worth a read, and at least the oldest batch. */

@@ -144,7 +144,7 @@ export class Reclaim {
 
   #isDue({ segment, bytes, isPassing }: RemovedSegment): boolean {
     const { options } = this.#deps;
-    if (bytes < segment.sizeBytes * limits.reclaimShareMin || segment.damage.length > 0)
+    if (bytes < segment.sizeBytes * limits.reclaimFractionMin || segment.damage.length > 0)
       return false;
     if (this.#freeing.isHurried) return true;
     const nowMs = options.clock.monotonic();

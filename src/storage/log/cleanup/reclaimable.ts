@@ -56,12 +56,12 @@ export async function removedBytesIn(
   const inTopics = (next.head.topicBytes ?? 0) - (segment.head.topicBytes ?? 0);
   const headers = (next.firstIndex - segment.firstIndex) * ENTRY_HEADER_BYTES;
   const inDefault = next.head.previousBytes - headers - inTopics;
-  const share = shareBelow(lowestOffset, segment.start.offset, next.start.offset);
+  const fraction = fractionBelow(lowestOffset, segment.start.offset, next.start.offset);
   const { knownBytes, keptBytes } = await topicBytesBetween(before, after, topics, onKept);
   // Topics that are missing from an incomplete table may exist.
   const inHeads = after.transactions.headBytes - before.transactions.headBytes;
   const mayGo = topics.isIncomplete ? knownBytes : inTopics - inHeads;
-  return Math.max(0, inDefault) * share + Math.max(0, mayGo - keptBytes);
+  return Math.max(0, inDefault) * fraction + Math.max(0, mayGo - keptBytes);
 }
 
 /** The batches of a partition or a copy between two states. */
@@ -69,8 +69,8 @@ export interface PartitionBytes {
   readonly partition: Partition;
   readonly isCopy: boolean;
   readonly bytes: number;
-  /** The share of their offsets that are removed. */
-  readonly removedShare: number;
+  /** The fraction of their offsets that are removed. */
+  readonly removedFraction: number;
   /** Their kept bytes by the partition's `removedBytes`, which can lack a part of one segment. */
   readonly unremovedBytes: number;
 }
@@ -84,7 +84,7 @@ export function topicBytesBetween(
 ): ReturnType<typeof sumBetween> {
   return sumBetween(before, after, topics, (each) => {
     // The offsets of a copy have large gaps, so they say little about its bytes.
-    const kept = each.isCopy ? each.unremovedBytes : each.bytes * (1 - each.removedShare);
+    const kept = each.isCopy ? each.unremovedBytes : each.bytes * (1 - each.removedFraction);
     if (kept > 0) onKept?.(each.partition, kept < each.bytes);
     return kept;
   });
@@ -115,7 +115,7 @@ export async function sumBetween(
       partition,
       isCopy: topics.copyWithId(id.topicId) !== undefined,
       bytes,
-      removedShare: shareBelow(
+      removedFraction: fractionBelow(
         partition.ownLowestOffset,
         isSame ? found.nextOffset : 0,
         nextOffset,
@@ -126,8 +126,8 @@ export async function sumBetween(
   return { knownBytes, keptBytes };
 }
 
-/** The share of the offsets from `from` to `to` that are below `lowest`. */
-export function shareBelow(lowest: number, from: number, to: number): number {
+/** The fraction of the offsets from `from` to `to` that are below `lowest`. */
+export function fractionBelow(lowest: number, from: number, to: number): number {
   if (lowest <= from) return 0;
   return lowest >= to ? 1 : (lowest - from) / (to - from);
 }

@@ -5,7 +5,7 @@ import type { LogParts } from "../parts.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import type { Partition } from "../topics/topic-table.ts";
-import { removedBytesIn, removedFor, shareBelow } from "./reclaimable.ts";
+import { removedBytesIn, removedFor, fractionBelow } from "./reclaimable.ts";
 
 /** A closed segment with removed records that a rewrite would drop. */
 export interface RemovedSegment {
@@ -26,8 +26,8 @@ export interface RemovedSegment {
 /** What the states around a segment have shown. */
 interface Look {
   readonly life: number;
-  /** The removed share of its records of `default`. */
-  readonly defaultShare: number;
+  /** The removed fraction of its records of `default`. */
+  readonly defaultFraction: number;
   readonly removedBytes: number;
   readonly hasKept: boolean;
   /** Whether a partition has both removed and kept records in it. */
@@ -89,7 +89,7 @@ export class RemovedSegments {
       let look = segment.isCold ? undefined : this.#looks.get(segment);
       const isCurrent =
         look?.life === segment.life &&
-        look.defaultShare === this.#defaultShare(segment) &&
+        look.defaultFraction === this.#defaultFraction(segment) &&
         next.firstIndex <= movedIndex;
       if (!isCurrent && !segment.isCold) {
         this.#looks.delete(segment);
@@ -139,16 +139,16 @@ export class RemovedSegments {
     return first;
   }
 
-  #defaultShare({ head, end }: Segment): number {
+  #defaultFraction({ head, end }: Segment): number {
     if (end.offset === head.nextOffset) return 1;
-    return shareBelow(this.#deps.start.lowestOffset, head.nextOffset, end.offset);
+    return fractionBelow(this.#deps.start.lowestOffset, head.nextOffset, end.offset);
   }
 
   async #look(segment: Segment, before: TopicRows, next: Segment, after: TopicRows): Promise<Look> {
     const { life, firstIndex } = segment;
-    const defaultShare = this.#defaultShare(segment);
-    let hasKept = defaultShare < 1;
-    let isDivided = hasKept && defaultShare > 0;
+    const defaultFraction = this.#defaultFraction(segment);
+    let hasKept = defaultFraction < 1;
+    let isDivided = hasKept && defaultFraction > 0;
     const removed = removedFor(this.#deps);
     const states = { segment, before, next, after };
     const removedBytes = await removedBytesIn(states, removed, (partition, hasRemoved) => {
@@ -157,7 +157,7 @@ export class RemovedSegments {
       this.#noteFront(partition, firstIndex);
     });
     await this.#forgetEnded(next, after);
-    const look = { life, defaultShare, removedBytes, hasKept, isDivided };
+    const look = { life, defaultFraction, removedBytes, hasKept, isDivided };
     this.#looks.set(segment, look);
     return look;
   }

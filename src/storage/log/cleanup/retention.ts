@@ -76,7 +76,7 @@ export function passCountMax(segments: readonly Pick<Segment, "end">[], first: n
 
 /** A tenth of the segments, but at least one. */
 export function dropCountMax(segments: number): number {
-  return Math.max(1, Math.floor(segments * limits.retentionShareMax));
+  return Math.max(1, Math.floor(segments * limits.retentionFractionMax));
 }
 
 /** The segments with their sizes without topics. `topicBytes` is that after the last one. */

@@ -13,7 +13,7 @@ import type { VisibleStart } from "../read/visible-start.ts";
 import type { Segment } from "../segment/segment.ts";
 import { TopicRows } from "../segment/side-search.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
-import { shareBelow, sumBetween } from "./reclaimable.ts";
+import { fractionBelow, sumBetween } from "./reclaimable.ts";
 
 /** The spans into which one step of the search divides its segments. Each costs the read of a `.side` file. */
 const SPANS_MAX = 32;
@@ -131,7 +131,7 @@ export class TotalSize {
     // The rule of `Reclaim`. Once it has no work left, no span is due, so the files themselves fit the limit.
     const savedBytes = sums.formerBytes - sums.fileBytes;
     const isDue =
-      removedBytes - savedBytes >= sums.fileBytes * limits.reclaimShareMin &&
+      removedBytes - savedBytes >= sums.fileBytes * limits.reclaimFractionMin &&
       liveBytes / (end.at - start.at) < this.#log.space.freeBytes;
     if (!isDue && !sums.hasCold) return sums.fileBytes;
     return Math.min(sums.fileBytes, liveBytes + sums.damagedBytes);
@@ -169,9 +169,9 @@ export class TotalSize {
       // `default` has the rest of the file, except for an unknown number of fences.
       const rest = Math.max(0, formerBytes - inTopics - entries * ENTRY_HEADER_BYTES);
       const unfenced = Math.max(rest - entries * FENCES_BYTES_MAX, records * BATCH_OVERHEAD_BYTES);
-      const share = shareBelow(lowestOffset, head.nextOffset, end.offset);
-      sums.removedDefaultBytes += rest * share;
-      sums.keptDefaultBytes += Math.min(rest, unfenced) * (1 - share);
+      const fraction = fractionBelow(lowestOffset, head.nextOffset, end.offset);
+      sums.removedDefaultBytes += rest * fraction;
+      sums.keptDefaultBytes += Math.min(rest, unfenced) * (1 - fraction);
     }
     return sums;
   }
@@ -193,10 +193,10 @@ export class TotalSize {
  */
 function topicBytes(start: Border, end: Border, table: TopicTable): ReturnType<typeof sumBetween> {
   return sumBetween(start.rows, end.rows, table, (each) => {
-    const { bytes, removedShare, unremovedBytes } = each;
-    if (removedShare === 1 || each.partition === table.unfinishedCopy) return 0;
+    const { bytes, removedFraction, unremovedBytes } = each;
+    if (removedFraction === 1 || each.partition === table.unfinishedCopy) return 0;
     // Offsets show the part of one segment that `unremovedBytes` can lack, but say little about many segments.
     const isInOne = end.at - start.at === 1 && !each.isCopy;
-    return isInOne ? Math.min(unremovedBytes, bytes * (1 - removedShare)) : unremovedBytes;
+    return isInOne ? Math.min(unremovedBytes, bytes * (1 - removedFraction)) : unremovedBytes;
   });
 }

@@ -488,7 +488,7 @@ export class Tiering {
       (sum, { cold }) => sum + (cold?.keptBytes ?? 0),
       0,
     );
-    return bytes < this.#localBytes * limits.keptDelayedShareMax;
+    return bytes < this.#localBytes * limits.keptDelayedFractionMax;
   }
 
   #isLost({ firstIndex, end }: Segment): boolean {

@@ -10,7 +10,7 @@ const WRITABLE_BY_ALL = 0o002;
 /**
  * Rejects with `CONFIGURATION` if other users of this machine could read, replace or create files
  * in a data directory: it belongs to a user other than root and the current one, or is writable by
- * all users. In a shared place such as `/tmp`, another user can create the directory first.
+ * all users. In a shared directory such as `/tmp`, another user can create the directory first.
  *
  * Write permission for the group is allowed, because Kubernetes (`fsGroup`) and many administrators
  * use it. The following are accepted with any owner and mode:

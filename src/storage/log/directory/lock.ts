@@ -71,24 +71,24 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
 }
 
 async function lockBySocketFile(directory: string): Promise<DirectoryLock> {
-  const place = await openPlace(directory);
+  const folder = await openFolder(directory);
   try {
-    const claim = await Claim.make((name) => place.socketPath(name));
+    const claim = await Claim.make((name) => folder.socketPath(name));
     try {
-      await settle(claim, place);
+      await settle(claim, folder);
     } catch (error) {
       await claim.withdraw();
       throw error;
     }
     claim.holds = true;
-    await place.releaseLink();
+    await folder.releaseLink();
     return lockOf(claim, async () => {
       // Closing the socket has removed its file, unless it was bound through a link.
-      await place.remove(claim.name);
-      await place.close();
+      await folder.remove(claim.name);
+      await folder.close();
     });
   } catch (error) {
-    await place.close();
+    await folder.close();
     throw error;
   }
 }
@@ -100,40 +100,40 @@ async function lockBySocketFile(directory: string): Promise<DirectoryLock> {
  */
 export async function refuseLocked(directory: string): Promise<void> {
   try {
-    const place = await openPlace(directory);
+    const folder = await openFolder(directory);
     try {
-      const claims = await claimsIn(place);
-      const others = await Promise.all(claims.map((name) => ask(place, name)));
+      const claims = await claimsIn(folder);
+      const others = await Promise.all(claims.map((name) => ask(folder, name)));
       const other = others.find((rival) => rival !== undefined) ?? (await holderByName(directory));
       if (other !== undefined) throw locked(directory, other);
     } finally {
-      await place.close();
+      await folder.close();
     }
   } catch (error) {
     throw directoryError(directory, error);
   }
 }
 
-async function claimsIn(place: Place): Promise<string[]> {
-  const names = await readdir(place.path);
-  return names.filter((name) => CLAIM_FILE.test(name) && !place.links.has(name));
+async function claimsIn(folder: LockFolder): Promise<string[]> {
+  const names = await readdir(folder.path);
+  return names.filter((name) => CLAIM_FILE.test(name) && !folder.links.has(name));
 }
 
 /** Returns when this claim is the only one. */
-async function settle(claim: Claim, place: Place): Promise<void> {
+async function settle(claim: Claim, folder: LockFolder): Promise<void> {
   for (let round = 1; ; round++) {
-    const names = await claimsIn(place);
+    const names = await claimsIn(folder);
     const others = names.filter((name) => name !== claim.name);
-    const asked = await Promise.all(others.map((name) => ask(place, name)));
+    const asked = await Promise.all(others.map((name) => ask(folder, name)));
     const rivals = asked.filter((rival) => rival !== undefined);
     const stronger = rivals.find(
       ({ name, state }) => state === "holds" || (state === "asks" && name < claim.name),
     );
-    if (stronger !== undefined) throw locked(place.directory, stronger);
+    if (stronger !== undefined) throw locked(folder.directory, stronger);
     if (rivals.length === 0 && names.includes(claim.name)) return;
     // Another candidate has removed this claim, because it was not listening yet.
-    if (!names.includes(claim.name)) throw locked(place.directory, rivals[0]);
-    if (round === limits.lockRoundsMax) throw locked(place.directory, rivals[0]);
+    if (!names.includes(claim.name)) throw locked(folder.directory, rivals[0]);
+    if (round === limits.lockRoundsMax) throw locked(folder.directory, rivals[0]);
     await delay(limits.lockRoundMs);
   }
 }
@@ -142,14 +142,14 @@ async function settle(claim: Claim, place: Place): Promise<void> {
  * Asks the process behind a claim for its state. If the process has ended, removes the claim and
  * returns undefined.
  */
-async function ask(place: Place, name: string): Promise<Rival | undefined> {
+async function ask(folder: LockFolder, name: string): Promise<Rival | undefined> {
   try {
-    return rivalFrom(name, await answerOf(place.socketPath(name)));
+    return rivalFrom(name, await answerOf(folder.socketPath(name)));
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === "ENOENT") return undefined;
     if (code !== "ECONNREFUSED") return rivalFrom(name, NO_ANSWER);
-    await place.remove(name);
+    await folder.remove(name);
     return undefined;
   }
 }
@@ -262,7 +262,7 @@ class Claim {
 }
 
 /** The directory to lock, with its claims. */
-interface Place extends SocketDirectory {
+interface LockFolder extends SocketDirectory {
   /** The path given by the caller. */
   readonly directory: string;
   /**
@@ -272,7 +272,7 @@ interface Place extends SocketDirectory {
   readonly links: ReadonlySet<string>;
 }
 
-async function openPlace(directory: string): Promise<Place> {
+async function openFolder(directory: string): Promise<LockFolder> {
   const links = await linksIn(directory);
   return { ...(await openSocketDirectory(directory, CLAIM_NAME_BYTES_MAX)), directory, links };
 }
@@ -322,10 +322,10 @@ async function holderByName(directory: string): Promise<Rival | undefined> {
   );
 }
 
-function lockOf(claim: Claim, closePlace: () => Promise<void>): DirectoryLock {
+function lockOf(claim: Claim, closeFolder: () => Promise<void>): DirectoryLock {
   assert(claim.holds, "the claim holds the lock");
   let released: Promise<void> | undefined;
-  const release = (): Promise<void> => (released ??= claim.withdraw().then(closePlace));
+  const release = (): Promise<void> => (released ??= claim.withdraw().then(closeFolder));
   return { release, [Symbol.asyncDispose]: release };
 }
 

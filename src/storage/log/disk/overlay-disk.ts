@@ -23,7 +23,7 @@ interface Layered {
   below: DiskFile | undefined;
   handles: number;
   /** The last call. Calls run one after another, because a page is read before it is modified. */
-  turn: Promise<unknown>;
+  lastCall: Promise<unknown>;
   /**
    * The visible size of the underlying file. A truncation hides the rest, even if the file grows
    * again.
@@ -137,7 +137,7 @@ function layered(belowPath: string | undefined, bytes: number): Layered {
     belowPath,
     below: undefined,
     handles: 0,
-    turn: Promise.resolve(),
+    lastCall: Promise.resolve(),
     belowBytes: bytes,
     bytes,
     pages: new Map(),
@@ -157,30 +157,30 @@ class OverlayFile implements DiskFile {
   }
 
   read(into: Uint8Array, position: number): Promise<number> {
-    return this.#inTurn(() => this.#read(into, position));
+    return this.#exclusively(() => this.#read(into, position));
   }
 
   write(bytes: Uint8Array, position: number): Promise<void> {
-    return this.#inTurn(() => this.#write(bytes, position));
+    return this.#exclusively(() => this.#write(bytes, position));
   }
 
   truncate(length: number): Promise<void> {
-    return this.#inTurn(() => {
+    return this.#exclusively(() => {
       this.#truncate(length);
       return Promise.resolve();
     });
   }
 
   sync(): Promise<void> {
-    return this.#inTurn(() => Promise.resolve());
+    return this.#exclusively(() => Promise.resolve());
   }
 
   size(): Promise<number> {
-    return this.#inTurn(() => Promise.resolve(this.#file.bytes));
+    return this.#exclusively(() => Promise.resolve(this.#file.bytes));
   }
 
   close(): Promise<void> {
-    this.#closed ??= this.#file.turn.then(async () => {
+    this.#closed ??= this.#file.lastCall.then(async () => {
       const file = this.#file;
       if (--file.handles > 0) return;
       const { below } = file;
@@ -190,10 +190,10 @@ class OverlayFile implements DiskFile {
     return this.#closed;
   }
 
-  #inTurn<T>(call: () => Promise<T>): Promise<T> {
+  #exclusively<T>(call: () => Promise<T>): Promise<T> {
     assert(this.#closed === undefined, "the file is not closed");
-    const result = this.#file.turn.then(call);
-    this.#file.turn = result.catch(() => undefined);
+    const result = this.#file.lastCall.then(call);
+    this.#file.lastCall = result.catch(() => undefined);
     return result;
   }
 

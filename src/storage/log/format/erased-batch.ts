@@ -37,7 +37,7 @@ const NO_CONTENT = new Uint8Array([1, 1, 0]);
 const WRITE_BYTES_MIN = 64 * 1024;
 
 /** One large batch at a time is in memory for this, in the whole process. */
-const largeTurns = new Semaphore(1);
+const largeSlot = new Semaphore(1);
 /**
  * The latest results for large batches, by a hash of batch and ranges; undefined: nothing to erase.
  * Every read of an erased record needs one, also after its segment was rewritten.
@@ -101,7 +101,7 @@ async function eraseCompressed(
     return result?.slice();
   };
   return inflateSmallBatch(batch).then(
-    (small) => (small === undefined ? largeTurns.run(eraseLarge) : erasedIn(small.records)),
+    (small) => (small === undefined ? largeSlot.run(eraseLarge) : erasedIn(small.records)),
     erasedUnreadable,
   );
 }

@@ -568,7 +568,7 @@ export function readRun(
 
 const largeReads = new Semaphore(limits.largeEntryReadsMax);
 
-/** Large frames take turns, which limits their memory, and the checksums in one turn of the event loop. */
+/** Large frames are read one at a time, which limits their memory, and the checksums in one turn of the event loop. */
 function loadFrame(window: FileWindow, position: number, bytes: number): Promise<boolean> {
   if (bytes <= baseLimits.entryPayloadBytesMax) return window.load(position, bytes);
   return largeReads.run(() => window.load(position, bytes));

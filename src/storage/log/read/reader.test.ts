@@ -61,8 +61,8 @@ test("a search by the time of the append does not skip damaged records that may 
   for (let at = 0; at < 6; at++) {
     const value = Buffer.from(`value ${at}`);
     const payload = encodeBatch([{ value }], { nowMs: 1, baseOffset: at, leaderEpoch: 1 });
-    const place = { index: at + 1, term: 1, baseOffset: at, recordCount: 1 };
-    log.append({ ...place, type: ENTRY_TYPE.records, appendedAt: 10 * at, payload });
+    const position = { index: at + 1, term: 1, baseOffset: at, recordCount: 1 };
+    log.append({ ...position, type: ENTRY_TYPE.records, appendedAt: 10 * at, payload });
     await log.sync();
   }
   await log.close();

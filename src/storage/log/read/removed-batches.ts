@@ -86,7 +86,7 @@ async function* removedOfDefault(deps: RemovedBatchesDeps): AsyncGenerator<Store
   }
 }
 
-/** Each step finds its place by offset, so the segment may be rewritten between two. */
+/** Each step finds its position by offset, so the segment may be rewritten between two. */
 async function* batchesIn(
   segment: Segment,
   id: PartitionId,

@@ -187,7 +187,7 @@ function transactionOf(
   return transaction;
 }
 
-/** The place of the batch with the record at `offset`. */
+/** The position of the batch with the record at `offset`. */
 function find(batches: Deque<CachedBatch>, offset: number): number | undefined {
   const isLater = (at: number): boolean => (batches.at(at) as CachedBatch).from > offset;
   const at = firstIndexWhere(batches.length, isLater) - 1;

@@ -56,7 +56,7 @@ test("entries appended after a truncation remain when a repair of the segment en
   await cutAndGoOn(disk, log, repairing);
 });
 
-test("a truncation waits for a repaired segment that is being put in place", async () => {
+test("a truncation waits for a repaired segment that is being installed", async () => {
   const disk = new FaultDisk({ random: seededRandom(1) });
   const { log, lost } = await damagedLog(disk);
   const renaming = disk.hold({ kind: "rename", path: /\.log/ });

@@ -128,7 +128,7 @@ export class AbortedRanges {
   }
 }
 
-/** The place of the first row whose marker is after an offset. */
+/** The position of the first row whose marker is after an offset. */
 function firstEndingAfter(numbers: readonly number[], offset: number): number {
   const endsAfter = (row: number): boolean => (numbers[row * FIELDS + FIELD.to] as number) > offset;
   return firstIndexWhere(numbers.length / FIELDS, endsAfter) * FIELDS;

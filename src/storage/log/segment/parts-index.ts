@@ -290,17 +290,18 @@ function rowsByPosition(rows: Uint8Array): Uint32Array {
   for (const shift of [0, 16]) {
     const digitOf = (row: number): number =>
       (getU32(rows, row * ROW_BYTES + 20) >>> shift) & 0xffff;
-    // The place of the next row with each digit.
-    const places = new Uint32Array(0x1_0001);
-    for (const row of order) places[digitOf(row) + 1] = (places[digitOf(row) + 1] as number) + 1;
-    for (let digit = 1; digit < places.length; digit++) {
-      places[digit] = (places[digit] as number) + (places[digit - 1] as number);
+    // The position of the next row with each digit.
+    const positions = new Uint32Array(0x1_0001);
+    for (const row of order)
+      positions[digitOf(row) + 1] = (positions[digitOf(row) + 1] as number) + 1;
+    for (let digit = 1; digit < positions.length; digit++) {
+      positions[digit] = (positions[digit] as number) + (positions[digit - 1] as number);
     }
     const sorted = new Uint32Array(count);
     for (const row of order) {
-      const place = places[digitOf(row)] as number;
-      sorted[place] = row;
-      places[digitOf(row)] = place + 1;
+      const position = positions[digitOf(row)] as number;
+      sorted[position] = row;
+      positions[digitOf(row)] = position + 1;
     }
     order = sorted;
   }

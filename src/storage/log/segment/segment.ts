@@ -328,7 +328,7 @@ export class Segment {
   }
 
   /**
-   * At most `count` places of a partition's batches in this segment, from the batch with `offset`
+   * At most `count` positions of a partition's batches in this segment, from the batch with `offset`
    * on.
    */
   async partRows(id: PartitionId, offset: number, count: number): Promise<PartRow[]> {

@@ -59,13 +59,13 @@ export class Erasures {
   }
 
   add({ topicId, partition, ...erasure }: KnownErasure): void {
-    const place = this.#touching({ topicId, partition, ...erasure });
-    const first = this.#all[place.start];
-    const isKnown = place.end > place.start && first !== undefined && covers(first, erasure);
+    const touched = this.#touching({ topicId, partition, ...erasure });
+    const first = this.#all[touched.start];
+    const isKnown = touched.end > touched.start && first !== undefined && covers(first, erasure);
     // Its records are erased already, and their content may have left the disk.
     if (isKnown) return;
-    const merged = [...this.#all.slice(place.start, place.end), erasure];
-    this.#all.splice(place.start, place.end - place.start, {
+    const merged = [...this.#all.slice(touched.start, touched.end), erasure];
+    this.#all.splice(touched.start, touched.end - touched.start, {
       topicId,
       partition,
       from: Math.min(...merged.map(({ from }) => from)),
@@ -123,7 +123,7 @@ export class Erasures {
     return index;
   }
 
-  /** The place of a partition's first range that ends at or after an offset. */
+  /** The position of a partition's first range that ends at or after an offset. */
   #firstEndingAt(id: PartitionId, offset: number): number {
     return firstIndexWhere(this.#all.length, (at) => {
       const row = this.#all[at] as Erasure;

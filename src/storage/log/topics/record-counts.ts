@@ -69,8 +69,8 @@ export class RecordCounts {
   }
 
   get #pointsMax(): number {
-    const share = Math.floor(limits.hiddenPointsTotalMax / this.#table.partitionCount);
-    return Math.max(POINTS_MIN, Math.min(share, limits.hiddenPointsMax));
+    const perPartition = Math.floor(limits.hiddenPointsTotalMax / this.#table.partitionCount);
+    return Math.max(POINTS_MIN, Math.min(perPartition, limits.hiddenPointsMax));
   }
 
   #hiddenIn(id: PartitionId): number {

@@ -97,7 +97,7 @@ interface Counts extends Mutable<PartitionCounts> {
   readonly holds: Set<OpenPartition>;
 }
 
-type Place = Pick<Entry, "index" | "appendedAt">;
+type EntryStamp = Pick<Entry, "index" | "appendedAt">;
 
 /**
  * The transactional ids of a log and their open transactions: a part of `TopicTable`. It applies what
@@ -192,7 +192,7 @@ export class TransactionTable {
   }
 
   /** Applies a batch of an existing partition. */
-  applyPart(part: TopicPart, entry: Place): void {
+  applyPart(part: TopicPart, entry: EntryStamp): void {
     const { batch } = part;
     const { from, to } = offsetsOf(batch);
     // `isGapBatch` would be false after the batch is emptied.
@@ -261,7 +261,7 @@ export class TransactionTable {
     this.#idBytes.add(row.owner, -transactionRowBytes(row.transactionalId, row.owner));
   }
 
-  #opened(row: Row, { index, appendedAt }: Place): Open {
+  #opened(row: Row, { index, appendedAt }: EntryStamp): Open {
     if (row.open !== undefined) return row.open;
     const partitions = new PartitionMap<Mutable<OpenPartition>>();
     row.open = {
