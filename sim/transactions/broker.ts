@@ -6,7 +6,7 @@ import {
 } from "../../src/base/index.ts";
 import { Coordinator } from "../../src/groups/kafka/driver/index.ts";
 import { KafkaServer } from "../../src/protocols/kafka/index.ts";
-import { Room } from "../../src/protocols/kafka/request-memory.ts";
+import { KafkaMemory } from "../../src/protocols/kafka/request-memory.ts";
 import { ClusterLog, type Replica } from "../../src/cluster/replica/index.ts";
 import { Meter } from "../../src/server/service/memory/meter.ts";
 import type { Companion, ReplicaMachine } from "../replica/machine.ts";
@@ -79,7 +79,7 @@ export class Broker implements Companion {
       authentication: undefined,
       observer,
       calls: silentCallObserver,
-      room: new Room(new Meter({ bytesMax: MEMORY_BYTES })),
+      memory: new KafkaMemory(new Meter({ bytesMax: MEMORY_BYTES })),
     });
     this.#served = { replica, topics, coordinator, server };
   }

@@ -26,7 +26,7 @@ import {
   SASL_HANDSHAKE,
   SYNC_GROUP,
 } from "../../src/protocols/kafka/messages/index.ts";
-import { processRoom } from "../../src/protocols/kafka/request-memory.ts";
+import { processKafkaMemory } from "../../src/protocols/kafka/request-memory.ts";
 import { completeConfig } from "../../src/agent/index.ts";
 import { Security } from "../../src/agent/security.ts";
 import { scramIterations } from "../../src/server/auth/limits.ts";
@@ -316,7 +316,7 @@ describe("a connection with SASL", () => {
     await server.logged("policy.reloaded");
     assert.deepEqual(await fetch(2), [DENIED, 0]);
     // A read that still runs holds more than the batch.
-    const { aheadBytes } = processRoom();
+    const { aheadBytes } = processKafkaMemory();
     assert.ok(aheadBytes === 0 || aheadBytes > 4 * value.length);
   });
 

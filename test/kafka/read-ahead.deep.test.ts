@@ -12,11 +12,11 @@ import {
   FETCH,
   PRODUCE,
 } from "../../src/protocols/kafka/messages/index.ts";
-import { processRoom } from "../../src/protocols/kafka/request-memory.ts";
+import { processKafkaMemory } from "../../src/protocols/kafka/request-memory.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { startServer } from "../support/server.ts";
 
-const room = processRoom();
+const memory = processKafkaMemory();
 /** More than the log keeps in memory. */
 const BATCHES = 24;
 const VALUE_BYTES = 900_000;
@@ -49,7 +49,7 @@ test("a consumer gets every batch, and none that was removed after it was read a
   const approach = async (offset: number, by = client): Promise<void> => {
     await fetch(offset - 2, by);
     await fetch(offset - 1, by);
-    await until(() => room.aheadBytes > VALUE_BYTES && room.aheadBytes < 4 * VALUE_BYTES);
+    await until(() => memory.aheadBytes > VALUE_BYTES && memory.aheadBytes < 4 * VALUE_BYTES);
   };
 
   for (let offset = 0; offset < BATCHES; offset++) {
@@ -57,13 +57,13 @@ test("a consumer gets every batch, and none that was removed after it was read a
     assert.equal(batchEndOffset(records), offset + 1);
     assert.ok(records.includes(valueAt(offset)));
   }
-  await until(() => room.aheadBytes === 0);
+  await until(() => memory.aheadBytes === 0);
 
   {
     using leaving = await KafkaClient.open(agent.kafkaAddress ?? "");
     await approach(2, leaving);
   }
-  await until(() => room.aheadBytes === 0);
+  await until(() => memory.aheadBytes === 0);
 
   await approach(2);
   await operator.ask("EraseRecords", { log: "t", partition: 0, from: 2, to: 3 });
@@ -78,5 +78,5 @@ test("a consumer gets every batch, and none that was removed after it was read a
   await client.ask(DELETE_TOPICS, 4, { topicNames: ["t"], timeoutMs });
   await client.ask(CREATE_TOPICS, 4, { topics, timeoutMs });
   assert.equal((await fetch(9)).errorCode, KAFKA_ERROR.offsetOutOfRange);
-  assert.equal(room.aheadBytes, 0);
+  assert.equal(memory.aheadBytes, 0);
 });

@@ -19,14 +19,14 @@ import {
 } from "../../src/protocols/kafka/messages/index.ts";
 import { Allocation } from "../../src/protocols/kafka/memory-pool.ts";
 import type { Pool } from "../../src/protocols/kafka/memory-pool.ts";
-import { processRoom } from "../../src/protocols/kafka/request-memory.ts";
+import { processKafkaMemory } from "../../src/protocols/kafka/request-memory.ts";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
 import type { TestServer } from "../../src/clients/test-server/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { requestFrame } from "../support/kafka-frames.ts";
 
 const MiB = 2 ** 20;
-const room = processRoom();
+const memory = processKafkaMemory();
 
 const batchOf = (bytes: number): Uint8Array =>
   encodeBatch([{ value: Buffer.alloc(bytes) }], { nowMs: 1 });
@@ -66,7 +66,7 @@ async function fetched(client: KafkaClient, request: object): Promise<number[] |
 /** Takes all of a pool, until the result is called or the test ends. */
 function fill(t: TestContext, pool: Pool): () => void {
   const allocations: Allocation[] = [];
-  for (let bytes = room.meter.bytesMax; bytes >= 1; bytes = Math.floor(bytes / 2)) {
+  for (let bytes = memory.meter.bytesMax; bytes >= 1; bytes = Math.floor(bytes / 2)) {
     for (
       let allocation = new Allocation();
       pool.tryTake(allocation, bytes);
@@ -84,7 +84,7 @@ function crowd(t: TestContext, pool: Pool): void {
   const waiting = new Allocation();
   t.after(() => pool.release(waiting));
   fill(t, pool);
-  void pool.wait(waiting, room.meter.bytesMax);
+  void pool.wait(waiting, memory.meter.bytesMax);
 }
 
 /** The pools have no events. */
@@ -137,11 +137,15 @@ test("requests wait for each pool, and then get their answer", async (t) => {
   await using server = await startTestServer();
   using client = await withBatches(server, [[1e5]]);
   const asked: readonly (readonly [Pool, () => Promise<unknown>, unknown])[] = [
-    [room.answers, () => fetched(client, fetchOf(1, MiB)), [1]],
-    [room.answers, async () => (await client.ask(METADATA, 9, { topics: null })).topics.length, 1],
-    [room.work, () => fetched(client, fetchOf(1, MiB)), [1]],
+    [memory.answers, () => fetched(client, fetchOf(1, MiB)), [1]],
     [
-      room.requests,
+      memory.answers,
+      async () => (await client.ask(METADATA, 9, { topics: null })).topics.length,
+      1,
+    ],
+    [memory.work, () => fetched(client, fetchOf(1, MiB)), [1]],
+    [
+      memory.requests,
       async () => (await client.ask(PRODUCE, 9, produceOf(0, 5e5))).responses.length,
       1,
     ],
@@ -158,12 +162,12 @@ test("requests wait for each pool, and then get their answer", async (t) => {
 test("Produce requests keep their order while one waits, also if the client has ended", async (t) => {
   await using server = await startTestServer();
   using client = await withBatches(server, [[]]);
-  const release = fill(t, room.work);
+  const release = fill(t, memory.work);
   const socket = openSocket(t, server).resume();
   socket.end(
     Buffer.concat([3, 2, 1].map((bytes) => requestFrame(PRODUCE, 9, produceOf(0, bytes, 0)))),
   );
-  await until(() => room.work.isCrowded);
+  await until(() => memory.work.isCrowded);
   release();
   await once(socket, "close");
   const sizes: (number | undefined)[] = [];
@@ -177,22 +181,22 @@ test("Produce requests keep their order while one waits, also if the client has 
 test("a waiting fetch is answered early when another request needs its room", async (t) => {
   await using server = await startTestServer();
   using client = await withBatches(server, [[]]);
-  const { free } = room.meter;
+  const { free } = memory.meter;
   const answer = fetched(client, fetchOf(1, MiB));
-  await until(() => room.meter.free < free - limits.kafkaRequestCostBytes);
-  crowd(t, room.work);
+  await until(() => memory.meter.free < free - limits.kafkaRequestCostBytes);
+  crowd(t, memory.work);
   assert.deepEqual(await Promise.race([answer, until(() => false)]), [0]);
 });
 
 test("a server that closes does not wait for a connection that has no room", async (t) => {
   const server = await startTestServer();
-  fill(t, room.requests);
+  fill(t, memory.requests);
   const socket = openSocket(t, server).resume();
   socket.write(requestFrame(PRODUCE, 9, produceOf(0, 1e6)));
-  await until(() => room.requests.isCrowded);
+  await until(() => memory.requests.isCrowded);
   // A connection that the server destroys with unread bytes ends with an error.
   await Promise.all([once(socket, "close"), server.close()]);
-  assert.equal(room.requests.isCrowded, false);
+  assert.equal(memory.requests.isCrowded, false);
 });
 
 test("a JoinGroup that waits holds no room", async (t) => {
@@ -207,27 +211,27 @@ test("a JoinGroup that waits holds no room", async (t) => {
     protocols: [{ name: "p", metadata: Buffer.alloc(100_000) }],
   };
   assert.equal((await first.ask(JOIN_GROUP, 3, join)).errorCode, 0);
-  await until(() => room.meter.free === room.meter.bytesMax);
-  const { changes } = room.meter;
+  await until(() => memory.meter.free === memory.meter.bytesMax);
+  const { changes } = memory.meter;
   openSocket(t, server).write(requestFrame(JOIN_GROUP, 3, join));
-  await until(() => room.meter.changes > changes && room.meter.free === room.meter.bytesMax);
+  await until(() => memory.meter.changes > changes && memory.meter.free === memory.meter.bytesMax);
 });
 
 test("connections that stall are closed while others wait, and return all memory", async (t) => {
   await using server = await startTestServer();
   using client = await withBatches(server, [[1e6, 1e6, 1e6, 1e6]]);
-  const { meter } = room;
+  const { meter } = memory;
   const unsent = openSocket(t, server).resume();
   unsent.write(requestFrame(PRODUCE, 9, produceOf(0, 1e6)).subarray(0, 1_000));
   const unread = openSocket(t, server);
   for (let count = 0; count < 20; count++)
     unread.write(requestFrame(FETCH, 12, fetchOf(1, 8 * MiB)));
   await until(() => meter.bytesMax - meter.free > 4e6);
-  crowd(t, room.requests);
-  crowd(t, room.answers);
+  crowd(t, memory.requests);
+  crowd(t, memory.answers);
   await once(unsent, "close");
   // A client that does not read notices the end only when it writes.
-  const timer = setInterval(() => unread.write(Buffer.alloc(1)), limits.kafkaRoomCheckMs);
+  const timer = setInterval(() => unread.write(Buffer.alloc(1)), limits.kafkaCrowdedCheckMs);
   t.after(() => clearInterval(timer));
   await new Promise((resolve) => unread.on("close", resolve));
   await until(() => meter.free === meter.bytesMax);

@@ -18,7 +18,7 @@ import { KAFKA_ERROR } from "./errors.ts";
 import type { Authentication, KafkaLogin } from "./login.ts";
 import type { ProducerOrder } from "./producer-order.ts";
 import type { ReadAhead } from "./read-ahead.ts";
-import type { RequestRoom } from "./request-memory.ts";
+import type { RequestMemory } from "./request-memory.ts";
 import type { Timeouts } from "./timeouts.ts";
 
 /** What the requests need of this server. */
@@ -87,14 +87,14 @@ export class KafkaCall {
   /** Aborted when the answer must not wait any longer: the connection or the server closes. */
   readonly ending: AbortSignal;
   /** The memory of this request. */
-  readonly room: RequestRoom;
+  readonly memory: RequestMemory;
 
   constructor(
     services: KafkaServices,
     login: KafkaLogin,
     request: Pick<KafkaCall, "version" | "clientId" | "clientHost" | "connection" | "ending"> & {
       readonly api: KafkaApiName;
-      readonly room: RequestRoom;
+      readonly memory: RequestMemory;
     },
   ) {
     this.services = services;
@@ -105,7 +105,7 @@ export class KafkaCall {
     this.clientHost = request.clientHost;
     this.connection = request.connection;
     this.ending = request.ending;
-    this.room = request.room;
+    this.memory = request.memory;
   }
 
   get coordinator(): Coordinator {

@@ -21,8 +21,8 @@ import { ProducerOrder } from "./producer-order.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import { HANDLERS, supportedVersions } from "./requests/index.ts";
 import type { Handler, WriteAnswer } from "./requests/index.ts";
-import { RequestRoom } from "./request-memory.ts";
-import type { Room } from "./request-memory.ts";
+import { RequestMemory } from "./request-memory.ts";
+import type { KafkaMemory } from "./request-memory.ts";
 import { areStepsWaiting, ownTurn } from "./long-steps.ts";
 import { Timeouts } from "./timeouts.ts";
 import { WireReader, WireWriter } from "./wire.ts";
@@ -30,7 +30,7 @@ import { WireReader, WireWriter } from "./wire.ts";
 export interface ConnectionOptions {
   readonly services: KafkaServices;
   readonly calls: CallObserver;
-  readonly room: Room;
+  readonly memory: KafkaMemory;
   /** See `ConnectionState.number`. */
   readonly number: number;
   /** Called once when the server closes the connection because of the client. */
@@ -45,7 +45,7 @@ interface KafkaExchange {
   /** Undefined: a message of SASL without a header. */
   readonly header: RequestHeader | undefined;
   readonly handler: Handler;
-  readonly room: RequestRoom;
+  readonly memory: RequestMemory;
   /** `waiting`: for earlier requests. `queued`: for room. */
   state: "waiting" | "queued" | "running" | "done";
   /** Undefined: the client wants none. */
@@ -81,8 +81,8 @@ export class KafkaConnection {
   readonly #frames = new Frames();
   readonly #exchanges = new Deque<KafkaExchange>();
   readonly #outbox: AnswerOutbox;
-  /** The room of a large request that has not arrived completely. */
-  #arriving: RequestRoom | undefined;
+  /** The memory of a large request that has not arrived completely. */
+  #arriving: RequestMemory | undefined;
   /** The bytes of unanswered requests. */
   #bytes = 0;
   #timeoutMs: number = limits.kafkaIdleMs;
@@ -100,7 +100,7 @@ export class KafkaConnection {
     this.#options = options;
     this.#login = new KafkaLogin(socket, options.services);
     const { remoteAddress = "", remotePort = 0 } = socket;
-    this.#account = options.room.meter.open((reason) => {
+    this.#account = options.memory.meter.open((reason) => {
       reportLimit(options.services.observer, "call_memory", this.#account.subject);
       this.#refuse(reason);
     });
@@ -111,7 +111,7 @@ export class KafkaConnection {
       client: { isConnected: true },
       order: new ProducerOrder(),
       timeouts: new Timeouts(),
-      ahead: new ReadAhead(options.room, this.#account, this.#ending.signal),
+      ahead: new ReadAhead(options.memory, this.#account, this.#ending.signal),
       lastCommit: undefined,
       hasEnded: false,
     };
@@ -123,7 +123,7 @@ export class KafkaConnection {
       this.#state.hasEnded = true;
       this.#proceed();
     });
-    const unwatch = options.room.whileCrowded(() => this.#giveWay());
+    const unwatch = options.memory.whileCrowded(() => this.#giveWay());
     const forget = this.#login.onRevoked(() => this.#refuse("its user has changed or is removed"));
     const timer = setTimeout(() => this.#checkLogin(), baseLimits.loginTimeoutMs);
     socket.on("close", () => {
@@ -133,7 +133,7 @@ export class KafkaConnection {
       unwatch();
       this.#account.close();
       this.#ending.abort();
-      this.#leaveRoom();
+      this.#releaseMemory();
     });
     socket.on("timeout", () => this.#timedOut());
     socket.setTimeout(this.#timeoutMs);
@@ -242,7 +242,7 @@ export class KafkaConnection {
     return last.handler.isPipelined && hasBegun && !isFull;
   }
 
-  /** Takes the next request if it has arrived, and returns true. Asks for the room of a large one. */
+  /** Takes the next request if it has arrived, and returns true. Asks for the memory of a large one. */
   #takeNext(): boolean {
     if (!this.#frames.isPartial || !this.#mayTake) return false;
     const { requestBytesMax } = this.#login;
@@ -250,12 +250,12 @@ export class KafkaConnection {
     if (frame === undefined) {
       const length = this.#frames.nextLength(requestBytesMax) ?? 0;
       if (this.#arriving !== undefined || length <= this.#aheadBytes) return false;
-      this.#arriving = new RequestRoom(this.#options.room, this.#account);
+      this.#arriving = new RequestMemory(this.#options.memory, this.#account);
       this.#arriving.expect(length, () => this.#proceed());
       return false;
     }
     const { header, handler } = this.#identify(frame);
-    const room = this.#arriving ?? new RequestRoom(this.#options.room, this.#account);
+    const memory = this.#arriving ?? new RequestMemory(this.#options.memory, this.#account);
     const bytes = frame.length;
     this.#arriving = undefined;
     this.#bytes += bytes;
@@ -264,12 +264,12 @@ export class KafkaConnection {
       bytes,
       header,
       handler,
-      room,
+      memory,
       state: "waiting",
       answer: undefined,
     });
     this.#account.hold(-bytes - Frames.LENGTH_BYTES);
-    room.arrived(bytes);
+    memory.arrived(bytes);
     return true;
   }
 
@@ -297,8 +297,8 @@ export class KafkaConnection {
     for (let first = this.#exchanges.peek(); first?.state === "done";) {
       this.#exchanges.shift();
       this.#bytes -= first.bytes;
-      if (first.answer === undefined) first.room.end();
-      else this.#outbox.add(first.answer, first.room);
+      if (first.answer === undefined) first.memory.end();
+      else this.#outbox.add(first.answer, first.memory);
       first = this.#exchanges.peek();
     }
     this.#outbox.flush();
@@ -339,7 +339,7 @@ export class KafkaConnection {
   }
 
   async #run(exchange: KafkaExchange): Promise<void> {
-    const { handler, header, room } = exchange;
+    const { handler, header, memory } = exchange;
     exchange.state = "queued";
     const observed = this.#observe(handler);
     observed.received(exchange.bytes);
@@ -356,11 +356,11 @@ export class KafkaConnection {
       // The server may have begun to close while the request waited for room.
       const isDropped = error.code === "CANCELLED" && exchange.frame !== NO_BYTES;
       if (!isDropped) this.#refuse(error.message);
-      room.end();
+      memory.end();
       return;
     }
     if (this.#socket.destroyed) {
-      room.end();
+      memory.end();
       return;
     }
     if (this.#exchanges.length > 1) this.#proceedSoon();
@@ -394,7 +394,7 @@ export class KafkaConnection {
     let begun = this.#tryToBegin(exchange, header);
     if (!begun.hasRoom) {
       hasWaited = true;
-      await exchange.room.waitToWork(begun.workBytes);
+      await exchange.memory.waitToWork(begun.workBytes);
       if (isLarge) await ownTurn(subject);
       begun = this.#tryToBegin(exchange, header);
       assert(begun.hasRoom, "a request keeps the room that it has waited for");
@@ -410,19 +410,19 @@ export class KafkaConnection {
   }
 
   /**
-   * Decodes the request and begins its work, or returns the room that it must wait for. Only decoding
+   * Decodes the request and begins its work, or returns the memory that it must wait for. Only decoding
    * shows that size. The decoded request is then dropped, because it is much larger than its bytes.
    */
   #tryToBegin(exchange: KafkaExchange, header: RequestHeader): Attempt {
     if (this.#isOver) throw new ProglogError("CANCELLED", "the connection is being closed");
-    const { handler, room } = exchange;
+    const { handler, memory } = exchange;
     const reader = new WireReader(exchange.frame);
     decodeRequestHeader(reader);
     const request = handler.decode(reader, header.apiVersion);
     // This turn has had its long step.
     if (reader.elements >= limits.kafkaElementsPerTurn) void ownTurn(this.#account.subject);
     const { workBytes } = request;
-    if (!room.tryToWork(workBytes)) return { hasRoom: false, workBytes };
+    if (!memory.tryToWork(workBytes)) return { hasRoom: false, workBytes };
     exchange.state = "running";
     exchange.frame = NO_BYTES;
     const call = new KafkaCall(this.#options.services, this.#login, {
@@ -432,17 +432,17 @@ export class KafkaConnection {
       clientHost: this.#clientHost,
       connection: this.#state,
       ending: this.#ending.signal,
-      room,
+      memory,
     });
     const answer = request.answer(call);
-    if (handler.isHandedOver) room.end();
+    if (handler.isHandedOver) memory.end();
     return { hasRoom: true, answer };
   }
 
   /** Other requests wait for room: answers a fetch early, and closes the connection if it stalls. */
   #giveWay(): void {
     this.#state.ahead.clear();
-    const first = this.#exchanges.peek()?.room;
+    const first = this.#exchanges.peek()?.memory;
     if (
       first?.isInTheWay === true &&
       performance.now() - first.arrivedAtMs >= limits.kafkaGiveWayMs
@@ -460,20 +460,20 @@ export class KafkaConnection {
     }
     if (!this.#outbox.isInTheWay && this.#arriving?.isInTheWay !== true) return;
     // Checks are counted, and not the time, so that a pause of the server does not count.
-    this.#progress.stalledMs += limits.kafkaRoomCheckMs;
+    this.#progress.stalledMs += limits.kafkaCrowdedCheckMs;
     if (this.#progress.stalledMs < (isUnread ? limits.kafkaUnreadMs : limits.kafkaUnsentMs)) return;
     const what = isUnread ? "read its answers" : "send the rest of its request";
     this.#refuse(`the client does not ${what}, and other requests wait for the memory`);
   }
 
-  /** A request whose work has begun returns its room when that ends. */
-  #leaveRoom(): void {
+  /** A request whose work has begun returns its memory when that ends. */
+  #releaseMemory(): void {
     this.#arriving?.end();
     this.#outbox.close();
     this.#state.ahead.clear();
-    for (const { room, state } of this.#exchanges) {
-      if (state === "waiting" || state === "done") room.end();
-      else room.cancel();
+    for (const { memory, state } of this.#exchanges) {
+      if (state === "waiting" || state === "done") memory.end();
+      else memory.cancel();
     }
     this.#exchanges.clear();
   }
@@ -507,7 +507,7 @@ function finish(exchange: KafkaExchange, answer: Buffer[] | undefined): number {
   exchange.frame = NO_BYTES;
   exchange.answer = answer;
   exchange.state = "done";
-  exchange.room.answered(bytes);
+  exchange.memory.answered(bytes);
   return bytes;
 }
 

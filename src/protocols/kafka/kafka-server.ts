@@ -5,14 +5,14 @@ import { KafkaConnection } from "./connection.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
-import { processRoom } from "./request-memory.ts";
-import type { Room } from "./request-memory.ts";
+import { processKafkaMemory } from "./request-memory.ts";
+import type { KafkaMemory } from "./request-memory.ts";
 
 export interface KafkaServerOptions extends KafkaServices {
   /** Observes all requests, for metrics, traces and the access log. */
   readonly calls: CallObserver;
   /** The memory for requests. Default: that of the process. */
-  readonly room?: Room | undefined;
+  readonly memory?: KafkaMemory | undefined;
 }
 
 /** Answers Kafka's clients. It does not listen itself: `accept` receives their connections. */
@@ -43,11 +43,11 @@ export class KafkaServer {
       socket.destroy();
       return;
     }
-    const { calls, room = processRoom() } = this.#options;
+    const { calls, memory = processKafkaMemory() } = this.#options;
     const services = this.#options;
     const onRefused = (reason: string, client: string): void => this.#refused(reason, client);
     const number = ++this.#accepted;
-    const connection = new KafkaConnection(socket, { services, calls, room, number, onRefused });
+    const connection = new KafkaConnection(socket, { services, calls, memory, number, onRefused });
     this.#connections.set(socket, connection);
     socket.on("close", () => this.#connections.delete(socket));
   }

@@ -36,10 +36,10 @@ export const kafkaRequestCostBytes: number = 2 * KiB;
 export const kafkaElementBytes = 512;
 export const kafkaAppendBytes: number = 2 * KiB;
 /** While requests wait for room: the interval in which those that hold it are checked. */
-export const kafkaRoomCheckMs = 100;
+export const kafkaCrowdedCheckMs = 100;
 /** The age from which a fetch is then answered early. Java's clients wait as long, so it adds no load. */
 export const kafkaGiveWayMs = 500;
-/** A connection that holds room is then closed unless it reads, or sends, this much in these times. */
+/** A connection that holds memory is then closed unless it reads, or sends, this much in these times. */
 export const kafkaProgressBytes: number = 256 * KiB;
 export const kafkaUnreadMs = 20_000;
 export const kafkaUnsentMs = 5_000;

@@ -1,13 +1,13 @@
 import type { Writable } from "node:stream";
 import { Deque } from "#base";
 import * as limits from "./limits.ts";
-import type { RequestRoom } from "./request-memory.ts";
+import type { RequestMemory } from "./request-memory.ts";
 
 interface Answer {
   readonly chunks: Buffer[];
   /** The first chunk that the socket does not have. */
   next: number;
-  readonly room: RequestRoom;
+  readonly memory: RequestMemory;
 }
 
 /**
@@ -19,8 +19,8 @@ export class AnswerOutbox {
   readonly #onEmpty: () => void;
   /** Answers of which the socket does not have all bytes. */
   readonly #queued = new Deque<Answer>();
-  /** The rooms of all answers that are not sent, in their order. */
-  readonly #unsent = new Deque<RequestRoom>();
+  /** The memory of all answers that are not sent, in their order. */
+  readonly #unsent = new Deque<RequestMemory>();
   /** The bytes that the operating system has taken. */
   sentBytes = 0;
   #wasBehind = false;
@@ -38,14 +38,14 @@ export class AnswerOutbox {
 
   /** Whether other requests wait for room that unsent answers hold. */
   get isInTheWay(): boolean {
-    for (const room of this.#unsent) if (room.isInTheWay) return true;
+    for (const memory of this.#unsent) if (memory.isInTheWay) return true;
     return false;
   }
 
-  /** Call `flush` afterwards. The room ends when the answer is sent. */
-  add(chunks: Buffer[], room: RequestRoom): void {
-    this.#queued.push({ chunks, next: 0, room });
-    this.#unsent.push(room);
+  /** Call `flush` afterwards. The memory is released when the answer is sent. */
+  add(chunks: Buffer[], memory: RequestMemory): void {
+    this.#queued.push({ chunks, next: 0, memory });
+    this.#unsent.push(memory);
   }
 
   flush(): void {
@@ -71,7 +71,7 @@ export class AnswerOutbox {
     this.#wasBehind ||= this.isBehind;
   }
 
-  /** Returns the room of all answers, because the connection is closed. */
+  /** Returns the memory of all answers, because the connection is closed. */
   close(): void {
     this.#queued.clear();
     while (this.#unsent.length > 0) this.#unsent.shift()?.end();

@@ -6,7 +6,7 @@ import { Meter } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import * as limits from "./limits.ts";
 import { ReadAhead } from "./read-ahead.ts";
-import { Room } from "./request-memory.ts";
+import { KafkaMemory } from "./request-memory.ts";
 
 const MiB = 2 ** 20;
 const BATCH = new Uint8Array(MiB);
@@ -31,15 +31,15 @@ class Partition {
   }
 }
 
-function connect(room = new Room(new Meter({ bytesMax: 1024 * MiB }))) {
-  const account = room.meter.open((reason) => assert.fail(reason));
-  const ahead = new ReadAhead(room, account, new AbortController().signal);
+function connect(memory = new KafkaMemory(new Meter({ bytesMax: 1024 * MiB }))) {
+  const account = memory.meter.open((reason) => assert.fail(reason));
+  const ahead = new ReadAhead(memory, account, new AbortController().signal);
   const fetched = (log: Partition, ...offsets: number[]): void => {
     for (const from of offsets) ahead.answered(reader(log), from, from + 1, MiB, "uncommitted");
   };
   const take = (log: Partition, offset: number, isolation: Isolation = "uncommitted") =>
     ahead.take(reader(log), offset, isolation);
-  return { room, account, ahead, fetched, take };
+  return { memory, account, ahead, fetched, take };
 }
 
 const reader = (log: Partition): PartitionReader => log as unknown as PartitionReader;
@@ -50,18 +50,18 @@ async function settle(reads = 1): Promise<void> {
 }
 
 test("the next batches are read after two fetches in a row, and counted until they are taken", async () => {
-  const { room, account, fetched, take } = connect();
+  const { memory, account, fetched, take } = connect();
   const log = new Partition();
   fetched(log, 7, 3, 98, 99);
   await settle();
   assert.deepEqual(log.reads, []);
   fetched(log, 0, 1);
   await settle();
-  assert.ok(account.held > MiB && account.held === room.aheadBytes);
+  assert.ok(account.held > MiB && account.held === memory.aheadBytes);
   assert.equal(await take(log, 3), undefined);
   assert.equal(await take(log, 2, "committed"), undefined, "they can be aborted");
   assert.deepEqual(await take(log, 2), [BATCH]);
-  assert.deepEqual([account.held, room.aheadBytes], [0, 0]);
+  assert.deepEqual([account.held, memory.aheadBytes], [0, 0]);
   fetched(log, 2);
   assert.deepEqual(await take(log, 3), [BATCH], "a fetch waits for a running read");
   assert.deepEqual(log.reads, [2, 3]);
@@ -109,7 +109,7 @@ test("batches are dropped if the client does not come for them, and a slow clien
 });
 
 test("a read that fails, or ends after the connection, keeps nothing", async () => {
-  const { room, ahead, fetched, take } = connect();
+  const { memory, ahead, fetched, take } = connect();
   const [failing, late] = [new Partition(), new Partition()];
   failing.onRead = () => assert.fail("the disk is damaged");
   late.onRead = () => {
@@ -119,25 +119,25 @@ test("a read that fails, or ends after the connection, keeps nothing", async () 
   for (const log of [failing, late]) fetched(log, 0, 1);
   assert.equal(await take(failing, 2), undefined);
   await settle();
-  assert.deepEqual([late.reads, room.aheadBytes], [[2], 0]);
+  assert.deepEqual([late.reads, memory.aheadBytes], [[2], 0]);
 });
 
 test("a connection and the process have limits, and memory that is short is not used", async () => {
-  const { room } = connect();
-  const connections = Array.from({ length: 8 }, () => connect(room));
+  const { memory } = connect();
+  const connections = Array.from({ length: 8 }, () => connect(memory));
   for (const { account, fetched } of connections) {
     for (let count = 0; count < 20; count++) fetched(new Partition(), 0, 1);
     await settle(20);
     assert.ok(account.held <= limits.kafkaAheadBytesMax);
   }
-  const bytesMax = limits.kafkaAheadFraction * room.meter.bytesMax;
-  assert.ok(room.aheadBytes > bytesMax / 2 && room.aheadBytes <= bytesMax);
+  const bytesMax = limits.kafkaAheadFraction * memory.meter.bytesMax;
+  assert.ok(memory.aheadBytes > bytesMax / 2 && memory.aheadBytes <= bytesMax);
   for (const { ahead } of connections) ahead.clear();
-  assert.equal(room.meter.free, room.meter.bytesMax);
+  assert.equal(memory.meter.free, memory.meter.bytesMax);
 
-  const { account, fetched } = connect(room);
+  const { account, fetched } = connect(memory);
   const log = new Partition();
-  account.hold(room.meter.bytesMax / 2);
+  account.hold(memory.meter.bytesMax / 2);
   fetched(log, 0, 1);
   await settle();
   assert.deepEqual(log.reads, []);

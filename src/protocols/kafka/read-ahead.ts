@@ -4,7 +4,7 @@ import type { Account, PartitionReader } from "#server/service";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { keptBytesOf } from "./request-memory.ts";
-import type { Room } from "./request-memory.ts";
+import type { KafkaMemory } from "./request-memory.ts";
 
 type Batches = readonly Uint8Array[];
 
@@ -35,7 +35,7 @@ interface Range {
  *   matter of the fetch that takes them.
  */
 export class ReadAhead {
-  readonly #room: Room;
+  readonly #memory: KafkaMemory;
   readonly #account: Account;
   readonly #ending: AbortSignal;
   readonly #ranges = new Map<PartitionReader, Range>();
@@ -43,8 +43,8 @@ export class ReadAhead {
   #lastRead: Promise<void> = Promise.resolve();
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(room: Room, account: Account, ending: AbortSignal) {
-    this.#room = room;
+  constructor(memory: KafkaMemory, account: Account, ending: AbortSignal) {
+    this.#memory = memory;
     this.#account = account;
     this.#ending = ending;
   }
@@ -129,12 +129,12 @@ export class ReadAhead {
   }
 
   #hasRoomFor(bytes: number): boolean {
-    return this.#bytes + bytes <= limits.kafkaAheadBytesMax && this.#room.maySpare(bytes);
+    return this.#bytes + bytes <= limits.kafkaAheadBytesMax && this.#memory.maySpare(bytes);
   }
 
   #hold(bytes: number): void {
     this.#bytes += bytes;
-    this.#room.aheadBytes += bytes;
+    this.#memory.aheadBytes += bytes;
     this.#account.hold(bytes);
   }
 

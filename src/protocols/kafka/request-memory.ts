@@ -35,7 +35,7 @@ export function keptBytesOf(batches: readonly Uint8Array[]): number {
   return bytes;
 }
 
-export class Room {
+export class KafkaMemory {
   readonly meter: Meter;
   readonly requests: Pool;
   readonly work: Pool;
@@ -68,14 +68,14 @@ export class Room {
     return requests.isCrowded || work.isCrowded || answers.isCrowded || reads.isCrowded;
   }
 
-  /** Calls back every `limits.kafkaRoomCheckMs` while requests wait. Returns a function that unsubscribes. */
+  /** Calls back every `limits.kafkaCrowdedCheckMs` while requests wait. Returns a function that unsubscribes. */
   whileCrowded(listener: () => void): () => void {
     this.#watchers.add(listener);
     return () => this.#watchers.delete(listener);
   }
 
   #checkSoon(): void {
-    this.#timer ??= setTimeout(() => this.#check(), limits.kafkaRoomCheckMs);
+    this.#timer ??= setTimeout(() => this.#check(), limits.kafkaCrowdedCheckMs);
   }
 
   #check(): void {
@@ -89,16 +89,16 @@ export class Room {
   }
 }
 
-let shared: Room | undefined;
+let shared: KafkaMemory | undefined;
 
-/** The room of this process, which all its servers share, as they share the meter. */
-export function processRoom(): Room {
-  return (shared ??= new Room(processMeter()));
+/** The memory of this process, which all its servers share, as they share the meter. */
+export function processKafkaMemory(): KafkaMemory {
+  return (shared ??= new KafkaMemory(processMeter()));
 }
 
-/** What one request holds of the room. The account of its connection is charged the same. */
-export class RequestRoom {
-  readonly #room: Room;
+/** What one request holds of the memory. The account of its connection is charged the same. */
+export class RequestMemory {
+  readonly #memory: KafkaMemory;
   readonly #account: Account;
   readonly #request = new Allocation();
   readonly #work = new Allocation();
@@ -114,14 +114,14 @@ export class RequestRoom {
   /** Set by a request that waits for something else than room, and can be answered at any time. */
   giveWay: (() => void) | undefined;
 
-  constructor(room: Room, account: Account) {
-    this.#room = room;
+  constructor(memory: KafkaMemory, account: Account) {
+    this.#memory = memory;
     this.#account = account;
   }
 
   /** Whether other requests wait for a pool of which this one holds bytes. */
   get isInTheWay(): boolean {
-    const { requests, work, answers } = this.#room;
+    const { requests, work, answers } = this.#memory;
     return (
       (requests.isCrowded && this.#request.bytes > 0) ||
       (work.isCrowded && this.#work.bytes > 0) ||
@@ -136,7 +136,7 @@ export class RequestRoom {
 
   /** Allocates the bytes of a request that is still to arrive. `onRoom` follows if it had to wait. */
   expect(bytes: number, onRoom: () => void): void {
-    const { requests } = this.#room;
+    const { requests } = this.#memory;
     if (requests.tryTake(this.#request, bytes)) return;
     void requests
       .wait(this.#request, bytes, this.#account.subject)
@@ -144,7 +144,7 @@ export class RequestRoom {
   }
 
   arrived(bytes: number): void {
-    if (!this.mayArrive) this.#room.requests.release(this.#request);
+    if (!this.mayArrive) this.#memory.requests.release(this.#request);
     this.arrivedAtMs = performance.now();
     this.#frameBytes = bytes;
     this.#charge();
@@ -153,36 +153,36 @@ export class RequestRoom {
   /** Allocates the memory for the work. If it returns false, call `waitToWork`. */
   tryToWork(bytes: number): boolean {
     if (this.#work.bytes > 0) return true;
-    const isGranted = this.#room.work.tryTake(this.#work, bytes + this.#unallocatedBytes);
+    const isGranted = this.#memory.work.tryTake(this.#work, bytes + this.#unallocatedBytes);
     this.#charge();
     return isGranted;
   }
 
   waitToWork(bytes: number): Promise<void> {
-    return this.#wait(this.#room.work, this.#work, bytes + this.#unallocatedBytes);
+    return this.#wait(this.#memory.work, this.#work, bytes + this.#unallocatedBytes);
   }
 
   /** Allocates the first bytes for the answer, if it need not wait. True also if it has some already. */
   tryToAnswer(bytes: number): boolean {
     if (this.#answer.bytes > 0) return true;
-    const isGranted = this.#room.answers.tryTake(this.#answer, bytes);
+    const isGranted = this.#memory.answers.tryTake(this.#answer, bytes);
     this.#charge();
     return isGranted;
   }
 
   /** The same, but it waits. Rejects if the connection is closed before. */
   async waitToAnswer(bytes: number): Promise<void> {
-    if (!this.tryToAnswer(bytes)) await this.#wait(this.#room.answers, this.#answer, bytes);
+    if (!this.tryToAnswer(bytes)) await this.#wait(this.#memory.answers, this.#answer, bytes);
   }
 
   /** The size to which the answer may grow without waiting. It shrinks as the pool fills. */
   get answerBytesMax(): number {
-    return this.#room.answers.allowance(this.#answer);
+    return this.#memory.answers.allowance(this.#answer);
   }
 
   growAnswerTo(bytes: number): void {
     if (bytes <= this.#answer.bytes) return;
-    this.#room.answers.resize(this.#answer, bytes);
+    this.#memory.answers.resize(this.#answer, bytes);
     this.#charge();
   }
 
@@ -192,7 +192,7 @@ export class RequestRoom {
    */
   reading<T>(bytes: number, read: () => Promise<T>): Promise<T> {
     const run = async (): Promise<T> => {
-      const { reads } = this.#room;
+      const { reads } = this.#memory;
       const needed = Math.max(bytes, baseLimits.batchBytesMax);
       if (reads.tryTake(this.#read, needed)) this.#charge();
       else await this.#wait(reads, this.#read, needed);
@@ -209,9 +209,9 @@ export class RequestRoom {
     return result;
   }
 
-  /** Only the encoded answer is left, which keeps its room until `end`. */
+  /** Only the encoded answer is left, which keeps its memory until `end`. */
   answered(bytes: number): void {
-    const { requests, work, answers } = this.#room;
+    const { requests, work, answers } = this.#memory;
     this.#frameBytes = 0;
     requests.release(this.#request);
     answers.resize(this.#answer, Math.min(this.#answer.bytes, bytes));
@@ -227,9 +227,9 @@ export class RequestRoom {
     this.answered(0);
   }
 
-  /** Ends all waits, because the connection is closed. Work that has begun keeps its room. */
+  /** Ends all waits, because the connection is closed. Work that has begun keeps its memory. */
   cancel(): void {
-    const { requests, work, answers, reads } = this.#room;
+    const { requests, work, answers, reads } = this.#memory;
     this.#isCancelled = true;
     if (this.#request.linked) requests.release(this.#request);
     if (this.#work.linked) work.release(this.#work);
@@ -250,7 +250,7 @@ export class RequestRoom {
   }
 
   #charge(): void {
-    const { work, answers, reads } = this.#room;
+    const { work, answers, reads } = this.#memory;
     const ownBytes = this.mayArrive || this.#work.bytes === 0 ? this.#frameBytes : 0;
     const allocatedBytes =
       work.chargeFor(this.#work) + answers.chargeFor(this.#answer) + reads.chargeFor(this.#read);

@@ -33,7 +33,7 @@ import {
   OFFSET_FOR_LEADER_EPOCH,
 } from "../messages/index.ts";
 import { ReadAhead } from "../read-ahead.ts";
-import { RequestRoom, Room } from "../request-memory.ts";
+import { RequestMemory, KafkaMemory } from "../request-memory.ts";
 import { WireReader, WireWriter } from "../wire.ts";
 import { ANSWER_ELEMENTS_MAX } from "./elements.ts";
 import { HANDLERS } from "./index.ts";
@@ -132,16 +132,16 @@ async function ask<T extends ApiTable>(
     observer: silentObserver,
   } as unknown as KafkaServices;
   const meter = new Meter();
-  const room = new Room(meter);
+  const memory = new KafkaMemory(meter);
   const account = meter.open((reason) => assert.fail(reason));
   const ending = new AbortController().signal;
   const call = new KafkaCall(services, {} as never, {
-    room: new RequestRoom(room, account),
+    memory: new RequestMemory(memory, account),
     api: api.name as KafkaApiName,
     version,
     clientId: "",
     clientHost: "",
-    connection: { ahead: new ReadAhead(room, account, ending) } as KafkaCall["connection"],
+    connection: { ahead: new ReadAhead(memory, account, ending) } as KafkaCall["connection"],
     ending,
   });
   const sent = new WireWriter();

@@ -19,7 +19,7 @@ import * as limits from "../limits.ts";
 import type { FETCH } from "../messages/index.ts";
 import type { ReadAhead } from "../read-ahead.ts";
 import { keptBytesOf } from "../request-memory.ts";
-import type { RequestRoom } from "../request-memory.ts";
+import type { RequestMemory } from "../request-memory.ts";
 import { ownTurn } from "../long-steps.ts";
 import { answerPartitions } from "./elements.ts";
 import { isolationOf, pastGaps, withoutGaps } from "./isolation.ts";
@@ -36,7 +36,7 @@ const TOPIC_IDS_SINCE = 13;
 
 /**
  * The batches of several partitions. Waits until there are `minBytes` of them, a partition has an
- * error, or `maxWaitMs` have passed, or for less time if other requests need its room. Only the first
+ * error, or `maxWaitMs` have passed, or for less time if other requests need its memory. Only the first
  * batch of the answer may exceed the limits of the request (KIP-74).
  *
  * With `read_committed`, aborted batches are left out, so the list of aborted transactions is empty.
@@ -51,7 +51,7 @@ export async function fetch(request: Request, call: KafkaCall): Promise<Response
   }
   const reads = await Reads.open(request, call);
   const isCommittedOnly = isolationOf(request.isolationLevel) === "committed";
-  const endMs = call.room.arrivedAtMs + Math.min(request.maxWaitMs, limits.kafkaWaitMsMax);
+  const endMs = call.memory.arrivedAtMs + Math.min(request.maxWaitMs, limits.kafkaWaitMsMax);
   try {
     for (;;) {
       await reads.advance();
@@ -84,7 +84,7 @@ class Reads {
   readonly #ending: AbortSignal;
   readonly #subject: string;
   readonly #access: CallAccess | undefined;
-  readonly #room: RequestRoom;
+  readonly #memory: RequestMemory;
   /** The records in the answer. */
   #bytes = 0;
   /** Batches that were read, and did not fit or are aborted. */
@@ -110,7 +110,7 @@ class Reads {
     this.#minBytes = Math.min(minBytes, this.#maxBytes);
     this.#ending = call.ending;
     this.#subject = call.subject;
-    this.#room = call.room;
+    this.#memory = call.memory;
   }
 
   static async open(request: Request, call: KafkaCall): Promise<Reads> {
@@ -156,7 +156,7 @@ class Reads {
       const missingBytes = await this.#advance(read);
       if (missingBytes === 0) continue;
       // The batch is read again, because a request holds no records while it waits for room.
-      await this.#room.waitToAnswer(missingBytes);
+      await this.#memory.waitToAnswer(missingBytes);
       await this.#advance(read);
     }
   }
@@ -165,7 +165,7 @@ class Reads {
   async #advance(read: Read): Promise<number> {
     const batches = await read.next(
       Math.min(this.#freeBytes, read.freeBytes),
-      this.#room,
+      this.#memory,
       this.#ending,
     );
     this.#droppedBytes += read.skippedBytes;
@@ -181,14 +181,14 @@ class Reads {
     const freeBytes = this.#freeBytes;
     let bytesMax = Math.min(freeBytes, ownBytes);
     if (isFirst && first.length > bytesMax) {
-      if (!this.#room.tryToAnswer(first.length)) return first.length;
+      if (!this.#memory.tryToAnswer(first.length)) return first.length;
       bytesMax = first.length;
       // After a wait, an earlier partition could have records, and this batch would not be the first.
       this.#isDue = true;
     }
     const { bytes, leftOut } = read.add(batches, bytesMax);
     this.#bytes += bytes;
-    this.#room.growAnswerTo(this.#bytes);
+    this.#memory.growAnswerTo(this.#bytes);
     if (leftOut !== undefined) {
       this.#droppedBytes += leftOut.length;
       if (bytes + leftOut.length > ownBytes) read.close();
@@ -200,7 +200,7 @@ class Reads {
   }
 
   get #freeBytes(): number {
-    return Math.min(this.#maxBytes, this.#room.answerBytesMax) - this.#bytes;
+    return Math.min(this.#maxBytes, this.#memory.answerBytesMax) - this.#bytes;
   }
 
   /** Resolves after the next commit to one of the partitions, and at the latest after `ms`. */
@@ -217,7 +217,7 @@ class Reads {
         this.#wake = undefined;
         resolve();
       };
-      this.#room.giveWay = () => {
+      this.#memory.giveWay = () => {
         this.#isDue = true;
         wake();
       };
@@ -225,7 +225,7 @@ class Reads {
   }
 
   unsubscribe(): void {
-    this.#room.giveWay = undefined;
+    this.#memory.giveWay = undefined;
     this.#fetching?.abort();
     for (const unsubscribe of this.#subscriptions ?? []) unsubscribe();
   }
@@ -339,7 +339,7 @@ class Read {
   /** The next batches: at most `bytesMax`, or one. None after an error. */
   async next(
     bytesMax: number,
-    room: RequestRoom,
+    memory: RequestMemory,
     signal: AbortSignal,
   ): Promise<readonly Uint8Array[]> {
     const log = this.#log as PartitionReader;
@@ -350,7 +350,7 @@ class Read {
       const cached = log.readCached(this.#next, wanted, isolation);
       this.#isFromDisk = cached === undefined;
       const readAt = (offset: number): Promise<readonly Uint8Array[]> =>
-        room.reading(wanted, () => log.read(offset, wanted, signal, isolation));
+        memory.reading(wanted, () => log.read(offset, wanted, signal, isolation));
       let read =
         cached ??
         (await this.#ahead.take(log, this.#next, isolation)) ??
@@ -463,7 +463,7 @@ class Read {
 
 /**
  * Batches are views of buffers, which can have the batches of many other partitions too. They are copied
- * if they would keep much more memory in use than their room.
+ * if they would keep much more memory in use than they have reserved.
  */
 function compacted(batches: readonly Uint8Array[], bytes: number): readonly Uint8Array[] {
   return keptBytesOf(batches) > 2 * bytes ? [Buffer.concat(batches, bytes)] : batches;

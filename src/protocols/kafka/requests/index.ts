@@ -82,11 +82,11 @@ function handler<Table extends ApiTable>(
   options: HandlerOptions<Table> = {},
 ): Handler {
   const { elementBytes = limits.kafkaElementBytes, answerBytes, ...flags } = options;
-  const answerInRoom: Answer<Table> =
+  const answerWithinMemory: Answer<Table> =
     answerBytes === undefined
       ? answer
       : async (request, call) => {
-          await call.room.waitToAnswer(await answerBytes(request, call));
+          await call.memory.waitToAnswer(await answerBytes(request, call));
           return answer(request, call);
         };
   // A function of its own, so that a request that is handed over does not stay in memory.
@@ -112,7 +112,7 @@ function handler<Table extends ApiTable>(
       return {
         workBytes:
           limits.kafkaRequestCostBytes + elements * elementBytes + convertedBytes * CONVERTED_BYTES,
-        answer: (call) => encoded(answerInRoom(request, call), version),
+        answer: (call) => encoded(answerWithinMemory(request, call), version),
       };
     },
   };

@@ -4,7 +4,7 @@ const LETTERS = ["x", "5", "X", "m", "0", "z", "9", "a", "Q", "_", "-", "."];
 
 /**
  * Some names that a regular expression or a glob pattern probably matches. They take its alternatives
- * in turn, and different characters for its wildcards.
+ * one after another, and different characters for its wildcards.
  */
 export function samplesOf(pattern: string): string[] {
   return [...new Set(Array.from({ length: SAMPLES_MAX }, (_, n) => sampleOf(pattern, n)))];
