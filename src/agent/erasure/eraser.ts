@@ -1,11 +1,96 @@
 /**
- * The erasures of operators, on the leader. The log only knows ranges of offsets, so servers of 0.3.0,
- * backups and restores apply an erasure by key like any other.
+ * The erasures of operators, on the leader. An erased record keeps its offset and time, and loses its key,
+ * value and headers, on every disk and in the archive. This file finds the ranges of offsets. Both kinds of
+ * erasure include the errors of consumers, which may quote a record. Only an erasure by key includes dead
+ * letters and delayed records.
  *
- *     search.ts, sought.ts   the offsets of a key, of its dead letters, and of errors that may quote it
- *     tombstones.ts          what keeps former values from coming back
+ * The log stores only the ranges, never the key. So servers of 0.3.0, backups and restores apply an
+ * erasure by key like any other.
  *
- * Each step can be repeated, so the same command completes an erasure that a failure has interrupted.
+ *     search.ts, sought.ts              find the offsets
+ *     tombstones.ts                     keeps former values of a compacted topic from coming back
+ *     cluster/replica/range-eraser.ts   appends the entries with the ranges
+ *
+ * ## States of a record
+ *
+ * ```text
+ *  readable ──► found ──► hidden ──┬──► gone from this disk    each server for itself
+ *     ▲           │                └──► gone from the archive  the leader
+ *     └───────────┘ any failure before the entry with its range is committed
+ * ```
+ *
+ * - _Found_ is only in the memory of one command. No other leader continues that command.
+ * - _Hidden_: the entry is committed, and the range is in the table `Erasures` of each replica that has
+ *   applied it (`storage/log/topics/erasures.ts`). Reads return the record without its content. The
+ *   command answers in this state, and the rest follows from the entry alone.
+ * - _Gone from this disk_: the server has read the range, and rewritten each segment that had content
+ *   (`ErasedSegments` and `Reclaim` in `storage/log/cleanup`). It ends the active segment for that.
+ * - _Gone from the archive_: the entry has reached a pack, and its range `head`. The leader has replaced
+ *   each pack that had content, and deleted the old one (`storage/archive/writer/cleaner.ts`). That also
+ *   covers cold segments. Until then, a restore applies the range from the tail or from `head`.
+ *
+ * ## Invariants
+ *
+ * 1. **No read returns hidden content**, wherever the bytes still are: reads apply the table to what they
+ *    get from memory, a segment or a pack. The table keeps a range until the log begins after its entry.
+ *    The records are older than that entry, so by then no read can reach them.
+ * 2. **An erasure makes no other record unreadable.** It cannot be revoked, so the leader first erases each
+ *    readable batch in memory (`tryErasure`, `Search`). Otherwise, a compressed batch could turn out
+ *    to be impossible to rewrite, and every read of it would fail.
+ * 3. **An erasure by key finds removed records too.** Retention and compaction leave them on disks and in
+ *    the archive for a time, and a restore to an earlier time would return them. The answer names what
+ *    could not be searched, in `incomplete`.
+ * 4. **A former value does not become current again.** In a compacted topic, an erased record has no key,
+ *    so it no longer replaces the records before it. An erasure by offset therefore first appends a
+ *    tombstone. An erasure by key takes all values, in each partition the oldest first.
+ * 5. **The same command completes an interrupted one.** Each search leaves out what is already erased, and
+ *    none needs the content of an erased record: a dead letter has the key or the offset of its origin,
+ *    and an error has the offset.
+ *
+ * There is one exception to 4 and 5. Content must go even if its tombstone fails, or takes longer than
+ * `tombstonesWaitMsMax`. The answer says so. A repeated command cannot append that tombstone, because
+ * the key is erased.
+ *
+ * ## A worked failure
+ *
+ * The compacted topic `users` had the key `ann` at the offsets 10, 42 and 99, and its next offset is 120.
+ * Compaction has removed 10, but a segment and a pack still have it. Record 42 has a dead letter.
+ *
+ * 1. The leader a finds 42, 99 and the letter by reading the topics, and 10 among its removed batches.
+ * 2. It appends a tombstone at offset 120, which is committed. Then its power fails.
+ * 3. The command fails, and b is elected. Tables have dropped `ann`, but nothing is erased, and b does not
+ *    know of the command.
+ * 4. The operator repeats it. b finds the same records and 120, and appends another tombstone at 121.
+ * 5. b appends one entry with five ranges: 10, 42, 99 and 120 to 121 of `users`, and that of the
+ *    letter. It is committed. b finds no newer letters, erases the error of 42, and answers.
+ * 6. The follower c begins to rewrite the segment with record 10, and its power fails. Its start deletes
+ *    the partial file, and computes the table from the log. So 10 stays hidden. c reads the ranges again,
+ *    finds the content, and rewrites the segment.
+ * 7. The maintenance of the archive runs every 10 minutes. It gets the entry into a pack, and then
+ *    replaces the packs that have the content.
+ *
+ * ## After a crash
+ *
+ * An erasure by key commits the first five of these steps in order, and one by offset 2, 3 and 5. If the
+ * leader fails between them, what is committed stays, and the operator must repeat the command.
+ *
+ * 1. The ranges of delayed records. These will not be delivered, and the topic itself is unchanged.
+ * 2. The tombstones. The key counts as deleted, but all content can be read.
+ * 3. The ranges of the records, and by key those of their dead letters. An entry has at most 10,000
+ *    ranges (`REMOVALS_MAX`), so of more, only the first may be hidden. Errors can still quote them.
+ * 4. The ranges of dead letters that consumers have written meanwhile.
+ * 5. The state of consumers without the errors, and then the ranges of the records with those errors.
+ *    Between the two, the errors are deleted but on the disk, where the next search finds them. An erasure
+ *    by offset answers after `errorsWaitMsMax` even if this step is still running. A crash then leaves the
+ *    errors until the next erasure in that topic.
+ *
+ * The remaining steps need no command, because a committed entry is on a majority and reaches the others.
+ *
+ * 6. A server renames a rewritten segment over the old one. No file records which ranges are done, so each
+ *    start reads all of them again, and rewrites what has content. So does a repair of a sealed segment,
+ *    whose source may not have rewritten its own yet.
+ * 7. The leader rewrites packs. The range stays in `head` until no listed pack has content, so the next
+ *    leader continues from there. `cleaner.ts` has the single steps.
  */
 import {
   CONSUMERS_TOPIC,
@@ -45,18 +130,23 @@ export interface EraserDeps extends Omit<SearchDeps, "signal" | "errorless"> {
   readonly consumers: ErasedConsumers;
 }
 
-/** A search for the errors of consumers that has not begun. Further erasures share it. */
+/**
+ * A search for the errors of consumers that has not begun. It will seek the errors of all records that are
+ * erased by then, so further erasures of the topic wait for it and need none of their own.
+ */
 interface ErrorSearch {
   archiveFromIndex: number | undefined;
   readonly problems: Promise<readonly string[]>;
 }
 
+/** Carries out the commands `EraseRecords` and `EraseKey`, and answers the searches of other leaders. */
 export class Eraser {
   readonly #deps: EraserDeps & SearchDeps;
   readonly #closing = new AbortController();
   readonly #shares = new RangeShares();
   /** By topic. Erasures of different topics do not wait for each other. */
-  readonly #turns = new Map<string, { readonly turn: Semaphore; count: number }>();
+  readonly #locks = new Map<string, { readonly lock: Semaphore; count: number }>();
+  /** The work that `close` waits for, because it reads the log. */
   readonly #running = new Set<Promise<unknown>>();
   /** By the topic of the erased records. */
   readonly #errorSearches = new Map<string, ErrorSearch>();
@@ -66,7 +156,7 @@ export class Eraser {
     deps.calls.handle("findRemoved", (payload) => this.#track(Search.answer(this.#deps, payload)));
   }
 
-  /** Erases the records in a range. Rejects like `Replica.eraseRecords`. */
+  /** Erases the records in a range. Rejects like `RangeEraser.eraseRecords`. */
   async eraseRange(
     of: TopicPartition,
     range: OffsetRange,
@@ -76,20 +166,21 @@ export class Eraser {
     const partition = replica.topicTable.named(of.topic)?.partitions[of.partition];
     this.#checkShare(partition?.topicId ?? DEFAULT_TOPIC_ID, 1, administers);
     const incomplete: string[] = [];
-    const tables = { tombstones: 0, mayRevive: false };
+    const revival = { tombstones: 0, mayRevive: false };
     if (partition !== undefined && hasCompactPolicy(partition.topic.settings)) {
-      // Otherwise, each of two erasures could rely on the record that the other one erases.
-      await this.#inTurn(of.topic, () =>
+      // Without the lock, two erasures could take the last two values of a key. Each would decide
+      // about its tombstone as if the other value stayed.
+      await this.#exclusively(of.topic, () =>
         replica.eraser.eraseRecords(of, range, async () => {
-          tables.tombstones = await this.#preventRevival(partition, range, incomplete);
+          revival.tombstones = await this.#preventRevival(partition, range, incomplete);
         }),
       );
     } else {
       await replica.eraser.eraseRecords(of, range, async () => {
-        tables.mayRevive = await this.#hasKeyAfterOthers(of, range);
+        revival.mayRevive = await this.#hasKeyAfterOthers(of, range);
       });
     }
-    const { tombstones, mayRevive } = tables;
+    const { tombstones, mayRevive } = revival;
     const errors = this.#eraseErrors(of.topic, undefined);
     incomplete.push(...((await within(this.#deps.clock, limits.errorsWaitMsMax, errors)) ?? []));
     return {
@@ -99,7 +190,11 @@ export class Eraser {
     };
   }
 
-  /** Resolves with the number of tombstones. Content must go even if they fail, so that is only a problem. */
+  /**
+   * Appends the tombstones of an erasure by offset, and resolves with their number. Content must go even
+   * if they fail, so a failure only adds a sentence to `problems`. The keys are read without a timeout,
+   * because the erasure takes them away. The tombstones can also be appended after it.
+   */
   async #preventRevival(
     partition: Partition,
     range: OffsetRange,
@@ -130,7 +225,10 @@ export class Eraser {
     return tombstones.count;
   }
 
-  /** Whether a record of the range has a key, and others are before it. Reading those would take too long. */
+  /**
+   * Whether a table of a topic without compaction may get a former value back: a record of the range has
+   * a key, and records precede the range. To know it, the whole topic would have to be read.
+   */
   async #hasKeyAfterOthers(of: TopicPartition, range: OffsetRange): Promise<boolean> {
     const { replica, signal } = this.#deps;
     const records = replica.partitions.find(of);
@@ -156,17 +254,20 @@ export class Eraser {
     key: Uint8Array,
     administers?: Administers,
   ): Promise<ControlResponse<"EraseKey">> {
-    return this.#inTurn(topic, async () => {
+    return this.#exclusively(topic, async () => {
       const { replica } = this.#deps;
+      // A leader that was replaced would miss newer records, and could report that it has found none.
       await replica.readBarrier(this.#closing.signal);
       const { topicId } = findPartition(replica.topicTable, { topic, partition: 0 });
       const search = new Search(this.#deps, this.#soughtFor(topic, topicId, key));
       const delayed = await this.#eraseDelayed(topic, topicId, key, administers);
       await search.searchReadable();
       await search.searchRemoved(topicId);
+      // Before the tombstones, so that a refused erasure does not delete the key from tables.
       replica.eraser.checkRoom(search.found.count);
       this.#checkShare(topicId, search.found.count, administers);
-      const tombstones = await this.#announce(topicId, key, search.readable.all);
+      const tombstones = await this.#appendKeyTombstones(topicId, key, search.readable.all);
+      // Finds the tombstones, which have the key too. They are not counted as records.
       await search.searchReadable();
       const counts = { records: delayed - tombstones, deadLetters: 0, removedRecords: 0 };
       const { problems } = search;
@@ -181,7 +282,9 @@ export class Eraser {
       };
       await erase(search);
       try {
-        // A consumer may have copied a record just before its erasure.
+        // A consumer may have copied a record into a dead letter just before its erasure. When the
+        // consumers have settled, that letter is committed. It can also have got a letter of its own,
+        // so the search is repeated until it finds nothing.
         for (let searches = 1; ; searches++) {
           for (const problem of await this.#settleConsumers()) problems.add(problem);
           const sought = this.#soughtFor(topic, topicId, key);
@@ -205,8 +308,9 @@ export class Eraser {
   }
 
   /**
-   * Erases the stored copies of delayed records, and resolves with their number. This comes first, so that the
-   * search of the topic finds those that were released meanwhile. A schedule then has a new copy too.
+   * Erases the stored copies of delayed records, and resolves with their number. This comes before the search
+   * of the topic: in the other order, a record could be released into the topic after that search, and stay.
+   * A schedule stores a new copy with each release, so this searches until it finds no more.
    */
   async #eraseDelayed(
     topic: string,
@@ -226,7 +330,8 @@ export class Eraser {
       replica.eraser.checkRoom(all.length);
       this.#checkShare(topicId, all.length, administers);
       await replica.eraser.eraseAll(all);
-      // After a failure, the leader has dropped what it had decided.
+      // Waits for releases that were decided before the erasure. If this fails, the leader has dropped
+      // them, so the error does not matter.
       await consumers.settle().catch(failureOf);
       count = total;
     }
@@ -261,7 +366,7 @@ export class Eraser {
       kind: "key",
       delayedId,
       topicIds: [topicId, ...derived.map(({ id }) => id)].concat(delayedId ?? []),
-      // With topics that were between them, and are deleted.
+      // A letter of a letter names the topic of the first letter as its origin, which may be deleted.
       names: [
         topic,
         ...derived.flatMap(({ name }) => {
@@ -277,7 +382,11 @@ export class Eraser {
    * Appends a tombstone to each compacted partition with the key, and resolves with their number. They
    * are erased too, but readers that follow the topic get them first, and so forget the key.
    */
-  async #announce(topicId: number, key: Uint8Array, found: readonly Erasure[]): Promise<number> {
+  async #appendKeyTombstones(
+    topicId: number,
+    key: Uint8Array,
+    found: readonly Erasure[],
+  ): Promise<number> {
     const topic = this.#deps.replica.topicTable.withId(topicId);
     if (topic === undefined || !hasCompactPolicy(topic.settings)) return 0;
     const numbers = new Set(
@@ -320,7 +429,7 @@ export class Eraser {
     const stateId = this.#stateId;
     if (stateId === undefined) return Promise.resolve([]);
     const run = async (): Promise<readonly string[]> => {
-      // It is registered after this function has begun.
+      // This can begin before `next` is in the map. From here on, erasures need a search of their own.
       await Promise.resolve();
       this.#errorSearches.delete(topic);
       await this.#settleConsumers();
@@ -336,8 +445,8 @@ export class Eraser {
     };
     const next: ErrorSearch = this.#errorSearches.get(topic) ?? {
       archiveFromIndex,
-      // No topic has this name.
-      problems: this.#inTurn(`errors of ${topic}`, run),
+      // `eraseKey` holds the lock of the topic, so this is another one. No topic has spaces in its name.
+      problems: this.#exclusively(`errors of ${topic}`, run),
     };
     this.#errorSearches.set(topic, next);
     next.archiveFromIndex ??= archiveFromIndex;
@@ -352,19 +461,19 @@ export class Eraser {
     const { replica, consumers } = this.#deps;
     const { topicId } = findPartition(replica.topicTable, { topic, partition: 0 });
     const sourceIds = this.#soughtFor(topic, topicId, new Uint8Array()).topicIds;
-    // Only the errors of erased records are sought.
+    // Only the errors of erased records are sought, so without such records the search would find nothing.
     const mayHaveErrors = ({ topicId: id }: Erasure): boolean =>
       sourceIds.includes(id) || topicWithId(replica.topicTable, id) === undefined;
     if (!replica.topicTable.erasures.all.some(mayHaveErrors)) return [];
     const search = new Search(this.#deps, { kind: "errors", topicIds: [stateId], sourceIds });
     await search.searchReadable();
     await search.searchRemoved(archiveFromIndex);
-    // The ranges are those of the state, so that needs room too.
+    // The ranges are caused by the topic, but will count for the state, so both shares must have room.
     for (const id of [topicId, stateId]) this.#checkShare(id, search.found.count);
     const end = search.found.all.at(-1)?.to ?? 0;
     const state = replica.topicTable.partition({ topicId: stateId, partition: 0 });
-    // A leader of 0.3.0 cannot read a state with an erased record, so these are deleted first. A rewrite
-    // that is running may have begun before them.
+    // A leader of 0.3.0 cannot read a state with an erased record, so a rewrite of the state deletes these
+    // records first. A rewrite that is already running may have begun before them, so it can take two.
     for (let rewrites = 0; (state?.lowestOffset ?? end) < end; rewrites++) {
       if (rewrites === 2 || !(await consumers.rewrite()))
         throw new ProglogError("UNAVAILABLE", "the state of consumers cannot be written");
@@ -373,18 +482,19 @@ export class Eraser {
     return [...search.problems];
   }
 
-  async #inTurn<T>(topic: string, work: () => Promise<T>): Promise<T> {
-    const waiting = this.#turns.get(topic) ?? { turn: new Semaphore(1), count: 0 };
+  /** Runs work after all earlier work with the same topic. Rejects if too much is waiting. */
+  async #exclusively<T>(topic: string, work: () => Promise<T>): Promise<T> {
+    const waiting = this.#locks.get(topic) ?? { lock: new Semaphore(1), count: 0 };
     if (waiting.count > limits.waitingErasuresMax) {
       const message = `${limits.waitingErasuresMax} erasures of "${topic}" are waiting: try again later`;
       throw limitError("erasures", message, { notAppended: true });
     }
-    this.#turns.set(topic, waiting);
+    this.#locks.set(topic, waiting);
     waiting.count += 1;
     try {
-      return await this.#track(waiting.turn.run(work));
+      return await this.#track(waiting.lock.run(work));
     } finally {
-      if (--waiting.count === 0) this.#turns.delete(topic);
+      if (--waiting.count === 0) this.#locks.delete(topic);
     }
   }
 

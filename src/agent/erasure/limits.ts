@@ -4,11 +4,11 @@ const MiB = 1024 * 1024;
 export const searchReadBytes: number = MiB;
 /** A search lets other work run after it has looked at so many bytes. */
 export const searchStepBytes: number = MiB / 4;
-/** Batches that all searches together have decompressed. They take turns. */
+/** The decompressed batches that all searches together hold at a time. Further searches wait. */
 export const searchedBatchesMax = 2;
 /** The erasures of a topic run one after another, and so many can wait. */
 export const waitingErasuresMax = 1_000;
-/** The places that an answer names as not searched. */
+/** The disks, archives and ranges that an answer names as not searched. */
 export const problemsShownMax = 20;
 /** Each search for further dead letters follows one that found some: letters can have letters. */
 export const letterSearchesMax = 8;

@@ -1,4 +1,4 @@
-/** Shares the ranges of erased records that the log can remember between the administrators of topics. */
+/** Divides the ranges of erased records that the log can remember between the administrators of topics. */
 import { DEFAULT_TOPIC, limitError, Quota, sourceIdOfDelayed, sourcesOf } from "#base";
 import * as logLimits from "../../storage/log/limits.ts";
 

@@ -49,7 +49,7 @@ export class Search {
   readonly found: Erasures = new Erasures();
   /** Those among them that are neither deleted nor compacted away. */
   readonly readable: Erasures = new Erasures();
-  /** The places that could not be searched, as sentences for the operator. */
+  /** What could not be searched, as sentences for the operator. */
   readonly problems: Set<string> = new Set();
   readonly #deps: SearchDeps;
   readonly #sought: Sought;
@@ -62,7 +62,8 @@ export class Search {
   /** The offsets that this server could not read. The archive may have them intact. */
   readonly #unread: Erasure[] = [];
 
-  #hasAll = false;
+  /** This disk has every record that the topics ever had, so a failed search elsewhere hides nothing. */
+  #isDiskComplete = false;
 
   constructor(deps: SearchDeps, sought: Sought) {
     this.#deps = deps;
@@ -76,7 +77,8 @@ export class Search {
     const sought = JSON.parse(Buffer.from(payload).toString()) as { readonly kind: string };
     if (sought.kind !== "key" && sought.kind !== "errors")
       throw new ProglogError("UNKNOWN_METHOD", "this version does not know that kind of search");
-    // This server must know all removals that the leader knows.
+    // The leader has not searched the records that it knows to be removed. This server finds them only
+    // if it knows that too.
     await deps.replica.readBarrier(deps.signal);
     const search = new Search(deps, sought as Sought);
     await search.#searchDisk();
@@ -111,9 +113,12 @@ export class Search {
   }
 
   /**
-   * Searches deleted and compacted records. Call it after `searchReadable`, so that no record moves
-   * from one to the other unseen. Only if this disk may lack some does it ask the other servers, and the
-   * archive from the entry `archiveFromIndex` on.
+   * Searches deleted and compacted records. Call it after `searchReadable`: in the other order, a record
+   * that is removed between the two searches would be found by neither.
+   *
+   * Each server frees the space of removed records at its own time, so others can have what this disk
+   * no longer has. If that is possible, this asks the other servers, and the archive from the entry
+   * `archiveFromIndex` on.
    */
   async searchRemoved(archiveFromIndex: number | undefined): Promise<void> {
     const { replica } = this.#deps;
@@ -130,7 +135,7 @@ export class Search {
     if (ranges.length === 0 && !seeksLetters) return;
     // If this disk has lost nothing, the others cannot have more, and their absence is no problem.
     const [firstId = 0] = this.#sought.topicIds;
-    this.#hasAll =
+    this.#isDiskComplete =
       ranges.length === 0 &&
       replica.log.reclaimStatus.reclaimedBytes === 0 &&
       replica.log.tiering.status.coldSegments === 0 &&
@@ -171,7 +176,7 @@ export class Search {
       answer = JSON.parse(Buffer.from(bytes).toString()) as PeerAnswer;
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
-      if (this.#hasAll) return;
+      if (this.#isDiskComplete) return;
       const isOlder = error.code === "UNKNOWN_METHOD";
       const why = isOlder ? "its version cannot do that: upgrade it" : error.message;
       this.#note(
@@ -208,7 +213,7 @@ export class Search {
       });
     } catch (error) {
       if (!(error instanceof ProglogError) || this.#isFull) throw error;
-      if (this.#hasAll) return;
+      if (this.#isDiskComplete) return;
       const { code, message: reason } = error;
       // The reason names the bucket, and the administrator of a topic need not know that.
       observer.log("warn", "archive.failed", { task: "search", code, reason });
