@@ -4,8 +4,8 @@ import type { PeerMessage } from "#cluster/raft";
 
 /**
  * Links to the other replicas. Messages may be lost, duplicated, delayed and reordered; Raft
- * repeats what matters. Received messages are passed to `Replica.receive`. `Replica.unreachable`
- * may report undelivered messages.
+ * repeats what matters. Received messages are passed to `Consensus.receive`.
+ * `Consensus.unreachable` may report undelivered messages.
  */
 export interface Peers {
   /** Sends a message without waiting. Drops it if the link's buffer is full. */

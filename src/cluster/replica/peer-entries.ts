@@ -1,3 +1,24 @@
+/**
+ * Requests committed entries from other replicas, outside of Raft, and answers their requests. Raft
+ * only sends entries to the end of a follower's log, so it cannot fill a gap before that.
+ *
+ * One message, `fetchEntries`, asks three questions, so that older releases can decode all of them:
+ *
+ * - Entries for a repair (`ask`): `fromIndex` and `toIndex` are the first and the last. The answer has some
+ *   entries from the first on.
+ * - Entries that the archive has lost (`fromAny`): the range is reversed, so `toIndex` is the first and
+ *   `fromIndex` the one after the last. The answer begins with the first of them that is intact on that disk.
+ * - Whether a replica is running and complete (`ping`): both are 0. The answer has no entries.
+ *
+ * Releases without tiering take a reversed range for an empty one, and answer with no entries.
+ *
+ * An answer without entries means "I do not have them", and silence means "ask again". For a repair
+ * (`repair.ts`), both only lead to the next source. For entries that the archive has lost, the
+ * difference matters: if all voters lack them, readers skip them for good. So a replica that is not
+ * sure stays silent, and a silent voter is given up only after `silentVoterWaitMs`.
+ *
+ * Nothing here is durable. After a restart, requests are repeated, and that wait begins again.
+ */
 import { ProglogError } from "#base";
 import type { Clock, ConfigurationMember, Entry } from "#base";
 import type { FetchedEntries, FetchEntries, PeerMessage, ReplicaId } from "#cluster/raft";
@@ -18,38 +39,36 @@ export interface PeerEntriesDeps {
   readonly readBarrier: () => Promise<void>;
 }
 
-/** Undefined after a timeout. */
+/** Undefined after a timeout, for entries that do not follow each other, and on `close`. */
 type Answer = readonly Entry[] | undefined;
 
 /** No entry has this index, so replicas of all releases answer a request for it at once. */
 const PING_INDEX = 0;
 
-/**
- * Requests committed entries from other replicas outside of Raft, and answers their requests.
- *
- * A request for entries that the archive has lost has its range reversed: `toIndex` is the first entry, and `fromIndex`
- * the one after the last. Releases without tiering answer it with no entries.
- */
 export class PeerEntries {
   readonly #deps: PeerEntriesDeps;
   /** By the number of the request. Each caller waits for one request to a replica at a time. */
-  readonly #asked = new Map<number, (answer: Answer) => void>();
+  readonly #openRequests = new Map<number, (answer: Answer) => void>();
   #requests = 0;
   #isClosed = false;
   /** The voters that have answered a ping, and whether the others have been silent for long enough. */
-  #answering = { voters: [] as ConfigurationMember[], isEnough: false, atMs: -Infinity };
+  #answering = { voters: [] as ConfigurationMember[], hasWaitedForSilent: false, atMs: -Infinity };
   /** Since when each of the other voters has answered no ping. */
   #silentSinceMs = new Map<ReplicaId, number>();
-  /** The size of lost entries is unknown, so this grows with each timeout. */
+  /** Sets the timeout for lost entries. Their size is unknown, so this doubles with each timeout. */
   #expectedBytes = 0;
   /** The commit index at which a read barrier has last failed. */
-  #stalledIndex: number | undefined;
+  #barrierFailedAtIndex: number | undefined;
 
   constructor(deps: PeerEntriesDeps) {
     this.#deps = deps;
   }
 
-  /** Whether this is a new replica that still has to ask the others for entries that the archive has lost. */
+  /**
+   * Whether this is a new replica that still has to ask the others for entries that the archive has lost.
+   * It answers no ping meanwhile, so the leader does not promote it (`Members.promote`). The promotion
+   * removes the replica that it replaces, and Raft would count those entries as stored here.
+   */
   get isIncomplete(): boolean {
     const { log, replicaId, consensus } = this.#deps;
     const { voters, votersOutgoing } = consensus.configuration;
@@ -69,10 +88,10 @@ export class PeerEntries {
 
   close(): void {
     this.#isClosed = true;
-    for (const end of this.#asked.values()) end(undefined);
+    for (const end of this.#openRequests.values()) end(undefined);
   }
 
-  /** Entries of `bytes` get the time to arrive over a slow link. */
+  /** Sends one request. The timeout grows with the expected `bytes`, so that they can cross a slow link. */
   ask(to: ReplicaId, fromIndex: number, toIndex: number, bytes: number): Promise<Answer> {
     const { peers, name: log, replicaId: from, clock } = this.#deps;
     if (this.#isClosed) return Promise.resolve(undefined);
@@ -82,11 +101,11 @@ export class PeerEntries {
     return new Promise((resolve) => {
       const end = (answer: Answer): void => {
         cancel();
-        this.#asked.delete(request);
+        this.#openRequests.delete(request);
         resolve(answer);
       };
       const cancel = clock.after(timeoutMs, () => end(undefined));
-      this.#asked.set(request, end);
+      this.#openRequests.set(request, end);
       peers.send({ kind: "fetchEntries", log, from, to, request, fromIndex, toIndex });
     });
   }
@@ -96,19 +115,28 @@ export class PeerEntries {
     return (await this.ask(to, PING_INDEX, PING_INDEX, 0)) !== undefined;
   }
 
-  /** See `OtherReplicas.read`. */
+  /**
+   * The first entries of a range that any voter has on its disk; undefined if none has any. Throws
+   * `UNAVAILABLE` while a voter that has not answered may have earlier ones.
+   *
+   * An answer can begin after `from`. The next voter is then asked only for the entries before it.
+   */
   async fromAny({ from, to }: IndexRange): Promise<ReplicaEntries | undefined> {
     const { log, consensus } = this.#deps;
     if (consensus.isLeader) {
       log.tiering.doubt(from);
-      if (consensus.agreedIndex === this.#stalledIndex && consensus.agreedIndex < log.lastIndex)
-        return this.#withoutBarrier({ from, to });
+      if (
+        consensus.agreedIndex === this.#barrierFailedAtIndex &&
+        consensus.agreedIndex < log.lastIndex
+      )
+        return this.#fromAnyWithoutBarrier({ from, to });
     }
-    const { voters, isEnough } = await this.#findAnswering();
+    const { voters, hasWaitedForSilent } = await this.#findAnswering();
     let found: ReplicaEntries | undefined;
     let end = to;
     let hasAllAnswers = true;
-    // The question also tells the leader of the loss, so it is asked first.
+    // The leader is asked first, because the loop can end early, and the question makes the archive's
+    // writer on the leader check the pack (`doubt`).
     const rankOf = ({ replicaId }: ConfigurationMember): number =>
       Number(replicaId !== consensus.leader);
     for (const { replicaId, name: server } of voters.toSorted((a, b) => rankOf(a) - rankOf(b))) {
@@ -120,8 +148,9 @@ export class PeerEntries {
       end = first.index;
       if (end === from) break;
     }
-    if (end === from || (hasAllAnswers && isEnough)) {
-      // The entries can lack records, whose removal this replica must know before it uses them.
+    if (end === from || (hasAllAnswers && hasWaitedForSilent)) {
+      // The other replica may have rewritten its segment without removed records. This one must have
+      // applied those removals first, or it would serve the emptied batches as records.
       if (found !== undefined) await this.#readBarrier();
       return found;
     }
@@ -129,10 +158,15 @@ export class PeerEntries {
   }
 
   /**
-   * A new leader passes no read barrier before it commits, and its majority may need a follower that lacks these
-   * entries. It may also be deposed, so it reports no loss, and cannot know which removals the entries need.
+   * For a leader whose barrier has failed, and which has committed nothing since. A new leader passes no
+   * barrier before it commits an entry, and its majority may need a follower that first needs these
+   * entries. Waiting for a barrier would then never end.
+   *
+   * Without a barrier, this leader may be deposed and not know the present voters or removals. So it
+   * never concludes that the entries are lost, and they may be sent to followers but not read as
+   * records (`needs: Infinity`).
    */
-  async #withoutBarrier({ from, to }: IndexRange): Promise<ReplicaEntries> {
+  async #fromAnyWithoutBarrier({ from, to }: IndexRange): Promise<ReplicaEntries> {
     let hasAllAnswers = true;
     const answers = this.#otherVoters().map(async ({ replicaId, name: server }) => {
       const answer = await this.ask(replicaId, to, from, this.#expectedBytes);
@@ -150,7 +184,7 @@ export class PeerEntries {
     try {
       await this.#deps.readBarrier();
     } catch (error) {
-      this.#stalledIndex = this.#deps.consensus.agreedIndex;
+      this.#barrierFailedAtIndex = this.#deps.consensus.agreedIndex;
       throw error;
     }
   }
@@ -168,14 +202,18 @@ export class PeerEntries {
     const { consensus, replicaId } = this.#deps;
     const { voters, votersOutgoing, learners } = consensus.configuration;
     const all = new Map([...voters, ...votersOutgoing].map((voter) => [voter.replicaId, voter]));
-    // A voter with the name of a learner has lost its disk.
+    // A voter with the name of a learner has lost its disk, and that learner will replace it. It would
+    // never answer.
     return [...all.values()].filter(
       (voter) => voter.replicaId !== replicaId && !learners.some(({ name }) => name === voter.name),
     );
   }
 
   /** The result is kept for a while, or a server that is down would cost a timeout for each request. */
-  async #findAnswering(): Promise<{ voters: readonly ConfigurationMember[]; isEnough: boolean }> {
+  async #findAnswering(): Promise<{
+    voters: readonly ConfigurationMember[];
+    hasWaitedForSilent: boolean;
+  }> {
     const { clock } = this.#deps;
     const ageMs = clock.monotonic() - this.#answering.atMs;
     if (ageMs < limits.pingKeptMs) return this.#answering;
@@ -184,17 +222,19 @@ export class PeerEntries {
     const others = this.#otherVoters();
     const answers = await Promise.all(others.map((voter) => this.ping(voter.replicaId)));
     const atMs = clock.monotonic();
-    // A voter can have been up while it was not asked.
+    // A voter can have been up while it was not asked, so a long pause does not count as its silence.
     if (ageMs > limits.silentVoterWaitMs) this.#silentSinceMs.clear();
     const silent = others.filter((_, at) => !answers[at]).map((voter) => voter.replicaId);
     this.#silentSinceMs = new Map(silent.map((id) => [id, this.#silentSinceMs.get(id) ?? atMs]));
-    const isEnough = atMs - Math.max(...this.#silentSinceMs.values()) >= limits.silentVoterWaitMs;
-    this.#answering = { voters: others.filter((_, at) => answers[at]), isEnough, atMs };
+    // True without silent voters, because the maximum of nothing is -Infinity.
+    const hasWaitedForSilent =
+      atMs - Math.max(...this.#silentSinceMs.values()) >= limits.silentVoterWaitMs;
+    this.#answering = { voters: others.filter((_, at) => answers[at]), hasWaitedForSilent, atMs };
     return this.#answering;
   }
 
   #received({ request, entries }: FetchedEntries): void {
-    const end = this.#asked.get(request);
+    const end = this.#openRequests.get(request);
     if (end === undefined) return;
     try {
       checkReceived(entries, undefined);
@@ -215,7 +255,7 @@ export class PeerEntries {
       : this.#read(fromIndex, toIndex);
     const entries = await reading.catch((error: unknown) => {
       if (!(error instanceof ProglogError)) throw error;
-      // After an empty answer, readers skip lost entries.
+      // An empty answer can make readers skip lost entries for good, so a temporary failure gets none.
       return isForLost && error.code === "UNAVAILABLE" ? undefined : [];
     });
     if (this.#isClosed || entries === undefined) return;

@@ -1,6 +1,90 @@
+/**
+ * The repair of a replica whose disk has damaged entries. This file decides when to repair and which
+ * copy to ask, and what the replica must not do meanwhile. Three other files do the rest:
+ *
+ *     peer-entries.ts                  gets the entries from another replica
+ *     storage/log/recovery/repair.ts   writes a second file for the segment, and renames it
+ *     cluster/raft/damage.ts           gives a damaged replica its vote back (the _cure_)
+ *
+ * ## States
+ *
+ * ```text
+ *               a read or the scrub finds damage
+ *     whole ───────────────────────────────────────► repairing, with its vote
+ *      ▲ │  ◄───────────────────────────────────────
+ *      │ │      the segment is replaced
+ *      │ │
+ *      │ │ a start finds damage, and stores `damaged` in `raft.state`
+ *      │ ▼
+ *      │ damaged ──► repaired, not cured ──┐    repaired: no committed entry is damaged
+ *      │    └──────► cured, not repaired ──┤    cured: it has an entry that the leader has
+ *      │                                   │           committed without it since this start
+ *      └── both: `damaged` is cleared ◄────┘
+ * ```
+ *
+ * A running replica keeps its vote, because it still knows its term, its vote and its last entry.
+ * After a start, it cannot know whether the damage has taken some of that too (`openStorage`). A sole
+ * voter is never marked, because no leader could cure it. It repairs from its archive, if it has one.
+ *
+ * In every state, an _attempt_ runs `repairRetryMs` after the previous one, and repairs at most one
+ * segment from one _source_. After a failure, the next source is used: the leader, the other voters,
+ * the archive, and then the leader again. Attempts never end, because a source can come back. But once
+ * each source has failed twice, reads of the range fail with `DATA_LOSS` in place of `UNAVAILABLE`.
+ *
+ * ## Invariants
+ *
+ * - **Only committed entries are copied.** A source returns nothing above its commit index, and Raft
+ *   gives all replicas the same committed entry at an index. So any voter will do, without a leader or
+ *   a comparison of terms. Damage that begins above this replica's commit index starts no attempt
+ *   (`isNeeded`): those entries may never be committed, and a damaged replica gets the leader's instead.
+ * - **A damaged replica has no influence until it is both repaired and cured.** The repair restores
+ *   what it knows to be committed. Only the cure covers a lost vote, and entries that it had
+ *   acknowledged without learning of their commit. A repair removes the traces of the damage, so the
+ *   flag is stored before the first attempt.
+ * - **A follower appends nothing behind committed damage in its active segment** (`holdsAppends`). A start
+ *   has computed the producers and topics without the damaged entries. A new segment would store that
+ *   state in its side file, and later starts would begin there. `Consensus` drops the leader's appends
+ *   meanwhile, and the leader sends them again.
+ * - **No read barrier passes while the topics lack entries** (`lacksTopics`). A skipped entry may have
+ *   deleted a topic or erased a record, and a read would return it without any error.
+ *
+ * ## A worked failure
+ *
+ * The voters are a, b and c. The leader a has the entries up to 150. The active segment of c has 101 to
+ * 140, and its commit index is 130. The power of c fails, and destroys the entries 117 and 118.
+ *
+ * 1. The start of c finds the damage and stores `damaged`. `holdsAppends` and `lacksTopics` are true, so
+ *    c is not ready, and refuses reads.
+ * 2. c answers a heartbeat as a damaged replica. a appends the empty entry 151, and commits it with b
+ *    alone. c drops the appends with 141 to 151.
+ * 3. The first attempt asks a for entry 117. It is damaged there too, so a answers with no entries. c
+ *    has written nothing, and logs `replica.repair-failed`.
+ * 4. 500 ms later, the second attempt gets 117 and 118 from b, and the log replaces the segment. c is
+ *    repaired, but not cured.
+ * 5. The power of c fails again. The start finds no damage, but `damaged` is still stored. So c does not
+ *    vote, and counts as repaired at once.
+ * 6. a sees that c has started again, and appends and commits the empty entry 152. c receives 141 to
+ *    152 with that commit index, and is cured. It clears `damaged`, and votes again.
+ *
+ * ## After a crash
+ *
+ * Only the flag and the segment are durable. The known damage and the failed attempts are in memory, so
+ * a start begins with the first source again.
+ *
+ * - A running replica has found damage, and not replaced the segment. No flag is stored. The next start
+ *   scans the active segment: damage there now makes the replica `damaged`. Damage in an older segment
+ *   stays unknown until a read or the scrub meets it again.
+ * - A start has found damage, and not stored the flag. It has sent nothing, and the next start finds the
+ *   same damage.
+ * - The flag is stored, and the segment is not replaced. The replica is damaged, and the repair begins
+ *   again. The start deletes a partial copy.
+ * - The segment is replaced, and the flag is not cleared. The replica is damaged, and needs only a cure.
+ *   A cure from before the crash does not count, because it was only in memory.
+ * - The flag is cleared. The replica is whole.
+ */
 import { BackgroundLoop, problemOf, ProglogError } from "#base";
 import type { Clock, Observer } from "#base";
-import type { DamagedRange, Entry, EntrySource, InTurn } from "#storage/log";
+import type { DamagedRange, Entry, EntrySource, Exclusively } from "#storage/log";
 import type { ReplicaId } from "#cluster/raft";
 import type { ReplicaLog } from "./dependencies.ts";
 import * as limits from "./limits.ts";
@@ -11,51 +95,55 @@ export interface RepairDeps {
   readonly peerEntries: Pick<PeerEntries, "ask">;
   readonly clock: Clock;
   readonly observer: Observer;
+  /** The last index that this replica knows to be committed, even if it cannot apply it. */
   readonly commitIndex: () => number;
   /** Replicas that may have the missing entries, the leader first. */
   readonly sources: () => readonly ReplicaId[];
-  /** Used after them. */
+  /** The archive, if there is one. It is asked after them. */
   readonly lastSource: EntrySource | undefined;
-  /** Damaged entries above this index may be truncated, because the core does not count them. */
+  /**
+   * A repair of the active segment may truncate it at damage above this index. That is safe only for a
+   * `damaged` replica, whose core does not see those entries (`visibleEnd`).
+   */
   readonly keepIndex: () => number;
   /** Runs work on the log's files while nothing is appended. */
-  readonly inTurn: InTurn;
-  /** Called when everything that can be repaired is repaired. */
+  readonly exclusively: Exclusively;
+  /** Called in each attempt after which no committed entry is damaged, even if none was before. */
   readonly onRepaired: () => void;
+  /** Called if this disk has failed, so that further attempts cannot succeed. */
   readonly onFailed: (error: ProglogError) => void;
-  /** Called after each pass, whatever its result. */
+  /** Called after each attempt, because `lacksTopics` may have changed. */
   readonly onTried: () => void;
 }
 
-/**
- * Restores a damaged log with entries from other replicas. A damaged segment is rebuilt in a second
- * file from entries that another replica has committed. If the damage is in the active segment,
- * appends wait until it is repaired, because the state after it (producers, configuration) is
- * unknown.
- */
+/** Restores damaged entries from other copies of the log, and tells what must wait for that. */
 export class Repair {
   readonly #deps: RepairDeps;
   readonly #loop: BackgroundLoop;
+  /** Lets `close` end the wait for a source. */
   #endFetch: ((entries: readonly Entry[]) => void) | undefined;
   /** Failed attempts for the damage at `fromIndex`. Each attempt uses the next source. */
   #failed = { fromIndex: 0, attempts: 0 };
-  /** The start has skipped committed entries of the active segment, and a source may still have them. */
-  #awaitsTail: boolean;
+  /**
+   * The start has skipped committed entries of the active segment, and a source may still have them. It
+   * never becomes true later: damage that is found then is in entries that the topics already include.
+   */
+  #awaitsSkippedEntries: boolean;
 
   constructor(deps: RepairDeps) {
     this.#deps = deps;
     const step = (): Promise<number> => this.#step();
     this.#loop = new BackgroundLoop({ name: "replica.repair", clock: deps.clock, step });
     const { isIncomplete } = deps.log.committedTopics.table;
-    this.#awaitsTail = isIncomplete && this.holdsAppends && this.hasUntriedSources;
+    this.#awaitsSkippedEntries = isIncomplete && this.holdsAppends && this.hasUntriedSources;
   }
 
   /**
-   * Whether the committed topics lack damaged entries that can come back. A sole voter waits only until it has asked
-   * its archive, and then continues with what it has.
+   * Whether the committed topics lack damaged entries that can come back. A sole voter waits only until
+   * its archive has failed twice. It has no other source, so it then continues with what it has.
    */
   get lacksTopics(): boolean {
-    return this.#awaitsTail || this.#deps.log.committedTopics.lacksEntries;
+    return this.#awaitsSkippedEntries || this.#deps.log.committedTopics.lacksEntries;
   }
 
   /** Whether appends must wait: committed entries of the active segment are damaged. */
@@ -83,11 +171,14 @@ export class Repair {
   }
 
   get #failures(): number {
-    return this.#failed.fromIndex === this.#next()?.fromIndex ? this.#failed.attempts : 0;
+    return this.#failed.fromIndex === this.#nextDamage()?.fromIndex ? this.#failed.attempts : 0;
   }
 
-  /** The next range to repair. Damage that only a new server would need comes last. */
-  #next(): DamagedRange | undefined {
+  /**
+   * The range that `log.repairs.run` repairs next. It takes hidden damage, which lies before the log
+   * start, only if there is no other. So while uncommitted entries are damaged, there is nothing to ask for.
+   */
+  #nextDamage(): DamagedRange | undefined {
     const { damage, hiddenDamage } = this.#deps.log.repairs;
     if (this.isNeeded()) return damage[0];
     return damage.length === 0 ? hiddenDamage[0] : undefined;
@@ -104,39 +195,44 @@ export class Repair {
   }
 
   async #step(): Promise<number> {
-    await this.#pass();
-    this.#awaitsTail &&= this.holdsAppends && this.hasUntriedSources;
+    await this.#attempt();
+    this.#awaitsSkippedEntries &&= this.holdsAppends && this.hasUntriedSources;
     this.#deps.onTried();
     return limits.repairRetryMs;
   }
 
-  async #pass(): Promise<void> {
-    const { log, keepIndex, inTurn, observer, onRepaired, onFailed } = this.#deps;
-    // A marker may have replaced the damaged entries.
+  async #attempt(): Promise<void> {
+    const { log, keepIndex, exclusively, observer, onRepaired, onFailed } = this.#deps;
+    // The damage can end without a repair: if the leader has deleted the entries that this replica
+    // needs, its prefix marker replaces the whole log.
     if (!this.isNeeded()) onRepaired();
-    const next = this.#next();
+    const next = this.#nextDamage();
     if (next === undefined || this.#sources().length === 0) return;
     const source = (from: number, to: number): Promise<readonly Entry[]> => this.#fetch(from, to);
     try {
-      await this.#checkHeld(next);
-      await log.repairs.run(source, keepIndex(), inTurn);
+      await this.#checkSourceHas(next);
+      await log.repairs.run(source, keepIndex(), exclusively);
       this.#failed = { fromIndex: 0, attempts: 0 };
       observer.count("log_segments_mended_total");
       observer.log("info", "replica.segment-mended");
       if (!this.isNeeded()) onRepaired();
     } catch (caught) {
-      // The segment may also have been truncated or replaced meanwhile; then there is nothing to
-      // repair.
+      // A segment that was truncated or replaced meanwhile counts as a failure too. The next attempt
+      // looks at the damage again, and the count applies only while it begins at the same index.
       const error = problemOf(caught);
-      const isNew = this.hasUntriedSources;
+      // A range that no source has would otherwise be logged twice a second, forever.
+      const isLogged = this.hasUntriedSources;
       this.#failed = { fromIndex: next.fromIndex, attempts: this.#failures + 1 };
       if (error.code === "STORAGE_FAILED") onFailed(error);
-      else if (isNew) observer.log("warn", "replica.repair-failed", { reason: error.message });
+      else if (isLogged) observer.log("warn", "replica.repair-failed", { reason: error.message });
     }
   }
 
-  /** Requests one entry first, so that the segment is copied only if a source has it. */
-  async #checkHeld({ fromIndex }: DamagedRange): Promise<void> {
+  /**
+   * Requests the first damaged entry. A repair copies the intact bytes before it asks for any entry, so
+   * without this, each attempt with a source that lacks the entry could copy most of a segment.
+   */
+  async #checkSourceHas({ fromIndex }: DamagedRange): Promise<void> {
     if ((await this.#fetch(fromIndex, fromIndex)).length > 0) return;
     throw new ProglogError(
       "DATA_LOSS",
@@ -144,19 +240,22 @@ export class Repair {
     );
   }
 
-  /** A source has its own timeouts, but must not delay `close`. */
+  /**
+   * Asks the source of this attempt. Resolves with no entries after a timeout, and at once on `close`,
+   * which the timeouts of a source must not delay.
+   */
   #fetch(fromIndex: number, toIndex: number): Promise<readonly Entry[]> {
     const { log, peerEntries } = this.#deps;
     const all = this.#sources();
-    const to = all[this.#failures % Math.max(all.length, 1)];
-    if (to === undefined || this.#loop.signal.aborted) return Promise.resolve([]);
+    const source = all[this.#failures % Math.max(all.length, 1)];
+    if (source === undefined || this.#loop.signal.aborted) return Promise.resolve([]);
     let bytes = 0;
     for (const range of [...log.repairs.damage, ...log.repairs.hiddenDamage])
       bytes += range.endPosition - range.position;
     const answer =
-      typeof to === "function"
-        ? to(fromIndex, toIndex)
-        : peerEntries.ask(to, fromIndex, toIndex, bytes);
+      typeof source === "function"
+        ? source(fromIndex, toIndex)
+        : peerEntries.ask(source, fromIndex, toIndex, bytes);
     return new Promise((resolve, reject) => {
       this.#endFetch = resolve;
       answer.then((entries) => resolve(entries ?? []), reject);

@@ -34,7 +34,7 @@ import { ReplicaTransactions } from "./transactions/replica-transactions.ts";
 /**
  * One replica of a log. It builds its parts, passes the events of `Consensus` to them, and tells who
  * leads. Callers use the parts directly. Programs that embed a server get
- * `agent/released/replica.ts` in its place, so a new member here is not released.
+ * `agent/released/replica.ts` instead, so a new member here is not released.
  */
 export class Replica implements AsyncDisposable {
   /** This replica in the log's configuration. */
@@ -160,13 +160,12 @@ export class Replica implements AsyncDisposable {
     const repair = (this.repair = new Repair({
       log,
       peerEntries,
-      // Includes committed entries that cannot be applied because they are damaged.
       commitIndex: () => consensus.agreedIndex,
-      sources: () => this.#sources(),
+      sources: () => this.#repairSources(),
       lastSource,
       keepIndex: () => (consensus.damaged ? consensus.commitIndex : Number.MAX_SAFE_INTEGER),
-      inTurn: consensus.inTurn,
-      onRepaired: () => this.#coreRestarted(),
+      exclusively: consensus.exclusively,
+      onRepaired: () => this.#reportIfRepaired(),
       onFailed: (error) => consensus.fail(error),
       onTried: () => this.#checkTopics(),
       clock,
@@ -331,7 +330,7 @@ export class Replica implements AsyncDisposable {
       committed: () => this.#committed(),
       roleChanged: () => this.#roleChanged(),
       confirmed: (reads) => this.#confirmed(reads),
-      coreRestarted: () => this.#coreRestarted(),
+      coreRestarted: () => this.#reportIfRepaired(),
       diskFull: (error) => this.#diskFull(error),
       logFailed: (error) => this.#logFailed(error),
       received: (message) => this.peerEntries.take(message),
@@ -341,14 +340,14 @@ export class Replica implements AsyncDisposable {
     this.compaction.start();
     if (started === undefined || this.#options.lastSource !== undefined) this.repair.start();
     await started;
-    this.#coreRestarted();
+    this.#reportIfRepaired();
   }
 
   /**
-   * If no committed damage is left to repair, reports the log as repaired; the rest is the leader's
-   * confirmation.
+   * Tells the core of a damaged replica that no committed damage is left; see `repair.ts`. A new core
+   * does not know of earlier repairs, so it is told again.
    */
-  #coreRestarted(): void {
+  #reportIfRepaired(): void {
     if (!this.#consensus.damaged || this.repair.isNeeded()) return;
     // The entry that moved the log start may have been among the lost ones.
     this.#consensus.trim();
@@ -418,7 +417,7 @@ export class Replica implements AsyncDisposable {
     this.members.fail(error);
   }
 
-  #sources(): readonly ReplicaId[] {
+  #repairSources(): readonly ReplicaId[] {
     const { voters, votersOutgoing } = this.#consensus.configuration;
     const { leader } = this.#consensus;
     const others = [...voters, ...votersOutgoing].map(({ replicaId }) => replicaId);

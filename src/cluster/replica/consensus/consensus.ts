@@ -1,7 +1,7 @@
 import { ENTRY_TYPE, membersOf, ProglogError } from "#base";
 import type { Configuration, Observer, Random } from "#base";
 import { nextAppendedAt } from "#storage/log";
-import type { InTurn, PrefixMarker } from "#storage/log";
+import type { Exclusively, PrefixMarker } from "#storage/log";
 import { Raft } from "#cluster/raft";
 import type {
   ConfigurationChange,
@@ -83,15 +83,15 @@ export class Consensus {
   #isClosed = false;
 
   private constructor(deps: ConsensusDeps, hard: HardStateKeeper, opened: Opened) {
-    const { log, replicaId } = deps;
-    this.timing = deps.timing;
+    const { log, name, replicaId, timing, peers, clock, observer } = deps;
+    this.timing = timing;
     this.#deps = deps;
     this.#log = log;
     this.#hard = hard;
     this.#storage = opened.storage;
     this.#commitIndex = opened.commitIndex;
     this.#commitOffset = opened.commitOffset;
-    this.#ticks = new Ticks(deps.clock, deps.timing.tickMs, () => this.wake());
+    this.#ticks = new Ticks(clock, timing.tickMs, () => this.wake());
     this.trimmer = new Trimmer(log.retention, (error) => this.#failed(error));
     this.#persister = new Persister({
       log,
@@ -113,7 +113,13 @@ export class Consensus {
       core: () => this.#core,
       offsetAfter: (index) => this.#offsetAfter(index),
       onStateLost: () => this.#stateLost(),
-      ...deps,
+      log,
+      name,
+      replicaId,
+      timing,
+      peers,
+      clock,
+      observer,
     });
     this.#core = this.#newCore();
     this.#isAlone = isAlone(this.#core.configuration, replicaId);
@@ -231,7 +237,8 @@ export class Consensus {
   }
 
   /** Runs work that changes the log's files, while nothing is appended. */
-  readonly inTurn: InTurn = (work) => this.#persister.inTurn(() => this.#storage.reread(work));
+  readonly exclusively: Exclusively = (work) =>
+    this.#persister.exclusively(() => this.#storage.reread(work));
 
   /** Schedules a turn. */
   wake(): void {

@@ -74,7 +74,7 @@ export class Persister {
    * Runs other work that changes the log's files. It starts when all earlier tasks are durable, and
    * nothing is appended meanwhile. Rejects with `UNAVAILABLE` if it was not started.
    */
-  inTurn(work: () => Promise<void>): Promise<void> {
+  exclusively(work: () => Promise<void>): Promise<void> {
     assert(this.#exclusive === undefined, "only one exclusive task may wait");
     return new Promise((resolve, reject) => {
       const refuse = (): void =>
