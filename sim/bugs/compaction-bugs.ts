@@ -45,8 +45,8 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   {
     name: "pass-skips-a-share",
     file: "src/cluster/replica/compaction/key-table.ts",
-    find: "this.#shareFrom = this.#shareTo;",
-    replace: "this.#shareFrom = this.#shareTo + ((HASHES - this.#shareTo) >>> 2);",
+    find: "this.#hashesFrom = this.#hashesTo;",
+    replace: "this.#hashesFrom = this.#hashesTo + ((HASHES - this.#hashesTo) >>> 2);",
     why: "some keys are in no pass, and keep their old values",
   },
   {

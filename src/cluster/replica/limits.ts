@@ -24,7 +24,7 @@ export const raftTailBytesMax: number = 8 * MiB;
 /** Pieces read from disk for other followers, by number and by bytes. */
 export const raftChunksMax = 8;
 export const raftChunksBytesMax: number = 40 * MiB;
-/** Large entries leave the memory when none has been added for this time, because clients wait for their room. */
+/** Large entries leave the memory when none has been added for this time, because clients wait for that memory. */
 export const raftLargeKeptMs = 5_000;
 /** The read rate per lagging follower while no commit depends on it; protects append latency. */
 export const catchUpBytesPerSecond: number = 32 * MiB;
@@ -118,10 +118,10 @@ export const producerPartitionsDroppedMax = 10_000;
 export const totalRemovalsMax = 2_500;
 /** The partitions whose offsets that limit logs after a deletion: those that lost most. */
 export const deletedRangesLoggedMax = 12;
-/** The share of that limit up to which the state of consumer groups is written again, to free old segments. */
-export const rewrittenGroupsShareMax = 0.5;
+/** The fraction of that limit up to which the state of consumer groups is written again, to free old segments. */
+export const rewrittenGroupsFractionMax = 0.5;
 /** The same for all compacted topics together. */
-export const relocatedShareMax = 0.25;
+export const relocatedFractionMax = 0.25;
 
 /** The times that one transaction can commit offsets. Each is a record of the entry that ends it. */
 export const transactionOffsetEntriesMax = 10_000;
@@ -170,7 +170,7 @@ export const compaction: Readonly<Record<CompactionLimit, number>> = {
   /** The copy passes through the disks and the network of all servers, beside the appends of clients. 0: no limit. */
   bytesPerSecond: 8 * MiB,
   uncommittedBytesMax: 1 * MiB,
-  /** The share of the event loop while clients append. */
+  /** The fraction of the event loop while clients append. */
   loopShare: 0.2,
   /** A round needs this multiple of its copy above the reserve of each voter, because clients append too. */
   spaceFactor: 2,
@@ -182,8 +182,8 @@ export const compactionFirstReadsMax = 2_000;
 export const compactionRetryMsMax: number = 60 * 60_000;
 /** A larger copy is written again after this time, however little waits. Kafka's default of `segment.ms`. */
 export const compactionWaitMsMax: number = 7 * 24 * 60 * 60_000;
-/** The table of keys takes at most this share of the memory for clients. */
-export const compactionMemoryShare = 0.25;
+/** The table of keys takes at most this fraction of the memory for clients. */
+export const compactionMemoryFraction = 0.25;
 /** The table of keys that estimates the gain of a round, from about 25,000 keys. */
 export const compactionSampleBytes: number = 1 * MiB;
 /** Clients count as active for this time after an append. */

@@ -22,7 +22,7 @@ interface Reader {
   readonly reject: (error: ProglogError) => void;
 }
 
-interface Round {
+interface ReadRound {
   readonly begunAt: number;
   readonly readers: Reader[];
 }
@@ -35,7 +35,7 @@ interface Round {
 export class ReadRounds {
   readonly #deps: ReadRoundsDeps;
   #arrived: Reader[] = [];
-  readonly #rounds = new PendingMap<Round>();
+  readonly #rounds = new PendingMap<ReadRound>();
   /** Confirmed reads that wait until this replica has applied their index. */
   #confirmed: { readonly index: number; readonly readers: Reader[] }[] = [];
   #cancelSweep: (() => void) | undefined;

@@ -107,7 +107,7 @@ export class TotalRetention {
     for (const { origin } of log.committedTopics.table.copies) all.add(origin);
     let bytes = 0;
     for (const { sizeBytes } of all) bytes += sizeBytes;
-    if (bytes > this.#options.bytesMax * limits.relocatedShareMax) return;
+    if (bytes > this.#options.bytesMax * limits.relocatedFractionMax) return;
     for (const partition of partitions)
       if (isCompacting?.(partition) !== true) relocate?.(partition);
   }
@@ -116,7 +116,7 @@ export class TotalRetention {
   #isSmall(topic: string): boolean {
     const [groups] = this.#deps.log.committedTopics.table.named(topic)?.partitions ?? [];
     const bytes = groups === undefined ? 0 : groups.appendedBytes - groups.removedBytes;
-    return bytes <= this.#options.bytesMax * limits.rewrittenGroupsShareMax;
+    return bytes <= this.#options.bytesMax * limits.rewrittenGroupsFractionMax;
   }
 
   async #startAt(cut: TotalCut): Promise<void> {

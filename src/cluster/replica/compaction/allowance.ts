@@ -44,8 +44,8 @@ export class Allowance {
     if (bytesPerHour === 0 || lackingBytes <= 0) return 0;
     const topicBytes = this.#copyBytesOf(topic);
     if (topicBytes + (waste === undefined ? 0 : ownBytes) <= SMALL_BYTES) return 0;
-    const share = copyBytes > 0 ? copyBytes / topicBytes : 1 / topic.partitions.length;
-    const neededMs = (HOUR_MS * lackingBytes) / (share * bytesPerHour);
+    const fraction = copyBytes > 0 ? copyBytes / topicBytes : 1 / topic.partitions.length;
+    const neededMs = (HOUR_MS * lackingBytes) / (fraction * bytesPerHour);
     // The clock of the last leader may have been ahead.
     const passedMs = Math.abs(nowMs - (copy?.state.switchedAt ?? waste?.sinceMs ?? nowMs));
     // The default settings give each topic a round after this time.

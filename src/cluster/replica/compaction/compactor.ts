@@ -9,7 +9,7 @@ import type { CompactorDeps } from "./dependencies.ts";
 import { causeOf, lagMsOf, REST_FACTOR, tombstoneState } from "./due.ts";
 import type { Cause, Skipped, Waiting } from "./due.ts";
 import type { Pace } from "./pace.ts";
-import { Round } from "./round.ts";
+import { RunningCompactionRound } from "./round.ts";
 import type { RoundPlan, RoundResult } from "./round.ts";
 
 const OUTCOME = labelsBy("outcome");
@@ -65,7 +65,7 @@ export class Compactor {
   >();
   /** The index of the last erasure of each topic, during one look. */
   #erasedAt = new Map<number, number>();
-  #round: Round | undefined;
+  #round: RunningCompactionRound | undefined;
   #isClosed = false;
 
   constructor(deps: CompactorDeps, topics: CompactedTopics, allowance: Allowance) {
@@ -352,7 +352,7 @@ export class Compactor {
     const plan = await this.#tryPlan(candidate, pace);
     if (plan === undefined || !this.#mayContinue) return;
     const startedAt = clock.monotonic();
-    const round = (this.#round = new Round(this.#deps, plan, pace));
+    const round = (this.#round = new RunningCompactionRound(this.#deps, plan, pace));
     const result = await round.run().finally(() => (this.#round = undefined));
     const durationMs = clock.monotonic() - startedAt;
     observer.count("compaction_rounds_total", 1, OUTCOME(result.outcome));

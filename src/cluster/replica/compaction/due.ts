@@ -10,7 +10,7 @@ import type { CompactionLimits } from "./options.ts";
  */
 export type Cause = "size" | "age" | "tombstones" | "relocation";
 
-const REMOVED_SHARE_MIN = 1 / 4;
+const REMOVED_FRACTION_MIN = 1 / 4;
 /** Marking without a result is repeated after at least this multiple of its duration. */
 export const REST_FACTOR = 4;
 
@@ -67,7 +67,7 @@ export interface Gain {
 }
 
 export function isWorthCopying(cause: Cause, gain: Gain): boolean {
-  if (cause === "size") return gain.removedBytes >= gain.bytes * REMOVED_SHARE_MIN;
+  if (cause === "size") return gain.removedBytes >= gain.bytes * REMOVED_FRACTION_MIN;
   return cause !== "age" || gain.removedBytes > 0 || gain.hasNewTombstone;
 }
 

@@ -5,18 +5,18 @@ import type { Random } from "#base";
 export const NO_EARLIER = -1;
 export const TABLE_FULL = -2;
 
-/** The hashes that divide the keys into shares are below this. */
+/** The hashes that divide the keys into ranges are below this. */
 const HASHES = 2 ** 30;
 /** An entry in words of 32 bits: the number of the record, its size, the size of the key, the key. */
 const ENTRY = { record: 0, recordBytes: 1, keyBytes: 2, key: 3 } as const;
 const SLOTS_FIRST = 1_024;
 const WORDS_FIRST = 4_096;
-/** The share of used slots at which their number grows, and at which the largest table is full. */
+/** The fraction of used slots at which their number grows, and at which the largest table is full. */
 const LOAD_TO_GROW = 0.5;
 const LOAD_MAX = 0.75;
-/** A full table keeps this part of its share. */
-const KEPT_SHARE = 0.75;
-/** A later share is chosen to fill the table this far. */
+/** A full table keeps this part of its range. */
+const KEPT_FRACTION = 0.75;
+/** A later range is chosen to fill the table this far. */
 const PLANNED_USE = 0.9;
 /** Moving an entry takes as long as reading this number of bytes, and clearing a slot as one byte. */
 const ENTRY_WORK_BYTES = 32;
@@ -27,8 +27,8 @@ const SLOTS_PER_STEP = 64 * 1_024;
  * The last record of each key, in a limited amount of memory. It stores whole keys, so a collision of
  * hashes cannot delete a record, and the hashes are seeded, so a client cannot cause collisions.
  *
- * The table takes only the keys whose hash is in its _share_. At first that is all of them. If it is
- * full, it drops a part of the share, which is left for a later pass over the records.
+ * The table takes only the keys whose hash is in its _hash range_. At first that is all of them. If it is
+ * full, it drops a part of the range, which is left for a later pass over the records.
  */
 export class KeyTable {
   readonly #slotsMax: number;
@@ -45,8 +45,8 @@ export class KeyTable {
   #usedWords = 0;
   #count = 0;
   #countMax = 0;
-  #shareFrom = 0;
-  #shareTo = HASHES;
+  #hashesFrom = 0;
+  #hashesTo = HASHES;
   /** The second result of `#hash`. */
   #slotHash = 0;
   #recordBytes = 0;
@@ -75,24 +75,24 @@ export class KeyTable {
     return this.#recordBytes;
   }
 
-  /** An estimate of `recordBytes` for this share and all later ones; exact in the last one. */
+  /** An estimate of `recordBytes` for this range and all later ones; exact in the last one. */
   get remainingRecordBytes(): number {
-    return this.#recordBytes * ((HASHES - this.#shareFrom) / (this.#shareTo - this.#shareFrom));
+    return this.#recordBytes * ((HASHES - this.#hashesFrom) / (this.#hashesTo - this.#hashesFrom));
   }
 
   /** Whether no keys are left for another pass. */
-  get isLastShare(): boolean {
-    return this.#shareTo === HASHES;
+  get isLastHashRange(): boolean {
+    return this.#hashesTo === HASHES;
   }
 
   /**
    * Stores `record` as the last one of the key from `start` to `end`, and returns the one before it.
-   * Returns `NO_EARLIER` for a new key and for one outside the share. After `TABLE_FULL`, call
+   * Returns `NO_EARLIER` for a new key and for one outside the range. After `TABLE_FULL`, call
    * `makeRoom` and try again.
    */
   put(source: Uint8Array, start: number, end: number, record: number, recordBytes: number): number {
-    const share = this.#hash(source, start, end);
-    if (share < this.#shareFrom || share >= this.#shareTo) return NO_EARLIER;
+    const rangeHash = this.#hash(source, start, end);
+    if (rangeHash < this.#hashesFrom || rangeHash >= this.#hashesTo) return NO_EARLIER;
     const slots = this.#slots;
     const words = this.#words;
     const positionMask = this.#positionMask;
@@ -128,8 +128,8 @@ export class KeyTable {
   }
 
   /**
-   * Grows, or drops a part of the share. Yields its work in bytes. Throws `RESOURCE_EXHAUSTED` if no
-   * share can have room for a key of this size.
+   * Grows, or drops a part of the range. Yields its work in bytes. Throws `RESOURCE_EXHAUSTED` if no
+   * range can have room for a key of this size.
    */
   *makeRoom(keyBytes: number): Generator<number, void> {
     const needsSlots = this.#count >= this.#countMax;
@@ -142,23 +142,23 @@ export class KeyTable {
       this.#slots = this.#slotMemory.growTo(Math.min(4 * this.#slots.length, this.#slotsMax));
       this.#limitCount();
     } else {
-      const width = Math.floor((this.#shareTo - this.#shareFrom) * KEPT_SHARE);
+      const width = Math.floor((this.#hashesTo - this.#hashesFrom) * KEPT_FRACTION);
       if (width === 0 || entryWords(keyBytes) > this.#wordsMax) throw noRoomFor(keyBytes);
-      this.#shareTo = this.#shareFrom + width;
+      this.#hashesTo = this.#hashesFrom + width;
     }
     yield* this.#clearSlots();
     yield* this.#insertAgain();
   }
 
   /** Empties the table for the next pass. Yields its work in bytes. */
-  *nextShare(): Generator<number, void> {
-    assert(!this.isLastShare, "keys are left");
+  *nextHashRange(): Generator<number, void> {
+    assert(!this.isLastHashRange, "keys are left");
     const slotsUse = this.#count / (this.#slotsMax * LOAD_MAX);
     const use = Math.max(slotsUse, this.#usedWords / this.#wordsMax, 1 / 8);
-    const fullWidth = (this.#shareTo - this.#shareFrom) / use;
-    this.#shareFrom = this.#shareTo;
-    const isRestSmall = HASHES - this.#shareFrom <= fullWidth;
-    this.#shareTo = isRestSmall ? HASHES : this.#shareFrom + Math.ceil(fullWidth * PLANNED_USE);
+    const fullWidth = (this.#hashesTo - this.#hashesFrom) / use;
+    this.#hashesFrom = this.#hashesTo;
+    const isRestSmall = HASHES - this.#hashesFrom <= fullWidth;
+    this.#hashesTo = isRestSmall ? HASHES : this.#hashesFrom + Math.ceil(fullWidth * PLANNED_USE);
     this.#usedWords = 0;
     this.#count = 0;
     this.#recordBytes = 0;
@@ -183,7 +183,7 @@ export class KeyTable {
     }
   }
 
-  /** Moves the entries of the share together, and gives them slots. The slots must be empty. */
+  /** Moves the entries of the range together, and gives them slots. The slots must be empty. */
   *#insertAgain(): Generator<number, void> {
     const end = this.#usedWords;
     let left = this.#count;
@@ -206,7 +206,7 @@ export class KeyTable {
       const keyBytes = words[entry + ENTRY.keyBytes] as number;
       const keyAt = 4 * (entry + ENTRY.key);
       const length = entryWords(keyBytes);
-      if (this.#hash(this.#bytes, keyAt, keyAt + keyBytes) < this.#shareTo) {
+      if (this.#hash(this.#bytes, keyAt, keyAt + keyBytes) < this.#hashesTo) {
         const to = this.#usedWords;
         for (let i = 0; to < entry && i < length; i++) words[to + i] = words[entry + i] as number;
         let at = this.#slotHash & slotMask;
@@ -230,7 +230,7 @@ export class KeyTable {
     return true;
   }
 
-  /** Returns the hash for the share, and sets an independent one for the slot. */
+  /** Returns the hash for the range, and sets an independent one for the slot. */
   #hash(source: Uint8Array, start: number, end: number): number {
     let a = this.#seeds[0] as number;
     let b = this.#seeds[1] as number;

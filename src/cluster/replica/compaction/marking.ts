@@ -90,7 +90,7 @@ export class Marking {
   }
 
   get needsAnotherPass(): boolean {
-    return !this.#table.isLastShare;
+    return !this.#table.isLastHashRange;
   }
 
   /**
@@ -122,7 +122,7 @@ export class Marking {
     this.#tally.passes += 1;
     this.#recordCount = 0;
     this.#erasedAt = 0;
-    yield* this.#table.nextShare();
+    yield* this.#table.nextHashRange();
   }
 
   /** Frees the table of keys, and yields its work in bytes. No pass can follow. */

@@ -29,6 +29,6 @@ export interface CompactionOptions {
 
 export function limitsOf({ limits: given, memory }: CompactionOptions): CompactionLimits {
   const all = Object.assign({}, limits.compaction, given);
-  const shareBytes = Math.floor((memory?.bytesMax ?? Infinity) * limits.compactionMemoryShare);
-  return withFields(all, { keyTableBytesMax: Math.min(all.keyTableBytesMax, shareBytes) });
+  const allowedBytes = Math.floor((memory?.bytesMax ?? Infinity) * limits.compactionMemoryFraction);
+  return withFields(all, { keyTableBytesMax: Math.min(all.keyTableBytesMax, allowedBytes) });
 }

@@ -20,7 +20,7 @@ export interface PaceDeps extends Pick<ReplicaPorts, "clock"> {
 
 /**
  * Divides the work of compaction into short steps. Other tasks run after each. While clients append,
- * a rest follows that keeps the work below its share of the event loop.
+ * a rest follows that keeps the work below its fraction of the event loop.
  */
 export class Pace {
   readonly #deps: PaceDeps;

@@ -36,8 +36,8 @@ import type { CompactionMemory } from "./options.ts";
 import type { Pace } from "./pace.ts";
 import { BATCH_WORK_BYTES, batchesIn, isUndecodable, Opener } from "./sources.ts";
 
-/** A batch of a copy expires at most this share of `retention.ms` later than its oldest record. */
-const PERIOD_SHARE = 1 / 16;
+/** A batch of a copy expires at most this fraction of `retention.ms` later than its oldest record. */
+const PERIOD_FRACTION = 1 / 16;
 
 export interface RoundPlan {
   /** In the committed table. */
@@ -83,7 +83,7 @@ interface Extent {
  * One round for one partition: marks, begins a copy, fills it, and switches to it. Nothing changes for
  * readers before the last step, so a round can end anywhere else.
  */
-export class Round {
+export class RunningCompactionRound {
   readonly of: PartitionId;
   /** Why the round has failed, or has ended before the planned offset. */
   problem: ProglogError | undefined;
@@ -317,7 +317,7 @@ export class Round {
       stepBytes: limits.stepBytes,
       lowestOffset: this.#lowestOffset,
       removed: marks.removed,
-      periodMs: retentionMs < 0 ? Infinity : Math.max(1, retentionMs * PERIOD_SHARE),
+      periodMs: retentionMs < 0 ? Infinity : Math.max(1, retentionMs * PERIOD_FRACTION),
     });
     const writer = new CopyWriter({
       origin: this.of,

@@ -31,10 +31,10 @@ export async function* batchesIn(
   { from, to }: OffsetRange,
   pace: Pick<Pace, "readBytes" | "fetching">,
 ): AsyncGenerator<readonly FoundBatch[], void> {
-  /** `share` is that of the bytes in the work: small batches make a read take longer. */
-  const read = (offset: number, share: number): Promise<FoundBatch[]> | undefined => {
+  /** `fraction` is that of the bytes in the work: small batches make a read take longer. */
+  const read = (offset: number, fraction: number): Promise<FoundBatch[]> | undefined => {
     if (offset >= to) return undefined;
-    const maxBytes = Math.ceil(pace.readBytes * share);
+    const maxBytes = Math.ceil(pace.readBytes * fraction);
     const reading = pace.fetching(() => records.readFound(offset, { maxBytes, limitOffset: to }));
     // It is awaited later.
     reading.catch(() => undefined);

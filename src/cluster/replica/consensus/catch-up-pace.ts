@@ -10,7 +10,7 @@ const GAIN = 2;
 const PAUSE_MS_MIN = 1;
 
 /** The state of the log when entries are read for a follower. */
-export interface LogPlace {
+export interface LogProgress {
   readonly commitIndex: number;
   /** The last durable entry. */
   readonly lastIndex: number;
@@ -45,15 +45,15 @@ export class CatchUpPace {
   }
 
   /** The time to wait before entries from `fromIndex` are read. */
-  pauseMs(fromIndex: number, place: LogPlace): number {
+  pauseMs(fromIndex: number, progress: LogProgress): number {
     const now = this.#clock.monotonic();
-    const isStuck = this.#isStuck(place, now);
-    if (this.#bytesPerSecond === 0 || isStuck || fromIndex > place.commitIndex) return 0;
+    const isStuck = this.#isStuck(progress, now);
+    if (this.#bytesPerSecond === 0 || isStuck || fromIndex > progress.commitIndex) return 0;
     const ms = this.#nextAtMs - now;
     return ms < PAUSE_MS_MIN ? 0 : ms;
   }
 
-  #isStuck({ commitIndex, lastIndex }: LogPlace, now: number): boolean {
+  #isStuck({ commitIndex, lastIndex }: LogProgress, now: number): boolean {
     if (commitIndex !== this.#commitIndex || lastIndex <= commitIndex) {
       this.#commitIndex = commitIndex;
       this.#movedAtMs = now;

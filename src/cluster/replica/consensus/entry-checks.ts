@@ -4,7 +4,7 @@ import type { Entry } from "#base";
 import type { Message, Raft } from "#cluster/raft";
 
 /** The known end of a log. */
-export interface Place {
+export interface LogEnd {
   readonly index: number;
   readonly nextOffset: number;
 }
@@ -12,7 +12,7 @@ export interface Place {
 /**
  * Throws `UNAVAILABLE` unless the entries are consecutive and continue `before`, if it is known.
  */
-export function checkReceived(entries: readonly Entry[], before: Place | undefined): void {
+export function checkReceived(entries: readonly Entry[], before: LogEnd | undefined): void {
   let previous: Entry | undefined;
   for (const entry of entries) {
     const offset = previous ? previous.baseOffset + previous.recordCount : before?.nextOffset;

@@ -89,8 +89,8 @@ export function forwardedBytes({ subject, to, body }: ForwardedAppend): number {
 
 export function encodeForwardRequest(request: ForwardRequest): Uint8Array {
   const { term, timeoutMs, appends } = request;
-  const room = appends.reduce((sum, append) => sum + forwardedBytes(append), HEAD_BYTES);
-  const writer = new FieldWriter(room);
+  const bytesMax = appends.reduce((sum, append) => sum + forwardedBytes(append), HEAD_BYTES);
+  const writer = new FieldWriter(bytesMax);
   writer.u64(term);
   writer.u32(Math.min(timeoutMs, UINT32_MAX));
   writer.u32(appends.length);
@@ -155,8 +155,11 @@ function readAppend(reader: FieldReader): ForwardedAppend {
 
 /** The body of an append to several topics. */
 export function encodeTargetedBatches(batches: readonly TargetedBatch[]): Uint8Array {
-  const room = batches.reduce((sum, { to, batch }) => sum + targetBytes(to) + 13 + batch.length, 0);
-  const writer = new FieldWriter(room);
+  const bytesMax = batches.reduce(
+    (sum, { to, batch }) => sum + targetBytes(to) + 13 + batch.length,
+    0,
+  );
+  const writer = new FieldWriter(bytesMax);
   for (const { to, expectedOffset, batch } of batches) {
     writeTarget(writer, to);
     writer.u8(expectedOffset === undefined ? 0 : 1);
@@ -195,9 +198,9 @@ export function encodeForwardResults(results: readonly ForwardResult[]): Uint8Ar
   const errors = results.map((result) =>
     result.kind === "failed" ? errorBytes(result.error) : undefined,
   );
-  let room = errors.reduce((sum, error) => sum + APPENDED_BYTES + (error?.length ?? 0), 0);
-  for (const each of results) if (each.kind === "appendedAll") room += 16 * each.batches.length;
-  const writer = new FieldWriter(room);
+  let bytesMax = errors.reduce((sum, error) => sum + APPENDED_BYTES + (error?.length ?? 0), 0);
+  for (const each of results) if (each.kind === "appendedAll") bytesMax += 16 * each.batches.length;
+  const writer = new FieldWriter(bytesMax);
   for (const [at, result] of results.entries()) {
     if (result.kind === "appended") {
       const { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch } = result.answer;

@@ -119,7 +119,8 @@ interface Waiting {
  *   not appended.
  * - All unanswered appends of a stream go to the same leader, in order. Appends for a new leader
  *   are refused until the earlier ones are answered.
- * - The number and size of queued and unanswered appends are limited, and subjects take turns, as on the leader.
+ * - The number and size of queued and unanswered appends are limited, and subjects are served round
+ *   robin, as on the leader.
  */
 export class Forwarder {
   readonly #deps: ForwarderDeps;

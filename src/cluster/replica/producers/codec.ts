@@ -71,7 +71,7 @@ const textDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
  *
  * An id of 0 creates a producer whose id is the index of this entry. Any other id is that of a
  * known producer, which continues with a higher epoch. The name also holds the producer's owner
- * (`storedName`): released servers check the length of the payload, so it has no other room.
+ * (`storedName`): released servers check the length of the payload, so it cannot have a field of its own.
  */
 export function encodeProducerCreated(created: ProducerCreated): Uint8Array {
   const writer = new FieldWriter();
