@@ -23,6 +23,16 @@ describe("the repository", () => {
     assert.deepEqual(findStyleViolations([...src, ...sim, ...around]), []);
   });
 
+  test("no two limits.ts files define the same name", () => {
+    const names = src
+      .filter(({ path }) => path.endsWith("/limits.ts"))
+      .flatMap(({ text }) => text.match(/(?<=^export const )\w+/gm) ?? []);
+    assert.deepEqual(
+      names.filter((name, at) => names.indexOf(name) !== at),
+      [],
+    );
+  });
+
   test("each folder has an index.ts", () => {
     assert.deepEqual(findClosedFolders(src), []);
   });

@@ -21,3 +21,8 @@ export const snapshotMembersMax = 1_024;
  * `Membership` handles them in the same call, and takes more than this many rounds for an endless loop.
  */
 export const membershipRoundsMax = 1_000;
+
+/** The tick of the gossip core. */
+export const gossipTickMs = 10;
+/** Minimum time between two updates of the gauges. */
+export const gossipGaugesIntervalMsMin = 1_000;

@@ -59,9 +59,6 @@ export interface MembershipOptions {
   readonly onConflictLost?: ((error: ProglogError) => void) | undefined;
 }
 
-const TICK_MS = 10;
-/** Minimum time between two updates of the gauges. */
-const GAUGES_MS = 1_000;
 const KIND = labelsBy("kind");
 const STATUS = labelsBy("status");
 const WHAT = labelsBy("what");
@@ -119,7 +116,7 @@ export class Membership implements AsyncDisposable {
       address,
       tags,
       profile: options.profile ?? PROFILES.lan,
-      tickMs: TICK_MS,
+      tickMs: limits.gossipTickMs,
       random,
       codec,
       compileExpression: options.compileExpression,
@@ -142,7 +139,7 @@ export class Membership implements AsyncDisposable {
     for (const kind of ["join", "failed", "leave"]) {
       this.#observer.count("gossip_member_events_total", 0, KIND(kind));
     }
-    this.#ticker = new Ticker(clock, TICK_MS, {
+    this.#ticker = new Ticker(clock, limits.gossipTickMs, {
       ticksUntilDue: () => this.#gossip.ticksUntilDue,
       pass: (ticks) => this.#gossip.tick(ticks),
       expire: (ticks) => this.#expire(ticks),
@@ -309,7 +306,8 @@ export class Membership implements AsyncDisposable {
 
   #expire(ticks: number): void {
     this.#drive(() => this.#gossip.tick(ticks));
-    if (this.#clock.monotonic() - this.#gaugedAt >= GAUGES_MS) this.#updateGauges();
+    if (this.#clock.monotonic() - this.#gaugedAt >= limits.gossipGaugesIntervalMsMin)
+      this.#updateGauges();
   }
 
   #updateGauges(): void {
@@ -428,7 +426,10 @@ export class Membership implements AsyncDisposable {
         return;
       }
       case "probed":
-        this.#observer.measure("gossip_probe_seconds", (event.latencyTicks * TICK_MS) / 1_000);
+        this.#observer.measure(
+          "gossip_probe_seconds",
+          (event.latencyTicks * limits.gossipTickMs) / 1_000,
+        );
         return;
       case "suspected":
         this.#observer.count("gossip_suspected_total");
