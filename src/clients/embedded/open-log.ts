@@ -239,7 +239,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
   }
 
   truncateFront(offset: number): Promise<void> {
-    return this.#writer.inTurn(async () => {
+    return this.#writer.exclusively(async () => {
       if (!Number.isSafeInteger(offset) || offset > this.nextOffset) throw this.#outOfRange(offset);
       if (offset <= this.lowestOffset) return;
       await this.#retention.startAt(this.#log.retention.logStartAt(offset));
@@ -267,7 +267,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
    * has committed, or after which it has changed a transaction or compacted a topic.
    */
   truncateBack(offset: number): Promise<void> {
-    return this.#writer.inTurn(async () => {
+    return this.#writer.exclusively(async () => {
       if (offset < this.lowestOffset || offset > this.nextOffset) throw this.#outOfRange(offset);
       if (offset === this.nextOffset) return;
       const entry = await this.#log.records.entryAt(offset);
@@ -286,7 +286,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
 
   /** Removes all records and all topics. Offsets start at 0 again. */
   reset(): Promise<void> {
-    return this.#writer.inTurn(async () => {
+    return this.#writer.exclusively(async () => {
       const { control } = this.#log;
       await this.#writer.whileAppendsWait(() =>
         this.#log.truncation.reset({

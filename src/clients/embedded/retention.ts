@@ -66,7 +66,7 @@ export class EmbeddedRetention {
 
   async #step(): Promise<number> {
     // A failure of the log is reported by the next append.
-    await this.#writer.inTurn(() => this.#pass()).catch(problemOf);
+    await this.#writer.exclusively(() => this.#pass()).catch(problemOf);
     return this.#isNeeded ? baseLimits.retentionIntervalMs : Infinity;
   }
 

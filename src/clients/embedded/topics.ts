@@ -106,7 +106,7 @@ export class EmbeddedTopics {
 
   /** Deletes also work on a full disk, because they free space. */
   async delete(name: string): Promise<void> {
-    await this.#writer.inTurn(async () => {
+    await this.#writer.exclusively(async () => {
       this.#put(planChange({ kind: "delete", name }, this.#table));
       await this.#writer.sync();
       await this.#retention.freeSegments();
@@ -116,7 +116,7 @@ export class EmbeddedTopics {
   /** Erases the content of records, also of `default`. See `EmbeddedRecords.erase`. */
   async erase(of: TopicPartition, from: number, to: number = from + 1): Promise<void> {
     const { log } = this.#writer;
-    await this.#writer.inTurn(async () => {
+    await this.#writer.exclusively(async () => {
       const records = this.#partitions.find(of);
       const { topicId, partition } = records;
       const erasure = { topicId, partition, from, to };
@@ -308,7 +308,7 @@ class TopicRecords extends EmbeddedRecords {
   }
 
   truncateFront(offset: number): Promise<void> {
-    return this.#writer.inTurn(async () => {
+    return this.#writer.exclusively(async () => {
       const { lowestOffset, nextOffset: highWatermark } = this;
       if (!Number.isSafeInteger(offset) || offset > highWatermark) {
         throw offsetOutOfRange(offset, { lowestOffset, highWatermark });

@@ -104,7 +104,7 @@ export class EmbeddedWriter {
    * Runs a change of the log's start or end after the previous one, so that its checks remain
    * valid.
    */
-  inTurn<T>(work: () => Promise<T>): Promise<T> {
+  exclusively<T>(work: () => Promise<T>): Promise<T> {
     const done = this.#changed.then(async () => {
       // After a full disk, the topics are incomplete until the failed appends are rejected.
       if (this.log.isTruncating) await this.log.sync().catch(() => undefined);
