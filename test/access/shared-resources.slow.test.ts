@@ -53,7 +53,7 @@ import { answerEach } from "../../src/protocols/kafka/requests/elements.ts";
 import { InflationBacklog } from "../../src/cluster/replica/appends/ordered-appends.ts";
 import { decodeForwardRequest } from "../../src/cluster/replica/forward/codec.ts";
 import { Forwarder } from "../../src/cluster/replica/forward/sender.ts";
-import type { LocalAppends } from "../../src/cluster/replica/forward/sender.ts";
+import type { LocalReplica } from "../../src/cluster/replica/forward/sender.ts";
 import { ProducerTable } from "../../src/cluster/replica/producers/producers.ts";
 import { withReplica } from "../../src/cluster/replica/testing/sole-voter.ts";
 import { readRecord } from "../../src/server/service/consume.ts";
@@ -249,7 +249,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
         async (replica) => {
           const value = new Uint8Array(900 * KiB);
           const order = await new Order().race(40, (subject) =>
-            replica.append({ value }, { origin: from(subject) }),
+            replica.appends.append({ value }, { origin: from(subject) }),
           );
           order.bobFollowsAtMost(1);
         },
@@ -261,7 +261,12 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
     run: async (observer) => {
       const order = new Order();
       const forwarder = new Forwarder({
-        local: { decides: false, term: 1, leader: LEADER } as LocalAppends,
+        local: {
+          decides: false,
+          leader: LEADER,
+          consensus: { term: 1 },
+          levels: {},
+        } as LocalReplica,
         ask: (_leader, payload) => {
           order.served.push(...decodeForwardRequest(payload).appends.map(({ subject }) => subject));
           return never();
@@ -300,10 +305,11 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
     run: (observer) =>
       withReplica(
         async (replica) => {
-          const create = (subject: string) => replica.createProducer("", undefined, from(subject));
+          const create = (subject: string) =>
+            replica.appends.createProducer("", undefined, from(subject));
           const stamp = { ...(await create("bob")), sequence: 0 };
           await Promise.all(times(10, () => create("alice")));
-          await replica.append({ value: null }, { stamp, origin: from("bob") });
+          await replica.appends.append({ value: null }, { stamp, origin: from("bob") });
         },
         { observer, producers: new ProducerTable(4, 1) },
       ),

@@ -72,7 +72,8 @@ export interface ClusterLogOptions {
 
 /**
  * The topics of the cluster for the clients of this server: `Topics` of the services. Appends are
- * forwarded to the leader; reads are served locally. Both are measured.
+ * forwarded to the leader; reads are served locally. Both are measured. The services may not import
+ * the replica, so this also gives them the few members of its parts that `Topics` has.
  *
  * An append that fails because of an election is retried for a short time (`LeaderWait`).
  */

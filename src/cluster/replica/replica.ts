@@ -204,12 +204,6 @@ export class Replica implements AsyncDisposable {
     return replica;
   }
 
-  readonly append: Appends["append"] = (...call) => this.appends.append(...call);
-  readonly createProducer: Appends["createProducer"] = (...call) =>
-    this.appends.createProducer(...call);
-  readonly removeBefore: Retention["removeBefore"] = (...call) =>
-    this.retention.removeBefore(...call);
-
   get status(): ReplicaStatus {
     const { role, term, leader, commitIndex, lastIndex, configuration, damaged } = this.#consensus;
     return { role, term, leader, commitIndex, lastIndex, configuration, damaged };

@@ -59,8 +59,6 @@ export interface LocalReplica {
   readonly levels: { readonly isPlacementChecked: boolean };
 }
 
-export type LocalAppends = LocalReplica & { readonly term: number };
-
 /**
  * Sends a request to another server, without retries. Rejects with `notAppended` if the request was
  * not sent or was refused as a whole.

@@ -238,7 +238,7 @@ describe("a search", () => {
       1,
       batchOf(...Array.from({ length: 5 }, () => ({ value: null }))),
     );
-    await topic.log.fixture.replica.removeBefore({ topic: "t", partition: 0 }, 3);
+    await topic.log.fixture.replica.retention.removeBefore({ topic: "t", partition: 0 }, 3);
     const page = await topic.page({ from: 1 });
     assert.deepEqual([positionsOf([page]), page.deleted, page.searched], [["0/3", "0/4"], 2, 2]);
     assert.equal((await topic.page({})).deleted, 0);
