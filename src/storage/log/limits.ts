@@ -197,6 +197,11 @@ export const tieringReportMs = 60_000;
 export const coldErasuresPollMs = 5_000;
 /** Above this multiple of `localBytes`, an eviction saves the time to decompress batches for their timestamps. */
 export const hurriedEvictionRatio = 1.5;
+/**
+ * The newest segments, which are never evicted. If the `.side` file of the active one is damaged, recovery computes that
+ * state from the entries of the one before it.
+ */
+export const localSegmentsMin = 2;
 /** Cold segments of one log. Each eviction writes the list of all. */
 export const coldSegmentsMax = 100_000;
 /** Delayed records of cold segments stay on the disk up to this fraction of `localBytes`. */

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { hash } from "node:crypto";
+import { basename } from "node:path";
 import { test } from "node:test";
 import { FaultDisk } from "../../../../sim/disk/index.ts";
 import { ManualClock } from "../../../../test/log/manual-clock.ts";
@@ -38,6 +39,8 @@ import {
 } from "../testing/tiered-log.ts";
 import type { OtherReplicas } from "./lost-segments.ts";
 
+const SEGMENT_BYTES = 12_000;
+
 async function newDisk(): Promise<FaultDisk> {
   const disk = new FaultDisk({ random: seededRandom(1) });
   await prepare(disk);
@@ -50,14 +53,14 @@ async function open(
   localBytes = 1,
   options: Partial<LogOptions> = {},
 ): Promise<Log> {
-  const log = await openOn(disk, { segmentBytesMax: 12_000, ...options });
+  const log = await openOn(disk, { segmentBytesMax: SEGMENT_BYTES, ...options });
   log.setCommitIndex(log.lastIndex);
   log.retention.reclaim.start();
   if (source !== undefined) log.tiering.start({ source, localBytes });
   return log;
 }
 
-async function archived(rounds = 40, busyBytes = 1_500, segmentBytesMax = 12_000) {
+async function archived(rounds = 40, busyBytes = 1_500, segmentBytesMax = SEGMENT_BYTES) {
   const [disk, clock] = [await newDisk(), new ManualClock()];
   const reasons: unknown[] = [];
   const observer: Observer = {
@@ -68,13 +71,45 @@ async function archived(rounds = 40, busyBytes = 1_500, segmentBytesMax = 12_000
   await fill(log, rounds, busyBytes);
   const [source, content] = [await MemoryArchive.of(log), await contentOf(log)];
   log.tiering.start({ source, localBytes: 1 });
-  return { disk, clock, log, source, content, reasons };
+  const segments = segmentsOf(disk, log);
+  return { disk, clock, log, source, content, reasons, segments };
+}
+
+/** The entries of a segment, both included. */
+interface Range {
+  readonly from: number;
+  readonly to: number;
+}
+
+/** The segments of a log that has evicted none. Tests take their indexes and counts from these. */
+function segmentsOf(disk: FaultDisk, log: Log): [Range, Range, ...Range[]] {
+  const firsts = localOf(disk);
+  const all = firsts.map((from, at) => ({ from, to: (firsts[at + 1] ?? log.lastIndex + 1) - 1 }));
+  return all as [Range, Range, ...Range[]];
+}
+
+function overlapping(segments: readonly Range[], { from, to }: Range): Range[] {
+  return segments.filter((each) => each.from <= to && from <= each.to);
+}
+
+/** The first index of each segment that has a `.log` file. */
+function localOf(disk: FaultDisk): number[] {
+  return filesOf(disk, ".log").map((path) => Number.parseInt(basename(path), 10));
+}
+
+/** The rule of a log above its limit: it evicts every segment but the newest ones, and those in `except`. */
+function assertEvicted(disk: FaultDisk, segments: readonly Range[], except: Range[] = []): void {
+  assert.ok(segments.length > limits.localSegmentsMin + except.length, "too few segments to evict");
+  assert.deepEqual(
+    localOf(disk),
+    [...except, ...segments.slice(-limits.localSegmentsMin)].map(({ from }) => from),
+  );
 }
 
 async function evicted(...sizes: Parameters<typeof archived>) {
   const made = await archived(...sizes);
   await settle(made.log);
-  assert.equal(filesOf(made.disk, ".log").length, 2);
+  assertEvicted(made.disk, made.segments);
   return made;
 }
 
@@ -136,7 +171,7 @@ test("with relaxed fsync, segments are evicted while the appender closes a file"
   await fill(log, 40, 1_500);
   const source = await MemoryArchive.of(log);
   const hold = disk.hold({ kind: "close", path: filesOf(disk, ".log").at(-1) as string });
-  put(log, ENTRY_TYPE.noop, new Uint8Array(12_000));
+  put(log, ENTRY_TYPE.noop, new Uint8Array(SEGMENT_BYTES));
   const rolled = log.sync();
   await hold.arrived;
   log.tiering.start({ source, localBytes: 1 });
@@ -165,7 +200,10 @@ test("cold segments give the same records, entries, terms and offsets by time", 
   assert.deepEqual(await contentOf(log), content);
   await log.close();
   await using again = await open(disk, source);
-  assert.equal(again.tiering.status.coldSegments, again.entries.segmentCount - 2);
+  assert.equal(
+    again.tiering.status.coldSegments,
+    again.entries.segmentCount - limits.localSegmentsMin,
+  );
   assert.deepEqual(await answersOf(again), answers);
   assert.deepEqual(await contentOf(again), content);
   assert.deepEqual(await entriesOf(again), source.entries);
@@ -192,14 +230,25 @@ test("other work runs between reads of fetched entries", async () => {
 });
 
 test("a log evicts only what the archive covers, and only above its limit", async () => {
-  const { log, source } = await archived();
+  const { disk, log, source, segments } = await archived();
+  const firsts = segments.map(({ from }) => from);
   source.coveredEnd = 0;
   await settle(log);
-  assert.deepEqual([log.tiering.status.coldSegments, source.isOnlyCopy], [0, false]);
+  assert.deepEqual([localOf(disk), source.isOnlyCopy], [firsts, false]);
   source.coveredEnd = Infinity;
   log.tiering.start({ source, localBytes: log.entries.sizeBytes - 1 });
   await settle(log);
-  assert.deepEqual([log.tiering.status.coldSegments, source.isOnlyCopy], [1, true]);
+  // One byte above the limit, the oldest segment is enough.
+  assert.deepEqual([localOf(disk), source.isOnlyCopy], [firsts.slice(1), true]);
+});
+
+test("a log that has evicted all it can opens with a damaged .side file of its active segment", async () => {
+  const { disk, source, content } = await evicted();
+  const crashed = disk.clone().kill();
+  const active = filesOf(crashed, ".log").at(-1) as string;
+  crashed.medium.flipBit(active.replace(/log$/, "side"), 70);
+  await using again = await open(crashed, source);
+  assert.deepEqual(await contentOf(again), content);
 });
 
 test("a log on a full disk can evict", async () => {
@@ -254,10 +303,10 @@ function withLost(content: string[][], { entries }: MemoryArchive, from: number,
 }
 
 test("a lost pack costs exactly its offsets, until it is back", async () => {
-  const { log, clock, source, content } = await evicted();
+  const { log, clock, source, content, segments } = await evicted();
   source.lost = { from: 27, to: 55 };
   assert.deepEqual(await contentOf(log), withLost(content, source, 27, 55));
-  assert.ok(log.tiering.status.lostSegments >= 2);
+  assert.equal(log.tiering.status.lostSegments, overlapping(segments, source.lost).length);
   assert.deepEqual(log.repairs.damage, []);
   source.lost = { from: 0, to: 0 };
   clock.advance(limits.lostRetryMs);
@@ -266,11 +315,12 @@ test("a lost pack costs exactly its offsets, until it is back", async () => {
 });
 
 test("a lost pack raises no alert once retention has removed its records", async () => {
-  const { log, source } = await evicted();
+  const { log, source, segments } = await evicted();
   source.lost = { from: 5, to: 9 };
+  const lost = overlapping(segments, source.lost);
   await contentOf(log);
-  assert.equal(log.tiering.status.lostSegments, 1);
-  await removeBefore(log, source, 40);
+  assert.equal(log.tiering.status.lostSegments, lost.length);
+  await removeBefore(log, source, (lost.at(-1) as Range).to + 1);
   assert.equal(log.tiering.status.lostSegments, 0);
 });
 
@@ -295,8 +345,10 @@ function peersOf(log: Log, { entries }: MemoryArchive) {
 }
 
 test("a log copies what the archive has lost from other replicas, without a reader and across crashes", async () => {
-  const { disk, clock, log, source, content } = await evicted(20);
-  Object.assign(source, { lost: { from: 1, to: 9 }, knowsLoss: true, coveredEnd: 0 });
+  const { disk, clock, log, source, content, segments } = await evicted(20);
+  const [first] = segments;
+  const lost = { from: 1, to: first.to - 1 };
+  Object.assign(source, { lost, knowsLoss: true, coveredEnd: 0 });
   const peers = peersOf(log, source);
   for (const crashed of await crashesIn(disk, () => settle(log))) {
     await using again = await open(crashed, source);
@@ -305,17 +357,19 @@ test("a log copies what the archive has lost from other replicas, without a read
     assert.equal(again.tiering.awaitsOthers, false);
     assert.deepEqual(await contentOf(again), content);
   }
-  assert.deepEqual(peers.asked, new Set([1, 2, 3, 4, 5, 6, 7, 8, 9]));
-  assert.ok(log.tiering.status.coldSegments > 0, "it has fetched segments that were not lost");
+  assert.deepEqual(peers.asked, new Set(Array.from({ length: lost.to }, (_, at) => at + 1)));
+  // It has fetched no segment that was not lost.
+  assertEvicted(disk, segments, [first]);
 
   // The leader has uploaded the entries again. The log must not copy them after each eviction.
   Object.assign(source, { lost: { from: 0, to: 0 }, knowsLoss: false, coveredEnd: Infinity });
   await settle(log);
-  assert.equal(filesOf(disk, ".log").length, 3, "it does not keep a new copy");
+  // A new copy stays for some time, although the archive covers it.
+  assertEvicted(disk, segments, [first]);
   source.missing = () => Promise.reject(new ProglogError("UNAVAILABLE", "no answer"));
   clock.advance(limits.copyKeptMs);
   await settle(log);
-  assert.equal(filesOf(disk, ".log").length, 2);
+  assertEvicted(disk, segments);
   assert.deepEqual(await contentOf(log), content);
 });
 
@@ -338,9 +392,12 @@ test("a loss is final only when the other replicas have answered, and they are a
 });
 
 test("a replica with a part of the lost entries serves them and is named, until the rest is back", async () => {
-  const { log, clock, source, content, reasons } = await evicted();
-  Object.assign(source, { lost: { from: 27, to: 30 }, knowsLoss: true, coveredEnd: 0 });
-  peersOf(log, source).first = 29;
+  const { log, clock, source, content, reasons, segments } = await evicted();
+  // Four entries of one segment are lost, and the replica has the last two.
+  const { from } = segments[1];
+  const [firstHeld, to] = [from + 2, from + 3];
+  Object.assign(source, { lost: { from, to }, knowsLoss: true, coveredEnd: 0 });
+  peersOf(log, source).first = firstHeld;
   await settle(log);
   const { fetchedBytes } = log.tiering.status;
   clock.advance(limits.tieringRetryMs);
@@ -348,14 +405,14 @@ test("a replica with a part of the lost entries serves them and is named, until 
   assert.equal(log.tiering.status.fetchedBytes, fetchedBytes, "it repeats a copy that must fail");
   assert.match(String(reasons.at(-1)), /keep the disk of b/);
   assert.equal(log.tiering.awaitsOthers, false);
-  assert.deepEqual(await contentOf(log), withLost(content, source, 27, 28));
+  assert.deepEqual(await contentOf(log), withLost(content, source, from, firstHeld - 1));
 
-  source.lost = { from: 29, to: 30 };
+  source.lost = { from: firstHeld, to };
   for (let round = 0; round < 2; round++) {
     clock.advance(limits.lostPollMs);
     await settle(log);
   }
-  assert.equal(log.tiering.isCold(27, 30), false);
+  assert.equal(log.tiering.isCold(from, to), false);
   assert.deepEqual(await contentOf(log), content);
 });
 
@@ -393,11 +450,12 @@ test("no record counts as lost if the other replicas lack only what retention ha
 });
 
 test("a segment that waits for a silent replica does not delay the copy of another one", async () => {
-  const { log, source } = await evicted();
-  Object.assign(source, { lost: { from: 1, to: 55 }, knowsLoss: true, coveredEnd: 0 });
-  Object.assign(peersOf(log, source), { isOneDown: true, first: 10 });
+  const { disk, log, source, segments } = await evicted();
+  const [waiting, other] = segments;
+  Object.assign(source, { lost: { from: 1, to: other.to }, knowsLoss: true, coveredEnd: 0 });
+  Object.assign(peersOf(log, source), { isOneDown: true, first: waiting.to });
   await settle(log);
-  assert.deepEqual([log.tiering.isCold(1, 1), log.tiering.isCold(30, 55)], [true, false]);
+  assertEvicted(disk, segments, [other]);
 });
 
 test("a copy that fails in a damaged pack does not make readers skip the rest of it", async () => {
@@ -435,7 +493,9 @@ test("a copy from other replicas has no erased content, and leaves room for appe
   Object.assign(source, { lost: { from: 1, to: 20 }, knowsLoss: true, coveredEnd: 0 });
   peersOf(log, source);
   disk.capacityBytes = 2 ** 30;
-  disk.capacityBytes -= (await disk.free(DIRECTORY)) - log.space.reserveBytes - 30_000;
+  // Too little for the copy and the spare segments together.
+  const roomBytes = (limits.spareSegmentsMin + 0.5) * SEGMENT_BYTES;
+  disk.capacityBytes -= (await disk.free(DIRECTORY)) - log.space.reserveBytes - roomBytes;
   await settle(log);
   assert.ok(log.tiering.awaitsOthers && !hasText(disk, "<busy 0>"));
   disk.capacityBytes = 2 ** 30;
@@ -465,7 +525,11 @@ test("cleanup downloads nothing and finds no damage, and erased content is in no
   put(log, ENTRY_TYPE.removal, encodeRemovals([], erasures));
   await commit(log);
   await log.retention.reclaim.run();
-  assert.equal(log.retention.reclaimStatus.pendingErasures, 4, "the archive was not asked yet");
+  assert.equal(
+    log.retention.reclaimStatus.pendingErasures,
+    erasures.length,
+    "the archive was not asked yet",
+  );
   await log.tiering.step();
   assert.equal(log.retention.reclaimStatus.pendingErasures, 1, "the .kept files have content");
   await settle(log);
@@ -518,20 +582,21 @@ test("damage to the list, an index or a .kept file loses nothing", async () => {
 });
 
 test("after a crash at each step of an eviction, the segment is whole or cold", async () => {
-  const { disk, log, source, content } = await archived(20);
+  const { disk, log, source, content, segments } = await archived(20);
   for (const crashed of await crashesIn(disk, () => settle(log))) {
     await using again = await open(crashed, source);
     assert.deepEqual(await valuesOf(again, GROUPS_TOPIC), content[3]);
     assert.equal(again.tiering.status.fetches, 0);
     assert.deepEqual(await contentOf(again), content);
     await settle(again);
-    assert.equal(filesOf(crashed, ".log").length, 2);
+    assertEvicted(crashed, segments);
   }
 });
 
 test("fetching back survives a crash at each step, also if the archive begins inside the first segment", async () => {
-  const { disk, log, source } = await evicted(20);
-  await removeBefore(log, source, 12);
+  const { disk, log, source, segments } = await evicted(20);
+  const inside = segments[0].to - 2;
+  await removeBefore(log, source, inside);
   await log.retention.startAt(log.control.logStart);
   const content = await contentOf(log);
   log.tiering.start({ source, localBytes: 0 });
@@ -539,7 +604,7 @@ test("fetching back survives a crash at each step, also if the archive begins in
     source.isOnlyCopy = true;
     await using again = await open(crashed, source, 0);
     await settle(again);
-    assert.deepEqual([again.entries.firstIndex, source.isOnlyCopy], [12, false]);
+    assert.deepEqual([again.entries.firstIndex, source.isOnlyCopy], [inside, false]);
     assert.deepEqual(
       [".list", ".kept", ".tmp"].flatMap((end) => filesOf(crashed, end)),
       [],
@@ -549,7 +614,8 @@ test("fetching back survives a crash at each step, also if the archive begins in
 });
 
 test("without a limit, a log that is larger than its disk leaves room for appends", async () => {
-  const { disk, log, source, content } = await evicted(200);
+  // A fetch back frees the indexes, so the segments must be clearly larger than those.
+  const { disk, log, source, content } = await evicted(200, 1_500, 12_000);
   const { coldBytes } = log.tiering.status;
   const roomBytes = async (): Promise<number> =>
     (await disk.free(DIRECTORY)) - log.space.reserveBytes;
@@ -562,18 +628,20 @@ test("without a limit, a log that is larger than its disk leaves room for append
 });
 
 test("retention deletes cold segments safely, and a follower then gets entries from the archive's start", async () => {
-  const { disk, log, clock, source } = await evicted();
-  await removeBefore(log, source, 40);
+  const { disk, log, clock, source, segments } = await evicted();
+  const { from } = segments[2] as Range;
+  const inside = from + 3;
+  await removeBefore(log, source, inside);
   const crashes = await crashesIn(disk, async () => {
     while ((await log.retention.startAt(log.control.logStart)) > 0);
   });
   const content = await contentOf(log);
   for (const crashed of crashes)
     assert.deepEqual(await contentOf(await open(crashed, source)), content);
-  assert.ok(log.entries.firstIndex > 1 && log.entries.firstIndex < 40);
+  assert.equal(log.entries.firstIndex, from);
   clock.advance(limits.fetchedIdleMs);
-  assert.equal((await entriesOf(log))[0]?.index, 40);
-  assert.equal((await log.entries.prefixMarker())?.firstIndex, 40);
+  assert.equal((await entriesOf(log))[0]?.index, inside);
+  assert.equal((await log.entries.prefixMarker())?.firstIndex, inside);
 });
 
 test("a marker replaces cold segments, also after a crash", async () => {
@@ -615,7 +683,7 @@ for (const [error, code] of [
     const packs = [await source.pack(log, 1, 10), await source.pack(log, 10, end)];
     const marker = await log.entries.committed.stateAt(end, noSideState);
     // Four files for each pack, and the list.
-    for (let nth = 1; nth <= 9; nth++) {
+    for (let nth = 1; nth <= 4 * packs.length + 1; nth++) {
       const disk = await newDisk();
       const joined = await open(disk);
       disk.inject({ kind: "write", nth }, { error });

@@ -355,9 +355,7 @@ export class Tiering {
       each.end.index <= Math.min(committed.index, appender.commitIndex) &&
       lossesIn(each).length === 0 &&
       this.#mayMove(each);
-    // The last closed segment stays too. If the `.side` file of the active one is damaged, recovery
-    // computes that state from the entries of the segment before it.
-    for (const segment of segments.all.slice(0, -2).filter(isEvictable)) {
+    for (const segment of segments.all.slice(0, -limits.localSegmentsMin).filter(isEvictable)) {
       if (!(await unlessAborted(source.covers(segment.start, segment.end), this.#stop.signal)))
         continue;
       return this.#move(segment, async () => {
