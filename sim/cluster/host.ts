@@ -170,7 +170,7 @@ export class Host extends DiskMachine {
     const { replica, links, appendDrain, ownRemoval } = cluster;
     const { calls } = links;
     const topics = openClusterLog({ replica, calls, appendDrain }, silentObserver, ports);
-    const tails = new Tails(topics, clock, schedule);
+    const tails = new Tails(topics, { clock, schedule });
     const methods = new LeaderMethods({
       replica,
       calls,

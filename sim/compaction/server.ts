@@ -74,7 +74,7 @@ export class Server implements Companion {
       meter: new Meter(),
       laneLimits: this.#mixture.laneLimits,
     });
-    const tails = new Tails(topics, clock, schedule);
+    const tails = new Tails(topics, { clock, schedule });
     this.#served = { replica, log: log as Log, topics, tails, consumers };
     this.tier?.started(replica);
   }

@@ -252,13 +252,14 @@ function startServices(
     latestSettingsOf: (topic) => data.log.topics.named(topic)?.settings,
     levelRefusal: () => replica.levels.refusal(SCHEMAS_LEVEL),
   });
-  // The registry reads its schemas from the log whose appends it checks.
+  // The registry reads its schemas from the log whose appends it checks, so it starts after the replica. Until here,
+  // topics with validation take no records.
   replica.appends.validator = registry.validator;
   stops.started(() => registry[Symbol.asyncDispose]());
-  const tails = new Tails(topics);
-  tails.observer = observer;
-  tails.decoded = (log, access) => registry.decoded(log, access);
-  tails.onRead = (records) => observer.count("read_records_total", records);
+  const tails = new Tails(topics, {
+    observer,
+    decoded: (log, access) => registry.decoded(log, access),
+  });
   cluster.readiness.onDismissal((error) => tails.dismiss(error));
   const clock = systemClock;
   const methods = new LeaderMethods({

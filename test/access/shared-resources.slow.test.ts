@@ -125,7 +125,7 @@ class Order {
 }
 
 /** A log with one record, and partitions of it whose reads for alice never end. */
-async function disk() {
+async function disk(observer?: Observer) {
   const log = await ServedLog.start();
   await log.append({ value: bytes("x") });
   const partitionOf = (subject: string): PartitionReader =>
@@ -133,7 +133,7 @@ async function disk() {
       readCached: () => undefined,
       read: (offset, size) => (subject === "alice" ? never() : log.reader.read(offset, size)),
     });
-  return { log, tails: new Tails(log), partitionOf };
+  return { log, tails: new Tails(log, { observer }), partitionOf };
 }
 
 /** Four records that inflate to about `size` bytes, and a partition with only this batch. */
@@ -368,16 +368,14 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
   "reads that wait for new records": {
     limits: ["waiting_reads"],
     run: async (observer) => {
-      const { tails } = await disk();
-      tails.observer = observer;
+      const { tails } = await disk(observer);
       fillThenServe((subject) => tails.admit(subject), 100_000);
     },
   },
   "streams of whole topics": {
     limits: ["waiting_reads"],
     run: async (observer) => {
-      const { tails } = await disk();
-      tails.observer = observer;
+      const { tails } = await disk(observer);
       fillThenServe((subject) => tails.takeShare(1_025, subject), 100);
     },
   },
@@ -385,7 +383,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
     run: async () => {
       const log = await ServedLog.start();
       // With a real clock, a pause of the process can end bob's turn before he is served.
-      const tails = new Tails(log, new ManualClock());
+      const tails = new Tails(log, { clock: new ManualClock() });
       const order = new Order().race(500, (subject) => firstOfStream(tails, log.reader, subject));
       await nextTurn();
       await log.append({ value: bytes("x") });
@@ -433,8 +431,7 @@ const RESOURCES: Readonly<Record<string, Resource>> = {
     limits: ["read_memory"],
     run: async (observer) => {
       const { log } = await compressed(2 * KiB);
-      const { tails } = await disk();
-      tails.observer = observer;
+      const { tails } = await disk(observer);
       await new Promise<void>((wake) => {
         tails.large.join({ subject: "alice", wake, onDropped: ignore }, log, 0, 4);
         // Many small accounts, so that the one of the batch is the largest.

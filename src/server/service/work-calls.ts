@@ -35,7 +35,7 @@ export interface WorkCallsOptions {
   /** Default: `Work` is refused with `UNKNOWN_METHOD`. */
   readonly work?: WorkControl | undefined;
   /** Counts the leased records as read. */
-  readonly tails?: Pick<Tails, "onRead"> | undefined;
+  readonly tails?: Pick<Tails, "countRead"> | undefined;
   readonly gate?: Gate | undefined;
   readonly observer?: Observer | undefined;
   readonly meter?: Meter | undefined;
@@ -176,7 +176,7 @@ export class WorkCalls {
       // Results may have been applied, so `notAppended` must not be set.
       if (refusal !== undefined) throw new ProglogError(refusal.code, refusal.message);
       if (response.leases.length > 0 && request.requestId === "") signal().throwIfAborted();
-      this.#tails?.onRead(response.leases.reduce((sum, { records }) => sum + records.length, 0));
+      this.#tails?.countRead(response.leases.reduce((sum, { records }) => sum + records.length, 0));
       return encode(response);
     };
     const bytes = recordBytesOf(response);

@@ -53,7 +53,11 @@ class Topic {
     const target = { log: "t", partition: "all", topicEpoch: undefined } as const;
     const request = { ...searchQueryOf(options), ...target, linearizable: false };
     const { subject = "", signal = new AbortController().signal, holding } = caller;
-    return searchRecords(new Tails(this.log, this.clock), request, { subject, signal, holding });
+    return searchRecords(new Tails(this.log, { clock: this.clock }), request, {
+      subject,
+      signal,
+      holding,
+    });
   }
 
   /** `limit` applies to each page. */

@@ -110,7 +110,7 @@ test("readers of the same record share its bytes, and readers at the same offset
   const log = await ServedLog.start({ cached: false });
   const reads = t.mock.method(log.reader, "read");
   // The clock stands still: otherwise a turn could end early, and the next one would read again.
-  const tails = new Tails(log, { ...systemClock, monotonic: () => 0 }).of(log.reader);
+  const tails = new Tails(log, { clock: { ...systemClock, monotonic: () => 0 } }).of(log.reader);
   await append(log, 100);
   let encoded = 0;
   const format: RecordFormat = {
@@ -361,7 +361,9 @@ test("one turn of the event loop is short, however many streams wait", async () 
   let nowMs = 0;
   // Each read of the clock advances it by a tenth of a turn.
   const clock = { now: () => 0, monotonic: () => (nowMs += limits.tailTurnMs / 10) };
-  const tails = new Tails(log, { ...clock, after: () => () => undefined }).of(log.reader);
+  const tails = new Tails(log, { clock: { ...clock, after: () => () => undefined } }).of(
+    log.reader,
+  );
   const sinks = upTo(100).map(() => new Sink());
   for (const sink of sinks) tails.follow(sink, records);
   await settle();

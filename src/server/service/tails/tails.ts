@@ -25,6 +25,16 @@ import type { ReadKind } from "./reads.ts";
 import { TailEntry, TailStream } from "./stream.ts";
 import type { TailHost, TailOptions, TailSink } from "./stream.ts";
 
+export interface TailsOptions {
+  /** Counts the records that readers get, and hears of reads that a limit refuses. */
+  readonly observer?: Observer | undefined;
+  /** A view with JSON in place of the keys and values whose schemas the caller may read. Default: the partition itself. */
+  readonly decoded?: (log: PartitionReader, access: CallAccess | undefined) => PartitionReader;
+  readonly clock?: Clock;
+  /** Runs a task after the input and output of this turn of the event loop. */
+  readonly schedule?: (task: () => void) => void;
+}
+
 /**
  * All streams and calls that wait for the end of a partition, for every protocol. A commit moves them
  * to a queue. They are served for at most `limits.tailTurnMs` in one turn of the event loop, after
@@ -48,12 +58,8 @@ export class Tails {
   readonly clock: Clock;
   /** The partitions with readers. */
   readonly active: Set<PartitionTails> = new Set<PartitionTails>();
-  /** Counts the records that readers get. */
-  onRead: (records: number) => void = () => undefined;
-  /** Hears of reads that a limit refuses. */
-  observer: Observer = silentObserver;
-  /** A view with JSON in place of the keys and values whose schemas the caller may read. */
-  decoded: (log: PartitionReader, access: CallAccess | undefined) => PartitionReader = (log) => log;
+  readonly decoded: NonNullable<TailsOptions["decoded"]>;
+  readonly observer: Observer;
   readonly #partitions = new WeakMap<PartitionReader, PartitionTails>();
   readonly #runSoon: (task: () => void) => void;
   readonly #ready = new LinkedRoundRobin<TailEntry>();
@@ -63,12 +69,10 @@ export class Tails {
   #turnEndsAt = 0;
   #closed: ProglogError | undefined;
 
-  /** `schedule` runs a task after the input and output of this turn of the event loop. */
-  constructor(
-    topics: Topics,
-    clock: Clock = systemClock,
-    schedule: (task: () => void) => void = (task) => void setImmediate(task),
-  ) {
+  constructor(topics: Topics, options: TailsOptions = {}) {
+    const { clock = systemClock, schedule = (task) => void setImmediate(task) } = options;
+    this.decoded = options.decoded ?? ((log) => log);
+    this.observer = options.observer ?? silentObserver;
     this.topics = topics;
     this.clock = clock;
     this.large = new LargeBatches(clock, processMeter(), (subject) =>
@@ -85,6 +89,11 @@ export class Tails {
       this.#partitions.set(log, tails);
     }
     return tails;
+  }
+
+  /** Counts records that a reader gets. */
+  countRead(records: number): void {
+    this.observer.count("read_records_total", records);
   }
 
   /** The number of streams and calls that are served. */
@@ -211,7 +220,7 @@ export class PartitionTails implements TailHost {
   }
 
   countRead(records: number): void {
-    this.all.onRead(records);
+    this.all.countRead(records);
   }
 
   get large(): LargeBatches {
