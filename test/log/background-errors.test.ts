@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { AssertionError, BackgroundLoop, silentObserver } from "../../src/base/index.ts";
 import { EmbeddedRetention } from "../../src/clients/embedded/retention.ts";
-import { Lane } from "../../src/storage/log/cleanup/lane.ts";
+import { CleanupLane } from "../../src/storage/log/cleanup/lane.ts";
 import { Scrub } from "../../src/storage/log/recovery/scrub.ts";
 import { ManualClock } from "./manual-clock.ts";
 
@@ -13,9 +13,11 @@ const laneDeps = { options, segments: {}, repairLock: {} } as never;
 
 /** Each starts a job whose work is `fail`. */
 const JOBS: Record<string, (fail: () => Promise<never>) => void> = {
-  "a pass of cleanup": (fail) => new Lane("test", laneDeps, fail).start(),
+  "a pass of cleanup": (fail) => new CleanupLane("test", laneDeps, fail).start(),
   "the rewrite of one segment": (fail) => {
-    const lane: Lane = new Lane("test", laneDeps, () => lane.attempt(fail).then(() => 1));
+    const lane: CleanupLane = new CleanupLane("test", laneDeps, () =>
+      lane.attempt(fail).then(() => 1),
+    );
     lane.start();
   },
   "the scrub": (fail) =>

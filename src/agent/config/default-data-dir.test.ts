@@ -8,7 +8,7 @@ import { makeFolder } from "../../../test/support/program.ts";
 import { isRoot, skipUnless } from "../../../test/support/require.ts";
 import { defaultDataDir, warnOfFormerDataDir } from "./default-data-dir.ts";
 
-interface Places {
+interface Directories {
   /** Under the home directory. */
   readonly durable: string;
   /** Among the temporary files, where version 0.1.0 kept its data. */
@@ -17,12 +17,12 @@ interface Places {
   readonly choose: (home?: string) => { readonly chosen: string; readonly events: string[] };
 }
 
-function placesFor(t: TestContext): Places {
+function directoriesFor(t: TestContext): Directories {
   const folder = makeFolder(t);
   const [home, temporary] = [path.join(folder, "home"), path.join(folder, "tmp")];
   mkdirSync(home);
   mkdirSync(temporary);
-  const choose: Places["choose"] = (chosenHome = home) => {
+  const choose: Directories["choose"] = (chosenHome = home) => {
     const before = { HOME: process.env["HOME"], TMPDIR: process.env["TMPDIR"] };
     Object.assign(process.env, { HOME: chosenHome, TMPDIR: temporary });
     try {
@@ -54,14 +54,14 @@ describe(
   skipUnless(process.platform !== "win32", "HOME and TMPDIR"),
   () => {
     test("is in the home directory", (t) => {
-      const { durable, former, choose } = placesFor(t);
+      const { durable, former, choose } = directoriesFor(t);
       assert.deepEqual(choose(), { chosen: durable, events: [] });
       mkdirSync(former);
       assert.deepEqual(choose(), { chosen: durable, events: [] }, "an empty directory is no data");
     });
 
     test("is the former one, with a warning, if only that has data", (t) => {
-      const { durable, former, choose } = placesFor(t);
+      const { durable, former, choose } = directoriesFor(t);
       makeData(former);
       const temporary = { chosen: former, events: ["data.temporary"] };
       assert.deepEqual(choose(), temporary);
@@ -72,7 +72,7 @@ describe(
     });
 
     test("is in the home directory if both have data, with a warning that names the other one", (t) => {
-      const { durable, former, choose } = placesFor(t);
+      const { durable, former, choose } = directoriesFor(t);
       makeData(former);
       makeData(durable);
       const expected = { chosen: durable, events: ["data.other-ignored"] };
@@ -92,7 +92,7 @@ describe(
     ];
     for (const [what, change] of others) {
       test(`is not the former one if that ${what}`, (t) => {
-        const { durable, former, choose } = placesFor(t);
+        const { durable, former, choose } = directoriesFor(t);
         makeData(former);
         change(former);
         const expected = { chosen: durable, events: ["data.other-ignored"] };
@@ -104,7 +104,7 @@ describe(
       "is not the former one if that belongs to another user",
       skipUnless(isRoot(), "root"),
       (t) => {
-        const { durable, former, choose } = placesFor(t);
+        const { durable, former, choose } = directoriesFor(t);
         makeData(former);
         chownSync(former, 65_534, 65_534);
         const expected = { chosen: durable, events: ["data.other-ignored"] };
@@ -113,7 +113,7 @@ describe(
     );
 
     test("does not exist without a writable home directory, and --data-dir is required", (t) => {
-      const { choose } = placesFor(t);
+      const { choose } = directoriesFor(t);
       const refused = { code: "CONFIGURATION", message: /--data-dir or PROGLOG_DATA_DIR/ };
       for (const home of ["", "relative", "/dev/null"]) {
         assert.throws(() => choose(home), refused, home);

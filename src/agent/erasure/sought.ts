@@ -40,15 +40,15 @@ export function testsOf(
   table: TopicTable,
 ): (topicId: number) => RecordTest | undefined {
   const { topicIds } = sought;
-  const isErased = (place: RecordPosition | undefined): boolean =>
-    place !== undefined &&
-    table.erasures.within(place, { from: place.offset, to: place.offset + 1 }).length > 0;
+  const isErased = (position: RecordPosition | undefined): boolean =>
+    position !== undefined &&
+    table.erasures.within(position, { from: position.offset, to: position.offset + 1 }).length > 0;
   const isDeleted = (topicId: number): boolean => topicWithId(table, topicId) === undefined;
   if (sought.kind === "errors") {
     const isError: RecordTest = (record) => {
-      const place = positionOfError(record.key());
-      const id = place?.topicId ?? -1;
-      return (sought.sourceIds.includes(id) || isDeleted(id)) && isErased(place);
+      const position = positionOfError(record.key());
+      const id = position?.topicId ?? -1;
+      return (sought.sourceIds.includes(id) || isDeleted(id)) && isErased(position);
     };
     return (topicId) => (topicIds.includes(topicId) ? isError : undefined);
   }

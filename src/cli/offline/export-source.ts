@@ -18,7 +18,7 @@ import { recordToJson } from "#api/codecs";
 import type { Client, Position } from "#clients/node";
 import { isUnreadable, openBatch } from "#storage/compression";
 import type { DurableRecords } from "#clients/embedded";
-import { Partitions, type Topic } from "#storage/log";
+import { Partitions, type StoredTopic } from "#storage/log";
 import { splitAtGaps } from "../copied-record.ts";
 import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
@@ -52,7 +52,7 @@ export interface ExportSource extends AsyncDisposable {
   checkSame(topic: string): Promise<void>;
 }
 
-export function shapeInLog({ name, partitionCount, settings }: Topic): TopicShape {
+export function shapeInLog({ name, partitionCount, settings }: StoredTopic): TopicShape {
   return { name, partitions: partitionCount, settings };
 }
 

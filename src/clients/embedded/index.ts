@@ -79,7 +79,7 @@ export type {
   Side,
   SideState,
   TermRun,
-  Topic,
+  StoredTopic as Topic,
   TopicChange,
   TopicPart,
   TopicRequest,

@@ -11,8 +11,8 @@ export const proposalsMax = 100_000;
 /** Appends decided in one turn of the event loop, which takes a few ms. */
 export const roundProposalsMax = 2_048;
 /** The appends of one subject before those of the next one are decided or forwarded. */
-export const turnAppendsMax = 128;
-export const turnAppendBytesMax: number = 128 * KiB;
+export const quantumAppendsMax = 128;
+export const quantumAppendBytesMax: number = 128 * KiB;
 /** The interval of checks for aborted appends. */
 export const abandonedSweepIntervalMs = 10;
 

@@ -11,7 +11,7 @@ import * as baseLimits from "../../base/limits.ts";
 import { offsetAt, readPosition, startIn } from "./position.ts";
 import type { Position } from "./position.ts";
 import type { StreamKind } from "./record-formats.ts";
-import { checkRoomInIds, LAST_OF_ALL, RecordStream, STREAM_TYPES } from "./stream.ts";
+import { checkRoomInIds, LAST_OF_ALL, HttpRecordStream, STREAM_TYPES } from "./stream.ts";
 import { partitionsIn, readTopic } from "./topics.ts";
 
 /** The parameters that a read of one partition has too. */
@@ -98,7 +98,7 @@ export async function consumeTopic(
   const read = { subject, partitions, offsets, endOffsets, maxRecords };
   sendStream(context, exchange, kind, (stream) => {
     stream.followTopic(context.tails, read, hasIds);
-    if (hasIds && resumeAt === undefined && start === "end") stream.tellPlace(offsets.join("."));
+    if (hasIds && resumeAt === undefined && start === "end") stream.tellPosition(offsets.join("."));
     stream.endsWith(LAST_OF_ALL);
   });
 }
@@ -108,9 +108,9 @@ export function sendStream(
   context: GatewayContext,
   exchange: HttpExchange,
   kind: StreamKind,
-  begin: (stream: RecordStream) => void,
+  begin: (stream: HttpRecordStream) => void,
 ): void {
-  const stream = new RecordStream(exchange, kind, context.limits, (closed) => {
+  const stream = new HttpRecordStream(exchange, kind, context.limits, (closed) => {
     context.streams.delete(closed);
   });
   begin(stream);

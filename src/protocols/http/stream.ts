@@ -39,13 +39,13 @@ export const LAST_OF_ALL = "end";
  * The headers wait for the first record, for the end, or until the stream has caught up with the log. A failure before
  * that has an error status, so that no client takes it for an empty answer.
  */
-export class RecordStream implements TopicSink {
+export class HttpRecordStream implements TopicSink {
   readonly #exchange: StreamExchange;
   readonly #response: ServerResponse;
   readonly #call: ObservedCall;
   readonly #kind: StreamKind;
   readonly #limits: HttpLimits;
-  readonly #onClose: (stream: RecordStream) => void;
+  readonly #onClose: (stream: HttpRecordStream) => void;
   #tail: TailStream | WholeTopicStream | undefined;
   /**
    * For events of a whole topic: the text before the next record. Their ids differ between streams, so
@@ -61,7 +61,7 @@ export class RecordStream implements TopicSink {
   #hasHeaders = false;
   /** The stream does not wait for new records, so a client can take any end for the right one. */
   #hasEnd = false;
-  /** The last id of `tellPlace` before the headers. */
+  /** The last id of `tellPosition` before the headers. */
   #firstId: string | undefined;
   #ended = false;
   #heartbeat: NodeJS.Timeout | undefined;
@@ -70,13 +70,13 @@ export class RecordStream implements TopicSink {
   #isInRecord = false;
   #lastId: string | undefined;
   readonly #open: OpenRequest;
-  readonly #place: AnswerSlot;
+  readonly #slot: AnswerSlot;
 
   constructor(
     exchange: StreamExchange,
     kind: StreamKind,
     limits: HttpLimits,
-    onClose: (stream: RecordStream) => void,
+    onClose: (stream: HttpRecordStream) => void,
   ) {
     const { response, call, open } = exchange;
     this.#exchange = exchange;
@@ -86,7 +86,7 @@ export class RecordStream implements TopicSink {
     this.#limits = limits;
     this.#onClose = onClose;
     this.#open = open;
-    this.#place = new AnswerSlot(open.answers, () => this.#tail?.resume());
+    this.#slot = new AnswerSlot(open.answers, () => this.#tail?.resume());
   }
 
   /**
@@ -131,7 +131,7 @@ export class RecordStream implements TopicSink {
     if (this.#hasHeaders || this.#ended) return;
     this.#hasHeaders = true;
     this.#exchange.startStream(STREAM_TYPES[this.#kind]);
-    if (this.#firstId !== undefined) this.tellPlace(this.#firstId);
+    if (this.#firstId !== undefined) this.tellPosition(this.#firstId);
     if (this.#kind !== "sse") return;
     this.#heartbeat = setInterval(() => this.#beat(), this.#limits.heartbeatMs);
     this.#heartbeat.unref();
@@ -145,14 +145,14 @@ export class RecordStream implements TopicSink {
    * Sends the position as an event id without data. A client that reconnects before its first
    * record sends this id, and continues at the same offset although the end of the log has moved.
    */
-  tellPlace(id: string): void {
+  tellPosition(id: string): void {
     if (!this.#hasHeaders) this.#firstId = id;
     else if (this.#kind === "sse") this.#push(Buffer.from(`id: ${id}\n\n`));
   }
 
   /** Without this id, a client could not tell that it has reached an end whose offset has no record. */
   skipped(nextOffset: number): boolean {
-    this.tellPlace(String(nextOffset - 1));
+    this.tellPosition(String(nextOffset - 1));
     return !this.#held;
   }
 
@@ -162,11 +162,11 @@ export class RecordStream implements TopicSink {
   }
 
   hasRoom(): boolean {
-    return this.#place.reserve();
+    return this.#slot.reserve();
   }
 
   releaseRoom(): void {
-    this.#place.release();
+    this.#slot.release();
   }
 
   write(chunk: Buffer, isPartial = false): boolean {
@@ -176,7 +176,7 @@ export class RecordStream implements TopicSink {
     this.#send(chunk);
     if (startOfEvent !== undefined && !isPartial) this.#send(LINE_END);
     this.#isInRecord = isPartial;
-    this.#place.release();
+    this.#slot.release();
     return !this.#held;
   }
 
@@ -213,7 +213,7 @@ export class RecordStream implements TopicSink {
       this.#response.destroy(error);
       return;
     }
-    this.#place.release();
+    this.#slot.release();
     if (!this.#hasHeaders) {
       this.#ended = true;
       this.#exchange.fail(error);
@@ -266,7 +266,7 @@ export class RecordStream implements TopicSink {
   #close(): void {
     this.#ended = true;
     this.#pending = [];
-    this.#place.release();
+    this.#slot.release();
     clearInterval(this.#heartbeat);
     this.#tail?.close();
     this.#onClose(this);

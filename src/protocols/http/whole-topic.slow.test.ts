@@ -52,7 +52,7 @@ async function linesOf(path: string): Promise<Line[]> {
   return lines.map((line) => JSON.parse(line) as Line);
 }
 
-const placesOf = (lines: readonly Line[]): string[] =>
+const positionsOf = (lines: readonly Line[]): string[] =>
   lines.map(({ partition, offset }) => `${partition}/${offset}`);
 const idsOf = (events: string): string[] => events.match(/(?<=^id: ).*/gm) ?? [];
 
@@ -85,7 +85,7 @@ describe("whole topics over HTTP", () => {
       const read = (await linesOf(path)).filter(({ value }) => value !== "x");
       read.sort((one, other) => Number(one.value) - Number(other.value));
       assert.deepEqual(
-        placesOf(read),
+        positionsOf(read),
         offsets.map((offset, n) => `${partitions[n]}/${offset}`),
       );
     });
@@ -149,7 +149,7 @@ describe("whole topics over HTTP", () => {
       assert.deepEqual(created.partitions, [0]);
       const answer = await ok(post("/v1/records?partition=all", { records: [record, record] }));
       assert.deepEqual(answer, { offsets: [0, 1], partitions: [0, 0] });
-      assert.deepEqual(placesOf(await linesOf("/v1/records?partition=all")), ["0/0", "0/1"]);
+      assert.deepEqual(positionsOf(await linesOf("/v1/records?partition=all")), ["0/0", "0/1"]);
       assert.deepEqual(Object.keys((await linesOf("/v1/records"))[0] ?? {}), [
         "offset",
         "timestamp_ms",
@@ -162,8 +162,11 @@ describe("whole topics over HTTP", () => {
   describe("reads of a whole topic", () => {
     test("begin at an offset of each partition, at a time or at the end", async () => {
       const path = await topicWith("starts", [2, 2, 1]);
-      assert.deepEqual(placesOf(await linesOf(`${path}&offset=2.1.0`)), ["1/1", "2/0"]);
-      assert.deepEqual(placesOf(await linesOf(`${path}&from=1.2&min_offset=-1.1`)), ["0/1", "2/0"]);
+      assert.deepEqual(positionsOf(await linesOf(`${path}&offset=2.1.0`)), ["1/1", "2/0"]);
+      assert.deepEqual(positionsOf(await linesOf(`${path}&from=1.2&min_offset=-1.1`)), [
+        "0/1",
+        "2/0",
+      ]);
       assert.equal((await linesOf(`${path}&from=2001-01-01`)).length, 5);
       assert.deepEqual(await linesOf(`${path}&from=2999-01-01`), []);
       assert.deepEqual(await linesOf(`${path}&from=end`), []);
@@ -187,7 +190,7 @@ describe("whole topics over HTTP", () => {
 
     test("share a limit among the partitions", async () => {
       const path = await topicWith("fair", [50, 1, 50]);
-      assert.deepEqual(placesOf(await linesOf(`${path}&limit=6`)), [
+      assert.deepEqual(positionsOf(await linesOf(`${path}&limit=6`)), [
         "0/0",
         "0/1",
         "1/0",
@@ -201,9 +204,9 @@ describe("whole topics over HTTP", () => {
       const path = await topicWith("long", [0, 1]);
       const record = { value: "x".repeat(400_000) };
       for (let n = 0; n < 6; n++) await ok(post("/v1/records?topic=long&partition=0", record));
-      const places = placesOf(await linesOf(path));
-      assert.equal(places.length, 7);
-      assert.ok(places.indexOf("1/0") <= 2, places.join());
+      const positions = positionsOf(await linesOf(path));
+      assert.equal(positions.length, 7);
+      assert.ok(positions.indexOf("1/0") <= 2, positions.join());
     });
 
     test("have event ids from which a client resumes, within its limit", async () => {

@@ -149,7 +149,7 @@ export {
   type Copy,
   flagsOfTable,
   type Partition,
-  type Topic,
+  type StoredTopic,
   TopicTable,
 } from "./topics/topic-table.ts";
 export { encodeEnd, successorOf } from "./topics/transaction-end.ts";

@@ -53,7 +53,7 @@ export async function openTable<Value>(
   options: Options<Value>,
 ): Promise<Table<Value>> {
   checkOptions(options);
-  const table = new TopicTable(source, options);
+  const table = new LiveTable(source, options);
   try {
     await table.sync(options);
   } catch (error) {
@@ -96,7 +96,7 @@ interface Check extends TopicEnds {
   readonly began: Moment;
 }
 
-class TopicTable<Value> implements Table<Value> {
+class LiveTable<Value> implements Table<Value> {
   readonly #source: TableSource;
   readonly #options: Options<Value>;
   readonly #listeners = new Set<TableListener<Value>>();

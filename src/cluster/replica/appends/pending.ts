@@ -23,7 +23,7 @@ export class PendingAppends {
   }
 }
 
-/** A turn has many small appends, so that they can still share a batch. */
-export function turnsOfAppend(count: number, bytes: number): number {
-  return Math.max(count / limits.turnAppendsMax, bytes / limits.turnAppendBytesMax);
+/** A quantum has many small appends, so that they can still share a batch. */
+export function quantaOfAppend(count: number, bytes: number): number {
+  return Math.max(count / limits.quantumAppendsMax, bytes / limits.quantumAppendBytesMax);
 }

@@ -19,7 +19,7 @@ import { TRANSACTIONAL_EPOCHS } from "../producers/codec.ts";
 import type { TransactionRequest } from "../transactions/rules.ts";
 import { leaderTarget } from "./checks.ts";
 import type { CompactionContent } from "./compaction-rules.ts";
-import { PendingAppends, turnsOfAppend } from "./pending.ts";
+import { PendingAppends, quantaOfAppend } from "./pending.ts";
 
 /** The content of a proposal. */
 export type Content =
@@ -315,7 +315,7 @@ export class ProposalQueue {
   /** Removes the first proposal. It counts as unanswered until `settle` or `fail`. */
   shift(): Proposal | undefined {
     const first = this.#waiting.peek();
-    return first && this.#waiting.shift(turnsOfAppend(first.count, first.bytes));
+    return first && this.#waiting.shift(quantaOfAppend(first.count, first.bytes));
   }
 
   /** Whether a proposal must be set aside: it must not overtake one that was, or a hold applies to it. */

@@ -1,22 +1,22 @@
 import { compactionOf } from "#base";
 import type { TopicCompaction } from "#base";
-import type { CommittedTopics, Topic } from "#storage/log";
+import type { CommittedTopics, StoredTopic } from "#storage/log";
 
 /** A topic whose compaction is enabled. The same object as long as its settings are the same. */
 export interface CompactedTopic {
-  readonly topic: Topic;
+  readonly topic: StoredTopic;
   readonly compaction: Extract<TopicCompaction, { state: "enabled" | "invalid" }>;
 }
 
 interface Known {
-  readonly settings: Topic["settings"];
+  readonly settings: StoredTopic["settings"];
   readonly compacted: CompactedTopic | "none" | "disabled";
 }
 
 /** Finds the compacted topics among up to 100,000. Settings are parsed once. */
 export class CompactedTopics {
   readonly #committed: Pick<CommittedTopics, "removals" | "table">;
-  readonly #known = new WeakMap<Topic, Known>();
+  readonly #known = new WeakMap<StoredTopic, Known>();
   #removals = -1;
   #all: readonly CompactedTopic[] = [];
   #disabledCount = 0;
@@ -57,7 +57,7 @@ export class CompactedTopics {
     this.#all = all;
   }
 
-  #of(topic: Topic): Known["compacted"] {
+  #of(topic: StoredTopic): Known["compacted"] {
     const { settings } = topic;
     if (settings["cleanup.policy"] === undefined) return "none";
     const known = this.#known.get(topic);

@@ -24,7 +24,7 @@ function cause(
   return causeOf({ ...RULE, ...rule }, facts, { smallCopyBytes: 100 }, skipped, nowMs);
 }
 
-test("a round is due by size if enough waits, and it is a large enough share", () => {
+test("a round is due by size if enough waits, and it is a large enough fraction", () => {
   assert.equal(cause({ bytes: 1_000, copyBytes: 1_000 }), "size");
   assert.equal(cause({ bytes: 999 }), undefined);
   assert.equal(cause({ bytes: 1_000, copyBytes: 1_001 }), undefined);

@@ -527,12 +527,12 @@ export class Consensus {
       applied,
       damaged,
       ...coreOptions(this.#deps),
-      nextPosition: (last) => this.#placeAfter(last),
+      nextPosition: (last) => this.#positionAfter(last),
       observe: (event) => this.#observe(event),
     });
   }
 
-  #placeAfter(last: Entry | Snapshot | undefined): NextPosition {
+  #positionAfter(last: Entry | Snapshot | undefined): NextPosition {
     const { nextOffset, lastAppendedAt } = this.#log;
     let end = { baseOffset: nextOffset, appendedAt: lastAppendedAt };
     if (last !== undefined && "data" in last) {

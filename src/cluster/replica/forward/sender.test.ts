@@ -250,12 +250,12 @@ describe("a stream on a follower", () => {
     await tick();
     const second = outcome(at.append({ value: null }, { stream }));
     await tick();
-    const places = asked.flatMap(({ request }) => request.appends.map((append) => append.stream));
+    const streams = asked.flatMap(({ request }) => request.appends.map((append) => append.stream));
     assert.deepEqual(
-      places.map((place) => place?.position),
+      streams.map((expected) => expected?.position),
       [0, 1],
     );
-    assert.equal(places[0]?.id, places[1]?.id);
+    assert.equal(streams[0]?.id, streams[1]?.id);
     asked[0]?.fail(new ProglogError("UNAVAILABLE", "the connection broke"));
     assert.equal(await first, "UNAVAILABLE");
     assert.equal(await outcome(at.append({ value: null }, { stream })), "UNAVAILABLE not appended");
@@ -291,8 +291,8 @@ describe("a stream on a follower", () => {
       await tick();
       asked[2]?.answer([ok(2)]);
       assert.equal(await next, "ok");
-      const place = change === "this one leads" ? undefined : 0;
-      assert.equal(asked[2]?.request.appends[0]?.stream?.position, place);
+      const expected = change === "this one leads" ? undefined : 0;
+      assert.equal(asked[2]?.request.appends[0]?.stream?.position, expected);
     });
   }
 });

@@ -29,7 +29,7 @@ import type {
   TargetedBatch,
 } from "#base";
 import { checkBatches, checkConditions, leaderTarget, refuseEarly } from "../appends/checks.ts";
-import { PendingAppends, turnsOfAppend } from "../appends/pending.ts";
+import { PendingAppends, quantaOfAppend } from "../appends/pending.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Appends } from "../appends/appends.ts";
@@ -316,7 +316,7 @@ export class Forwarder {
     for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
       if (carried.length >= baseLimits.forwardAppendsMax) break;
       if (carried.length > 0 && bytes + next.bytes > baseLimits.forwardCallBytesMax) break;
-      this.#queue.shift(turnsOfAppend(1, next.bytes));
+      this.#queue.shift(quantaOfAppend(1, next.bytes));
       const refusal = this.#refusalOf(next, leader, term);
       if (refusal !== undefined) {
         this.#refuse(next, refusal);

@@ -17,7 +17,7 @@ export interface ArchivePoint {
 const FLAG = "--allow-lost-erasures";
 const RISK = "The lost entries may have erased records, which a restore brings back";
 const REPAIR = "If its cluster still has its data, restart the leader, which repairs what it can";
-const NEW_PLACE = "The restored server then needs another --archive";
+const NEEDS_NEW_ARCHIVE = "The restored server then needs another --archive";
 
 export function timeText(timeMs: number): string {
   const date = new Date(timeMs);
@@ -89,7 +89,7 @@ export async function withAdvice<T>(reading: Reading, work: () => Promise<T>): P
       ? " A restore of the end does not need this object."
       : "";
     const isContinuous = reading.view.head.kind === "continuous";
-    const text = `${message}.${spared}${isContinuous ? ` ${REPAIR}.` : ""}${passing && ` ${passing}.`} The last time before it that can be restored is ${pointText(point)}. ${advice}${isContinuous ? `. ${NEW_PLACE}` : ""}`;
+    const text = `${message}.${spared}${isContinuous ? ` ${REPAIR}.` : ""}${passing && ` ${passing}.`} The last time before it that can be restored is ${pointText(point)}. ${advice}${isContinuous ? `. ${NEEDS_NEW_ARCHIVE}` : ""}`;
     throw new ProglogError("DATA_LOSS", text, { details, cause: error });
   }
 }

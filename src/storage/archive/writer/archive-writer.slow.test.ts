@@ -472,7 +472,7 @@ describe("the continuous writer", () => {
     await assertRestores(rig.store, rig.program);
   });
 
-  test("and a backup never share a place", async (t) => {
+  test("and a backup never share a location", async (t) => {
     const rig = await leader(t);
     const source = rig.server.source();
     await assert.rejects(runBackup({ store: rig.store, source }), /cannot take a backup/);
@@ -675,8 +675,8 @@ describe("the leader of a damaged archive", () => {
   });
 
   for (const late of ["tail/", "packs/"]) {
-    test(`begins anew in an emptied place, despite its late upload to ${late}`, async (t) => {
-      // A reading of `head` would show the empty place before the upload.
+    test(`begins anew in an emptied location, despite its late upload to ${late}`, async (t) => {
+      // A reading of `head` would show the empty location before the upload.
       const limits = { headPollMs: 10 * MINUTE_MS };
       const rig = await withTail(t, { intervalMs: late === "tail/" ? 100 : 60_000, limits });
       const { store, time } = rig;

@@ -15,7 +15,7 @@ export interface LaneDeps {
 }
 
 /** Runs the passes of one kind of cleanup, one after another: in the background, or for a caller. */
-export class Lane {
+export class CleanupLane {
   readonly #deps: LaneDeps;
   /** Resolves with the pause until the next pass in the background. */
   readonly #pass: () => Promise<number>;

@@ -5,7 +5,7 @@ import * as limits from "../limits.ts";
 import type { AppendedState } from "../recovery/appended-state.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { ErasedSegments } from "./erased-segments.ts";
-import { Lane } from "./lane.ts";
+import { CleanupLane } from "./lane.ts";
 import type { LaneDeps } from "./lane.ts";
 import { WriteRate } from "./pace.ts";
 import { RemovedSegments, savedIn } from "./removed-segments.ts";
@@ -36,8 +36,8 @@ export class Reclaim {
   readonly #deps: ReclaimDeps;
   readonly #rewriter: Rewriter;
   readonly #removed: RemovedSegments;
-  readonly #freeing: Lane;
-  readonly #erasing: Lane;
+  readonly #freeing: CleanupLane;
+  readonly #erasing: CleanupLane;
   #reclaimableBytes = 0;
   /** The monotonic times from which segments are rewritten that wait for retention, or have failed. */
   readonly #dueAtMs = new WeakMap<Segment, number>();
@@ -51,8 +51,8 @@ export class Reclaim {
     this.#deps = deps;
     this.#rewriter = new Rewriter(deps);
     this.#removed = new RemovedSegments(deps);
-    this.#freeing = new Lane("log.reclaim", deps, () => this.#free());
-    this.#erasing = new Lane("log.erasure", deps, () => this.#erase());
+    this.#freeing = new CleanupLane("log.reclaim", deps, () => this.#free());
+    this.#erasing = new CleanupLane("log.erasure", deps, () => this.#erase());
   }
 
   /** Call this when the committed topics are known. */

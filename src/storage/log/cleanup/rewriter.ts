@@ -5,7 +5,7 @@ import { changedMeanwhile } from "../recovery/repair-lock.ts";
 import type { RepairLock } from "../recovery/repair-lock.ts";
 import type { Pace } from "../segment/replacement.ts";
 import type { Segment } from "../segment/segment.ts";
-import type { Lane } from "./lane.ts";
+import type { CleanupLane } from "./lane.ts";
 import { StepSizes } from "./pace.ts";
 import type { WriteRate } from "./pace.ts";
 import { isRemovedIn, removedFor } from "./reclaimable.ts";
@@ -20,7 +20,7 @@ export interface RewriterDeps extends Omit<LogParts, "reader"> {
 }
 
 export interface RewriteJob {
-  readonly lane: Lane;
+  readonly lane: CleanupLane;
   readonly rate: WriteRate;
   /** The expected size of the new file. */
   readonly bytes: number;

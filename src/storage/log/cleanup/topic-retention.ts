@@ -7,7 +7,7 @@ import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
-import type { Partition, Topic, TopicTable } from "../topics/topic-table.ts";
+import type { Partition, StoredTopic, TopicTable } from "../topics/topic-table.ts";
 import type { TimeRange } from "./segment-ages.ts";
 
 /** Removals in one entry. */
@@ -258,8 +258,8 @@ export function removalOfAll({
 }
 
 /** Topics to delete by their settings, because all their records are removed. At most `topicsEmptiedMax`. */
-export async function emptiedTopics({ all }: TopicTable): Promise<Topic[]> {
-  const emptied: Topic[] = [];
+export async function emptiedTopics({ all }: TopicTable): Promise<StoredTopic[]> {
+  const emptied: StoredTopic[] = [];
   let looks = 0;
   for (const topic of all) {
     if (++looks % limits.looksPerTurn === 0) await nextTurn();
@@ -270,7 +270,7 @@ export async function emptiedTopics({ all }: TopicTable): Promise<Topic[]> {
 }
 
 /** Whether a topic had records that are all removed, and its settings then delete it. */
-export function isEmptied(topic: Topic): boolean {
+export function isEmptied(topic: StoredTopic): boolean {
   return (
     (isDeletedWhenEmpty(topic.settings) || expiryOf(topic.settings) !== undefined) &&
     topic.partitions.every((each) => each.lowestOffset === each.nextOffset) &&

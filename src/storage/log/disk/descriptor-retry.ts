@@ -24,7 +24,7 @@ export interface RetryingDiskOptions {
  * descriptors recovers only by a restart. File fsyncs are never repeated.
  */
 export function retryingDisk(below: Disk, options: RetryingDiskOptions = {}): Disk {
-  const retries = new Retries(options);
+  const retries = new DescriptorRetries(options);
   return {
     idleFileClosers: retries.idleFileClosers,
     open: async (path, mode) =>
@@ -38,7 +38,7 @@ export function retryingDisk(below: Disk, options: RetryingDiskOptions = {}): Di
   };
 }
 
-class Retries {
+class DescriptorRetries {
   readonly idleFileClosers = new Set<() => boolean>();
   readonly #options: RetryingDiskOptions;
   #loggedAt = Number.NEGATIVE_INFINITY;
@@ -81,7 +81,7 @@ class Retries {
 }
 
 /** `openDurable` is not repeated, because the log also works without it. */
-function retryingFile(file: DiskFile, retries: Retries): DiskFile {
+function retryingFile(file: DiskFile, retries: DescriptorRetries): DiskFile {
   return {
     ...callsOf(file),
     read: (into, position) => retries.repeat(() => file.read(into, position)),

@@ -14,7 +14,7 @@ import {
 import type { TopicSettings } from "#base";
 import type { TopicChange } from "../format/topic-entry.ts";
 import * as baseLimits from "../../../base/limits.ts";
-import type { Topic, TopicTable } from "./topic-table.ts";
+import type { StoredTopic, TopicTable } from "./topic-table.ts";
 
 /** An operator's change of a topic. It is checked when it is decided. */
 export type TopicRequest = {
@@ -69,12 +69,12 @@ export function planChange(request: TopicRequest, topics: TopicTable): TopicChan
   return planSettings(topic, request, topics);
 }
 
-function hasRecords({ partitions }: Topic): boolean {
+function hasRecords({ partitions }: StoredTopic): boolean {
   return partitions.some((each) => each.nextOffset > each.lowestOffset);
 }
 
 function planSettings(
-  topic: Topic,
+  topic: StoredTopic,
   request: TopicRequest & { readonly kind: "create" | "set" },
   topics: TopicTable,
 ): TopicChange | undefined {

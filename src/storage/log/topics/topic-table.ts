@@ -39,12 +39,12 @@ import type { TransactionSummary } from "./transaction-table.ts";
 
 /** A partition of a topic. It shows the row in the table, and the last one after a deletion. */
 export class Partition implements PartitionId {
-  readonly topic: Topic;
+  readonly topic: StoredTopic;
   readonly partition: number;
   /** The current copy, which has the offsets below `ownLowestOffset`. Only the table sets it. */
   copy: Copy | undefined = undefined;
 
-  constructor(topic: Topic, partition: number) {
+  constructor(topic: StoredTopic, partition: number) {
     this.topic = topic;
     this.partition = partition;
   }
@@ -127,7 +127,7 @@ export class Copy extends Partition {
   /** Only the table changes it. */
   state: CopyState;
 
-  constructor(topic: Topic, origin: Partition, state: CopyState) {
+  constructor(topic: StoredTopic, origin: Partition, state: CopyState) {
     super(topic, 0);
     this.origin = origin;
     this.state = state;
@@ -137,7 +137,7 @@ export class Copy extends Partition {
 const NO_PARTITIONS: readonly Partition[] = [];
 
 /** A topic. Only the table changes it. */
-export class Topic {
+export class StoredTopic {
   /** The index of the entry that created it. */
   readonly id: number;
   readonly name: string;
@@ -153,8 +153,8 @@ export class Topic {
   #partitions = NO_PARTITIONS;
 
   constructor(
-    { id, name, settings }: Pick<Topic, "id" | "name" | "settings">,
-    { rows, place, text }: Pick<Topic, "rows" | "place" | "text">,
+    { id, name, settings }: Pick<StoredTopic, "id" | "name" | "settings">,
+    { rows, place, text }: Pick<StoredTopic, "rows" | "place" | "text">,
     transactions: TransactionTable,
   ) {
     this.id = id;
@@ -193,8 +193,8 @@ export class Topic {
  */
 export class TopicTable implements SideState {
   /** By id, which is also the order of creation. */
-  readonly #byId = new Map<number, Topic>();
-  readonly #byName = new Map<string, Topic>();
+  readonly #byId = new Map<number, StoredTopic>();
+  readonly #byName = new Map<string, StoredTopic>();
   /** By id, which is also the order of creation. */
   readonly #copies = new Map<number, Copy>();
   #unfinished: Copy | undefined;
@@ -205,7 +205,8 @@ export class TopicTable implements SideState {
   /** The records that `apply` has added to the topics of clients. Not a part of the encoded table. */
   appliedRecords: number = 0;
   /** Undefined until `sorted` is read. `added` has the topics that were created since then. */
-  #order: { sorted: readonly Topic[]; added: Set<Topic>; hasRemoved: boolean } | undefined;
+  #order:
+    { sorted: readonly StoredTopic[]; added: Set<StoredTopic>; hasRemoved: boolean } | undefined;
   #isIncomplete = false;
   /** Also those of `default`. */
   readonly erasures: Erasures = new Erasures();
@@ -220,7 +221,7 @@ export class TopicTable implements SideState {
   }
 
   /** All topics, oldest first. */
-  get all(): Iterable<Topic> {
+  get all(): Iterable<StoredTopic> {
     return this.#byId.values();
   }
 
@@ -229,7 +230,7 @@ export class TopicTable implements SideState {
   }
 
   /** In the order of their names. The same array until a topic is created or deleted. */
-  get sorted(): readonly Topic[] {
+  get sorted(): readonly StoredTopic[] {
     const order = this.#order;
     if (order?.added.size === 0 && !order.hasRemoved) return order.sorted;
     const kept = order?.hasRemoved
@@ -268,11 +269,11 @@ export class TopicTable implements SideState {
     return HEAD_BYTES + this.#rows.usedBytes + this.#texts.usedBytes + encodedBytes;
   }
 
-  named(name: string): Topic | undefined {
+  named(name: string): StoredTopic | undefined {
     return this.#byName.get(name);
   }
 
-  withId(id: number): Topic | undefined {
+  withId(id: number): StoredTopic | undefined {
     return this.#byId.get(id);
   }
 
@@ -502,18 +503,22 @@ export class TopicTable implements SideState {
     id: number,
     name: string,
     settings: TopicSettings,
-    { place, text }: Pick<Topic, "place" | "text">,
-  ): Topic {
-    return new Topic({ id, name, settings }, { rows: this.#rows, place, text }, this.transactions);
+    { place, text }: Pick<StoredTopic, "place" | "text">,
+  ): StoredTopic {
+    return new StoredTopic(
+      { id, name, settings },
+      { rows: this.#rows, place, text },
+      this.transactions,
+    );
   }
 
-  #add(topic: Topic): void {
+  #add(topic: StoredTopic): void {
     this.#byId.set(topic.id, topic);
     this.#byName.set(topic.name, topic);
     this.#order?.added.add(topic);
   }
 
-  #grow(topic: Topic, partitions: number): void {
+  #grow(topic: StoredTopic, partitions: number): void {
     const { place, partitionCount } = topic;
     const grown = this.#addRows(topic.id, partitionCount, partitions);
     this.#rows.bytes.copyWithin(grown.at, place.at, place.at + place.length);
@@ -521,7 +526,7 @@ export class TopicTable implements SideState {
     topic.place = grown;
   }
 
-  #remove(topic: Topic): void {
+  #remove(topic: StoredTopic): void {
     for (const partition of this.#copies.size === 0 ? NO_PARTITIONS : topic.partitions) {
       this.#cancelRoundOf(partition);
       if (partition.copy !== undefined) this.#removeCopy(partition.copy);
@@ -533,7 +538,7 @@ export class TopicTable implements SideState {
     this.#release(topic);
   }
 
-  #release(topic: Topic): void {
+  #release(topic: StoredTopic): void {
     const { place } = topic;
     this.#texts.remove(topic.text);
     this.#rows.remove(place);
@@ -649,7 +654,7 @@ export class TopicTable implements SideState {
   }
 
   /** The topic whose rows begin at `row`, and whose text begins at `at`. */
-  #restoreTopic(texts: Buffer, row: number, at: number): Topic {
+  #restoreTopic(texts: Buffer, row: number, at: number): StoredTopic {
     const nameAt = at + TOPIC_BYTES;
     if (nameAt > texts.length) throw malformed("is truncated");
     const id = getU64(texts, at);
@@ -665,7 +670,7 @@ export class TopicTable implements SideState {
   }
 
   /** Its origin has a lower id, so it is restored already. */
-  #restoreCopy(topic: Topic, texts: Buffer): void {
+  #restoreCopy(topic: StoredTopic, texts: Buffer): void {
     const { at, length } = topic.text;
     const { origin: id, state } = decodeCopyState(texts.subarray(at + TOPIC_BYTES, at + length));
     const origin = this.#byId.get(id.topicId)?.partitions[id.partition];

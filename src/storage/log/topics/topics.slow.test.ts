@@ -21,7 +21,7 @@ import { encodeParts, encodeRemovals, encodeTopicChange } from "../format/topic-
 import type { TopicPart } from "../format/topic-entry.ts";
 import { Log } from "../log.ts";
 import type { LogOptions } from "../options.ts";
-import type { Partition, Topic } from "./topic-table.ts";
+import type { Partition, StoredTopic } from "./topic-table.ts";
 
 async function withDirectory(work: (directory: string) => Promise<void>): Promise<void> {
   const directory = await mkdtemp(join(tmpdir(), "proglog-topics-"));
@@ -64,9 +64,9 @@ function raiseLevel(log: Log): void {
   put(log, ENTRY_TYPE.featureLevel, level);
 }
 
-function create(log: Log, name: string, partitions = 1): Topic {
+function create(log: Log, name: string, partitions = 1): StoredTopic {
   put(log, ENTRY_TYPE.topic, encodeTopicChange({ kind: "create", name, partitions, settings: {} }));
-  return log.topics.named(name) as Topic;
+  return log.topics.named(name) as StoredTopic;
 }
 
 /** Appends one batch to each of the partitions, in one entry. */
@@ -136,7 +136,7 @@ test("topics of all sizes are read from many segments, also after a clean stop",
     const again = await open(directory);
     assert.equal(again.repairs.recovery.clean, true);
     await check(again, expected);
-    const { partitions } = again.topics.named("topic-39") as Topic;
+    const { partitions } = again.topics.named("topic-39") as StoredTopic;
     produce(again, [[partitions[0] as Partition, ["one more"]]], 2000);
     await commit(again);
     assert.equal((await valuesOf(again, "topic-39")).at(-1), "one more");
@@ -246,10 +246,10 @@ test("removed records stay removed, and a new topic with an old name is empty", 
   withDirectory(async (directory) => {
     const log = await open(directory);
     const expected = await fill(log);
-    const { id: topicId } = log.topics.named("topic-1") as Topic;
+    const { id: topicId } = log.topics.named("topic-1") as StoredTopic;
     const removal = { topicId, partition: 0, offset: 100, removedBytes: 5000 };
     put(log, ENTRY_TYPE.removal, encodeRemovals([removal]));
-    const former = log.topics.named("topic-2") as Topic;
+    const former = log.topics.named("topic-2") as StoredTopic;
     put(log, ENTRY_TYPE.topic, encodeTopicChange({ kind: "delete", topicId: former.id }));
     const open2 = log.records.partition(former.partitions[0] as Partition);
     create(log, "topic-2");
