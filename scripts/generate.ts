@@ -8,7 +8,7 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { plainFiles } from "./generate/plain.ts";
+import { derivedFrom } from "./generate/files.ts";
 
 const GENERATED = "src/api/codecs/gen";
 const PACKAGES = ["@bufbuild/buf@1.75.0", "@bufbuild/protoc-gen-es@2.17.0"];
@@ -37,8 +37,12 @@ function drift(wanted: Map<string, string>, found: Map<string, string>): string[
 
 /** Reads the descriptors of `GENERATED`, so that folder must be up to date. */
 async function derivedFiles(): Promise<Map<string, string>> {
-  const { Cluster } = await import("../src/api/codecs/gen/cluster/v1/cluster_pb.ts");
-  return plainFiles(Cluster, readFileSync("proto/cluster/v1/cluster.proto", "utf8"));
+  const { Backups, Cluster } = await import("../src/api/codecs/gen/cluster/v1/cluster_pb.ts");
+  const { Log } = await import("../src/api/codecs/gen/log/v1/log_pb.ts");
+  const sources = [Cluster, Log].map(({ file }) =>
+    readFileSync(`proto/${file.name}.proto`, "utf8"),
+  );
+  return derivedFrom(Cluster, [Log, Backups], sources.join("\n"));
 }
 
 async function write(): Promise<void> {

@@ -1,10 +1,28 @@
 /**
- * Where the TypeScript and JSON forms of `cluster.proto` differ from the rules of `plain.ts`, nearly
- * always because a release has fixed them. A new message needs no entry here.
+ * What the proto files cannot say: the ranges of numbers, and where TypeScript and JSON differ from the
+ * rules of `shapes.ts`, nearly always because a release has fixed them. A new message or field without a
+ * range needs no entry here.
  */
 import type { Field } from "../../src/api/methods/shape.ts";
+import type * as limits from "../../src/base/limits.ts";
 
-/** The names of types in TypeScript. */
+type Bound = number | keyof typeof limits;
+
+export interface Exception extends Partial<Omit<Field, "min" | "max" | "absent">> {
+  /** A number, or the name of a limit in `src/base/limits.ts`. */
+  readonly min?: Bound;
+  readonly max?: Bound;
+  readonly absent?: Field["absent"] | undefined;
+  /** The type that programs get instead of that in the proto file. It needs a conversion in each codec. */
+  readonly convertedTo?: string;
+  /** In its type, the field is optional and may be undefined. */
+  readonly mayBeLeftOut?: boolean;
+}
+
+/** Messages that carry records or batches on the paths of appends and reads. Their codecs are hand-written. */
+export const HAND_WRITTEN = /^(Produce|Consume(?!TopicRequest))/;
+
+/** The names of types in TypeScript. Of `log.proto`, `#base` exports only those that are listed. */
 export const TYPE_NAMES: Readonly<Record<string, string>> = {
   Archive: "ArchiveStatus",
   DescribeGroupResponse: "GroupDetails",
@@ -17,13 +35,50 @@ export const TYPE_NAMES: Readonly<Record<string, string>> = {
   Retention: "RetentionSettings",
   Transaction: "ListedTransaction",
   Warning: "StatusWarning",
+
+  CompactionRound: "CompactionRound",
+  GetServersResponse: "ServersInfo",
+  Lease: "Lease",
+  Order: "ConsumerOrder",
+  Outcome: "WorkOutcome",
+  Partition: "PartitionInfo",
+  PartitionCompaction: "PartitionCompaction",
+  Range: "HeldRange",
+  ScheduleChange: "ScheduleChange",
+  ScheduleRequest: "ScheduleRequest",
+  ScheduleResult: "ScheduleResult",
+  Server: "ServerInfo",
+  Topic: "TopicInfo",
+  WorkRequest: "WorkRequest",
+  WorkResponse: "WorkResponse",
+  WorkResult: "WorkResult",
+  WorkSettings: "WorkSettings",
+  WorkWait: "WorkWait",
 };
 
 /** Answers that programs get as their only field. */
 export const UNWRAPPED: readonly string[] = ["SetRetentionResponse"];
 
+/** The frequent messages of `Work`, for which `compiled.ts` writes code. Their absent fields are undefined. */
+export const COMPILED: readonly string[] = [
+  "Lease",
+  "WorkOutput",
+  "WorkRequest",
+  "WorkResponse",
+  "WorkResult",
+];
+
+/** Messages that only hold a list. Programs and JSON have the list instead. */
+export const WRAPPERS: readonly string[] = ["HeldBack", "Offsets"];
+
 /** Messages that occur only within requests, and follow their rules. */
-export const REQUEST_PARTS: readonly string[] = ["GroupRecord"];
+export const REQUEST_PARTS: readonly string[] = [
+  "GroupRecord",
+  "ScheduleChange",
+  "WorkOutput",
+  "WorkResult",
+  "WorkSettings",
+];
 
 /** What an unspecified value of an enum means, and one of a later version. Without an entry, that is an error. */
 export const ENUM_FALLBACKS: Readonly<Record<string, string>> = {
@@ -33,9 +88,14 @@ export const ENUM_FALLBACKS: Readonly<Record<string, string>> = {
   GroupKind: "kafka",
   GroupLaneState: "failing",
   MemberRole: "voter",
+  Role: "voter",
+  // `searchQueryOf` refuses it.
+  Field: "unknown",
 };
 
-export const FIELDS: Readonly<Record<string, Partial<Field>>> = {
+type Exceptions = Readonly<Record<string, Exception>>;
+
+const OF_CLUSTER: Exceptions = {
   "AbortTransactionRequest.first_index": { absent: "omitted" },
   "Archive.problem": { absent: "null" },
   "DeleteTopicRequest.topic_epoch": { absent: "omitted" },
@@ -72,9 +132,138 @@ export const FIELDS: Readonly<Record<string, Partial<Field>>> = {
   "Member.silent_ms": { absent: "undefined" },
   "ResetGroupRequest.order": { absent: "undefined" },
   "ResetGroupRequest.partition": { wordForAbsent: "all" },
-  "ResetGroupRequest.to": { type: "position" },
+  "ResetGroupRequest.to": { convertedTo: 'GroupPosition | "none"' },
   "Storage.tiering": { absent: "omitted" },
   "TopicTotals.compaction": { absent: "omitted" },
   "TopicTotalsPage.matches": { absent: "omitted" },
-  "Warning.critical": { name: "severity", json: "severity", type: "severity" },
+  "Warning.critical": { name: "severity", json: "severity", ...flagAsWord("warning", "critical") },
 };
+
+const TOPIC: Exception = { name: "topic", json: "topic", fallback: "default" };
+const LINEARIZABLE: Exception = { name: "linearizable", convertedTo: "boolean" };
+
+const OF_WORK: Exceptions = {
+  "WorkRequest.group": { isNotInJson: true },
+  "WorkRequest.log": { ...TOPIC, isNotInJson: true },
+  "WorkRequest.max_leases": { max: "workLeasesMax" },
+  "WorkRequest.max_records": { min: 1, max: "workBatchRecordsMax" },
+  "WorkRequest.run_records": { max: "runRecordsMax" },
+  "WorkRequest.settings": { absent: undefined },
+  "WorkRequest.topic_epoch": { absent: "undefined", isNotInJson: true },
+  "WorkRequest.wait_ms": { max: "workWaitMsMax" },
+
+  "WorkSettings.attempt_limit": { name: "attempts", json: "attempts", convertedTo: "number" },
+  "WorkSettings.delay_ms_max": { notBelow: "delayMsMin", max: "laneDelayMsMax" },
+  "WorkSettings.delay_ms_min": { max: "laneDelayMsMax" },
+  "WorkSettings.from": { convertedTo: "ConsumerStart" },
+  "WorkSettings.group_concurrency": { min: 1, max: "groupConcurrencyMax" },
+  "WorkSettings.lease_ms": { min: "leaseMsMin", max: "leaseMsMax" },
+  "WorkSettings.order": { absent: "omitted", convertedTo: "ConsumerOrder" },
+  "WorkSettings.rate_per_second": { min: "ratePerSecondMin", max: "ratePerSecondMax" },
+
+  "WorkResult.delay_ms": { max: "laneDelayMsMax" },
+  "WorkResult.error": { absent: "omitted" },
+  "WorkResult.lease": { isRequired: true },
+  "WorkResult.offset": { isRequired: true },
+  "WorkResult.outcome": { isRequired: true, convertedTo: "WorkOutcome" },
+  "WorkResult.outputs": { absent: "omitted", convertedTo: "WorkOutput" },
+  "WorkOutput.partition": { mayBeLeftOut: true },
+  "WorkOutput.log": { ...TOPIC, isRequired: true },
+
+  "Lease.lease": { isRequired: true },
+  "WorkResponse.held_back": { isSparse: true, mayBeLeftOut: true },
+  "WorkResponse.refused": { convertedTo: "WorkRefusal" },
+  "WorkResponse.topic_epoch": { absent: "undefined", mayBeLeftOut: true },
+  "WorkResponse.waits": { absent: "omitted", isSparse: true, mayBeLeftOut: true },
+};
+
+const OF_SCHEDULE: Exceptions = {
+  "ScheduleRequest.changes": { isRequired: true },
+  "ScheduleRequest.create": { isNotInJson: true, mayBeLeftOut: true },
+  "ScheduleRequest.log": { ...TOPIC, isNotInJson: true },
+
+  "ScheduleChange.at_ms": { max: "dateMsMax" },
+  "ScheduleChange.cancel": { absent: "omitted" },
+  "ScheduleChange.cron": { absent: "omitted" },
+  "ScheduleChange.dedupe_id": { absent: "omitted" },
+  "ScheduleChange.dedupe_ms": { max: "dedupeMsMax" },
+  "ScheduleChange.delay_ms": { max: "recordDelayMsMax" },
+  "ScheduleChange.id": { absent: "omitted" },
+  // Read with 64 bits, so that a higher number is refused instead of cut.
+  "ScheduleChange.partition": { type: "uint64", max: 2 ** 32 - 1 },
+  "ScheduleChange.time_zone": { absent: "omitted" },
+};
+
+const OF_SEARCH: Exceptions = {
+  "SearchRequest.all_partitions": { isNotInJson: true },
+  "SearchRequest.consistency": { ...LINEARIZABLE, isNotInJson: true },
+  "SearchRequest.decode": { absent: "omitted", isNotInJson: true },
+  "SearchRequest.fields": { absent: "omitted" },
+  "SearchRequest.from": { convertedTo: "SearchBound" },
+  "SearchRequest.log": { isNotInJson: true },
+  "SearchRequest.max_record_bytes": {
+    name: "recordBytesMax",
+    json: "record_bytes_max",
+    absent: "omitted",
+  },
+  "SearchRequest.max_records": { name: "limit", json: "limit", absent: "omitted" },
+  "SearchRequest.partition": { isNotInJson: true },
+  "SearchRequest.to": { convertedTo: "SearchBound" },
+  "SearchRequest.topic_epoch": { absent: "undefined", isNotInJson: true },
+
+  "SearchResponse.held_back": { isSparse: true },
+  "SearchResponse.records": { convertedTo: "FoundRecord" },
+  "SearchResponse.remaining": { isRequired: true },
+  "SearchResponse.stopped_by": { absent: "undefined", convertedTo: "SearchLimit" },
+  "SearchResponse.topic_epoch": { absent: "undefined" },
+  "FoundRecord.cut": { name: "isCut", isSparse: true },
+  "FoundRecord.erased": { name: "isErased", isSparse: true },
+  "FoundRecord.partition": { isNotInJson: true },
+  "FoundRecord.record": { absent: undefined },
+};
+
+const OF_TOPICS_AND_SERVERS: Exceptions = {
+  "ConsumeTopicRequest.resumed": { type: "uint64" },
+  "ConsumeTopicRequest.topic_epoch": { absent: "undefined" },
+
+  "GetOffsetsRequest.all_partitions": { absent: "omitted" },
+  "GetOffsetsRequest.consistency": LINEARIZABLE,
+  "GetOffsetsRequest.timestamp_ms": { absent: "undefined" },
+  "GetOffsetsRequest.topic_epoch": { absent: "undefined" },
+  "GetOffsetsRequest.topic_epoch_min": { absent: "undefined" },
+  "GetOffsetsResponse.at_timestamp": { absent: "undefined" },
+  "GetOffsetsResponse.consistency": { ...LINEARIZABLE, absent: "omitted" },
+  "GetOffsetsResponse.last_erasure": { absent: "omitted" },
+  "GetOffsetsResponse.partitions": { absent: "omitted" },
+  "GetOffsetsResponse.topic_epoch": { absent: "omitted" },
+
+  "ListTopicsResponse.pending_erasures": { isNotInJson: true },
+  "ListTopicsResponse.reclaimable_bytes": { isNotInJson: true },
+  "ListTopicsResponse.reclaimed_bytes": { isNotInJson: true },
+  "PartitionCompaction.deferred_until_ms": { absent: "omitted" },
+  "Topic.compaction_enabled": {
+    name: "compaction",
+    json: "compaction",
+    ...flagAsWord("disabled", "enabled"),
+  },
+
+  "Server.high_watermark": { absent: "undefined", isNullInJson: true },
+  "Server.http_addr": { name: "httpAddress" },
+  "Server.rpc_addr": { name: "rpcAddress" },
+
+  "BackupCursor.appended_at_ms": { name: "appendedAt" },
+};
+
+/** By `Message.field` of the proto file. */
+export const FIELDS: Exceptions = {
+  ...OF_CLUSTER,
+  ...OF_WORK,
+  ...OF_SCHEDULE,
+  ...OF_SEARCH,
+  ...OF_TOPICS_AND_SERVERS,
+};
+
+/** A `bool` that programs get as one of two words. On the wire, it is the same as an enum. */
+function flagAsWord(ifFalse: string, ifTrue: string): Exception {
+  return { type: "enum", words: [ifFalse, ifTrue], hasZeroWord: true, fallback: ifTrue };
+}

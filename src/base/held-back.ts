@@ -1,13 +1,6 @@
 /** Committed records behind an open transaction, and how a read that ends before them says so. */
+import type { HeldRange } from "./gen/messages.ts";
 import * as limits from "./limits.ts";
-
-/** Offsets of a partition that a read has left out. Some of them have committed records. */
-export interface HeldRange {
-  readonly partition: number;
-  readonly from: number;
-  /** The offset after the last committed record. */
-  readonly to: number;
-}
 
 export interface IncompleteRead {
   readonly topic: string;

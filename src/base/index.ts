@@ -24,7 +24,6 @@ export { crc32c } from "./records/crc32c.ts";
 export * from "./consumer/delays.ts";
 export { hashBytes, hashNumbers } from "./consumer/hash.ts";
 export { checkConsumerName } from "./consumer/name.ts";
-export { renamedKeys } from "./consumer/renamed-keys.ts";
 export * from "./consumer/work.ts";
 export { Deadlines } from "./deadlines.ts";
 export * from "./deque.ts";

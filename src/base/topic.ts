@@ -1,4 +1,5 @@
 import { hasCode, invalid, ProglogError, rejected } from "./errors.ts";
+import type { PartitionInfo, TopicInfo } from "./gen/messages.ts";
 import { nearest } from "./input/nearest.ts";
 import { topicNameCharsMax, topicPartitionsMax, topicsNamedMax } from "./limits.ts";
 
@@ -150,35 +151,8 @@ export interface TopicState {
   readonly partitionCount: number;
 }
 
-/** A topic as servers describe it. */
-export interface TopicInfo {
-  readonly name: string;
-  /** A UUID; a topic that is created again under the same name has another one. */
-  readonly id: string;
-  readonly settings: TopicSettings;
-  /**
-   * Present if `cleanup.policy` has `compact`. `disabled`: no records are removed by key until the
-   * topic gets `compaction.enabled=true`. That value is reported here, and not in `settings`.
-   */
-  readonly compaction?: "enabled" | "disabled";
-  readonly partitions: readonly PartitionInfo[];
-}
-
 /** A position in a partition: its start or end, an offset, or the first record since a time. */
 export type GroupPosition = "start" | "end" | number | Date;
-
-export interface PartitionInfo {
-  /** The first offset that can be read. */
-  readonly lowest: number;
-  /** One past the highest committed offset. */
-  readonly next: number;
-  /** The first offset of the oldest open transaction, at which reads wait. Absent if there is none. */
-  readonly stable?: number;
-  /** The approximate size of its records. */
-  readonly sizeBytes: number;
-  /** Present if the topic has the policy `compact`, or if the partition was compacted before. */
-  readonly compaction?: PartitionCompaction;
-}
 
 /** The records of a partition; without compaction, its offsets. */
 export function recordsIn({ lowest, next, compaction }: PartitionInfo): number {
@@ -197,30 +171,6 @@ export function compactedEndOf({ compaction }: PartitionInfo): number {
 export function deferredUntilOf({ partitions }: TopicInfo): number | undefined {
   const times = partitions.flatMap(({ compaction }) => compaction?.deferredUntilMs ?? []);
   return times.length === 0 ? undefined : times.reduce((one, other) => Math.max(one, other));
-}
-
-export interface PartitionCompaction {
-  /** The records that the partition has now, in part by an estimate. */
-  readonly records: number;
-  /** The first offset that no round has covered. */
-  readonly waitingFrom: number;
-  /** The approximate size of the records from there on. */
-  readonly waitingBytes: number;
-  readonly lastRound?: CompactionRound;
-  /**
-   * Present if the waiting records cannot have a round within `max.compaction.lag.ms`, because the topic
-   * has used its allowance: the time of that round, in milliseconds since 1970, unless clients append more.
-   */
-  readonly deferredUntilMs?: number;
-}
-
-/** A finished round of compaction in one partition. */
-export interface CompactionRound {
-  /** When it took effect, in milliseconds since 1970. */
-  readonly timeMs: number;
-  readonly keptRecords: number;
-  readonly removedRecords: number;
-  readonly removedBytes: number;
 }
 
 /** The removed and erased records of a server. */

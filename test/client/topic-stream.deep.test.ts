@@ -1,13 +1,13 @@
 /** The stream of a whole topic when it breaks or is refused. */
 import assert from "node:assert/strict";
 import { after, before, describe, test, type TestContext } from "node:test";
+import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import { limitError, ProglogError } from "../../src/base/index.ts";
 import { Connection } from "../../src/clients/node/connection/connection.ts";
 import type { Client, TopicStream } from "../../src/clients/node/index.ts";
 import { startTestServer, type TestServer } from "../../src/clients/test-server/index.ts";
 import * as api from "../../src/api/codecs/index.ts";
-import { decode, encode } from "../../src/api/codecs/messages.ts";
-import * as schemas from "../../src/api/codecs/schemas.ts";
+import * as schemas from "../../src/api/codecs/gen/log/v1/log_pb.ts";
 import { Tails } from "../../src/server/service/index.ts";
 import { checkWideReads } from "./wide-reads.ts";
 
@@ -100,15 +100,16 @@ describe("the stream of a topic", () => {
       await client.topic("raw", { partition }).produce({ value: "x" });
     const read = async (offsets: number[], endOffsets: number[]): Promise<number[]> => {
       const request = { log: "raw", offsets, endOffsets, resumed: [1, 99], decode: false };
-      const ours = decode(
-        schemas.ConsumeTopicRequestSchema,
-        api.encodeConsumeTopicRequest(request),
+      const schema = schemas.ConsumeTopicRequestSchema;
+      const ours = fromBinary(schema, api.encodeConsumeTopicRequest(request));
+      const bytes = Buffer.from(toBinary(schema, ours));
+      assert.deepEqual(
+        [ours.log, ours.offsets.map(Number), ours.endOffsets.map(Number), ours.resumed],
+        ["raw", offsets, endOffsets, [1, 99]],
       );
-      assert.deepEqual(ours, { ...request, topicEpoch: 0 });
-      const bytes = encode(schemas.ConsumeTopicRequestSchema, request);
       const messages = await connection.readStream("ConsumeTopic", bytes).call.toArray();
       return (messages as Buffer[])
-        .flatMap((message) => decode(schemas.ConsumeTopicResponseSchema, message).parts)
+        .flatMap((message) => fromBinary(schemas.ConsumeTopicResponseSchema, message).parts)
         .map(({ partition }) => partition);
     };
     assert.deepEqual(await read([0, 0], [1, 1]), [0, 1]);

@@ -23,6 +23,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "groups/consumers/driver": [
     "base",
     "storage/compression",
+    "api/methods",
     "server/service",
     "groups/consumers/core",
   ],

@@ -5,9 +5,10 @@
  * clients: the methods with their paths, the codecs of the messages, and the mapping of each error
  * code to a gRPC status, an HTTP status and `google.rpc` details, in both directions.
  *
- * The messages of records and batches have hand-written codecs. A record passes through a server as
- * views of the received buffers, and is copied once into the buffer that is sent. Infrequent
- * messages use the generated code (`gen/`), against which the hand-written codecs are tested too.
+ * The messages of appends and reads have hand-written codecs. A record passes through a server as
+ * views of the received buffers, and is copied once into the buffer that is sent. All other messages
+ * follow their shapes in `api/methods` (`messages/`). The code that protobuf's library generates
+ * (`gen/`) serves gRPC's reflection, and the tests compare both kinds of codecs with it.
  *
  * The JSON form of records is here too, because the HTTP API and the command line share it.
  *
@@ -32,7 +33,8 @@ export * from "./produce-groups-codec.ts";
 export * from "./health-codec.ts";
 export * from "./json.ts";
 export * from "./methods.ts";
-export { bytesOf, CONTROL_METHODS, wordOf } from "./plain.ts";
+export { CONTROL_METHODS } from "./control-codec.ts";
+export { bytesOf, type ListLimit, type ListLimits, wordOf } from "./messages/plan.ts";
 export * from "./produce-codec.ts";
 export {
   readHeaderKey,
@@ -46,8 +48,6 @@ export {
 export * from "./search-codec.ts";
 export * from "./status.ts";
 export { partitionKey, type RequestedTarget, type RequestedTopic } from "./target-fields.ts";
-export * from "./topic-codec.ts";
 export * from "./schedule-codec.ts";
 export * from "./whole-topic-codec.ts";
-export * from "./work-request-codec.ts";
-export * from "./work-response-codec.ts";
+export * from "./work-codec.ts";

@@ -1,29 +1,12 @@
-/** The infrequent messages. They use the generated code. */
-import type { Offsets, ProducerIdentity, ServerInfo, ServersInfo } from "#base";
-import {
-  Consistency,
-  CreateProducerRequestSchema,
-  CreateProducerResponseSchema,
-  GetOffsetsRequestSchema,
-  GetOffsetsResponseSchema,
-  GetServersRequestSchema,
-  GetServersResponseSchema,
-  Role,
-} from "./schemas.ts";
-import { decode, encode } from "./messages.ts";
-import type { RequestedTopic } from "./target-fields.ts";
+/** The codecs of the calls that describe a log or prepare its use: servers, topics, offsets and producers. */
+import type { Offsets, ServerInfo, ServersInfo } from "#base";
+import type { Messages } from "#api/methods";
+import { codecOf } from "./messages/codec.ts";
+import type { Decoder, Encoder } from "./messages/codec.ts";
+import type { CodecRules, Conversion } from "./messages/plan.ts";
 
-export interface CreateProducerRequest {
-  readonly name: string;
-  readonly log: string;
-}
-
-export interface GetOffsetsRequest extends RequestedTopic {
-  readonly timestampMs: number | undefined;
-  /** Include everything that was acknowledged before the request began. */
-  readonly linearizable?: boolean | undefined;
-  readonly allPartitions?: boolean | undefined;
-}
+export type ListTopicsRequest = Messages["ListTopicsRequest"];
+export type TopicPage = Messages["ListTopicsResponse"];
 
 /** The offsets of one partition. The epoch is undefined for `default`. */
 export interface TopicOffsets extends Offsets {
@@ -38,108 +21,77 @@ export type { Offsets };
 export type ServerListing = ServerInfo;
 export type ServerListings = ServersInfo;
 
-export function encodeCreateProducerRequest(request: CreateProducerRequest): Buffer {
-  return encode(CreateProducerRequestSchema, request);
+const SERVERS_REQUEST = codecOf("GetServersRequest");
+const SERVERS = codecOf("GetServersResponse");
+export const decodeGetServersRequest: Decoder<"GetServersRequest"> = SERVERS_REQUEST.decode;
+export const encodeGetServersResponse: Encoder<"GetServersResponse"> = SERVERS.encode;
+
+export function encodeGetServersRequest(): Buffer {
+  return SERVERS_REQUEST.encode({});
 }
 
-export function decodeCreateProducerRequest(bytes: Uint8Array): CreateProducerRequest {
-  return decode(CreateProducerRequestSchema, bytes);
-}
+export const decodeGetServersResponse: Decoder<"GetServersResponse"> = SERVERS.decode;
 
-export function encodeCreateProducerResponse(identity: ProducerIdentity): Buffer {
-  return encode(CreateProducerResponseSchema, identity);
-}
+const TOPICS_REQUEST = codecOf("ListTopicsRequest");
+const TOPICS = codecOf("ListTopicsResponse");
+export const encodeListTopicsRequest: Encoder<"ListTopicsRequest"> = TOPICS_REQUEST.encode;
+export const decodeListTopicsRequest: Decoder<"ListTopicsRequest"> = TOPICS_REQUEST.decode;
+export const encodeListTopicsResponse: Encoder<"ListTopicsResponse"> = TOPICS.encode;
+export const decodeListTopicsResponse: Decoder<"ListTopicsResponse"> = TOPICS.decode;
 
-export function decodeCreateProducerResponse(bytes: Uint8Array): ProducerIdentity {
-  return decode(CreateProducerResponseSchema, bytes);
-}
+const PRODUCER_REQUEST = codecOf("CreateProducerRequest");
+const PRODUCER = codecOf("CreateProducerResponse");
+export const encodeCreateProducerRequest: Encoder<"CreateProducerRequest"> =
+  PRODUCER_REQUEST.encode;
+export const decodeCreateProducerRequest: Decoder<"CreateProducerRequest"> =
+  PRODUCER_REQUEST.decode;
+export const encodeCreateProducerResponse: Encoder<"CreateProducerResponse"> = PRODUCER.encode;
+export const decodeCreateProducerResponse: Decoder<"CreateProducerResponse"> = PRODUCER.decode;
 
-export function encodeGetOffsetsRequest(request: GetOffsetsRequest): Buffer {
-  const consistency = consistencyOf(request.linearizable ?? false);
-  return encode(GetOffsetsRequestSchema, { ...request, consistency });
-}
+const LINEARIZABLE: Conversion<number, boolean> = {
+  fromWire: (consistency) => consistency === 1,
+  toWire: Number,
+};
+const OFFSETS_RULES: CodecRules = {
+  conversions: {
+    "GetOffsetsRequest.consistency": LINEARIZABLE,
+    "GetOffsetsResponse.consistency": LINEARIZABLE,
+  },
+};
 
-export function decodeGetOffsetsRequest(bytes: Uint8Array): GetOffsetsRequest {
-  const request = decode(GetOffsetsRequestSchema, bytes);
-  const { timestampMs, log, partition, consistency, topicEpoch, topicEpochMin } = request;
-  return {
-    topicEpoch: topicEpoch || undefined,
-    topicEpochMin: topicEpochMin || undefined,
-    timestampMs,
-    log,
-    partition,
-    linearizable: consistency === Consistency.LINEARIZABLE,
-    ...(request.allPartitions && { allPartitions: true }),
-  };
-}
-
-function consistencyOf(linearizable: boolean): Consistency {
-  return linearizable ? Consistency.LINEARIZABLE : Consistency.STALE;
-}
+const OFFSETS_REQUEST = codecOf("GetOffsetsRequest", OFFSETS_RULES);
+const OFFSETS = codecOf("GetOffsetsResponse", OFFSETS_RULES);
+export const encodeGetOffsetsRequest: Encoder<"GetOffsetsRequest"> = OFFSETS_REQUEST.encode;
+export const decodeGetOffsetsRequest: Decoder<"GetOffsetsRequest"> = OFFSETS_REQUEST.decode;
 
 export function encodeGetOffsetsResponse(
   offsets: TopicOffsets,
   linearizable = false,
   partitions: readonly TopicOffsets[] = [],
 ): Buffer {
-  const consistency = consistencyOf(linearizable);
-  return encode(GetOffsetsResponseSchema, { ...offsets, consistency, partitions });
+  return OFFSETS.encode({ ...offsets, linearizable, partitions });
 }
 
 export function decodeGetOffsetsResponse(bytes: Uint8Array): TopicOffsets {
-  const message = decode(GetOffsetsResponseSchema, bytes);
-  const { lowest, next, atTimestamp, stable, visibleEnd, topicEpoch, lastErasure } = message;
-  return {
-    ...(lastErasure === 0 ? {} : { lastErasure }),
-    ...(topicEpoch === 0 ? {} : { topicEpoch }),
-    lowest,
-    next,
-    atTimestamp,
-    ...(stable === undefined ? {} : { stable }),
-    ...(visibleEnd === undefined ? {} : { visibleEnd }),
-  };
+  return decodeOffsets(bytes).offsets;
 }
 
 /** Undefined if the server does not support linearizable offsets. */
 export function decodeLinearizableOffsets(bytes: Uint8Array): TopicOffsets | undefined {
-  const { consistency } = decode(GetOffsetsResponseSchema, bytes);
-  return consistency === Consistency.LINEARIZABLE ? decodeGetOffsetsResponse(bytes) : undefined;
+  const { offsets, linearizable } = decodeOffsets(bytes);
+  return linearizable ? offsets : undefined;
 }
 
-export function encodeGetServersRequest(): Buffer {
-  return encode(GetServersRequestSchema, {});
+export function decodeOffsetsOfPartitions(bytes: Uint8Array): TopicOffsets[] {
+  return [...decodeOffsets(bytes).partitions];
 }
 
-/** The message is empty; unknown fields are ignored. */
-export function decodeGetServersRequest(bytes: Uint8Array): void {
-  decode(GetServersRequestSchema, bytes);
-}
-
-export function encodeGetServersResponse(listings: ServerListings): Buffer {
-  return encode(GetServersResponseSchema, {
-    ...listings,
-    servers: listings.servers.map((server) => ({
-      ...server,
-      rpcAddr: server.rpcAddress,
-      httpAddr: server.httpAddress,
-      role: server.role === "learner" ? Role.LEARNER : Role.VOTER,
-    })),
-  });
-}
-
-export function decodeGetServersResponse(bytes: Uint8Array): ServerListings {
-  const { clusterId, term, servers } = decode(GetServersResponseSchema, bytes);
-  return {
-    clusterId,
-    term,
-    servers: servers.map((server) => ({
-      id: server.id,
-      rpcAddress: server.rpcAddr,
-      httpAddress: server.httpAddr,
-      isLeader: server.isLeader,
-      role: server.role === Role.LEARNER ? "learner" : "voter",
-      highWatermark: server.highWatermark,
-      fsyncRelaxed: server.fsyncRelaxed,
-    })),
-  };
+/** Programs get the offsets, which must lack the other fields. */
+function decodeOffsets(bytes: Uint8Array): {
+  readonly offsets: TopicOffsets;
+  readonly linearizable: boolean;
+  readonly partitions: readonly TopicOffsets[];
+} {
+  const { linearizable = false, partitions = [], ...offsets } = OFFSETS.decode(bytes);
+  return { offsets, linearizable, partitions };
 }

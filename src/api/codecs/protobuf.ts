@@ -5,6 +5,7 @@
  *
  * Source: https://protobuf.dev/programming-guides/encoding/
  */
+import { isUtf8 } from "node:buffer";
 import { assert, invalid, ProglogError, putUtf8, utf8Length } from "#base";
 
 export const VARINT = 0;
@@ -14,6 +15,10 @@ export const FIXED32 = 5;
 
 /** Up to this size, copying in a loop is faster than `subarray` and `set`. */
 const LOOP_COPY_BYTES_MAX = 64;
+/** Up to this length, a loop over a text is faster than a call of `Buffer`. */
+const LOOP_TEXT_CHARS_MAX = 16;
+/** Up to this size, joining the characters of ASCII is faster than a call of `Buffer`. */
+const JOINED_TEXT_BYTES_MAX = 8;
 const TWO_TO_28 = 0x10000000;
 /** If the bits from 28 up reach this value, the number is above 2^53−1. */
 const UPPER_BEYOND_SAFE = 0x2000000;
@@ -48,15 +53,18 @@ export class ProtoReader {
     this.#end = end;
   }
 
+  get isAtEnd(): boolean {
+    return this.#at === this.#end;
+  }
+
   /** Reads the next tag. Returns false at the end of the message. */
   next(): boolean {
     if (this.#at === this.#end) return false;
     this.#readVarint();
     // A tag has 32 bits, and field 0 does not exist.
     if (this.#upper > 15) throw malformed("a tag above 32 bits");
-    const tag = this.#upper * TWO_TO_28 + this.#low;
-    this.field = Math.floor(tag / 8);
-    this.wireType = tag & 7;
+    this.field = (this.#upper << 25) | (this.#low >>> 3);
+    this.wireType = this.#low & 7;
     if (this.field === 0) throw malformed("field 0");
     return true;
   }
@@ -117,25 +125,38 @@ export class ProtoReader {
     const start = this.#enter();
     if (start === this.#at) return "";
     const bytes = this.#bytes;
+    if (this.#at - start <= JOINED_TEXT_BYTES_MAX) {
+      let text = "";
+      let at = start;
+      while (at < this.#at && (bytes[at] as number) < 0x80) {
+        text += String.fromCharCode(bytes[at++] as number);
+      }
+      if (at === this.#at) return text;
+    }
     // A view takes as long as a short text.
     if (Buffer.isBuffer(bytes)) return bytes.toString("utf8", start, this.#at);
     return Buffer.from(bytes.buffer, bytes.byteOffset + start, this.#at - start).toString("utf8");
+  }
+
+  /** Like `text`, which replaces invalid UTF-8, but this refuses it. */
+  validText(): string {
+    const bytes = this.bytes();
+    if (!isUtf8(bytes)) throw malformed(`field ${this.field} is not UTF-8`);
+    return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("utf8");
+  }
+
+  /** A reader for the values of a packed list, which have this wire type and no tags. */
+  packed(wireType: number): ProtoReader {
+    const reader = this.message();
+    reader.field = this.field;
+    reader.wireType = wireType;
+    return reader;
   }
 
   /** A reader for an embedded message. */
   message(): ProtoReader {
     const start = this.#enter();
     return new ProtoReader(this.#bytes, start, this.#at);
-  }
-
-  /** Adds the values of a repeated uint64, packed or not. Stops when `into` has more than `max`. */
-  safeUint64s(name: string, into: number[], max: number): void {
-    if (this.wireType === VARINT) {
-      into.push(this.safeUint64(name));
-      return;
-    }
-    const packed = this.message();
-    while (packed.#at < packed.#end && into.length <= max) into.push(packed.safeUint64(name));
   }
 
   /** Skips an unknown field. */
@@ -243,13 +264,9 @@ export function presentFieldSize(field: number, value: number | undefined): numb
   return value === undefined ? 0 : varintSize(tagOf(field, 0)) + int64Size(value);
 }
 
-export function doubleFieldSize(field: number): number {
-  return varintSize(tagOf(field, FIXED64)) + 8;
-}
-
-/** The size of a string field, including its tag; 0 for an empty text, which is not written. */
-export function textFieldSize(field: number, text: string): number {
-  return text === "" ? 0 : lengthDelimitedSize(field, Buffer.byteLength(text));
+/** The size of a text in UTF-8. */
+export function textSize(text: string): number {
+  return text.length > LOOP_TEXT_CHARS_MAX ? Buffer.byteLength(text) : utf8Length(text);
 }
 
 /** Writes into a buffer whose size was computed before. */
@@ -294,6 +311,10 @@ export class ProtoWriter {
 
   doubleField(field: number, value: number): void {
     this.varint(tagOf(field, FIXED64));
+    this.double(value);
+  }
+
+  double(value: number): void {
     this.#at = this.bytes.writeDoubleLE(value, this.#at);
   }
 
@@ -322,18 +343,11 @@ export class ProtoWriter {
     this.raw(bytes);
   }
 
-  /** Writes a string field without presence: an empty text is omitted. */
-  textField(field: number, text: string): void {
-    if (text === "") return;
-    this.open(field, Buffer.byteLength(text));
-    this.#at += this.bytes.write(text, this.#at);
-  }
-
-  /** For short text, such as a name. Its size is that of `utf8Length`. */
-  shortTextField(field: number, text: string): void {
-    const length = utf8Length(text);
-    this.open(field, length);
-    this.#at = putUtf8(this.bytes, this.#at, text, length);
+  /** `size` is that of `textSize`. */
+  textField(field: number, text: string, size: number): void {
+    this.open(field, size);
+    if (size > LOOP_TEXT_CHARS_MAX) this.#at += this.bytes.write(text, this.#at);
+    else this.#at = putUtf8(this.bytes, this.#at, text, size);
   }
 
   #negative(value: number): void {

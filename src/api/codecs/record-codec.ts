@@ -111,7 +111,7 @@ export interface RecordSizes {
 
 const NO_HEADERS: readonly HeaderBytes[] = [];
 
-type WrittenRecord = RecordInput & { readonly offset?: number; readonly term?: number };
+export type WrittenRecord = RecordInput & { readonly offset?: number; readonly term?: number };
 
 export function measureRecord(record: WrittenRecord): RecordSizes {
   let size = 0;

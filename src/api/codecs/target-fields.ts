@@ -71,7 +71,7 @@ export function targetSize(target: RequestedTarget): number {
 
 export function writeTarget(writer: ProtoWriter, target: RequestedTarget): void {
   const { log, partition = 0, create = false, topicEpoch = 0, topicEpochMin = 0 } = target;
-  if (log !== "") writer.shortTextField(LOG_FIELD, log);
+  if (log !== "") writer.textField(LOG_FIELD, log, utf8Length(log));
   writer.varintField(PARTITION_FIELD, partition);
   writer.varintField(CREATE_FIELD, Number(create));
   writer.varintField(EPOCH_FIELD, topicEpoch);

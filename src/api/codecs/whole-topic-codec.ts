@@ -1,68 +1,41 @@
-/** Codecs of the messages that name every partition of a topic. The generated code would take longer than a read. */
+/** Codecs of ConsumeTopic. Its answers carry batches, so their codec is hand-written. */
 import { invalid } from "#base";
+import type { Messages } from "#api/methods";
 import { decodeConsumeBatchResponse } from "./batch-codec.ts";
 import type { ConsumeBatchResponse } from "./batch-codec.ts";
 import * as baseLimits from "../../base/limits.ts";
-import type { TopicOffsets } from "./log-info-codec.ts";
-import {
-  lengthDelimitedSize,
-  presentFieldSize,
-  ProtoReader,
-  ProtoWriter,
-  varintFieldSize,
-} from "./protobuf.ts";
-import {
-  noTarget,
-  readTarget,
-  targetSize,
-  TOPIC_EPOCH_FIELD,
-  writeTarget,
-} from "./target-fields.ts";
-import type { RequestedTopic } from "./target-fields.ts";
+import { codecOf } from "./messages/codec.ts";
+import type { Encoder } from "./messages/codec.ts";
+import { lengthDelimitedSize, ProtoReader, ProtoWriter, varintFieldSize } from "./protobuf.ts";
 
-/** See `log.proto`. */
-export interface ConsumeTopicRequest extends Pick<RequestedTopic, "log" | "topicEpoch"> {
-  readonly offsets: readonly number[];
-  readonly endOffsets: readonly number[];
-  readonly resumed: readonly number[];
-  readonly decode: boolean;
-}
+export type ConsumeTopicRequest = Messages["ConsumeTopicRequest"];
 
 export interface ConsumeTopicResponse {
   readonly parts: readonly ConsumeBatchResponse[];
   readonly partitionCount: number;
 }
 
-export function encodeConsumeTopicRequest(request: ConsumeTopicRequest): Buffer {
-  const lists = [request.offsets, request.endOffsets, request.resumed];
-  let size = targetSize(request) + varintFieldSize(30, Number(request.decode));
-  lists.forEach((list, at) => list.forEach((value) => (size += presentFieldSize(at + 1, value))));
-  const writer = new ProtoWriter(size);
-  lists.forEach((list, at) => list.forEach((value) => writer.presentField(at + 1, value)));
-  writeTarget(writer, request);
-  writer.varintField(30, Number(request.decode));
-  return writer.finish();
-}
+const ONE_FOR_EACH_PARTITION = {
+  max: baseLimits.topicPartitionsMax,
+  error: () => invalid(`a request may name at most ${baseLimits.topicPartitionsMax} partitions`),
+};
+
+const REQUEST = codecOf("ConsumeTopicRequest", {
+  isLenient: true,
+  limits: {
+    "ConsumeTopicRequest.offsets": ONE_FOR_EACH_PARTITION,
+    "ConsumeTopicRequest.end_offsets": ONE_FOR_EACH_PARTITION,
+    "ConsumeTopicRequest.resumed": ONE_FOR_EACH_PARTITION,
+  },
+});
+
+export const encodeConsumeTopicRequest: Encoder<"ConsumeTopicRequest"> = REQUEST.encode;
 
 export function decodeConsumeTopicRequest(bytes: Uint8Array): ConsumeTopicRequest {
-  const lists: [number[], number[], number[]] = [[], [], []];
-  const target = noTarget();
-  let decode = false;
-  const max = baseLimits.topicPartitionsMax;
-  const reader = new ProtoReader(bytes);
-  while (reader.next()) {
-    const list = lists[reader.field - 1];
-    if (list !== undefined) {
-      reader.safeUint64s("offset", list, max);
-      if (list.length > max) throw invalid(`a request may name at most ${max} partitions`);
-    } else if (reader.field === 30) decode = reader.bool();
-    else if (!readTarget(reader, target)) reader.skip();
-  }
-  const [offsets, endOffsets, resumed] = lists;
-  if (endOffsets.length > 0 && endOffsets.length !== offsets.length) {
-    throw invalid("end_offsets must be empty, or as long as offsets");
-  }
-  return { log: target.log, topicEpoch: target.topicEpoch, offsets, endOffsets, resumed, decode };
+  const request = REQUEST.decode(bytes);
+  const { offsets, endOffsets } = request;
+  if (endOffsets.length === 0 || endOffsets.length === offsets.length) return request;
+  throw invalid("end_offsets must be empty, or as long as offsets");
 }
 
 /** `parts` are encoded `ConsumeBatchResponse`s. */
@@ -88,38 +61,4 @@ export function decodeConsumeTopicResponse(bytes: Uint8Array): ConsumeTopicRespo
     else reader.skip();
   }
   return { parts, partitionCount };
-}
-
-const OFFSETS_FIELDS: Readonly<Record<number, keyof TopicOffsets>> = {
-  1: "lowest",
-  2: "next",
-  5: "stable",
-  6: "visibleEnd",
-  7: "lastErasure",
-  [TOPIC_EPOCH_FIELD]: "topicEpoch",
-};
-
-/** The `partitions` of a `GetOffsetsResponse`. */
-export function decodeOffsetsOfPartitions(bytes: Uint8Array): TopicOffsets[] {
-  const partitions: TopicOffsets[] = [];
-  const reader = new ProtoReader(bytes);
-  while (reader.next()) {
-    if (reader.field === 30) partitions.push(readOffsets(reader.message()));
-    else reader.skip();
-  }
-  return partitions;
-}
-
-function readOffsets(reader: ProtoReader): TopicOffsets {
-  const offsets: { -readonly [Name in keyof TopicOffsets]: TopicOffsets[Name] } = {
-    lowest: 0,
-    next: 0,
-    atTimestamp: undefined,
-  };
-  while (reader.next()) {
-    const name = OFFSETS_FIELDS[reader.field];
-    if (name === undefined) reader.skip();
-    else offsets[name] = reader.safeUint64(name);
-  }
-  return offsets;
 }

@@ -1,9 +1,9 @@
-/** The hand-written codecs of Work against the generated ones, and with random bytes. */
+/** The codecs of Work against those of protobuf's library, and with random bytes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import fc from "fast-check";
-import { ProglogError } from "#base";
+import { CONSUMER_ORDERS, ProglogError } from "#base";
 import type { WorkRequest, WorkResponse, WorkResult } from "#base";
 import {
   WorkRequestSchema,
@@ -16,6 +16,7 @@ import * as api from "./index.ts";
 import * as baseLimits from "../../base/limits.ts";
 
 const RUNS = { numRuns: 60, seed: 44 };
+const OUTCOMES = ["done", "fail", "reject", "release", "extend"] as const;
 const INVALID = { code: "INVALID_ARGUMENT" };
 
 const shape = <T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> =>
@@ -42,7 +43,7 @@ const request: fc.Arbitrary<WorkRequest> = shape({
     shape({
       lease: text,
       offset: number,
-      outcome: fc.constantFrom(...api.WORK_OUTCOMES),
+      outcome: fc.constantFrom(...OUTCOMES),
       delayMs: maybe(u32),
       error: maybe(name),
       outputs: maybe(
@@ -73,7 +74,7 @@ const request: fc.Arbitrary<WorkRequest> = shape({
         few(number),
       ),
     ),
-    order: maybe(fc.constantFrom(...api.CONSUMER_ORDERS)),
+    order: maybe(fc.constantFrom(...CONSUMER_ORDERS)),
     attempts: maybe(fc.oneof(u32, fc.constant(Infinity))),
     delayMsMin: maybe(u32),
     delayMsMax: maybe(u32),
@@ -166,8 +167,8 @@ test("requests and answers of Work pass through the generated codec unchanged", 
 });
 
 test("the fields and enums of Work have the meanings of the proto file", () => {
-  const results = api.WORK_OUTCOMES.map((outcome) => ({ lease: "l", offset: 7, outcome }));
-  for (const order of api.CONSUMER_ORDERS) {
+  const results = OUTCOMES.map((outcome) => ({ lease: "l", offset: 7, outcome }));
+  for (const order of CONSUMER_ORDERS) {
     const settings = { from: "end", order, attempts: Infinity, delayMsMin: 5, leaseMs: 6 } as const;
     const sent = api.encodeWorkRequest({ ...CALL, results, settings });
     const got = fromBinary(WorkRequestSchema, sent);
@@ -176,7 +177,7 @@ test("the fields and enums of Work have the meanings of the proto file", () => {
       ["orders", "billing", "w", "r", 2, 3, 4],
     );
     const outcomes = got.results.map(({ outcome }) => nameIn(WorkResult_Outcome, outcome));
-    assert.deepEqual(outcomes, api.WORK_OUTCOMES);
+    assert.deepEqual(outcomes, OUTCOMES);
     assert.ok(got.settings);
     assert.equal(nameIn(WorkSettings_Order, got.settings.order), order);
     assert.deepEqual(got.settings.from, { case: "fromEdge", value: WorkSettings_Edge.END });
@@ -207,7 +208,7 @@ test("a call with too many results, outputs or offsets is refused while it is de
 test("a number that its field cannot hold is refused, and so is a result without an outcome", () => {
   for (const delayMs of [-1, 0.5, 2 ** 32, NaN]) {
     const call = { ...CALL, results: [{ ...DONE, delayMs }] };
-    assert.throws(() => api.encodeWorkRequest(call), { ...INVALID, message: /^delayMs/ });
+    assert.throws(() => api.encodeWorkRequest(call), { ...INVALID, message: /^"delay_ms"/ });
   }
   assert.throws(() => api.decodeWorkRequest(Buffer.from([0x22, 0])), INVALID);
 });

@@ -1,5 +1,6 @@
 /** The methods over HTTP: what the server and the client for web pages must agree on. */
 import { assert, checkTopicName, DEFAULT_TOPIC } from "#base";
+import { membersToJson, unreadable } from "./json.ts";
 import { fieldsOf, SIGNATURES } from "./messages.ts";
 import type { Field, Plain } from "./shape.ts";
 import { METHODS, topicFieldOf } from "./table.ts";
@@ -65,40 +66,41 @@ function entryOf({ json }: Field, value: unknown): [string, unknown] {
   return [json, isInvalid ? String(value) : value];
 }
 
+/** The JSON text of an answer. `subject` is the topic or the group of the request, for `echo`. */
 export function responseToJson<Name extends ControlMethodName>(
   name: Name,
   response: ControlResponse<Name>,
-): Plain {
-  return renamed(response as Plain, SIGNATURES[name].response, "name", "json");
+  subject: unknown,
+): string {
+  const { echo } = METHODS[name];
+  const members = [
+    echo === undefined ? "" : `"${echo}":${JSON.stringify(subject)}`,
+    membersToJson(SIGNATURES[name].response, response, {}),
+  ];
+  return `{${members.filter((text) => text !== "").join()}}`;
 }
 
-/** Undefined if the JSON is not such an answer, for example because another program has sent it. */
+/** Throws `INTERNAL` if the JSON is not such an answer, for example because another program has sent it. */
 export function responseFromJson<Name extends ControlMethodName>(
   name: Name,
   json: Plain,
-): ControlResponse<Name> | undefined {
+): ControlResponse<Name> {
   const { response } = SIGNATURES[name];
   // An older server may lack the later fields.
   const [first] = fieldsOf(response);
-  if (first !== undefined && json[first.json] === undefined) return undefined;
-  return renamed(json, response, "json", "name");
+  if (first !== undefined && json[first.json] === undefined) throw unreadable();
+  return renamed(json, response);
 }
 
-/** Only the names of fields change: the keys of a map, such as settings, are data. */
-function renamed(
-  value: Plain,
-  message: string | undefined,
-  from: "name" | "json",
-  to: "name" | "json",
-): Plain {
+/** Only the names of fields change: the keys of a map, such as settings, are data. What the JSON lacks stays absent. */
+function renamed(json: Plain, message: string | undefined): Plain {
   const result: Record<string, unknown> = {};
   for (const field of fieldsOf(message)) {
     const one = (inner: unknown): unknown =>
-      field.type === "message" && inner !== null
-        ? renamed(inner as Plain, field.message, from, to)
-        : inner;
-    const inner = value[field[from]];
-    if (inner !== undefined) result[field[to]] = Array.isArray(inner) ? inner.map(one) : one(inner);
+      field.type === "message" && inner !== null ? renamed(inner as Plain, field.message) : inner;
+    const inner = json[field.json];
+    if (inner !== undefined)
+      result[field.name] = Array.isArray(inner) ? inner.map(one) : one(inner);
   }
   return result;
 }

@@ -1,46 +1,77 @@
-/** Describes the messages of the proto file as plain data, without the library of protobuf. */
+/** Describes the messages of the proto files as plain data, without the library of protobuf. */
+
+/** A `newRecord` is a `log.v1.Record` that a client appends, and a `record` one from the log. */
+export type FieldType =
+  | "bool"
+  | "bytes"
+  | "double"
+  | "enum"
+  | "int64"
+  | "map"
+  | "message"
+  | "newRecord"
+  | "oneof"
+  | "record"
+  | "string"
+  | "uint32"
+  | "uint64";
 
 export interface Field {
-  /** Its names in TypeScript, in the code that protobuf generates, and in JSON. */
+  /** Its message and its name in the proto file, such as `WorkSettings.lease_ms`. */
+  readonly key: string;
+  /** For a `oneof`, that of its first member. */
+  readonly number: number;
+  /** Its names in TypeScript and in JSON. */
   readonly name: string;
-  readonly wire: string;
   readonly json: string;
-  /** `position` is the `oneof` of a reset, and `severity` a `bool` that programs get as a word. */
-  readonly type:
-    | "bool"
-    | "bytes"
-    | "double"
-    | "enum"
-    | "map"
-    | "message"
-    | "position"
-    | "severity"
-    | "string"
-    | "uint32"
-    | "uint64";
+  readonly type: FieldType;
   readonly isList?: boolean;
-  /** The name of the shape, for the type `message`. */
+  /** The shape of a `message`, or that whose fields are the members of a `oneof`. */
   readonly message?: string;
-  /** For the type `enum`: its values from 1 on, and what other values mean. Without `fallback`, they are errors. */
+  /** In protobuf, the list is the only field of a message with this shape. */
+  readonly wrapper?: string;
+  /** The values of an `enum` from 1 on, or with `hasZeroWord` from 0 on. */
   readonly words?: readonly string[];
+  readonly hasZeroWord?: boolean;
+  /** What an empty `string` means, or an `enum` without a word. Without `fallback`, the latter is an error. */
   readonly fallback?: string;
-  /** A request without the field is invalid. */
+  /** A message without the field is invalid. Protobuf can tell that only if the field has `absent`. */
   readonly isRequired?: boolean;
   /** Protobuf tells a zero from no value. */
   readonly isOptional?: boolean;
   /** What a program gets if the field has no value. Default: zero, or what is empty. */
   readonly absent?: "null" | "undefined" | "omitted";
+  /** Programs get another type than the proto file has, so each codec needs a conversion. */
+  readonly isConverted?: boolean;
   /** A time in an answer. It can have a fraction, which protobuf does not carry. */
   readonly isMeasured?: boolean;
+  /** The range of a number. `min` is 0 by default, or the value of the field with the name `notBelow`. */
+  readonly min?: number;
+  readonly max?: number;
+  readonly notBelow?: string;
   /** In JSON, this word means the same as no value. */
   readonly wordForAbsent?: string;
+  /** JSON omits the field if it is false or an empty list. */
+  readonly isSparse?: boolean;
+  /** JSON has null where programs have undefined. */
+  readonly isNullInJson?: boolean;
+  /** The JSON object lacks the field: it is a parameter of the query, or only gRPC has it. */
+  readonly isNotInJson?: boolean;
 }
+
+/** A field in the generated table, which web pages load. It leaves out what follows from `protoName`. */
+export type FieldRow = readonly [
+  number: number,
+  protoName: string,
+  type: FieldType,
+  rest?: Partial<Field>,
+];
 
 /** The names of the shapes of a method. */
 export interface Signature {
   readonly request: string;
   readonly response: string;
-  /** Programs get the only field of the response in its place. */
+  /** Programs get the only field of the response instead of the response. */
   readonly isUnwrapped?: boolean;
 }
 

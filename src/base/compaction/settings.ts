@@ -14,7 +14,8 @@ import {
   type CompactionSettingName,
   hasCompactPolicy,
 } from "../topic-settings.ts";
-import type { TopicInfo, TopicSettings } from "../topic.ts";
+import type { TopicInfo } from "../gen/messages.ts";
+import type { TopicSettings } from "../topic.ts";
 
 export const COMPACTION_ENABLED = "compaction.enabled";
 

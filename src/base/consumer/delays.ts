@@ -3,49 +3,14 @@
  * until the leader *releases* it into its topic.
  */
 import { ProglogError, rejected } from "../errors.ts";
+import type { ScheduleChange, ScheduleRequest } from "../gen/messages.ts";
 import * as limits from "../limits.ts";
-import type { RecordInput } from "../records/append.ts";
 import { checkRecord, recordBytes } from "../records/batch-write.ts";
 import { checkNotInternal, checkTopicName, DEFAULT_TOPIC } from "../topic.ts";
 import { utf8Length } from "../utf8.ts";
 
 /** What the output of a handler can have too. */
-export interface Delay {
-  /** Replaces the pending record with this id in the topic. Default: a new id. */
-  readonly id?: string | undefined;
-  readonly delayMs?: number | undefined;
-  /** Milliseconds since 1970. */
-  readonly atMs?: number | undefined;
-  /** Only removes the pending record with the id. */
-  readonly cancel?: boolean | undefined;
-}
-
-export interface ScheduleChange extends Delay {
-  /** Absent with `cancel`. */
-  readonly record?: RecordInput | undefined;
-  /** Default: the partition of the key at the release; for a record without a key, any. */
-  readonly partition?: number | undefined;
-  readonly cron?: string | undefined;
-  readonly timeZone?: string | undefined;
-  readonly dedupeId?: string | undefined;
-  readonly dedupeMs?: number | undefined;
-}
-
-export interface ScheduleRequest {
-  readonly topic: string;
-  /** Create the topic, with one partition, if it does not exist. */
-  readonly create?: boolean | undefined;
-  /** Applied in this order, all or none. */
-  readonly changes: readonly ScheduleChange[];
-}
-
-/** For a duplicate, a generated `id` and `atMs` are those of the first change. */
-export interface ScheduleResult {
-  /** Empty if the record was appended at once. */
-  readonly id: string;
-  readonly atMs: number;
-  readonly duplicate: boolean;
-}
+export type Delay = Pick<ScheduleChange, "id" | "delayMs" | "atMs" | "cancel">;
 
 /** The checks that need neither a clock nor the topic. Throws `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`. */
 export function checkSchedule({ topic, changes }: ScheduleRequest): void {

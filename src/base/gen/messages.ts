@@ -1,5 +1,7 @@
-// Generated from proto/cluster/v1/cluster.proto by `npm run generate`. Do not edit.
+// Generated from the files in proto/ by `npm run generate`. Do not edit.
 
+import type { ConsumerStart, LeasedRecord, WorkOutput, WorkRefusal } from "../consumer/work.ts";
+import type { RecordInput } from "../records/append.ts";
 import type { GroupPosition } from "../topic.ts";
 
 export type MemberRole = "voter" | "learner";
@@ -19,6 +21,12 @@ export type GroupLaneState = "running" | "postponed" | "failing";
 
 /** Which records wait for each other: those of one key, those of one partition, or none. */
 export type GroupOrder = "key" | "partition" | "none";
+
+/** What happened to the record at `offset`. The records of the lease below it are done. */
+export type WorkOutcome = "done" | "fail" | "reject" | "release" | "extend";
+
+/** Which records wait for each other: those of one key, those of one partition, or none. */
+export type ConsumerOrder = "key" | "partition" | "none";
 
 export type GetStatusRequest = object;
 
@@ -749,6 +757,208 @@ export interface AbortTransactionRequest {
 export interface AbortTransactionResponse {
   /** False if that transaction was not open. */
   readonly aborted: boolean;
+}
+
+/** A server of the cluster. */
+export interface ServerInfo {
+  readonly id: string;
+  readonly rpcAddress: string;
+  /** Empty if the server has no HTTP port. */
+  readonly httpAddress: string;
+  readonly isLeader: boolean;
+  readonly role: "voter" | "learner";
+  /** One past the highest committed offset that this server has. The leader reports it for all servers, other servers only for themselves. */
+  readonly highWatermark: number | undefined;
+  /** True if the server acknowledges records before the fsync. */
+  readonly fsyncRelaxed: boolean;
+}
+
+export interface ServersInfo {
+  readonly servers: readonly ServerInfo[];
+  readonly clusterId: string;
+  readonly term: number;
+}
+
+/** A finished round of compaction in one partition. */
+export interface CompactionRound {
+  /** When it took effect, in milliseconds since 1970. */
+  readonly timeMs: number;
+  readonly keptRecords: number;
+  readonly removedRecords: number;
+  readonly removedBytes: number;
+}
+
+export interface PartitionCompaction {
+  /** The records that the partition has now, in part by an estimate. */
+  readonly records: number;
+  /** The first offset that no round of compaction has covered. */
+  readonly waitingFrom: number;
+  /** The approximate size of the records from there on. */
+  readonly waitingBytes: number;
+  readonly lastRound?: CompactionRound;
+  /** Set if the waiting records cannot have a round within `max.compaction.lag.ms`, because the topic has used its allowance: the time of that round, in milliseconds since 1970, unless clients append more. */
+  readonly deferredUntilMs?: number;
+}
+
+export interface PartitionInfo {
+  /** The lowest offset that can be read. */
+  readonly lowest: number;
+  /** One past the highest committed offset. */
+  readonly next: number;
+  /** The approximate size of its records. */
+  readonly sizeBytes: number;
+  /** The first offset of the oldest open transaction, at which reads wait; absent if there is none. */
+  readonly stable?: number;
+  /** Set if the topic has the policy `compact`, or if the partition was compacted before. */
+  readonly compaction?: PartitionCompaction;
+}
+
+/** A topic as servers describe it. */
+export interface TopicInfo {
+  readonly name: string;
+  /** A UUID. A topic that is created again under the same name has another one. */
+  readonly id: string;
+  readonly settings: Readonly<Record<string, string>>;
+  /** Set if `cleanup.policy` has `compact`. While compaction is disabled, no records are removed by key. The setting `compaction.enabled=true` enables it, and is reported here instead of in `settings`. */
+  readonly compaction?: "disabled" | "enabled";
+  readonly partitions: readonly PartitionInfo[];
+}
+
+/** A record needs `dedupe_id`, or one of `delay_ms`, `at_ms` and `cron`, or both. */
+export interface ScheduleChange {
+  readonly record?: RecordInput | undefined;
+  /** In place of `record`: removes the pending record with `id`. */
+  readonly cancel?: boolean | undefined;
+  /** Replaces the pending record with this id. Default: a new id. */
+  readonly id?: string | undefined;
+  readonly delayMs?: number | undefined;
+  /** When the record is due, in milliseconds since 1970. */
+  readonly atMs?: number | undefined;
+  /** Five fields. The record is appended at each of these times. It needs `id`. */
+  readonly cron?: string | undefined;
+  /** For `cron`. Default: "UTC". */
+  readonly timeZone?: string | undefined;
+  /** Further changes with this value are dropped for `dedupe_ms`; by default, for an hour. */
+  readonly dedupeId?: string | undefined;
+  readonly dedupeMs?: number | undefined;
+  /** Default: the partition of the key when the record is due; for a record without a key, any. */
+  readonly partition?: number | undefined;
+}
+
+export interface WorkResult {
+  readonly lease: string;
+  readonly offset: number;
+  /** What happened to the record at `offset`. The records of the lease below it are done. `done`: It is finished. The lease ends if this is its last record. `fail`: It used an attempt. The lease ends, and the record waits for `delay_ms` or the backoff. `reject`: It becomes a dead letter. The lease ends. `release`: It used no attempt. The lease ends, and the record waits for `delay_ms`, if there is one. `extend`: Its handler still runs. The time of the lease begins again. */
+  readonly outcome: WorkOutcome;
+  /** With `fail` and `release`. At most 7 days. */
+  readonly delayMs?: number | undefined;
+  /** Why the record failed or is rejected. */
+  readonly error?: string | undefined;
+  /** Only with `done`. At most 10,000, and 1 MiB, in one call. */
+  readonly outputs?: readonly WorkOutput[] | undefined;
+}
+
+/** `from` and `order` are stored with a new group. The others apply to the leases and results of the call. Attempts and delays that the call with a result does not state are those of its lease. */
+export interface WorkSettings {
+  /** Where a new group begins. Default: the start. */
+  readonly from?: ConsumerStart | undefined;
+  /** Which records wait for each other. Default: that of the group, and `key` for a new one. Another one than the group's is refused. */
+  readonly order?: ConsumerOrder | undefined;
+  readonly attempts?: number | undefined;
+  /** The delay after the first failure. Default: 1 s. */
+  readonly delayMsMin?: number | undefined;
+  /** The delay doubles up to this value. Default: 5 min. */
+  readonly delayMsMax?: number | undefined;
+  /** The duration of a lease, from 1 s to 1 h. Default: 30 s. */
+  readonly leaseMs?: number | undefined;
+  /** The records that all calls with this setting lease in a second, from 0.001. Servers up to version 0.3.0 ignore it. */
+  readonly ratePerSecond?: number | undefined;
+  /** The call gets no lease while the group has so many; with `max_records`, so many calls with leases. Servers up to version 0.3.0 ignore it. */
+  readonly groupConcurrency?: number | undefined;
+}
+
+export interface WorkRequest {
+  /** The name of the group. The first call creates it. */
+  readonly group: string;
+  /** The same in all calls of a worker, and unique in its group. Empty: each call is a worker of its own. Workers whose names are equal up to their last "#" share a process. */
+  readonly worker: string;
+  /** A repeated call returns the leases of the first one, and ends it if it still waits. Empty: the call is never repeated. */
+  readonly requestId: string;
+  /** At most 1,000. They are applied in this order, before leases are chosen. */
+  readonly results: readonly WorkResult[];
+  /** At most 1,000. Default: 0, which takes no lease. */
+  readonly maxLeases: number;
+  /** The most records in one lease, up to 1,000; 0 means 1. Only one in the order `none`. With more in the order `key`, a record can be handled again after later ones of its key. */
+  readonly runRecords: number;
+  /** The most records in all leases, which the worker handles as one batch. From 1 to 1,000. Servers up to version 0.3.0 ignore it. */
+  readonly maxRecords?: number | undefined;
+  /** How long to wait for a lease, up to 30,000. A call with results does not wait. */
+  readonly waitMs: number;
+  readonly settings: WorkSettings;
+  /** The name of the topic. Empty means "default". */
+  readonly topic: string;
+  /** Only the topic with this epoch. If another one has its name now, the request fails. */
+  readonly topicEpoch?: number | undefined;
+}
+
+export interface Lease {
+  /** The token for results. */
+  readonly lease: string;
+  /** The group's topic, or that of its dead letters after a redrive. */
+  readonly topic: string;
+  readonly partition: number;
+  /** Of the first record, from 1. The other records are at their first attempt. */
+  readonly attempt: number;
+  /** At least one, by offset. Erased records leave gaps. */
+  readonly records: readonly LeasedRecord[];
+}
+
+/** Offsets of a partition that a read has left out. Some of them have committed records. */
+export interface HeldRange {
+  readonly partition: number;
+  readonly from: number;
+  /** The offset after the last committed record. */
+  readonly to: number;
+}
+
+/** Why records of the group are not delivered. Servers up to version 0.3.0 never send it. */
+export interface WorkWait {
+  /** "paused", "keys-full", "slow-handler", "open-transaction" or "unreadable". Later versions can have more. */
+  readonly reason: string;
+  /** A sentence with the details and the remedy. */
+  readonly message: string;
+}
+
+/** Sent after the results and the leases are committed. */
+export interface WorkResponse {
+  readonly leases: readonly Lease[];
+  /** Results that were not applied as they were sent: the error is LEASE_LOST, or says why an output cannot be appended. In that case, the record has failed. */
+  readonly refused: readonly WorkRefusal[];
+  /** The unfinished records of the group. */
+  readonly lagRecords: number;
+  /** Present if there is no lag: what the group gets after the end of open transactions. */
+  readonly heldBack?: readonly HeldRange[] | undefined;
+  /** Why records of the group are not delivered. */
+  readonly waits?: readonly WorkWait[] | undefined;
+  /** Not set for the topic "default". */
+  readonly topicEpoch?: number | undefined;
+}
+
+export interface ScheduleRequest {
+  /** Applied in this order, all or none. */
+  readonly changes: readonly ScheduleChange[];
+  /** The name of the topic. It cannot be "default". */
+  readonly topic: string;
+  /** Create the topic, with one partition, if it does not exist. */
+  readonly create?: boolean | undefined;
+}
+
+export interface ScheduleResult {
+  /** Empty if the record has no delay. */
+  readonly id: string;
+  /** When the record is due; for a duplicate, when the first one is or was. */
+  readonly atMs: number;
+  readonly duplicate: boolean;
 }
 
 /** The request and the response of each method. */

@@ -1,6 +1,7 @@
 /** Searches in records: what a server is asked, and what it answers. */
 import { invalid } from "../errors.ts";
-import type { HeldRange, IncompleteOptions } from "../held-back.ts";
+import type { HeldRange } from "../gen/messages.ts";
+import type { IncompleteOptions } from "../held-back.ts";
 import * as limits from "../limits.ts";
 import { utf8Length } from "../utf8.ts";
 import type { DecodedRecord } from "./batch-read.ts";

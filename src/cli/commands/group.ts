@@ -1,7 +1,13 @@
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
-import { CONSUMER_ORDERS } from "#api/codecs";
-import { ALL_PARTITIONS, printable, ProglogError, stuckKeysOf, UINT32_MAX } from "#base";
+import {
+  ALL_PARTITIONS,
+  CONSUMER_ORDERS,
+  printable,
+  ProglogError,
+  stuckKeysOf,
+  UINT32_MAX,
+} from "#base";
 import type { ConsumerOrder, GroupRange } from "#base";
 import type { GroupSummary, Position } from "#clients/node";
 import {

@@ -8,8 +8,8 @@ import {
   systemRandom,
   type WorkRequest,
   type WorkResponse,
-  type WorkResult,
 } from "#base";
+import { fromJson, type JsonReaders, type JsonWriters, membersToJson, toJson } from "#api/methods";
 import {
   type Consumer,
   type ConsumerOptions,
@@ -19,9 +19,8 @@ import {
 } from "#clients/core";
 import { type Endpoint, warn } from "./endpoint.ts";
 import { errorOfBody } from "./http-error.ts";
-import { heldBackIn } from "./offsets.ts";
-import { asObjects, type Json, recordFromJson, unreadable } from "./record-json.ts";
-import { changeToJson } from "./schedule.ts";
+import { asObject, recordFromJson, unreadable } from "./record-json.ts";
+import { changeWriters } from "./schedule.ts";
 
 /** The names of JSON fields. With them, the largest call fits into the body of a request. */
 const FRAMING_BYTES = 64;
@@ -56,68 +55,39 @@ async function work(
   request: WorkRequest,
   signal: AbortSignal,
 ): Promise<WorkResponse> {
-  const { topic, group, topicEpoch, settings } = request;
+  const { topic, group, topicEpoch } = request;
   const epoch = topicEpoch === undefined ? "" : `&topic_epoch=${topicEpoch}`;
-  const body = JSON.stringify({
-    worker: request.worker,
-    request_id: request.requestId,
-    results: request.results.map((result) => resultToJson(result, endpoint)),
-    max_leases: request.maxLeases,
-    run_records: request.runRecords,
-    max_records: request.maxRecords,
-    wait_ms: request.waitMs,
-    settings: {
-      from: settings.from,
-      order: settings.order,
-      attempts: settings.attempts === Infinity ? "unlimited" : settings.attempts,
-      delay_ms_min: settings.delayMsMin,
-      delay_ms_max: settings.delayMsMax,
-      lease_ms: settings.leaseMs,
-      rate_per_second: settings.ratePerSecond,
-      group_concurrency: settings.groupConcurrency,
-    },
-  });
+  const body = toJson("WorkRequest", request, writersOf(endpoint));
   const path = `/v1/work?topic=${topic}&group=${group}${epoch}`;
-  return responseFromJson(await endpoint.postOnce(path, body, signal));
+  return fromJson("WorkResponse", await endpoint.postOnce(path, body, signal), READERS);
 }
 
-function resultToJson(result: WorkResult, endpoint: Endpoint): Json {
-  const { lease, offset, outcome, delayMs, error } = result;
-  const outputs = result.outputs?.map((output) => ({
-    topic: output.topic,
-    ...changeToJson(changeOfOutput(output, output.delay ?? {}), endpoint),
-  }));
-  return { lease, offset, outcome, delay_ms: delayMs, error, outputs };
-}
-
-function responseFromJson(json: Json): WorkResponse {
-  const { leases, refused, lag_records: lagRecords, topic_epoch: topicEpoch } = json;
+function writersOf(endpoint: Endpoint): JsonWriters {
+  const ofChange = changeWriters(endpoint);
   return {
-    leases: asObjects(leases).map(leaseFromJson),
-    refused: asObjects(refused).map((each) => ({
-      lease: String(each["lease"]),
-      error: errorOfBody(each),
-    })),
-    lagRecords: Number(lagRecords),
-    ...heldBackIn(json),
-    waits: asObjects(json["waits"] ?? []).map(({ reason, message }) => ({
-      reason: String(reason),
-      message: String(message),
-    })),
-    topicEpoch: typeof topicEpoch === "number" ? topicEpoch : undefined,
+    "WorkSettings.attempt_limit": (count) => (count === Infinity ? '"unlimited"' : String(count)),
+    "WorkResult.outputs": (output) => {
+      const change = changeOfOutput(output, output.delay ?? {});
+      const members = membersToJson("ScheduleChange", change, ofChange);
+      return `{"topic":${JSON.stringify(output.topic)},${members}}`;
+    },
   };
 }
 
-function leaseFromJson(json: Json): Lease {
-  const { lease, topic, partition, attempt, records } = json;
-  if (typeof lease !== "string" || !Array.isArray(records) || records.length === 0) {
-    throw unreadable();
-  }
+const READERS: JsonReaders = {
+  "WorkResponse.leases": leaseFromJson,
+  "WorkResponse.refused": (json) => {
+    const refusal = asObject(json);
+    return { lease: String(refusal["lease"]), error: errorOfBody(refusal) };
+  },
+};
+
+function leaseFromJson(json: unknown): Lease {
+  const { topic, partition } = asObject(json);
   const source = { topic: String(topic), partition: Number(partition) };
-  return {
-    lease,
-    ...source,
-    attempt: Number(attempt),
-    records: records.map((each: unknown) => ({ term: 0, ...recordFromJson(each, source) })),
-  };
+  const lease = fromJson("Lease", json, {
+    "Lease.records": (record) => ({ term: 0, ...recordFromJson(record, source) }),
+  });
+  if (lease.records.length === 0) throw unreadable();
+  return lease;
 }

@@ -1,6 +1,6 @@
-import type { HeldRange, Offsets, PartitionEnds } from "#base";
+import type { Offsets, PartitionEnds } from "#base";
 import type { SignalOptions } from "#clients/core";
-import { asObject, type Json } from "./record-json.ts";
+import type { Json } from "./record-json.ts";
 
 export type { Offsets };
 
@@ -21,14 +21,4 @@ export function endsFromJson(json: Json): PartitionEnds {
   const { next, stable } = offsetsFromJson(json);
   const { visible_end: end } = json;
   return { next, stable, visibleEnd: typeof end === "number" ? end : undefined };
-}
-
-/** The field `held_back` of an answer, to spread into its result. */
-export function heldBackIn({ held_back: list }: Json): { readonly heldBack?: HeldRange[] } {
-  if (!Array.isArray(list)) return {};
-  const heldBack = list.map((each: unknown) => {
-    const { partition, from, to } = asObject(each);
-    return { partition: Number(partition), from: Number(from), to: Number(to) };
-  });
-  return { heldBack };
 }

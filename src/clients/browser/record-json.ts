@@ -2,7 +2,6 @@ import {
   type DecodedRecord,
   located,
   type ProducerRecord,
-  ProglogError,
   readable,
   type RecordHeader,
   rejected,
@@ -10,7 +9,10 @@ import {
   type ValueReader,
   type Warnings,
 } from "#base";
+import { unreadable } from "#api/methods";
 import { fromBase64, toBase64 } from "./base64.ts";
+
+export { unreadable };
 
 export type HttpHeader = RecordHeader;
 
@@ -115,8 +117,4 @@ function bytesFromJson(object: Json, name: string): Uint8Array | null {
   if (typeof base64 === "string") return fromBase64(base64);
   const text = object[name];
   return typeof text === "string" ? new TextEncoder().encode(text) : null;
-}
-
-export function unreadable(cause?: unknown): ProglogError {
-  return new ProglogError("INTERNAL", "the server's response cannot be decoded", { cause });
 }

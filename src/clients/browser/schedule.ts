@@ -1,10 +1,12 @@
 /** Delays, schedules and deduplication over `POST /v1/schedule`. */
 import { checkSchedule, encodeTexts, ProglogError } from "#base";
 import type { ScheduleChange, ScheduleRequest } from "#base";
+import { fromJson, toJson, unreadable } from "#api/methods";
+import type { JsonWriters } from "#api/methods";
 import { changeOf, scheduleAnswerOf } from "#clients/core";
 import type { ScheduleAnswer, ScheduleOptions } from "#clients/core";
 import type { Endpoint } from "./endpoint.ts";
-import { asObject, asObjects, recordToJson } from "./record-json.ts";
+import { recordToJson } from "./record-json.ts";
 import type { HttpRecordInput, Json } from "./record-json.ts";
 
 interface Target extends Omit<ScheduleRequest, "changes"> {
@@ -30,7 +32,7 @@ export async function sendChange(
 ): Promise<ScheduleAnswer> {
   checkSchedule({ topic, changes: [change] });
   const path = `/v1/schedule?topic=${topic}${create === true ? "&create=true" : ""}`;
-  const body = JSON.stringify({ changes: [changeToJson(change, endpoint)] });
+  const body = toJson("ScheduleRequest", { changes: [change] }, changeWriters(endpoint));
   let notAppended = true;
   const attempt = (): Promise<Json> =>
     endpoint.postOnce(path, body, signal).catch((cause: unknown) => {
@@ -40,25 +42,15 @@ export async function sendChange(
       const { code, message, details } = error;
       throw new ProglogError(code, message, { cause, details, notAppended });
     });
-  const { results } = await endpoint.retrying(attempt, {
+  const json = await endpoint.retrying(attempt, {
     signal,
     changes: change.dedupeId === undefined,
   });
-  const { id, at_ms: atMs, duplicate } = asObject(asObjects(results)[0]);
-  return scheduleAnswerOf({ id: String(id), atMs: Number(atMs), duplicate: duplicate === true });
+  const [result] = fromJson("ScheduleResponse", json).results;
+  if (result === undefined) throw unreadable();
+  return scheduleAnswerOf(result);
 }
 
-export function changeToJson(change: ScheduleChange, { warnings }: Endpoint): Json {
-  return {
-    record: change.record && recordToJson(change.record, warnings),
-    cancel: change.cancel,
-    partition: change.partition,
-    id: change.id,
-    delay_ms: change.delayMs,
-    at_ms: change.atMs,
-    cron: change.cron,
-    time_zone: change.timeZone,
-    dedupe_id: change.dedupeId,
-    dedupe_ms: change.dedupeMs,
-  };
+export function changeWriters({ warnings }: Endpoint): JsonWriters {
+  return { "ScheduleChange.record": (record) => JSON.stringify(recordToJson(record, warnings)) };
 }

@@ -1,17 +1,17 @@
 import {
   DEFAULT_TOPIC,
   type FoundFacts,
+  type LeasedRecord,
   limits,
   pause,
-  type SearchLimit,
   type SearchOptions,
   type SearchPage,
   type SearchRequest,
 } from "#base";
+import { fromJson, toJson } from "#api/methods";
 import { searchPages } from "#clients/core";
 import { type Endpoint, warn } from "./endpoint.ts";
-import { heldBackIn } from "./offsets.ts";
-import { asObject, type Json, type ReadRecord, recordFromJson, unreadable } from "./record-json.ts";
+import { asObject, asObjects, type Json, type ReadRecord, recordFromJson } from "./record-json.ts";
 
 /** A record that a search has found. */
 export interface FoundRecord extends ReadRecord, FoundFacts {}
@@ -38,43 +38,22 @@ export function search(
 }
 
 function requestToJson(request: SearchRequest): string {
-  const { text, fields, from, to } = request;
-  return JSON.stringify({
-    text,
-    fields,
-    from,
-    to,
-    ignore_case: request.ignoreCase,
-    newest_first: request.newestFirst,
-    limit: Math.min(request.limit, limits.searchRecordsMax),
-    record_bytes_max: request.recordBytesMax,
-  });
+  const limit = Math.min(request.limit, limits.searchRecordsMax);
+  // The query names the partition.
+  return toJson("SearchRequest", { ...request, limit, partition: undefined });
 }
 
 function pageFromJson(json: Json, topic: string): SearchPage<FoundRecord> {
-  const { records, from, to, end, remaining } = json;
-  const areLists = [records, from, to, end].every((list) => Array.isArray(list));
-  if (!areLists || typeof remaining !== "number") throw unreadable();
-  return {
-    records: (records as unknown[]).map((found) => foundFromJson(asObject(found), topic)),
-    from: from as number[],
-    to: to as number[],
-    end: end as number[],
-    searched: Number(json["searched"]),
-    remaining,
-    deleted: Number(json["deleted"]),
-    ...heldBackIn(json),
-    stoppedBy: json["stopped_by"] as SearchLimit | undefined,
-    topicEpoch: json["topic_epoch"] as number | undefined,
-  };
+  // A page has records of its own type, with methods and without a term.
+  const records = asObjects(json["records"]).map((found) => foundFromJson(found, topic));
+  return { ...fromJson("SearchResponse", { ...json, records: [] }), records };
 }
 
-function foundFromJson(
-  { record, size_bytes: size, cut, erased }: Json,
-  topic: string,
-): FoundRecord {
+function foundFromJson(json: unknown, topic: string): FoundRecord {
+  const { record, ...facts } = fromJson("FoundRecord", json, {
+    "FoundRecord.record": (inner) => inner as LeasedRecord,
+  });
   const partition = Number(asObject(record)["partition"]);
-  const facts = { sizeBytes: Number(size), isCut: cut === true, isErased: erased === true };
   const found = Object.assign(recordFromJson(record, { topic, partition }), facts);
   // As in the Node client, so that a copy of the record says where it is from.
   const shown = { enumerable: true };

@@ -1,26 +1,8 @@
 /** The one handler of the routes that the table of methods names. */
-import {
-  asObject,
-  asWholeNumber,
-  bytesOf,
-  decodeBase64,
-  describe,
-  fieldOf,
-  parseJson,
-  refuseUnknownFields,
-  wordOf,
-} from "#api/codecs";
+import { asObject, parseJson, refuseUnknownFields } from "#api/codecs";
 import type { JsonObject } from "#api/codecs";
-import { assert, checkTopicName, invalid, UINT32_MAX } from "#base";
-import {
-  checkedRequest,
-  fieldsOf,
-  httpFieldsOf,
-  METHODS,
-  responseToJson,
-  topicFieldOf,
-  withoutValue,
-} from "#api/methods";
+import { checkTopicName, invalid } from "#base";
+import { checkedRequest, httpFieldsOf, METHODS, responseToJson, topicFieldOf } from "#api/methods";
 import type {
   ControlMethodName,
   ControlRequest,
@@ -29,10 +11,16 @@ import type {
   Plain,
 } from "#api/methods";
 import { callMethod, failureOf } from "#server/service";
+import { BodyReader, jsonNamesOf } from "./body-reader.ts";
+import type { BodyRules } from "./body-reader.ts";
 import type { GatewayContext } from "./context.ts";
-import { readFlag, readQuery } from "./exchange.ts";
+import { JSON_TYPE, readFlag, readQuery } from "./exchange.ts";
 import type { HttpExchange } from "./exchange.ts";
 import { readPosition } from "./position.ts";
+
+const RULES: BodyRules = {
+  readers: { "ResetGroupRequest.to": (to) => (to === "none" ? to : readPosition(to, "to")) },
+};
 
 export async function answerMethod(
   name: ControlMethodName,
@@ -41,10 +29,8 @@ export async function answerMethod(
 ): Promise<void> {
   const values = await readRequest(name, context, exchange);
   const response = await call(name, checkedRequest(name, values), context, exchange);
-  const { echo } = METHODS[name];
-  const subject = echo === undefined ? {} : { [echo]: values[topicFieldOf(name) ?? "group"] };
-  const json = Object.assign(subject, responseToJson(name, response));
-  exchange.json(200, json, { "cache-control": "no-store" });
+  const json = responseToJson(name, response, values[topicFieldOf(name) ?? "group"]);
+  exchange.answer(200, JSON_TYPE, `${json}\n`, { "cache-control": "no-store" });
 }
 
 export async function call<Name extends ControlMethodName>(
@@ -95,13 +81,9 @@ async function readRequest(
   let given: JsonObject;
   if (exchange.request.method === "POST") {
     if (topicField === undefined) readQuery(exchange.search, []);
-    const known = fields.flatMap(({ json, type }) =>
-      type === "bytes" ? [json, `${json}_base64`] : json,
-    );
-    given = await readFields(context, exchange, known);
+    given = await readFields(context, exchange, [...jsonNamesOf(fields)]);
   } else given = parametersOf(fields, exchange, topicField !== undefined);
-  for (const field of fields) Object.assign(request, readField(field, given));
-  return request;
+  return Object.assign(request, new BodyReader(RULES).fields(fields, given));
 }
 
 /** The query as if it were a body. A list is separated by commas. */
@@ -122,60 +104,4 @@ function parametersOf(
     return [json, type === "bool" ? readFlag(query, json) : text];
   });
   return Object.fromEntries(entries);
-}
-
-/** Null means the same as a missing field. */
-function readField(field: Field, given: JsonObject): Plain {
-  const { name, json } = field;
-  const value = field.type === "bytes" ? bytesIn(given, json) : fieldOf(given, json);
-  const isAbsent = value === undefined || value === null || value === field.wordForAbsent;
-  if (isAbsent && field.isRequired !== true) return withoutValue(field);
-  if (field.isList === true) {
-    if (!Array.isArray(value)) throw invalid(`"${json}" must be a list, not ${describe(value)}`);
-    return { [name]: value.map((each) => readValue(field, each)) };
-  }
-  const read = readValue(field, value);
-  // As over gRPC, which cannot tell them apart, 0 is no value unless the field is optional.
-  return read === 0 && field.isOptional !== true ? withoutValue(field) : { [name]: read };
-}
-
-function readValue(field: Field, value: unknown): unknown {
-  const { json, type } = field;
-  if (type === "string") return textOf(value, json);
-  if (type === "uint32") return asWholeNumber(value, json, UINT32_MAX);
-  if (type === "uint64") return asWholeNumber(value, json);
-  if (type === "enum") return wordOf(field, value);
-  if (type === "bytes") return bytesOf(field, value);
-  if (type === "position") return value === "none" ? value : readPosition(value, json);
-  if (type === "message") return readMessage(field, value);
-  assert(type === "bool", "requests over HTTP have fields of no other type");
-  return flagOf(value, json);
-}
-
-function readMessage({ json, message }: Field, value: unknown): Plain {
-  const fields = fieldsOf(message);
-  const given = asObject(value, `"${json}"`);
-  refuseUnknownFields(given, new Set(fields.map((field) => field.json)), `"${json}"`);
-  return Object.fromEntries(fields.flatMap((field) => Object.entries(readField(field, given))));
-}
-
-/** Bytes are text in the field itself, or base64 in a second field. */
-function bytesIn(given: JsonObject, name: string): unknown {
-  const other = `${name}_base64`;
-  const [text, base64] = [name, other].map((each) => fieldOf(given, each) ?? undefined);
-  if ((text === undefined) === (base64 === undefined))
-    throw invalid(`the body needs either "${name}" or "${other}"`);
-  return text === undefined
-    ? decodeBase64(textOf(base64, other), `"${other}"`)
-    : textOf(text, name);
-}
-
-function textOf(value: unknown, name: string): string {
-  if (typeof value === "string") return value;
-  throw invalid(`"${name}" must be a string, not ${describe(value)}`);
-}
-
-export function flagOf(value: unknown, name: string): boolean {
-  if (typeof value === "boolean") return value;
-  throw invalid(`"${name}" must be true or false, not ${describe(value)}`);
 }

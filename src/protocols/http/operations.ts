@@ -1,10 +1,11 @@
 /** Routes for operators and clients: the servers, offsets, health and metrics. */
 import { asWholeNumber } from "#api/codecs";
 import { partitionEnds, ProglogError, topicEpochOf, withFields } from "#base";
+import { toJson } from "#api/methods";
 import { offsetsOf, offsetsSince, serversFrom } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import type { GatewayContext } from "./context.ts";
-import { readQuery } from "./exchange.ts";
+import { JSON_TYPE, readQuery } from "./exchange.ts";
 import type { HttpExchange } from "./exchange.ts";
 import { OPENAPI } from "./openapi/document.ts";
 import { namesAllPartitions, partitionsIn, tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
@@ -15,20 +16,8 @@ const NOT_CACHED = { "cache-control": "no-store" };
 export function getServers({ topics, external }: GatewayContext, exchange: HttpExchange): void {
   readQuery(exchange.search, []);
   const { localPort } = exchange.request.socket;
-  const { servers, clusterId, term } = serversFrom(localPort, topics.servers(), external);
-  exchange.json(200, {
-    servers: servers.map((server) => ({
-      id: server.id,
-      rpc_addr: server.rpcAddress,
-      http_addr: server.httpAddress,
-      is_leader: server.isLeader,
-      role: server.role,
-      high_watermark: server.highWatermark ?? null,
-      fsync_relaxed: server.fsyncRelaxed,
-    })),
-    cluster_id: clusterId,
-    term,
-  });
+  const servers = serversFrom(localPort, topics.servers(), external);
+  exchange.answer(200, JSON_TYPE, `${toJson("GetServersResponse", servers)}\n`);
 }
 
 export async function getOffsets(context: GatewayContext, exchange: HttpExchange): Promise<void> {

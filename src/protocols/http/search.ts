@@ -6,10 +6,11 @@ import {
   recordToJson,
   refuseUnknownFields,
 } from "#api/codecs";
-import type { JsonObject } from "#api/codecs";
-import { ALL_PARTITIONS, DEFAULT_TOPIC, invalid, searchQueryOf } from "#base";
-import type { FoundRecord, SearchPage, SearchQuery } from "#base";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, invalid, searchQueryOf, withFields } from "#base";
+import type { SearchPage, SearchQuery } from "#base";
+import { jsonFieldsOf, toJson } from "#api/methods";
 import { searchRecords } from "#server/service";
+import { jsonNamesOf } from "./body-reader.ts";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readFlag, readQuery } from "./exchange.ts";
 import type { HttpExchange } from "./exchange.ts";
@@ -19,16 +20,6 @@ import { readPosition } from "./position.ts";
 import { namesAllPartitions, readTopic, tellOfOtherPartitions } from "./topics.ts";
 
 const PARAMETERS = ["topic", "partition", "topic_epoch", "linearizable", "decode"];
-const FIELDS: ReadonlySet<string> = new Set([
-  "text",
-  "ignore_case",
-  "fields",
-  "from",
-  "to",
-  "newest_first",
-  "limit",
-  "record_bytes_max",
-]);
 
 /**
  * `POST /v1/search?topic=&partition=`: one page of a search. It changes nothing, but two lists of 1,024
@@ -67,45 +58,24 @@ function readSearch(bytes: Buffer): SearchQuery {
     bytes.length === 0 ? {} : parseJson(bytes, apiLimits.jsonDepthMax),
     "the body",
   );
-  refuseUnknownFields(body, FIELDS, "the body");
-  // `searchQueryOf` checks the types.
-  return searchQueryOf({
-    text: fieldOf(body, "text"),
-    ignoreCase: fieldOf(body, "ignore_case"),
-    fields: fieldOf(body, "fields"),
-    from: readBound(body, "from"),
-    to: readBound(body, "to"),
-    newestFirst: fieldOf(body, "newest_first"),
-    limit: fieldOf(body, "limit"),
-    recordBytesMax: fieldOf(body, "record_bytes_max"),
-  } as Partial<SearchQuery>);
-}
-
-function readBound(body: JsonObject, name: string): unknown {
-  const value = fieldOf(body, name);
-  return value === undefined || isList(value) ? value : readPosition(value, name);
+  const fields = jsonFieldsOf("SearchRequest");
+  refuseUnknownFields(body, jsonNamesOf(fields), "the body");
+  const entries = fields.map(({ name, json, message }): [string, unknown] => {
+    const value = fieldOf(body, json);
+    const isPosition = message === "Bound" && value !== undefined && !isList(value);
+    return [name, isPosition ? readPosition(value, json) : value];
+  });
+  // `searchQueryOf` checks the types, with the same errors for all protocols and clients.
+  return searchQueryOf(Object.fromEntries(entries));
 }
 
 function pageToJson(page: SearchPage, topic: string): string {
-  const { from, to, end, searched, remaining, deleted } = page;
-  const records = page.records.map((record) => foundToJson(record, topic));
-  const rest = JSON.stringify({
-    from,
-    to,
-    end,
-    searched,
-    remaining,
-    deleted,
-    held_back: page.heldBack?.length ? page.heldBack : undefined,
-    stopped_by: page.stoppedBy,
-    topic_epoch: page.topicEpoch,
+  const json = toJson("SearchResponse", page, {
+    // The record is nested, so that it can be appended as it is.
+    "SearchResponse.records": (found) =>
+      toJson("FoundRecord", withFields(found, { record: found }), {
+        "FoundRecord.record": () => recordToJson(found, { topic, partition: found.partition }),
+      }),
   });
-  return `{"records":[${records.join()}],${rest.slice(1)}\n`;
-}
-
-/** The record is nested, so that it can be appended as it is. */
-function foundToJson(found: FoundRecord, topic: string): string {
-  const record = recordToJson(found, { topic, partition: found.partition });
-  const marks = (found.isCut ? ',"cut":true' : "") + (found.isErased ? ',"erased":true' : "");
-  return `{"record":${record},"size_bytes":${found.sizeBytes}${marks}}`;
+  return `${json}\n`;
 }

@@ -15,17 +15,18 @@ import {
   invalid,
   isUnlimited,
   ProglogError,
-  renamedKeys,
   topicSettingNotices,
   withNumericRetention,
 } from "#base";
-import type { TopicInfo, TopicSettings } from "#base";
+import type { TopicSettings } from "#base";
+import { toJson } from "#api/methods";
 import { describeTopic, failureOf, listTopics } from "#server/service";
+import { flagOf } from "./body-reader.ts";
 import type { GatewayContext } from "./context.ts";
-import { readQuery } from "./exchange.ts";
+import { JSON_TYPE, readQuery } from "./exchange.ts";
 import type { HttpExchange } from "./exchange.ts";
 import { settingsWarnedMax } from "./limits.ts";
-import { call, flagOf, readFields, topicNameIn } from "./methods.ts";
+import { call, readFields, topicNameIn } from "./methods.ts";
 
 interface TopicSettingsRequest {
   readonly name: string;
@@ -39,8 +40,8 @@ const OF_RETENTION: ReadonlySet<string> = new Set(["ms", "bytes"]);
 
 /** `GET /v1/topics?prefix=&after=&limit=`: the topics that the caller may use, except `default`. */
 export async function getTopics(context: GatewayContext, exchange: HttpExchange): Promise<void> {
-  const { topics, more } = await listTopics(context.topics, pageIn(exchange), exchange.access);
-  exchange.json(200, { topics: topics.map(topicToJson), more });
+  const page = await listTopics(context.topics, pageIn(exchange), exchange.access);
+  exchange.answer(200, JSON_TYPE, `${toJson("ListTopicsResponse", page)}\n`);
 }
 
 function pageIn({ search }: HttpExchange): ListTopicsRequest {
@@ -53,7 +54,7 @@ function pageIn({ search }: HttpExchange): ListTopicsRequest {
 export async function getTopic({ topics }: GatewayContext, exchange: HttpExchange): Promise<void> {
   const topic = await describeTopic(topics, topicNameIn(exchange), exchange.signal);
   exchange.throwIfRevoked();
-  exchange.json(200, topicToJson(topic));
+  exchange.answer(200, JSON_TYPE, `${toJson("Topic", topic)}\n`);
 }
 
 /** `POST /v1/topics?topic=` with `{"partitions", "retention", "settings", "if_missing"}`. */
@@ -121,15 +122,4 @@ function limitAsSetting(limit: unknown, name: string): string {
   } catch (caught) {
     throw invalid(`${ProglogError.from(caught).message}. For no limit, write "unlimited"`);
   }
-}
-
-/** The names of settings are data, so only the partitions are renamed. */
-function topicToJson(topic: TopicInfo): object {
-  return Object.assign({}, topic, { partitions: topic.partitions.map(snakeCased) });
-}
-
-function snakeCased(answer: object): object {
-  return renamedKeys(answer, (key) =>
-    key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
-  );
 }

@@ -6,6 +6,7 @@ import type {
   LeasedRecord,
   ProducerRecord,
   ValueReader,
+  WorkSettings,
 } from "#base";
 
 /**
@@ -14,7 +15,9 @@ import type {
  */
 export type ConsumerErrorListener = (error: unknown, record?: Delivery) => unknown;
 
-export interface ConsumerOptions extends IncompleteOptions {
+/** Each setting of the call `Work` is an option. The two delays are in `backoff`. */
+export interface ConsumerOptions
+  extends Omit<WorkSettings, "delayMsMin" | "delayMsMax">, IncompleteOptions {
   /** Where a new group begins. A list has one offset for each partition. Default: `start`. */
   readonly from?: ConsumerStart | undefined;
   /**

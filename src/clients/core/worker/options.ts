@@ -1,6 +1,7 @@
 /** Checks the arguments of a consumer, which JavaScript programs can pass in any shape. */
 import {
   checkConsumerName,
+  CONSUMER_ORDERS,
   type ConsumerOrder,
   didYouMean,
   limits,
@@ -10,6 +11,7 @@ import {
   unknownOptions,
   type WorkSettings,
 } from "#base";
+import { fieldsOf, type Plain, unmetRuleOf } from "#api/methods";
 import type {
   ConsumerCloseOptions,
   ConsumerOptions,
@@ -17,20 +19,24 @@ import type {
   RunOptions,
 } from "./consumer-types.ts";
 
-const CONSUMER_OPTIONS: Readonly<Record<keyof ConsumerOptions, true>> = {
+const BACKOFF_OPTIONS = { delayMsMin: true, delayMsMax: true } as const;
+/** The settings that are options of the same name and form. Their shapes say what is valid. */
+const PLAIN_SETTINGS = fieldsOf("WorkSettings").filter(
+  ({ name, isConverted }) => isConverted !== true && !(name in BACKOFF_OPTIONS),
+);
+const CONSUMER_OPTIONS: Names = {
   from: true,
   order: true,
   attempts: true,
   backoff: true,
-  leaseMs: true,
-  ratePerSecond: true,
-  groupConcurrency: true,
-  follow: true,
-  closeSignal: true,
-  onError: true,
-  onIncomplete: true,
+  ...Object.fromEntries(PLAIN_SETTINGS.map(({ name }) => [name, true] as const)),
+  ...({
+    follow: true,
+    closeSignal: true,
+    onError: true,
+    onIncomplete: true,
+  } satisfies Record<Exclude<keyof ConsumerOptions, keyof WorkSettings | "backoff">, true>),
 };
-const BACKOFF_OPTIONS = { delayMsMin: true, delayMsMax: true } as const;
 const RUN_OPTIONS: Readonly<Record<keyof RunOptions, true>> = {
   concurrency: true,
   timeoutMs: true,
@@ -39,7 +45,6 @@ const RUN_OPTIONS: Readonly<Record<keyof RunOptions, true>> = {
 };
 const BATCH_OPTIONS: Readonly<Record<keyof RunBatchOptions, true>> = { size: true, ...RUN_OPTIONS };
 const CLOSE_OPTIONS: Readonly<Record<keyof ConsumerCloseOptions, true>> = { timeoutMs: true };
-const ORDERS: readonly unknown[] = ["key", "partition", "none"] satisfies ConsumerOrder[];
 /** Attempts are sent in 32 bits. */
 const ATTEMPTS_MAX = 2 ** 31 - 1;
 
@@ -53,35 +58,35 @@ export interface WorkerSettings extends WorkSettings {
 export function settingsOf(options: ConsumerOptions, kind: "run" | "loop"): WorkerSettings {
   const { delayMsMin, delayMsMax } = options.backoff ?? {};
   return {
+    ...Object.fromEntries(PLAIN_SETTINGS.map(({ name }) => [name, (options as Plain)[name]])),
     from: options.from,
     order: options.order ?? (kind === "run" ? "key" : "partition"),
     attempts: options.attempts ?? (kind === "run" ? limits.attemptsDefault : Infinity),
     delayMsMin: delayMsMin ?? Math.min(limits.backoffMsMin, delayMsMax ?? Infinity),
     delayMsMax: delayMsMax ?? Math.max(limits.backoffMsMax, delayMsMin ?? 0),
     leaseMs: options.leaseMs ?? limits.leaseMsDefault,
-    ratePerSecond: options.ratePerSecond,
-    groupConcurrency: options.groupConcurrency,
   };
 }
 
 export function checkConsumer(group: string, options: ConsumerOptions): void {
   checkConsumerName(group);
   checkNames("consumer()", options, CONSUMER_OPTIONS, { call: "run()", known: RUN_OPTIONS });
-  const { from, order, attempts, backoff, leaseMs, follow, closeSignal, onError } = options;
+  const { from, order, attempts, backoff, follow, closeSignal, onError } = options;
   if (from !== undefined && !isStart(from)) {
     const expected = '"start", "end", a valid Date, or a list with an offset for each partition';
     throw mustBe("from", expected, from);
   }
-  if (order !== undefined && !ORDERS.includes(order)) {
+  if (order !== undefined && !CONSUMER_ORDERS.includes(order)) {
     throw mustBe("order", '"key", "partition" or "none"', order);
   }
   if (attempts !== undefined && attempts !== Infinity && !isWhole(attempts, 1, ATTEMPTS_MAX)) {
     throw mustBe("attempts", `a whole number from 1 to ${ATTEMPTS_MAX}, or Infinity`, attempts);
   }
   if (backoff !== undefined) checkBackoff(backoff);
-  checkWhole("leaseMs", leaseMs, limits.leaseMsMin, limits.leaseMsMax);
-  if (options.ratePerSecond !== undefined) checkRate(options.ratePerSecond);
-  checkWhole("groupConcurrency", options.groupConcurrency, 1, limits.groupConcurrencyMax);
+  for (const field of PLAIN_SETTINGS) {
+    const rule = unmetRuleOf(field, options as Plain);
+    if (rule !== undefined) throw mustBe(field.name, rule, (options as Plain)[field.name]);
+  }
   if (follow !== undefined && typeof follow !== "boolean") {
     throw mustBe("follow", "true or false", follow);
   }
@@ -125,12 +130,6 @@ export function checkClose(options: ConsumerCloseOptions): void {
   const { timeoutMs } = options;
   if (timeoutMs === undefined || (typeof timeoutMs === "number" && timeoutMs >= 0)) return;
   throw mustBe("timeoutMs", "a number of milliseconds from 0 on", timeoutMs);
-}
-
-function checkRate(rate: unknown): void {
-  const { ratePerSecondMin: min, ratePerSecondMax: max } = limits;
-  if (typeof rate === "number" && rate >= min && rate <= max) return;
-  throw mustBe("ratePerSecond", `a number from ${min} to ${max}`, rate);
 }
 
 function checkBackoff(backoff: NonNullable<ConsumerOptions["backoff"]>): void {

@@ -1,13 +1,21 @@
 /** The checks of a worker's call that need no state. */
-import { checkTopicName, isInternalName, recordBytes, rejected } from "#base";
+import {
+  checkTopicName,
+  CONSUMER_ORDERS,
+  isInternalName,
+  recordBytes,
+  rejected,
+  withFields,
+} from "#base";
 import type { WorkOutput, WorkRequest, WorkResult, WorkSettings } from "#base";
+import { fieldsOf, unmetRuleOf } from "#api/methods";
+import type { Plain } from "#api/methods";
 import type { Poll } from "#groups/consumers/core";
 import * as baseLimits from "../../../base/limits.ts";
 
 /** Without dots, because they separate the parts in the name of the dead letters' topic. */
 const GROUP_NAME = /^[A-Za-z0-9_-]+$/;
 const OUTCOMES: readonly string[] = ["done", "fail", "reject", "release", "extend"];
-const ORDERS: readonly string[] = ["key", "partition", "none"];
 const ANY = Number.MAX_SAFE_INTEGER;
 
 /**
@@ -26,11 +34,8 @@ export function checkWorkRequest(request: WorkRequest): void {
   checkLength("worker", request.worker);
   checkLength("request_id", request.requestId);
   if (topicEpoch !== undefined) checkRange("topic_epoch", topicEpoch, 0, ANY);
-  checkRange("max_leases", request.maxLeases, 0, baseLimits.workLeasesMax);
-  checkRange("run_records", request.runRecords, 0, baseLimits.runRecordsMax);
-  checkRange("wait_ms", request.waitMs, 0, baseLimits.workWaitMsMax);
-  checkSettings(request.settings);
-  checkThrottle(request);
+  checkRanges("WorkRequest", request);
+  checkSettings(request);
   if (results.length > baseLimits.workResultsMax) {
     throw rejected(
       `a call has ${results.length} results; at most ${baseLimits.workResultsMax} are allowed: send them in several calls`,
@@ -40,7 +45,7 @@ export function checkWorkRequest(request: WorkRequest): void {
   checkOutputsTotal(results);
 }
 
-/** The call with the defaults of its settings. */
+/** The call with all its settings, and with the defaults of those that have one. */
 export function pollOf(request: WorkRequest): Poll {
   const { worker, requestId, maxLeases, runRecords, maxRecords, settings } = request;
   const { attempts = baseLimits.attemptsDefault, leaseMs = baseLimits.leaseMsDefault } = settings;
@@ -51,21 +56,19 @@ export function pollOf(request: WorkRequest): Poll {
   const isEndless = attempts === Infinity;
   const hasDelays = (settings.delayMsMin ?? settings.delayMsMax) !== undefined;
   const delays = hasDelays ? { delayMsMin, delayMsMax } : undefined;
-  return {
+  return withFields(settings, {
     worker,
     requestId,
     maxLeases,
     runRecords,
     maxRecords,
-    ratePerSecond: settings.ratePerSecond,
-    groupConcurrency: settings.groupConcurrency,
     leaseMs,
     attempts,
     isEndless,
     delayMsMin,
     delayMsMax,
     policy: settings.attempts === undefined ? delays : { attempts, ...delays },
-  };
+  });
 }
 
 /** Whether outputs are more than one call may have. */
@@ -76,7 +79,7 @@ export function exceedsCall(outputs: readonly WorkOutput[]): boolean {
 }
 
 export function checkOrder(order: string | undefined): void {
-  if (order === undefined || ORDERS.includes(order)) return;
+  if (order === undefined || CONSUMER_ORDERS.some((each) => each === order)) return;
   throw rejected(`order must be "key", "partition" or "none", not ${quoted(order)}`);
 }
 
@@ -86,35 +89,22 @@ export function checkRange(name: string, value: number, min: number, max: number
   throw rejected(`${name} must be a whole number ${range}, not ${value}`);
 }
 
-function checkSettings(settings: WorkSettings): void {
-  const { attempts = Infinity, delayMsMin, delayMsMax, leaseMs } = settings;
-  checkOrder(settings.order);
-  checkStart(settings.from);
-  if (attempts !== Infinity) checkRange("attempts", attempts, 1, ANY);
-  if (leaseMs !== undefined)
-    checkRange("lease_ms", leaseMs, baseLimits.leaseMsMin, baseLimits.leaseMsMax);
-  if (delayMsMin !== undefined)
-    checkRange("delay_ms_min", delayMsMin, 0, baseLimits.laneDelayMsMax);
-  if (delayMsMax !== undefined) {
-    checkRange("delay_ms_max", delayMsMax, delayMsMin ?? 0, baseLimits.laneDelayMsMax);
+/** Checks the numbers for which the shape of the message has a range. */
+function checkRanges(message: string, values: object): void {
+  for (const field of fieldsOf(message)) {
+    const rule = field.max === undefined ? undefined : unmetRuleOf(field, values as Plain);
+    if (rule === undefined) continue;
+    throw rejected(`${field.json} must be ${rule}, not ${String((values as Plain)[field.name])}`);
   }
 }
 
-function checkThrottle({ maxRecords, requestId, settings }: WorkRequest): void {
-  const { ratePerSecond: rate, groupConcurrency } = settings;
-  if (maxRecords !== undefined)
-    checkRange("max_records", maxRecords, 1, baseLimits.workBatchRecordsMax);
-  if (
-    rate !== undefined &&
-    !(rate >= baseLimits.ratePerSecondMin && rate <= baseLimits.ratePerSecondMax)
-  ) {
-    throw rejected(
-      `rate_per_second must be a number from ${baseLimits.ratePerSecondMin} to ${baseLimits.ratePerSecondMax}, not ${rate}`,
-    );
-  }
-  if (groupConcurrency === undefined) return;
-  checkRange("group_concurrency", groupConcurrency, 1, baseLimits.groupConcurrencyMax);
-  if (maxRecords !== undefined && requestId === "") {
+function checkSettings({ settings, maxRecords, requestId }: WorkRequest): void {
+  const { attempts = Infinity, groupConcurrency } = settings;
+  checkOrder(settings.order);
+  checkStart(settings.from);
+  if (attempts !== Infinity) checkRange("attempts", attempts, 1, ANY);
+  checkRanges("WorkSettings", settings);
+  if (groupConcurrency !== undefined && maxRecords !== undefined && requestId === "") {
     throw rejected("with max_records, group_concurrency counts calls by their ids: set request_id");
   }
 }
@@ -132,14 +122,15 @@ function checkStart(from: WorkSettings["from"]): void {
   for (const offset of from) checkRange("an offset in from", offset, 0, ANY);
 }
 
-function checkResult({ lease, offset, outcome, delayMs, outputs }: WorkResult): void {
+function checkResult(result: WorkResult): void {
+  const { lease, offset, outcome, outputs } = result;
   if (lease === "") throw rejected("a result needs the token of its lease");
   checkLength("the lease of a result", lease);
   checkRange("the offset of a result", offset, 0, ANY);
   if (!OUTCOMES.includes(outcome)) {
     throw rejected(`an outcome is one of ${OUTCOMES.join(", ")}, not ${quoted(outcome)}`);
   }
-  if (delayMs !== undefined) checkRange("delay_ms", delayMs, 0, baseLimits.laneDelayMsMax);
+  checkRanges("WorkResult", result);
   if (outcome !== "done" && outputs !== undefined && outputs.length > 0) {
     throw rejected(`a result with the outcome "${outcome}" cannot have outputs: only "done" can`);
   }

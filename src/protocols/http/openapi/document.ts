@@ -5,6 +5,7 @@ import { ERROR_CODES } from "#base";
 import * as apiLimits from "../../../api/codecs/limits.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
+import { answerOf } from "./messages.ts";
 import { withMethods } from "./methods.ts";
 import { complete, inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";
@@ -209,29 +210,6 @@ const bookConsumeResponse = complete({
   },
 });
 
-const server = complete({
-  id: { type: "string" },
-  rpc_addr: { type: "string" },
-  http_addr: { type: "string", description: "Empty if the server has no HTTP port." },
-  is_leader: { type: "boolean" },
-  role: { type: "string", enum: ["voter", "learner"] },
-  high_watermark: {
-    description:
-      "One past the highest committed offset that the server has; null if this server does not know it.",
-    oneOf: [WHOLE, { type: "null" }],
-  },
-  fsync_relaxed: {
-    type: "boolean",
-    description: "True if the server acknowledges records before the fsync.",
-  },
-});
-
-const servers = complete({
-  servers: { type: "array", items: ref("Server") },
-  cluster_id: { type: "string" },
-  term: WHOLE,
-});
-
 const offsets = {
   type: "object",
   required: ["lowest", "next"],
@@ -315,7 +293,7 @@ const SCHEMAS: Readonly<Record<string, unknown>> = {
     description:
       "Offsets with committed records behind an open transaction, in at most 32 partitions.",
     type: "array",
-    items: complete({ partition: WHOLE, from: WHOLE, to: WHOLE }),
+    items: answerOf("Range"),
   },
   NewRecord: newRecord,
   Offset: offset,
@@ -324,8 +302,8 @@ const SCHEMAS: Readonly<Record<string, unknown>> = {
   ProduceResponse: produceResponse,
   ProducerStamp: producerStamp,
   Record: record,
-  Server: server,
-  Servers: servers,
+  Server: answerOf("Server", { role: { type: "string", enum: ["voter", "learner"] } }),
+  Servers: answerOf("GetServersResponse"),
   Status: status,
   TopicOffsets: topicOffsets,
   WholeNumber: wholeNumber,

@@ -1,6 +1,5 @@
 /** The part of the OpenAPI document that follows from the table of methods and the proto file. */
 import {
-  fieldsOf,
   httpFieldsOf,
   METHOD_NAMES,
   METHODS,
@@ -10,7 +9,8 @@ import {
 } from "#api/methods";
 import type { ControlMethodName, Field } from "#api/methods";
 import { COMMENTS } from "./gen/comments.ts";
-import { inQuery, NOT_APPENDED, operation, ref, WHOLE } from "./parts.ts";
+import { answerOf, bodyOf, valueOf } from "./messages.ts";
+import { inQuery, NOT_APPENDED, operation, ref, TEXT } from "./parts.ts";
 import type { Json } from "./parts.ts";
 
 /** Generated clients depend on these names of operations and schemas. Empty: the schema has no name. */
@@ -28,13 +28,6 @@ const RELEASED_NAMES: Readonly<Record<string, string>> = {
   TopicTotalsPage: "TopicTotals",
 };
 
-/** Whole numbers for which generated clients have the type `number`. */
-const RELEASED_AS_NUMBER: readonly string[] = [
-  "Archive.lag_ms",
-  "MemberStatus.behind_entries",
-  "TopicTotals.size_bytes",
-];
-
 /** By the word after `/v1/`. */
 const TAGS: Readonly<Record<string, string>> = {
   permissions: "Operations",
@@ -50,15 +43,10 @@ const ERRORS = {
   504: "The leader did not answer in time.",
 } as const;
 
-const TEXT = { type: "string" };
-
 export const TOPIC_NAME: Json = {
   ...inQuery("topic", "The name of the topic.", TEXT),
   required: true,
 };
-
-/** Where a field is. Numbers in a body can also be digits in a string. */
-type Place = "query" | "body" | "answer";
 
 /** `paths` with the operations of all methods that it lacks, and the schemas of these. */
 export function withMethods(paths: Readonly<Record<string, Json>>): { paths: Json; schemas: Json } {
@@ -99,98 +87,26 @@ function operationOf(
     ...(details.length > 0 && { description: details.join(" ") }),
     parameters: [
       ...(topicFieldOf(name) === undefined ? [] : [TOPIC_NAME]),
-      ...(hasBody ? [] : fields.map((field) => parameterOf(request, field))),
+      ...(hasBody ? [] : fields.map(parameterOf)),
     ],
     ...(hasBody &&
       fields.length > 0 && {
         requestBody: {
           required: fields.some(({ isRequired }) => isRequired),
-          content: contentOf(request, bodyOf(request, fields)),
+          content: contentOf(request, bodyOf(request, {}, fields)),
         },
       }),
-    content: contentOf(response, answerOf(response, echo)),
+    content: contentOf(response, answerOf(response, {}, echo)),
     errors: Object.fromEntries(statuses.map((status) => [status, ERRORS[status]])),
     ...(hasBody && { errorHeaders: NOT_APPENDED }),
   });
 }
 
-function parameterOf(message: string, field: Field): Json {
-  const comment = COMMENTS[`${message}.${field.json}`] ?? "";
+function parameterOf(field: Field): Json {
+  const comment = COMMENTS[field.key] ?? "";
   const parameter =
     field.isList === true
       ? inQuery(field.json, `Separated by commas. ${comment}`, TEXT)
       : inQuery(field.json, comment, valueOf(field, "query"));
   return { ...parameter, required: field.isRequired === true };
-}
-
-function bodyOf(message: string, fields: readonly Field[]): Json {
-  const properties = propertiesOf(message, fields, "body");
-  for (const { json } of fields.filter(({ type }) => type === "bytes")) {
-    properties[`${json}_base64`] = { description: `As base64, instead of \`${json}\`.`, ...TEXT };
-  }
-  const required = fields.filter(({ isRequired, type }) => isRequired === true && type !== "bytes");
-  return {
-    type: "object",
-    required: required.map(({ json }) => json),
-    properties,
-    additionalProperties: false,
-  };
-}
-
-function answerOf(message: string, echo?: string): Json {
-  const fields = fieldsOf(message);
-  const echoed =
-    echo === undefined ? {} : { [echo]: { description: "The name in the request.", ...TEXT } };
-  const always = fields.filter(({ absent }) => absent === undefined || absent === "null");
-  return {
-    type: "object",
-    description: COMMENTS[message],
-    required: [...Object.keys(echoed), ...always.map(({ json }) => json)],
-    properties: { ...echoed, ...propertiesOf(message, fields, "answer") },
-  };
-}
-
-function propertiesOf(
-  message: string,
-  fields: readonly Field[],
-  place: Place,
-): Record<string, Json> {
-  const entries = fields.map((field): [string, Json] => {
-    const name = `${message}.${field.json}`;
-    const one = RELEASED_AS_NUMBER.includes(name) ? { type: "number" } : valueOf(field, place);
-    const value = field.isList === true ? { type: "array", items: one } : one;
-    const others = [
-      ...(field.absent === "null" ? [{ type: "null" }] : []),
-      ...(field.wordForAbsent === undefined ? [] : [{ const: field.wordForAbsent }]),
-    ];
-    const schema = others.length === 0 ? value : { oneOf: [value, ...others] };
-    const description = COMMENTS[name];
-    return [field.json, description === undefined ? schema : { ...schema, description }];
-  });
-  return Object.fromEntries(entries);
-}
-
-function valueOf({ type, words, message = "" }: Field, place: Place): Json {
-  switch (type) {
-    case "bool":
-      return { type: "boolean" };
-    case "bytes":
-    case "string":
-      return TEXT;
-    case "double":
-      return { type: "number" };
-    case "uint32":
-    case "uint64":
-      return place === "body" ? ref("WholeNumber") : WHOLE;
-    case "enum":
-      return { enum: words };
-    case "map":
-      return { type: "object", additionalProperties: TEXT };
-    case "message":
-      return message === "DurationCounts" ? ref(message) : answerOf(message);
-    case "position":
-      return { oneOf: [WHOLE, TEXT] };
-    case "severity":
-      return { enum: ["warning", "critical"] };
-  }
 }

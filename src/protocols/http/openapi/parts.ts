@@ -13,6 +13,8 @@ export const WHOLE: WholeSchema = {
   maximum: Number.MAX_SAFE_INTEGER,
 };
 
+export const TEXT: Json = { type: "string" };
+
 export function ref(name: string): { readonly $ref: string } {
   return { $ref: `#/components/schemas/${name}` };
 }

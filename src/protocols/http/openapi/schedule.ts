@@ -1,47 +1,27 @@
 /** The part of the OpenAPI document about delayed records. */
 import * as baseLimits from "../../../base/limits.ts";
-import { complete, inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./parts.ts";
+import { answerOf, bodyOf } from "./messages.ts";
+import { inQuery, json, NOT_APPENDED, operation, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";
 
-function text(description: string): Json {
-  return { type: "string", minLength: 1, maxLength: baseLimits.scheduleTextBytesMax, description };
-}
+const SHORT_TEXT = { minLength: 1, maxLength: baseLimits.scheduleTextBytesMax };
 
-/** The fields that outputs of workers have too. */
-export const DELAY_PROPERTIES: Json = {
-  partition: { description: "Default: that of the key; without a key, any.", ...WHOLE },
-  record: ref("NewRecord"),
-  id: text("Replaces the pending record with this id. Default: a new id."),
-  delay_ms: { ...WHOLE, maximum: baseLimits.recordDelayMsMax },
-  at_ms: { description: "When the record is due, in milliseconds since 1970.", ...WHOLE },
-};
+/** For the fields that outputs of workers have too. */
+export const OF_DELAY: Readonly<Record<string, Json>> = { partition: WHOLE, id: SHORT_TEXT };
 
-const change = {
-  type: "object",
-  description: "A record needs `dedupe_id`, or one of `delay_ms`, `at_ms` and `cron`, or both.",
-  properties: {
-    ...DELAY_PROPERTIES,
-    cancel: { type: "boolean", description: "In place of `record`: removes the one with `id`." },
-    cron: text("Five fields. The record is appended at each of these times. It needs `id`."),
-    time_zone: text("For `cron`. Default: `UTC`."),
-    dedupe_id: text("Further changes with this value are dropped for `dedupe_ms`."),
-    dedupe_ms: {
-      ...WHOLE,
-      minimum: 1,
-      maximum: baseLimits.dedupeMsMax,
-      default: baseLimits.dedupeMsDefault,
-    },
-  },
-  additionalProperties: false,
-};
-
-const result = complete({ id: { type: "string" }, at_ms: WHOLE, duplicate: { type: "boolean" } });
+const change = bodyOf("ScheduleChange", {
+  ...OF_DELAY,
+  cron: SHORT_TEXT,
+  time_zone: SHORT_TEXT,
+  dedupe_id: SHORT_TEXT,
+  dedupe_ms: { minimum: 1, default: baseLimits.dedupeMsDefault },
+});
 
 export const SCHEDULE_SCHEMAS: Json = {
-  ScheduleRequest: complete({
-    changes: { type: "array", minItems: 1, maxItems: baseLimits.scheduleChangesMax, items: change },
+  ScheduleRequest: bodyOf("ScheduleRequest", {
+    changes: { minItems: 1, maxItems: baseLimits.scheduleChangesMax, items: change },
   }),
-  ScheduleResponse: complete({ results: { type: "array", items: result } }),
+  ScheduleResponse: answerOf("ScheduleResponse"),
 };
 
 const post = operation("schedule", {

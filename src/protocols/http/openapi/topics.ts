@@ -1,69 +1,11 @@
 /** The part of the OpenAPI document for the routes of `topic-routes.ts`. */
 import * as baseLimits from "../../../base/limits.ts";
+import { answerOf } from "./messages.ts";
 import { TOPIC_NAME } from "./methods.ts";
-import { complete, inQuery, json, NOT_APPENDED, operation, ref } from "./parts.ts";
+import { inQuery, json, NOT_APPENDED, operation, ref } from "./parts.ts";
 import type { Json } from "./parts.ts";
 
 const settings = { type: "object", additionalProperties: { type: "string" } };
-
-const COMPACTION_STATE: Json = {
-  enum: ["enabled", "disabled"],
-  description:
-    "Present if `cleanup.policy` has `compact`. `settings` omits `compaction.enabled=true`.",
-};
-
-const COUNT = ref("Offset");
-
-const compaction = {
-  type: "object",
-  description: "No round of compaction has covered the records from `waiting_from` on.",
-  required: ["records", "waiting_from", "waiting_bytes"],
-  properties: {
-    records: COUNT,
-    waiting_from: COUNT,
-    waiting_bytes: COUNT,
-    last_round: complete({
-      time_ms: COUNT,
-      kept_records: COUNT,
-      removed_records: COUNT,
-      removed_bytes: COUNT,
-    }),
-    deferred_until_ms: {
-      description: "The time of the next round, if the topic's allowance delays it beyond its lag.",
-      ...ref("Offset"),
-    },
-  },
-};
-
-const topic = {
-  type: "object",
-  required: ["name", "id", "settings", "partitions"],
-  properties: {
-    name: { type: "string" },
-    id: { type: "string", format: "uuid" },
-    settings,
-    compaction: COMPACTION_STATE,
-    partitions: {
-      type: "array",
-      items: {
-        type: "object",
-        required: ["lowest", "next", "size_bytes"],
-        properties: {
-          lowest: ref("Offset"),
-          next: ref("Offset"),
-          stable: ref("Offset"),
-          size_bytes: ref("Offset"),
-          compaction,
-        },
-      },
-    },
-  },
-};
-
-const topics = complete({
-  topics: { type: "array", items: ref("Topic") },
-  more: { type: "boolean", description: "There are more topics after the last one." },
-});
 
 const retentionLimit = {
   description: "`unlimited` or -1: no limit. 0 deletes all records, and the answer has a warning.",
@@ -90,7 +32,7 @@ const changeFields = {
 };
 
 export const TOPIC_SCHEMAS: Json = {
-  Topic: topic,
+  Topic: answerOf("Topic", { id: { format: "uuid" } }),
   TopicChange: { type: "object", properties: changeFields, additionalProperties: false },
   TopicCreation: {
     type: "object",
@@ -100,7 +42,7 @@ export const TOPIC_SCHEMAS: Json = {
     },
     additionalProperties: false,
   },
-  Topics: topics,
+  Topics: answerOf("ListTopicsResponse"),
 };
 
 const NAME = [TOPIC_NAME];

@@ -15,7 +15,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file log/v1/log.proto.
  */
 export const file_log_v1_log: GenFile = /*@__PURE__*/
-  fileDesc("ChBsb2cvdjEvbG9nLnByb3RvEgZsb2cudjEiOAoGSGVhZGVyEgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDBISCgpudWxsX3ZhbHVlGAMgASgIIqgBCgZSZWNvcmQSDQoFdmFsdWUYASABKAwSDgoGb2Zmc2V0GAIgASgEEgwKBHRlcm0YAyABKAQSDAoEdHlwZRgEIAEoDRIQCgNrZXkYCiABKAxIAIgBARIfCgdoZWFkZXJzGAsgAygLMg4ubG9nLnYxLkhlYWRlchIUCgx0aW1lc3RhbXBfbXMYDCABKAMSEgoKbnVsbF92YWx1ZRgNIAEoCEIGCgRfa2V5IjwKDVByb2R1Y2VyU3RhbXASCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKA0SEAoIc2VxdWVuY2UYAyABKA0i1AEKDlByb2R1Y2VSZXF1ZXN0Eh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSCwoDbG9nGAogASgJEhwKD2V4cGVjdGVkX29mZnNldBgLIAEoBEgAiAEBEicKCHByb2R1Y2VyGAwgASgLMhUubG9nLnYxLlByb2R1Y2VyU3RhbXASEQoJcGFydGl0aW9uGBQgASgNEg4KBmNyZWF0ZRgVIAEoCBIXCg9wYXJ0aXRpb25fY291bnQYGCABKA1CEgoQX2V4cGVjdGVkX29mZnNldCJECgxQcm9kdWNlR3JvdXASCgoCaWQYASABKAQSKAoIcmVxdWVzdHMYAiADKAsyFi5sb2cudjEuUHJvZHVjZVJlcXVlc3QiSAoSUHJvZHVjZUdyb3VwUmVzdWx0EgoKAmlkGAEgASgEEiYKB3Jlc3VsdHMYAiADKAsyFS5sb2cudjEuUHJvZHVjZVJlc3VsdCJgCg1Qcm9kdWNlUmVzdWx0EikKCHJlc3BvbnNlGAEgASgLMhcubG9nLnYxLlByb2R1Y2VSZXNwb25zZRIOCgZzdGF0dXMYAiABKAwSFAoMbm90X2FwcGVuZGVkGAMgASgIIm0KD1Byb2R1Y2VSZXNwb25zZRIOCgZvZmZzZXQYASABKAQSDAoEdGVybRgKIAEoBBIUCgx0aW1lc3RhbXBfbXMYCyABKAMSEQoJZHVwbGljYXRlGAwgASgIEhMKC3RvcGljX2Vwb2NoGBQgASgEIvgBCg5Db25zdW1lUmVxdWVzdBIOCgZvZmZzZXQYASABKAQSCwoDbG9nGAogASgJEigKC2NvbnNpc3RlbmN5GAsgASgOMhMubG9nLnYxLkNvbnNpc3RlbmN5EhcKCm1pbl9vZmZzZXQYDCABKARIAIgBARITCgttYXhfcmVjb3JkcxgNIAEoBBIRCgltYXhfYnl0ZXMYDiABKAQSEQoJcGFydGl0aW9uGBQgASgNEhMKC3RvcGljX2Vwb2NoGBYgASgEEhcKD3RvcGljX2Vwb2NoX21pbhgXIAEoBBIOCgZkZWNvZGUYHiABKAhCDQoLX21pbl9vZmZzZXQiMQoPQ29uc3VtZVJlc3BvbnNlEh4KBnJlY29yZBgCIAEoCzIOLmxvZy52MS5SZWNvcmQiEwoRR2V0U2VydmVyc1JlcXVlc3QirwEKBlNlcnZlchIKCgJpZBgBIAEoCRIQCghycGNfYWRkchgCIAEoCRIRCglpc19sZWFkZXIYAyABKAgSGgoEcm9sZRgKIAEoDjIMLmxvZy52MS5Sb2xlEhsKDmhpZ2hfd2F0ZXJtYXJrGAsgASgESACIAQESEQoJaHR0cF9hZGRyGAwgASgJEhUKDWZzeW5jX3JlbGF4ZWQYDSABKAhCEQoPX2hpZ2hfd2F0ZXJtYXJrIlcKEkdldFNlcnZlcnNSZXNwb25zZRIfCgdzZXJ2ZXJzGAEgAygLMg4ubG9nLnYxLlNlcnZlchISCgpjbHVzdGVyX2lkGAogASgJEgwKBHRlcm0YCyABKAQizQEKE1Byb2R1Y2VCYXRjaFJlcXVlc3QSDQoFYmF0Y2gYASABKAwSCwoDbG9nGAogASgJEhwKD2V4cGVjdGVkX29mZnNldBgLIAEoBEgAiAEBEhEKCXBhcnRpdGlvbhgUIAEoDRIOCgZjcmVhdGUYFSABKAgSFwoPcGFydGl0aW9uX2NvdW50GBggASgNEiwKB3NldmVyYWwYHiADKAsyGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdEISChBfZXhwZWN0ZWRfb2Zmc2V0ItgBChRQcm9kdWNlQmF0Y2hSZXNwb25zZRITCgtiYXNlX29mZnNldBgBIAEoBBIUCgxyZWNvcmRfY291bnQYAiABKA0SDAoEdGVybRgDIAEoBBIRCglkdXBsaWNhdGUYBCABKAgSEwoLdG9waWNfZXBvY2gYFCABKAQSFwoPcGFydGl0aW9uX2NvdW50GBggASgNEi0KB3NldmVyYWwYHiADKAsyHC5sb2cudjEuUHJvZHVjZUJhdGNoUmVzcG9uc2USFwoPYWNjZXB0c19zZXZlcmFsGB8gASgIIkIKEVByb2R1Y2VBbGxSZXF1ZXN0Ei0KCHJlcXVlc3RzGAEgAygLMhsubG9nLnYxLlByb2R1Y2VCYXRjaFJlcXVlc3QiRQoSUHJvZHVjZUFsbFJlc3BvbnNlEi8KCXJlc3BvbnNlcxgBIAMoCzIcLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXNwb25zZSKOAQoJUGFydGl0aW9uEg4KBmxvd2VzdBgBIAEoBBIMCgRuZXh0GAIgASgEEhIKCnNpemVfYnl0ZXMYAyABKAQSEwoGc3RhYmxlGAQgASgESACIAQESLwoKY29tcGFjdGlvbhgFIAEoCzIbLmxvZy52MS5QYXJ0aXRpb25Db21wYWN0aW9uQgkKB19zdGFibGUimwEKE1BhcnRpdGlvbkNvbXBhY3Rpb24SDwoHcmVjb3JkcxgBIAEoBBIUCgx3YWl0aW5nX2Zyb20YAiABKAQSFQoNd2FpdGluZ19ieXRlcxgDIAEoBBIrCgpsYXN0X3JvdW5kGAQgASgLMhcubG9nLnYxLkNvbXBhY3Rpb25Sb3VuZBIZChFkZWZlcnJlZF91bnRpbF9tcxgFIAEoBCJoCg9Db21wYWN0aW9uUm91bmQSDwoHdGltZV9tcxgBIAEoBBIUCgxrZXB0X3JlY29yZHMYAiABKAQSFwoPcmVtb3ZlZF9yZWNvcmRzGAMgASgEEhUKDXJlbW92ZWRfYnl0ZXMYBCABKAQi4AEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAkSLQoIc2V0dGluZ3MYAyADKAsyGy5sb2cudjEuVG9waWMuU2V0dGluZ3NFbnRyeRIlCgpwYXJ0aXRpb25zGAQgAygLMhEubG9nLnYxLlBhcnRpdGlvbhIfChJjb21wYWN0aW9uX2VuYWJsZWQYBSABKAhIAIgBARovCg1TZXR0aW5nc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCFQoTX2NvbXBhY3Rpb25fZW5hYmxlZCJBChFMaXN0VG9waWNzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSDQoFYWZ0ZXIYAiABKAkSDQoFbGltaXQYAyABKA0ijwEKEkxpc3RUb3BpY3NSZXNwb25zZRIdCgZ0b3BpY3MYASADKAsyDS5sb2cudjEuVG9waWMSDAoEbW9yZRgCIAEoCBIZChFyZWNsYWltYWJsZV9ieXRlcxgDIAEoBBIXCg9yZWNsYWltZWRfYnl0ZXMYBCABKAQSGAoQcGVuZGluZ19lcmFzdXJlcxgFIAEoDSJnChRDb25zdW1lQmF0Y2hSZXNwb25zZRIPCgdiYXRjaGVzGAEgASgMEhYKDmhpZ2hfd2F0ZXJtYXJrGAIgASgEEhMKC3RvcGljX2Vwb2NoGBQgASgEEhEKCXBhcnRpdGlvbhgVIAEoDSJ+ChNDb25zdW1lVG9waWNSZXF1ZXN0Eg8KB29mZnNldHMYASADKAQSEwoLZW5kX29mZnNldHMYAiADKAQSDwoHcmVzdW1lZBgDIAMoDRILCgNsb2cYCiABKAkSEwoLdG9waWNfZXBvY2gYFiABKAQSDgoGZGVjb2RlGB4gASgIIlwKFENvbnN1bWVUb3BpY1Jlc3BvbnNlEisKBXBhcnRzGAEgAygLMhwubG9nLnYxLkNvbnN1bWVCYXRjaFJlc3BvbnNlEhcKD3BhcnRpdGlvbl9jb3VudBgCIAEoDSIyChVDcmVhdGVQcm9kdWNlclJlcXVlc3QSDAoEbmFtZRgBIAEoCRILCgNsb2cYCiABKAkiMwoWQ3JlYXRlUHJvZHVjZXJSZXNwb25zZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoDSLPAQoRR2V0T2Zmc2V0c1JlcXVlc3QSGQoMdGltZXN0YW1wX21zGAEgASgDSACIAQESCwoDbG9nGAogASgJEigKC2NvbnNpc3RlbmN5GAsgASgOMhMubG9nLnYxLkNvbnNpc3RlbmN5EhEKCXBhcnRpdGlvbhgUIAEoDRITCgt0b3BpY19lcG9jaBgWIAEoBBIXCg90b3BpY19lcG9jaF9taW4YFyABKAQSFgoOYWxsX3BhcnRpdGlvbnMYHiABKAhCDwoNX3RpbWVzdGFtcF9tcyKtAgoSR2V0T2Zmc2V0c1Jlc3BvbnNlEg4KBmxvd2VzdBgBIAEoBBIMCgRuZXh0GAIgASgEEhkKDGF0X3RpbWVzdGFtcBgDIAEoBEgAiAEBEigKC2NvbnNpc3RlbmN5GAQgASgOMhMubG9nLnYxLkNvbnNpc3RlbmN5EhMKBnN0YWJsZRgFIAEoBEgBiAEBEhgKC3Zpc2libGVfZW5kGAYgASgESAKIAQESFAoMbGFzdF9lcmFzdXJlGAcgASgEEhMKC3RvcGljX2Vwb2NoGBQgASgEEi4KCnBhcnRpdGlvbnMYHiADKAsyGi5sb2cudjEuR2V0T2Zmc2V0c1Jlc3BvbnNlQg8KDV9hdF90aW1lc3RhbXBCCQoHX3N0YWJsZUIOCgxfdmlzaWJsZV9lbmQikwIKC1dvcmtSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg4KBndvcmtlchgCIAEoCRISCgpyZXF1ZXN0X2lkGAMgASgJEiMKB3Jlc3VsdHMYBCADKAsyEi5sb2cudjEuV29ya1Jlc3VsdBISCgptYXhfbGVhc2VzGAUgASgNEhMKC3J1bl9yZWNvcmRzGAYgASgNEg8KB3dhaXRfbXMYByABKA0SJgoIc2V0dGluZ3MYCCABKAsyFC5sb2cudjEuV29ya1NldHRpbmdzEhgKC21heF9yZWNvcmRzGAkgASgNSACIAQESCwoDbG9nGAogASgJEhMKC3RvcGljX2Vwb2NoGBYgASgEQg4KDF9tYXhfcmVjb3JkcyKBBQoMV29ya1NldHRpbmdzEi4KCWZyb21fZWRnZRgBIAEoDjIZLmxvZy52MS5Xb3JrU2V0dGluZ3MuRWRnZUgAEhsKEWZyb21fdGltZXN0YW1wX21zGAIgASgDSAASNAoMZnJvbV9vZmZzZXRzGAMgASgLMhwubG9nLnYxLldvcmtTZXR0aW5ncy5PZmZzZXRzSAASKQoFb3JkZXIYBCABKA4yGi5sb2cudjEuV29ya1NldHRpbmdzLk9yZGVyEhIKCGF0dGVtcHRzGAUgASgNSAESHAoSdW5saW1pdGVkX2F0dGVtcHRzGAYgASgISAESGQoMZGVsYXlfbXNfbWluGAcgASgNSAKIAQESGQoMZGVsYXlfbXNfbWF4GAggASgNSAOIAQESFQoIbGVhc2VfbXMYCSABKA1IBIgBARIcCg9yYXRlX3Blcl9zZWNvbmQYCiABKAFIBYgBARIeChFncm91cF9jb25jdXJyZW5jeRgLIAEoDUgGiAEBGhoKB09mZnNldHMSDwoHb2Zmc2V0cxgBIAMoBCIkCgRFZGdlEg4KCkVER0VfU1RBUlQQABIMCghFREdFX0VORBABIlIKBU9yZGVyEhUKEU9SREVSX1VOU1BFQ0lGSUVEEAASDQoJT1JERVJfS0VZEAESEwoPT1JERVJfUEFSVElUSU9OEAISDgoKT1JERVJfTk9ORRADQgYKBGZyb21CDwoNYXR0ZW1wdF9saW1pdEIPCg1fZGVsYXlfbXNfbWluQg8KDV9kZWxheV9tc19tYXhCCwoJX2xlYXNlX21zQhIKEF9yYXRlX3Blcl9zZWNvbmRCFAoSX2dyb3VwX2NvbmN1cnJlbmN5IrYCCgpXb3JrUmVzdWx0Eg0KBWxlYXNlGAEgASgJEg4KBm9mZnNldBgCIAEoBBIrCgdvdXRjb21lGAMgASgOMhoubG9nLnYxLldvcmtSZXN1bHQuT3V0Y29tZRIVCghkZWxheV9tcxgEIAEoDUgAiAEBEg0KBWVycm9yGAUgASgJEiMKB291dHB1dHMYBiADKAsyEi5sb2cudjEuV29ya091dHB1dCKDAQoHT3V0Y29tZRIXChNPVVRDT01FX1VOU1BFQ0lGSUVEEAASEAoMT1VUQ09NRV9ET05FEAESEAoMT1VUQ09NRV9GQUlMEAISEgoOT1VUQ09NRV9SRUpFQ1QQAxITCg9PVVRDT01FX1JFTEVBU0UQBBISCg5PVVRDT01FX0VYVEVORBAFQgsKCV9kZWxheV9tcyKIAQoKV29ya091dHB1dBIeCgZyZWNvcmQYASABKAsyDi5sb2cudjEuUmVjb3JkEicKB2RlbGF5ZWQYAiABKAsyFi5sb2cudjEuU2NoZWR1bGVDaGFuZ2USCwoDbG9nGAogASgJEhYKCXBhcnRpdGlvbhgUIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24iwwEKDFdvcmtSZXNwb25zZRIdCgZsZWFzZXMYASADKAsyDS5sb2cudjEuTGVhc2USJAoHcmVmdXNlZBgCIAMoCzITLmxvZy52MS5Xb3JrUmVmdXNhbBITCgtsYWdfcmVjb3JkcxgDIAEoBBIjCgloZWxkX2JhY2sYBCABKAsyEC5sb2cudjEuSGVsZEJhY2sSHwoFd2FpdHMYBSADKAsyEC5sb2cudjEuV29ya1dhaXQSEwoLdG9waWNfZXBvY2gYFCABKAQiKwoIV29ya1dhaXQSDgoGcmVhc29uGAEgASgJEg8KB21lc3NhZ2UYAiABKAkiaAoISGVsZEJhY2sSJgoGcmFuZ2VzGAEgAygLMhYubG9nLnYxLkhlbGRCYWNrLlJhbmdlGjQKBVJhbmdlEhEKCXBhcnRpdGlvbhgBIAEoDRIMCgRmcm9tGAIgASgEEgoKAnRvGAMgASgEImoKBUxlYXNlEg0KBWxlYXNlGAEgASgJEg0KBXRvcGljGAIgASgJEhEKCXBhcnRpdGlvbhgDIAEoDRIPCgdhdHRlbXB0GAQgASgNEh8KB3JlY29yZHMYBSADKAsyDi5sb2cudjEuUmVjb3JkIp4BCgtXb3JrUmVmdXNhbBINCgVsZWFzZRgBIAEoCRIMCgRjb2RlGAIgASgJEg8KB21lc3NhZ2UYAyABKAkSMQoHZGV0YWlscxgEIAMoCzIgLmxvZy52MS5Xb3JrUmVmdXNhbC5EZXRhaWxzRW50cnkaLgoMRGV0YWlsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEi6AQKDVNlYXJjaFJlcXVlc3QSDAoEdGV4dBgBIAEoCRITCgtpZ25vcmVfY2FzZRgCIAEoCBIrCgZmaWVsZHMYAyADKA4yGy5sb2cudjEuU2VhcmNoUmVxdWVzdC5GaWVsZBIpCgRmcm9tGAQgASgLMhsubG9nLnYxLlNlYXJjaFJlcXVlc3QuQm91bmQSJwoCdG8YBSABKAsyGy5sb2cudjEuU2VhcmNoUmVxdWVzdC5Cb3VuZBIUCgxuZXdlc3RfZmlyc3QYBiABKAgSEwoLbWF4X3JlY29yZHMYByABKA0SGAoQbWF4X3JlY29yZF9ieXRlcxgIIAEoDRILCgNsb2cYCiABKAkSKAoLY29uc2lzdGVuY3kYCyABKA4yEy5sb2cudjEuQ29uc2lzdGVuY3kSEQoJcGFydGl0aW9uGBQgASgNEhMKC3RvcGljX2Vwb2NoGBYgASgEEhYKDmFsbF9wYXJ0aXRpb25zGBggASgIEg4KBmRlY29kZRgeIAEoCBqTAQoFQm91bmQSKQoEZWRnZRgBIAEoDjIZLmxvZy52MS5Xb3JrU2V0dGluZ3MuRWRnZUgAEhAKBm9mZnNldBgCIAEoBEgAEhYKDHRpbWVzdGFtcF9tcxgDIAEoA0gAEi8KB29mZnNldHMYBCABKAsyHC5sb2cudjEuV29ya1NldHRpbmdzLk9mZnNldHNIAEIECgJhdCJRCgVGaWVsZBIVChFGSUVMRF9VTlNQRUNJRklFRBAAEg0KCUZJRUxEX0tFWRABEg8KC0ZJRUxEX1ZBTFVFEAISEQoNRklFTERfSEVBREVSUxADIssCCg5TZWFyY2hSZXNwb25zZRIkCgdyZWNvcmRzGAEgAygLMhMubG9nLnYxLkZvdW5kUmVjb3JkEgwKBGZyb20YAiADKAQSCgoCdG8YAyADKAQSCwoDZW5kGAQgAygEEhAKCHNlYXJjaGVkGAUgASgEEhEKCXJlbWFpbmluZxgGIAEoBBIPCgdkZWxldGVkGAcgASgEEjAKCnN0b3BwZWRfYnkYCCABKA4yHC5sb2cudjEuU2VhcmNoUmVzcG9uc2UuTGltaXQSIwoJaGVsZF9iYWNrGAkgASgLMhAubG9nLnYxLkhlbGRCYWNrEhMKC3RvcGljX2Vwb2NoGBQgASgEIkoKBUxpbWl0Eg4KCkxJTUlUX05PTkUQABIQCgxMSU1JVF9BTlNXRVIQARIPCgtMSU1JVF9CWVRFUxACEg4KCkxJTUlUX1RJTUUQAyJxCgtGb3VuZFJlY29yZBIeCgZyZWNvcmQYASABKAsyDi5sb2cudjEuUmVjb3JkEhEKCXBhcnRpdGlvbhgCIAEoDRISCgpzaXplX2J5dGVzGAMgASgEEgsKA2N1dBgEIAEoCBIOCgZlcmFzZWQYBSABKAgiVwoPU2NoZWR1bGVSZXF1ZXN0EicKB2NoYW5nZXMYASADKAsyFi5sb2cudjEuU2NoZWR1bGVDaGFuZ2USCwoDbG9nGAogASgJEg4KBmNyZWF0ZRgVIAEoCCKOAgoOU2NoZWR1bGVDaGFuZ2USHgoGcmVjb3JkGAEgASgLMg4ubG9nLnYxLlJlY29yZBIOCgZjYW5jZWwYAiABKAgSCgoCaWQYAyABKAkSFQoIZGVsYXlfbXMYBCABKARIAIgBARISCgVhdF9tcxgFIAEoBEgBiAEBEgwKBGNyb24YBiABKAkSEQoJdGltZV96b25lGAcgASgJEhEKCWRlZHVwZV9pZBgIIAEoCRIWCglkZWR1cGVfbXMYCSABKARIAogBARIWCglwYXJ0aXRpb24YFCABKA1IA4gBAUILCglfZGVsYXlfbXNCCAoGX2F0X21zQgwKCl9kZWR1cGVfbXNCDAoKX3BhcnRpdGlvbiI7ChBTY2hlZHVsZVJlc3BvbnNlEicKB3Jlc3VsdHMYASADKAsyFi5sb2cudjEuU2NoZWR1bGVSZXN1bHQiPgoOU2NoZWR1bGVSZXN1bHQSCgoCaWQYASABKAkSDQoFYXRfbXMYAiABKAQSEQoJZHVwbGljYXRlGAMgASgIKioKC0NvbnNpc3RlbmN5EgkKBVNUQUxFEAASEAoMTElORUFSSVpBQkxFEAEqHgoEUm9sZRIJCgVWT1RFUhAAEgsKB0xFQVJORVIQATKlCQoDTG9nEjwKB1Byb2R1Y2USFi5sb2cudjEuUHJvZHVjZVJlcXVlc3QaFy5sb2cudjEuUHJvZHVjZVJlc3BvbnNlIgASPAoHQ29uc3VtZRIWLmxvZy52MS5Db25zdW1lUmVxdWVzdBoXLmxvZy52MS5Db25zdW1lUmVzcG9uc2UiABJECg1Db25zdW1lU3RyZWFtEhYubG9nLnYxLkNvbnN1bWVSZXF1ZXN0GhcubG9nLnYxLkNvbnN1bWVSZXNwb25zZSIAMAESRgoNUHJvZHVjZVN0cmVhbRIWLmxvZy52MS5Qcm9kdWNlUmVxdWVzdBoXLmxvZy52MS5Qcm9kdWNlUmVzcG9uc2UiACgBMAESRQoKR2V0U2VydmVycxIZLmxvZy52MS5HZXRTZXJ2ZXJzUmVxdWVzdBoaLmxvZy52MS5HZXRTZXJ2ZXJzUmVzcG9uc2UiABJRCg5Qcm9kdWNlQmF0Y2hlcxIbLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXF1ZXN0GhwubG9nLnYxLlByb2R1Y2VCYXRjaFJlc3BvbnNlIgAoATABEkoKDkNvbnN1bWVCYXRjaGVzEhYubG9nLnYxLkNvbnN1bWVSZXF1ZXN0GhwubG9nLnYxLkNvbnN1bWVCYXRjaFJlc3BvbnNlIgAwARJRCg5DcmVhdGVQcm9kdWNlchIdLmxvZy52MS5DcmVhdGVQcm9kdWNlclJlcXVlc3QaHi5sb2cudjEuQ3JlYXRlUHJvZHVjZXJSZXNwb25zZSIAEkUKCkdldE9mZnNldHMSGS5sb2cudjEuR2V0T2Zmc2V0c1JlcXVlc3QaGi5sb2cudjEuR2V0T2Zmc2V0c1Jlc3BvbnNlIgASRwoNUHJvZHVjZUdyb3VwcxIULmxvZy52MS5Qcm9kdWNlR3JvdXAaGi5sb2cudjEuUHJvZHVjZUdyb3VwUmVzdWx0IgAoATABEkUKClByb2R1Y2VBbGwSGS5sb2cudjEuUHJvZHVjZUFsbFJlcXVlc3QaGi5sb2cudjEuUHJvZHVjZUFsbFJlc3BvbnNlIgASRQoKTGlzdFRvcGljcxIZLmxvZy52MS5MaXN0VG9waWNzUmVxdWVzdBoaLmxvZy52MS5MaXN0VG9waWNzUmVzcG9uc2UiABIzCgRXb3JrEhMubG9nLnYxLldvcmtSZXF1ZXN0GhQubG9nLnYxLldvcmtSZXNwb25zZSIAEj0KCldvcmtTdHJlYW0SEy5sb2cudjEuV29ya1JlcXVlc3QaFC5sb2cudjEuV29ya1Jlc3BvbnNlIgAoATABEjkKBlNlYXJjaBIVLmxvZy52MS5TZWFyY2hSZXF1ZXN0GhYubG9nLnYxLlNlYXJjaFJlc3BvbnNlIgASPwoIU2NoZWR1bGUSFy5sb2cudjEuU2NoZWR1bGVSZXF1ZXN0GhgubG9nLnYxLlNjaGVkdWxlUmVzcG9uc2UiABJNCgxDb25zdW1lVG9waWMSGy5sb2cudjEuQ29uc3VtZVRvcGljUmVxdWVzdBocLmxvZy52MS5Db25zdW1lVG9waWNSZXNwb25zZSIAMAFiBnByb3RvMw");
+  fileDesc("ChBsb2cvdjEvbG9nLnByb3RvEgZsb2cudjEiOAoGSGVhZGVyEgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDBISCgpudWxsX3ZhbHVlGAMgASgIIqgBCgZSZWNvcmQSDQoFdmFsdWUYASABKAwSDgoGb2Zmc2V0GAIgASgEEgwKBHRlcm0YAyABKAQSDAoEdHlwZRgEIAEoDRIQCgNrZXkYCiABKAxIAIgBARIfCgdoZWFkZXJzGAsgAygLMg4ubG9nLnYxLkhlYWRlchIUCgx0aW1lc3RhbXBfbXMYDCABKAMSEgoKbnVsbF92YWx1ZRgNIAEoCEIGCgRfa2V5IjwKDVByb2R1Y2VyU3RhbXASCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKA0SEAoIc2VxdWVuY2UYAyABKA0i1AEKDlByb2R1Y2VSZXF1ZXN0Eh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSCwoDbG9nGAogASgJEhwKD2V4cGVjdGVkX29mZnNldBgLIAEoBEgAiAEBEicKCHByb2R1Y2VyGAwgASgLMhUubG9nLnYxLlByb2R1Y2VyU3RhbXASEQoJcGFydGl0aW9uGBQgASgNEg4KBmNyZWF0ZRgVIAEoCBIXCg9wYXJ0aXRpb25fY291bnQYGCABKA1CEgoQX2V4cGVjdGVkX29mZnNldCJECgxQcm9kdWNlR3JvdXASCgoCaWQYASABKAQSKAoIcmVxdWVzdHMYAiADKAsyFi5sb2cudjEuUHJvZHVjZVJlcXVlc3QiSAoSUHJvZHVjZUdyb3VwUmVzdWx0EgoKAmlkGAEgASgEEiYKB3Jlc3VsdHMYAiADKAsyFS5sb2cudjEuUHJvZHVjZVJlc3VsdCJgCg1Qcm9kdWNlUmVzdWx0EikKCHJlc3BvbnNlGAEgASgLMhcubG9nLnYxLlByb2R1Y2VSZXNwb25zZRIOCgZzdGF0dXMYAiABKAwSFAoMbm90X2FwcGVuZGVkGAMgASgIIm0KD1Byb2R1Y2VSZXNwb25zZRIOCgZvZmZzZXQYASABKAQSDAoEdGVybRgKIAEoBBIUCgx0aW1lc3RhbXBfbXMYCyABKAMSEQoJZHVwbGljYXRlGAwgASgIEhMKC3RvcGljX2Vwb2NoGBQgASgEIvgBCg5Db25zdW1lUmVxdWVzdBIOCgZvZmZzZXQYASABKAQSCwoDbG9nGAogASgJEigKC2NvbnNpc3RlbmN5GAsgASgOMhMubG9nLnYxLkNvbnNpc3RlbmN5EhcKCm1pbl9vZmZzZXQYDCABKARIAIgBARITCgttYXhfcmVjb3JkcxgNIAEoBBIRCgltYXhfYnl0ZXMYDiABKAQSEQoJcGFydGl0aW9uGBQgASgNEhMKC3RvcGljX2Vwb2NoGBYgASgEEhcKD3RvcGljX2Vwb2NoX21pbhgXIAEoBBIOCgZkZWNvZGUYHiABKAhCDQoLX21pbl9vZmZzZXQiMQoPQ29uc3VtZVJlc3BvbnNlEh4KBnJlY29yZBgCIAEoCzIOLmxvZy52MS5SZWNvcmQiEwoRR2V0U2VydmVyc1JlcXVlc3QirwEKBlNlcnZlchIKCgJpZBgBIAEoCRIQCghycGNfYWRkchgCIAEoCRIRCglodHRwX2FkZHIYDCABKAkSEQoJaXNfbGVhZGVyGAMgASgIEhoKBHJvbGUYCiABKA4yDC5sb2cudjEuUm9sZRIbCg5oaWdoX3dhdGVybWFyaxgLIAEoBEgAiAEBEhUKDWZzeW5jX3JlbGF4ZWQYDSABKAhCEQoPX2hpZ2hfd2F0ZXJtYXJrIlcKEkdldFNlcnZlcnNSZXNwb25zZRIfCgdzZXJ2ZXJzGAEgAygLMg4ubG9nLnYxLlNlcnZlchISCgpjbHVzdGVyX2lkGAogASgJEgwKBHRlcm0YCyABKAQizQEKE1Byb2R1Y2VCYXRjaFJlcXVlc3QSDQoFYmF0Y2gYASABKAwSCwoDbG9nGAogASgJEhwKD2V4cGVjdGVkX29mZnNldBgLIAEoBEgAiAEBEhEKCXBhcnRpdGlvbhgUIAEoDRIOCgZjcmVhdGUYFSABKAgSFwoPcGFydGl0aW9uX2NvdW50GBggASgNEiwKB3NldmVyYWwYHiADKAsyGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdEISChBfZXhwZWN0ZWRfb2Zmc2V0ItgBChRQcm9kdWNlQmF0Y2hSZXNwb25zZRITCgtiYXNlX29mZnNldBgBIAEoBBIUCgxyZWNvcmRfY291bnQYAiABKA0SDAoEdGVybRgDIAEoBBIRCglkdXBsaWNhdGUYBCABKAgSEwoLdG9waWNfZXBvY2gYFCABKAQSFwoPcGFydGl0aW9uX2NvdW50GBggASgNEi0KB3NldmVyYWwYHiADKAsyHC5sb2cudjEuUHJvZHVjZUJhdGNoUmVzcG9uc2USFwoPYWNjZXB0c19zZXZlcmFsGB8gASgIIkIKEVByb2R1Y2VBbGxSZXF1ZXN0Ei0KCHJlcXVlc3RzGAEgAygLMhsubG9nLnYxLlByb2R1Y2VCYXRjaFJlcXVlc3QiRQoSUHJvZHVjZUFsbFJlc3BvbnNlEi8KCXJlc3BvbnNlcxgBIAMoCzIcLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXNwb25zZSKOAQoJUGFydGl0aW9uEg4KBmxvd2VzdBgBIAEoBBIMCgRuZXh0GAIgASgEEhIKCnNpemVfYnl0ZXMYAyABKAQSEwoGc3RhYmxlGAQgASgESACIAQESLwoKY29tcGFjdGlvbhgFIAEoCzIbLmxvZy52MS5QYXJ0aXRpb25Db21wYWN0aW9uQgkKB19zdGFibGUimwEKE1BhcnRpdGlvbkNvbXBhY3Rpb24SDwoHcmVjb3JkcxgBIAEoBBIUCgx3YWl0aW5nX2Zyb20YAiABKAQSFQoNd2FpdGluZ19ieXRlcxgDIAEoBBIrCgpsYXN0X3JvdW5kGAQgASgLMhcubG9nLnYxLkNvbXBhY3Rpb25Sb3VuZBIZChFkZWZlcnJlZF91bnRpbF9tcxgFIAEoBCJoCg9Db21wYWN0aW9uUm91bmQSDwoHdGltZV9tcxgBIAEoBBIUCgxrZXB0X3JlY29yZHMYAiABKAQSFwoPcmVtb3ZlZF9yZWNvcmRzGAMgASgEEhUKDXJlbW92ZWRfYnl0ZXMYBCABKAQi4AEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAkSLQoIc2V0dGluZ3MYAyADKAsyGy5sb2cudjEuVG9waWMuU2V0dGluZ3NFbnRyeRIfChJjb21wYWN0aW9uX2VuYWJsZWQYBSABKAhIAIgBARIlCgpwYXJ0aXRpb25zGAQgAygLMhEubG9nLnYxLlBhcnRpdGlvbhovCg1TZXR0aW5nc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCFQoTX2NvbXBhY3Rpb25fZW5hYmxlZCJBChFMaXN0VG9waWNzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSDQoFYWZ0ZXIYAiABKAkSDQoFbGltaXQYAyABKA0ijwEKEkxpc3RUb3BpY3NSZXNwb25zZRIdCgZ0b3BpY3MYASADKAsyDS5sb2cudjEuVG9waWMSDAoEbW9yZRgCIAEoCBIZChFyZWNsYWltYWJsZV9ieXRlcxgDIAEoBBIXCg9yZWNsYWltZWRfYnl0ZXMYBCABKAQSGAoQcGVuZGluZ19lcmFzdXJlcxgFIAEoDSJnChRDb25zdW1lQmF0Y2hSZXNwb25zZRIPCgdiYXRjaGVzGAEgASgMEhYKDmhpZ2hfd2F0ZXJtYXJrGAIgASgEEhMKC3RvcGljX2Vwb2NoGBQgASgEEhEKCXBhcnRpdGlvbhgVIAEoDSJ+ChNDb25zdW1lVG9waWNSZXF1ZXN0Eg8KB29mZnNldHMYASADKAQSEwoLZW5kX29mZnNldHMYAiADKAQSDwoHcmVzdW1lZBgDIAMoDRILCgNsb2cYCiABKAkSEwoLdG9waWNfZXBvY2gYFiABKAQSDgoGZGVjb2RlGB4gASgIIlwKFENvbnN1bWVUb3BpY1Jlc3BvbnNlEisKBXBhcnRzGAEgAygLMhwubG9nLnYxLkNvbnN1bWVCYXRjaFJlc3BvbnNlEhcKD3BhcnRpdGlvbl9jb3VudBgCIAEoDSIyChVDcmVhdGVQcm9kdWNlclJlcXVlc3QSDAoEbmFtZRgBIAEoCRILCgNsb2cYCiABKAkiMwoWQ3JlYXRlUHJvZHVjZXJSZXNwb25zZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoDSLPAQoRR2V0T2Zmc2V0c1JlcXVlc3QSGQoMdGltZXN0YW1wX21zGAEgASgDSACIAQESCwoDbG9nGAogASgJEigKC2NvbnNpc3RlbmN5GAsgASgOMhMubG9nLnYxLkNvbnNpc3RlbmN5EhEKCXBhcnRpdGlvbhgUIAEoDRITCgt0b3BpY19lcG9jaBgWIAEoBBIXCg90b3BpY19lcG9jaF9taW4YFyABKAQSFgoOYWxsX3BhcnRpdGlvbnMYHiABKAhCDwoNX3RpbWVzdGFtcF9tcyKtAgoSR2V0T2Zmc2V0c1Jlc3BvbnNlEg4KBmxvd2VzdBgBIAEoBBIMCgRuZXh0GAIgASgEEhkKDGF0X3RpbWVzdGFtcBgDIAEoBEgAiAEBEigKC2NvbnNpc3RlbmN5GAQgASgOMhMubG9nLnYxLkNvbnNpc3RlbmN5EhMKBnN0YWJsZRgFIAEoBEgBiAEBEhgKC3Zpc2libGVfZW5kGAYgASgESAKIAQESFAoMbGFzdF9lcmFzdXJlGAcgASgEEhMKC3RvcGljX2Vwb2NoGBQgASgEEi4KCnBhcnRpdGlvbnMYHiADKAsyGi5sb2cudjEuR2V0T2Zmc2V0c1Jlc3BvbnNlQg8KDV9hdF90aW1lc3RhbXBCCQoHX3N0YWJsZUIOCgxfdmlzaWJsZV9lbmQikwIKC1dvcmtSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg4KBndvcmtlchgCIAEoCRISCgpyZXF1ZXN0X2lkGAMgASgJEiMKB3Jlc3VsdHMYBCADKAsyEi5sb2cudjEuV29ya1Jlc3VsdBISCgptYXhfbGVhc2VzGAUgASgNEhMKC3J1bl9yZWNvcmRzGAYgASgNEhgKC21heF9yZWNvcmRzGAkgASgNSACIAQESDwoHd2FpdF9tcxgHIAEoDRImCghzZXR0aW5ncxgIIAEoCzIULmxvZy52MS5Xb3JrU2V0dGluZ3MSCwoDbG9nGAogASgJEhMKC3RvcGljX2Vwb2NoGBYgASgEQg4KDF9tYXhfcmVjb3JkcyKBBQoMV29ya1NldHRpbmdzEi4KCWZyb21fZWRnZRgBIAEoDjIZLmxvZy52MS5Xb3JrU2V0dGluZ3MuRWRnZUgAEhsKEWZyb21fdGltZXN0YW1wX21zGAIgASgDSAASNAoMZnJvbV9vZmZzZXRzGAMgASgLMhwubG9nLnYxLldvcmtTZXR0aW5ncy5PZmZzZXRzSAASKQoFb3JkZXIYBCABKA4yGi5sb2cudjEuV29ya1NldHRpbmdzLk9yZGVyEhIKCGF0dGVtcHRzGAUgASgNSAESHAoSdW5saW1pdGVkX2F0dGVtcHRzGAYgASgISAESGQoMZGVsYXlfbXNfbWluGAcgASgNSAKIAQESGQoMZGVsYXlfbXNfbWF4GAggASgNSAOIAQESFQoIbGVhc2VfbXMYCSABKA1IBIgBARIcCg9yYXRlX3Blcl9zZWNvbmQYCiABKAFIBYgBARIeChFncm91cF9jb25jdXJyZW5jeRgLIAEoDUgGiAEBGhoKB09mZnNldHMSDwoHb2Zmc2V0cxgBIAMoBCIkCgRFZGdlEg4KCkVER0VfU1RBUlQQABIMCghFREdFX0VORBABIlIKBU9yZGVyEhUKEU9SREVSX1VOU1BFQ0lGSUVEEAASDQoJT1JERVJfS0VZEAESEwoPT1JERVJfUEFSVElUSU9OEAISDgoKT1JERVJfTk9ORRADQgYKBGZyb21CDwoNYXR0ZW1wdF9saW1pdEIPCg1fZGVsYXlfbXNfbWluQg8KDV9kZWxheV9tc19tYXhCCwoJX2xlYXNlX21zQhIKEF9yYXRlX3Blcl9zZWNvbmRCFAoSX2dyb3VwX2NvbmN1cnJlbmN5IrYCCgpXb3JrUmVzdWx0Eg0KBWxlYXNlGAEgASgJEg4KBm9mZnNldBgCIAEoBBIrCgdvdXRjb21lGAMgASgOMhoubG9nLnYxLldvcmtSZXN1bHQuT3V0Y29tZRIVCghkZWxheV9tcxgEIAEoDUgAiAEBEg0KBWVycm9yGAUgASgJEiMKB291dHB1dHMYBiADKAsyEi5sb2cudjEuV29ya091dHB1dCKDAQoHT3V0Y29tZRIXChNPVVRDT01FX1VOU1BFQ0lGSUVEEAASEAoMT1VUQ09NRV9ET05FEAESEAoMT1VUQ09NRV9GQUlMEAISEgoOT1VUQ09NRV9SRUpFQ1QQAxITCg9PVVRDT01FX1JFTEVBU0UQBBISCg5PVVRDT01FX0VYVEVORBAFQgsKCV9kZWxheV9tcyKIAQoKV29ya091dHB1dBIeCgZyZWNvcmQYASABKAsyDi5sb2cudjEuUmVjb3JkEicKB2RlbGF5ZWQYAiABKAsyFi5sb2cudjEuU2NoZWR1bGVDaGFuZ2USCwoDbG9nGAogASgJEhYKCXBhcnRpdGlvbhgUIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24iwwEKDFdvcmtSZXNwb25zZRIdCgZsZWFzZXMYASADKAsyDS5sb2cudjEuTGVhc2USJAoHcmVmdXNlZBgCIAMoCzITLmxvZy52MS5Xb3JrUmVmdXNhbBITCgtsYWdfcmVjb3JkcxgDIAEoBBIjCgloZWxkX2JhY2sYBCABKAsyEC5sb2cudjEuSGVsZEJhY2sSHwoFd2FpdHMYBSADKAsyEC5sb2cudjEuV29ya1dhaXQSEwoLdG9waWNfZXBvY2gYFCABKAQiKwoIV29ya1dhaXQSDgoGcmVhc29uGAEgASgJEg8KB21lc3NhZ2UYAiABKAkiaAoISGVsZEJhY2sSJgoGcmFuZ2VzGAEgAygLMhYubG9nLnYxLkhlbGRCYWNrLlJhbmdlGjQKBVJhbmdlEhEKCXBhcnRpdGlvbhgBIAEoDRIMCgRmcm9tGAIgASgEEgoKAnRvGAMgASgEImoKBUxlYXNlEg0KBWxlYXNlGAEgASgJEg0KBXRvcGljGAIgASgJEhEKCXBhcnRpdGlvbhgDIAEoDRIPCgdhdHRlbXB0GAQgASgNEh8KB3JlY29yZHMYBSADKAsyDi5sb2cudjEuUmVjb3JkIp4BCgtXb3JrUmVmdXNhbBINCgVsZWFzZRgBIAEoCRIMCgRjb2RlGAIgASgJEg8KB21lc3NhZ2UYAyABKAkSMQoHZGV0YWlscxgEIAMoCzIgLmxvZy52MS5Xb3JrUmVmdXNhbC5EZXRhaWxzRW50cnkaLgoMRGV0YWlsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEi6AQKDVNlYXJjaFJlcXVlc3QSDAoEdGV4dBgBIAEoCRITCgtpZ25vcmVfY2FzZRgCIAEoCBIrCgZmaWVsZHMYAyADKA4yGy5sb2cudjEuU2VhcmNoUmVxdWVzdC5GaWVsZBIpCgRmcm9tGAQgASgLMhsubG9nLnYxLlNlYXJjaFJlcXVlc3QuQm91bmQSJwoCdG8YBSABKAsyGy5sb2cudjEuU2VhcmNoUmVxdWVzdC5Cb3VuZBIUCgxuZXdlc3RfZmlyc3QYBiABKAgSEwoLbWF4X3JlY29yZHMYByABKA0SGAoQbWF4X3JlY29yZF9ieXRlcxgIIAEoDRILCgNsb2cYCiABKAkSKAoLY29uc2lzdGVuY3kYCyABKA4yEy5sb2cudjEuQ29uc2lzdGVuY3kSEQoJcGFydGl0aW9uGBQgASgNEhMKC3RvcGljX2Vwb2NoGBYgASgEEhYKDmFsbF9wYXJ0aXRpb25zGBggASgIEg4KBmRlY29kZRgeIAEoCBqTAQoFQm91bmQSKQoEZWRnZRgBIAEoDjIZLmxvZy52MS5Xb3JrU2V0dGluZ3MuRWRnZUgAEhAKBm9mZnNldBgCIAEoBEgAEhYKDHRpbWVzdGFtcF9tcxgDIAEoA0gAEi8KB29mZnNldHMYBCABKAsyHC5sb2cudjEuV29ya1NldHRpbmdzLk9mZnNldHNIAEIECgJhdCJRCgVGaWVsZBIVChFGSUVMRF9VTlNQRUNJRklFRBAAEg0KCUZJRUxEX0tFWRABEg8KC0ZJRUxEX1ZBTFVFEAISEQoNRklFTERfSEVBREVSUxADIssCCg5TZWFyY2hSZXNwb25zZRIkCgdyZWNvcmRzGAEgAygLMhMubG9nLnYxLkZvdW5kUmVjb3JkEgwKBGZyb20YAiADKAQSCgoCdG8YAyADKAQSCwoDZW5kGAQgAygEEhAKCHNlYXJjaGVkGAUgASgEEhEKCXJlbWFpbmluZxgGIAEoBBIPCgdkZWxldGVkGAcgASgEEiMKCWhlbGRfYmFjaxgJIAEoCzIQLmxvZy52MS5IZWxkQmFjaxIwCgpzdG9wcGVkX2J5GAggASgOMhwubG9nLnYxLlNlYXJjaFJlc3BvbnNlLkxpbWl0EhMKC3RvcGljX2Vwb2NoGBQgASgEIkoKBUxpbWl0Eg4KCkxJTUlUX05PTkUQABIQCgxMSU1JVF9BTlNXRVIQARIPCgtMSU1JVF9CWVRFUxACEg4KCkxJTUlUX1RJTUUQAyJxCgtGb3VuZFJlY29yZBIeCgZyZWNvcmQYASABKAsyDi5sb2cudjEuUmVjb3JkEhEKCXBhcnRpdGlvbhgCIAEoDRISCgpzaXplX2J5dGVzGAMgASgEEgsKA2N1dBgEIAEoCBIOCgZlcmFzZWQYBSABKAgiVwoPU2NoZWR1bGVSZXF1ZXN0EicKB2NoYW5nZXMYASADKAsyFi5sb2cudjEuU2NoZWR1bGVDaGFuZ2USCwoDbG9nGAogASgJEg4KBmNyZWF0ZRgVIAEoCCKOAgoOU2NoZWR1bGVDaGFuZ2USHgoGcmVjb3JkGAEgASgLMg4ubG9nLnYxLlJlY29yZBIOCgZjYW5jZWwYAiABKAgSCgoCaWQYAyABKAkSFQoIZGVsYXlfbXMYBCABKARIAIgBARISCgVhdF9tcxgFIAEoBEgBiAEBEgwKBGNyb24YBiABKAkSEQoJdGltZV96b25lGAcgASgJEhEKCWRlZHVwZV9pZBgIIAEoCRIWCglkZWR1cGVfbXMYCSABKARIAogBARIWCglwYXJ0aXRpb24YFCABKA1IA4gBAUILCglfZGVsYXlfbXNCCAoGX2F0X21zQgwKCl9kZWR1cGVfbXNCDAoKX3BhcnRpdGlvbiI7ChBTY2hlZHVsZVJlc3BvbnNlEicKB3Jlc3VsdHMYASADKAsyFi5sb2cudjEuU2NoZWR1bGVSZXN1bHQiPgoOU2NoZWR1bGVSZXN1bHQSCgoCaWQYASABKAkSDQoFYXRfbXMYAiABKAQSEQoJZHVwbGljYXRlGAMgASgIKioKC0NvbnNpc3RlbmN5EgkKBVNUQUxFEAASEAoMTElORUFSSVpBQkxFEAEqHgoEUm9sZRIJCgVWT1RFUhAAEgsKB0xFQVJORVIQATKlCQoDTG9nEjwKB1Byb2R1Y2USFi5sb2cudjEuUHJvZHVjZVJlcXVlc3QaFy5sb2cudjEuUHJvZHVjZVJlc3BvbnNlIgASPAoHQ29uc3VtZRIWLmxvZy52MS5Db25zdW1lUmVxdWVzdBoXLmxvZy52MS5Db25zdW1lUmVzcG9uc2UiABJECg1Db25zdW1lU3RyZWFtEhYubG9nLnYxLkNvbnN1bWVSZXF1ZXN0GhcubG9nLnYxLkNvbnN1bWVSZXNwb25zZSIAMAESRgoNUHJvZHVjZVN0cmVhbRIWLmxvZy52MS5Qcm9kdWNlUmVxdWVzdBoXLmxvZy52MS5Qcm9kdWNlUmVzcG9uc2UiACgBMAESRQoKR2V0U2VydmVycxIZLmxvZy52MS5HZXRTZXJ2ZXJzUmVxdWVzdBoaLmxvZy52MS5HZXRTZXJ2ZXJzUmVzcG9uc2UiABJRCg5Qcm9kdWNlQmF0Y2hlcxIbLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXF1ZXN0GhwubG9nLnYxLlByb2R1Y2VCYXRjaFJlc3BvbnNlIgAoATABEkoKDkNvbnN1bWVCYXRjaGVzEhYubG9nLnYxLkNvbnN1bWVSZXF1ZXN0GhwubG9nLnYxLkNvbnN1bWVCYXRjaFJlc3BvbnNlIgAwARJRCg5DcmVhdGVQcm9kdWNlchIdLmxvZy52MS5DcmVhdGVQcm9kdWNlclJlcXVlc3QaHi5sb2cudjEuQ3JlYXRlUHJvZHVjZXJSZXNwb25zZSIAEkUKCkdldE9mZnNldHMSGS5sb2cudjEuR2V0T2Zmc2V0c1JlcXVlc3QaGi5sb2cudjEuR2V0T2Zmc2V0c1Jlc3BvbnNlIgASRwoNUHJvZHVjZUdyb3VwcxIULmxvZy52MS5Qcm9kdWNlR3JvdXAaGi5sb2cudjEuUHJvZHVjZUdyb3VwUmVzdWx0IgAoATABEkUKClByb2R1Y2VBbGwSGS5sb2cudjEuUHJvZHVjZUFsbFJlcXVlc3QaGi5sb2cudjEuUHJvZHVjZUFsbFJlc3BvbnNlIgASRQoKTGlzdFRvcGljcxIZLmxvZy52MS5MaXN0VG9waWNzUmVxdWVzdBoaLmxvZy52MS5MaXN0VG9waWNzUmVzcG9uc2UiABIzCgRXb3JrEhMubG9nLnYxLldvcmtSZXF1ZXN0GhQubG9nLnYxLldvcmtSZXNwb25zZSIAEj0KCldvcmtTdHJlYW0SEy5sb2cudjEuV29ya1JlcXVlc3QaFC5sb2cudjEuV29ya1Jlc3BvbnNlIgAoATABEjkKBlNlYXJjaBIVLmxvZy52MS5TZWFyY2hSZXF1ZXN0GhYubG9nLnYxLlNlYXJjaFJlc3BvbnNlIgASPwoIU2NoZWR1bGUSFy5sb2cudjEuU2NoZWR1bGVSZXF1ZXN0GhgubG9nLnYxLlNjaGVkdWxlUmVzcG9uc2UiABJNCgxDb25zdW1lVG9waWMSGy5sb2cudjEuQ29uc3VtZVRvcGljUmVxdWVzdBocLmxvZy52MS5Db25zdW1lVG9waWNSZXNwb25zZSIAMAFiBnByb3RvMw");
 
 /**
  * @generated from message log.v1.Header
@@ -427,6 +427,8 @@ export const GetServersRequestSchema: GenMessage<GetServersRequest> = /*@__PURE_
   messageDesc(file_log_v1_log, 10);
 
 /**
+ * A server of the cluster.
+ *
  * @generated from message log.v1.Server
  */
 export type Server = Message<"log.v1.Server"> & {
@@ -439,6 +441,13 @@ export type Server = Message<"log.v1.Server"> & {
    * @generated from field: string rpc_addr = 2;
    */
   rpcAddr: string;
+
+  /**
+   * Empty if the server has no HTTP port.
+   *
+   * @generated from field: string http_addr = 12;
+   */
+  httpAddr: string;
 
   /**
    * @generated from field: bool is_leader = 3;
@@ -457,11 +466,6 @@ export type Server = Message<"log.v1.Server"> & {
    * @generated from field: optional uint64 high_watermark = 11;
    */
   highWatermark?: bigint | undefined;
-
-  /**
-   * @generated from field: string http_addr = 12;
-   */
-  httpAddr: string;
 
   /**
    * True if the server acknowledges records before the fsync.
@@ -664,13 +668,15 @@ export const ProduceAllResponseSchema: GenMessage<ProduceAllResponse> = /*@__PUR
  */
 export type Partition = Message<"log.v1.Partition"> & {
   /**
-   * The lowest offset that can be read, and one past the highest committed offset.
+   * The lowest offset that can be read.
    *
    * @generated from field: uint64 lowest = 1;
    */
   lowest: bigint;
 
   /**
+   * One past the highest committed offset.
+   *
    * @generated from field: uint64 next = 2;
    */
   next: bigint;
@@ -683,7 +689,7 @@ export type Partition = Message<"log.v1.Partition"> & {
   sizeBytes: bigint;
 
   /**
-   * As in GetOffsetsResponse.
+   * The first offset of the oldest open transaction, at which reads wait; absent if there is none.
    *
    * @generated from field: optional uint64 stable = 4;
    */
@@ -716,13 +722,15 @@ export type PartitionCompaction = Message<"log.v1.PartitionCompaction"> & {
   records: bigint;
 
   /**
-   * The first offset that no round has covered, and the approximate size of the records from there on.
+   * The first offset that no round of compaction has covered.
    *
    * @generated from field: uint64 waiting_from = 2;
    */
   waitingFrom: bigint;
 
   /**
+   * The approximate size of the records from there on.
+   *
    * @generated from field: uint64 waiting_bytes = 3;
    */
   waitingBytes: bigint;
@@ -733,7 +741,7 @@ export type PartitionCompaction = Message<"log.v1.PartitionCompaction"> & {
   lastRound?: CompactionRound | undefined;
 
   /**
-   * Not 0 if the waiting records cannot have a round within `max.compaction.lag.ms`, because the topic has
+   * Set if the waiting records cannot have a round within `max.compaction.lag.ms`, because the topic has
    * used its allowance: the time of that round, in milliseconds since 1970, unless clients append more.
    *
    * @generated from field: uint64 deferred_until_ms = 5;
@@ -749,6 +757,8 @@ export const PartitionCompactionSchema: GenMessage<PartitionCompaction> = /*@__P
   messageDesc(file_log_v1_log, 18);
 
 /**
+ * A finished round of compaction in one partition.
+ *
  * @generated from message log.v1.CompactionRound
  */
 export type CompactionRound = Message<"log.v1.CompactionRound"> & {
@@ -783,6 +793,8 @@ export const CompactionRoundSchema: GenMessage<CompactionRound> = /*@__PURE__*/
   messageDesc(file_log_v1_log, 19);
 
 /**
+ * A topic as servers describe it.
+ *
  * @generated from message log.v1.Topic
  */
 export type Topic = Message<"log.v1.Topic"> & {
@@ -804,16 +816,17 @@ export type Topic = Message<"log.v1.Topic"> & {
   settings: { [key: string]: string };
 
   /**
-   * @generated from field: repeated log.v1.Partition partitions = 4;
-   */
-  partitions: Partition[];
-
-  /**
-   * Set if `cleanup.policy` has `compact`. If it is true, `settings` omits `compaction.enabled`.
+   * Set if `cleanup.policy` has `compact`. While compaction is disabled, no records are removed by key. The
+   * setting `compaction.enabled=true` enables it, and is reported here instead of in `settings`.
    *
    * @generated from field: optional bool compaction_enabled = 5;
    */
   compactionEnabled?: boolean | undefined;
+
+  /**
+   * @generated from field: repeated log.v1.Partition partitions = 4;
+   */
+  partitions: Partition[];
 };
 
 /**
@@ -1220,19 +1233,27 @@ export type WorkRequest = Message<"log.v1.WorkRequest"> & {
   results: WorkResult[];
 
   /**
-   * At most 1,000.
+   * At most 1,000. Default: 0, which takes no lease.
    *
    * @generated from field: uint32 max_leases = 5;
    */
   maxLeases: number;
 
   /**
-   * The most records in one lease, up to 1,000; 0 means 1. Only one in ORDER_NONE. With more
-   * in ORDER_KEY, a record can be handled again after later ones of its key.
+   * The most records in one lease, up to 1,000; 0 means 1. Only one in the order ORDER_NONE.
+   * With more in the order ORDER_KEY, a record can be handled again after later ones of its key.
    *
    * @generated from field: uint32 run_records = 6;
    */
   runRecords: number;
+
+  /**
+   * The most records in all leases, which the worker handles as one batch. From 1 to 1,000. Servers
+   * up to version 0.3.0 ignore it.
+   *
+   * @generated from field: optional uint32 max_records = 9;
+   */
+  maxRecords?: number | undefined;
 
   /**
    * How long to wait for a lease, up to 30,000. A call with results does not wait.
@@ -1245,14 +1266,6 @@ export type WorkRequest = Message<"log.v1.WorkRequest"> & {
    * @generated from field: log.v1.WorkSettings settings = 8;
    */
   settings?: WorkSettings | undefined;
-
-  /**
-   * The most records in all leases, which the worker handles as one batch. From 1 to 1,000. Servers
-   * up to version 0.3.0 ignore it.
-   *
-   * @generated from field: optional uint32 max_records = 9;
-   */
-  maxRecords?: number | undefined;
 
   /**
    * The name of the topic. Empty means "default".
@@ -1309,7 +1322,8 @@ export type WorkSettings = Message<"log.v1.WorkSettings"> & {
   } | { case: undefined; value?: undefined };
 
   /**
-   * Another one than the group's is refused.
+   * Which records wait for each other. Default: that of the group, and ORDER_KEY for a new one. Another
+   * one than the group's is refused.
    *
    * @generated from field: log.v1.WorkSettings.Order order = 4;
    */
@@ -1338,19 +1352,21 @@ export type WorkSettings = Message<"log.v1.WorkSettings"> & {
   } | { case: undefined; value?: undefined };
 
   /**
-   * The delay after the first failure. It doubles up to the second value. Defaults: 1 s and 5 min.
+   * The delay after the first failure. Default: 1 s.
    *
    * @generated from field: optional uint32 delay_ms_min = 7;
    */
   delayMsMin?: number | undefined;
 
   /**
+   * The delay doubles up to this value. Default: 5 min.
+   *
    * @generated from field: optional uint32 delay_ms_max = 8;
    */
   delayMsMax?: number | undefined;
 
   /**
-   * From 1 s to 1 h. Default: 30 s.
+   * The duration of a lease, from 1 s to 1 h. Default: 30 s.
    *
    * @generated from field: optional uint32 lease_ms = 9;
    */
@@ -1358,7 +1374,7 @@ export type WorkSettings = Message<"log.v1.WorkSettings"> & {
 
   /**
    * The records that all calls with this setting lease in a second, from 0.001. Servers up to version
-   * 0.3.0 ignore this and the next field.
+   * 0.3.0 ignore it.
    *
    * @generated from field: optional double rate_per_second = 10;
    */
@@ -1366,6 +1382,7 @@ export type WorkSettings = Message<"log.v1.WorkSettings"> & {
 
   /**
    * The call gets no lease while the group has so many; with `max_records`, so many calls with leases.
+   * Servers up to version 0.3.0 ignore it.
    *
    * @generated from field: optional uint32 group_concurrency = 11;
    */
@@ -1425,14 +1442,12 @@ export const WorkSettings_EdgeSchema: GenEnum<WorkSettings_Edge> = /*@__PURE__*/
   enumDesc(file_log_v1_log, 31, 0);
 
 /**
- * Which records wait for each other.
+ * Which records wait for each other: those of one key, those of one partition, or none.
  *
  * @generated from enum log.v1.WorkSettings.Order
  */
 export const WorkSettings_Order = {
   /**
-   * That of the group, and ORDER_KEY for a new one.
-   *
    * @generated from enum value: ORDER_UNSPECIFIED = 0;
    */
   UNSPECIFIED: 0,
@@ -1454,7 +1469,7 @@ export const WorkSettings_Order = {
 } as const;
 
 /**
- * Which records wait for each other.
+ * Which records wait for each other: those of one key, those of one partition, or none.
  *
  * @generated from enum log.v1.WorkSettings.Order
  */
@@ -1481,12 +1496,14 @@ export type WorkResult = Message<"log.v1.WorkResult"> & {
   offset: bigint;
 
   /**
+   * What happened to the record at `offset`. The records of the lease below it are done.
+   *
    * @generated from field: log.v1.WorkResult.Outcome outcome = 3;
    */
   outcome: WorkResult_Outcome;
 
   /**
-   * At most 7 days.
+   * With OUTCOME_FAIL and OUTCOME_RELEASE. At most 7 days.
    *
    * @generated from field: optional uint32 delay_ms = 4;
    */
@@ -1617,6 +1634,8 @@ export const WorkOutputSchema: GenMessage<WorkOutput> = /*@__PURE__*/
   messageDesc(file_log_v1_log, 33);
 
 /**
+ * Sent after the results and the leases are committed.
+ *
  * @generated from message log.v1.WorkResponse
  */
 export type WorkResponse = Message<"log.v1.WorkResponse"> & {
@@ -1626,6 +1645,9 @@ export type WorkResponse = Message<"log.v1.WorkResponse"> & {
   leases: Lease[];
 
   /**
+   * Results that were not applied as they were sent: the error is LEASE_LOST, or says why an output cannot
+   * be appended. In that case, the record has failed.
+   *
    * @generated from field: repeated log.v1.WorkRefusal refused = 2;
    */
   refused: WorkRefusal[];
@@ -1645,11 +1667,15 @@ export type WorkResponse = Message<"log.v1.WorkResponse"> & {
   heldBack?: HeldBack | undefined;
 
   /**
+   * Why records of the group are not delivered.
+   *
    * @generated from field: repeated log.v1.WorkWait waits = 5;
    */
   waits: WorkWait[];
 
   /**
+   * Not set for the topic "default".
+   *
    * @generated from field: uint64 topic_epoch = 20;
    */
   topicEpoch: bigint;
@@ -1712,6 +1738,8 @@ export const HeldBackSchema: GenMessage<HeldBack> = /*@__PURE__*/
   messageDesc(file_log_v1_log, 36);
 
 /**
+ * Offsets of a partition that a read has left out. Some of them have committed records.
+ *
  * @generated from message log.v1.HeldBack.Range
  */
 export type HeldBack_Range = Message<"log.v1.HeldBack.Range"> & {
@@ -1845,13 +1873,15 @@ export type SearchRequest = Message<"log.v1.SearchRequest"> & {
   fields: SearchRequest_Field[];
 
   /**
-   * The first record of the range, and the first one after it. Defaults: the start and the end.
+   * The first record of the range. Default: the start.
    *
    * @generated from field: log.v1.SearchRequest.Bound from = 4;
    */
   from?: SearchRequest_Bound | undefined;
 
   /**
+   * The first record after the range. Default: the end.
+   *
    * @generated from field: log.v1.SearchRequest.Bound to = 5;
    */
   to?: SearchRequest_Bound | undefined;
@@ -1920,7 +1950,7 @@ export const SearchRequestSchema: GenMessage<SearchRequest> = /*@__PURE__*/
   messageDesc(file_log_v1_log, 39);
 
 /**
- * A place in each searched partition.
+ * A position in each searched partition.
  *
  * @generated from message log.v1.SearchRequest.Bound
  */
@@ -1950,7 +1980,7 @@ export type SearchRequest_Bound = Message<"log.v1.SearchRequest.Bound"> & {
     case: "timestampMs";
   } | {
     /**
-     * For partitions beyond the list, the place is their start.
+     * For partitions beyond the list, the position is their start.
      *
      * @generated from field: log.v1.WorkSettings.Offsets offsets = 4;
      */
@@ -2020,7 +2050,7 @@ export type SearchResponse = Message<"log.v1.SearchResponse"> & {
   records: FoundRecord[];
 
   /**
-   * The part of the range that is not searched yet. Send both, and `topic_epoch`, to continue.
+   * The part of the range that is not searched yet. Send it, `to` and `topic_epoch` to continue.
    *
    * @generated from field: repeated uint64 from = 2;
    */
@@ -2039,13 +2069,15 @@ export type SearchResponse = Message<"log.v1.SearchResponse"> & {
   end: bigint[];
 
   /**
-   * The number of offsets that this answer covers, and of those that are not searched yet.
+   * The number of offsets that this answer covers.
    *
    * @generated from field: uint64 searched = 5;
    */
   searched: bigint;
 
   /**
+   * The number of offsets that are not searched yet.
+   *
    * @generated from field: uint64 remaining = 6;
    */
   remaining: bigint;
@@ -2058,16 +2090,18 @@ export type SearchResponse = Message<"log.v1.SearchResponse"> & {
   deleted: bigint;
 
   /**
-   * @generated from field: log.v1.SearchResponse.Limit stopped_by = 8;
-   */
-  stoppedBy: SearchResponse_Limit;
-
-  /**
    * The parts of the requested range that the search leaves out.
    *
    * @generated from field: log.v1.HeldBack held_back = 9;
    */
   heldBack?: HeldBack | undefined;
+
+  /**
+   * The limit at which the server has stopped. Not set if nothing remains.
+   *
+   * @generated from field: log.v1.SearchResponse.Limit stopped_by = 8;
+   */
+  stoppedBy: SearchResponse_Limit;
 
   /**
    * @generated from field: uint64 topic_epoch = 20;
@@ -2227,7 +2261,7 @@ export type ScheduleChange = Message<"log.v1.ScheduleChange"> & {
   delayMs?: bigint | undefined;
 
   /**
-   * Milliseconds since 1970.
+   * When the record is due, in milliseconds since 1970.
    *
    * @generated from field: optional uint64 at_ms = 5;
    */
@@ -2241,7 +2275,7 @@ export type ScheduleChange = Message<"log.v1.ScheduleChange"> & {
   cron: string;
 
   /**
-   * Default: "UTC".
+   * For `cron`. Default: "UTC".
    *
    * @generated from field: string time_zone = 7;
    */
@@ -2553,7 +2587,7 @@ export const Log: GenService<{
     output: typeof ScheduleResponseSchema;
   },
   /**
-   * Reads whole record batches from all partitions of a topic, which take turns. Not up to version 0.3.0.
+   * Reads whole record batches from all partitions of a topic, in round robin. Not up to version 0.3.0.
    *
    * @generated from rpc log.v1.Log.ConsumeTopic
    */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ControlMethods } from "#base";
-import { CONTROL_METHODS } from "./plain.ts";
+import { CONTROL_METHODS } from "./control-codec.ts";
 
 test("requests and answers about consumer groups are decoded as they were encoded", () => {
   const { ListGroups, DescribeGroup, ResetGroup, DeleteGroup } = CONTROL_METHODS;

@@ -1,0 +1,45 @@
+/** The protobuf codec of any message that has a shape. */
+import type { Messages } from "#api/methods";
+import { ProtoReader } from "../protobuf.ts";
+import { MessageDecoder } from "./decoder.ts";
+import { MessageEncoder } from "./encoder.ts";
+import { planOf } from "./plan.ts";
+import type { CodecRules, MessagePlan } from "./plan.ts";
+
+/** Any field can be left out. Properties that are no fields of the message are ignored. */
+type Encodable<T> = T extends Date | Error | Uint8Array | string | number | boolean | null
+  ? T
+  : T extends readonly (infer Item)[]
+    ? readonly Encodable<Item>[]
+    : { readonly [Name in keyof T]?: Encodable<T[Name]> | undefined };
+
+/** Throws `INVALID_ARGUMENT` for a value that its field cannot hold. */
+export type Encoder<Name extends keyof Messages> = (message: Encodable<Messages[Name]>) => Buffer;
+
+/** Throws `INVALID_ARGUMENT` for a malformed message, or one beyond a limit. Ranges of numbers are not checked. */
+export type Decoder<Name extends keyof Messages> = (bytes: Uint8Array) => Messages[Name];
+
+interface UntypedCodec {
+  readonly encode: (message: object) => Buffer;
+  readonly decode: (bytes: Uint8Array) => unknown;
+}
+
+export function codecOf<Name extends keyof Messages>(
+  message: Name,
+  rules: CodecRules = {},
+): { readonly encode: Encoder<Name>; readonly decode: Decoder<Name> } {
+  const { encode, decode } = untypedCodecOf(message, rules);
+  return { encode, decode: decode as Decoder<Name> };
+}
+
+/** The plan is made at the first use, because a process uses few of the messages. */
+export function untypedCodecOf(message: string, rules: CodecRules): UntypedCodec {
+  let plan: MessagePlan | undefined;
+  return {
+    encode: (value) => new MessageEncoder().encode((plan ??= planOf(message, rules)), value),
+    decode(bytes) {
+      plan ??= planOf(message, rules);
+      return new MessageDecoder(plan.isLenient).decode(plan, new ProtoReader(bytes));
+    },
+  };
+}

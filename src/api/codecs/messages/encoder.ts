@@ -1,0 +1,178 @@
+/**
+ * Encodes protobuf by a plan, in two steps. An embedded message begins with its size, so the first step
+ * checks and measures all values, and lists them as *pieces* in the order of their bytes. The second
+ * writes the pieces into one buffer of the exact size.
+ */
+import { highestOf } from "#api/methods";
+import type { Field, Plain } from "#api/methods";
+import { missingField, wrongField } from "./plan.ts";
+import type { MessagePlan, PlannedField } from "./plan.ts";
+import {
+  lengthDelimitedSize,
+  presentFieldSize,
+  ProtoWriter,
+  tagOf,
+  textSize,
+  varintSize,
+} from "../protobuf.ts";
+import { measureRecord, writeRecord } from "../record-codec.ts";
+import type { RecordSizes, WrittenRecord } from "../record-codec.ts";
+
+interface Piece {
+  /** `open` begins an embedded message or a packed list. The numbers in such a list have no tags. */
+  readonly kind:
+    "varint" | "double" | "packedVarint" | "packedDouble" | "text" | "bytes" | "record" | "open";
+  readonly number: number;
+  readonly value: unknown;
+  /** Of a text; for a record, its `RecordSizes`. That of an `open` is set when its content has been added. */
+  size: number | RecordSizes;
+}
+
+const DOUBLE_BYTES = 8;
+
+/** Encodes one message, with those that it contains. The methods that add pieces return their size. */
+export class MessageEncoder {
+  readonly #pieces: Piece[] = [];
+
+  encode(plan: MessagePlan, message: object): Buffer {
+    const writer = new ProtoWriter(this.#fields(plan, message as Plain));
+    for (const { kind, number, value, size } of this.#pieces) {
+      if (kind === "varint") writer.presentField(number, value as number);
+      else if (kind === "text") writer.textField(number, value as string, size as number);
+      else if (kind === "open") writer.open(number, size as number);
+      else if (kind === "record") {
+        writer.open(number, (size as RecordSizes).size);
+        writeRecord(writer, value as WrittenRecord, size as RecordSizes);
+      } else if (kind === "packedVarint") writer.varint(value as number);
+      else if (kind === "packedDouble") writer.double(value as number);
+      else if (kind === "double") writer.doubleField(number, value as number);
+      else writer.bytesField(number, value as Uint8Array);
+    }
+    return writer.finish();
+  }
+
+  field(planned: PlannedField, value: unknown): number {
+    if (value === undefined || value === null) {
+      if (planned.field.isRequired === true) throw missingField(planned.field);
+      return 0;
+    }
+    if (!planned.isList) return this.#value(planned, value);
+    const items = Array.isArray(value) ? value : Array.from(value as unknown[]);
+    if (planned.isPacked) return this.#packed(planned, items);
+    let size = 0;
+    for (const item of items) size += this.#value(planned, item);
+    return size;
+  }
+
+  #fields(plan: MessagePlan, message: Plain): number {
+    if (plan.encode !== undefined) return plan.encode(message, this, plan.fields);
+    let size = 0;
+    for (const planned of plan.inWireOrder)
+      size += this.field(planned, message[planned.field.name]);
+    return size;
+  }
+
+  /** Adds a value, or an item of a list. A zero is left out where it means the same as no value. */
+  #value(planned: PlannedField, given: unknown): number {
+    const { field, conversion } = planned;
+    const { number } = field;
+    const value = conversion === undefined ? given : conversion.toWire(given, field);
+    const keepsZero = planned.hasPresence || planned.isList;
+    switch (planned.type) {
+      case "string":
+        return value === "" && !keepsZero ? 0 : this.#text(number, value);
+      case "uint32":
+      case "uint64":
+      case "enum":
+      case "int64":
+      case "bool": {
+        const varint = varintOf(field, value);
+        if (varint === 0 && !keepsZero) return 0;
+        this.#add("varint", number, varint);
+        return presentFieldSize(number, varint);
+      }
+      case "message": {
+        // It is encoded already.
+        if (ArrayBuffer.isView(value)) return this.#bytes(number, value as Uint8Array);
+        const piece = this.#add("open", number);
+        piece.size = this.#fields(planned.plan as MessagePlan, value as Plain);
+        return lengthDelimitedSize(number, piece.size);
+      }
+      case "record":
+      case "newRecord": {
+        const sizes = measureRecord(value as WrittenRecord);
+        this.#add("record", number, value, sizes);
+        return lengthDelimitedSize(number, sizes.size);
+      }
+      case "oneof": {
+        const chosen = value as Plain;
+        const member = planned.plan?.fields.find((each) => each.field.name === chosen["case"]);
+        return this.#value(member as PlannedField, chosen["value"]);
+      }
+      case "double":
+        if (value === 0 && !keepsZero) return 0;
+        this.#add("double", number, Number(value));
+        return varintSize(tagOf(number, 0)) + DOUBLE_BYTES;
+      case "bytes": {
+        const bytes = value as Uint8Array;
+        return bytes.length === 0 && !keepsZero ? 0 : this.#bytes(number, bytes);
+      }
+      case "map":
+        return this.#entries(number, value as Plain);
+    }
+  }
+
+  #packed({ field, conversion }: PlannedField, items: readonly unknown[]): number {
+    if (items.length === 0) return 0;
+    const piece = this.#add("open", field.number);
+    const isDouble = field.type === "double";
+    let size = 0;
+    for (const item of items) {
+      const wire = conversion === undefined ? item : conversion.toWire(item, field);
+      const value = isDouble ? Number(wire) : varintOf(field, wire);
+      this.#add(isDouble ? "packedDouble" : "packedVarint", field.number, value);
+      size += isDouble ? DOUBLE_BYTES : varintSize(value);
+    }
+    piece.size = size;
+    return lengthDelimitedSize(field.number, size);
+  }
+
+  /** An entry of a map is a message with the key as its first field, and the value as its second. */
+  #entries(number: number, map: Plain): number {
+    let size = 0;
+    for (const [key, value] of Object.entries(map)) {
+      const piece = this.#add("open", number);
+      piece.size = this.#text(1, key) + this.#text(2, value);
+      size += lengthDelimitedSize(number, piece.size);
+    }
+    return size;
+  }
+
+  #text(number: number, value: unknown): number {
+    const text = typeof value === "string" ? value : String(value);
+    const size = textSize(text);
+    this.#add("text", number, text, size);
+    return lengthDelimitedSize(number, size);
+  }
+
+  #bytes(number: number, value: Uint8Array): number {
+    this.#add("bytes", number, value);
+    return lengthDelimitedSize(number, value.length);
+  }
+
+  #add(kind: Piece["kind"], number: number, value?: unknown, size: Piece["size"] = 0): Piece {
+    const piece = { kind, number, value, size };
+    this.#pieces.push(piece);
+    return piece;
+  }
+}
+
+/** The format would silently cut a number that does not fit. Programs without types also pass bigints and digits. */
+function varintOf(field: Field, value: unknown): number {
+  if (field.type === "bool") return value ? 1 : 0;
+  const number = field.isMeasured === true ? Math.max(0, Math.floor(Number(value))) : Number(value);
+  const max = highestOf(field);
+  const min = field.type === "int64" ? -max : 0;
+  if (Number.isInteger(number) && number >= min && number <= max) return number;
+  throw wrongField(field, `a whole number from ${min} to ${max}`, String(value));
+}

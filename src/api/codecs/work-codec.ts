@@ -1,0 +1,146 @@
+/** What the codecs of `log.v1.Work` need besides the shapes: limits, and conversions of single fields. */
+import { changeOfOutput, checkChange, hasWorkLimits, invalid, ProglogError } from "#base";
+import type { ConsumerOrder, ScheduleChange, WorkOutcome, WorkOutput, WorkRequest } from "#base";
+import * as baseLimits from "../../base/limits.ts";
+import { messageOf } from "./error-details.ts";
+import { codecOf } from "./messages/codec.ts";
+import type { Decoder, Encoder } from "./messages/codec.ts";
+import { numberOfWord, wordAt } from "./messages/plan.ts";
+import type { ConversionOf, ListLimit, ListLimits } from "./messages/plan.ts";
+import { isErrorCode } from "./status.ts";
+
+/**
+ * Servers of 0.3.0 would ignore the limits of a call, but they refuse an unknown order. So a call with limits
+ * has this one before its own. In protobuf, the last value of a field counts.
+ */
+const ORDER_BEFORE_LIMITS = 100;
+/** A `WorkRequest` with only that order: `settings` (8) with two bytes, which are `order` (4) and its value. */
+const BEFORE_LIMITS = Uint8Array.of((8 << 3) | 2, 2, 4 << 3, ORDER_BEFORE_LIMITS);
+
+function inCall(max: number, what: string): ListLimit {
+  return { max, error: () => invalid(`the call has too many ${what}: at most ${max} are allowed`) };
+}
+
+function inAnswer(max: number, what: string): ListLimit {
+  return { max, error: () => invalid(`the answer has more than ${max} ${what}`) };
+}
+
+/** For protobuf and for JSON. */
+export const WORK_LIST_LIMITS: ListLimits & { readonly "Offsets.offsets": ListLimit } = {
+  "WorkRequest.results": inCall(baseLimits.workResultsMax, "results"),
+  "WorkResult.outputs": { ...inCall(baseLimits.workOutputsMax, "outputs"), isTotal: true },
+  "Offsets.offsets": inCall(baseLimits.topicPartitionsMax, "offsets to begin at"),
+  "WorkResponse.leases": inAnswer(baseLimits.workLeasesMax, "leases"),
+  "WorkResponse.refused": inAnswer(baseLimits.workResultsMax, "refusals"),
+  "Lease.records": inAnswer(baseLimits.runRecordsMax, "records in a lease"),
+};
+
+const START: ConversionOf<"WorkSettings.from"> = {
+  checksEachValue: true,
+  fromWire({ case: member, value }) {
+    if (member === "fromOffsets") return value;
+    if (member === "fromEdge") {
+      if (value > 1) throw invalid(`from_edge is ${value}: it must be 0 (start) or 1 (end)`);
+      return value === 0 ? "start" : "end";
+    }
+    const time = new Date(value);
+    if (Number.isNaN(time.getTime())) throw invalid(`from_timestamp_ms is no time: ${value}`);
+    return time;
+  },
+  toWire(from) {
+    if (typeof from === "string") return { case: "fromEdge", value: Number(from === "end") };
+    if ("length" in from) return { case: "fromOffsets", value: from };
+    if (Number.isNaN(from.getTime())) throw invalid("from is an invalid date");
+    return { case: "fromTimestampMs", value: from.getTime() };
+  },
+};
+
+const ORDER: ConversionOf<"WorkSettings.order"> = {
+  // So a later version can make this one refuse a call, in the way of `ORDER_BEFORE_LIMITS`.
+  checksEachValue: true,
+  fromWire(number, field) {
+    const order = wordAt(number, field) as ConsumerOrder | undefined;
+    if (order !== undefined || number === 0 || number === ORDER_BEFORE_LIMITS) return order;
+    throw invalid(`order is ${number}: it must be 1 (key), 2 (partition) or 3 (none)`);
+  },
+  toWire: numberOfWord,
+};
+
+const ATTEMPTS: ConversionOf<"WorkSettings.attempt_limit"> = {
+  fromWire: ({ case: member, value }) =>
+    member === "attempts" ? value : value ? Infinity : undefined,
+  toWire: (value) =>
+    value === Infinity ? { case: "unlimitedAttempts", value: true } : { case: "attempts", value },
+};
+
+const OUTCOME: ConversionOf<"WorkResult.outcome"> = {
+  fromWire(number, field) {
+    const outcome = wordAt(number, field) as WorkOutcome | undefined;
+    if (outcome !== undefined) return outcome;
+    throw invalid(`a result has the outcome ${number}: set one from 1 (done) to 5 (extend)`);
+  },
+  toWire: numberOfWord,
+};
+
+const OUTPUT: ConversionOf<"WorkResult.outputs"> = {
+  fromWire({ topic, partition, record, delayed }) {
+    if (delayed === undefined) {
+      if (record === undefined) throw invalid("an output has no record");
+      return { topic, partition, record };
+    }
+    if (record === undefined && partition === undefined) return delayedOutput(topic, delayed);
+    throw invalid('a delayed output has its record and its partition in "delayed"');
+  },
+  toWire: (output) =>
+    output.delay === undefined
+      ? output
+      : { topic: output.topic, delayed: changeOfOutput(output, output.delay) },
+};
+
+/** Throws `INVALID_ARGUMENT` for a change that is no valid output. */
+export function delayedOutput(topic: string, change: ScheduleChange): WorkOutput {
+  checkChange(change);
+  const { record = { value: null }, partition, cron, dedupeId } = change;
+  if ((cron ?? dedupeId) !== undefined) throw invalid("an output takes neither cron nor dedupe_id");
+  return { topic, partition, record, delay: change };
+}
+
+const REFUSAL: ConversionOf<"WorkResponse.refused"> = {
+  fromWire: ({ lease, code, message, details }) => ({
+    lease,
+    // A later version can have more codes.
+    error: new ProglogError(isErrorCode(code) ? code : "INTERNAL", message, { details }),
+  }),
+  toWire({ lease, error }) {
+    const { code, details } = error;
+    return { lease, code, message: messageOf(error), details };
+  },
+};
+
+const REQUEST = codecOf("WorkRequest", {
+  isLenient: true,
+  limits: WORK_LIST_LIMITS,
+  conversions: {
+    "WorkSettings.from": START,
+    "WorkSettings.order": ORDER,
+    "WorkSettings.attempt_limit": ATTEMPTS,
+    "WorkResult.outcome": OUTCOME,
+    "WorkResult.outputs": OUTPUT,
+  },
+});
+
+const RESPONSE = codecOf("WorkResponse", {
+  isLenient: true,
+  limits: WORK_LIST_LIMITS,
+  conversions: { "WorkResponse.refused": REFUSAL },
+});
+
+export function encodeWorkRequest(request: WorkRequest): Buffer {
+  const bytes = REQUEST.encode(request);
+  // Protobuf merges messages that follow each other.
+  return hasWorkLimits(request) ? Buffer.concat([BEFORE_LIMITS, bytes]) : bytes;
+}
+
+export const decodeWorkRequest: Decoder<"WorkRequest"> = REQUEST.decode;
+export const encodeWorkResponse: Encoder<"WorkResponse"> = RESPONSE.encode;
+export const decodeWorkResponse: Decoder<"WorkResponse"> = RESPONSE.decode;

@@ -1,0 +1,117 @@
+/**
+ * Writes the JSON of a message by its shape, and reads that of an answer. Requests come from untrusted
+ * clients, so the server reads them with `protocols/http/body-reader.ts`.
+ */
+import { ProglogError } from "#base";
+import type { Messages, ValueOf } from "./gen/types.ts";
+import { fieldsOf, setWithoutValue } from "./messages.ts";
+import type { Field, Plain } from "./shape.ts";
+
+/** For fields with a form of their own, by their keys: the JSON text of a value, or of an item of a list. */
+export type JsonWriters = { readonly [Key in keyof ValueOf]?: (value: ValueOf[Key]) => string };
+
+/** The opposite of `JsonWriters`. */
+export type JsonReaders = {
+  readonly [Key in keyof ValueOf]?: (json: unknown) => ValueOf[Key];
+};
+
+type Hooks<Hook> = Readonly<Record<string, Hook | undefined>>;
+
+const inJson = new Map<string | undefined, readonly Field[]>();
+
+/** The fields of a message that its JSON object has. */
+export function jsonFieldsOf(message: string | undefined): readonly Field[] {
+  let fields = inJson.get(message);
+  if (fields === undefined) {
+    fields = fieldsOf(message).filter(({ isNotInJson }) => isNotInJson !== true);
+    inJson.set(message, fields);
+  }
+  return fields;
+}
+
+/** It is a text and not an object, so that records are not copied into objects first. */
+export function toJson<Name extends keyof Messages>(
+  message: Name,
+  value: { readonly [Key in keyof Messages[Name]]?: Messages[Name][Key] | undefined },
+  writers: JsonWriters = {},
+): string {
+  return `{${membersToJson(message, value, writers)}}`;
+}
+
+/** The JSON of an object without its braces. */
+export function membersToJson(message: string | undefined, value: object, writers: object): string {
+  let text = "";
+  for (const field of jsonFieldsOf(message)) {
+    let inner = (value as Plain)[field.name];
+    if (field.isNullInJson === true) inner ??= null;
+    if (inner === undefined) continue;
+    const items = field.isList === true && Array.isArray(inner) ? inner : undefined;
+    if (field.isSparse === true && (inner === false || items?.length === 0)) continue;
+    const json =
+      items === undefined
+        ? valueToJson(field, inner, writers)
+        : `[${items.map((item) => valueToJson(field, item, writers)).join()}]`;
+    text += `${text === "" ? "" : ","}"${field.json}":${json}`;
+  }
+  return text;
+}
+
+function valueToJson(field: Field, value: unknown, writers: object): string {
+  const write = (writers as Hooks<(value: unknown) => string>)[field.key];
+  if (write !== undefined) return write(value);
+  if (field.type !== "message" || field.isConverted === true || value === null)
+    return JSON.stringify(value);
+  return `{${membersToJson(field.message, value as object, writers)}}`;
+}
+
+/**
+ * Reads an answer, without its fields that have `isNotInJson`. As in protobuf, a number, a text or a flag that an older server does not send is zero or
+ * empty. Throws `INTERNAL` if a list, an object or a required field is missing, or a value has another type.
+ */
+export function fromJson<Name extends keyof Messages>(
+  message: Name,
+  json: unknown,
+  readers: JsonReaders = {},
+): Messages[Name] {
+  return objectFromJson(message, json, readers) as Messages[Name];
+}
+
+function objectFromJson(message: string | undefined, json: unknown, readers: object): object {
+  if (typeof json !== "object" || json === null) throw unreadable();
+  const result: Record<string, unknown> = {};
+  for (const field of jsonFieldsOf(message)) {
+    const { name, isList = false } = field;
+    const inner = (json as Plain)[field.json] ?? undefined;
+    if (inner === undefined) {
+      const isScalar = !isList && typeOf(field) !== "object" && field.isRequired !== true;
+      if (!isScalar && isAlwaysSent(field)) throw unreadable();
+      setWithoutValue(result, field);
+    } else if (!isList) result[name] = valueFromJson(field, inner, readers);
+    else if (!Array.isArray(inner)) throw unreadable();
+    else result[name] = inner.map((item) => valueFromJson(field, item, readers));
+  }
+  return result;
+}
+
+function valueFromJson(field: Field, json: unknown, readers: object): unknown {
+  const read = (readers as Hooks<(json: unknown) => unknown>)[field.key];
+  if (read !== undefined) return read(json);
+  if (field.type === "message") return objectFromJson(field.message, json, readers);
+  if (typeof json !== typeOf(field)) throw unreadable();
+  return field.words?.includes(json as string) === false ? (field.fallback ?? json) : json;
+}
+
+/** Whether the JSON of an answer always has the field. */
+export function isAlwaysSent({ absent, isSparse, isNullInJson }: Field): boolean {
+  return isNullInJson ?? ((absent === undefined || absent === "null") && isSparse !== true);
+}
+
+function typeOf({ type }: Field): string {
+  if (type === "string" || type === "enum") return "string";
+  if (type === "bool") return "boolean";
+  return type === "map" || type === "message" || type === "record" ? "object" : "number";
+}
+
+export function unreadable(cause?: unknown): ProglogError {
+  return new ProglogError("INTERNAL", "the server's response cannot be decoded", { cause });
+}

@@ -1,0 +1,164 @@
+/** Reads the JSON of a request by the shape of its message. Null is the same as a missing field. */
+import {
+  asObject,
+  asWholeNumber,
+  bytesOf,
+  decodeBase64,
+  describe,
+  fieldOf,
+  refuseUnknownFields,
+  wordOf,
+} from "#api/codecs";
+import type { JsonObject, ListLimit, ListLimits } from "#api/codecs";
+import { assert, invalid } from "#base";
+import type { ProglogError } from "#base";
+import { highestOf, jsonFieldsOf, setWithoutValue } from "#api/methods";
+import type { Field, Messages, Plain, ValueOf } from "#api/methods";
+
+const BODY = "the body";
+
+/**
+ * Where an object is in the body, such as `results[2]`. Errors begin with it. Those of operators' methods
+ * do not, so their objects have no path.
+ */
+type Path = string | undefined;
+
+/** Gets a value of the field, or an item of its list. `path` is that of the value. */
+type FieldReader<Value> = (json: unknown, path: string, reader: BodyReader) => Value;
+
+export interface BodyRules {
+  /** For records and converted fields, by their keys. */
+  readonly readers?: { readonly [Key in keyof ValueOf]?: FieldReader<ValueOf[Key]> };
+  readonly limits?: ListLimits;
+}
+
+/** Reads one request. All methods throw `INVALID_ARGUMENT`. */
+export class BodyReader {
+  readonly #readers: Readonly<Record<string, FieldReader<unknown> | undefined>>;
+  readonly #limits: ListLimits;
+  /** The items so far, for limits with `isTotal`. */
+  readonly #totals = new Map<ListLimit, number>();
+
+  constructor({ readers = {}, limits = {} }: BodyRules) {
+    this.#readers = readers;
+    this.#limits = limits;
+  }
+
+  /** A whole body. `others` are the fields that are not in JSON. */
+  body<Name extends keyof Messages>(
+    message: Name,
+    json: unknown,
+    others: Partial<Messages[Name]>,
+  ): Messages[Name] {
+    return Object.assign(this.object(jsonFieldsOf(message), json, BODY), others) as Messages[Name];
+  }
+
+  /** An object that has no other fields than these. `name` is for errors about the object itself. */
+  object(fields: readonly Field[], json: unknown, path: Path, name: string = path ?? BODY): Plain {
+    const given = asObject(json, name);
+    refuseUnknownFields(given, jsonNamesOf(fields), name);
+    return this.fields(fields, given, path);
+  }
+
+  fields(fields: readonly Field[], given: JsonObject, path?: string): Plain {
+    const result: Record<string, unknown> = {};
+    for (const field of fields) {
+      const value = this.#field(field, given, path);
+      // As over gRPC, which cannot tell them apart, 0 is no value unless the field is optional.
+      const isAbsent = value === undefined || (value === 0 && field.isOptional !== true);
+      if (isAbsent) setWithoutValue(result, field);
+      else result[field.name] = value;
+    }
+    return result;
+  }
+
+  #field(field: Field, given: JsonObject, path: Path): unknown {
+    const { json, type, absent } = field;
+    let value = type === "bytes" ? bytesIn(given, json) : fieldOf(given, json);
+    if (value === undefined || value === null || value === field.wordForAbsent) {
+      const isEmptyObject = type === "message" && absent === undefined && field.isList !== true;
+      if (isEmptyObject) value = {};
+      else if (field.isRequired !== true) return undefined;
+      // It is refused below. With a path, the error calls null "absent" too.
+      else if (path !== undefined) value = undefined;
+    }
+    if (field.isList !== true) return this.#value(field, value, path, "");
+    if (!Array.isArray(value)) throw mustBe(path, json, "a list", value);
+    const limit = this.#limits[field.key];
+    if (limit !== undefined) {
+      const count = value.length + (this.#totals.get(limit) ?? 0);
+      if (count > limit.max) throw limit.error();
+      if (limit.isTotal === true) this.#totals.set(limit, count);
+    }
+    return value.map((item, at) => this.#value(field, item, path, `[${at}]`));
+  }
+
+  /** `path` is that of the object with the field, and `item` the position in its list, if it has one. */
+  #value(field: Field, value: unknown, path: Path, item: string): unknown {
+    const { json, type, words = [] } = field;
+    const read = this.#readers[field.key];
+    if (read !== undefined || type === "message") {
+      const own = path === undefined || path === BODY ? json + item : `${path}.${json}${item}`;
+      if (read !== undefined) return read(value, own, this);
+      const fields = jsonFieldsOf(field.message);
+      return this.object(fields, value, path && own, path === undefined ? `"${json}"` : own);
+    }
+    if (type === "string") return textOf(value, json, path) || (field.fallback ?? "");
+    if (type === "uint32" || type === "uint64") {
+      // This error says "from 0". A range that begins higher is checked with that of gRPC's requests.
+      const max = field.min === undefined ? field.max : undefined;
+      return asWholeNumber(value, json, max ?? highestOf(field), path);
+    }
+    if (type === "enum") {
+      if (path === undefined || words.includes(value as string)) return wordOf(value, field);
+      throw mustBe(path, json, `one of ${words.join(", ")}`, value);
+    }
+    if (type === "double") {
+      if (typeof value === "number") return value;
+      throw mustBe(path, json, "a number", value);
+    }
+    if (type === "bytes") return bytesOf(value, field);
+    assert(type === "bool", `the route has a reader for ${field.key}`);
+    return flagOf(value, json);
+  }
+}
+
+const knownNames = new WeakMap<readonly Field[], ReadonlySet<string>>();
+
+/** The names that an object with these fields can have. */
+export function jsonNamesOf(fields: readonly Field[]): ReadonlySet<string> {
+  let names = knownNames.get(fields);
+  if (names === undefined) {
+    names = new Set(
+      fields.flatMap(({ json, type }) => (type === "bytes" ? [json, `${json}_base64`] : json)),
+    );
+    knownNames.set(fields, names);
+  }
+  return names;
+}
+
+/** Bytes are text in the field itself, or base64 in a second field. */
+function bytesIn(given: JsonObject, name: string): unknown {
+  const other = `${name}_base64`;
+  const [text, base64] = [name, other].map((each) => fieldOf(given, each) ?? undefined);
+  if ((text === undefined) === (base64 === undefined))
+    throw invalid(`the body needs either "${name}" or "${other}"`);
+  return text === undefined
+    ? decodeBase64(textOf(base64, other), `"${other}"`)
+    : textOf(text, name);
+}
+
+function textOf(value: unknown, name: string, path?: string): string {
+  if (typeof value === "string") return value;
+  throw mustBe(path, name, "a string", value);
+}
+
+export function flagOf(value: unknown, name: string): boolean {
+  if (typeof value === "boolean") return value;
+  throw mustBe(undefined, name, "true or false", value);
+}
+
+function mustBe(path: Path, name: string, expected: string, value: unknown): ProglogError {
+  const where = path === undefined ? "" : `${path}: `;
+  return invalid(`${where}"${name}" must be ${expected}, not ${describe(value)}`);
+}

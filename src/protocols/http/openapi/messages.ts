@@ -1,0 +1,121 @@
+/** The JSON Schemas of messages, which follow from their shapes and the comments of the proto files. */
+import { isAlwaysSent, jsonFieldsOf } from "#api/methods";
+import type { Field } from "#api/methods";
+import { COMMENTS } from "./gen/comments.ts";
+import { ref, TEXT, WHOLE } from "./parts.ts";
+import type { Json } from "./parts.ts";
+
+/** Whole numbers for which generated clients have the type `number`. */
+const RELEASED_AS_NUMBER: readonly string[] = [
+  "Archive.lag_ms",
+  "MemberStatus.behind_entries",
+  "TopicTotals.size_bytes",
+];
+
+/** The names of schemas to which other schemas refer, by their messages. */
+const REFERRED: Readonly<Record<string, string>> = {
+  Bound: "SearchBound",
+  DurationCounts: "DurationCounts",
+  HeldBack: "HeldBack",
+  Server: "Server",
+  Topic: "Topic",
+};
+
+/** Numbers in a body can also be digits in a string. */
+type Usage = "query" | "body" | "answer";
+
+/**
+ * What a shape does not say about a property, by its name in JSON. It is added to the derived schema. If it
+ * has a `type`, a `$ref` or a `oneOf`, only the description remains of that.
+ */
+type Refinements = Readonly<Record<string, Json>>;
+
+export function bodyOf(
+  message: string,
+  refined: Refinements = {},
+  fields: readonly Field[] = jsonFieldsOf(message),
+): Json {
+  const properties = propertiesOf(fields, "body", refined);
+  for (const { json } of fields.filter(({ type }) => type === "bytes")) {
+    properties[`${json}_base64`] = { description: `As base64, instead of \`${json}\`.`, ...TEXT };
+  }
+  const required = fields.filter(({ isRequired, type }) => isRequired === true && type !== "bytes");
+  return {
+    type: "object",
+    description: COMMENTS[message],
+    required: required.map(({ json }) => json),
+    properties,
+    additionalProperties: false,
+  };
+}
+
+export function answerOf(message: string, refined: Refinements = {}, echo?: string): Json {
+  const fields = jsonFieldsOf(message);
+  const echoed =
+    echo === undefined ? {} : { [echo]: { description: "The name in the request.", ...TEXT } };
+  return {
+    type: "object",
+    description: COMMENTS[message],
+    required: [...Object.keys(echoed), ...fields.filter(isAlwaysSent).map(({ json }) => json)],
+    properties: { ...echoed, ...propertiesOf(fields, "answer", refined) },
+  };
+}
+
+function propertiesOf(
+  fields: readonly Field[],
+  usage: Usage,
+  refined: Refinements,
+): Record<string, Json> {
+  const entries = fields.map((field): [string, Json] => {
+    const own = refined[field.json] ?? {};
+    const isReplaced = "type" in own || "$ref" in own || "oneOf" in own;
+    const derived = isReplaced ? {} : schemaOf(field, usage);
+    const description = COMMENTS[field.key];
+    return [field.json, { ...derived, ...(description && { description }), ...own }];
+  });
+  return Object.fromEntries(entries);
+}
+
+function schemaOf(field: Field, usage: Usage): Json {
+  const wrapper = REFERRED[field.wrapper ?? ""];
+  if (wrapper !== undefined) return ref(wrapper);
+  const one = RELEASED_AS_NUMBER.includes(field.key) ? { type: "number" } : valueOf(field, usage);
+  const value = field.isList === true ? { type: "array", items: one } : one;
+  const others = [
+    ...(field.absent === "null" || field.isNullInJson === true ? [{ type: "null" }] : []),
+    ...(field.wordForAbsent === undefined ? [] : [{ const: field.wordForAbsent }]),
+  ];
+  return others.length === 0 ? value : { oneOf: [value, ...others] };
+}
+
+/** The schema of a field's value, or of an item of its list. */
+export function valueOf(field: Field, usage: Usage): Json {
+  const { type, words, message = "", min = 0, max } = field;
+  const range = max === undefined ? undefined : { minimum: min, maximum: max };
+  switch (type) {
+    case "bool":
+      return field.isSparse === true ? { const: true } : { type: "boolean" };
+    case "bytes":
+    case "string":
+      return TEXT;
+    case "double":
+      return { type: "number", ...range };
+    case "int64":
+      return { type: "integer" };
+    case "uint32":
+    case "uint64":
+      return usage === "body" && range === undefined ? ref("WholeNumber") : { ...WHOLE, ...range };
+    case "enum":
+      return { enum: words };
+    case "map":
+      return { type: "object", additionalProperties: TEXT };
+    case "message":
+      return message in REFERRED ? ref(REFERRED[message] ?? "") : answerOf(message);
+    case "newRecord":
+      return ref("NewRecord");
+    case "record":
+      return ref("Record");
+    case "oneof":
+      return { oneOf: [WHOLE, TEXT] };
+  }
+}
