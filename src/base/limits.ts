@@ -37,6 +37,10 @@ export const readableHeadersMax: number = 2 ** 20;
 
 /** The name of a topic, as in Kafka. */
 export const topicNameCharsMax = 249;
+/** With more topics, the error for an unknown name suggests no similar one, because the comparison takes too long. */
+export const similarTopicsComparedMax = 200;
+/** `segment.bytes` of the internal topic with the schemas. */
+export const schemasSegmentBytes: number = MiB;
 /** The partitions of one topic, and of all topics. */
 export const topicPartitionsMax = 1_024;
 export const partitionsMax = 100_000;
@@ -209,6 +213,13 @@ export const dedupeMsMax: number = 7 * 24 * 60 * 60_000;
 /** An entry has a scheduled record twice: released, and pending again with two more headers. */
 export const delayedRecordBytesMax: number = 960 * KiB;
 export const delayedHeadersMax: number = recordHeadersMax - 2;
+/**
+ * `segment.bytes`, `segment.ms` and `delete.retention.ms` of the internal topics with delayed records. Each scan of such
+ * a topic reads the released records and their tombstones too, so compaction must remove them soon.
+ */
+export const delayedSegmentBytes: number = 16 * MiB;
+export const delayedSegmentMs: number = 60 * 60_000;
+export const delayedTombstoneMs = 60_000;
 /** The latest time that a `Date` can have. */
 export const dateMsMax = 8.64e15;
 

@@ -1,7 +1,16 @@
 import { hasCode, invalid, ProglogError, rejected } from "./errors.ts";
 import type { PartitionInfo, TopicInfo } from "./gen/messages.ts";
 import { nearest } from "./input/nearest.ts";
-import { topicNameCharsMax, topicPartitionsMax, topicsNamedMax } from "./limits.ts";
+import {
+  delayedSegmentBytes,
+  delayedSegmentMs,
+  delayedTombstoneMs,
+  schemasSegmentBytes,
+  similarTopicsComparedMax,
+  topicNameCharsMax,
+  topicPartitionsMax,
+  topicsNamedMax,
+} from "./limits.ts";
 
 /** The topic that every log has. Calls that name no topic mean it. */
 export const DEFAULT_TOPIC = "default";
@@ -33,7 +42,7 @@ export const SCHEMAS_TOPIC_SETTINGS: TopicSettings = {
   [STATE_SETTING]: "schemas",
   "cleanup.policy": "compact",
   "compaction.enabled": "true",
-  "segment.bytes": "1048576",
+  "segment.bytes": String(schemasSegmentBytes),
 };
 
 /** The server creates `CONSUMERS_TOPIC` with these. Users of 0.2.0 could create a topic with its name. */
@@ -68,15 +77,14 @@ export function sourceIdOfDelayed(name: string): number | undefined {
   return /^\d+$/.test(digits) ? Number(digits) : undefined;
 }
 
-/** Each scan reads the released records and their tombstones too, so these leave soon. */
 export function delayedTopicSettings(owner: string): TopicSettings {
   return {
     [STATE_SETTING]: "delayed",
     ...(owner !== "" && { [DELAYED_OWNER]: owner }),
     "cleanup.policy": "compact",
-    "segment.bytes": "16777216",
-    "segment.ms": "3600000",
-    "delete.retention.ms": "60000",
+    "segment.bytes": String(delayedSegmentBytes),
+    "segment.ms": String(delayedSegmentMs),
+    "delete.retention.ms": String(delayedTombstoneMs),
     "compaction.enabled": "true",
   };
 }
@@ -214,14 +222,11 @@ export function checkPartitionCount(partitions: number): void {
   throw rejected(`a topic has 1 to ${topicPartitionsMax} partitions, not ${partitions}`);
 }
 
-/** Topics above this number are not compared with an unknown name, because it takes too long. */
-const COMPARED_MAX = 200;
-
 /** `UNKNOWN_LOG`, with a similar name if there is one. */
 export function unknownTopic(topic: string, names: Iterable<string> = []): ProglogError {
   const known: string[] = [];
-  for (const name of names) if (known.push(name) > COMPARED_MAX) break;
-  const similar = known.length > COMPARED_MAX ? undefined : nearest(topic, known);
+  for (const name of names) if (known.push(name) > similarTopicsComparedMax) break;
+  const similar = known.length > similarTopicsComparedMax ? undefined : nearest(topic, known);
   const hint = similar === undefined ? "" : hintAt(similar);
   return new ProglogError(
     "UNKNOWN_LOG",
