@@ -42,13 +42,14 @@ function cluster(learnerName: string, leader = 1, agreedIndex = 9) {
     };
     return new PeerEntries({
       log: {
-        firstIndex: 1,
         lastIndex: 9,
         tiering,
-        readEntries,
-        hiddenDamage: [],
-        get damage() {
-          return states[at] === "damaged" ? [{ fromIndex: 4, toIndex: 5 }] : [];
+        entries: { firstIndex: 1, read: readEntries },
+        repairs: {
+          hiddenDamage: [],
+          get damage() {
+            return states[at] === "damaged" ? [{ fromIndex: 4, toIndex: 5 }] : [];
+          },
         },
       },
       name: "default",

@@ -9,12 +9,15 @@ test("a failed rewrite of the groups is repeated until it succeeds", async () =>
   const cut = { index: 7, offset: 0, appendedAt: 0, ...lists };
   const logStart = { index: 0, offset: 0 };
   const log = {
-    planTotalCut: ({ cutIndex }: { cutIndex: number }) =>
-      Promise.resolve(cutIndex < cut.index ? cut : undefined),
+    retention: {
+      planTotalCut: ({ cutIndex }: { cutIndex: number }) =>
+        Promise.resolve(cutIndex < cut.index ? cut : undefined),
+      topics: { findFirstNeededIndex: () => Promise.resolve() },
+      logStartAt: () => logStart,
+    },
+    entries: { sizeBytes: 0 },
     committedTopics: { table: { named: () => undefined } },
     control: { logStart },
-    findTopicFront: () => Promise.resolve(),
-    logStartAt: () => logStart,
   };
   const deps = { log, appends: { isLeading: true }, observer: silentObserver };
   let rewrites = 0;
@@ -31,11 +34,14 @@ test("compacted partitions are moved only while all of them together are small",
   const lists = { removals: [], internalTopics: [], compacted: [quiet, running] };
   const logStart = { index: 0, offset: 0 };
   const log = {
-    planTotalCut: () => Promise.resolve({ index: 7, offset: 0, appendedAt: 0, ...lists }),
+    retention: {
+      planTotalCut: () => Promise.resolve({ index: 7, offset: 0, appendedAt: 0, ...lists }),
+      topics: { findFirstNeededIndex: () => Promise.resolve() },
+      logStartAt: () => logStart,
+    },
+    entries: { sizeBytes: 0 },
     committedTopics: { table: { copies: [{ origin: quiet }, { origin: other }] } },
     control: { logStart },
-    findTopicFront: () => Promise.resolve(),
-    logStartAt: () => logStart,
   };
   for (const bytesMax of [100, 99]) {
     const moved: unknown[] = [];

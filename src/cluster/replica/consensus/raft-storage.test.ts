@@ -48,7 +48,7 @@ async function behind(options: BehindOptions = {}): Promise<Behind> {
   await log.sync();
   log.setCommitIndex(commitIndex);
   const asked: number[] = [];
-  const readEntries = log.entries.read.bind(log);
+  const readEntries = log.entries.read.bind(log.entries);
   log.entries.read = async (fromIndex, bounds) => {
     asked.push(fromIndex);
     return (await readEntries(fromIndex, bounds)).slice(0, 4);
