@@ -201,7 +201,7 @@ export const hurriedEvictionRatio = 1.5;
  * The newest segments, which are never evicted. If the `.side` file of the active one is damaged, recovery computes that
  * state from the entries of the one before it.
  */
-export const localSegmentsMin = 2;
+export const unevictedSegmentsMin = 2;
 /** Cold segments of one log. Each eviction writes the list of all. */
 export const coldSegmentsMax = 100_000;
 /** Delayed records of cold segments stay on the disk up to this fraction of `localBytes`. */

@@ -99,10 +99,13 @@ function localOf(disk: FaultDisk): number[] {
 
 /** The rule of a log above its limit: it evicts every segment but the newest ones, and those in `except`. */
 function assertEvicted(disk: FaultDisk, segments: readonly Range[], except: Range[] = []): void {
-  assert.ok(segments.length > limits.localSegmentsMin + except.length, "too few segments to evict");
+  assert.ok(
+    segments.length > limits.unevictedSegmentsMin + except.length,
+    "too few segments to evict",
+  );
   assert.deepEqual(
     localOf(disk),
-    [...except, ...segments.slice(-limits.localSegmentsMin)].map(({ from }) => from),
+    [...except, ...segments.slice(-limits.unevictedSegmentsMin)].map(({ from }) => from),
   );
 }
 
@@ -202,7 +205,7 @@ test("cold segments give the same records, entries, terms and offsets by time", 
   await using again = await open(disk, source);
   assert.equal(
     again.tiering.status.coldSegments,
-    again.entries.segmentCount - limits.localSegmentsMin,
+    again.entries.segmentCount - limits.unevictedSegmentsMin,
   );
   assert.deepEqual(await answersOf(again), answers);
   assert.deepEqual(await contentOf(again), content);

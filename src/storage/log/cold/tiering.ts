@@ -355,7 +355,7 @@ export class Tiering {
       each.end.index <= Math.min(committed.index, appender.commitIndex) &&
       lossesIn(each).length === 0 &&
       this.#mayMove(each);
-    for (const segment of segments.all.slice(0, -limits.localSegmentsMin).filter(isEvictable)) {
+    for (const segment of segments.all.slice(0, -limits.unevictedSegmentsMin).filter(isEvictable)) {
       if (!(await unlessAborted(source.covers(segment.start, segment.end), this.#stop.signal)))
         continue;
       return this.#move(segment, async () => {
