@@ -99,7 +99,7 @@ test("a server is connected immediately after its hello, even during the pause a
         if (port === undefined) throw new Error("the address is unknown");
         return { host: "127.0.0.1", port };
       },
-    } as unknown as KnownServers,
+    },
     observer: {
       ...silentObserver,
       count: (name) => {
@@ -146,7 +146,7 @@ test("two servers that accept and then close each other's connections pause befo
         addressOf: ({ name }: { readonly name: string }) => {
           return { host: "127.0.0.1", port: ports.get(name) ?? 0 };
         },
-      } as unknown as KnownServers,
+      },
       observer: silentObserver,
       onFailure: (error) => assert.fail(error),
       ports: {

@@ -12,11 +12,12 @@
  *
  * Invariants:
  *
- * - The compiler demands a row and a handler for each operation. A method without a row is denied.
+ * - The compiler demands a row for each operation, and a server in which one has no handler does not start. A
+ *   method without a row is denied.
  * - Web pages load this folder, so it uses neither Node nor the library of protobuf.
  *
  * Not in this folder: the messages of appends and reads, whose codecs are hand-written (`api/codecs`), and
- * the handlers (`agent/cluster/control.ts` on the leader, `service/methods.ts` on the called server).
+ * the handlers (`agent/methods` on the leader, `service/methods.ts` on the called server).
  */
 export type * from "./gen/types.ts";
 export * from "./http.ts";
