@@ -96,7 +96,7 @@ export class Load {
       const kept = chance(random, 0.3) ? to : undefined;
       for (const each of [...TARGETS].reverse()) {
         const end = each === kept ? 0 : (rangeOf(each)?.highWatermark ?? 0);
-        if (each === DEFAULT_TARGET) await log.findTopicFront();
+        if (each === DEFAULT_TARGET) await log.retention.topics.findFirstNeededIndex();
         if (end > 0) await replica.retention.removeBefore(each, end);
       }
     }
@@ -105,7 +105,7 @@ export class Load {
 
 /** Rewrites segments sooner than the log would. */
 export function reclaim(log: Log): Promise<void> {
-  return log.reclaim().catch((error: unknown) => {
+  return log.retention.reclaim.run().catch((error: unknown) => {
     if (REWRITE_CODES.includes((error as { readonly code?: unknown }).code)) return;
     // Not a `ProglogError`, which `ask` would allow.
     throw error instanceof ProglogError ? new Error(`${error.code}: ${error.message}`) : error;

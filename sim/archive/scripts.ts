@@ -205,8 +205,8 @@ export function emptiedBeforePacked(): Promise<readonly Violation[]> {
     await play.answer(
       replica.retention.removeBefore(ORDERS, recordsAt(replica, ORDERS)?.highWatermark ?? 0),
     );
-    await play.answer(log.reclaim());
-    play.expect("T7", log.reclaimStatus.reclaimedBytes > 0, "no segment was rewritten");
+    await play.answer(log.retention.reclaim.run());
+    play.expect("T7", log.retention.reclaimStatus.reclaimedBytes > 0, "no segment was rewritten");
     stage.archive.bucket.downUntilMs = 0;
     await script.archive(owner);
     await play.answer(operator.restore(stage.archive, { kind: "index", index }));

@@ -163,8 +163,8 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   {
     name: "log-start-goes-back",
     file: "src/cluster/replica/retention.ts",
-    find: "return offset > present.offset ? this.#log.logStartAt(offset) : present;",
-    replace: "return this.#log.logStartAt(Math.min(offset, offset + present.index));",
+    find: "return offset > present.offset ? this.#log.retention.logStartAt(offset) : present;",
+    replace: "return this.#log.retention.logStartAt(Math.min(offset, offset + present.index));",
     why: "an older deletion of records reverts a newer one",
   },
   {

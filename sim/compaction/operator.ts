@@ -85,7 +85,7 @@ export class Operator {
   moveLogStart(): Promise<unknown> {
     return this.#stage.atLeader(async ({ replica, log, consumers }) => {
       await Promise.all([consumers.rewrite(), replica.appends.append({ value: Buffer.from("x") })]);
-      await log.findTopicFront();
+      await log.retention.topics.findFirstNeededIndex();
       await replica.retention.removeBefore(
         DEFAULT_TARGET,
         replica.partitions.default.highWatermark,
@@ -98,7 +98,8 @@ export class Operator {
     const work = async ({ replica, log }: Served): Promise<true | undefined> => {
       const index = replica.consensus.commitIndex;
       await reclaim(log);
-      if (log.reclaimStatus.pendingErasures > 0 || log.damage.length > 0) return undefined;
+      if (log.retention.reclaimStatus.pendingErasures > 0 || log.repairs.damage.length > 0)
+        return undefined;
       this.#searchFiles(server, index);
       return true;
     };

@@ -113,7 +113,7 @@ export const emptiedOriginals: Script = script(async (lab) => {
   await lab.write(1, 2, 2, 2, 2, 2, 2, 2, 2, 2);
   await lab.compacted();
   for (const server of stage.servers) await play.answer(lab.operator.reclaim(server));
-  const saved = stage.leader?.machine.log?.reclaimStatus.reclaimedBytes ?? 0;
+  const saved = stage.leader?.machine.log?.retention.reclaimStatus.reclaimedBytes ?? 0;
   play.expect("X2", saved > 2_000, `rewriting has given back ${saved} bytes`);
   await lab.catchUpInSteps(follower);
 });

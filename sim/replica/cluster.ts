@@ -133,7 +133,7 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
     if (this.topicLog === undefined || !replica || !log || status.damaged || !isWhole) return;
     const served = new Map([...replica.topicTable.all].map((topic) => [topic.id, topic]));
     this.topicLog.served(replicaId, status.commitIndex, describeTopics(served));
-    if (log.isTruncating) return;
+    if (log.truncation.isRunning) return;
     this.topicLog.state(replicaId, log.lastIndex, log.lastTerm, machine.stateDigest);
   }
 

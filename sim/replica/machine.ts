@@ -52,7 +52,7 @@ export abstract class DiskMachine extends Machine {
   }
 
   override get isWhole(): boolean {
-    return this.log?.damage.length === 0;
+    return this.log?.repairs.damage.length === 0;
   }
 
   override crash(how: "kill" | "power"): void {

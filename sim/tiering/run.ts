@@ -197,7 +197,7 @@ class TieringRun {
     for (const tier of this.#tiers) {
       const { name, replica, log, wasDamaged } = tier.machine;
       if (replica === undefined || log === undefined) continue;
-      if (!wasDamaged && log.damage.length > 0) stage.report("E3", `${name} finds damage`);
+      if (!wasDamaged && log.repairs.damage.length > 0) stage.report("E3", `${name} finds damage`);
       const votes = replica.status.configuration.voters.some(
         ({ replicaId }) => replicaId === replica.replicaId,
       );

@@ -242,7 +242,7 @@ export const emptiedOpenBatch: Script = script("version1", async (lab) => {
   const { cluster } = lab.stage;
   for (const machine of cluster.machines) ask(machine, (_, log) => reclaim(log));
   await lab.play.run(500);
-  const saved = leader.machine.log?.reclaimStatus.reclaimedBytes ?? 0;
+  const saved = leader.machine.log?.retention.reclaimStatus.reclaimedBytes ?? 0;
   lab.play.expect("X2", saved > 4_000, `rewriting has given back ${saved} bytes`);
   // Then no server has the whole entries in memory.
   for (const machine of cluster.machines) {

@@ -39,16 +39,16 @@ async function fallBehind(cluster: Cluster, keepsSegments = true): Promise<Serve
   assert.equal(recordsAt(running, TO)?.ownLowestOffset, COUNT);
   const others = cluster.servers.filter((each) => each !== follower);
   await cluster.caughtUp(leader, ...others.map(({ id }) => id));
-  for (const server of others) await cluster.wait(server.opened.reclaim());
+  for (const server of others) await cluster.wait(server.opened.retention.reclaim.run());
   if (!keepsSegments) {
-    await cluster.wait(leader.opened.findTopicFront());
+    await cluster.wait(leader.opened.retention.topics.findFirstNeededIndex());
     // A pass of retention can end within the originals. The new start then lacks their copy.
     const plan = (): LogStart => {
-      const start = leader.opened.logStartAt(0);
+      const start = leader.opened.retention.logStartAt(0);
       return { ...start, index: Math.min(start.index, withheldFrom - COUNT / 2) };
     };
     await cluster.wait(running.appends.propose({ kind: "logStart", plan }, {}));
-    await cluster.until(() => others.every(({ opened }) => opened.firstIndex > 3));
+    await cluster.until(() => others.every(({ opened }) => opened.entries.firstIndex > 3));
   }
   // The originals also leave their memory.
   for (const server of others) await cluster.restart(server, { keep: "all" });
@@ -89,7 +89,7 @@ test("reads also wait if its log was replaced by one that begins behind the orig
   await using cluster = await Cluster.start({ compaction: {} });
   const follower = await fallBehind(cluster, false);
   assert.equal(recordsAt(follower.running, TO)?.isCompacted, false);
-  assert.ok(follower.opened.firstIndex > 3);
+  assert.ok(follower.opened.entries.firstIndex > 3);
   const read = readFromStart(follower);
   await cluster.run(50);
   cluster.lose = () => false;

@@ -403,7 +403,7 @@ test("no round begins without room on every voter, and it counts as due meanwhil
   const { disk, opened } = rig.cluster.servers.find((each) => each !== rig.leader) ?? assert.fail();
   disk.capacityBytes = 3 * RESERVE_BYTES;
   rig.cluster.clock.ms += 1_000;
-  opened.admission();
+  opened.space.admission();
   await rig.write(...TWICE);
   await rig.look();
   await rig.look(200);
@@ -428,7 +428,7 @@ for (const [how, capacityBytes] of [
     if (capacityBytes > 0) assert.equal(opened.topics.unfinishedCopy, undefined);
     disk.capacityBytes = Infinity;
     rig.cluster.clock.ms += 10_000;
-    opened.admission();
+    opened.space.admission();
     await rig.cluster.run(1);
     await rig.cluster.append(rig.leader, "a sole voter leads again for an append");
     await rig.look();

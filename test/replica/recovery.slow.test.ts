@@ -46,7 +46,7 @@ describe("a replica behind the log's start (E6, G3, G5)", () => {
     cluster.crash(follower);
     const values = await fill(cluster, leader, 0, 120);
     await cluster.wait(leader.running.retention.removeBefore(DEFAULT_TARGET, 90));
-    await cluster.until(() => leader.opened.firstIndex > 50, 60_000);
+    await cluster.until(() => leader.opened.entries.firstIndex > 50, 60_000);
     await cluster.open(follower);
     await cluster.caughtUp(leader);
     assert.ok(
@@ -55,7 +55,7 @@ describe("a replica behind the log's start (E6, G3, G5)", () => {
           kind === "raft" && "message" in m && m.message.kind === "installSnapshot",
       ),
     );
-    assert.ok(follower.opened.firstIndex > 50);
+    assert.ok(follower.opened.entries.firstIndex > 50);
     assert.equal(follower.running.partitions.default.lowestOffset, 90);
     assert.deepEqual(await cluster.readAll(follower), values.slice(90));
     // The same must hold after a restart.
@@ -68,8 +68,8 @@ describe("a replica behind the log's start (E6, G3, G5)", () => {
   test("keeps its configuration if the marker has none", async () => {
     await using cluster = await Cluster.start();
     const leader = await cluster.leader();
-    const prefixMarker = leader.opened.prefixMarker.bind(leader.opened);
-    leader.opened.prefixMarker = async () => {
+    const prefixMarker = leader.opened.entries.prefixMarker.bind(leader.opened);
+    leader.opened.entries.prefixMarker = async () => {
       const marker = await prefixMarker();
       return marker && { ...marker, configuration: NO_MEMBERS };
     };
@@ -77,7 +77,7 @@ describe("a replica behind the log's start (E6, G3, G5)", () => {
     cluster.crash(follower);
     const values = await fill(cluster, leader, 0, 120);
     await cluster.wait(leader.running.retention.removeBefore(DEFAULT_TARGET, 90));
-    await cluster.until(() => leader.opened.firstIndex > 50, 60_000);
+    await cluster.until(() => leader.opened.entries.firstIndex > 50, 60_000);
     await cluster.open(follower);
     await cluster.caughtUp(leader);
     assert.deepEqual(await cluster.readAll(follower), values.slice(90));
@@ -93,7 +93,7 @@ describe("a replica behind the log's start (E6, G3, G5)", () => {
     cluster.crash(follower);
     await fill(cluster, leader, 0, 120);
     await cluster.wait(leader.running.retention.removeBefore(DEFAULT_TARGET, 90));
-    await cluster.until(() => leader.opened.firstIndex > 50, 60_000);
+    await cluster.until(() => leader.opened.entries.firstIndex > 50, 60_000);
     let lost = 0;
     cluster.lose = (m) => m.kind === "raft" && m.message.kind === "installSnapshot" && lost++ === 0;
     await cluster.open(follower);
@@ -121,7 +121,7 @@ describe("a replica behind the log's start (E6, G3, G5)", () => {
     const first = await cluster.wait(leader.running.appends.append({ value: null }, { stamp }));
     await fill(cluster, leader, 0, 120);
     await cluster.wait(leader.running.retention.removeBefore(DEFAULT_TARGET, 100));
-    await cluster.until(() => leader.opened.firstIndex > 50, 60_000);
+    await cluster.until(() => leader.opened.entries.firstIndex > 50, 60_000);
     await cluster.open(follower);
     await cluster.caughtUp(leader);
     leader.running.consensus.transferLeadership(follower.id);
@@ -141,12 +141,12 @@ describe("damage (A14 to A16)", () => {
     const [follower] = cluster.servers.filter(({ id }) => id !== leader.id) as [Server];
     const [, second] = (await segmentsOf(follower)) as [string, string];
     damage(follower, second, 1000);
-    assert.equal((await follower.opened.verify()).size, 1);
-    await cluster.until(() => follower.opened.damage.length === 0);
-    assert.equal((await follower.opened.verify()).size, 0);
+    assert.equal((await follower.opened.repairs.verify()).size, 1);
+    await cluster.until(() => follower.opened.repairs.damage.length === 0);
+    assert.equal((await follower.opened.repairs.verify()).size, 0);
     await cluster.restart(follower);
     assert.equal(
-      follower.opened.damage.length,
+      follower.opened.repairs.damage.length,
       0,
       "it has its old length, so the next read finds the damage",
     );
@@ -165,8 +165,8 @@ describe("damage (A14 to A16)", () => {
     await cluster.wait(leader.running.members.promote(member.replicaId));
     const [, second] = (await segmentsOf(leader)) as [string, string];
     damage(leader, second, 1000);
-    assert.equal((await leader.opened.verify()).size, 1);
-    await cluster.until(() => leader.opened.damage.length === 0);
+    assert.equal((await leader.opened.repairs.verify()).size, 1);
+    await cluster.until(() => leader.opened.repairs.damage.length === 0);
   });
 
   test("in the active segment: no vote and no acknowledgement before it is repaired", async () => {
@@ -192,7 +192,7 @@ describe("damage (A14 to A16)", () => {
     await cluster.until(() => !follower.opened.hardState.damaged);
     await cluster.caughtUp(leader);
     assert.deepEqual(await cluster.readAll(follower), [...values, "more"]);
-    assert.equal((await follower.opened.verify()).size, 0);
+    assert.equal((await follower.opened.repairs.verify()).size, 0);
   });
 
   const places: readonly [where: string, log: { readonly segmentBytesMax?: number }][] = [
@@ -226,7 +226,7 @@ describe("damage (A14 to A16)", () => {
       for (const answer of answers) await cluster.wait(answer);
       await cluster.until(() => !follower.running.status.damaged, 20_000);
       await cluster.caughtUp(leader);
-      assert.equal((await follower.opened.verify()).size, 0);
+      assert.equal((await follower.opened.repairs.verify()).size, 0);
     });
   }
 
@@ -251,7 +251,7 @@ describe("damage (A14 to A16)", () => {
     cluster.crash(follower);
     loseFrom(follower, path, from, follower.disk.medium.bytes(path).length);
     await cluster.open(follower);
-    assert.equal(follower.opened.damage.length, 1);
+    assert.equal(follower.opened.repairs.damage.length, 1);
     await cluster.append(leader, "more");
     await cluster.caughtUp(leader);
     await cluster.until(() => !follower.running.status.damaged);
@@ -308,14 +308,18 @@ describe("damage (A14 to A16)", () => {
     await cluster.caughtUp(first);
     first.running.consensus.transferLeadership(next.id);
     const leader = await cluster.leader(next.id);
-    const { firstIndex, control } = leader.opened;
+    const { firstIndex } = leader.opened.entries;
+    const { control } = leader.opened;
     assert.ok(
       firstIndex < control.logStart.index,
       "its first segment has more entries than needed",
     );
     damage(leader, (await segmentsOf(leader))[0] as string, 100);
-    assert.equal((await leader.opened.verify()).size, 1);
-    assert.deepEqual([leader.opened.damage.length, leader.opened.hiddenDamage.length], [0, 1]);
+    assert.equal((await leader.opened.repairs.verify()).size, 1);
+    assert.deepEqual(
+      [leader.opened.repairs.damage.length, leader.opened.repairs.hiddenDamage.length],
+      [0, 1],
+    );
     cluster.crash(lost);
     lost.disk = cluster.newDisk();
     await cluster.open(lost, { ifMissing: "damaged" });
@@ -358,14 +362,14 @@ describe("damage (A14 to A16)", () => {
     await cluster.open(follower);
     // A sector is readable again after it was rewritten.
     broken.remove();
-    assert.equal(follower.opened.recovery.tailLost, true);
+    assert.equal(follower.opened.repairs.recovery.tailLost, true);
     assert.ok(follower.opened.nextOffset < values.length);
     assert.equal(follower.running.status.damaged, true);
     await cluster.append(leader, "more");
     await cluster.until(() => !follower.running.status.damaged);
     await cluster.caughtUp(leader);
     assert.deepEqual(await cluster.readAll(follower), [...values, "more"]);
-    assert.equal((await follower.opened.verify()).size, 0);
+    assert.equal((await follower.opened.repairs.verify()).size, 0);
   });
 
   test("an unreadable page of a sealed segment is repaired like other damage", async () => {
@@ -378,9 +382,9 @@ describe("damage (A14 to A16)", () => {
     const [, second] = (await segmentsOf(follower)) as [string, string];
     const match = { kind: "read", path: second, touching: 700, always: true } as const;
     const broken = follower.disk.inject(match, { error: "EIO" });
-    assert.equal((await follower.opened.verify()).size, 1);
+    assert.equal((await follower.opened.repairs.verify()).size, 1);
     broken.remove();
-    await cluster.until(() => follower.opened.damage.length === 0);
+    await cluster.until(() => follower.opened.repairs.damage.length === 0);
     assert.deepEqual(await cluster.readAll(follower), values);
   });
 

@@ -158,7 +158,7 @@ describe("one turn of the event loop", () => {
     await cluster.caughtUp(leader);
     const [other] = others(cluster, leader) as [Server];
     const { lastIndex: previousIndex, term: previousTerm } = leader.running.status;
-    const [last] = await leader.opened.readEntries(previousIndex, {
+    const [last] = await leader.opened.entries.read(previousIndex, {
       maxBytes: 1_000,
       toIndex: previousIndex,
     });

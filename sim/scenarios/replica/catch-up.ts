@@ -25,7 +25,7 @@ export async function crashInCatchUp(): Promise<readonly Violation[]> {
     if (replica === undefined) throw new Error("the leader does not run");
     const before = replica.partitions.default.highWatermark - 10;
     await lab.deleteBefore(before);
-    const hasDeleted = (): boolean => (leader.log?.firstIndex ?? 0) > behind + 1;
+    const hasDeleted = (): boolean => (leader.log?.entries.firstIndex ?? 0) > behind + 1;
     await lab.until("the leader has deleted the entries", hasDeleted, 60_000);
     let isCut = false;
     lab.cluster.isLost = ({ to, kind }) => {

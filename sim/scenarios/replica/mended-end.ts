@@ -47,7 +47,7 @@ export async function mendedBehindLeader(): Promise<readonly Violation[]> {
   await lab.until("the replica leads", () => next.replica?.isLeading === true);
   const path = segmentNames(next.disk, DIRECTORY, "durable").at(-1) ?? "";
   next.disk.medium.flipBit(`${DIRECTORY}/${path}`, 8 * 300);
-  const isFound = (): boolean => (next.log?.tailDamage.length ?? 0) > 0;
+  const isFound = (): boolean => (next.log?.repairs.tailDamage.length ?? 0) > 0;
   for (let offset = 50; offset < 70 && !isFound(); offset++) {
     await lab.answer(next.replica?.reader().read(offset, 1) ?? Promise.resolve([]));
   }
@@ -59,7 +59,7 @@ export async function mendedBehindLeader(): Promise<readonly Violation[]> {
     hold.release();
   }
   await lab.append(20);
-  await lab.until("the segment is repaired", () => next.log?.damage.length === 0);
+  await lab.until("the segment is repaired", () => next.log?.repairs.damage.length === 0);
   return lab.violations;
 }
 

@@ -29,8 +29,12 @@ async function mendWhileAppending(pauseMs: number): Promise<readonly Violation[]
   await lab.append(5);
   await lab.run(100);
   leader.disk.medium.flipBit(lastSegment(leader), 8 * DAMAGED_BYTE);
-  await lab.answer(Promise.resolve(leader.log?.verify()));
-  lab.expect("I11", leader.log?.tailDamage.length === 1, "the damage is not in the active segment");
+  await lab.answer(Promise.resolve(leader.log?.repairs.verify()));
+  lab.expect(
+    "I11",
+    leader.log?.repairs.tailDamage.length === 1,
+    "the damage is not in the active segment",
+  );
   let isAsked = false;
   lab.cluster.isLost = ({ from, kind }) => {
     isAsked ||= from === leader.replicaId && kind === "fetchEntries";
@@ -41,7 +45,7 @@ async function mendWhileAppending(pauseMs: number): Promise<readonly Violation[]
     leader.replica?.appends.append({ value: null }).catch(() => undefined);
     await lab.run(pauseMs);
   }
-  await lab.until("the segment is repaired", () => leader.log?.damage.length === 0);
+  await lab.until("the segment is repaired", () => leader.log?.repairs.damage.length === 0);
   await lab.append(3);
   lab.cluster.crash(leader, "kill");
   lab.cluster.restart(leader);

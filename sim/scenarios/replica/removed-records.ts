@@ -60,7 +60,7 @@ export async function newcomerAfterRewrites(): Promise<readonly Violation[]> {
   await lab.append(20);
   await lab.answer(replica.retention.removeBefore({ topic: "gone", partition: 0 }, 60));
   await lab.run(RECLAIM_MS);
-  const saved = leader.log?.reclaimStatus.reclaimedBytes ?? 0;
+  const saved = leader.log?.retention.reclaimStatus.reclaimedBytes ?? 0;
   lab.expect("T7", saved > 5_000, `rewriting has given back ${saved} bytes`);
   // Later, no server has the entries in memory.
   for (const machine of lab.cluster.machines) {
@@ -107,7 +107,7 @@ export async function uncommittedRemoval(): Promise<readonly Violation[]> {
   replica.retention.removeBefore(to, 40).catch(() => undefined);
   await lab.run(RECLAIM_MS);
   // In the background, segments are looked at again only after a committed removal.
-  await lab.answer((old.log as Log).reclaim());
+  await lab.answer((old.log as Log).retention.reclaim.run());
   await lab.successorOf(old);
   lab.cluster.network.healAll();
   await lab.untilAgreed();
@@ -168,11 +168,11 @@ async function trimmedLog(disk: FaultDisk, { isTrimmed, isErased }: Losses): Pro
  * everything readable.
  */
 async function problemOf(log: Log, { isErased }: Losses): Promise<string | undefined> {
-  const damaged = await log.verify();
+  const damaged = await log.repairs.verify();
   if (damaged.size > 0) return `${[...damaged.keys()].join()} is damaged`;
   const partition = log.committedTopics.table.named("kept")?.partitions[0];
   if (partition === undefined) return "the topic is missing";
-  const records = log.partition(partition);
+  const records = log.records.partition(partition);
   let next = 0;
   while (next < 6) {
     const options = { maxBytes: 1_000, limitOffset: 6 };
@@ -199,7 +199,7 @@ export async function powerWhileRewriting(): Promise<readonly Violation[]> {
     const disk = before.clone();
     const log = await open(disk);
     disk.stopAfter(disk.callCount + calls);
-    const done = log.reclaim().then(() => true);
+    const done = log.retention.reclaim.run().then(() => true);
     const isDone = await Promise.race([done, disk.stopped.then(() => false)]);
     const again = await open(disk.crash({ keep: "none" }));
     const problem = await problemOf(again, BOTH).catch(String);
@@ -223,11 +223,11 @@ async function repaired(losses: Losses): Promise<readonly Violation[]> {
   const log = await trimmedLog(disk, losses);
   const entries: Entry[] = [];
   while (entries.length < log.lastIndex)
-    entries.push(...(await log.readEntries(entries.length + 1, { maxBytes: LENGTH_MAX })));
+    entries.push(...(await log.entries.read(entries.length + 1, { maxBytes: LENGTH_MAX })));
   const first = `${DIRECTORY}/${"1".padStart(20, "0")}.log`;
   const content = (): string => Buffer.from(disk.medium.bytes(first)).toString("latin1");
   const secrets = (): number => content().split("secret").length - 1;
-  await log.reclaim();
+  await log.retention.reclaim.run();
   // Behind the record before the erased one.
   const erasedAt = content().indexOf("secret 4.") + 100;
   const expected = secrets();
@@ -237,10 +237,10 @@ async function repaired(losses: Losses): Promise<readonly Violation[]> {
     losses.isTrimmed ? (await file.size()) / 2 : erasedAt,
   );
   await file.close();
-  await log.verify();
-  await log.repair((from, to) => Promise.resolve(entries.slice(from - 1, to)), 0);
+  await log.repairs.verify();
+  await log.repairs.run((from, to) => Promise.resolve(entries.slice(from - 1, to)), 0);
   if (secrets() <= expected) return [{ rule: "T7", message: "the repair brought nothing back" }];
-  await log.reclaim();
+  await log.retention.reclaim.run();
   const problem = await problemOf(log, losses);
   if (problem !== undefined) return [{ rule: "T7", message: problem }];
   const left = secrets();

@@ -139,7 +139,7 @@ export async function markerWithTopics(): Promise<readonly Violation[]> {
   await lab.deleteBefore(35);
   await lab.until(
     "the first entries are deleted",
-    () => (leader.log?.firstIndex ?? 0) > 20,
+    () => (leader.log?.entries.firstIndex ?? 0) > 20,
     60_000,
   );
   let markers = 0;

@@ -39,7 +39,7 @@ async function reclaim(agent: Agent): Promise<void> {
   await agent.close();
   const directory = join(agent.dataDir, "logs", "default");
   await using log = await Log.open({ directory, state: new ProducerTable() });
-  await log.reclaim();
+  await log.retention.reclaim.run();
 }
 
 async function eraseKey({ rpcAddress }: Agent) {

@@ -273,7 +273,7 @@ export class ReleasedReplica implements AsyncDisposable {
 
   /** The committed records of a partition in `topicTable`. */
   recordsOf(partition: Partition): CommittedPartition {
-    return this.#replica.log.partition(partition);
+    return this.#replica.log.records.partition(partition);
   }
 
   /** Whole batches of committed records, by default of `default`; see `CommitLog.read`. */
@@ -342,12 +342,12 @@ export class ReleasedReplica implements AsyncDisposable {
 
   /** The size of this replica's segments. */
   get sizeBytes(): number {
-    return this.#replica.log.sizeBytes;
+    return this.#replica.log.entries.sizeBytes;
   }
 
   /** The removed records on this replica's disk. */
   get reclaimStatus(): ReclaimStatus {
-    return this.#replica.log.reclaimStatus;
+    return this.#replica.log.retention.reclaimStatus;
   }
 
   get tiering(): TieringStatus {

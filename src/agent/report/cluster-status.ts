@@ -36,7 +36,7 @@ export function clusterStatusOf(
       // The table lacks `default`.
       topics: replica.topicTable.size + 1,
       partitions: replica.topicTable.partitionCount + 1,
-      sizeBytes: replica.log.sizeBytes,
+      sizeBytes: replica.log.entries.sizeBytes,
       retentionTotalBytes: replica.retention.totalBytesMax,
       ...(tiering !== undefined && { tiering }),
     },

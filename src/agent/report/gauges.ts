@@ -8,13 +8,13 @@ export function logGauges(
   { log, producers }: DataLog,
   replica: Replica,
 ): Record<string, number> {
-  const removed = log.reclaimStatus;
+  const removed = log.retention.reclaimStatus;
   return {
     log_lowest_offset: replica.partitions.default.lowestOffset,
     log_next_offset: replica.partitions.default.highWatermark,
-    log_size_bytes: log.sizeBytes,
+    log_size_bytes: log.entries.sizeBytes,
     retention_total_bytes: config.retentionTotalBytes,
-    log_segments: log.segmentCount,
+    log_segments: log.entries.segmentCount,
     log_reclaimable_bytes: removed.reclaimableBytes,
     log_pending_erasures: removed.pendingErasures,
     producers: producers.size,

@@ -16,7 +16,7 @@ export interface ServerReportDeps {
   readonly config: AgentConfig;
   readonly version: string;
   readonly state: Pick<ServerState, "readiness">;
-  readonly log: Pick<DataLog["log"], "space" | "admission">;
+  readonly log: Pick<DataLog["log"], "space">;
   readonly replica: Replica;
   /** Asks the leader for its status. */
   readonly methods: ClusterControl;
@@ -63,7 +63,7 @@ export class ServerReport {
   async warnings(own: ClusterStatus): Promise<StatusWarning[]> {
     const { config, state, log, replica } = this.#deps;
     // An idle log does not read its free space by itself.
-    log.admission();
+    log.space.admission();
     replica.appends.reportTables();
     replica.compaction.collect();
     if (own.leader === own.answeredBy) await this.#refreshGroups();

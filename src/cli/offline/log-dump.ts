@@ -111,7 +111,7 @@ async function writeRecords(out: Output, batch: Uint8Array): Promise<void> {
 /** The topics before the first entry, as far as they are readable. */
 async function topicsAtStart(log: Log): Promise<TopicTable> {
   const topics = new TopicTable();
-  const marker = await log.prefixMarker();
+  const marker = await log.entries.prefixMarker();
   if (marker !== undefined) topics.restore(topicsIn(marker.state));
   return topics;
 }

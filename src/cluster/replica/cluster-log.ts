@@ -240,7 +240,7 @@ export class ClusterLog {
   }
 
   get reclaimStatus(): ReclaimStatus {
-    return this.#replica.log.reclaimStatus;
+    return this.#replica.log.retention.reclaimStatus;
   }
 
   get isLeading(): boolean {

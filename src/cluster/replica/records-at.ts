@@ -5,5 +5,5 @@ import type { Replica } from "./replica.ts";
 /** The committed records of a partition besides that of `default`; undefined if the replica does not have it. */
 export function recordsAt(replica: Replica, of: TopicPartition): CommittedPartition | undefined {
   const found = replica.topicTable.named(of.topic)?.partitions[of.partition];
-  return found && replica.log.partition(found);
+  return found && replica.log.records.partition(found);
 }

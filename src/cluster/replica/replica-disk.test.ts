@@ -103,7 +103,7 @@ async function fill(server: Server): Promise<{
     await server.replica.appends.append({ value: bytesOf("plain") });
     answers.push(...(await Promise.all(sent)));
   }
-  assert.ok(server.log.segmentCount > 3, "the table was stored in `.side` files");
+  assert.ok(server.log.entries.segmentCount > 3, "the table was stored in `.side` files");
   return { producers, answers };
 }
 
@@ -378,13 +378,13 @@ test("after a restart, deleted records stay deleted, and the retention rule is k
     {
       await using server = await open(directory);
       await fill(server);
-      const { segmentCount } = server.log;
+      const { segmentCount } = server.log.entries;
       await server.replica.retention.removeBefore(DEFAULT_TARGET, 100);
       lowest = server.replica.partitions.default.lowestOffset;
       assert.equal(lowest, 100);
       await server.replica.retention.set(rule);
       await server.replica.appends.append({ value: null });
-      assert.ok(server.log.segmentCount < segmentCount, "segments were deleted");
+      assert.ok(server.log.entries.segmentCount < segmentCount, "segments were deleted");
       await assert.rejects(server.replica.reader().read(99, 10), { code: "OFFSET_OUT_OF_RANGE" });
     }
     await using server = await open(directory);
@@ -408,7 +408,7 @@ test("a batch with an erased record is still recognised as a duplicate", async (
       const again = await replica.appends.append(secret, { stamp });
       assert.deepEqual([again.baseOffset, again.duplicate], [0, true]);
       // Also when the content has left the disk.
-      await server.log.reclaim();
+      await server.log.retention.reclaim.run();
     }
     const changed = replica.appends.append(secret, { stamp: { ...stamp, sequence: 1 } });
     await assert.rejects(changed, { code: "SEQUENCE_GAP" });

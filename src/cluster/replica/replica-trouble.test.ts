@@ -130,7 +130,7 @@ test("below the reserve, new data is refused, duplicates are answered, and log s
     disk.capacityBytes = bytes;
     // The log reads the free space again when it is asked for admission after this interval.
     logClock.advance(logLimits.freeBytesCheckIntervalMs);
-    log.admission();
+    log.space.admission();
     await afterTurn();
   };
   const stamp = { ...(await replica.appends.createProducer("")), sequence: 0 };

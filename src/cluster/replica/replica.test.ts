@@ -315,7 +315,7 @@ test("reads with invalid arguments or an aborted signal are refused", async () =
 
 test("a changed retention rule is one entry, and keeps the log start", async (t) => {
   const { log, replica } = await startFixture();
-  const started = t.mock.method(log, "startAt");
+  const started = t.mock.method(log.retention, "startAt");
   await Promise.all([replica.appends.append(record), replica.appends.append(record)]);
   await replica.retention.removeBefore(DEFAULT_TARGET, 1);
   await replica.retention.set({ retentionBytes: 5, retentionMs: 6 });
@@ -344,16 +344,16 @@ test("the log start never decreases, and never exceeds the committed records", a
   assert.equal(log.lastIndex, entries, "without anything to delete, no entry is appended");
   await rejects(replica.retention.removeBefore(DEFAULT_TARGET, 4), "OFFSET_OUT_OF_RANGE", false);
   await rejects(replica.reader().read(1, 10), "OFFSET_OUT_OF_RANGE", false);
-  assert.equal(log.lowestOffset, 2);
+  assert.equal(log.records.lowestOffset, 2);
 });
 
 test("retention runs periodically and continues unfinished deletions", async (t) => {
   const { log, clock, replica } = await startFixture();
   let planned: LogStart | undefined;
   let segmentsLeft = 0;
-  const startAt = log.startAt.bind(log);
-  t.mock.method(log, "planRetention", () => planned);
-  const started = t.mock.method(log, "startAt", (start: LogStart) =>
+  const startAt = log.retention.startAt.bind(log);
+  t.mock.method(log.retention, "planLogStart", () => planned);
+  const started = t.mock.method(log.retention, "startAt", (start: LogStart) =>
     startAt(start).then(() => segmentsLeft),
   );
   await replica.appends.append(record);

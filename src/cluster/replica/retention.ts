@@ -114,7 +114,7 @@ export class Retention {
     const row = this.#log.topics.partition(records);
     assert(row !== undefined, "the partition was just found");
     if (offset <= records.lowestOffset) return;
-    await this.#remove([await this.#log.removalBefore(row, offset)]);
+    await this.#remove([await this.#log.retention.topics.removalBefore(row, offset)]);
   }
 
   /**
@@ -142,14 +142,16 @@ export class Retention {
     const row = this.#log.topics.partition(records);
     if (row === undefined) throw new ProglogError("UNKNOWN_LOG", "the topic is being deleted");
     // Unless an append is in flight, the size of the removed records is known exactly.
-    return end === row.nextOffset ? removalOfAll(row) : this.#log.removalBefore(row, end);
+    return end === row.nextOffset
+      ? removalOfAll(row)
+      : this.#log.retention.topics.removalBefore(row, end);
   }
 
   /** `default` has no row in the table of topics: its lowest offset is a part of the log start. */
   async #startDefaultAt(offset: number): Promise<void> {
     const plan = (): LogStart => {
       const present = this.#log.control.logStart;
-      return offset > present.offset ? this.#log.logStartAt(offset) : present;
+      return offset > present.offset ? this.#log.retention.logStartAt(offset) : present;
     };
     if (this.#isInForce && plan() === this.#log.control.logStart) return;
     await this.#appends.propose({ kind: "logStart", plan }, {});
@@ -158,17 +160,18 @@ export class Retention {
   /** Removes the records of topics that their settings do not keep, and then empty topics. */
   async #removeFromTopics(): Promise<void> {
     if (this.#log.committedTopics.table.size === 0) return;
-    const removals = await this.#log.planTopicRemovals(this.#clock.now());
+    const removals = await this.#log.retention.planTopicRemovals(this.#clock.now());
     if (!this.#appends.isLeading) return;
     await this.#removeOutsideRounds(removals);
     const mayContinue = (): boolean => !this.#loop.signal.aborted && this.#appends.isLeading;
-    const inSegments = await this.#log.planBatchRemovals(this.#clock.now(), mayContinue);
+    const inSegments = await this.#log.retention.planBatchRemovals(this.#clock.now(), mayContinue);
     await this.#removeOutsideRounds(inSegments);
     for (const { id, name } of await emptiedTopics(this.#log.committedTopics.table)) {
       await this.#appends.changeTopic({ kind: "delete", name, ifEmptyId: id });
     }
     // The next pass can then delete the segments of these records.
-    if (removals.length + inSegments.length > 0) await this.#log.findTopicFront();
+    if (removals.length + inSegments.length > 0)
+      await this.#log.retention.topics.findFirstNeededIndex();
   }
 
   /** A removal cancels a round, so with steady removals no round would ever end. They wait for it. */
@@ -186,13 +189,13 @@ export class Retention {
   /** Deletes the records of `default` that are too old in a segment that is still needed. */
   async #expire(): Promise<void> {
     const { retentionMs } = this.#log.control.logStart;
-    const offset = await this.#log.planExpiry(this.#clock.now());
+    const offset = await this.#log.retention.planExpiry(this.#clock.now());
     if (offset === undefined) return;
     const plan = (): LogStart => {
       const present = this.#log.control.logStart;
       // An operator may have changed the rule meanwhile.
       const isDue = present.retentionMs === retentionMs && offset > present.offset;
-      return isDue ? this.#log.logStartAt(offset) : present;
+      return isDue ? this.#log.retention.logStartAt(offset) : present;
     };
     await this.#appends.propose({ kind: "logStart", plan }, {});
   }
@@ -206,7 +209,7 @@ export class Retention {
   }
 
   async #pass(): Promise<void> {
-    const planned = (): LogStart | undefined => this.#log.planRetention(this.#clock.now());
+    const planned = (): LogStart | undefined => this.#log.retention.planLogStart(this.#clock.now());
     const plan = (): LogStart => planned() ?? this.#log.control.logStart;
     try {
       // Followers plan too, because the log learns the age of old segments this way, and the next

@@ -295,7 +295,7 @@ test("an append to several topics is one entry, or nothing", () =>
       { to: { topic: "orders", partition: 0 }, batch: batch("d") },
     ]);
     assert.deepEqual(offsetsIn(offsets), [1, 0, 2]);
-    const [entry] = await log.readEntries(log.lastIndex, { maxBytes: 1 });
+    const [entry] = await log.entries.read(log.lastIndex, { maxBytes: 1 });
     assert.equal(entry?.type, ENTRY_TYPE.topicRecords);
     const half = replica.appends.appendAll([
       { to: { topic: "stock", partition: 0 }, batch: batch("e") },

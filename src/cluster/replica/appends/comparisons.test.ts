@@ -77,7 +77,7 @@ test("while a repeated batch is read, its producer waits in order, and other app
   const send = (stamp: ProducerStamp, its = record): Promise<AppendAnswer> =>
     replica.appends.append(its, { stamp });
   for (const sequence of [0, 1]) await send({ ...a, sequence });
-  const reads = t.mock.method(log, "readBatches");
+  const reads = t.mock.method(log.records, "readBatches");
   disk.holds = "read";
   const stream: AppendStream = {};
   const inStream = (its: RecordInput, stamp?: ProducerStamp): Promise<AppendAnswer> =>
@@ -127,7 +127,7 @@ test("a producer that is fenced while its batch is read gets `PRODUCER_FENCED`",
 
 test("the wait for the disk has a timeout, after which the outcome is unknown", async (t) => {
   const { log, disk, clock, replica, stamp } = await startWithOriginal();
-  const reads = t.mock.method(log, "readBatches");
+  const reads = t.mock.method(log.records, "readBatches");
   disk.holds = "read";
   for (let attempt = 0; attempt < 3; attempt++) {
     const refused = rejects(replica.appends.append(record, { stamp }), "UNAVAILABLE", false);

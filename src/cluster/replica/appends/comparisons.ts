@@ -22,7 +22,7 @@ import type { Content, Outcome, Proposal } from "./proposals.ts";
 import { digestOf, digestOfPlain } from "./records-digest.ts";
 
 export interface ComparisonsDeps {
-  readonly log: Pick<ReplicaLog, "lowestOffset" | "readBatches" | "readCached" | "records">;
+  readonly log: Pick<ReplicaLog, "records">;
   readonly clock: Clock;
   readonly inflate: InflateInPieces | undefined;
   /** Whether other servers may hold records that this server's disk has lost. */
@@ -226,7 +226,7 @@ class Originals {
   }
 
   #readsOf({ partition }: Location): Pick<PartitionReads, "readBatches" | "readCached"> {
-    return isDefault(partition) ? this.#log : this.#log.records.partition(partition);
+    return isDefault(partition) ? this.#log.records : this.#log.records.partition(partition);
   }
 }
 

@@ -364,7 +364,7 @@ test("on a full disk, an open transaction can end, and nothing else is appended"
   withTopics(async (replica, log) => {
     const client = await new Client(replica, 2).init();
     await client.send("a", 0);
-    t.mock.method(log, "admission", () => new ProglogError("RESOURCE_EXHAUSTED", "full"));
+    t.mock.method(log.space, "admission", () => new ProglogError("RESOURCE_EXHAUSTED", "full"));
     await rejects(client.add(STOCK), "RESOURCE_EXHAUSTED", true);
     await client.end("commit");
     await rejects(client.end("abort"), "RESOURCE_EXHAUSTED", true);
