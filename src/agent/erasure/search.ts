@@ -24,7 +24,7 @@ export type ArchiveSearch = (search: BatchSearch) => Promise<void>;
 
 export interface SearchDeps {
   readonly replica: Replica;
-  readonly log: Pick<Log, "committedEntries" | "firstIndex">;
+  readonly log: Pick<Log, "entries">;
   readonly calls: PeerCalls;
   /** Undefined without a continuous archive. */
   readonly archive: ArchiveSearch | undefined;
@@ -137,9 +137,9 @@ export class Search {
     const [firstId = 0] = this.#sought.topicIds;
     this.#isDiskComplete =
       ranges.length === 0 &&
-      replica.log.reclaimStatus.reclaimedBytes === 0 &&
+      replica.log.retention.reclaimStatus.reclaimedBytes === 0 &&
       replica.log.tiering.status.coldSegments === 0 &&
-      this.#deps.log.firstIndex <= Math.max(1, firstId);
+      this.#deps.log.entries.firstIndex <= Math.max(1, firstId);
     const others = membersOf(replica.status.configuration).filter(
       ({ replicaId }) => replicaId !== replica.replicaId,
     );
@@ -156,7 +156,7 @@ export class Search {
     const { log, signal } = this.#deps;
     const { topicIds, kind } = this.#sought;
     // Deleted topics and former copies can be large, and have no errors of consumers.
-    for await (const stored of log.committedEntries.removedBatches(topicIds, kind === "key")) {
+    for await (const stored of log.entries.committed.removedBatches(topicIds, kind === "key")) {
       signal.throwIfAborted();
       await this.#take(stored);
       const { topicId, partition, batch, isCopy } = stored;

@@ -198,7 +198,7 @@ export class Tombstones {
     range: OffsetRange,
     visit: (record: RecordCursor, isFinal: boolean) => void,
   ): Promise<void> {
-    const records = this.#deps.replica.log.partition(partition);
+    const records = this.#deps.replica.log.records.partition(partition);
     const stable = Math.min(records.stableOffset, range.to);
     const parts = [
       [{ from: range.from, to: stable }, undefined],

@@ -39,7 +39,7 @@ export class EmbeddedRetention {
     const { log } = this.#writer;
     this.#writer.put(ENTRY_TYPE.logStart, encodeLogStart(start));
     await this.#writer.sync();
-    while ((await log.startAt(start)) > 0);
+    while ((await log.retention.startAt(start)) > 0);
   }
 
   /** Deletes the segments without a record that can still be read. Call it within `exclusively`. */
@@ -47,8 +47,8 @@ export class EmbeddedRetention {
     const { log } = this.#writer;
     for (;;) {
       // This finds the first segment that topics need, a few segments at a time.
-      await log.findTopicFront();
-      const start = log.logStartAt(log.lowestOffset);
+      await log.retention.topics.findFirstNeededIndex();
+      const start = log.retention.logStartAt(log.records.lowestOffset);
       if (start.index <= log.control.logStart.index) return;
       await this.startAt(start);
     }
@@ -61,7 +61,7 @@ export class EmbeddedRetention {
   get #isNeeded(): boolean {
     const { log, isClosed } = this.#writer;
     // During a truncation, the table of topics can be empty for a moment.
-    return !isClosed && (this.#hasRule || log.topics.size > 0 || log.isTruncating);
+    return !isClosed && (this.#hasRule || log.topics.size > 0 || log.truncation.isRunning);
   }
 
   async #step(): Promise<number> {
@@ -79,7 +79,7 @@ export class EmbeddedRetention {
       if (logStart.retentionBytes !== retentionBytes || logStart.retentionMs !== retentionMs) {
         await this.startAt({ ...logStart, ...this.#rule });
       }
-      const start = log.planRetention(clock.now(), log.syncedIndex);
+      const start = log.retention.planLogStart(clock.now(), log.entries.syncedIndex);
       if (start !== undefined) await this.startAt(start);
       await this.#expire();
     }
@@ -89,9 +89,9 @@ export class EmbeddedRetention {
   /** Deletes the records of `default` that are too old in a segment that is still needed. */
   async #expire(): Promise<void> {
     const { log, clock } = this.#writer;
-    if (log.planRetention(clock.now(), log.syncedIndex) !== undefined) return;
-    const offset = await log.planExpiry(clock.now(), log.syncedIndex);
-    if (offset !== undefined) await this.startAt(log.logStartAt(offset));
+    if (log.retention.planLogStart(clock.now(), log.entries.syncedIndex) !== undefined) return;
+    const offset = await log.retention.planExpiry(clock.now(), log.entries.syncedIndex);
+    if (offset !== undefined) await this.startAt(log.retention.logStartAt(offset));
   }
 
   async #remove(removals: readonly Removal[]): Promise<void> {
@@ -105,8 +105,10 @@ export class EmbeddedRetention {
   async #removeFromTopics(): Promise<void> {
     const { log, clock } = this.#writer;
     if (log.topics.size === 0) return;
-    await this.#remove(await log.planTopicRemovals(clock.now()));
-    await this.#remove(await log.planBatchRemovals(clock.now(), () => !this.#writer.isClosed));
+    await this.#remove(await log.retention.planTopicRemovals(clock.now()));
+    await this.#remove(
+      await log.retention.planBatchRemovals(clock.now(), () => !this.#writer.isClosed),
+    );
     for (const topic of await emptiedTopics(log.topics)) {
       // Records may have been appended meanwhile.
       if (log.topics.withId(topic.id) !== topic || !isEmptied(topic)) continue;

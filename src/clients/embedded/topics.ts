@@ -150,8 +150,8 @@ export class EmbeddedTopics {
   async truncateBack(fromIndex: number): Promise<void> {
     const { log } = this.#writer;
     await checkTruncation(log, fromIndex);
-    await log.saveDeletions();
-    await log.truncateBack(fromIndex);
+    await log.truncation.saveDeletions();
+    await log.truncation.removeFrom(fromIndex);
     try {
       await this.repeatDeletions();
     } catch (error) {
@@ -164,7 +164,7 @@ export class EmbeddedTopics {
   /** Repeats the deletions that a truncation has removed from the log. */
   async repeatDeletions(): Promise<void> {
     const { log } = this.#writer;
-    const before = await log.formerState();
+    const before = await log.truncation.formerState();
     if (before === undefined) return;
     const former = new TopicTable();
     former.restore(topicsIn(before.state));
@@ -175,7 +175,7 @@ export class EmbeddedTopics {
     const { logStart } = log.control;
     if (before.logStart.offset > logStart.offset) await this.#retention.startAt(before.logStart);
     else await this.#writer.sync();
-    await log.forgetDeletions();
+    await log.truncation.forgetDeletions();
   }
 
   /** The topics after the last appended entry, durable or not. */
@@ -242,15 +242,15 @@ const FINAL_ENTRIES: ReadonlyMap<number, string> = new Map([
 async function checkTruncation(log: Log, fromIndex: number): Promise<void> {
   if (log.control.featureLevel < TRANSACTIONS_LEVEL) return;
   // Only servers write such entries, so appends that are not durable yet have none.
-  for (let index = fromIndex; index <= log.syncedIndex;) {
-    const entries = await log.readEntries(index, { maxBytes: baseLimits.readChunkBytes });
+  for (let index = fromIndex; index <= log.entries.syncedIndex;) {
+    const entries = await log.entries.read(index, { maxBytes: baseLimits.readChunkBytes });
     for (const { type } of entries) {
       const what = FINAL_ENTRIES.get(type);
       if (what === undefined) continue;
       const message = `a server has ${what} after these records; they cannot be truncated`;
       throw new ProglogError("CONFIGURATION", message);
     }
-    index = (entries.at(-1)?.index ?? log.syncedIndex) + 1;
+    index = (entries.at(-1)?.index ?? log.entries.syncedIndex) + 1;
   }
 }
 
@@ -315,7 +315,7 @@ class TopicRecords extends EmbeddedRecords {
       }
       if (offset <= lowestOffset) return;
       const { log } = this.#writer;
-      const removal = await log.removalBefore(rowOf(log.topics, this.#of), offset);
+      const removal = await log.retention.topics.removalBefore(rowOf(log.topics, this.#of), offset);
       this.#writer.put(ENTRY_TYPE.removal, encodeRemovals([removal]));
       await this.#writer.sync();
       await this.#retention.freeSegments();

@@ -57,8 +57,8 @@ export class EmbeddedWriter {
     while (this.#cutting !== undefined) await this.#cutting;
     this.refuseClosed();
     // `work` would look at incomplete topics, and could report one as unknown.
-    if (this.log.isTruncating) throw diskFull("appended");
-    const full = this.log.admission();
+    if (this.log.truncation.isRunning) throw diskFull("appended");
+    const full = this.log.space.admission();
     if (full !== undefined) throw full;
     const result = work();
     await this.sync();
@@ -97,7 +97,7 @@ export class EmbeddedWriter {
    */
   async sync(): Promise<void> {
     await this.log.sync();
-    this.log.committedTopics.commit(this.log.syncedIndex);
+    this.log.committedTopics.commit(this.log.entries.syncedIndex);
   }
 
   /**
@@ -107,7 +107,7 @@ export class EmbeddedWriter {
   exclusively<T>(work: () => Promise<T>): Promise<T> {
     const done = this.#changed.then(async () => {
       // After a full disk, the topics are incomplete until the failed appends are rejected.
-      if (this.log.isTruncating) await this.log.sync().catch(() => undefined);
+      if (this.log.truncation.isRunning) await this.log.sync().catch(() => undefined);
       this.refuseClosed();
       return work();
     });

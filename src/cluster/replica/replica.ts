@@ -42,7 +42,7 @@ export class Replica implements AsyncDisposable {
   /** What the log reports about itself. Only the parts of the replica change it. */
   readonly log: Pick<
     ReplicaLog,
-    "committedTopics" | "entries" | "reclaimStatus" | "records" | "retention" | "tiering"
+    "committedTopics" | "entries" | "records" | "retention" | "tiering"
   >;
   /** The input from other replicas and from operators, and the position of this replica. */
   readonly consensus: Pick<

@@ -255,8 +255,15 @@ export class Compactor {
     const tombstones = partition.copy?.state.tombstones;
     const state =
       tombstones &&
-      tombstoneState(tombstones.sinceMs, log.olderThan(rule.deleteRetentionMs, nowMs), nowMs);
-    const appendedBefore = log.olderThan(lagMsOf(rule, relocates ? 0 : given.recentMs), nowMs).to;
+      tombstoneState(
+        tombstones.sinceMs,
+        log.retention.olderThan(rule.deleteRetentionMs, nowMs),
+        nowMs,
+      );
+    const appendedBefore = log.retention.olderThan(
+      lagMsOf(rule, relocates ? 0 : given.recentMs),
+      nowMs,
+    ).to;
     const due = await this.#dueByRecords(candidate, rule, appendedBefore, pace);
     const isOver = state === "expired" || state === "doubtful";
     const cause = isOver ? "tombstones" : relocates ? "relocation" : due?.cause;
@@ -314,7 +321,9 @@ export class Compactor {
     const due = this.#dueUpTo(candidate, rule, appendedAt, stableOffset);
     if (due === undefined || partition.lastAppendedAt < appendedBefore) return due;
     pace.count(READ_WORK_BYTES * Math.log2(1 + nextOffset - partition.lowestOffset));
-    const young = await pace.fetching(() => log.partition(partition).offsetAtTime(appendedBefore));
+    const young = await pace.fetching(() =>
+      log.records.partition(partition).offsetAtTime(appendedBefore),
+    );
     const endOffset = Math.max(offset, Math.min(stableOffset, young ?? Infinity));
     return this.#dueUpTo(candidate, rule, appendedAt, endOffset);
   }
@@ -338,7 +347,7 @@ export class Compactor {
   }
 
   async #appendedAt(partition: Partition, offset: number): Promise<number> {
-    const records = this.#deps.log.partition(partition);
+    const records = this.#deps.log.records.partition(partition);
     const [first] = await records.readFound(offset, { maxBytes: 1, limitOffset: offset + 1 });
     return first?.appendedAt ?? this.#deps.clock.now();
   }
