@@ -23,7 +23,7 @@ const JOBS: Record<string, (fail: () => Promise<never>) => void> = {
   "the scrub": (fail) =>
     Object.assign(new Scrub(options as never, {} as never, {} as never), { step: fail }).start(),
   "the retention of an embedded log": (fail) => {
-    const writer = { clock: options.clock, inTurn: fail } as never;
+    const writer = { clock: options.clock, exclusively: fail } as never;
     new EmbeddedRetention(writer, { retentionBytes: 1, retentionMs: 0 }).schedule();
   },
 };
