@@ -351,7 +351,7 @@ test("retention runs periodically and continues unfinished deletions", async (t)
   const { log, clock, replica } = await startFixture();
   let planned: LogStart | undefined;
   let segmentsLeft = 0;
-  const startAt = log.retention.startAt.bind(log);
+  const startAt = log.retention.startAt.bind(log.retention);
   t.mock.method(log.retention, "planLogStart", () => planned);
   const started = t.mock.method(log.retention, "startAt", (start: LogStart) =>
     startAt(start).then(() => segmentsLeft),
