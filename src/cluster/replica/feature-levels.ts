@@ -1,11 +1,11 @@
 import { PLACEMENT_LEVEL, TOPICS_LEVEL } from "#base";
 import type { ConfigurationMember, ProglogError } from "#base";
+import type { Log } from "#storage/log";
 import { levelRefusal } from "./appends/topic-rules.ts";
 import type { OlderServers } from "./appends/topic-rules.ts";
-import type { ReplicaLog } from "./dependencies.ts";
 
 export interface FeatureLevelsDeps {
-  readonly log: ReplicaLog;
+  readonly log: Log;
   readonly olderServers: OlderServers;
   readonly leader: () => ConfigurationMember | undefined;
 }

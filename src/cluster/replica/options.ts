@@ -8,11 +8,11 @@ import type {
   Random,
   ServerInfo,
 } from "#base";
-import type { EntrySource } from "#storage/log";
+import type { EntrySource, Log } from "#storage/log";
 import type { ReplicaId, RoleName } from "#cluster/raft";
 import type { OlderServers } from "./appends/topic-rules.ts";
 import type { CompactionOptions } from "./compaction/options.ts";
-import type { Peers, ReplicaLog } from "./dependencies.ts";
+import type { Peers } from "./dependencies.ts";
 import type { ProducerTable } from "./producers/producers.ts";
 
 /** The options of an atomic append to several partitions. */
@@ -78,7 +78,7 @@ export interface TotalRetentionOptions {
 
 export interface ReplicaOptions {
   /** The open log. Only the replica appends to it; the caller closes it. */
-  readonly log: ReplicaLog;
+  readonly log: Log;
   /** The table that was passed to the log when it was opened (`LogOptions.state`). */
   readonly producers: ProducerTable;
   /** The id of this replica in the log's configuration. */

@@ -22,15 +22,15 @@
 import { ProglogError } from "#base";
 import type { Clock, ConfigurationMember, Entry } from "#base";
 import type { FetchedEntries, FetchEntries, PeerMessage, ReplicaId } from "#cluster/raft";
-import type { IndexRange, ReplicaEntries } from "#storage/log";
+import type { IndexRange, Log, ReplicaEntries } from "#storage/log";
 import type { Consensus } from "./consensus/consensus.ts";
 import { checkReceived } from "./consensus/entry-checks.ts";
-import type { Peers, ReplicaLog } from "./dependencies.ts";
+import type { Peers } from "./dependencies.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
 export interface PeerEntriesDeps {
-  readonly log: ReplicaLog;
+  readonly log: Log;
   readonly name: string;
   readonly replicaId: ReplicaId;
   readonly peers: Peers;

@@ -6,12 +6,11 @@ import {
   REMOVALS_MAX,
   tryErasure,
 } from "#storage/log";
-import type { Erasure, OffsetRange, Partitions } from "#storage/log";
+import type { Erasure, Log, OffsetRange, Partitions } from "#storage/log";
 import type { Appends } from "./appends/appends.ts";
-import type { ReplicaLog } from "./dependencies.ts";
 
 export interface RangeEraserDeps {
-  readonly log: Pick<ReplicaLog, "topics">;
+  readonly log: Pick<Log, "topics">;
   readonly partitions: Partitions;
   readonly appends: Pick<Appends, "propose">;
 }

@@ -84,14 +84,13 @@
  */
 import { BackgroundLoop, problemOf, ProglogError } from "#base";
 import type { Clock, Observer } from "#base";
-import type { DamagedRange, Entry, EntrySource, Exclusively } from "#storage/log";
+import type { DamagedRange, Entry, EntrySource, Exclusively, Log } from "#storage/log";
 import type { ReplicaId } from "#cluster/raft";
-import type { ReplicaLog } from "./dependencies.ts";
 import * as limits from "./limits.ts";
 import type { PeerEntries } from "./peer-entries.ts";
 
 export interface RepairDeps {
-  readonly log: ReplicaLog;
+  readonly log: Log;
   readonly peerEntries: Pick<PeerEntries, "ask">;
   readonly clock: Clock;
   readonly observer: Observer;

@@ -1,16 +1,15 @@
 import { abortError, offsetOutOfRange, ProglogError } from "#base";
 import type { Clock, Isolation, Labels, Observer } from "#base";
 import { awaitsCopy, topicWithId } from "#storage/log";
-import type { OffsetRange, PartitionRecords } from "#storage/log";
+import type { Log, OffsetRange, PartitionRecords } from "#storage/log";
 import { checkOffset } from "./appends/checks.ts";
-import type { ReplicaLog } from "./dependencies.ts";
 import type { Repair } from "./repair.ts";
 
 const FROM_MEMORY: Labels = { from: "memory" };
 const FROM_DISK: Labels = { from: "disk" };
 
 export interface ReplicaPartitionDeps {
-  readonly topics: ReplicaLog["committedTopics"];
+  readonly topics: Log["committedTopics"];
   readonly clock: Clock;
   readonly readBarrier: (signal: AbortSignal | undefined) => Promise<void>;
   readonly repair: Pick<Repair, "hasUntriedSources">;

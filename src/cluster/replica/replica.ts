@@ -10,13 +10,13 @@ import {
 } from "#base";
 import type { Configuration, ConfigurationMember, Observer, ServerInfo, ServersInfo } from "#base";
 import { Partitions } from "#storage/log";
-import type { PartitionRecords, TopicTable } from "#storage/log";
+import type { Log, PartitionRecords, TopicTable } from "#storage/log";
 import type { ReadState, ReplicaId } from "#cluster/raft";
 import { Appends } from "./appends/appends.ts";
 import { Compaction } from "./compaction/compaction.ts";
 import { Consensus } from "./consensus/consensus.ts";
 import { noPeers } from "./dependencies.ts";
-import type { ReplicaLog, ReplicaPorts } from "./dependencies.ts";
+import type { ReplicaPorts } from "./dependencies.ts";
 import { FeatureLevels } from "./feature-levels.ts";
 import * as raftLimits from "../raft/limits.ts";
 import * as limits from "./limits.ts";
@@ -40,10 +40,7 @@ export class Replica implements AsyncDisposable {
   /** This replica in the log's configuration. */
   readonly replicaId: ReplicaId;
   /** What the log reports about itself. Only the parts of the replica change it. */
-  readonly log: Pick<
-    ReplicaLog,
-    "committedTopics" | "entries" | "records" | "retention" | "tiering"
-  >;
+  readonly log: Pick<Log, "committedTopics" | "entries" | "records" | "retention" | "tiering">;
   /** The input from other replicas and from operators, and the position of this replica. */
   readonly consensus: Pick<
     Consensus,

@@ -16,10 +16,9 @@ import {
   REMOVALS_MAX,
   topicNamed,
 } from "#storage/log";
-import type { LogStart, PartitionRecords, Partitions, Removal } from "#storage/log";
+import type { Log, LogStart, PartitionRecords, Partitions, Removal } from "#storage/log";
 import type { Appends } from "./appends/appends.ts";
 import { checkOffset } from "./appends/checks.ts";
-import type { ReplicaLog } from "./dependencies.ts";
 import * as baseLimits from "../../base/limits.ts";
 import type { TotalRetentionOptions } from "./options.ts";
 import { TotalRetention } from "./total-retention.ts";
@@ -46,7 +45,7 @@ export interface RetentionDeps extends TotalRetentionDeps {
  */
 export class Retention {
   readonly #deps: RetentionDeps;
-  readonly #log: ReplicaLog;
+  readonly #log: Log;
   readonly #appends: Appends;
   readonly #total: TotalRetention | undefined;
   readonly #clock: Clock;

@@ -1,14 +1,14 @@
 import { TableUsage } from "#base";
 import type { Observer } from "#base";
+import type { Log } from "#storage/log";
 import { topicsUsedRatio } from "./appends/topic-creators.ts";
 import type { TopicCreators } from "./appends/topic-creators.ts";
-import type { ReplicaLog } from "./dependencies.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as logLimits from "../../storage/log/limits.ts";
 import type { ProducerTable } from "./producers/producers.ts";
 
 export interface TableReportsDeps {
-  readonly log: Pick<ReplicaLog, "topics">;
+  readonly log: Pick<Log, "topics">;
   readonly producers: ProducerTable;
   readonly creators: TopicCreators;
   readonly observer: Observer;

@@ -1,14 +1,13 @@
 import { DEFAULT_TOPIC, withFields } from "#base";
 import type { Observer } from "#base";
 import { encodeRemovals } from "#storage/log";
-import type { LogStart, Partition, PartitionId, Removal, TotalCut } from "#storage/log";
+import type { Log, LogStart, Partition, PartitionId, Removal, TotalCut } from "#storage/log";
 import type { Appends } from "./appends/appends.ts";
-import type { ReplicaLog } from "./dependencies.ts";
 import * as limits from "./limits.ts";
 import type { TotalRetentionOptions } from "./options.ts";
 
 export interface TotalRetentionDeps {
-  readonly log: ReplicaLog;
+  readonly log: Log;
   readonly appends: Appends;
   readonly observer: Observer;
   /** Whether a round of compaction is running on a partition. */

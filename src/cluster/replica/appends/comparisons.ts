@@ -11,8 +11,7 @@ import {
   Semaphore,
 } from "#base";
 import type { Clock, InflateInPieces } from "#base";
-import type { PartitionReads } from "#storage/log";
-import type { ReplicaLog } from "../dependencies.ts";
+import type { Log, PartitionReads } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { ProducerBatch } from "../producers/codec.ts";
@@ -22,7 +21,7 @@ import type { Content, Outcome, Proposal } from "./proposals.ts";
 import { digestOf, digestOfPlain } from "./records-digest.ts";
 
 export interface ComparisonsDeps {
-  readonly log: Pick<ReplicaLog, "records">;
+  readonly log: Pick<Log, "records">;
   readonly clock: Clock;
   readonly inflate: InflateInPieces | undefined;
   /** Whether other servers may hold records that this server's disk has lost. */

@@ -26,8 +26,7 @@ import {
 } from "#base";
 import type { AppendTarget } from "#base";
 import { ENTRY_TYPE, planChange } from "#storage/log";
-import type { EntryType, Partition, TopicChange, TopicRequest } from "#storage/log";
-import type { ReplicaLog } from "../dependencies.ts";
+import type { EntryType, Log, Partition, TopicChange, TopicRequest } from "#storage/log";
 import { ownerOf } from "../producers/codec.ts";
 import type { DecisionRound } from "./append-rules.ts";
 import { compactionEntry } from "./compaction-rules.ts";
@@ -47,7 +46,7 @@ export type OlderServers = (level: number) => readonly OlderServer[];
 export type CleanupContent = RemovalContent | CompactionContent;
 
 export interface TopicRulesDeps {
-  readonly log: Pick<ReplicaLog, "control" | "topics">;
+  readonly log: Pick<Log, "control" | "topics">;
   readonly olderServers: OlderServers;
   readonly creators: TopicCreators;
 }

@@ -1,12 +1,13 @@
 import type { Appends } from "../appends/appends.ts";
 import type { Consensus } from "../consensus/consensus.ts";
-import type { ReplicaLog, ReplicaPorts } from "../dependencies.ts";
+import type { ReplicaPorts } from "../dependencies.ts";
 import type { ProglogError } from "#base";
+import type { Log } from "#storage/log";
 import type { CompactionCodecs, CompactionLimits, CompactionMemory } from "./options.ts";
 
 /** What compaction uses of its replica. */
 export interface ReplicaParts extends Omit<ReplicaPorts, "peers"> {
-  readonly log: ReplicaLog;
+  readonly log: Log;
   readonly appends: Pick<Appends, "isLeading" | "propose">;
   readonly consensus: Pick<Consensus, "freeBytesOfVoters" | "term">;
   /** Why the log cannot have entries of compaction yet. */

@@ -1,7 +1,8 @@
 import { withFetches } from "#base";
 import type { BackgroundLoop } from "#base";
+import type { Log } from "#storage/log";
 import * as limits from "../limits.ts";
-import type { ReplicaLog, ReplicaPorts } from "../dependencies.ts";
+import type { ReplicaPorts } from "../dependencies.ts";
 import type { CompactionLimits } from "./options.ts";
 
 /** Reading, checksums and writing happen outside the measured work. This estimates their time. */
@@ -14,7 +15,7 @@ const CREDIT_MS_MAX = 20;
 const READ_STEPS = { busy: 4, idle: 16 } as const;
 
 export interface PaceDeps extends Pick<ReplicaPorts, "clock"> {
-  readonly log: Pick<ReplicaLog, "nextOffset" | "topics">;
+  readonly log: Pick<Log, "nextOffset" | "topics">;
   readonly limits: Pick<CompactionLimits, "stepBytes" | "loopShare" | "bytesPerSecond">;
 }
 

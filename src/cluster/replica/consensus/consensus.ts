@@ -1,7 +1,7 @@
 import { ENTRY_TYPE, membersOf, ProglogError } from "#base";
 import type { Configuration, Observer, Random } from "#base";
 import { nextAppendedAt } from "#storage/log";
-import type { Exclusively, PrefixMarker } from "#storage/log";
+import type { Exclusively, Log, PrefixMarker } from "#storage/log";
 import { Raft } from "#cluster/raft";
 import type {
   ConfigurationChange,
@@ -21,7 +21,7 @@ import type {
   StorageApply,
   StorageResponse,
 } from "#cluster/raft";
-import type { ReplicaLog, ReplicaPorts } from "../dependencies.ts";
+import type { ReplicaPorts } from "../dependencies.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { ReplicaTiming } from "../options.ts";
@@ -37,7 +37,7 @@ import { Ticks } from "./ticks.ts";
 import { Trimmer } from "./trimmer.ts";
 
 export interface ConsensusDeps extends ReplicaPorts {
-  readonly log: ReplicaLog;
+  readonly log: Log;
   readonly name: string;
   readonly replicaId: ReplicaId;
   readonly timing: ReplicaTiming;
@@ -59,7 +59,7 @@ export class Consensus {
   readonly timing: ReplicaTiming;
   readonly trimmer: Trimmer;
   readonly #deps: ConsensusDeps;
-  readonly #log: ReplicaLog;
+  readonly #log: Log;
   readonly #hard: HardStateKeeper;
   readonly #persister: Persister;
   readonly #applier: Applier;

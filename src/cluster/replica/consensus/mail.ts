@@ -1,7 +1,8 @@
 import { ProglogError } from "#base";
 import type { Configuration } from "#base";
+import type { Log } from "#storage/log";
 import type { Message, Raft, RaftEnvelope, ReplicaId } from "#cluster/raft";
-import type { Peers, ReplicaLog, ReplicaPorts } from "../dependencies.ts";
+import type { Peers, ReplicaPorts } from "../dependencies.ts";
 import type { ReplicaTiming } from "../options.ts";
 import { Absences } from "./absences.ts";
 import { checkReceived } from "./entry-checks.ts";
@@ -11,7 +12,7 @@ export interface MailDeps extends Pick<ReplicaPorts, "peers" | "clock" | "observ
   readonly replicaId: ReplicaId;
   readonly core: () => Raft;
   readonly timing: ReplicaTiming;
-  readonly log: Pick<ReplicaLog, "space">;
+  readonly log: Pick<Log, "space">;
   /** The offset after an entry, if it is in memory. */
   readonly offsetAfter: (index: number) => number | undefined;
   /**

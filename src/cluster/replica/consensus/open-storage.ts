@@ -1,8 +1,7 @@
 import { hasCode, isSoleVoter, withFields } from "#base";
 import type { Configuration, Entry } from "#base";
-import type { DamagedRange } from "#storage/log";
+import type { DamagedRange, Log } from "#storage/log";
 import type { InitialState, ReplicaId } from "#cluster/raft";
-import type { ReplicaLog } from "../dependencies.ts";
 import type { HardStateKeeper } from "./hard-state.ts";
 import { RaftStorage } from "./raft-storage.ts";
 import type { RaftStorageDeps } from "./raft-storage.ts";
@@ -16,7 +15,7 @@ export interface Opened {
 }
 
 type StorageDeps = Omit<RaftStorageDeps, "log" | "onAvailable"> & {
-  readonly log: ReplicaLog;
+  readonly log: Log;
   readonly replicaId: ReplicaId;
 };
 
@@ -52,7 +51,7 @@ export async function openStorage(
 }
 
 /** The last index that the core may see. */
-export function visibleEnd(log: ReplicaLog, damaged: boolean, commitIndex: number): number {
+export function visibleEnd(log: Log, damaged: boolean, commitIndex: number): number {
   const lost = damaged
     ? log.repairs.damage.find(({ toIndex }) => toIndex > commitIndex)
     : undefined;
@@ -63,7 +62,7 @@ export function visibleEnd(log: ReplicaLog, damaged: boolean, commitIndex: numbe
  * A new log contains its sole voter's vote in term 1, but no entry of that term. The campaign
  * starts from term 0, so that the first leadership has term 1.
  */
-function firstState(log: ReplicaLog, hard: HardStateKeeper, replicaId: ReplicaId): InitialState {
+function firstState(log: Log, hard: HardStateKeeper, replicaId: ReplicaId): InitialState {
   const state = initialState(hard, log.lastIndex);
   const { term, vote } = state.hardState;
   if (log.lastIndex > 0 || term !== 1 || vote !== replicaId) return state;
@@ -86,11 +85,7 @@ export function isAlone(configuration: Configuration, replicaId: ReplicaId): boo
  * Marks a replica as damaged if data was lost. A sole voter continues with what it has, because no
  * other replica could restore it.
  */
-async function noteDamage(
-  log: ReplicaLog,
-  hard: HardStateKeeper,
-  replicaId: ReplicaId,
-): Promise<boolean> {
+async function noteDamage(log: Log, hard: HardStateKeeper, replicaId: ReplicaId): Promise<boolean> {
   const { configuration, damaged } = hard.wanted;
   if (isSoleVoter(configuration, replicaId)) {
     if (damaged) await hard.save({ damaged: false });
@@ -102,7 +97,7 @@ async function noteDamage(
 }
 
 /** The offset after the entry at `index`. */
-async function offsetAfter(log: ReplicaLog, index: number): Promise<number> {
+async function offsetAfter(log: Log, index: number): Promise<number> {
   if (index === log.lastIndex) return log.nextOffset;
   if (index < log.entries.firstIndex)
     return (await log.entries.prefixMarker())?.nextOffset ?? log.records.lowestOffset;
@@ -114,7 +109,7 @@ async function offsetAfter(log: ReplicaLog, index: number): Promise<number> {
   return offsetInDamage(log.repairs.damage, index) ?? log.records.lowestOffset;
 }
 
-async function intactEntry(log: ReplicaLog, index: number): Promise<Entry | undefined> {
+async function intactEntry(log: Log, index: number): Promise<Entry | undefined> {
   try {
     return (await log.entries.read(index, { maxBytes: 1, toIndex: index }))[0];
   } catch (error) {
@@ -134,7 +129,7 @@ function offsetInDamage(damage: readonly DamagedRange[], index: number): number 
  * version 0.1.0 reject one without members.
  */
 export async function writeBeginning(
-  log: Pick<ReplicaLog, "entries" | "lastIndex" | "truncation">,
+  log: Pick<Log, "entries" | "lastIndex" | "truncation">,
   hard: HardStateKeeper,
   configuration: Configuration,
 ): Promise<void> {

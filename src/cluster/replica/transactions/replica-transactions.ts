@@ -13,8 +13,7 @@ import type {
   TransactionInfo,
 } from "#base";
 import { partitionNamed } from "#storage/log";
-import type { OpenTransaction, TopicTable, TransactionRow } from "#storage/log";
-import type { ReplicaLog } from "../dependencies.ts";
+import type { Log, OpenTransaction, TopicTable, TransactionRow } from "#storage/log";
 import type { ProducerTable } from "../producers/producers.ts";
 import type { TransactionRequest } from "./rules.ts";
 
@@ -27,7 +26,7 @@ export type ProposeTransaction = (
 ) => Promise<ProducerIdentity | undefined>;
 
 export interface ReplicaTransactionsDeps {
-  readonly log: Pick<ReplicaLog, "committedTopics" | "topics">;
+  readonly log: Pick<Log, "committedTopics" | "topics">;
   readonly producers: ProducerTable;
   readonly propose: ProposeTransaction;
 }
