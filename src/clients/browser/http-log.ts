@@ -4,9 +4,7 @@ import {
   type ClosableStream,
   DEFAULT_TOPIC,
   endByError,
-  heldRange,
   offsetOutOfRange,
-  type PartitionEnds,
   ProglogError,
   reportIncomplete,
   type SearchOptions,
@@ -16,14 +14,20 @@ import {
 } from "#base";
 import {
   Admin,
+  checkStart,
   checkTablePartition,
   checkWholeTopic,
   type Consumer,
   type ConsumerOptions,
   type DecodingTableOptions,
+  isBeyondEnd,
   isScheduled,
+  type KnownOffsets,
+  neededEnd,
   type OwnEnd,
+  planRead,
   type Position,
+  type ReadPlan,
   type ScheduleAnswer,
   type ScheduleOptions,
   type SignalOptions,
@@ -97,12 +101,8 @@ export interface ServerListings {
 }
 
 /** The first offset to read, and the end of a read that does not follow the log. */
-interface Range {
-  readonly start: number;
-  readonly logEnd: number;
+interface Range extends ReadPlan {
   readonly topicEpoch: number;
-  /** Absent if the read leaves out nothing that it was asked for. */
-  readonly ends?: PartitionEnds;
 }
 
 const DEFAULT_URL = "http://127.0.0.1:8080";
@@ -281,18 +281,16 @@ export class HttpLog extends Admin {
       left -= 1;
       yield record;
     }
-    if (range.ends === undefined || left <= 0 || options.signal?.aborted === true) return;
-    const { topic, partition } = this.#partition;
-    const heldBack = heldRange(partition, range.ends, Math.max(range.start, range.logEnd));
-    reportIncomplete(topic, heldBack, options, warn);
+    if (left <= 0 || options.signal?.aborted === true) return;
+    reportIncomplete(this.#partition.topic, range.heldBack, options, warn);
   }
 
   async *#recordsIn(
     range: Range,
     options: RecordsOptions,
   ): AsyncGenerator<ReadRecord, void, undefined> {
-    const { follow = false, signal, limit = Infinity } = options;
-    const logEnd = follow ? Infinity : range.logEnd;
+    const { signal, limit = Infinity } = options;
+    const { end: logEnd } = range;
     let left = limit;
     const reconnects = new Reconnects(this.#endpoint, options);
     let next = range.start;
@@ -381,29 +379,24 @@ export class HttpLog extends Admin {
 
   /** Converts a position to offsets. Calls the server only if necessary. */
   async #resolve(options: RecordsOptions): Promise<Range> {
-    const { from = "start", follow = false, minOffset = -1, signal } = options;
+    const { from = "start", follow = false, minOffset, signal } = options;
     const isNamed = this.#topic !== "";
     if (typeof from === "number" && follow && !isNamed)
-      return { start: from, logEnd: Infinity, topicEpoch: 0 };
+      return { start: from, end: Infinity, heldBack: [], topicEpoch: 0 };
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
     const json = await this.#offsets({ timestampMs, signal });
-    const { lowest, next, stable = next, atTimestamp } = offsetsFromJson(json);
-    const ends = endsFromJson(json);
     const topicEpoch = Number(json["topic_epoch"] ?? 0);
-    if (typeof from === "number" && follow) return { start: from, logEnd: Infinity, topicEpoch };
-    const own = this.#ownEnd;
-    const ownNext = own?.topicEpoch === topicEpoch ? own.next : 0;
-    let logEnd = Math.max(stable, ownNext, minOffset + 1);
-    if (from === "start") return { start: lowest, logEnd, topicEpoch, ends };
-    if (from === "end") return { start: logEnd, logEnd, topicEpoch };
-    // If the server has no record since then, the first record that it lacks may be the one.
-    if (from instanceof Date) return { start: atTimestamp ?? next, logEnd, topicEpoch, ends };
-    if (from <= next) return { start: from, logEnd, topicEpoch, ends };
-    if (from > logEnd)
-      logEnd = Math.max(logEnd, await endByError((offset) => this.read(offset, { signal })));
-    if (from > logEnd)
-      throw offsetOutOfRange(from, { lowestOffset: lowest, highWatermark: logEnd });
-    return { start: from, logEnd, topicEpoch };
+    const known: KnownOffsets = {
+      partition: this.#partition.partition,
+      offsets: { ...offsetsFromJson(json), ...endsFromJson(json) },
+      needed: neededEnd(this.#ownEnd, topicEpoch, minOffset),
+    };
+    const plan = planRead(known, from, { follow });
+    // A start below the lowest offset is refused by the server.
+    if (follow || !isBeyondEnd(plan.start, known)) return { ...plan, topicEpoch };
+    const latest = { next: await endByError((offset) => this.read(offset, { signal })) };
+    checkStart(plan.start, { ...known, latest });
+    return { ...planRead({ ...known, latest }, from, { follow }), topicEpoch };
   }
 
   get #ownEnd(): OwnEnd | undefined {
