@@ -19,7 +19,7 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   },
   {
     name: "one-sequence-for-all-partitions",
-    file: "src/cluster/replica/producers/partitions.ts",
+    file: "src/cluster/replica/producers/producer-partitions.ts",
     find: "partition, partition >>> 16,",
     replace: "partition && 0, 0,",
     why: "the partitions of a topic share the sequences of a producer",

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { below, encodeBatch, GROUPS_TOPIC, ProglogError, seededRandom } from "#base";
 import * as limits from "./limits.ts";
-import { ProducerPartitions } from "./producers/partitions.ts";
+import { ProducerPartitions } from "./producers/producer-partitions.ts";
 import { ProducerTable } from "./producers/producers.ts";
 import type { Replica } from "./replica.ts";
 import { record } from "./testing/harness.ts";

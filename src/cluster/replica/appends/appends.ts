@@ -68,7 +68,7 @@ import { recordLimitFor, withOlderServers } from "./size-rules.ts";
 import { TopicCreators } from "./topic-creators.ts";
 import type { OlderServers } from "./topic-rules.ts";
 import { AppendTraces } from "./traces.ts";
-import { needsValidation, validate } from "./validation.ts";
+import { needsValidation, validate } from "./schema-validation.ts";
 
 const OUTCOME = labelsBy("outcome");
 

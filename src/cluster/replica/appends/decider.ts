@@ -1,5 +1,5 @@
 /**
- * The decider runs on the leader, and turns proposals into entries. For each proposal it decides
+ * The decider runs on the leader, and makes entries from proposals. For each proposal it decides
  * whether it is appended, is a duplicate or is refused; at which offsets; and in which entry.
  * Followers decide nothing: an entry states the result, and every replica only applies it.
  *
@@ -170,7 +170,7 @@ import { needsLargeEntry } from "./size-rules.ts";
 import type { TopicCreators } from "./topic-creators.ts";
 import { levelOf, partitionCountRefusal, TopicRules } from "./topic-rules.ts";
 import type { CleanupContent, OlderServers } from "./topic-rules.ts";
-import { missedValidation } from "./validation.ts";
+import { missedValidation } from "./schema-validation.ts";
 
 /** Creating a topic takes as long as this number of proposals, and a round blocks the event loop. */
 const PROPOSALS_PER_TOPIC = 32;

@@ -4,7 +4,7 @@ import type { TopicTable, TransactionRow } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import { SEQUENCES, TRANSACTIONAL_EPOCHS } from "../producers/codec.ts";
 import type { ProducerCreated } from "../producers/codec.ts";
-import { keyOf } from "../producers/partitions.ts";
+import { keyOf } from "../producers/producer-partitions.ts";
 import { APPEND } from "../producers/producers.ts";
 import type { ProducerDecision, ProducerTable } from "../producers/producers.ts";
 import { isDefault } from "../target-partition.ts";

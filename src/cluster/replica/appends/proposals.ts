@@ -19,7 +19,7 @@ import { TRANSACTIONAL_EPOCHS } from "../producers/codec.ts";
 import type { TransactionRequest } from "../transactions/rules.ts";
 import { leaderTarget } from "./checks.ts";
 import type { CompactionContent } from "./compaction-rules.ts";
-import { PendingAppends, quantaOfAppend } from "./pending.ts";
+import { PendingAppends, quantaOfAppend } from "./pending-appends.ts";
 
 /** The content of a proposal. */
 export type Content =

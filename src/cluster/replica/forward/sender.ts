@@ -29,7 +29,7 @@ import type {
   TargetedBatch,
 } from "#base";
 import { checkBatches, checkConditions, leaderTarget, refuseEarly } from "../appends/checks.ts";
-import { PendingAppends, quantaOfAppend } from "../appends/pending.ts";
+import { PendingAppends, quantaOfAppend } from "../appends/pending-appends.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { Appends } from "../appends/appends.ts";

@@ -31,8 +31,8 @@ import {
   TRANSACTIONAL_EPOCHS,
 } from "./codec.ts";
 import type { Producer, ProducerBatch, ProducerCreated } from "./codec.ts";
-import { lastBatchOf, ProducerPartitions } from "./partitions.ts";
-import type { LastBatch } from "./partitions.ts";
+import { lastBatchOf, ProducerPartitions } from "./producer-partitions.ts";
+import type { LastBatch } from "./producer-partitions.ts";
 import { ProducerShares } from "./shares.ts";
 
 /** The partition for which a batch is decided. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as limits from "../limits.ts";
-import { ProducerPartitions } from "./partitions.ts";
+import { ProducerPartitions } from "./producer-partitions.ts";
 
 test("exactly the producers whose batches are forgotten are reported", () => {
   const reports: string[] = [];
