@@ -6,7 +6,7 @@ import type { OwnEnd, Position } from "./reads.ts";
 export interface KnownOffsets {
   readonly partition: number;
   /** From one server, which may be behind the others. */
-  readonly offsets: Offsets & PartitionEnds;
+  readonly offsets: Pick<Offsets, "lowest" | "atTimestamp"> & PartitionEnds;
   /** From a later, linearizable call, if there was one. */
   readonly latest?: PartitionEnds | undefined;
   /** The read must include the records below this offset: see `neededEnd`. */
