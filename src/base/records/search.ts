@@ -10,7 +10,7 @@ export type SearchField = "key" | "value" | "headers";
 export const SEARCH_FIELDS: readonly SearchField[] = ["key", "value", "headers"];
 
 /**
- * A place in each searched partition: its start, its end, an offset, the first record appended at or
+ * A position in each searched partition: its start, its end, an offset, the first record appended at or
  * after a time, or a list with one offset for each. For partitions beyond a list, it is their start.
  */
 export type SearchBound = "start" | "end" | number | Date | readonly number[];

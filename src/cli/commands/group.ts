@@ -346,9 +346,9 @@ async function deleteGroup(
     const days = counted(Math.floor(kept.dead_kept_ms / 86_400_000), "day");
     out.line(`its dead letters in ${kept.dead_topic} are kept for ${days}, and then deleted`);
   }
-  const places = offsets.map((each) => `${each.topic}/${each.partition} at ${each.committed}`);
+  const positions = offsets.map((each) => `${each.topic}/${each.partition} at ${each.committed}`);
   const count = `${before?.omitted === 0 ? "" : "at least "}${counted(offsets.length, "committed offset")}`;
-  terminal.say(`it had ${count}${places.length === 0 ? "" : `: ${namesInWords(places)}`}`);
+  terminal.say(`it had ${count}${places.length === 0 ? "" : `: ${namesInWords(positions)}`}`);
 }
 
 /** Prints one JSON object for each group, or a table. */

@@ -19,7 +19,7 @@ export function answerWork(work: WorkCalls, request: Buffer, call: UnaryCall): P
     access: open?.access,
     signal: lazySignalOf(call),
     holding: open,
-    room: open?.connection.answers,
+    answerSlots: open?.connection.answers,
     encode: (response) => counted(call, encodeWorkResponse(response)),
   });
 }
@@ -86,7 +86,7 @@ export class WorkStream {
         access: open?.access,
         signal: this.#signal,
         holding: { hold },
-        room: open?.connection.answers,
+        answerSlots: open?.connection.answers,
         encode: (response) => {
           const bytes = encodeWorkResponse(response);
           answerBytes = bytes.length;

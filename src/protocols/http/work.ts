@@ -64,7 +64,7 @@ export async function work(context: GatewayContext, exchange: HttpExchange): Pro
     access: exchange.access,
     signal: () => exchange.signal,
     holding: exchange.open,
-    room: exchange.open.answers,
+    answerSlots: exchange.open.answers,
     encode: (response) =>
       exchange.answer(200, JSON_TYPE, `${toJson("WorkResponse", response, WRITERS)}\n`),
   });

@@ -34,7 +34,7 @@ function callOf(signal: AbortSignal = new AbortController().signal): WorkCall<Wo
     access: undefined,
     signal: () => signal,
     holding: undefined,
-    room: undefined,
+    answerSlots: undefined,
     encode,
   };
 }
@@ -104,7 +104,7 @@ test("polls that are all answered at once stay within the memory, and no connect
       holding.holdAnswer(MiB);
       return "answered";
     };
-    const call = { ...callOf(), holding, room: new AnswerSlots(account), encode };
+    const call = { ...callOf(), holding, answerSlots: new AnswerSlots(account), encode };
     return calls.answer(POLL, call).catch((error: unknown) => ProglogError.from(error).code);
   };
   const outcomes = await Promise.all(Array.from({ length: 100 }, poll));

@@ -49,7 +49,7 @@ export interface WorkCall<T> {
   /** Aborted when the client has left. */
   readonly signal: () => AbortSignal;
   readonly holding: Pick<Holding, "hold"> | undefined;
-  readonly room: AnswerSlots | undefined;
+  readonly answerSlots: AnswerSlots | undefined;
   /** Encodes the answer, and counts it as held. */
   readonly encode: (response: WorkResponse) => T;
 }
@@ -170,7 +170,7 @@ export class WorkCalls {
   }
 
   async #deliver<T>(request: WorkRequest, response: WorkResponse, call: WorkCall<T>): Promise<T> {
-    const { access, signal, holding, room, encode } = call;
+    const { access, signal, holding, answerSlots, encode } = call;
     const make = (): T => {
       const refusal = access?.refusalAfterWait(request.topic);
       // Results may have been applied, so `notAppended` must not be set.
@@ -180,11 +180,11 @@ export class WorkCalls {
       return encode(response);
     };
     const bytes = recordBytesOf(response);
-    if (room === undefined || bytes <= limits.answersBytesMin) return make();
+    if (answerSlots === undefined || bytes <= limits.answersBytesMin) return make();
     this.#checkMemory(bytes, access?.caller.subject);
     // The records are in memory while the answer waits for its slot.
     holding?.hold(bytes);
-    return room.run(signal, () => {
+    return answerSlots.run(signal, () => {
       holding?.hold(-bytes);
       return Promise.resolve(make());
     });
