@@ -1,5 +1,5 @@
 import { shareOfFree } from "../limits.ts";
-import { Shares } from "./shares.ts";
+import { UsageBySubject } from "./usage-by-subject.ts";
 
 /**
  * The part of its share that a subject uses; above 1, it has too much. `room` is what the other subjects
@@ -24,7 +24,7 @@ export function usedRatio(
 }
 
 /** A limited amount that all subjects share by the rule of `shareRatio`. */
-export class Quota extends Shares {
+export class Quota extends UsageBySubject {
   readonly max: number;
   readonly #part: number;
 

@@ -1,6 +1,6 @@
 import { shareOfFree } from "../limits.ts";
-import { Shares } from "./shares.ts";
-import { Turns } from "./turns.ts";
+import { UsageBySubject } from "./usage-by-subject.ts";
+import { RoundRobinQueue } from "./round-robin-queue.ts";
 
 export interface SemaphoreOptions {
   /**
@@ -21,8 +21,8 @@ interface Waiter {
 export class Semaphore {
   readonly #runningMax: number;
   readonly #perSubjectMax: number;
-  readonly #running = new Shares();
-  readonly #waiters = new Turns<Waiter>();
+  readonly #running = new UsageBySubject();
+  readonly #waiters = new RoundRobinQueue<Waiter>();
 
   constructor(runningMax: number, options: SemaphoreOptions = {}) {
     this.#runningMax = runningMax;

@@ -348,7 +348,7 @@ async function deleteGroup(
   }
   const positions = offsets.map((each) => `${each.topic}/${each.partition} at ${each.committed}`);
   const count = `${before?.omitted === 0 ? "" : "at least "}${counted(offsets.length, "committed offset")}`;
-  terminal.say(`it had ${count}${places.length === 0 ? "" : `: ${namesInWords(positions)}`}`);
+  terminal.say(`it had ${count}${positions.length === 0 ? "" : `: ${namesInWords(positions)}`}`);
 }
 
 /** Prints one JSON object for each group, or a table. */

@@ -66,7 +66,7 @@ import {
 } from "./record-json.ts";
 import { produceScheduled, sendChange } from "./schedule.ts";
 import { search, type SearchPages } from "./search.ts";
-import { WholeTopic } from "./whole-topic.ts";
+import { HttpWholeTopic } from "./whole-topic.ts";
 
 export interface ReadOptions extends SignalOptions {
   /**
@@ -123,7 +123,7 @@ export interface WholeTopicLog extends Omit<HttpLog, "topic"> {
   /** One partition of a topic. */
   topic(name: string, options: TopicOptions & { readonly partition: number }): WholeTopicLog;
   /** All partitions of a topic. The key of a record chooses its partition, as in Kafka. */
-  topic(name: string, options?: Partial<WholeTopicOptions>): WholeTopic;
+  topic(name: string, options?: Partial<WholeTopicOptions>): HttpWholeTopic;
 }
 
 /** Like `connect()`, and `topic(name)` means all partitions of the topic. */
@@ -186,15 +186,15 @@ export class HttpLog extends Admin {
   }
 
   /** All partitions of a topic, over one connection. Throws `INVALID_ARGUMENT` for an invalid name. */
-  topic(name: string, options: WholeTopicOptions): WholeTopic;
+  topic(name: string, options: WholeTopicOptions): HttpWholeTopic;
   /** One partition of a topic, with the same methods. Throws `INVALID_ARGUMENT` for an invalid name. */
   topic(name: string, options?: TopicOptions): HttpLog;
-  topic(name: string, options: TopicOptions | WholeTopicOptions = {}): HttpLog | WholeTopic {
+  topic(name: string, options: TopicOptions | WholeTopicOptions = {}): HttpLog | HttpWholeTopic {
     checkTopicName(name);
     this.#endpoint.warnings.ofOptions("topic()", options, TOPIC_OPTIONS);
     const { partition = this.#endpoint.defaultPartition, create = false } = options;
     return partition === ALL_PARTITIONS
-      ? new WholeTopic(this.#endpoint, name, create)
+      ? new HttpWholeTopic(this.#endpoint, name, create)
       : new HttpLog(this.#endpoint, {}, { topic: name, partition, create });
   }
 
@@ -344,7 +344,7 @@ export class HttpLog extends Admin {
   table(options?: TableOptions): Promise<Table>;
   async table(options: TableOptions = {}): Promise<Table<unknown>> {
     checkTablePartition(this.#selected);
-    return new WholeTopic(this.#endpoint, this.#partition.topic, false).table(options);
+    return new HttpWholeTopic(this.#endpoint, this.#partition.topic, false).table(options);
   }
 
   offsets(options: OffsetsOptions = {}): Promise<Offsets> {

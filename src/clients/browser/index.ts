@@ -131,5 +131,5 @@ export type {
   PartitionAnswer,
   TopicRecordsOptions,
   TopicStream,
-  WholeTopic,
+  HttpWholeTopic as WholeTopic,
 } from "./whole-topic.ts";

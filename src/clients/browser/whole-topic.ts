@@ -79,7 +79,7 @@ export interface TopicStream extends ClosableStream<ReadRecord> {
 const LAST_OF_ALL = "end";
 
 /** All partitions of a topic. Records have an order within their partition only. */
-export class WholeTopic {
+export class HttpWholeTopic {
   readonly #endpoint: Endpoint;
   readonly #name: string;
   readonly #query: string;

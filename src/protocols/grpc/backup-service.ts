@@ -1,7 +1,7 @@
 import type { ServerDuplexStream } from "@grpc/grpc-js";
 import { decodeBackupRequest, encodeBackupResponse } from "#api/codecs";
 import type { BackupRequest, BackupResponse } from "#api/codecs";
-import { limitError, onAbort, ProglogError, reported, Shares, unlessAborted } from "#base";
+import { limitError, onAbort, ProglogError, reported, UsageBySubject, unlessAborted } from "#base";
 import type { Observer } from "#base";
 import type { BackupControl } from "#server/service";
 import { signalOf, statusWith } from "./calls.ts";
@@ -19,7 +19,7 @@ export class BackupService {
   readonly #control: BackupControl;
   readonly #observer: Observer;
   readonly #statusOf: StatusOf;
-  readonly #running = new Shares();
+  readonly #running = new UsageBySubject();
   readonly #ends = new Set<(error: unknown) => void>();
   #stopped: ProglogError | undefined;
 

@@ -2,10 +2,10 @@
  * Long steps of requests take turns, one in each turn of the event loop. With `setImmediate` alone, the
  * steps of hundreds of requests would run in the same turn, and delay small requests and Raft's heartbeats.
  */
-import { Turns } from "#base";
+import { RoundRobinQueue } from "#base";
 
 /** At most one entry for each running request. Subjects are served round robin. */
-const waiting = new Turns<() => void>();
+const waiting = new RoundRobinQueue<() => void>();
 
 /** Resolves in a later turn of the event loop, in which no other long step runs. */
 export function ownTurn(subject: string): Promise<void> {

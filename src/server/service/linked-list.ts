@@ -1,4 +1,4 @@
-import { Turns } from "#base";
+import { RoundRobinQueue } from "#base";
 
 /**
  * A member of at most one list at a time. Tens of thousands of waiting streams move between lists
@@ -77,7 +77,7 @@ export class LinkedList<T extends Linked> extends Linked {
 /** The same queue, in which subjects are served round robin. */
 export class LinkedRoundRobin<T extends Linked> {
   /** One list for each subject. Members leave at any time, so it can be empty. */
-  readonly #lists = new Turns<LinkedList<T>>();
+  readonly #lists = new RoundRobinQueue<LinkedList<T>>();
 
   /** The list to which the members of a subject are added. Do not keep it. */
   of(subject: string): LinkedList<T> {

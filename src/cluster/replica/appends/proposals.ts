@@ -1,4 +1,11 @@
-import { assert, isInternalName, ProglogError, recordSize, Shares, Turns } from "#base";
+import {
+  assert,
+  isInternalName,
+  ProglogError,
+  recordSize,
+  UsageBySubject,
+  RoundRobinQueue,
+} from "#base";
 import type {
   AppendAnswer,
   AppendedBatch,
@@ -263,11 +270,11 @@ function requestBytes({ kind, request }: TransactionRequest): number {
  * may overtake each other, because the producer's sequences define the order.
  */
 export class ProposalQueue {
-  readonly #waiting = new Turns<Proposal>();
+  readonly #waiting = new RoundRobinQueue<Proposal>();
   readonly #aside = new Map<AppendStream | number | undefined, Proposal[]>();
   readonly #pending = new PendingAppends();
   /** The unanswered deletions of topics and changes of their partitions, by name. */
-  readonly #changes = new Shares();
+  readonly #changes = new UsageBySubject();
   /** Each has the proposals that it has set aside. */
   readonly #holds = new Map<Hold, Proposal[]>();
 

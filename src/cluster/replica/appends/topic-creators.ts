@@ -1,4 +1,4 @@
-import { Shares } from "#base";
+import { UsageBySubject } from "#base";
 import type { TopicTable } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as logLimits from "../../../storage/log/limits.ts";
@@ -28,7 +28,7 @@ export function topicsLeft({ partitionCount, encodedBytes }: TableSize): number 
  */
 export class TopicCreators {
   readonly #creatorByTopic = new Map<string, string>();
-  readonly #countByCreator = new Shares();
+  readonly #countByCreator = new UsageBySubject();
 
   created(topic: string, subject: string): void {
     this.#creatorByTopic.set(topic, subject);

@@ -11,7 +11,7 @@ import {
   ProglogError,
   reported,
   spanErrorOf,
-  Turns,
+  RoundRobinQueue,
 } from "#base";
 import type {
   AppendAnswer,
@@ -123,7 +123,7 @@ interface Waiting {
 export class Forwarder {
   readonly #deps: ForwarderDeps;
   readonly #local: LocalReplica;
-  readonly #queue = new Turns<Waiting>();
+  readonly #queue = new RoundRobinQueue<Waiting>();
   readonly #sessions = new WeakMap<AppendStream, Session>();
   #hasSessions = false;
   readonly #pending = new PendingAppends();

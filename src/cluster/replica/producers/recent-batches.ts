@@ -1,4 +1,4 @@
-import { largestShare, Shares } from "#base";
+import { largestUser, UsageBySubject } from "#base";
 
 /**
  * A subject can grow while it has at most this part of the room that the others leave. So the largest
@@ -45,7 +45,7 @@ export class RecentBatches {
   readonly #byOwner = new Map<string, Usage>();
   #bytes = 0;
   /** For batches that are decided, and are not in the table yet. */
-  readonly #reserved = new Shares();
+  readonly #reserved = new UsageBySubject();
   #pause: { readonly owner: string; readonly fromId: number } | undefined;
   #pauseChosenAtMs = -Infinity;
 
@@ -67,7 +67,7 @@ export class RecentBatches {
   }
 
   largestOwner(): string | undefined {
-    return largestShare(this.#byOwner, ({ bytes }) => bytes);
+    return largestUser(this.#byOwner, ({ bytes }) => bytes);
   }
 
   /** Counts a row that became recent, or with negative `bytes` one that no longer is. */

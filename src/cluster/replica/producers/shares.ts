@@ -1,4 +1,4 @@
-import { largestShare } from "#base";
+import { largestUser } from "#base";
 import type { Producer } from "./codec.ts";
 
 /**
@@ -29,7 +29,7 @@ export class ProducerShares {
 
   /** The owner with the most producers; empty if there is none. */
   largestOwner(): string {
-    return largestShare(this.#byOwner, ({ size }) => size) ?? "";
+    return largestUser(this.#byOwner, ({ size }) => size) ?? "";
   }
 
   /** Adds the most recently used producer. */

@@ -1,5 +1,5 @@
 /** Divides the transactional ids and the state of open transactions among subjects. */
-import { Shares } from "#base";
+import { UsageBySubject } from "#base";
 import { transactionRowBytes } from "#storage/log";
 import type { TransactionRow, TransactionTable } from "#storage/log";
 import * as limits from "../limits.ts";
@@ -82,7 +82,7 @@ function sizeOf({ transactionalId, owner }: TransactionRow): number {
  */
 export class OpenTransactionQuota {
   readonly #bytesMax: number;
-  readonly #reserved = new Shares();
+  readonly #reserved = new UsageBySubject();
   readonly #reservedPartitions = new Map<TransactionRow, number>();
 
   constructor({ openTransactionsBytesMax }: TransactionCapacity) {

@@ -9,7 +9,7 @@ import {
   PendingMap,
   ProglogError,
   reportLimit,
-  Shares,
+  UsageBySubject,
   silentObserver,
   systemClock,
   systemRandom,
@@ -120,7 +120,7 @@ export class PeerCalls {
   readonly #handlers = new Map<number, PeerHandler>();
   readonly #pending = new PendingMap<Pending>();
   /** The running calls by caller and method, so that slow commands leave room for appends. */
-  readonly #served = new Shares();
+  readonly #served = new UsageBySubject();
   readonly #stopping = new Map<ReplicaId, Stopping>();
   readonly #unsubscribe: () => void;
   #next: number;

@@ -1,4 +1,4 @@
-import { limitError, ProglogError, reported, topicEpochOf, Turns } from "#base";
+import { limitError, ProglogError, reported, topicEpochOf, RoundRobinQueue } from "#base";
 import type { Lease, LeasedRecord, WorkResponse } from "#base";
 import { restartLease } from "#groups/consumers/core";
 import type { Dispatcher, Group, Leased } from "#groups/consumers/core";
@@ -47,7 +47,7 @@ export class Leadership {
   readonly #rewriter: StateRewriter;
   readonly #reporter: Reporter;
   readonly #backlog = new Backlog();
-  readonly #commands = new Turns<Command>();
+  readonly #commands = new RoundRobinQueue<Command>();
   /** Calls and commands that wait for a commit or a barrier. */
   readonly #unconfirmed = new Set<readonly Pick<Call, "reject">[]>();
   /**

@@ -4,8 +4,8 @@ import {
   randomId,
   rejected,
   reported,
-  Shares,
-  Turns,
+  UsageBySubject,
+  RoundRobinQueue,
 } from "#base";
 import type { WorkResult } from "#base";
 import { applyResult, leasesOfRequest, Offer } from "#groups/consumers/core";
@@ -25,11 +25,11 @@ import * as limits from "./limits.ts";
  * stopped.
  */
 export class Backlog {
-  readonly calls: Turns<Call> = new Turns();
+  readonly calls: RoundRobinQueue<Call> = new RoundRobinQueue();
   /** The number of these calls for each group, by `keyOf`. */
-  readonly #counts = new Shares();
+  readonly #counts = new UsageBySubject();
   /** The groups that were awake at the start of a round, and the same as a set. */
-  readonly groups: Turns<Group> = new Turns();
+  readonly groups: RoundRobinQueue<Group> = new RoundRobinQueue();
   readonly queued: Set<Group> = new Set();
   /** Calls have filled the last entry, so that no group was served. */
   areGroupsFirst = false;

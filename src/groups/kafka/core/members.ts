@@ -1,4 +1,4 @@
-import { Shares } from "#base";
+import { UsageBySubject } from "#base";
 import type { GroupProtocol, StoredMember } from "./stored.ts";
 import type { RequestId } from "./event.ts";
 import { Subscribers, topicsOf } from "./subscription.ts";
@@ -32,7 +32,7 @@ export class GroupMembers {
   readonly #byId = new Map<string, Member>();
   readonly #idByInstance = new Map<string, string>();
   /** The number of members that support each protocol. */
-  readonly #supporters = new Shares();
+  readonly #supporters = new UsageBySubject();
   readonly subscribers: Subscribers = new Subscribers();
   #joining = 0;
   #bytes = 0;

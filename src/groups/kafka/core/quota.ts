@@ -1,4 +1,4 @@
-import { shareRatio, Shares } from "#base";
+import { shareRatio, UsageBySubject } from "#base";
 import * as limits from "./limits.ts";
 import type { GroupTable } from "./table.ts";
 
@@ -39,9 +39,9 @@ export class GroupQuota {
   readonly #table: GroupTable;
   readonly #onRefused: OnRefused | undefined;
   /** The memory for groups with members or requests. */
-  readonly held: Shares = new Shares();
+  readonly held: UsageBySubject = new UsageBySubject();
   /** The growth of the table by entries that are not committed yet. */
-  readonly reserved: Shares = new Shares();
+  readonly reserved: UsageBySubject = new UsageBySubject();
 
   constructor(table: GroupTable, onRefused?: OnRefused) {
     this.#onRefused = onRefused;

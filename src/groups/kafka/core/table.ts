@@ -1,4 +1,4 @@
-import { FieldWriter, Shares, textFieldBytes } from "#base";
+import { FieldWriter, UsageBySubject, textFieldBytes } from "#base";
 import type { Entry, FieldReader } from "#base";
 import {
   decodeEntry,
@@ -66,7 +66,7 @@ const NO_TOPICS: readonly number[] = [];
 export class GroupTable {
   #rows = new Map<string, Row>();
   #bytes = 0;
-  #shares = new Shares();
+  #shares = new UsageBySubject();
   /** The ids of the groups with offsets, by topic. */
   #topics = new Map<number, Set<string>>();
   /** Unused groups with the time of their last change, oldest first. */
@@ -81,7 +81,7 @@ export class GroupTable {
   }
 
   /** The bytes of the groups that are used, by owner. */
-  get shares(): Omit<Shares, "add"> {
+  get shares(): Omit<UsageBySubject, "add"> {
     return this.#shares;
   }
 

@@ -1,6 +1,6 @@
 import { totalmem } from "node:os";
 import { getHeapStatistics } from "node:v8";
-import { heldEntries, Quota, Shares } from "#base";
+import { heldEntries, Quota, UsageBySubject } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
@@ -127,7 +127,7 @@ export class Meter {
   #makeRoom(): void {
     const goal = GOAL_FRACTION * this.bytesMax;
     while (this.#bytes > goal && this.#accounts.size > 0) {
-      const usage = new Shares();
+      const usage = new UsageBySubject();
       for (const { subject, held } of this.#accounts) usage.add(subject, held);
       const { largest: loser } = usage;
       if (loser === undefined) return;

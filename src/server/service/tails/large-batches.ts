@@ -5,7 +5,7 @@ import {
   isCompressed,
   ProglogError,
   Semaphore,
-  Turns,
+  RoundRobinQueue,
 } from "#base";
 import type { Clock } from "#base";
 import { inflateBatch } from "#storage/compression";
@@ -122,7 +122,7 @@ export class LargeBatches {
   readonly #known = new WeakMap<PartitionReader, Map<string, LargeBatch>>();
   readonly #waiting = new Set<LargeBatch>();
   /** Their order: once for each subject that reads them. It can still have batches that no longer wait. */
-  readonly #order = new Turns<LargeBatch>();
+  readonly #order = new RoundRobinQueue<LargeBatch>();
   readonly #held = new Set<LargeBatch>();
   #loading: LargeBatch | undefined;
   #account: Account | undefined;

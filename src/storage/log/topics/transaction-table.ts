@@ -8,7 +8,7 @@ import {
   isMarkerBatch,
   isTransactionalBatch,
   type ProglogError,
-  Shares,
+  UsageBySubject,
   textFieldBytes,
   unsupportedFormat,
 } from "#base";
@@ -79,7 +79,7 @@ export function transactionRowBytes(transactionalId: string, owner: string): num
 }
 
 /** Amounts by owner. */
-export type OwnerShares = Pick<Shares, "total" | "largest" | "of">;
+export type OwnerShares = Pick<UsageBySubject, "total" | "largest" | "of">;
 
 type Mutable<T> = { -readonly [Key in keyof T]: T[Key] };
 
@@ -110,9 +110,9 @@ export class TransactionTable {
   readonly #byProducer = new Map<number, Row>();
   readonly #open = new Set<Row>();
   readonly #counts = new PartitionMap<Counts>();
-  readonly #ids = new Shares();
-  readonly #idBytes = new Shares();
-  readonly #openBytes = new Shares();
+  readonly #ids = new UsageBySubject();
+  readonly #idBytes = new UsageBySubject();
+  readonly #openBytes = new UsageBySubject();
   #headBytes = 0;
 
   /** Whether the log has never had a transactional id. */

@@ -6,7 +6,15 @@
  *     delayed-topic.ts    when to scan and to read
  *     pending-log.ts      how to scan and to read
  */
-import { changeOfOutput, limitError, ProglogError, Quota, randomId, reported, Turns } from "#base";
+import {
+  changeOfOutput,
+  limitError,
+  ProglogError,
+  Quota,
+  randomId,
+  reported,
+  RoundRobinQueue,
+} from "#base";
 import type {
   Delay,
   ScheduleChange,
@@ -46,7 +54,7 @@ export class Delays implements PlanContext {
   keylessSerial = 0;
   readonly #requestRound: () => void;
   /** Calls, and topics with due records or markers. Subjects are served round robin. */
-  readonly #queue = new Turns<ScheduleCall | DelayedTopic>();
+  readonly #queue = new RoundRobinQueue<ScheduleCall | DelayedTopic>();
   readonly #awake = new Set<DelayedTopic>();
   readonly #callQuota = new Quota(limits.queuedCallsMax);
   /** The calls of the entry in flight. */

@@ -15,7 +15,7 @@ interface Line<T> {
  * Costs are given in quanta. A subject continues until it has used one, and sits out a round for each
  * that it has used beyond it (surplus round robin).
  */
-export class Turns<T> {
+export class RoundRobinQueue<T> {
   readonly #lines = new Map<string, Line<T>>();
   /** The subjects with items. The first is served next. */
   readonly #order = new Deque<Line<T>>();

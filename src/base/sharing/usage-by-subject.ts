@@ -1,24 +1,24 @@
 /**
- * The subject with the largest share; undefined if none is above 0. Of equal ones it is the first in the map. That order
+ * The subject that uses the most; undefined if none is above 0. Of equal ones it is the first in the map. That order
  * can differ between replicas, so the result must not decide replicated state.
  */
-export function largestShare<Usage>(
+export function largestUser<Usage>(
   bySubject: ReadonlyMap<string, Usage>,
-  shareOf: (usage: Usage) => number,
+  amountOf: (usage: Usage) => number,
 ): string | undefined {
   let largest: string | undefined;
   let most = 0;
   for (const [subject, usage] of bySubject) {
-    const share = shareOf(usage);
-    if (share <= most) continue;
+    const amount = amountOf(usage);
+    if (amount <= most) continue;
     largest = subject;
-    most = share;
+    most = amount;
   }
   return largest;
 }
 
 /** The amount that each subject uses of something that all share. The subject "" stands for unknown ones. */
-export class Shares {
+export class UsageBySubject {
   readonly #bySubject = new Map<string, number>();
   #total = 0;
 
@@ -28,7 +28,7 @@ export class Shares {
 
   /** The subject that uses most. Looks at all subjects. */
   get largest(): string | undefined {
-    return largestShare(this.#bySubject, (amount) => amount);
+    return largestUser(this.#bySubject, (amount) => amount);
   }
 
   of(subject: string): number {
