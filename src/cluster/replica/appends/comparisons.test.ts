@@ -52,7 +52,7 @@ test("equal records are duplicates independent of compression; different records
     const again = [gzipped(plain(1), 1), gzipped(plain(77), 6), plain(1), first.slice()];
     const others = [gzipped(plain(1, record), 9), plain(1, other)];
     assert.notDeepEqual(again[0], first);
-    // In the turn of the first attempt, and then from memory or from disk.
+    // In the round of the first attempt, and then from memory or from disk.
     const sent = replica.appends.appendBatch(first);
     for (let attempt = 0; attempt < 2; attempt++) {
       const answers = again.map((batch) => replica.appends.appendBatch(batch.slice()));

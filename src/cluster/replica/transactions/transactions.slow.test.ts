@@ -137,7 +137,7 @@ test("one entry commits the records of all partitions and the offsets", () =>
     assert.deepEqual([...replica.transactions.allPendingOffsets()], []);
   }));
 
-test("a batch behind the end in the same turn is refused, and one before it is included", () =>
+test("a batch behind the end in the same round is refused, and one before it is included", () =>
   withTopics(async (replica) => {
     const client = await new Client(replica, 1).init();
     await client.add(ORDERS);
@@ -279,7 +279,7 @@ test("other appends can write neither transactional batches nor markers, nor use
       const appended = replica.appends.appendBatch(batch, { to, origin, transaction });
       await rejects(appended, "INVALID_ARGUMENT", true);
     }
-    // In one turn, where the second batch continues the sequence of the first.
+    // In one round, where the second batch continues the sequence of the first.
     const inside = client.send("a", 0);
     const plain = replica.appends.appendBatch(client.batch("b", 1), {
       to,
