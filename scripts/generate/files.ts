@@ -1,5 +1,7 @@
-/** Assembles the files that follow from the proto files: types, shapes, and comments for the OpenAPI document. */
+/** Assembles the files that follow from the proto files, by the rules of `shapes.ts` and `types.ts`. */
+import { toBinary } from "@bufbuild/protobuf";
 import type { DescService } from "@bufbuild/protobuf";
+import { FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
 import { compiled } from "./compiled.ts";
 import { FIELDS, UNWRAPPED } from "./exceptions.ts";
 import { commentOf, commentsIn, shapesOf } from "./shapes.ts";
@@ -32,6 +34,7 @@ export function derivedFrom(
     "src/api/methods/gen/types.ts": codecTypes(shapes),
     "src/api/methods/gen/shapes.ts": tables(control, shapes),
     "src/api/codecs/messages/gen/compiled.ts": compiled(shapes),
+    "src/api/codecs/messages/gen/descriptors.ts": [descriptors([...others, control])],
     "src/protocols/http/openapi/gen/comments.ts": [commentTable(control, shapes, comments)],
   };
   return new Map(
@@ -113,6 +116,14 @@ function rowOf(field: ShapeField): string {
     return `${property}: ${isLimit ? `limits.${value}` : JSON.stringify(value)}`;
   });
   return `[${number}, "${member.name}", "${type}"${rest.length === 0 ? "" : `, { ${rest.join(", ")} }`}]`;
+}
+
+function descriptors(services: readonly DescService[]): string {
+  const lines = [...new Set(services.map(({ file }) => file))].map(({ proto }) => {
+    const bytes = toBinary(FileDescriptorProtoSchema, proto);
+    return `  "${Buffer.from(bytes).toString("base64")}",\n`;
+  });
+  return `${doc("The serialized descriptors of the proto files, as base64.")}export const FILE_DESCRIPTORS: readonly string[] = [\n${lines.join("")}];\n`;
 }
 
 function commentTable(

@@ -1,12 +1,7 @@
 import type { MethodDefinition } from "@grpc/grpc-js";
 import { mapMethods } from "#api/methods";
 import type { ControlMethodName } from "#api/methods";
-import {
-  file_cluster_v1_cluster,
-  file_log_v1_log,
-  FileDescriptorProtoSchema,
-  toBinary,
-} from "./schemas.ts";
+import { FILE_DESCRIPTORS } from "./schemas.ts";
 
 export const LOG_SERVICE = "log.v1.Log";
 export const CLUSTER_SERVICE = "cluster.v1.Cluster";
@@ -94,7 +89,5 @@ export const METHODS: Readonly<Record<LogMethodName | ControlMethodName | "Backu
 
 /** The serialized descriptors of `log.proto` and `cluster.proto`, for gRPC's reflection. */
 export function fileDescriptors(): Buffer[] {
-  return [file_log_v1_log, file_cluster_v1_cluster].map(({ proto }) =>
-    Buffer.from(toBinary(FileDescriptorProtoSchema, proto)),
-  );
+  return FILE_DESCRIPTORS.map((base64) => Buffer.from(base64, "base64"));
 }
