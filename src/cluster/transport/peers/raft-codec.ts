@@ -89,7 +89,7 @@ export class RaftCodec {
    * unknown kind or entry type, and `UNAVAILABLE` for invalid bytes.
    */
   decode(body: Uint8Array, ends: Ends): PeerMessage {
-    const reader = new BodyReader(body);
+    const reader = new FrameBodyReader(body);
     const { code, small } = reader;
     const kind = RAFT_KINDS.get(code);
     if (kind !== undefined) return this.#decodeRaft(reader, kind, ends);
@@ -134,7 +134,7 @@ export class RaftCodec {
     return this.#withEntries(head, "entries" in message ? message.entries : []);
   }
 
-  #decodeRaft(reader: BodyReader, kind: Message["kind"], ends: Ends): RaftEnvelope {
+  #decodeRaft(reader: FrameBodyReader, kind: Message["kind"], ends: Ends): RaftEnvelope {
     const layout: Layout = RAFT_LAYOUTS[kind];
     const { log, from, to } = ends;
     const fields: Record<string, unknown> = { kind, from, to, term: reader.term };
@@ -191,7 +191,7 @@ export class RaftCodec {
     return entries;
   }
 
-  #entries(reader: BodyReader): readonly Entry[] {
+  #entries(reader: FrameBodyReader): readonly Entry[] {
     const { body, count } = reader;
     if (count * this.#wire.headerBytes > body.length - reader.at) throw corrupt("its entries");
     const entries: Entry[] = [];
@@ -218,7 +218,7 @@ export class RaftCodec {
     ]);
   }
 
-  #snapshot(reader: BodyReader): Snapshot {
+  #snapshot(reader: FrameBodyReader): Snapshot {
     const [index, term, membersBytes] = [reader.number(), reader.number(), reader.number()];
     const configuration = decodeConfiguration(reader.take(membersBytes));
     const { voters, votersOutgoing, learners, learnersNext } = configuration;
@@ -269,7 +269,7 @@ function putNumber(bytes: Uint8Array, at: number, number: number): void {
   putU64(bytes, at, number);
 }
 
-class BodyReader {
+class FrameBodyReader {
   readonly body: Uint8Array;
   readonly code: number;
   readonly flag: boolean;

@@ -74,7 +74,7 @@ describe("shares of the table of groups", () => {
   test("a subject alone gets 3 MiB for offsets, and can still update them and add members", () => {
     const lab = new Lab();
     fill(lab, "alice");
-    const bytes = lab.table.shares.of("alice");
+    const bytes = lab.table.bytesByOwner.of("alice");
     assert.ok(bytes >= 3 * MiB && bytes < 3.2 * MiB, String(bytes));
     assert.ok((lab.groups.usage?.offsetsRatio ?? 0) >= 1);
     assert.equal(lab.committed(commit(lab, "alice", "alice-0", 25)), 0);
@@ -106,7 +106,7 @@ describe("shares of the table of groups", () => {
     for (let n = 0; n < 20; n++) commit(lab, "alice", `g${n}`, 100);
     lab.decide();
     assert.ok(lab.table.bytes < 3.5 * MiB);
-    assert.equal(lab.table.shares.of(""), 0);
+    assert.equal(lab.table.bytesByOwner.of(""), 0);
   });
 
   test("a text that gets shorter pays for no further offsets, however often a commit repeats it", () => {
@@ -212,7 +212,7 @@ describe("groups without members and offsets", () => {
     commit(lab, "alice", "kept", 1);
     const names = Array.from({ length: 400 }, (_, n) => String(n).padEnd(8_000, "-"));
     for (const name of names) visit(lab, name);
-    assert.equal(lab.table.shares.total, lab.table.bytesOf("kept"));
+    assert.equal(lab.table.bytesByOwner.total, lab.table.bytesOf("kept"));
     assert.ok(lab.table.bytes < limits.groupsUnusedBytesMax + 2 * LONG.length);
     assert.deepEqual(
       ["kept", names[0], names[399]].map((name = "") => lab.table.has(name)),

@@ -49,7 +49,7 @@ export class GroupQuota {
   }
 
   get usage(): GroupsUsage {
-    const stored = this.#table.shares.largest ?? "";
+    const stored = this.#table.bytesByOwner.largest ?? "";
     const holding = this.held.largest ?? "";
     const ofTable = this.#storedRatio(stored, "members", 0);
     const ofMemory = this.#heldRatio(holding, 0);
@@ -106,9 +106,9 @@ export class GroupQuota {
   }
 
   #storedRatio(subject: string, growth: Growth, bytes: number): number {
-    const { shares } = this.#table;
-    const used = shares.of(subject) + this.reserved.of(subject);
-    const ofOthers = shares.total + this.reserved.total - used;
+    const { bytesByOwner } = this.#table;
+    const used = bytesByOwner.of(subject) + this.reserved.of(subject);
+    const ofOthers = bytesByOwner.total + this.reserved.total - used;
     return shareRatio(
       used + bytes,
       limits.groupTableBytesMax - ofOthers,

@@ -66,7 +66,7 @@ const NO_TOPICS: readonly number[] = [];
 export class GroupTable {
   #rows = new Map<string, Row>();
   #bytes = 0;
-  #shares = new UsageBySubject();
+  #bytesByOwner = new UsageBySubject();
   /** The ids of the groups with offsets, by topic. */
   #topics = new Map<number, Set<string>>();
   /** Unused groups with the time of their last change, oldest first. */
@@ -81,8 +81,8 @@ export class GroupTable {
   }
 
   /** The bytes of the groups that are used, by owner. */
-  get shares(): Omit<UsageBySubject, "add"> {
-    return this.#shares;
+  get bytesByOwner(): Omit<UsageBySubject, "add"> {
+    return this.#bytesByOwner;
   }
 
   /** The topics for which some group has offsets. */
@@ -295,7 +295,7 @@ export class GroupTable {
       yield* restored.#read(storedReader(bytes, "the table of consumer groups"));
     this.#rows = restored.#rows;
     this.#bytes = restored.#bytes;
-    this.#shares = restored.#shares;
+    this.#bytesByOwner = restored.#bytesByOwner;
     this.#topics = restored.#topics;
     this.#unused = restored.#unused;
     this.#unusedBytes = restored.#unusedBytes;
@@ -382,7 +382,7 @@ export class GroupTable {
     const bytes = sign * encodedBytes(row);
     this.#bytes += bytes;
     if (!isUnused(row)) {
-      this.#shares.add(row.owner, sign * row.bytes);
+      this.#bytesByOwner.add(row.owner, sign * row.bytes);
       return;
     }
     this.#unusedBytes += bytes;

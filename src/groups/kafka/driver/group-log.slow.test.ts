@@ -118,10 +118,10 @@ test("the table has room again when a topic with offsets is deleted", async () =
   const { bytes } = log.table;
   await log.append(encodeOffsetsEntry("g", [change]));
   log.forgetDeletedTopics();
-  assert.ok(log.table.shares.total > bytes + metadata.length);
+  assert.ok(log.table.bytesByOwner.total > bytes + metadata.length);
   await cluster.ask("DeleteTopic", { name: "old" });
   log.forgetDeletedTopics();
-  assert.ok(log.table.shares.total < bytes);
+  assert.ok(log.table.bytesByOwner.total < bytes);
   assert.equal(offsetsOf(log)["kept"], 7);
 });
 

@@ -79,7 +79,7 @@ export function transactionRowBytes(transactionalId: string, owner: string): num
 }
 
 /** Amounts by owner. */
-export type OwnerShares = Pick<UsageBySubject, "total" | "largest" | "of">;
+export type OwnerUsage = Pick<UsageBySubject, "total" | "largest" | "of">;
 
 type Mutable<T> = { -readonly [Key in keyof T]: T[Key] };
 
@@ -137,17 +137,17 @@ export class TransactionTable {
   }
 
   /** The number of rows. */
-  get ids(): OwnerShares {
+  get ids(): OwnerUsage {
     return this.#ids;
   }
 
   /** The encoded size of the rows, without their open transactions. */
-  get idBytes(): OwnerShares {
+  get idBytes(): OwnerUsage {
     return this.#idBytes;
   }
 
   /** The encoded size of the open transactions. */
-  get openBytes(): OwnerShares {
+  get openBytes(): OwnerUsage {
     return this.#openBytes;
   }
 
