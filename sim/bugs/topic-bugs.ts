@@ -50,7 +50,7 @@ export const TOPIC_BUGS: readonly Mistake[] = [
     name: "records-removed-before-the-commit",
     file: "src/storage/log/cleanup/reclaimable.ts",
     find: "topics: committed.table,",
-    replace: "topics: (log as unknown as { topics: TopicTable }).topics,",
+    replace: "topics: arguments[0].appended.topics,",
     why: "a segment is rewritten without records whose removal is not committed",
   },
   {

@@ -1,5 +1,4 @@
 import type { Clock, ConfigurationMember, Observer, Random } from "#base";
-import type { Log } from "#storage/log";
 import type { PeerMessage } from "#cluster/raft";
 
 /**
@@ -26,5 +25,3 @@ export interface ReplicaPorts {
 
 /** For a log on a single server. */
 export const noPeers: Peers = { send: () => undefined, connect: () => undefined };
-
-export type ReplicaLog = Log;

@@ -28,9 +28,8 @@ import type {
   RecordValidator,
   TargetedBatch,
 } from "#base";
-import type { TopicRequest, TransactionRow } from "#storage/log";
+import type { Log, TopicRequest, TransactionRow } from "#storage/log";
 import type { Consensus } from "../consensus/consensus.ts";
-import type { ReplicaLog } from "../dependencies.ts";
 import * as limits from "../limits.ts";
 import type { AppendAllOptions } from "../options.ts";
 import { checkProducerName } from "../producers/codec.ts";
@@ -73,7 +72,7 @@ import { needsValidation, validate } from "./schema-validation.ts";
 const OUTCOME = labelsBy("outcome");
 
 export interface AppendsDeps {
-  readonly log: ReplicaLog;
+  readonly log: Log;
   readonly consensus: Consensus;
   /** The table that was passed to the log when it was opened; the log applies each entry to it. */
   readonly producers: ProducerTable;
@@ -97,7 +96,7 @@ export class Appends {
   /** Without one, topics with `schema.validation` take no records. */
   validator: RecordValidator | undefined;
   readonly #deps: AppendsDeps;
-  readonly #log: ReplicaLog;
+  readonly #log: Log;
   readonly #consensus: Consensus;
   readonly #clock: Clock;
   readonly #observer: Observer;

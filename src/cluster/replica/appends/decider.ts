@@ -137,9 +137,8 @@ import {
 } from "#base";
 import type { AppendAnswer, AppendedBatch, Observer, RecordInput } from "#base";
 import { encodeLogStart, encodeTopicChange, ENTRY_TYPE, offsetsOf } from "#storage/log";
-import type { Partition, TopicChange, TopicPart } from "#storage/log";
+import type { Log, Partition, TopicChange, TopicPart } from "#storage/log";
 import type { Consensus } from "../consensus/consensus.ts";
-import type { ReplicaLog } from "../dependencies.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { encodeProducerCreated } from "../producers/codec.ts";
@@ -180,7 +179,7 @@ const TOPICS_AHEAD_MAX = 127;
 const TOPIC_AHEAD_COST = 1 / 8;
 
 export interface DeciderDeps {
-  readonly log: Pick<ReplicaLog, "control" | "topics">;
+  readonly log: Pick<Log, "control" | "topics">;
   readonly consensus: Pick<Consensus, "append" | "lastIndex" | "nextPosition">;
   /** The table that was passed to the log when it was opened; the log applies each entry to it. */
   readonly producers: ProducerTable;
