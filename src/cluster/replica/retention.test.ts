@@ -17,11 +17,13 @@ test("the removals of a partition wait for the end of its round of compaction", 
   const log = {
     control: { logStart: {} },
     committedTopics: { table: { size: 1, all: [] } },
-    planRetention: () => undefined,
-    planExpiry: () => Promise.resolve(undefined),
-    findTopicFront: () => Promise.resolve(),
-    planTopicRemovals: planned(5),
-    planBatchRemovals: planned(7),
+    retention: {
+      planLogStart: () => undefined,
+      planExpiry: () => Promise.resolve(undefined),
+      topics: { findFirstNeededIndex: () => Promise.resolve() },
+      planTopicRemovals: planned(5),
+      planBatchRemovals: planned(7),
+    },
   };
   const removed: string[] = [];
   const propose = ({ payload }: { payload: Uint8Array }): void => {
