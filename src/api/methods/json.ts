@@ -47,16 +47,19 @@ export function membersToJson(message: string | undefined, value: object, writer
     if (inner === undefined) continue;
     const items = field.isList === true && Array.isArray(inner) ? inner : undefined;
     if (field.isSparse === true && (inner === false || items?.length === 0)) continue;
-    const json =
-      items === undefined
-        ? valueToJson(field, inner, writers)
-        : `[${items.map((item) => valueToJson(field, item, writers)).join()}]`;
-    text += `${text === "" ? "" : ","}"${field.json}":${json}`;
+    text += `${text === "" ? '"' : ',"'}${field.json}":`;
+    if (items === undefined) text += valueToJson(field, inner, writers);
+    else text += `[${items.map((item) => valueToJson(field, item, writers)).join()}]`;
   }
   return text;
 }
 
 function valueToJson(field: Field, value: unknown, writers: object): string {
+  // Most values are plain numbers or texts, which are not worth a search for a writer.
+  if (field.isConverted !== true) {
+    if (Number.isFinite(value)) return String(value);
+    if (typeof value === "string") return JSON.stringify(value);
+  }
   const write = (writers as Hooks<(value: unknown) => string>)[field.key];
   if (write !== undefined) return write(value);
   if (field.type !== "message" || field.isConverted === true || value === null)

@@ -95,8 +95,9 @@ export class BodyReader {
 
   /** `path` is that of the object with the field, and `item` the position in its list, if it has one. */
   #value(field: Field, value: unknown, path: Path, item: string): unknown {
-    const { json, type, words = [] } = field;
-    const read = this.#readers[field.key];
+    const { json, type } = field;
+    const hasRule = field.isConverted === true || type === "message" || type === "newRecord";
+    const read = hasRule ? this.#readers[field.key] : undefined;
     if (read !== undefined || type === "message") {
       const own = path === undefined || path === BODY ? json + item : `${path}.${json}${item}`;
       if (read !== undefined) return read(value, own, this);
@@ -110,6 +111,7 @@ export class BodyReader {
       return asWholeNumber(value, json, max ?? highestOf(field), path);
     }
     if (type === "enum") {
+      const { words = [] } = field;
       if (path === undefined || words.includes(value as string)) return wordOf(value, field);
       throw mustBe(path, json, `one of ${words.join(", ")}`, value);
     }
