@@ -80,7 +80,7 @@ export const archiveIntervalMsDefault = 1_000;
 /** The time that a stopping leader waits for its uploads: before it hands over, and at its end. */
 export const archiveHandOverMsMax = 1_000;
 export const archiveFlushMsMax = 10_000;
-/** The time that a start with `archive-restore` waits to learn whether it has lost its archive. */
+/** The time that a start waits for each question to its archive: whether it is lost, its `head`, its packs. */
 export const archiveAdmissionMsMax = 5_000;
 
 /** How long the status of a follower waits for that of the leader, and how old that may be. */

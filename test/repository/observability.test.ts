@@ -91,7 +91,9 @@ describe("log events in docs/reference/events.md", () => {
     .map(({ text }) => text)
     .join("\n");
   const literals = new Set([...source.matchAll(/"([a-z_-]+\.[a-z-]+)"/g)].map(([, name]) => name));
-  // Settings of topics have names of the same form.
+  // Background jobs and the settings of topics have names of the same form.
+  const jobs = source.matchAll(/new (?:BackgroundLoop\(\{\s*name: |\w*Lane\([^"]*)"([^"]+)"/g);
+  for (const [, job] of jobs) literals.delete(job);
   for (const setting of ["retention.ms", "retention.bytes", "compaction.enabled"])
     literals.delete(setting);
   /** Event names with a variable part, such as `member.${kind}`, as patterns. */
@@ -109,9 +111,9 @@ describe("log events in docs/reference/events.md", () => {
   });
 
   test("are complete", () => {
-    // Names of the same form that are not events: files, spans, a job, a server name, a field, a method and a feature of Kafka.
+    // Names of the same form that are not events: files, spans, a server name, a field, a method and a feature of Kafka.
     const others =
-      /^(?:gossip\.(?:keyring|snapshot)|peer\.(?:proglog|address)|log\.(?:append|forward|forwarded|fsync|read|scrub|topic)|http\.route|policy\.csv|transaction\.version)$/;
+      /^(?:gossip\.(?:keyring|snapshot)|peer\.(?:proglog|address)|log\.(?:append|forward|forwarded|fsync|read|topic)|http\.route|policy\.csv|transaction\.version)$/;
     const areas = new Set(documented.map((name) => name.split(".")[0]));
     const missing = [...literals].filter(
       (name = "") =>

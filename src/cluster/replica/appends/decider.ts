@@ -67,7 +67,7 @@
  *    valid alone: a feature level, a new topic, an adopted producer, the abort of a transaction
  *    that is in the way.
  * 7. **A stream has no gaps.** A refusal sets `stream.failed`, and that refuses every later append
- *    of the stream.
+ *    of the stream, unless its owner clears the field to begin again.
  *
  * ## A failure: the leader is cut off
  *

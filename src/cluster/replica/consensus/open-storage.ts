@@ -40,11 +40,13 @@ export async function openStorage(
   const lacked = await log.startAsOf(commitIndex);
   const later = await log.entries.lastConfiguration(hard.wanted.configurationIndex, commitIndex);
   if (later !== undefined) await hard.saveConfiguration(later.index, later.configuration);
-  const damaged = await noteDamage(log, hard, replicaId);
+  const damaged = await markIfDamaged(log, hard, replicaId);
   const end = visibleEnd(log, damaged, commitIndex);
   const initial = isAlone ? firstState(log, hard, replicaId) : initialState(hard, commitIndex);
   const storage = await RaftStorage.open(withFields(deps, { onAvailable }), initial, end);
-  // This read registers the damage for repair. Before `noteDamage`, it would cost the replica its vote.
+  // `markIfDamaged` takes the vote for all damage that the log knows by then. The search for the committed
+  // topics registers none: it only reports what it has skipped, in `lacked`. This read registers such a
+  // committed entry for repair. It comes after `markIfDamaged`, so that it does not cost the vote.
   if (lacked !== undefined && lacked.fromIndex <= commitIndex)
     await intactEntry(log, lacked.fromIndex);
   return { storage, commitIndex, commitOffset: await offsetAfter(log, commitIndex) };
@@ -85,7 +87,11 @@ export function isAlone(configuration: Configuration, replicaId: ReplicaId): boo
  * Marks a replica as damaged if data was lost. A sole voter continues with what it has, because no
  * other replica could restore it.
  */
-async function noteDamage(log: Log, hard: HardStateKeeper, replicaId: ReplicaId): Promise<boolean> {
+async function markIfDamaged(
+  log: Log,
+  hard: HardStateKeeper,
+  replicaId: ReplicaId,
+): Promise<boolean> {
   const { configuration, damaged } = hard.wanted;
   if (isSoleVoter(configuration, replicaId)) {
     if (damaged) await hard.save({ damaged: false });

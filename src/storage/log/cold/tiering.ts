@@ -58,8 +58,8 @@
  *
  * Opening a log completes no move, and needs no archive. It applies invariant 2 (`findCold` in
  * `list-file.ts`), and deletes temporary files, the files of unknown segments, and the `.kept` files
- * of local ones. The job `fetch` then writes the list again without its stale rows. By the last
- * step that is durable, the start finds:
+ * of local ones. A stale row does no harm, and goes when the job `fetch` next writes the list. By the
+ * last step that is durable, the start finds:
  *
  * Eviction
  * - The archive's id, the indexes, the row, or `.kept`: the segment is local. The id alone binds the
