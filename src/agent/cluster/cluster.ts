@@ -136,6 +136,7 @@ export class Cluster {
       );
     } catch (error) {
       readiness.close();
+      await replica.close();
       await links.close();
       throw error;
     }
