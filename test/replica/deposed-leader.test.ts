@@ -21,3 +21,22 @@ test("a deposed leader does not acknowledge a setting that only its own log stil
   assert.equal(outcome.status, "rejected");
   assert.equal((outcome.reason as { notAppended: boolean }).notAppended, true);
 });
+
+test("a deposed leader does not acknowledge a retention that only its own log still has", async () => {
+  await using cluster = await Cluster.start();
+  const old = await cluster.leader();
+  const long = { retentionBytes: 0, retentionMs: 2_000_000 };
+  const short = { retentionBytes: 0, retentionMs: 1_000_000 };
+  await cluster.wait(old.running.retention.set(long));
+  const { lastIndex } = old.running.status;
+  await cluster.wait(old.running.retention.set(long));
+  assert.equal(old.running.status.lastIndex, lastIndex, "the same rule needs no entry");
+  await cluster.caughtUp(old);
+  cluster.isolate(old.id);
+  const others = cluster.servers.map(({ id }) => id).filter((id) => id !== old.id);
+  const next = await cluster.leader(...others);
+  await cluster.wait(next.running.retention.set(short));
+  assert.ok(old.running.appends.isLeading, "it has not noticed the election yet");
+  const [outcome] = await cluster.wait(Promise.allSettled([old.running.retention.set(long)]));
+  assert.equal(outcome.status, "rejected");
+});

@@ -32,7 +32,7 @@ export interface RetentionRule {
 
 export interface RetentionDeps extends TotalRetentionDeps {
   readonly partitions: Partitions;
-  readonly readBarrier: (signal: AbortSignal | undefined) => Promise<void>;
+  readonly readBarrier: (signal?: AbortSignal) => Promise<void>;
   /** Continues to delete segments that an earlier log start left. */
   readonly trimMore: () => void;
   readonly total: TotalRetentionOptions | undefined;
@@ -85,15 +85,23 @@ export class Retention {
   /** Changes the rule on all replicas, durably. Appends nothing if the rule is unchanged. */
   async set(rule: RetentionRule): Promise<void> {
     const { retentionBytes, retentionMs } = rule;
-    const present = this.#log.control.logStart;
-    const isSame = present.retentionBytes === retentionBytes && present.retentionMs === retentionMs;
-    if (isSame && this.#isInForce) return;
+    if (this.#hasCommitted(rule)) {
+      // A leader that was replaced would acknowledge a rule that its successor has changed.
+      await this.#deps.readBarrier();
+      if (this.#hasCommitted(rule)) return;
+    }
     const plan = (): LogStart =>
       withFields(this.#log.control.logStart, {
         retentionBytes,
         retentionMs,
       });
     await this.#appends.propose({ kind: "logStart", plan }, {});
+  }
+
+  #hasCommitted({ retentionBytes, retentionMs }: RetentionRule): boolean {
+    const { rule } = this;
+    const isSame = rule.retentionBytes === retentionBytes && rule.retentionMs === retentionMs;
+    return isSame && this.#isInForce;
   }
 
   /**
