@@ -10,15 +10,13 @@ import { LeaderMethods } from "./leader-methods.ts";
 import type { LeaderMethodsDeps } from "./leader-methods.ts";
 import { MemberMethods } from "./member-methods.ts";
 
-test("a method answers that the server is starting until it has its handler", async () => {
+test("each method needs exactly one handler", async () => {
   const methods = new LeaderMethods({
     replica: { decides: true, isLeading: true, onChange: () => () => undefined },
     calls: { handle: () => undefined },
     observer: silentObserver,
     clock: new FakeClock(),
   } as unknown as LeaderMethodsDeps);
-  const starting = { code: "UNAVAILABLE", message: /is starting/, notAppended: true };
-  await assert.rejects(methods.ask("DeleteTopic", { name: "orders" }), starting);
   methods.register({ DeleteTopic: () => ({}) });
   assert.deepEqual(await methods.ask("DeleteTopic", { name: "orders" }), {});
   assert.throws(() => methods.register({ DeleteTopic: () => ({}) }), /DeleteTopic has only one/);

@@ -60,7 +60,7 @@ export class LeaderMethods implements ClusterControl {
     deps.calls.handle("control", (payload) => this.#answer(decodeForwardedCall(payload)));
   }
 
-  /** Until a method has its handler, it answers that the server is starting. */
+  /** All parts register before the ports open, so no command arrives before its handler. */
   register(handlers: SomeHandlers): void {
     for (const name of Object.keys(handlers)) {
       assert(!Object.hasOwn(this.#handlers, name), `${name} has only one handler`);
@@ -68,7 +68,7 @@ export class LeaderMethods implements ClusterControl {
     Object.assign(this.#handlers, handlers);
   }
 
-  /** Call it when all parts have started. A method without a handler would answer "starting" for ever. */
+  /** Call it when all parts have started, so that a missing handler fails the start and not a command. */
   assertComplete(): void {
     for (const name of METHOD_NAMES.filter(isLeaderMethod)) {
       assert(this.#handlers[name] !== undefined, `a part has registered a handler for ${name}`);
@@ -197,13 +197,9 @@ export class LeaderMethods implements ClusterControl {
       }
     }
     const handler = this.#handlers[name];
-    if (handler === undefined) throw starting();
+    assert(handler !== undefined, `a part has registered a handler for ${name}`);
     return handler(request, access, signal);
   }
-}
-
-function starting(): ProglogError {
-  return new ProglogError("UNAVAILABLE", "the server is starting: retry", { notAppended: true });
 }
 
 function loggable(request: object): Record<string, string> {
