@@ -110,8 +110,8 @@ export class MemberList {
   }
 
   /**
-   * Up to `count` matching members from a shuffled deck. Each member is chosen once before any is chosen a
-   * second time one, so that messages with few receivers reach different members.
+   * Up to `count` matching members from a shuffled deck. Each member is chosen once before any is
+   * chosen a second time, so that messages with few receivers reach different members.
    */
   deal(count: number, fits: (member: SwimMember) => boolean): SwimMember[] {
     const dealt: SwimMember[] = [];

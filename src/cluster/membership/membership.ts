@@ -86,7 +86,7 @@ export class Membership implements AsyncDisposable {
   readonly #ended = new AbortController();
   #left: Deferred<void> | undefined;
   #tags: Tags;
-  #isTurning = false;
+  #isDriving = false;
   #gaugedAt = 0;
   #closing: Promise<void> | undefined;
 
@@ -326,15 +326,15 @@ export class Membership implements AsyncDisposable {
 
   /** Gives an input to the core, and executes its output. Inputs that arise meanwhile are processed in the same call. */
   #drive<T>(give: () => T): T {
-    if (this.#isTurning) return give();
-    this.#isTurning = true;
+    if (this.#isDriving) return give();
+    this.#isDriving = true;
     try {
       this.#ticker.sync();
       const given = give();
       this.#executeOutput();
       return given;
     } finally {
-      this.#isTurning = false;
+      this.#isDriving = false;
       this.#ticker.arm();
     }
   }

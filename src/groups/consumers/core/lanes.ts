@@ -130,12 +130,12 @@ function forgetBelow({ later, source }: Lane, to: number): number {
 
 /**
  * In the order `partition`, a lane has all records from its front to the cursor. It does not store where
- * gaps are between them, so their number is a fraction that is exact at the lane's end.
+ * gaps are between them, so their number is an estimate that is exact at the lane's end.
  */
 function recordsBelow({ from, count, source }: Lane, to: number, least: number): number {
   if (to >= source.cursor) return count;
-  const fraction = Math.floor((count * (to - from)) / (source.cursor - from));
-  return Math.min(count - 1, Math.max(least, fraction));
+  const estimate = Math.floor((count * (to - from)) / (source.cursor - from));
+  return Math.min(count - 1, Math.max(least, estimate));
 }
 
 /** Moves the front of a lane in the order `partition` past a hole. Call `requeue` afterwards. */

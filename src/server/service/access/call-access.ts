@@ -58,7 +58,7 @@ export interface AccessContext {
   /** The subjects that may consume all topics of a list. A group can have thousands, and many heartbeats. */
   consumers: WeakMap<Iterable<string>, Set<string>>;
   hidden: HiddenTopics;
-  /** Undefined until the log is open. */
+  /** See `GateOptions.topics`. */
   readonly topics: TopicLookup | undefined;
   /** See `sourcesOf` of `base`. Open calls are checked again if the topic gets its first source. */
   sourcesOf(topic: string): readonly string[];
