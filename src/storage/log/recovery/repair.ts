@@ -174,8 +174,9 @@ export class LogRepair {
     const [first = this.hiddenDamage[0]] = this.damage;
     const segment = first && segments.all.find(({ damage }) => damage.includes(first));
     if (segment === undefined) return false;
-    await reclaim.release((each) => each === segment);
+    // Before the wait, in which retention could delete the segment.
     this.#repairing = segment;
+    await reclaim.release((each) => each === segment);
     const sealed = segment !== segments.active;
     // A sealed segment cannot end early, because the next one continues it.
     const options = { sealed, source, keepIndex: sealed ? Number.MAX_SAFE_INTEGER : keepIndex };
