@@ -36,6 +36,7 @@ test("the released Log has the members of 0.4.0, and no others", async () => {
   const found = [...Object.keys(log), ...Object.getOwnPropertyNames(Log.prototype)];
   assert.deepEqual(found.filter((name) => name !== "constructor").sort(), MEMBERS);
   assert.ok(log instanceof Log);
+  assert.equal(Log.name, "Log");
 });
 
 test("the released Log appends, and reads by index and by offset", async () => {

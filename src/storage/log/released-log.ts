@@ -85,6 +85,8 @@ export class ReleasedLog implements AsyncDisposable {
   static {
     wrap = (log) => new ReleasedLog(log);
     unwrap = (released) => released.#log;
+    // Programs import it under this name, and see it in what `console.log` prints.
+    Object.defineProperty(this, "name", { value: "Log" });
   }
 
   private constructor(log: Log) {
