@@ -71,6 +71,8 @@ export class EmbeddedWriter {
     payload: Uint8Array,
     options: { readonly recordCount?: number; readonly appendedAt?: number } = {},
   ): void {
+    // As in `write`. A program can also truncate or repair through `engine`, which takes no lock here.
+    if (this.log.truncation.isRunning) throw diskFull("appended");
     const { recordCount = 0, appendedAt = this.#nextTime() } = options;
     this.log.append({
       index: this.log.lastIndex + 1,

@@ -188,6 +188,14 @@ export class Appender {
   }
 
   /**
+   * Makes everything durable that was written, also if fsync is relaxed. Rejects if the log is closed, and after
+   * a failure: an fsync could then succeed although the kernel has dropped the pages.
+   */
+  syncWritten(): Promise<void> {
+    return this.#failure === undefined ? durably(this.#file.sync()) : Promise.reject(this.#failure);
+  }
+
+  /**
    * Runs a truncation after all queued entries are written. Appends are not allowed meanwhile.
    * Rejects with `RESOURCE_EXHAUSTED` and leaves the log unchanged if the disk is full.
    */

@@ -110,7 +110,7 @@ export class Log implements AsyncDisposable {
     // Work in the background. This reader and this finder read no cold segment, so it causes no download.
     const reader = new Reader(segments, tail);
     const finder = new BatchFinder(segments, () => appender.isBusy);
-    const sync = (): Promise<void> => durably(appender.file.sync());
+    const sync = (): Promise<void> => appender.syncWritten();
     const onFailed = (error: ProglogError): void => {
       appender.fail("rewriting a segment failed", error);
     };

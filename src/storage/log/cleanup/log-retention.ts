@@ -26,7 +26,7 @@ import { planTotalCut, type TotalCut, type TotalRule } from "./total-retention.t
 export interface LogRetentionDeps {
   readonly options: ResolvedLogOptions;
   readonly segments: SegmentList;
-  readonly appender: Pick<Appender, "appended" | "commitIndex" | "control" | "file">;
+  readonly appender: Pick<Appender, "appended" | "commitIndex" | "control" | "syncWritten">;
   readonly start: VisibleStart;
   readonly appendedTopics: TopicTable;
   readonly committed: CommittedTopics;
@@ -162,7 +162,7 @@ export class LogRetention {
     const all = segments.sealed;
     const below = all.filter(isBelow).length;
     // A start accepts missing segments only if a log start explains them, so that entry must be durable first.
-    if (below > 0 && !options.fsync) await durably(appender.file.sync());
+    if (below > 0 && !options.fsync) await appender.syncWritten();
     // A segment that is held, moved or under repair is deleted in a later pass, and so are all after it.
     const held = below > 0 ? hold.firstHeld() : 0;
     const isUsed = (each: Segment): boolean => repairs.isRepairing(each) || tiering.isMoving(each);

@@ -1,0 +1,61 @@
+/** A program can use `engine` without the lock that retention takes. An assertion in a pass would end its process. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { TestContext } from "node:test";
+import { FaultDisk } from "../../../sim/disk/index.ts";
+import { ManualClock } from "../../../test/log/manual-clock.ts";
+import { BackgroundLoop, seededRandom } from "#base";
+import * as baseLimits from "../../base/limits.ts";
+import { openLog } from "./open-log.ts";
+import type { EmbeddedLog } from "./open-log.ts";
+
+interface Rig {
+  readonly log: EmbeddedLog;
+  readonly disk: FaultDisk;
+  /** Begins a pass of retention, and resolves when it has ended. */
+  readonly pass: () => Promise<void>;
+  readonly loop: BackgroundLoop;
+}
+
+/** A log with 30 records, each in a segment of its own, of which retention wants to delete most. */
+async function overfullLog(t: TestContext): Promise<Rig> {
+  const started = t.mock.method(BackgroundLoop.prototype, "start");
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  const clock = new ManualClock();
+  const sizes = { segmentBytesMax: 1_000, retentionBytes: 2_000, freeBytesMin: 0 };
+  const log = await openLog("/data", { disk, clock, fsync: false, ...sizes });
+  for (let count = 0; count < 30; count++) await log.append([{ value: new Uint8Array(700) }]);
+  const loops = started.mock.calls.map((call) => call.this as BackgroundLoop);
+  const loop = loops.find(({ name }) => name === "embedded.retention") ?? assert.fail();
+  const pass = (): Promise<void> => {
+    clock.advance(baseLimits.retentionIntervalMs);
+    return loop.run(() => undefined);
+  };
+  return { log, disk, pass, loop };
+}
+
+test("a pass of retention during a truncation of the engine is repeated later", async (t) => {
+  const { log, disk, pass, loop } = await overfullLog(t);
+  const cutting = disk.hold({ kind: "truncate", path: /\.log$/ });
+  const truncated = log.engine.truncateBack(log.engine.lastIndex);
+  await cutting.arrived;
+  await pass();
+  cutting.release();
+  await truncated;
+  await pass();
+  assert.ok(log.lowestOffset > 0);
+  await log.close();
+  await loop.ended;
+});
+
+test("a deletion of segments ends with `CLOSED` when the engine is closed meanwhile", async (t) => {
+  const { log, disk } = await overfullLog(t);
+  // Segments go a tenth at a time, and with relaxed fsync each step first syncs the active one.
+  const deleting = disk.hold({ kind: "unlink", path: /\.log$/ });
+  const deleted = log.truncateFront(25);
+  await deleting.arrived;
+  await log.engine.close();
+  deleting.release();
+  await assert.rejects(deleted, { code: "CLOSED" });
+  await log.close();
+});
