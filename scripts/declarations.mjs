@@ -28,7 +28,16 @@ const PACKAGE_IMPORT = /^(import|export) .*from "(?!\.|node:)[^"]+";$/gm;
 /** A package that the user has not installed gives `any`. test/package checks where that shows. */
 const OPTIONAL = "// @ts-ignore: this package is bundled, and need not be installed";
 
+const CONSTRUCTOR = /^ {4}constructor\([^]*?\);\n/gm;
+
 const ALL = "*";
+
+/** The words in the entry points, which include the names of all classes that they export. */
+const entryWords = new Set(
+  Object.keys(ENTRIES).flatMap((folder) =>
+    fs.readFileSync(path.join(source, folder, "index.ts"), "utf8").match(/[\w$]+/g),
+  ),
+);
 
 const keys = new Map();
 /** The names that each file must export, and the files that have got new ones. */
@@ -90,6 +99,15 @@ function want(file, name) {
 }
 
 /**
+ * Programs get instances of many classes that they cannot construct. The constructor of such a class
+ * would bring the types of all its dependencies into the package, each file with a block of the disk.
+ */
+function withoutUnusableConstructor(text) {
+  const [, name] = /^(?:export )?declare class ([\w$]+)/m.exec(text) ?? [];
+  return name === undefined || entryWords.has(name) ? text : text.replace(CONSTRUCTOR, "");
+}
+
+/**
  * The statements of a file that its wanted names need. Notes what these need of other files. Any
  * word of a statement counts as a use of that name.
  */
@@ -99,7 +117,7 @@ function neededPart(file) {
   const isExported = (code) => names.has(ALL) && code.startsWith("export ");
   const toSource = path.relative(path.dirname(file), source).replaceAll(path.sep, "/");
   const statements = cache[keyOf(file)].map((text) =>
-    text.replace(LAYER_IMPORT, `$1"${toSource}/$2/index.ts"`),
+    withoutUnusableConstructor(text).replace(LAYER_IMPORT, `$1"${toSource}/$2/index.ts"`),
   );
   const parts = statements.map((text) => ({ text, code: text.replace(COMMENT, "").trim() }));
 
