@@ -76,7 +76,7 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   },
   {
     name: "segments-gone-before-marker",
-    file: "src/storage/log/recovery/truncation.ts",
+    file: "src/storage/log/recovery/truncation-steps.ts",
     find: "  await writeBeforeCut(disk, directory, join(directory, INSTALL_FILE), marker);",
     replace:
       "  const { firstIndexes } = await listFiles(disk, directory);\n  for (const old of [...firstIndexes].reverse()) await removeSegmentFiles(disk, directory, old);\n  await durably(disk.syncDirectory(directory));\n  await writeBeforeCut(disk, directory, join(directory, INSTALL_FILE), marker);",
@@ -141,7 +141,7 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   },
   {
     name: "cut-needs-room",
-    file: "src/storage/log/recovery/truncation.ts",
+    file: "src/storage/log/recovery/truncation-steps.ts",
     find: '    throw diskFull("cut", error);',
     replace: "    throw error;",
     why: "a server stops because the disk is too full to delete the end of the log",

@@ -48,8 +48,8 @@
  *    and an error has the offset.
  *
  * There is one exception to 4 and 5. Content must go even if its tombstone fails, or takes longer than
- * `tombstonesWaitMsMax`. The answer says so. A repeated command cannot append that tombstone, because
- * the key is erased.
+ * `tombstonesWaitMsMax`. The answer of an erasure by offset says so. A repeated command cannot append that
+ * tombstone, because the key is erased. An erasure by key leaves no former value, so it reports nothing.
  *
  * ## A worked failure
  *
@@ -75,7 +75,7 @@
  * leader fails between them, what is committed stays, and the operator must repeat the command.
  *
  * 1. The ranges of delayed records. These will not be delivered, and the topic itself is unchanged.
- * 2. The tombstones. The key counts as deleted, but all content can be read.
+ * 2. The tombstones. The key counts as deleted, but the content of its records can be read.
  * 3. The ranges of the records, and by key those of their dead letters. An entry has at most 10,000
  *    ranges (`REMOVALS_MAX`), so of more, only the first may be hidden. Errors can still quote them.
  * 4. The ranges of dead letters that consumers have written meanwhile.
@@ -380,7 +380,8 @@ export class Eraser {
 
   /**
    * Appends a tombstone to each compacted partition with the key, and resolves with their number. They
-   * are erased too, but readers that follow the topic get them first, and so forget the key.
+   * are erased too, and nothing waits for readers. A reader at the end of the topic usually gets them first,
+   * and so forgets the key. A later one gets a record without a key.
    */
   async #appendKeyTombstones(
     topicId: number,

@@ -41,7 +41,8 @@ import type { TopicTable } from "./topics/topic-table.ts";
  * that callers use directly. No part knows this class.
  *
  * Invariants: indexes and offsets have no gaps; everything confirmed by `sync` survives a crash;
- * recovery never truncates durable data; readers never see records at or above their limit.
+ * recovery truncates durable data only if it is unreadable and other replicas have it (`loseTail`); readers
+ * never see records at or above their limit.
  */
 export class Log implements AsyncDisposable {
   /** Reads by index, for Raft and for copies of the log. */

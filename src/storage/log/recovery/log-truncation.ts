@@ -18,7 +18,7 @@ import { closingSide, type Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 import type { RepairLock } from "./repair-lock.ts";
-import { forgetPredecessor, installMarker, writeBeforeCut } from "./truncation.ts";
+import { forgetPredecessor, installMarker, writeBeforeCut } from "./truncation-steps.ts";
 
 export interface LogTruncationDeps {
   readonly options: ResolvedLogOptions;
@@ -36,7 +36,7 @@ export interface LogTruncationDeps {
 
 /**
  * `log.truncation`: removes the newest entries, or replaces all of them. Both change several files, so they
- * first store their intent in `raft.state`. After a crash, the next start completes them (`truncation.ts`).
+ * first store their intent in `raft.state`. After a crash, the next start completes them (`truncation-steps.ts`).
  */
 export class LogTruncation {
   readonly #deps: LogTruncationDeps;

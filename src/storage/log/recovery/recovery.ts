@@ -24,7 +24,7 @@ import {
 } from "../segment/segment-files.ts";
 import type { FoundFiles, FoundSegment } from "../segment/segment-files.ts";
 import { createSegment, type Segment } from "../segment/segment.ts";
-import { finishCut, finishInstall } from "./truncation.ts";
+import { finishCut, finishInstall } from "./truncation-steps.ts";
 
 /** The result of a recovery. All of it is durable. */
 export interface Recovered extends Omit<Active, "segment"> {
