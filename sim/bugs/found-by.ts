@@ -75,7 +75,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
     seed: 32,
     replicas: 3,
   },
-  "outcome-by-index-alone": { by: "sim", subject: "replica", seed: 2, replicas: 3, minutes: 1 },
+  "outcome-by-index-alone": { by: "sim", subject: "replica", seed: 3, replicas: 3, minutes: 1 },
   "held-is-dead": { by: "sim", subject: "replica", minutes: 1, seed: 50, replicas: 5 },
   "segments-gone-before-marker": { by: "scenario", name: "marker-installation" },
   "repetition-is-appended": { by: "sim", subject: "replica", seed: 4, replicas: 3, minutes: 1 },

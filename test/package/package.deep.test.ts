@@ -140,7 +140,7 @@ test("the installed package", needsCurl, async (t) => {
       .join("\n")
       .matchAll(/(?:"|\/\/!? )[^"\n]*?node_modules\/((?:@[\w-]+\/)?[\w.-]+)\/[^"\n]*\.[cm]?js\b/g);
     const copied = new Set([...marks].map(([, name]) => name));
-    assert.ok(copied.has("@grpc/grpc-js") && copied.has("@bufbuild/protobuf"));
+    assert.ok(copied.has("@grpc/grpc-js") && copied.has("protobufjs"));
     for (const { name } of components) copied.delete(name);
     assert.deepEqual([...copied], []);
   });
