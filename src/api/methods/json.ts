@@ -38,20 +38,48 @@ export function toJson<Name extends keyof Messages>(
   return `{${membersToJson(message, value, writers)}}`;
 }
 
+interface Member {
+  readonly field: Field;
+  /** The text before the value if the member is the first of its object, such as `"lease":`. */
+  readonly label: string;
+  readonly labelWithComma: string;
+}
+
+const members = new Map<string | undefined, readonly Member[]>();
+
+/** The labels are made once, because each concatenation counts in an answer with a thousand leases. */
+function membersOf(message: string | undefined): readonly Member[] {
+  let known = members.get(message);
+  if (known === undefined) {
+    known = jsonFieldsOf(message).map((field) => {
+      const label = `"${field.json}":`;
+      return { field, label, labelWithComma: `,${label}` };
+    });
+    members.set(message, known);
+  }
+  return known;
+}
+
 /** The JSON of an object without its braces. */
 export function membersToJson(message: string | undefined, value: object, writers: object): string {
   let text = "";
-  for (const field of jsonFieldsOf(message)) {
+  for (const { field, label, labelWithComma } of membersOf(message)) {
     let inner = (value as Plain)[field.name];
     if (field.isNullInJson === true) inner ??= null;
     if (inner === undefined) continue;
     const items = field.isList === true && Array.isArray(inner) ? inner : undefined;
     if (field.isSparse === true && (inner === false || items?.length === 0)) continue;
-    text += `${text === "" ? '"' : ',"'}${field.json}":`;
-    if (items === undefined) text += valueToJson(field, inner, writers);
-    else text += `[${items.map((item) => valueToJson(field, item, writers)).join()}]`;
+    text += text === "" ? label : labelWithComma;
+    text += items ? listToJson(field, items, writers) : valueToJson(field, inner, writers);
   }
   return text;
+}
+
+/** `join` would copy the text of each item, once for each list that the item is in. */
+function listToJson(field: Field, items: readonly unknown[], writers: object): string {
+  let text = "";
+  for (const item of items) text += (text === "" ? "" : ",") + valueToJson(field, item, writers);
+  return `[${text}]`;
 }
 
 function valueToJson(field: Field, value: unknown, writers: object): string {
