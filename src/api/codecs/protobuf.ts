@@ -140,9 +140,13 @@ export class ProtoReader {
 
   /** Like `text`, which replaces invalid UTF-8, but this refuses it. */
   validText(): string {
-    const bytes = this.bytes();
-    if (!isUtf8(bytes)) throw malformed(`field ${this.field} is not UTF-8`);
-    return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("utf8");
+    const start = this.#at;
+    const text = this.text();
+    // Invalid bytes always become U+FFFD, so only a text with it needs the check, which is slow for short ones.
+    if (!text.includes("\uFFFD")) return text;
+    this.#at = start;
+    if (isUtf8(this.bytes())) return text;
+    throw malformed(`field ${this.field} is not UTF-8`);
   }
 
   /** A reader for the values of a packed list, which have this wire type and no tags. */

@@ -127,3 +127,8 @@ test("invalid UTF-8, a number above 2^53−1 and endless nesting are refused", (
   const bytes = untypedCodecOf("GetOffsetsResponse", { conversions }).encode(nested);
   assert.throws(() => api.decodeGetOffsetsResponse(bytes), /too deep/);
 });
+
+test("a valid text can have the character that stands for invalid UTF-8", () => {
+  const request = { prefix: "a\uFFFD", after: "b", limit: 1 };
+  assert.deepEqual(api.decodeListTopicsRequest(api.encodeListTopicsRequest(request)), request);
+});
