@@ -96,8 +96,10 @@ function valueToJson(field: Field, value: unknown, writers: object): string {
 }
 
 /**
- * Reads an answer, without its fields that have `isNotInJson`. As in protobuf, a number, a text or a flag that an older server does not send is zero or
- * empty. Throws `INTERNAL` if a list, an object or a required field is missing, or a value has another type.
+ * Reads an answer, without its fields that have `isNotInJson`. As in protobuf, a number, a text or a flag
+ * that an older server does not send is zero or empty, and unknown fields are ignored. Throws `INTERNAL` if a
+ * list, an object or a required field is missing, or a value has another type. So a list or an object that
+ * is added to a released answer needs `absent` or `isSparse`.
  */
 export function fromJson<Name extends keyof Messages>(
   message: Name,

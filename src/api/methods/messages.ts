@@ -87,7 +87,8 @@ export function unmetRuleOf(field: Field, message: Plain): string | undefined {
   if (type === "enum") {
     return words.includes(value as string) ? undefined : `one of ${words.join(", ")}`;
   }
-  if (ZEROS[type] !== 0) return undefined;
+  const isNumeric = ZEROS[type] === 0;
+  if (!isNumeric) return undefined;
   const min = (notBelow === undefined ? field.min : (message[notBelow] as number | undefined)) ?? 0;
   const isNumber = type === "double" ? typeof value === "number" : Number.isInteger(value);
   if (isNumber && (value as number) >= min && (value as number) <= max) return undefined;

@@ -76,10 +76,10 @@ export class BodyReader {
     const { json, type, absent } = field;
     let value = type === "bytes" ? bytesIn(given, json) : fieldOf(given, json);
     if (value === undefined || value === null || value === field.wordForAbsent) {
-      const isEmptyObject = type === "message" && absent === undefined && field.isList !== true;
-      if (isEmptyObject) value = {};
+      const defaultsToEmpty = type === "message" && absent === undefined && field.isList !== true;
+      if (defaultsToEmpty) value = {};
       else if (field.isRequired !== true) return undefined;
-      // It is refused below. With a path, the error calls null "absent" too.
+      // The check of its type refuses a missing required field. With a path, it calls null "absent" too.
       else if (path !== undefined) value = undefined;
     }
     if (field.isList !== true) return this.#value(field, value, path, "");
@@ -102,7 +102,8 @@ export class BodyReader {
       const own = path === undefined || path === BODY ? json + item : `${path}.${json}${item}`;
       if (read !== undefined) return read(value, own, this);
       const fields = jsonFieldsOf(field.message);
-      return this.object(fields, value, path && own, path === undefined ? `"${json}"` : own);
+      if (path === undefined) return this.object(fields, value, undefined, `"${json}"`);
+      return this.object(fields, value, own);
     }
     if (type === "string") return textOf(value, json, path) || (field.fallback ?? "");
     if (type === "uint32" || type === "uint64") {

@@ -1,4 +1,9 @@
-/** The protobuf codec of any message that has a shape. */
+/**
+ * The protobuf codec of any message that has a shape. `npm run generate` derives the *shape*, a list of
+ * fields, from the proto file. The codec of a call, such as `work-codec.ts`, adds *rules*: limits of lists, and
+ * conversions of the fields that programs get in another form. `plan.ts` joins both into a *plan*, which
+ * `encoder.ts` and `decoder.ts` follow.
+ */
 import type { Messages } from "#api/methods";
 import { ProtoReader } from "../protobuf.ts";
 import { MessageDecoder } from "./decoder.ts";

@@ -13,7 +13,7 @@ export interface Conversion<Wire = unknown, Value = unknown> {
   /** Undefined means that the field has no value. */
   fromWire(wire: Wire, field: Field): Value | undefined;
   toWire(value: Value, field: Field): Wire;
-  /** An invalid value is refused even if a later one replaces it. Generated decoders ignore this. */
+  /** An invalid value is refused even if a later one replaces it. Not in a message with a generated decoder. */
   readonly checksEachValue?: boolean;
 }
 
@@ -37,6 +37,8 @@ export interface CodecRules {
   /**
    * As in the messages with records and batches: invalid UTF-8 becomes U+FFFD instead of an error, a number
    * above 2^53−1 is refused at once, and a member of a `oneof` replaces even an earlier occurrence of itself.
+   * Releases read `Work`, `Schedule` and `ConsumeTopic` in this way, and all other calls strictly. The
+   * generated decoders are lenient, so only such a codec uses them.
    */
   readonly isLenient?: boolean;
 }
@@ -70,6 +72,7 @@ export interface MessagePlan {
   readonly encode: CompiledEncoder | undefined;
 }
 
+/** A field of a shape, with what the codec would otherwise derive from it for each value. */
 export interface PlannedField {
   readonly field: Field;
   /** That of the field, but `message` for a list in a wrapper. */
@@ -91,7 +94,7 @@ export interface PlannedField {
 export function planOf(message: string, rules: CodecRules): MessagePlan {
   // A message can contain itself.
   const plans = new Map<string, MessagePlan>();
-  const planned = (name: string, oneofPosition?: number): MessagePlan => {
+  const planFor = (name: string, oneofPosition?: number): MessagePlan => {
     const known = plans.get(name);
     if (known !== undefined) return known;
     const isLenient = rules.isLenient === true;
@@ -118,10 +121,14 @@ export function planOf(message: string, rules: CodecRules): MessagePlan {
         position: oneofPosition ?? position,
         isMember,
         hasPresence: !isList && (isMember || isEmbedded || field.isOptional === true),
-        plan: inner === undefined ? inner : planned(inner, type === "oneof" ? position : undefined),
+        plan: inner === undefined ? inner : planFor(inner, type === "oneof" ? position : undefined),
         conversion: conversionOf(field, isMember, rules),
         limit: rules.limits?.[field.key],
       };
+      assert(
+        plan.decode === undefined || each.conversion?.checksEachValue !== true,
+        "a generated decoder converts only the last value of a field",
+      );
       plan.fields.push(each);
       for (const one of (type === "oneof" ? each.plan?.fields : undefined) ?? [each]) {
         plan.byNumber[one.field.number] = one;
@@ -130,7 +137,7 @@ export function planOf(message: string, rules: CodecRules): MessagePlan {
     plan.inWireOrder.push(...plan.fields.toSorted((a, b) => a.field.number - b.field.number));
     return plan;
   };
-  return planned(message);
+  return planFor(message);
 }
 
 function conversionOf(field: Field, isMember: boolean, rules: CodecRules): Conversion | undefined {
@@ -149,6 +156,7 @@ function conversionOf(field: Field, isMember: boolean, rules: CodecRules): Conve
   return field.type === "bytes" ? { fromWire: bytesOf, toWire: bytesOf } : undefined;
 }
 
+/** An enum is a number in protobuf, and a word such as "key" for programs. */
 const WORD: Conversion<number> = {
   fromWire: (number, field) => wordAt(number, field) ?? field.fallback ?? wordOf(number, field),
   toWire: numberOfWord,
