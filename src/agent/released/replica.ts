@@ -216,14 +216,17 @@ export class ReleasedReplica implements AsyncDisposable {
 
   // --- appends -----------------------------------------------------------------------------------
 
+  /** See `Appends.append`. */
   append(record: RecordInput, options?: AppendOptions): Promise<AppendAnswer> {
     return this.appends.append(record, options);
   }
 
+  /** See `Appends.appendBatch`. */
   appendBatch(batch: Uint8Array, options?: AppendOptions): Promise<AppendAnswer> {
     return this.appends.appendBatch(batch, options);
   }
 
+  /** See `Appends.appendAll`. */
   appendAll(
     batches: readonly TargetedBatch[],
     options?: Parameters<Appends["appendAll"]>[1],
@@ -231,6 +234,7 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.appends.appendAll(batches, options);
   }
 
+  /** See `Appends.createProducer`. */
   createProducer(
     name: string,
     signal?: AbortSignal,

@@ -43,7 +43,7 @@ export function bodyOf(
   return {
     type: "object",
     description: COMMENTS[message],
-    required: required.map(({ json }) => json),
+    required: required.length === 0 ? undefined : required.map(({ json }) => json),
     properties,
     additionalProperties: false,
   };
