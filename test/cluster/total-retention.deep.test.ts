@@ -6,9 +6,8 @@ import { test } from "node:test";
 import type { TestContext } from "node:test";
 import kafkajs from "kafkajs";
 import type { Agent } from "../../src/agent/index.ts";
-import { systemClock } from "../../src/base/index.ts";
+import { BackgroundLoop, systemClock } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
-import * as baseLimits from "../../src/base/limits.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { runCli } from "../support/server.ts";
 
@@ -41,13 +40,14 @@ async function consumeFirstRecord({ kafkaAddress = "" }: Agent): Promise<void> {
 }
 
 function hurryRetention(t: TestContext): void {
-  const after = systemClock.after.bind(systemClock);
-  t.mock.method(systemClock, "after", (ms: number, task: () => void) => {
-    // Time limits of the same length must stay.
-    const isPass =
-      ms === baseLimits.retentionIntervalMs && /Retention\.start/.test(new Error().stack ?? "");
-    return after(isPass ? 20 : ms, task);
-  });
+  const original = Reflect.get(BackgroundLoop.prototype, "start");
+  t.mock.method(
+    BackgroundLoop.prototype,
+    "start",
+    function hurried(this: BackgroundLoop, afterMs: number) {
+      original.call(this, this.name === "replica.retention" ? Math.min(afterMs, 20) : afterMs);
+    },
+  );
 }
 
 test("the oldest records of all topics leave the disks; groups, topics and producers stay", async (t) => {

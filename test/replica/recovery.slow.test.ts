@@ -68,7 +68,7 @@ describe("a replica behind the log's start (E6, G3, G5)", () => {
   test("keeps its configuration if the marker has none", async () => {
     await using cluster = await Cluster.start();
     const leader = await cluster.leader();
-    const prefixMarker = leader.opened.entries.prefixMarker.bind(leader.opened);
+    const prefixMarker = leader.opened.entries.prefixMarker.bind(leader.opened.entries);
     leader.opened.entries.prefixMarker = async () => {
       const marker = await prefixMarker();
       return marker && { ...marker, configuration: NO_MEMBERS };
