@@ -4,21 +4,21 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { AssertionError, BackgroundLoop, silentObserver } from "../../src/base/index.ts";
 import { EmbeddedRetention } from "../../src/clients/embedded/retention.ts";
-import { CleanupLane } from "../../src/storage/log/cleanup/lane.ts";
+import { CleanupLoop } from "../../src/storage/log/cleanup/cleanup-loop.ts";
 import { Scrub } from "../../src/storage/log/recovery/scrub.ts";
 import { ManualClock } from "./manual-clock.ts";
 
 const options = { clock: new ManualClock(), observer: silentObserver, scrubBytesPerSecond: 1 };
-const laneDeps = { options, segments: {}, repairLock: {} } as never;
+const loopDeps = { options, segments: {}, repairLock: {} } as never;
 
 /** Each starts a job whose work is `fail`. */
 const JOBS: Record<string, (fail: () => Promise<never>) => void> = {
-  "a pass of cleanup": (fail) => new CleanupLane("test", laneDeps, fail).start(),
+  "a pass of cleanup": (fail) => new CleanupLoop("test", loopDeps, fail).start(),
   "the rewrite of one segment": (fail) => {
-    const lane: CleanupLane = new CleanupLane("test", laneDeps, () =>
-      lane.attempt(fail).then(() => 1),
+    const loop: CleanupLoop = new CleanupLoop("test", loopDeps, () =>
+      loop.attempt(fail).then(() => 1),
     );
-    lane.start();
+    loop.start();
   },
   "the scrub": (fail) =>
     Object.assign(new Scrub(options as never, {} as never, {} as never), { step: fail }).start(),

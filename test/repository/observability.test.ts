@@ -92,7 +92,7 @@ describe("log events in docs/reference/events.md", () => {
     .join("\n");
   const literals = new Set([...source.matchAll(/"([a-z_-]+\.[a-z-]+)"/g)].map(([, name]) => name));
   // Background jobs and the settings of topics have names of the same form.
-  const jobs = source.matchAll(/new (?:BackgroundLoop\(\{\s*name: |\w*Lane\([^"]*)"([^"]+)"/g);
+  const jobs = source.matchAll(/new (?:BackgroundLoop\(\{\s*name: |CleanupLoop\([^"]*)"([^"]+)"/g);
   for (const [, job] of jobs) literals.delete(job);
   for (const setting of ["retention.ms", "retention.bytes", "compaction.enabled"])
     literals.delete(setting);

@@ -5,15 +5,15 @@ import * as limits from "../limits.ts";
 import type { AppendedState } from "../recovery/appended-state.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { ErasedSegments } from "./erased-segments.ts";
-import { CleanupLane } from "./lane.ts";
-import type { LaneDeps } from "./lane.ts";
+import { CleanupLoop } from "./cleanup-loop.ts";
+import type { CleanupLoopDeps } from "./cleanup-loop.ts";
 import { WriteRate } from "./pace.ts";
 import { RemovedSegments, savedIn } from "./removed-segments.ts";
 import type { RemovedSegment } from "./removed-segments.ts";
 import { Rewriter } from "./rewriter.ts";
 import type { RewriterDeps } from "./rewriter.ts";
 
-export interface ReclaimDeps extends RewriterDeps, LaneDeps {
+export interface ReclaimDeps extends RewriterDeps, CleanupLoopDeps {
   readonly erased: ErasedSegments;
   /** The active segment must not end before its repair. */
   readonly appended: Pick<AppendedState, "awaitsRepair">;
@@ -27,7 +27,7 @@ export interface ReclaimDeps extends RewriterDeps, LaneDeps {
  * Only committed removals count, and only sealed segments are rewritten. Each replica does this for
  * itself: entries keep everything that other replicas compare or compute.
  *
- * Both kinds of work can take hours, so each has its own lane. Otherwise a large erasure would let the
+ * Both kinds of work can take hours, so each has its own loop. Otherwise a large erasure would let the
  * disk fill, and a busy topic would delay erasures.
  */
 export class Reclaim {
@@ -36,8 +36,8 @@ export class Reclaim {
   readonly #deps: ReclaimDeps;
   readonly #rewriter: Rewriter;
   readonly #removed: RemovedSegments;
-  readonly #freeing: CleanupLane;
-  readonly #erasing: CleanupLane;
+  readonly #freeing: CleanupLoop;
+  readonly #erasing: CleanupLoop;
   #reclaimableBytes = 0;
   /** The monotonic times from which segments are rewritten that wait for retention, or have failed. */
   readonly #dueAtMs = new WeakMap<Segment, number>();
@@ -51,8 +51,8 @@ export class Reclaim {
     this.#deps = deps;
     this.#rewriter = new Rewriter(deps);
     this.#removed = new RemovedSegments(deps);
-    this.#freeing = new CleanupLane("log.reclaim", deps, () => this.#free());
-    this.#erasing = new CleanupLane("log.erasure", deps, () => this.#erase());
+    this.#freeing = new CleanupLoop("log.reclaim", deps, () => this.#free());
+    this.#erasing = new CleanupLoop("log.erasure", deps, () => this.#erase());
   }
 
   /** Call this when the committed topics are known. */
@@ -92,7 +92,7 @@ export class Reclaim {
   async run(): Promise<void> {
     // Also what could not be rewritten before.
     this.lookAgain();
-    // An erasure can wait for a rewrite of the other lane, so that one must hurry from the start.
+    // An erasure can wait for a rewrite of the other loop, so that one must hurry from the start.
     await this.#freeing.run(() => this.#erasing.run());
   }
 
@@ -100,10 +100,10 @@ export class Reclaim {
   async #free(): Promise<number> {
     const { appender, options, hold } = this.#deps;
     const { clock } = options;
-    const lane = this.#freeing;
+    const loop = this.#freeing;
     if (appender.control.featureLevel < TOPICS_LEVEL) return limits.reclaimPauseMs;
     const begunAtMs = clock.monotonic();
-    const found = await this.#removed.find(lane.signal);
+    const found = await this.#removed.find(loop.signal);
     const searchMs = clock.monotonic() - begunAtMs;
     this.#reclaimableBytes = found.reduce((sum, { bytes }) => sum + bytes, 0);
     const held = hold.firstHeld();
@@ -115,8 +115,8 @@ export class Reclaim {
     const waiting = due.values();
     const work = async (): Promise<void> => {
       for (const each of waiting) {
-        if (lane.signal.aborted) break;
-        if (await lane.attempt(() => this.#freeIn(each, rate)))
+        if (loop.signal.aborted) break;
+        if (await loop.attempt(() => this.#freeIn(each, rate)))
           this.#busyUntilMs = clock.monotonic() + 2 * baseLimits.retentionIntervalMs;
       }
     };
@@ -164,7 +164,7 @@ export class Reclaim {
     if (segment.life !== life || end <= appender.control.logStart.index || end > hold.firstHeld())
       return false;
     this.#retryAtMs.set(segment, options.clock.monotonic() + limits.reclaimPauseMs);
-    const job = { lane: this.#freeing, rate, bytes: keptBytesOf(removed), isErasing: false };
+    const job = { loop: this.#freeing, rate, bytes: keptBytesOf(removed), isErasing: false };
     const result = await this.#rewriter.rewrite(segment, job);
     this.#retryAtMs.delete(segment);
     if (result === "no-room") return false;
@@ -181,18 +181,18 @@ export class Reclaim {
    */
   async #erase(): Promise<number> {
     const { erased, options } = this.#deps;
-    const lane = this.#erasing;
+    const loop = this.#erasing;
     const { pending } = erased;
     if (pending.length === 0) return limits.reclaimPauseMs;
     const begunAtMs = options.clock.monotonic();
-    let found = await erased.find(pending, lane.signal);
+    let found = await erased.find(pending, loop.signal);
     const { segments } = found;
     if (segments.length > 0) {
       await this.#eraseIn(segments);
       // Only what the files have now shows that an erasure is complete.
-      found = await erased.find(pending, lane.signal);
+      found = await erased.find(pending, loop.signal);
     }
-    if (lane.isHurried || (segments.length === 0 && found.isComplete)) return limits.reclaimPauseMs;
+    if (loop.isHurried || (segments.length === 0 && found.isComplete)) return limits.reclaimPauseMs;
     const { erasingPauseMs, erasingBurstRounds } = limits;
     this.#erasingPaidAtMs = Math.max(this.#erasingPaidAtMs, begunAtMs) + erasingPauseMs;
     const nextAtMs = this.#erasingPaidAtMs - (erasingBurstRounds - 1) * erasingPauseMs;
@@ -201,17 +201,17 @@ export class Reclaim {
 
   async #eraseIn(found: readonly Segment[]): Promise<void> {
     const { segments, options, appended, appender } = this.#deps;
-    const lane = this.#erasing;
+    const loop = this.#erasing;
     if (found.includes(segments.active) && !appended.awaitsRepair) await appender.endSegment();
     const backlogBytes = found.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
     const rate = new WriteRate(options.clock, backlogBytes);
     let reason: string | undefined;
     for (const segment of found) {
-      if (lane.signal.aborted) return;
+      if (loop.signal.aborted) return;
       if (segment === segments.active) continue;
       if (!(await this.#untilCommitted(segment))) break;
-      const job = { lane, rate, bytes: segment.sizeBytes, isErasing: true };
-      await lane.attempt(async () => {
+      const job = { loop, rate, bytes: segment.sizeBytes, isErasing: true };
+      await loop.attempt(async () => {
         const result = await this.#rewriter.rewrite(segment, job);
         if (result === "no-room")
           reason ??= `erasing records in ${segment.path("log")} needs ${job.bytes} free bytes above the reserve: free some space`;

@@ -5,7 +5,7 @@ import { changedMeanwhile } from "../recovery/repair-lock.ts";
 import type { RepairLock } from "../recovery/repair-lock.ts";
 import type { Pace } from "../segment/replacement.ts";
 import type { Segment } from "../segment/segment.ts";
-import type { CleanupLane } from "./lane.ts";
+import type { CleanupLoop } from "./cleanup-loop.ts";
 import { StepSizes } from "./pace.ts";
 import type { WriteRate } from "./pace.ts";
 import { isRemovedIn, removedFor } from "./reclaimable.ts";
@@ -20,7 +20,7 @@ export interface RewriterDeps extends Omit<LogParts, "reader"> {
 }
 
 export interface RewriteJob {
-  readonly lane: CleanupLane;
+  readonly loop: CleanupLoop;
   readonly rate: WriteRate;
   /** The expected size of the new file. */
   readonly bytes: number;
@@ -58,10 +58,10 @@ export class Rewriter {
     const { segments, space } = this.#deps;
     // Without appends, nothing else notices that space was freed.
     if (!this.#hasRoomFor(job.bytes)) await space.refresh();
-    // The two lanes would use the same temporary file.
+    // The two loops would use the same temporary file.
     while (this.#running.has(segment)) await this.#running.get(segment)?.ended;
     const isLocal = !segment.isCold && segments.forIndex(segment.firstIndex) === segment;
-    if (job.lane.signal.aborted || !isLocal || segment === segments.active) return "passed";
+    if (job.loop.signal.aborted || !isLocal || segment === segments.active) return "passed";
     if (!this.#hasRoomFor(job.bytes)) return "no-room";
     const stop = new AbortController();
     const pace = this.#paceOf(segment, job, stop.signal);
@@ -83,7 +83,7 @@ export class Rewriter {
     return left > 0 && (freeBytes < reserveBytes || left >= reserveBytes);
   }
 
-  #paceOf(segment: Segment, { lane, rate }: RewriteJob, signal: AbortSignal): Pace {
+  #paceOf(segment: Segment, { loop, rate }: RewriteJob, signal: AbortSignal): Pace {
     const { segments, options } = this.#deps;
     const sizes = new StepSizes(segments, segment);
     return {
@@ -91,7 +91,7 @@ export class Rewriter {
       pause: async (readBytes, writtenBytes) => {
         // All rewrites share the limit of the options.
         const limitMs = (1_000 * readBytes * this.#running.size) / options.reclaimBytesPerSecond;
-        await lane.pause(limitMs > 0 ? limitMs : rate.pauseMs(writtenBytes), signal);
+        await loop.pause(limitMs > 0 ? limitMs : rate.pauseMs(writtenBytes), signal);
         signal.throwIfAborted();
       },
     };

@@ -6,7 +6,7 @@ import { changedMeanwhile } from "../recovery/repair-lock.ts";
 import type { RepairLock } from "../recovery/repair-lock.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 
-export interface LaneDeps {
+export interface CleanupLoopDeps {
   readonly options: ResolvedLogOptions;
   readonly segments: SegmentList;
   readonly repairLock: RepairLock;
@@ -15,8 +15,8 @@ export interface LaneDeps {
 }
 
 /** Runs the passes of one kind of cleanup, one after another: in the background, or for a caller. */
-export class CleanupLane {
-  readonly #deps: LaneDeps;
+export class CleanupLoop {
+  readonly #deps: CleanupLoopDeps;
   /** Resolves with the pause until the next pass in the background. */
   readonly #pass: () => Promise<number>;
   readonly #loop: BackgroundLoop;
@@ -24,7 +24,7 @@ export class CleanupLane {
   /** Whether the running pass is that of a caller, which gets its errors. */
   #isForCaller = false;
 
-  constructor(name: string, deps: LaneDeps, pass: () => Promise<number>) {
+  constructor(name: string, deps: CleanupLoopDeps, pass: () => Promise<number>) {
     this.#deps = deps;
     this.#pass = pass;
     this.#loop = new BackgroundLoop({ name, clock: deps.options.clock, step: () => this.#step() });
