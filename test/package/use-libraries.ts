@@ -39,6 +39,8 @@ interface Runtime {
   /** The command and arguments before the file of the command line. Default: its first line decides. */
   readonly launcher?: readonly string[];
   readonly env?: Readonly<Record<string, string>>;
+  /** Further variables, for the server alone. */
+  readonly serverEnv?: Readonly<Record<string, string>>;
 }
 
 /**
@@ -71,6 +73,7 @@ export async function useLibraries(
   const collector = await startCollector(t);
   const env = {
     ...runtime.env,
+    ...runtime.serverEnv,
     ...freePorts(at("data")),
     OTEL_EXPORTER_OTLP_ENDPOINT: collector.url,
   };

@@ -95,6 +95,7 @@ export class GrpcConnection {
 
   opened(session: Http2Session): void {
     this.#session = session;
+    if ("deno" in process.versions) session.once("goaway", () => deferDestroy(session));
   }
 
   /**
@@ -229,6 +230,20 @@ export class GrpcConnection {
     };
     if (!session.ping(answered)) this.#pinged = undefined;
   }
+}
+
+/**
+ * Makes `session.destroy` wait until the current callback has returned. Deno 2.9.6 needs this from
+ * the moment that a client sends GOAWAY, as every client does that closes its connection properly.
+ *
+ * nghttp2 reports the frame while it is still processing it. The module `node:http2` emits `goaway`
+ * and then destroys the session, if no stream is open or the frame has an error code. Node frees
+ * nghttp2's state later, but Deno frees it at once. nghttp2 then continues in freed memory, and the
+ * process can crash. By the next tick nghttp2 has returned. A repeated `destroy` does nothing.
+ */
+function deferDestroy(session: Http2Session): void {
+  const destroy = session.destroy.bind(session);
+  session.destroy = (error, code): void => process.nextTick(destroy, error, code);
 }
 
 function wasteOf(from: Traffic, to: Traffic): number {

@@ -34,6 +34,11 @@ const OFFLINE = {
   DENO_NO_UPDATE_CHECK: "1",
   DENO_DIR: join(root, "node_modules", ".cache", "proglog", "deno"),
 };
+/**
+ * glibc overwrites freed memory with this byte. A use of a freed HTTP/2 session, which the server
+ * must avoid on Deno, then crashes in every run.
+ */
+const OVERWRITE_FREED = { MALLOC_PERTURB_: "165" };
 /** KafkaJS sets a timer for a time in the past, of which runtimes after Node 20 warn. */
 const KAFKAJS_WARNING = /^.*TimeoutNegativeWarning: -\d{13} .*\n.*\n(\(Use .*\n)?/;
 const RUNTIMES = [
@@ -149,8 +154,9 @@ test("the packed package", async (t) => {
       const dataDir = await runPrograms(t, project, (file) => [...launcher, file]);
       await useCommandLine(t, project, launcher, dataDir);
     });
+    const serverEnv = name === "deno" ? OVERWRITE_FREED : {};
     await t.test(`has TLS, permissions, metrics and traces on ${name}`, needs, async (t) =>
-      useLibraries(t, project, { launcher: await install(), env: OFFLINE }),
+      useLibraries(t, project, { launcher: await install(), env: OFFLINE, serverEnv }),
     );
   }
   for (const [format, suffix] of [
