@@ -1,6 +1,8 @@
 /** The planted bugs of the chaos test match the current source. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { transformSync } from "esbuild";
+import { MISTAKES } from "../../sim/bugs/index.ts";
 import { BUGS, sourceWith } from "./planted.ts";
 
 test("the text of each planted bug occurs once in the source", () => {
@@ -15,6 +17,11 @@ test("the text of each planted bug occurs once in the source", () => {
       name,
     );
   }
+});
+
+test("the bugs that the simulator does not load leave valid source", () => {
+  for (const bug of BUGS.filter((each) => !MISTAKES.includes(each)))
+    transformSync(sourceWith(bug), { loader: "ts", sourcefile: bug.name });
 });
 
 test("a planted bug whose text does not occur is an error", () => {

@@ -47,7 +47,7 @@ const OWN: readonly Mistake[] = [
     name: "lagging-server-keeps-readers",
     file: "src/agent/cluster/readiness.ts",
     find: "else if (!this.#isCaughtUp) reason = CATCHING_UP;",
-    replace: "else this.#isBehind = false;",
+    replace: "else if (!this.#isCaughtUp) this.#isBehind = false;",
     why: "a server that is far behind passes health checks and answers reads",
   },
   {
