@@ -336,7 +336,7 @@ export class Replica implements AsyncDisposable {
 
   /**
    * Tells the core of a damaged replica that no committed damage is left; see `repair.ts`. A new core
-   * does not know of earlier repairs, so it is told again.
+   * does not know of earlier repairs, so the replica calls this again after each restart of the core.
    */
   #reportIfRepaired(): void {
     if (!this.#consensus.damaged || this.repair.isNeeded()) return;

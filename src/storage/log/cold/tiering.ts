@@ -448,9 +448,9 @@ export class Tiering {
   }
 
   /**
-   * Throws unless the disk has room for this segment and, with `localBytes` 0, probably for all. An
-   * operator who has only forgotten `local-bytes` must not find the disk full and the appends
-   * stopped.
+   * Throws unless the disk has room for this segment and, with `localBytes` 0, probably for all. If
+   * `local-bytes` is missing by mistake, fetching everything back could fill the disk and stop
+   * all appends.
    *
    * `coldBytes` includes removed records, which a fetch back leaves out, so it can be far too high.
    * A log that seems too large is therefore still fetched while the room exceeds its local bytes.
