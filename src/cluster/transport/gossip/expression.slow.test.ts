@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { createRequire } from "node:module";
 import { describe, test } from "node:test";
 
@@ -10,14 +11,25 @@ import * as limits from "../limits.ts";
 import { compileExpression } from "./expression.ts";
 
 const require = createRequire(import.meta.url);
-const wasLoadedAtImport = require.resolve("re2js") in require.cache;
 const { RE2JS } = require("re2js") as typeof Re2;
 
 const matchesExpression = (expression: string, text: string): boolean | undefined =>
   compileExpression(expression)?.(text);
 
+// This needs a process of its own: test files share one, and an earlier file can load the library.
 test("the library is not loaded before the first expression", () => {
-  assert.equal(wasLoadedAtImport, false);
+  const program = `
+    import { createRequire } from "node:module";
+    import { compileExpression } from ${JSON.stringify(new URL("expression.ts", import.meta.url))};
+    const require = createRequire(${JSON.stringify(import.meta.url)});
+    const isLoaded = () => require.resolve("re2js") in require.cache;
+    const before = isLoaded();
+    compileExpression("a");
+    console.log(JSON.stringify([before, isLoaded()]));
+  `;
+  const args = ["--import", "tsx", "--input-type=module", "--eval", program];
+  const output = execFileSync(process.execPath, args, { encoding: "utf8" });
+  assert.deepEqual(JSON.parse(output), [false, true]);
 });
 
 describe("expressions of query filters", () => {
