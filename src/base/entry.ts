@@ -16,6 +16,8 @@ export const ENTRY_TYPE = {
   transaction: 9,
   /** Begins a compacted copy of a partition, switches to it, or cancels it. */
   compaction: 10,
+  /** Is never appended: it stands for the entries that a sparse segment has dropped. */
+  skip: 253,
   /** Exists only in a log's files: several entries whose records are all removed. */
   emptied: 254,
   /** Exists only in a log's files: records what was durable before a write. */
@@ -26,7 +28,7 @@ export const ENTRY_TYPE = {
  * The highest feature level that this version supports. A log has the level of its last entry of
  * type `featureLevel`. Newer versions raise it before they write what this one cannot read.
  */
-export const FEATURE_LEVEL_MAX = 5;
+export const FEATURE_LEVEL_MAX = 6;
 
 /** The level of a log that has had topics besides `default`. */
 export const TOPICS_LEVEL = 1;
@@ -60,6 +62,9 @@ export const MODERN_GROUPS_LEVEL = 5;
 
 /** Servers that support this level can continue an archive that is the only copy. No entry needs it. */
 export const TIERING_LEVEL = 5;
+
+/** The level of a log whose servers may have sparse segments, and forget erasures. */
+export const SPARSE_LEVEL = 6;
 
 /** The types of frames that exist only in a log's files. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);

@@ -79,6 +79,11 @@ export const DEFINITIONS: readonly Definition[] = [
     "log_reclaimed_bytes_total",
     "Bytes given back by rewriting segments without removed records.",
   ),
+  counter("log_merges_total", "Merges of segments into a sparse one."),
+  counter(
+    "log_merge_proofs_failed_total",
+    "Merges that kept their inputs, because the result lacked a live record.",
+  ),
   gauge("term", "The current Raft term of this server."),
   gauge("leader", "1 on the leader, else 0."),
   gauge("role", "1 for the current role of this replica, else 0.", ["role"]),

@@ -26,6 +26,8 @@
  * Compaction never thins out a segment. The surviving records are appended again to a hidden
  * partition, the *copy*, and reads below a partition's own lowest offset go there.
  *
+ * Old segments are merged into *sparse* ones, which have only entries with live records (`sparse/`).
+ *
  * A *cold* segment has no file of entries. Readers get them from the archive (`cold/`).
  *
  * Not implemented: memory-mapped indexes (Node has no maintained way), and a page cache (the kernel's
@@ -109,6 +111,8 @@ export {
   encodeTransaction,
   NEW_PRODUCER_ID,
 } from "./format/transaction-entry.ts";
+export { clipped, decodeSkip, indexAfter, isSkip, skipBetween } from "./format/skip-entry.ts";
+export type { Piece } from "./sparse/piece.ts";
 export { logWire } from "./format/wire.ts";
 export { Log } from "./log.ts";
 export type { LogOptions } from "./options.ts";
@@ -123,7 +127,8 @@ export {
 } from "./read/partitions.ts";
 export type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
 export type { StoredBatch } from "./read/removed-batches.ts";
-export { awaitsCopy, type FoundBatch } from "./read/batch-finder.ts";
+export { awaitsCopy } from "./read/awaited.ts";
+export type { FoundBatch } from "./read/batch-finder.ts";
 export type { ConfigurationAt } from "./read/log-entries.ts";
 export type { RecoveryReport } from "./recovery/recovery.ts";
 export type { EntrySource } from "./recovery/rebuild.ts";

@@ -97,6 +97,27 @@ export const reclaimWaitMs = 15_000;
 /** Searches that find nothing to rewrite use at most this part of the time, unless the pause would exceed the maximum. */
 export const reclaimSearchTimeRatioMax = 0.05;
 export const reclaimSearchPauseMsMax = 60_000;
+/** A cold segment is merged on its own if this fraction of it would go, because that needs a download. */
+export const mergeColdFractionMin = 0.5;
+/** The segments of one merge. Their readers wait while their files are deleted. */
+export const mergeInputsMax = 64;
+/** Neighbours are merged if the result is below this size, or has this multiple of its largest input. */
+export const mergeSmallBytes: number = 1 * MiB;
+export const mergeGrowthMin = 4;
+/** With tiering, a result with records spans at most this fraction of its age, or this time if that is more. */
+export const mergeSpanFractionMax = 0.1;
+export const mergeSpanMsMin: number = 10 * 60 * 1000;
+/** The most bytes of a sparse segment for one byte of a batch: the smallest batch, its two headers, and a skip. */
+export const mergeFramedRatioMax = 3.5;
+/** How often one pass merges the results of its own merges. */
+export const mergeRoundsMax = 4;
+/** The time for which merges leave out a segment that could not be read, and those of a merge that was refused. */
+export const mergeRetryMs = 30_000;
+export const mergeRefusedRetryMs: number = 10 * 60 * 1000;
+/** How often one read begins again because its segments were merged. */
+export const mergedReadsMax = 16;
+/** A skip of at least this many entries has its own row in the offset index. */
+export const indexedSkipEntriesMin = 16;
 /** How often, and at which interval, an erasure looks whether the segment that it has ended is committed. */
 export const erasureCommitChecksMax = 50;
 export const erasureCommitCheckMs = 100;

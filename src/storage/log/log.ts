@@ -70,7 +70,7 @@ export class Log implements AsyncDisposable {
   readonly #reclaim: Reclaim;
   #closing: Promise<void> | undefined;
 
-  /** Each part gets only parts that were built before it. */
+  /** Each part gets only parts that were built before it, except that merges use tiering. */
   private constructor(options: ResolvedLogOptions, topics: TopicTable, found: Recovered) {
     // The state that the parts share.
     const { stateFile } = found;
@@ -135,6 +135,7 @@ export class Log implements AsyncDisposable {
       erased,
       sync,
       onFailed,
+      tiering: () => this.tiering,
     });
     const tiering = new Tiering({
       options,
@@ -213,6 +214,9 @@ export class Log implements AsyncDisposable {
       repairLock,
       topicRetention,
       tiering,
+      appended,
+      reader,
+      reclaim,
     });
     this.tiering = tiering;
     this.space = space;

@@ -7,8 +7,11 @@ import type { CommittedTopics } from "./topics/committed-topics.ts";
 
 /** The parts of a log that its cleanup and its copies read. */
 export interface LogParts {
-  readonly appender: Pick<Appender, "commitIndex" | "control" | "endSegment" | "syncedIndex">;
-  readonly start: Pick<VisibleStart, "lowestOffset">;
+  readonly appender: Pick<
+    Appender,
+    "commitIndex" | "control" | "endSegment" | "lastIndex" | "syncedIndex"
+  >;
+  readonly start: Pick<VisibleStart, "committedOffset" | "lowestOffset">;
   readonly segments: SegmentList;
   readonly committed: CommittedTopics;
   /** Reads no cold segment. */

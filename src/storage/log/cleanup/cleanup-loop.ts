@@ -5,6 +5,7 @@ import type { ResolvedLogOptions } from "../options.ts";
 import { changedMeanwhile } from "../recovery/repair-lock.ts";
 import type { RepairLock } from "../recovery/repair-lock.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
+import { SegmentReplaced } from "../segment/replaced.ts";
 
 export interface CleanupLoopDeps {
   readonly options: ResolvedLogOptions;
@@ -89,17 +90,21 @@ export class CleanupLoop {
 
   /**
    * Deletions wait only for a rewrite that has begun, not for the search that comes before it. Each
-   * repetition follows the deletion of a segment.
+   * repetition follows the deletion of a segment, or a merge.
    */
   async #passBesideDeletions({ isForCaller }: { isForCaller: boolean }): Promise<number> {
     const { segments, repairLock } = this.#deps;
     this.#isForCaller = isForCaller;
-    while (!this.signal.aborted) {
+    for (let attempts = 1; !this.signal.aborted; attempts++) {
       const { first } = segments;
       const { cuts } = repairLock;
       try {
         return await this.#pass();
       } catch (error) {
+        if (error instanceof SegmentReplaced) {
+          await error.untilInstalled();
+          if (attempts < limits.mergedReadsMax) continue;
+        }
         if (!isMissingFile(error)) throw error;
         if (segments.first !== first) continue;
         throw repairLock.hasCutSince(cuts) ? changedMeanwhile() : error;

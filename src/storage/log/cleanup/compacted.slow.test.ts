@@ -16,7 +16,7 @@ import { seededRandom } from "#base";
 import type { TopicSettings } from "#base";
 import type { Log } from "../log.ts";
 import type { LogOptions } from "../options.ts";
-import { awaitsCopy } from "../read/batch-finder.ts";
+import { awaitsCopy } from "../read/awaited.ts";
 import { emptiedTopics } from "./topic-retention.ts";
 
 const OPTIONS = { segmentBytesMax: 8_000 } satisfies Partial<LogOptions>;

@@ -22,6 +22,7 @@ import { dropCountMax, factsOf, planRetention } from "./retention.ts";
 import { SegmentAges, type TimeRange } from "./segment-ages.ts";
 import type { TopicRetention } from "./topic-retention.ts";
 import { planTotalCut, type TotalCut, type TotalRule } from "./total-retention.ts";
+import { besideMerges } from "../segment/replaced.ts";
 
 export interface LogRetentionDeps {
   readonly options: ResolvedLogOptions;
@@ -51,7 +52,7 @@ export interface LogRetentionDeps {
 export class LogRetention {
   /** Call `findFirstNeededIndex` before `logStartAt`, so that the log start passes what topics no longer need. */
   readonly topics: Pick<TopicRetention, "findFirstNeededIndex" | "removalBefore">;
-  readonly reclaim: Pick<Reclaim, "run" | "start">;
+  readonly reclaim: Pick<Reclaim, "needsSparseLevel" | "run" | "start">;
   readonly #deps: LogRetentionDeps;
   readonly #ages: SegmentAges;
   readonly #batches: BatchRetention;
@@ -98,13 +99,15 @@ export class LogRetention {
    * need, for the next `planLogStart`.
    */
   async planTopicRemovals(nowMs: number): Promise<Removal[]> {
-    const { topicRetention, appender, segments } = this.#deps;
+    const { topicRetention, appender } = this.#deps;
     await topicRetention.findFirstNeededIndex();
-    return topicRetention.planRemovals({
-      term: appender.appended.term,
-      agesMs: (limitMs) => this.#ages.of(segments.all, nowMs, limitMs),
-      olderThan: (limitMs) => this.olderThan(limitMs, nowMs),
-    });
+    return besideMerges(() =>
+      topicRetention.planRemovals({
+        term: appender.appended.term,
+        agesMs: (segmentsThen, limitMs) => this.#ages.of(segmentsThen, nowMs, limitMs),
+        olderThan: (limitMs) => this.olderThan(limitMs, nowMs),
+      }),
+    );
   }
 
   /**
@@ -136,7 +139,7 @@ export class LogRetention {
   planTotalCut(rule: TotalRule): Promise<TotalCut | undefined> {
     const { segments, committed, appender, start, appendedTopics, space } = this.#deps;
     const sized = { control: appender.control, start, topics: appendedTopics, space };
-    return planTotalCut(segments.all, committed, sized, rule);
+    return besideMerges(() => planTotalCut(segments.all, committed, sized, rule));
   }
 
   /** The log start that makes `offset` the lowest one, for a `logStart` entry. */

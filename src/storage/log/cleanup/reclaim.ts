@@ -4,6 +4,8 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { AppendedState } from "../recovery/appended-state.ts";
 import type { Segment } from "../segment/segment.ts";
+import type { MergeDeps } from "../sparse/merge.ts";
+import { Merger } from "../sparse/merger.ts";
 import type { ErasedSegments } from "./erased-segments.ts";
 import { CleanupLoop } from "./cleanup-loop.ts";
 import type { CleanupLoopDeps } from "./cleanup-loop.ts";
@@ -13,7 +15,7 @@ import type { RemovedSegment } from "./removed-segments.ts";
 import { Rewriter } from "./rewriter.ts";
 import type { RewriterDeps } from "./rewriter.ts";
 
-export interface ReclaimDeps extends RewriterDeps, CleanupLoopDeps {
+export interface ReclaimDeps extends RewriterDeps, CleanupLoopDeps, MergeDeps {
   readonly erased: ErasedSegments;
   /** The active segment must not end before its repair. */
   readonly appended: Pick<AppendedState, "awaitsRepair">;
@@ -21,8 +23,9 @@ export interface ReclaimDeps extends RewriterDeps, CleanupLoopDeps {
 
 /**
  * Frees the space of removed records, and rewrites segments with erased ones. All topics share the
- * segments, so a segment is deleted only when no topic has records in it. Until then, it is rewritten
- * without its removed records if they are a large part of it.
+ * segments, so a segment is deleted only when no topic has records in it. Until then, it is merged with
+ * its neighbours (`sparse/`). If the feature level or its position does not allow that, it is rewritten without
+ * its removed records if they are a large part of it.
  *
  * Only committed removals count, and only sealed segments are rewritten. Each replica does this for
  * itself: entries keep everything that other replicas compare or compute.
@@ -35,6 +38,7 @@ export class Reclaim {
   isStarted: boolean = false;
   readonly #deps: ReclaimDeps;
   readonly #rewriter: Rewriter;
+  readonly #merger: Merger;
   readonly #removed: RemovedSegments;
   readonly #freeing: CleanupLoop;
   readonly #erasing: CleanupLoop;
@@ -53,6 +57,18 @@ export class Reclaim {
     this.#removed = new RemovedSegments(deps);
     this.#freeing = new CleanupLoop("log.reclaim", deps, () => this.#free());
     this.#erasing = new CleanupLoop("log.erasure", deps, () => this.#erase());
+    const onFetched = (): void => deps.erased.lookAgain();
+    this.#merger = new Merger({
+      ...deps,
+      rewriter: this.#rewriter,
+      loop: this.#freeing,
+      onFetched,
+    });
+  }
+
+  /** Whether segments would be merged if the log had `SPARSE_LEVEL`. */
+  get needsSparseLevel(): boolean {
+    return this.#merger.needsLevel;
   }
 
   /** Call this when the committed topics are known. */
@@ -103,9 +119,16 @@ export class Reclaim {
     const loop = this.#freeing;
     if (appender.control.featureLevel < TOPICS_LEVEL) return limits.reclaimPauseMs;
     const begunAtMs = clock.monotonic();
-    const found = await this.#removed.find(loop.signal);
+    let found = await this.#find();
     const searchMs = clock.monotonic() - begunAtMs;
-    this.#reclaimableBytes = found.reduce((sum, { bytes }) => sum + bytes, 0);
+    // One merge has a limit of inputs, so its result can be worth another one.
+    for (let rounds = 0; rounds < limits.mergeRoundsMax; rounds++) {
+      const merger = this.#merger;
+      const ready = found.filter((each) => merger.takes(each) && this.#hasWaited(each));
+      if ((await merger.pass(ready)) === 0) break;
+      this.#busyUntilMs = clock.monotonic() + 2 * baseLimits.retentionIntervalMs;
+      found = await this.#find();
+    }
     const held = hold.firstHeld();
     const due = found.filter((each) => each.segment.end.index <= held && this.#isDue(each));
     // Those that need the least room and the fewest writes come first.
@@ -142,14 +165,31 @@ export class Reclaim {
     return freeBytes < 2 * reserveBytes;
   }
 
-  #isDue({ segment, bytes, isPassing }: RemovedSegment): boolean {
-    const { options } = this.#deps;
-    if (bytes < segment.sizeBytes * limits.reclaimFractionMin || segment.damage.length > 0)
+  async #find(): Promise<RemovedSegment[]> {
+    const found = await this.#removed.find(this.#freeing.signal);
+    const local = found.filter(({ segment }) => !segment.isCold);
+    this.#reclaimableBytes = local.reduce((sum, { bytes }) => sum + bytes, 0);
+    return found;
+  }
+
+  /** Whether a segment is due for a rewrite, which reads all its entries and keeps a trace of each. */
+  #isDue(removed: RemovedSegment): boolean {
+    const { segment, bytes } = removed;
+    const isWorth = bytes > 0 && bytes >= segment.sizeBytes * limits.reclaimFractionMin;
+    if (!isWorth || segment.isCold || segment.damage.length > 0) return false;
+    const { isAllowed } = this.#merger;
+    if (isAllowed && this.#merger.takes(removed)) return false;
+    const nowMs = this.#deps.options.clock.monotonic();
+    if (!this.#freeing.isHurried && nowMs < (this.#retryAtMs.get(segment) ?? -Infinity))
       return false;
-    if (this.#freeing.isHurried) return true;
-    const nowMs = options.clock.monotonic();
-    if (nowMs < (this.#retryAtMs.get(segment) ?? -Infinity)) return false;
-    if (!isPassing || this.#isSpaceShort) return true;
+    // A merge takes the last sealed segment once another one follows it, and needs no rewrite before.
+    return this.#hasWaited(isAllowed ? { segment, isPassing: true } : removed);
+  }
+
+  /** Work on a segment waits if retention may soon make it unnecessary. */
+  #hasWaited({ segment, isPassing }: Pick<RemovedSegment, "segment" | "isPassing">): boolean {
+    if (!isPassing || this.#freeing.isHurried || this.#isSpaceShort) return true;
+    const nowMs = this.#deps.options.clock.monotonic();
     const dueAtMs = this.#dueAtMs.get(segment) ?? nowMs + limits.reclaimWaitMs;
     this.#dueAtMs.set(segment, dueAtMs);
     return nowMs >= dueAtMs;
@@ -164,8 +204,8 @@ export class Reclaim {
     if (segment.life !== life || end <= appender.control.logStart.index || end > hold.firstHeld())
       return false;
     this.#retryAtMs.set(segment, options.clock.monotonic() + limits.reclaimPauseMs);
-    const job = { loop: this.#freeing, rate, bytes: keptBytesOf(removed), isErasing: false };
-    const result = await this.#rewriter.rewrite(segment, job);
+    const job = { loop: this.#freeing, rate, bytes: keptBytesOf(removed) };
+    const result = await this.#rewriter.rewrite(segment, job, false);
     this.#retryAtMs.delete(segment);
     if (result === "no-room") return false;
     removed.settle();
@@ -210,9 +250,9 @@ export class Reclaim {
       if (loop.signal.aborted) return;
       if (segment === segments.active) continue;
       if (!(await this.#untilCommitted(segment))) break;
-      const job = { loop, rate, bytes: segment.sizeBytes, isErasing: true };
+      const job = { loop, rate, bytes: segment.sizeBytes };
       await loop.attempt(async () => {
-        const result = await this.#rewriter.rewrite(segment, job);
+        const result = await this.#rewriter.rewrite(segment, job, true);
         if (result === "no-room")
           reason ??= `erasing records in ${segment.path("log")} needs ${job.bytes} free bytes above the reserve: free some space`;
         return result === "rewritten";

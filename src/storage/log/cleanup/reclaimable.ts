@@ -45,14 +45,14 @@ export interface SegmentStates {
 type OnKept = (partition: Partition, hasRemoved: boolean) => void;
 
 /**
- * About how many bytes of a sealed segment belonged to removed records when the segment ended,
+ * About how many bytes of a sealed segment belonged to removed and to other records when the segment ended,
  * without reading it: the states around it show how much each partition had.
  */
 export async function removedBytesIn(
   { segment, before, next, after }: SegmentStates,
   { topics, lowestOffset }: Removed,
   onKept?: OnKept,
-): Promise<number> {
+): Promise<{ readonly removedBytes: number; readonly keptBytes: number }> {
   const inTopics = (next.head.topicBytes ?? 0) - (segment.head.topicBytes ?? 0);
   const headers = (next.firstIndex - segment.firstIndex) * ENTRY_HEADER_BYTES;
   const inDefault = next.head.previousBytes - headers - inTopics;
@@ -61,7 +61,11 @@ export async function removedBytesIn(
   // Topics that are missing from an incomplete table may exist.
   const inHeads = after.transactions.headBytes - before.transactions.headBytes;
   const mayGo = topics.isIncomplete ? knownBytes : inTopics - inHeads;
-  return Math.max(0, inDefault) * fraction + Math.max(0, mayGo - keptBytes);
+  const hasDefault = next.start.offset > segment.start.offset;
+  return {
+    removedBytes: Math.max(0, inDefault) * fraction + Math.max(0, mayGo - keptBytes),
+    keptBytes: keptBytes + (hasDefault ? Math.max(0, inDefault) * (1 - fraction) : 0),
+  };
 }
 
 /** The batches of a partition or a copy between two states. */

@@ -4,16 +4,21 @@ import * as limits from "../limits.ts";
 import type { LogParts } from "../parts.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
-import type { Partition } from "../topics/topic-table.ts";
+import { flagsOfTable, type Partition } from "../topics/topic-table.ts";
 import { removedBytesIn, removedFor, fractionBelow } from "./reclaimable.ts";
 
-/** A closed segment with removed records that a rewrite would drop. */
+/** A closed segment, and the removed records that a rewrite would drop. */
 export interface RemovedSegment {
   readonly segment: Segment;
   /** That of the segment when it was looked at. */
   readonly life: number;
   /** Their size, approximately. */
   readonly bytes: number;
+  /** The same for the batches of all other records, and whether there are any. */
+  readonly keptBytes: number;
+  readonly hasKept: boolean;
+  /** Whether the states around it were computed from all entries. */
+  readonly isComplete: boolean;
   /**
    * Whether retention is about to save the rewrite: it can delete the segment as a whole, or is in the
    * middle of a partition's records there.
@@ -29,7 +34,9 @@ interface Look {
   /** The removed fraction of its records of `default`. */
   readonly defaultFraction: number;
   readonly removedBytes: number;
+  readonly keptBytes: number;
   readonly hasKept: boolean;
+  readonly isComplete: boolean;
   /** Whether a partition has both removed and kept records in it. */
   readonly isDivided: boolean;
 }
@@ -69,7 +76,7 @@ export class RemovedSegments {
     this.#wasIncomplete = undefined;
   }
 
-  /** The local, committed segments with removed records, oldest first. One search runs at a time. */
+  /** The committed segments that the log still needs, oldest first, unless their states are damaged. One search runs at a time. */
   async find(signal: AbortSignal): Promise<RemovedSegment[]> {
     const { appender, segments, committed } = this.#deps;
     await this.#findMoved();
@@ -86,12 +93,12 @@ export class RemovedSegments {
       if (next === undefined || next.firstIndex > committed.index + 1) break;
       // It will be deleted as a whole.
       if (next.firstIndex <= appender.control.logStart.index) continue;
-      let look = segment.isCold ? undefined : this.#looks.get(segment);
+      let look = this.#looks.get(segment);
       const isCurrent =
         look?.life === segment.life &&
         look.defaultFraction === this.#defaultFraction(segment) &&
         next.firstIndex <= movedIndex;
-      if (!isCurrent && !segment.isCold) {
+      if (!isCurrent) {
         this.#looks.delete(segment);
         const before = known?.segment === segment ? known.rows : await segment.topicsBefore();
         const after = await next.topicsBefore();
@@ -101,12 +108,12 @@ export class RemovedSegments {
       }
       isNeeded ||= look?.hasKept ?? true;
       if (look === undefined) continue;
-      const { life, removedBytes } = look;
-      const bytes = removedBytes - this.#settledBytes(segment, next, look);
+      const { life, removedBytes, keptBytes, hasKept, isComplete } = look;
+      const bytes = Math.max(0, removedBytes - this.#settledBytes(segment, next, look));
       const settle = (): void =>
         void this.#settled.set(segment, { life: segment.life, bytes: removedBytes });
-      if (bytes > 0)
-        found.push({ segment, life, bytes, isPassing: !isNeeded || look.isDivided, settle });
+      const isPassing = !isNeeded || look.isDivided;
+      found.push({ segment, life, bytes, keptBytes, hasKept, isComplete, isPassing, settle });
     }
     // Later segments have not been looked at yet.
     this.#moved.clear();
@@ -151,13 +158,14 @@ export class RemovedSegments {
     let isDivided = hasKept && defaultFraction > 0;
     const removed = removedFor(this.#deps);
     const states = { segment, before, next, after };
-    const removedBytes = await removedBytesIn(states, removed, (partition, hasRemoved) => {
+    const sizes = await removedBytesIn(states, removed, (partition, hasRemoved) => {
       hasKept = true;
       isDivided ||= hasRemoved;
       this.#noteFront(partition, firstIndex);
     });
     await this.#forgetEnded(next, after);
-    const look = { life, defaultFraction, removedBytes, hasKept, isDivided };
+    const isComplete = [before, after].every(({ encoded }) => !flagsOfTable(encoded).isIncomplete);
+    const look = { ...sizes, life, defaultFraction, hasKept, isComplete, isDivided };
     this.#looks.set(segment, look);
     return look;
   }

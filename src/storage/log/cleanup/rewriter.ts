@@ -24,14 +24,13 @@ export interface RewriteJob {
   readonly rate: WriteRate;
   /** The expected size of the new file. */
   readonly bytes: number;
-  /** The new file replaces the old one even if it is larger. */
-  readonly isErasing: boolean;
 }
 
 /** `passed`: the segment is damaged or no longer on this disk, or would not become smaller. */
 export type RewriteResult = "rewritten" | "passed" | "no-room";
 
 interface Running {
+  readonly inputs: readonly Segment[];
   readonly bytes: number;
   readonly stop: AbortController;
   readonly ended: Promise<unknown>;
@@ -41,7 +40,7 @@ interface Running {
 export class Rewriter {
   readonly #deps: RewriterDeps;
   /** At most `rewritesMax` that free space, and one that erases. */
-  readonly #running = new Map<Segment, Running>();
+  readonly #running = new Set<Running>();
 
   constructor(deps: RewriterDeps) {
     this.#deps = deps;
@@ -49,27 +48,42 @@ export class Rewriter {
 
   /** Ends the rewriting of segments that are to be deleted or repaired. */
   async release(isWanted: (segment: Segment) => boolean): Promise<void> {
-    const wanted = [...this.#running].filter(([segment]) => isWanted(segment));
-    for (const [, { stop }] of wanted) stop.abort(changedMeanwhile());
-    for (const [, { ended }] of wanted) await ended;
+    const wanted = [...this.#running].filter(({ inputs }) => inputs.some(isWanted));
+    for (const { stop } of wanted) stop.abort(changedMeanwhile());
+    for (const { ended } of wanted) await ended;
   }
 
-  async rewrite(segment: Segment, job: RewriteJob): Promise<RewriteResult> {
+  /** With `isErasing`, the new file replaces the old one even if it is larger. */
+  async rewrite(segment: Segment, job: RewriteJob, isErasing: boolean): Promise<RewriteResult> {
+    return this.alone([segment], job, async (pace) =>
+      !segment.isCold && (await this.#rewrite(segment, pace, isErasing)) ? "rewritten" : "passed",
+    );
+  }
+
+  /** Runs work that writes a new file for sealed segments, while no other such work has them, and if the disk has room. */
+  async alone<T>(
+    inputs: readonly Segment[],
+    job: RewriteJob,
+    work: (pace: Pace) => Promise<T>,
+  ): Promise<T | "passed" | "no-room"> {
     const { segments, space } = this.#deps;
     // Without appends, nothing else notices that space was freed.
     if (!this.#hasRoomFor(job.bytes)) await space.refresh();
-    // The two loops would use the same temporary file.
-    while (this.#running.has(segment)) await this.#running.get(segment)?.ended;
-    const isLocal = !segment.isCold && segments.forIndex(segment.firstIndex) === segment;
-    if (job.loop.signal.aborted || !isLocal || segment === segments.active) return "passed";
+    const findOther = (): Running | undefined =>
+      [...this.#running].find((running) => running.inputs.some((each) => inputs.includes(each)));
+    for (let other = findOther(); other !== undefined; other = findOther()) await other.ended;
+    const isSealed = (each: Segment): boolean =>
+      segments.forIndex(each.firstIndex) === each && each !== segments.active;
+    if (job.loop.signal.aborted || !inputs.every(isSealed)) return "passed";
     if (!this.#hasRoomFor(job.bytes)) return "no-room";
     const stop = new AbortController();
-    const pace = this.#paceOf(segment, job, stop.signal);
-    const rewritten = this.#rewrite(segment, pace, job.isErasing).finally(() =>
-      this.#running.delete(segment),
-    );
-    this.#running.set(segment, { bytes: job.bytes, stop, ended: rewritten.catch(() => undefined) });
-    return (await rewritten) ? "rewritten" : "passed";
+    const pace = this.#paceOf(inputs[0] as Segment, job, stop.signal);
+    const done: Promise<T> = work(pace).finally(() => this.#running.delete(running));
+    const running = { inputs, bytes: job.bytes, stop, ended: done.catch(() => undefined) };
+    this.#running.add(running);
+    const result = await done;
+    await space.refresh();
+    return result;
   }
 
   /**
@@ -79,7 +93,7 @@ export class Rewriter {
   #hasRoomFor(bytes: number): boolean {
     const { freeBytes, reserveBytes } = this.#deps.space;
     let left = freeBytes - bytes;
-    for (const running of this.#running.values()) left -= running.bytes;
+    for (const running of this.#running) left -= running.bytes;
     return left > 0 && (freeBytes < reserveBytes || left >= reserveBytes);
   }
 
@@ -98,7 +112,7 @@ export class Rewriter {
   }
 
   async #rewrite(segment: Segment, pace: Pace, isErasing: boolean): Promise<boolean> {
-    const { options, repairLock, appender, segments, space, hold, sync } = this.#deps;
+    const { options, repairLock, appender, segments, hold, sync } = this.#deps;
     const { cuts } = repairLock;
     const { life, sizeBytes } = segment;
     const removed = removedFor(this.#deps);
@@ -123,7 +137,6 @@ export class Rewriter {
       await file.drop();
     }
     segments.markIndexesUsed(segment);
-    await space.refresh();
     const savedBytes = Math.max(0, sizeBytes - segment.sizeBytes);
     options.observer.count("log_reclaimed_bytes_total", savedBytes);
     options.observer.log("info", "log.segment-rewritten", {

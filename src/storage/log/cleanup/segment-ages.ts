@@ -36,7 +36,8 @@ export class SegmentAges {
   readonly #jumps: ClockJumps;
   /** The time between the last entry and the start, by the wall clock. */
   readonly #idleMs: number;
-  readonly #closedMs = new WeakMap<Timed, number>();
+  /** By the end of the segment, which the result of a merge takes from its last input. */
+  readonly #closedMs = new WeakMap<Timed["end"], number>();
 
   constructor(
     { clock, observer }: { readonly clock: Clock; readonly observer: Observer },
@@ -54,8 +55,8 @@ export class SegmentAges {
     const ages = this.#trusts(latestMs, limitMs) ? agesByTimes(times, nowMs) : [];
     const monotonicMs = this.#clock.monotonic();
     return segments.slice(0, -1).map((segment, at) => {
-      const closedMs = this.#closedMs.get(segment) ?? monotonicMs;
-      this.#closedMs.set(segment, closedMs);
+      const closedMs = this.#closedMs.get(segment.end) ?? monotonicMs;
+      this.#closedMs.set(segment.end, closedMs);
       return Math.max(ages[at] ?? 0, monotonicMs - closedMs);
     });
   }

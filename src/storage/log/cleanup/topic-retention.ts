@@ -9,6 +9,7 @@ import type { TopicRows } from "../segment/side-search.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { Partition, StoredTopic, TopicTable } from "../topics/topic-table.ts";
 import type { TimeRange } from "./segment-ages.ts";
+import { besideMerges } from "../segment/replaced.ts";
 
 /** Removals in one entry. */
 export const REMOVALS_MAX = 10_000;
@@ -56,7 +57,11 @@ export class TopicRetention {
   }
 
   /** Looks for the first segment with a record of a topic, within `retentionReadBytesMax`. The next call continues. */
-  async findFirstNeededIndex(): Promise<void> {
+  findFirstNeededIndex(): Promise<void> {
+    return besideMerges(() => this.#findFirstNeededIndex());
+  }
+
+  async #findFirstNeededIndex(): Promise<void> {
     const { table } = this.#committed;
     const holder = this.#holder;
     const holds = holder && table.partition(holder.partition);
@@ -110,9 +115,11 @@ export class TopicRetention {
    * the stable offset. There can be more than `REMOVALS_MAX`.
    */
   async planRemovals({ agesMs, olderThan, term }: TopicAges): Promise<Removal[]> {
-    const all = this.#segments.all.filter((segment) => this.#isCommittedBefore(segment));
+    // Ages and cuts are matched by their positions, so both must come from the same list.
+    const segments = [...this.#segments.all];
+    const all = segments.filter((segment) => this.#isCommittedBefore(segment));
     const oldEndOf = cached(
-      (limitMs: number) => agesMs(limitMs).findLastIndex((ageMs) => ageMs > limitMs) + 1,
+      (limitMs: number) => agesMs(segments, limitMs).findLastIndex((ageMs) => ageMs > limitMs) + 1,
     );
     const oldOf = cached(olderThan);
     const cuts = new Map<Segment, Cut[]>();
@@ -201,7 +208,11 @@ export class TopicRetention {
   }
 
   /** The removal of all records below `offset`. Inside the copy, its bytes are those of the copy. */
-  async removalBefore(partition: Partition, offset: number): Promise<Removal> {
+  removalBefore(partition: Partition, offset: number): Promise<Removal> {
+    return besideMerges(() => this.#removalBefore(partition, offset));
+  }
+
+  async #removalBefore(partition: Partition, offset: number): Promise<Removal> {
     const { topicId, partition: number } = partition;
     const stored = offset < partition.ownLowestOffset ? (partition.copy ?? partition) : partition;
     let { removedBytes } = stored;
@@ -239,7 +250,7 @@ export interface TopicAges {
   /** The term of the leader, for an `Expiry`. */
   readonly term: number;
   /** The ages of all closed segments, oldest first. */
-  readonly agesMs: (limitMs: number) => readonly number[];
+  readonly agesMs: (segments: readonly Segment[], limitMs: number) => readonly number[];
   /** The times of entries that are older than the limit. */
   readonly olderThan: (limitMs: number) => TimeRange;
 }

@@ -20,7 +20,8 @@ import { encodeParts } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import type { LogParts } from "../parts.ts";
-import { awaitsCopy, type BatchFinder, type FoundBatch } from "../read/batch-finder.ts";
+import { awaitsCopy } from "../read/awaited.ts";
+import type { BatchFinder, FoundBatch } from "../read/batch-finder.ts";
 import { changedMeanwhile, type RepairLock } from "../recovery/repair-lock.ts";
 import { lossesIn } from "../segment/damage.ts";
 import { Indexes } from "../segment/indexes.ts";
@@ -42,6 +43,11 @@ import { linkTo, type LogDirectory, unlessUnreadable, writeColdList } from "./li
 import { writeNewest } from "./newest-file.ts";
 import { behindArchive } from "./reads.ts";
 import type { ColdSource } from "./source.ts";
+import { join } from "node:path";
+import { encodeColdList } from "../format/cold-list.ts";
+import type { SideHead } from "../format/side-file.ts";
+import { COLD_FILE } from "../segment/segment-files.ts";
+import type { StagedFiles } from "../sparse/install.ts";
 
 interface MovesDeps extends Pick<LogParts, "appender" | "segments" | "committed" | "reader"> {
   readonly options: ResolvedLogOptions;
@@ -68,6 +74,8 @@ export class Moves {
    * a gap after it, and the log would not open.
    */
   #listed: Segment[] = [];
+  /** Whether this process has begun to write a list. A start deletes one without cold segments. */
+  #mayHaveList = false;
 
   constructor(deps: MovesDeps) {
     this.#deps = deps;
@@ -76,6 +84,21 @@ export class Moves {
 
   findListed(): void {
     this.#listed = this.#deps.segments.all.filter(({ isCold }) => isCold);
+  }
+
+  /**
+   * The `cold.list` for the time after a merge, which gives the next segment another head. A list that a crash has left
+   * can have stale rows of the merged segments too, so any list is replaced. Call this under the repair lock.
+   */
+  listWithout(merged: readonly Segment[], next: SideHead): StagedFiles {
+    const rows = this.#listed
+      .filter((segment) => !merged.includes(segment))
+      .flatMap(({ cold }) => cold ?? [])
+      .map((row) => (row.head.firstIndex === next.firstIndex ? { ...row, head: next } : row))
+      .sort((a, b) => a.head.firstIndex - b.head.firstIndex);
+    if (this.#listed.length === 0 && !this.#mayHaveList) return new Map();
+    const path = join(this.#deps.options.directory, COLD_FILE);
+    return new Map([[path, encodeColdList({ installIndex: 0, rows })]]);
   }
 
   /** Brings `cold.list` up to date. */
@@ -239,6 +262,7 @@ export class Moves {
   }
 
   #writeList(rows: ColdRow[]): Promise<void> {
+    this.#mayHaveList = true;
     this.#listed = this.#listed.filter(({ isCold }) => isCold);
     for (const { cold } of this.#listed) rows.push(cold as ColdRow);
     rows.sort((a, b) => a.head.firstIndex - b.head.firstIndex);
@@ -357,7 +381,7 @@ async function secureIndexes(
 async function hasAllParts(file: DiskFile, segmentBytes: number): Promise<boolean> {
   const parts = await PartsFile.open(file, segmentBytes);
   if ((await parts?.allRows(file)) === undefined) return false;
-  return (await parts?.aborted(file))?.lastLostIndex === 0;
+  return (await parts?.aborted(file))?.lastDamagedIndex === 0;
 }
 
 function intact<T>(segment: Segment, fromSide: T | undefined): T {

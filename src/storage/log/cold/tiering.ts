@@ -116,6 +116,8 @@ import { Moves } from "./evict-and-fetch-back.ts";
 import { readNewest } from "./newest-file.ts";
 import { ColdReads } from "./reads.ts";
 import type { ColdSource, TieringStatus } from "./source.ts";
+import type { SideHead } from "../format/side-file.ts";
+import type { StagedFiles } from "../sparse/install.ts";
 
 export interface TieringDeps extends Pick<
   LogParts,
@@ -231,6 +233,16 @@ export class Tiering {
 
   get hasArchive(): boolean {
     return this.#source !== undefined;
+  }
+
+  /** Whether segments of this log become cold. */
+  get evicts(): boolean {
+    return this.#localBytes > 0 && this.#localBytes < Infinity;
+  }
+
+  /** See `Moves.listWithout`. */
+  listWithout(merged: readonly Segment[], next: SideHead): StagedFiles {
+    return this.#moves.listWithout(merged, next);
   }
 
   /** See `LostSegments.awaitsOthers`. */

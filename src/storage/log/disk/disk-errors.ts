@@ -105,3 +105,11 @@ export function lostInArchive(from: number, to: number): ProglogError {
     "were only in the archive, where their pack is missing or damaged: put it back if you have a copy";
   return recordsLost(from, to, what, { cold: "true" });
 }
+
+/** The same after an operator has given them up. */
+export function givenUp(from: number, to: number, more?: object): ProglogError {
+  return recordsLost(from, to, "were lost in the archive, and an operator has given them up", {
+    cold: "true",
+    ...more,
+  });
+}

@@ -1,4 +1,4 @@
-import { decodeConfiguration, ENTRY_TYPE, getU32 } from "#base";
+import { AssertionError, decodeConfiguration, ENTRY_TYPE, getU32 } from "#base";
 import type { Configuration, Entry } from "#base";
 import { decodeLogStart } from "./log-start.ts";
 import type { LogStart } from "./log-start.ts";
@@ -42,6 +42,8 @@ export function controlAfter(control: Control, entry: Entry): Control {
       const topicBytes = (control.topicBytes ?? 0) + entry.payload.length;
       return { configuration, configurationIndex, featureLevel, logStart, topicBytes };
     }
+    case ENTRY_TYPE.skip:
+      throw new AssertionError("a sparse segment is never replayed");
     case ENTRY_TYPE.records:
     case ENTRY_TYPE.noop:
     case ENTRY_TYPE.producerCreated:

@@ -12,6 +12,7 @@ import {
 } from "#base";
 import type { Entry, EntryType } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
+import { decodeSkip } from "./skip-entry.ts";
 
 /**
  * The frame of an entry: a header of 48 bytes, little-endian, then the payload.
@@ -206,6 +207,7 @@ export function supportedEntry(entry: Entry, bytes: Uint8Array, at: number): Ent
   if (!Number.isSafeInteger(index) || !Number.isSafeInteger(baseOffset)) {
     throw unsupportedFormat("an entry's index or offset is beyond 2^53");
   }
+  if (type === ENTRY_TYPE.skip) decodeSkip(entry);
   if (type === ENTRY_TYPE.featureLevel) checkFeatureLevel(getU32(entry.payload, 0));
   keepChecksum(entry, getU32(bytes, at + AT.checksum));
   return entry;
@@ -242,6 +244,7 @@ export function assertEntry(entry: Entry): void {
   assert(Number.isSafeInteger(entry.term) && entry.term > 0, "a term is a safe integer above 0");
   assert(Number.isSafeInteger(entry.baseOffset), "an offset is a safe integer");
   assert(!FILE_ONLY_TYPES.has(entry.type), "only the log writes fences and emptied entries");
+  assert(entry.type !== ENTRY_TYPE.skip, "a skip is installed with a piece, and never appended");
   assert(
     entry.recordCount > 0 === (entry.type === ENTRY_TYPE.records),
     "only entries of type `records` contain records, at least one",

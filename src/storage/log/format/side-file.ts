@@ -26,7 +26,7 @@ import type { LogStart } from "./log-start.ts";
  *     0 magic "PLS1"  4 version u32  8 head checksum u32 (over 4..8, 12..144)  12 body checksum u32
  *     16 first index u64  24 previous term u64  32 next offset u64  40 last appended at u64
  *     48 salt (8 bytes)  56 log start (32 bytes)  88 feature level u32  92 configuration bytes u32
- *     96 configuration index u64  104 producer bytes u32  108 reserved u32
+ *     96 configuration index u64  104 producer bytes u32  108 flags u32 (1: follows a sparse segment)
  *     112 previous segment's first index u64  120 previous segment's length u64
  *     128 commit index u64  136 bytes of topic records u64
  */
@@ -43,6 +43,8 @@ export interface SideHead {
   /** First index and size of the previous segment, to detect a missing one; 0 if there was none. */
   readonly previousFirstIndex: number;
   readonly previousBytes: number;
+  /** Whether the previous segment was installed as a sparse one. `previousBytes` is then the sum of those that it replaced. */
+  readonly followsSparse?: boolean | undefined;
   readonly commitIndex: number;
   /** The size of all earlier entries of topic records; undefined means 0. */
   readonly topicBytes?: number | undefined;
@@ -56,7 +58,10 @@ export interface Side extends SideHead {
 }
 
 /** The state that replaces the start of a log. */
-export type PrefixMarker = Omit<Side, "salt" | "previousFirstIndex" | "previousBytes">;
+export type PrefixMarker = Omit<
+  Side,
+  "salt" | "previousFirstIndex" | "previousBytes" | "followsSparse"
+>;
 
 /** The fields of a `.side` file that are equal on all replicas. */
 export function markerOf(side: Side): PrefixMarker {
@@ -78,6 +83,7 @@ export function markerAt(
 export const SIDE_HEAD_BYTES = 144;
 const MAGIC = 0x31534c50; // "PLS1"
 const VERSION = 1;
+const FOLLOWS_SPARSE = 1;
 
 export function encodeSide(side: Side): Uint8Array {
   const configuration = encodeConfiguration(side.configuration);
@@ -97,6 +103,7 @@ export function encodeSide(side: Side): Uint8Array {
   putU32(bytes, 92, configuration.length);
   putU64(bytes, 96, side.configurationIndex);
   putU32(bytes, 104, side.state.length);
+  putU32(bytes, 108, side.followsSparse === true ? FOLLOWS_SPARSE : 0);
   putU64(bytes, 112, side.previousFirstIndex);
   putU64(bytes, 120, side.previousBytes);
   putU64(bytes, 128, side.commitIndex);
@@ -134,6 +141,7 @@ export function decodeSideHead(bytes: Uint8Array): SideHead | undefined {
     featureLevel,
     previousFirstIndex: getU64(bytes, 112),
     previousBytes: getU64(bytes, 120),
+    ...(getU32(bytes, 108) === FOLLOWS_SPARSE && { followsSparse: true }),
     commitIndex: getU64(bytes, 128),
     topicBytes: getU64(bytes, 136),
   };

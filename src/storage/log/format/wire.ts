@@ -44,7 +44,7 @@ export const logWire: LogWire = {
 
   encodeMarker(marker) {
     const nothing = { salt: new Uint8Array(SALT_BYTES), previousFirstIndex: 0, previousBytes: 0 };
-    return encodeSide({ ...(marker as PrefixMarker), ...nothing });
+    return encodeSide({ ...(marker as PrefixMarker), ...nothing, followsSparse: false });
   },
 
   /** Throws `UNAVAILABLE` or `UNSUPPORTED_FORMAT`, like `read`. */

@@ -4,12 +4,11 @@ import {
   isEmptiedBatch,
   isTransactionalBatch,
   offsetOutOfRange,
-  ProglogError,
   Semaphore,
 } from "#base";
 import type { Entry, Isolation } from "#base";
 import { behindArchive, type ColdReads } from "../cold/reads.ts";
-import { lostInArchive, recordsLost } from "../disk/disk-errors.ts";
+import { givenUp, lostInArchive, recordsLost } from "../disk/disk-errors.ts";
 import { FileWindow } from "../disk/file-window.ts";
 import {
   BAD_FRAME,
@@ -34,12 +33,17 @@ import * as limits from "../limits.ts";
 import type { PartRow } from "../segment/parts-index.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
-import type { TopicRow, TopicTable } from "../topics/topic-table.ts";
+import type { TopicRow } from "../topics/topic-table.ts";
 import { AheadBudget, SegmentsAhead } from "./read-ahead.ts";
 import type { ReadBatchesOptions } from "./reader.ts";
 import { SegmentStarts } from "./segment-starts.ts";
 import { TransactionFilter } from "./transaction-filter.ts";
 import type { PlacedBatch } from "./transaction-filter.ts";
+import { isSkip } from "../format/skip-entry.ts";
+import { lossesIn } from "../segment/damage.ts";
+import { besideMerges } from "../segment/replaced.ts";
+import { AWAITS, missingCopy } from "./awaited.ts";
+import type { FilterDeps } from "./transaction-filter.ts";
 
 /** Rows of the index that are read and followed at once. */
 const ROWS_MAX = 128;
@@ -98,15 +102,14 @@ export class BatchFinder {
    */
   offsetsAround(id: PartitionId, timestampMs: number): Promise<OffsetRange> | undefined {
     if (!this.#segments.hasCold) return undefined;
-    const segment = this.#segments.forTime(timestampMs);
-    const next = this.#segments.after(segment);
-    return Promise.all([segment.topicsBefore(), next?.topicsBefore()]).then(([before, after]) => ({
-      from: before?.find(id)?.nextOffset ?? 0,
-      to:
-        id.topicId >= (next?.firstIndex ?? Infinity)
-          ? 0
-          : (after?.find(id)?.nextOffset ?? Infinity),
-    }));
+    return besideMerges(async () => {
+      const segment = this.#segments.forTime(timestampMs);
+      const next = this.#segments.after(segment);
+      const [before, after] = await Promise.all([segment.topicsBefore(), next?.topicsBefore()]);
+      const isLater = id.topicId >= (next?.firstIndex ?? Infinity);
+      const to = isLater ? 0 : (after?.find(id)?.nextOffset ?? Infinity);
+      return { from: before?.find(id)?.nextOffset ?? 0, to };
+    });
   }
 
   /**
@@ -114,7 +117,11 @@ export class BatchFinder {
    * `DATA_LOSS` if the batch is damaged, and `OFFSET_OUT_OF_RANGE` if it was before the first
    * segment.
    */
-  async read(id: PartitionId, offset: number, options: TopicReadOptions): Promise<FoundBatch[]> {
+  read(id: PartitionId, offset: number, options: TopicReadOptions): Promise<FoundBatch[]> {
+    return besideMerges(() => this.#read(id, offset, options));
+  }
+
+  async #read(id: PartitionId, offset: number, options: TopicReadOptions): Promise<FoundBatch[]> {
     if (offset >= options.limitOffset) return [];
     const found = new Found(offset, options);
     // The first batch usually follows the creation of its topic closely, and a search costs several reads.
@@ -128,21 +135,20 @@ export class BatchFinder {
   }
 
   /**
-   * The result of `read` as a reader with this isolation gets it; at least the first batch. `table` has
-   * the committed topics.
+   * The result of `read` as a reader with this isolation gets it; at least the first batch.
    */
   visible(
     id: PartitionId,
     found: readonly FoundBatch[],
     isolation: Isolation | undefined,
-    table: TopicTable,
+    committed: FilterDeps["committed"],
   ): Uint8Array[] | Promise<Uint8Array[]> {
     if (isolation === "uncommitted" || !found.some(({ batch }) => isTransactionalBatch(batch))) {
       return found.map(({ batch }) => batch);
     }
     const read = this.read.bind(this, id);
-    const filter = new TransactionFilter(id, { segments: this.#segments, table, read });
-    return filter.apply(found, isolation);
+    const deps = { segments: this.#segments, committed, read };
+    return besideMerges(() => new TransactionFilter(id, deps).apply(found, isolation));
   }
 
   /** Continues in later segments. While each has only a few batches, several are read at once. */
@@ -239,6 +245,7 @@ export class BatchFinder {
     let isCompacted = false;
     let cold: Segment | undefined;
     let hasLost = false;
+    const sparse: Segment[] = [];
     if (this.#cold !== undefined) start.kept?.checkAgain();
     for (const segment of all.slice(all.indexOf(start))) {
       const found = new Found(offset, options);
@@ -252,6 +259,7 @@ export class BatchFinder {
       )
         await segment.reading(() => scanWhole(segment, id, found));
       if (found.batches.length > 0) return found.batches;
+      if (found.hasSkips) sparse.push(segment);
       removedTo = found.removedTo ?? removedTo;
       isCompacted ||= found.isCompacted;
       if (found.gapEnd === undefined) continue;
@@ -261,6 +269,12 @@ export class BatchFinder {
     }
     if (hasLost) throw lostInArchive(offset, end);
     if (cold !== undefined) throw this.#cold === undefined ? notLocal(cold, end) : behindArchive();
+    if (sparse.length > 0 && sparse.every((each) => lossesIn(each).length === 0)) {
+      // Unless they were given up, the records are removed, by an entry that this replica has not committed yet.
+      const aborted = await Promise.all(sparse.map((each) => each.abortedRanges()));
+      const isGivenUp = aborted.some((each) => each.givenUp.length > 0);
+      throw isGivenUp ? givenUp(offset, end, { awaits: AWAITS }) : missingCopy(offset, end);
+    }
     if (removedTo === undefined)
       throw recordsLost(offset, end, "are damaged on this server's disk");
     if (isCompacted) throw missingCopy(offset, removedTo);
@@ -321,6 +335,8 @@ class Found {
   isCompacted = false;
   /** Whether entries were passed over that the archive has lost. */
   hasLost = false;
+  /** Whether a scan has seen a skip. */
+  hasSkips = false;
 
   constructor(offset: number, { maxBytes, limitOffset, onRead }: TopicReadOptions) {
     this.onRead = onRead;
@@ -461,6 +477,7 @@ async function scanWhole(segment: Segment, id: PartitionId, found: Found): Promi
   const isKnown = segment.damage.length > 0;
   const { damage } = await segment.scan({
     onEntry: (entry) => {
+      found.hasSkips ||= isSkip(entry);
       const isDone = !batchesIn(entry, id).every((batch) => found.take(batch));
       return isDone && isKnown;
     },
@@ -572,23 +589,4 @@ const largeReads = new Semaphore(limits.largeEntryReadsMax);
 function loadFrame(window: FileWindow, position: number, bytes: number): Promise<boolean> {
   if (bytes <= baseLimits.entryPayloadBytesMax) return window.load(position, bytes);
   return largeReads.run(() => window.load(position, bytes));
-}
-
-const AWAITS = "copy";
-
-/** The error for records that other replicas have compacted, before this one has their copy. */
-export function missingCopy(offset: number, end: number): ProglogError {
-  const what =
-    "were compacted or deleted, and this server lacks the later entries with the result: use a server that is further ahead";
-  return recordsLost(offset, end, what, { awaits: AWAITS });
-}
-
-/** `OFFSET_OUT_OF_RANGE` for records that are deleted, unless later entries have a copy of them. */
-export function perhapsCompacted({ code, message, details }: ProglogError): ProglogError {
-  return new ProglogError(code, message, { details: { ...details, awaits: AWAITS } });
-}
-
-/** Whether a read must be repeated when the replica has caught up, before a client gets its error. */
-export function awaitsCopy(error: unknown): boolean {
-  return error instanceof ProglogError && error.details["awaits"] === AWAITS;
 }

@@ -6,7 +6,7 @@ import type { Partition } from "../topics/topic-table.ts";
 import { readTwice } from "./reader.ts";
 import type { ReadBatchesOptions } from "./reader.ts";
 import type { TailCache } from "./tail-cache.ts";
-import { missingCopy, perhapsCompacted } from "./batch-finder.ts";
+import { missingCopy, perhapsCompacted } from "./awaited.ts";
 import type { FoundBatch, BatchFinder } from "./batch-finder.ts";
 import { isUntracked } from "./transaction-filter.ts";
 
@@ -117,7 +117,7 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     { isolation }: ReadBatchesOptions,
   ): Promise<Uint8Array[]> {
     const { table } = this.#topics;
-    const batches = await this.#finder.visible(id, found, isolation, table);
+    const batches = await this.#finder.visible(id, found, isolation, this.#topics);
     return withoutErased(this, batches, table.erasures);
   }
 

@@ -8,6 +8,8 @@ import type { SegmentList } from "../segment/segment-list.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 import { type ReadEntriesOptions, type Reader, readTwice } from "./reader.ts";
 import type { VisibleStart } from "./visible-start.ts";
+import { besideMerges } from "../segment/replaced.ts";
+import { damagedFile } from "../segment/segment-files.ts";
 
 export interface ConfigurationAt {
   readonly index: number;
@@ -71,14 +73,18 @@ export class LogEntries {
     return this.#appender.isTruncating ? undefined : this.#appendedTopics.conflictWith(entry);
   }
 
-  /** Written entries from `fromIndex`. Waits for those of cold segments. */
+  /** Written entries from `fromIndex`. Waits for those of cold segments. See `Reader.entries` for skips. */
   async read(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
     const lowestOffset = (): number => this.#start.lowestOffset;
     return readTwice(lowestOffset(), lowestOffset, () => this.#reader.entries(fromIndex, options));
   }
 
   /** The term of an entry in the log, or of the entry before the first one; otherwise undefined. */
-  async termAt(index: number): Promise<number | undefined> {
+  termAt(index: number): Promise<number | undefined> {
+    return besideMerges(() => this.#termAt(index));
+  }
+
+  async #termAt(index: number): Promise<number | undefined> {
     const segment = this.#segments.forIndex(index);
     if (segment === undefined) {
       const { first } = this.#segments;
@@ -93,7 +99,11 @@ export class LogEntries {
    * Segment heads show most changes; only segments with a change inside need their index, so the cost
    * does not depend on the length of the log.
    */
-  async termRuns(): Promise<TermRun[]> {
+  termRuns(): Promise<TermRun[]> {
+    return besideMerges(() => this.#termRuns());
+  }
+
+  async #termRuns(): Promise<TermRun[]> {
     const segments = this.#segments;
     const { head } = segments.first;
     const runs: TermRun[] = [{ fromIndex: head.firstIndex - 1, term: head.previousTerm }];
@@ -118,10 +128,9 @@ export class LogEntries {
     upToIndex: number,
   ): Promise<ConfigurationAt | undefined> {
     const segments = this.#segments;
-    // A cold segment is committed, so `upToIndex` is its last entry, and the next segment has the state there.
-    const lastIndex = upToIndex + (segments.forIndex(upToIndex)?.isCold === true ? 1 : 0);
     for (const segment of [...segments.all].reverse()) {
-      if (segment.firstIndex > lastIndex) continue;
+      // If `upToIndex` ends a segment, the next one has the state there. A cold or sparse one has it nowhere else.
+      if (segment.firstIndex > upToIndex + 1) continue;
       let found: ConfigurationAt | undefined;
       await segment.scan({
         onEntry: ({ index, type, payload }) => {
@@ -133,6 +142,8 @@ export class LogEntries {
       });
       if (found !== undefined) return found;
       const side = await segment.readSide();
+      const before = segments.forIndex(upToIndex);
+      if (side === undefined && before !== segment && before?.isCold === false) continue;
       if (side === undefined || side.configurationIndex <= afterIndex) return undefined;
       if (side.configurationIndex <= upToIndex) {
         return { index: side.configurationIndex, configuration: side.configuration };
@@ -143,7 +154,24 @@ export class LogEntries {
 
   /** The state before the first entry; undefined if its file is damaged. */
   async prefixMarker(): Promise<PrefixMarker | undefined> {
-    const side = await this.#segments.first.readSide();
+    const side = await besideMerges(() => this.#segments.first.readSide());
     return side && markerOf(side);
+  }
+
+  /**
+   * The state after the segment with this entry, if that segment has skips. Its entries reach another log only as a
+   * piece, which ends there. Throws `DATA_LOSS` if the state is damaged.
+   */
+  markerAfterSparse(index: number): Promise<PrefixMarker | undefined> {
+    return besideMerges(async () => {
+      const segment = this.#segments.forIndex(index);
+      const next = segment && this.#segments.after(segment);
+      if (segment === undefined || next === undefined) return undefined;
+      const { needs } = await segment.reading(() => segment.abortedRanges());
+      if (needs === 0) return undefined;
+      const side = await next.readSide();
+      if (side === undefined) throw damagedFile(next.path("side"), "is damaged");
+      return markerOf(side);
+    });
   }
 }

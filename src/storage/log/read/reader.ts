@@ -8,13 +8,15 @@ import {
 } from "#base";
 import type { Entry, Isolation } from "#base";
 import { behindArchive, type ColdReads } from "../cold/reads.ts";
-import { lostInArchive, unreadable } from "../disk/disk-errors.ts";
+import { givenUp, lostInArchive, unreadable } from "../disk/disk-errors.ts";
 import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
 import type { IndexRow } from "../segment/indexes.ts";
 import type { Cursor, DamagedRange } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
 import type { TailCache } from "./tail-cache.ts";
+import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
+import { besideMerges } from "../segment/replaced.ts";
 
 export interface ReadBatchesOptions {
   /** The approximate size; at least one batch is returned. */
@@ -75,7 +77,10 @@ export class Reader {
     const { maxBytes, limitOffset } = options;
     if (offset >= limitOffset) return [];
     const cached = this.cached(offset, options);
-    if (cached !== undefined) return cached;
+    return cached ?? besideMerges(() => this.#batches(offset, maxBytes, limitOffset));
+  }
+
+  async #batches(offset: number, maxBytes: number, limitOffset: number): Promise<Uint8Array[]> {
     const batches: Uint8Array[] = [];
     let bytes = 0;
     // A follower can have an entry without its records before it knows that they are removed.
@@ -89,6 +94,10 @@ export class Reader {
       isLost: (range) => range.fromOffset <= offset && offset < range.toOffset,
       from: async (segment) => (await segment.indexes()).offsets.rowForOffset(offset),
       take: (entry) => {
+        if (skipsFrom(entry, offset)) {
+          if (batches.length > 0) return true;
+          throw skippedRecords(entry, offset);
+        }
         if (entry.type !== ENTRY_TYPE.records) return false;
         if (entry.baseOffset + entry.recordCount <= offset) return false;
         if (entry.baseOffset >= limitOffset) return true;
@@ -106,9 +115,12 @@ export class Reader {
     return batches;
   }
 
-  /** Entries from `fromIndex`, at least one if it exists. Their payloads are views. Fetches cold ones. */
+  /**
+   * Entries from `fromIndex`, at least one if it exists. Their payloads are views. Fetches cold ones. A skip is
+   * returned whole, so it can begin before `fromIndex` and end after `toIndex`.
+   */
   entries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
-    return withFetches(() => this.#entries(fromIndex, options));
+    return besideMerges(() => withFetches(() => this.#entries(fromIndex, options)));
   }
 
   async #entries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
@@ -124,19 +136,24 @@ export class Reader {
       isLost: (range) => range.fromIndex <= fromIndex && fromIndex <= range.toIndex,
       from: async (segment) => (await segment.indexes()).offsets.rowForIndex(fromIndex),
       take: (entry) => {
-        if (entry.index < fromIndex) return false;
+        const next = indexAfter(entry);
+        if (next <= fromIndex) return false;
         if (entry.index > toIndex) return true;
         if (entries.length > 0 && bytes + entry.payload.length > maxBytes) return true;
         entries.push(entry);
         bytes += entry.payload.length;
-        return bytes >= maxBytes;
+        return bytes >= maxBytes || next > toIndex;
       },
     });
     return entries;
   }
 
   /** The entry with the record at `offset`, which may be removed. */
-  async entryAt(offset: number): Promise<Entry | undefined> {
+  entryAt(offset: number): Promise<Entry | undefined> {
+    return besideMerges(() => this.#entryAt(offset));
+  }
+
+  async #entryAt(offset: number): Promise<Entry | undefined> {
     let found: Entry | undefined;
     await this.#searchFrom(this.#segments.forOffset(offset), {
       first: offset,
@@ -145,6 +162,7 @@ export class Reader {
       isLost: (range) => range.fromOffset <= offset && offset < range.toOffset,
       from: async (segment) => (await segment.indexes()).offsets.rowForOffset(offset),
       take: (entry) => {
+        if (skipsFrom(entry, offset)) throw skippedRecords(entry, offset);
         const end = entry.baseOffset + entry.recordCount;
         if (entry.type !== ENTRY_TYPE.records || end <= offset) return false;
         found ??= entry;
@@ -158,7 +176,11 @@ export class Reader {
    * The base offset of the first batch appended at or after a time. Damaged records count unless a later
    * entry is older than the time, so that a reader gets their error and does not skip them.
    */
-  async offsetAtTime(timestampMs: number, lowestOffset = 0): Promise<number | undefined> {
+  offsetAtTime(timestampMs: number, lowestOffset = 0): Promise<number | undefined> {
+    return besideMerges(() => this.#offsetAtTime(timestampMs, lowestOffset));
+  }
+
+  async #offsetAtTime(timestampMs: number, lowestOffset: number): Promise<number | undefined> {
     let found: number | undefined;
     let lostFrom: number | undefined;
     const start = this.#segments.forTime(timestampMs);
@@ -175,7 +197,9 @@ export class Reader {
         return before === undefined ? undefined : offsets.rowForOffset(before);
       },
       take: (entry) => {
-        if (entry.appendedAt < timestampMs) lostFrom = undefined;
+        if (isSkip(entry)) {
+          if (skipsFrom(entry, 0) && decodeSkip(entry).isLost) lostFrom ??= entry.baseOffset;
+        } else if (entry.appendedAt < timestampMs) lostFrom = undefined;
         else if (entry.type === ENTRY_TYPE.records) found ??= entry.baseOffset;
         return found !== undefined;
       },
@@ -298,6 +322,19 @@ export class Reader {
   }
 }
 
+/** Whether an entry is a skip over records of `default` at or after an offset. */
+function skipsFrom(entry: Entry, offset: number): boolean {
+  return isSkip(entry) && decodeSkip(entry).nextOffset > Math.max(offset, entry.baseOffset);
+}
+
+/** A log start removes all records below an offset, so a skip proves that everything up to its end is removed. */
+function skippedRecords(entry: Entry, offset: number): ProglogError {
+  const { isLost, nextOffset } = decodeSkip(entry);
+  return isLost
+    ? givenUp(offset, nextOffset)
+    : offsetOutOfRange(offset, { lowestOffset: nextOffset });
+}
+
 function cursorOf(row: IndexRow, segment: Segment): Cursor {
   const { appendedAt } = segment.start;
   return { index: row.index, offset: row.baseOffset, term: row.term, appendedAt };
@@ -336,6 +373,8 @@ export async function readTwice<T>(
   try {
     return await read();
   } catch (error) {
+    // Records that are removed and merged away during the read look like lost ones.
+    if (hasCode(error, "DATA_LOSS")) refuseBelow(lowestOffset(), offset);
     if (error instanceof ProglogError) throw error;
     refuseBelow(lowestOffset(), offset);
     try {

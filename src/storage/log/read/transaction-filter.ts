@@ -16,6 +16,8 @@ import * as baseLimits from "../../../base/limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import { missingCopy } from "./awaited.ts";
 
 /** A stored batch with its offsets, and the index of its entry. */
 export interface PlacedBatch extends OffsetRange {
@@ -49,8 +51,7 @@ function hasTransactionRecords(batch: Uint8Array): boolean {
 
 export interface FilterDeps {
   readonly segments: SegmentList;
-  /** The committed topics. */
-  readonly table: TopicTable;
+  readonly committed: Pick<CommittedTopics, "index" | "table">;
   /** Consecutive batches of the partition, as they are stored. */
   readonly read: (
     offset: number,
@@ -91,7 +92,8 @@ export class TransactionFilter {
       const { batch, index } = each;
       let isAborted = false;
       if (hasTransactionRecords(batch)) {
-        const isSure = index > this.#lastLostIndex && !isUntracked(batch, this.#deps.table);
+        const isSure =
+          index > this.#lastLostIndex && !isUntracked(batch, this.#deps.committed.table);
         const result = isSure ? this.#resultByRanges(each) : await this.#resultByMarker(each);
         if (result === undefined && batches.length === 0)
           throw unknownResult(each, this.#isLossCold);
@@ -107,9 +109,11 @@ export class TransactionFilter {
     const [first] = batches;
     if (first === undefined) return;
     const wanted = { from: first.from, to: (batches.at(-1) as PlacedBatch).to };
-    const { segments } = this.#deps;
+    const { segments, committed } = this.#deps;
     for (const segment of await this.#segmentsWithEnds(batches)) {
       const ranges = await segment.reading(() => segment.abortedRanges());
+      // A skip may have dropped an abort whose records are removed, which this replica does not know yet.
+      if (ranges.needs > committed.index) throw missingCopy(first.from, first.to);
       segments.markIndexesUsed(segment);
       this.#lastLostIndex = Math.max(this.#lastLostIndex, ranges.lastLostIndex);
       for (const range of ranges.within(this.#id, wanted)) {
@@ -118,11 +122,11 @@ export class TransactionFilter {
         else known.push(range);
       }
     }
-    // Retention may have deleted segments meanwhile, with an abort. The first batch is then gone too.
-    if (first.index < segments.first.firstIndex) {
-      const lowestOffset = this.#deps.table.partition(this.#id)?.lowestOffset ?? 0;
-      throw offsetOutOfRange(first.from, { lowestOffset });
-    }
+    // Retention or a merge may have dropped an abort since the batches were read. The first one is then removed too.
+    const partition = committed.table.partition(this.#id);
+    const isRemoved = first.to <= (partition?.ownLowestOffset ?? Infinity);
+    if (isRemoved || first.index < segments.first.firstIndex)
+      throw offsetOutOfRange(first.from, { lowestOffset: partition?.lowestOffset ?? 0 });
     for (const ranges of this.#aborted.values()) ranges.reverse();
   }
 
@@ -160,7 +164,7 @@ export class TransactionFilter {
     const producerId = batchProducerId(batch);
     const known = this.#markers.get(producerId);
     if (known !== undefined && known.offset >= to) return known.result;
-    const limitOffset = this.#deps.table.partition(this.#id)?.nextOffset ?? 0;
+    const limitOffset = this.#deps.committed.table.partition(this.#id)?.nextOffset ?? 0;
     const options = { maxBytes: baseLimits.readChunkBytes, limitOffset };
     for (let offset = to; offset < limitOffset;) {
       const later = await this.#deps.read(offset, options).catch((error: unknown) => {

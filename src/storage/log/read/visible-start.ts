@@ -38,6 +38,11 @@ export class VisibleStart {
     return Math.max(this.#logStart.offset, this.#segments.first.head.nextOffset, this.#emptiedTo);
   }
 
+  /** The same by the committed log start alone. A skip can name the index that justifies only this one. */
+  get committedOffset(): number {
+    return this.#logStart.offset;
+  }
+
   appended(entry: Entry): void {
     if (entry.type === ENTRY_TYPE.records && isEmptiedBatch(entry.payload))
       this.#emptiedTo = entry.baseOffset + entry.recordCount;

@@ -12,22 +12,28 @@ import { changesTopicTable, type PastTopics } from "../topics/committed-topics.t
 import { topicsIn } from "../topics/log-state.ts";
 import { TopicTable } from "../topics/topic-table.ts";
 import { skipLostTopics } from "./lost-topics.ts";
+import { isSkip } from "../format/skip-entry.ts";
 
 /**
  * The side and control state at the end of a segment, computed from its `.side` file and entries.
- * Undefined if the `.side` file is damaged. Lost entries are noted in the segment.
+ * Undefined if the `.side` file is damaged, or the segment is sparse. Lost entries are noted in the segment.
  */
 export async function replay(segment: Segment, state: SideState): Promise<Control | undefined> {
   const side = await segment.readSide();
   if (side === undefined) return undefined;
   let control = controlOf(side);
+  let isSparse = false;
   state.restore(side.state);
   const { damage } = await segment.scan({
     onEntry: (entry) => {
+      isSparse = isSkip(entry);
+      if (isSparse) return true;
       control = controlAfter(control, entry);
       state.apply(entry);
+      return false;
     },
   });
+  if (isSparse) return undefined;
   await skipLostTopics(segment, damage, state);
   const lost = damage.filter(({ fence }) => fence === undefined);
   if (lost.length > 0) segment.noteDamage(lost);
@@ -77,7 +83,10 @@ export async function topicsBefore(
   table.restore(topicsIn(side.state));
   const later: Entry[] = [];
   let lacked: DamagedRange | undefined;
+  let isSparse = false;
   const onEntry = (entry: Entry): void => {
+    isSparse ||= isSkip(entry);
+    if (isSparse) return;
     if (entry.index <= upToIndex) table.apply(entry);
     // Copied, because the payload is a view of a larger buffer.
     else if (changesTopicTable(entry))
@@ -94,5 +103,25 @@ export async function topicsBefore(
     table.lost([]);
   };
   for (const segment of all.slice(first)) await segment.scan({ onEntry, onDamage });
+  // The state after a sparse segment is damaged, and nothing else has it.
+  if (isSparse) return undefined;
   return { index: upToIndex, topics: table.encode(), later, lacked };
+}
+
+/**
+ * The commit index that the sealed segments prove, if it is above `known`. Only committed entries are skipped, and a
+ * start must not go back into them. The `.side` file after a sparse segment says so. It can be damaged, so the
+ * few segments above the commit index are also searched for a skip.
+ */
+export async function provenCommitIndex(
+  sealed: readonly Segment[],
+  known: number,
+): Promise<number> {
+  const stored = sealed.reduce((most, { head }) => Math.max(most, head.commitIndex), known);
+  for (const segment of sealed.filter(({ end }) => end.index - 1 > stored).reverse()) {
+    let isSparse = false;
+    await segment.scan({ onEntry: (entry) => (isSparse = isSkip(entry)) });
+    if (isSparse) return segment.end.index - 1;
+  }
+  return stored;
 }

@@ -1,23 +1,28 @@
 import { join } from "node:path";
-import { assert } from "#base";
+import { assert, SPARSE_LEVEL } from "#base";
 import type { Appender } from "../appender.ts";
+import type { Reclaim } from "../cleanup/reclaim.ts";
 import type { TopicRetention } from "../cleanup/topic-retention.ts";
 import { stageCold } from "../cold/join-segments.ts";
 import type { ColdPacks } from "../cold/source.ts";
 import type { Tiering } from "../cold/tiering.ts";
-import { durably } from "../disk/disk-errors.ts";
+import { diskFull, durably, isDiskFull } from "../disk/disk-errors.ts";
 import type { ColdRow } from "../format/cold-list.ts";
-import { decodeSide, type PrefixMarker } from "../format/side-file.ts";
+import { decodeSide, encodeSide, type PrefixMarker } from "../format/side-file.ts";
 import { type StateFile, syncedMarkAt } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
+import type { Reader } from "../read/reader.ts";
 import type { TailCache } from "../read/tail-cache.ts";
 import type { VisibleStart } from "../read/visible-start.ts";
 import { DELETIONS_FILE, readReplaceable, unlinkIfThere } from "../segment/segment-files.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
-import { closingSide, type Segment } from "../segment/segment.ts";
+import { closingSide, emptySegment, Segment } from "../segment/segment.ts";
+import { commitInstallation, finishInstallation } from "../sparse/install.ts";
+import { type CheckedPiece, Piece } from "../sparse/piece.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
-import type { RepairLock } from "./repair-lock.ts";
+import type { AppendedState } from "./appended-state.ts";
+import { changedMeanwhile, type RepairLock } from "./repair-lock.ts";
 import { forgetPredecessor, installMarker, writeBeforeCut } from "./truncation-steps.ts";
 
 export interface LogTruncationDeps {
@@ -32,11 +37,15 @@ export interface LogTruncationDeps {
   readonly repairLock: RepairLock;
   readonly topicRetention: Pick<TopicRetention, "forgetFirstNeededIndex">;
   readonly tiering: Pick<Tiering, "reset">;
+  readonly appended: Pick<AppendedState, "awaitsRepair">;
+  readonly reader: Reader;
+  readonly reclaim: Pick<Reclaim, "lookAgain" | "release">;
 }
 
 /**
- * `log.truncation`: removes the newest entries, or replaces all of them. Both change several files, so they
- * first store their intent in `raft.state`. After a crash, the next start completes them (`truncation-steps.ts`).
+ * `log.truncation`: removes the newest entries, replaces them by a piece, or replaces all entries. Each changes several
+ * files, so it first stores its intent. After a crash, the next start completes it (`truncation-steps.ts`,
+ * `sparse/install.ts`).
  */
 export class LogTruncation {
   readonly #deps: LogTruncationDeps;
@@ -80,6 +89,36 @@ export class LogTruncation {
   }
 
   /**
+   * Begins a piece that continues the entries before `fromIndex`, which must be written. It changes nothing yet.
+   * One piece is written at a time.
+   */
+  async beginPiece(fromIndex: number): Promise<Piece> {
+    const { appender, appended } = this.#deps;
+    // The piece then need not copy the active segment.
+    if (fromIndex === appender.lastIndex + 1 && !appended.awaitsRepair) await appender.endSegment();
+    return Piece.begin(this.#deps, fromIndex);
+  }
+
+  /**
+   * Replaces the end of the log by a finished piece, which is committed then. The log continues after it. After
+   * `UNAVAILABLE` or `RESOURCE_EXHAUSTED`, the log is unchanged.
+   */
+  async installPiece(piece: Piece): Promise<void> {
+    const { segments, appender, reclaim } = this.#deps;
+    const { replaced, sideAfter } = piece.checked;
+    assert(sideAfter.firstIndex > appender.commitIndex, "committed entries are never truncated");
+    await reclaim.release(({ firstIndex }) => firstIndex >= replaced.firstIndex);
+    const fits = await this.#exclusively(async () => {
+      if (segments.forIndex(replaced.firstIndex) !== replaced || replaced.isCold) return false;
+      await this.#replaceEnd(piece.checked);
+      return true;
+    });
+    if (!fits) throw changedMeanwhile();
+    // The source may still have had records that are removed or erased.
+    reclaim.lookAgain();
+  }
+
+  /**
    * Stores what is deleted, for `formerState`. Call this before a truncation that can remove the
    * entries of deletions. Throws `RESOURCE_EXHAUSTED` if the disk is full.
    */
@@ -107,7 +146,7 @@ export class LogTruncation {
   }
 
   /** Runs while nothing is appended, and no file of a segment is replaced. */
-  #exclusively(work: () => Promise<void>): Promise<void> {
+  #exclusively<T>(work: () => Promise<T>): Promise<T> {
     const { appender, repairLock } = this.#deps;
     return appender.exclusively(() => repairLock.cut(work));
   }
@@ -141,6 +180,37 @@ export class LogTruncation {
     tail.cut(fromIndex);
     await appender.restart(file);
     start.lowerTo(appender.control.logStart);
+  }
+
+  async #replaceEnd({ replaced, file, checked, sideAfter }: CheckedPiece): Promise<void> {
+    const { options, stateFile, segments, appender, tail, start } = this.#deps;
+    const { committed, appendedTopics } = this.#deps;
+    const { firstIndex } = replaced;
+    const installation = { kind: "piece", firstIndex, endIndex: sideAfter.firstIndex } as const;
+    const active = emptySegment(options, sideAfter);
+    const staged = new Map([[active.path("side"), encodeSide(sideAfter)]]);
+    await commitInstallation(options, installation, file, staged).catch((error: unknown) => {
+      throw isDiskFull(error) ? diskFull("cut", error) : error;
+    });
+    const old = segments.all.slice(segments.all.indexOf(replaced));
+    const sparse = new Segment(options, replaced.head, checked.sizeBytes, active.start);
+    sparse.useIndexes(checked.indexes);
+    await Segment.replaceAll(old, async () => {
+      await finishInstallation(options, installation, stateFile);
+      segments.replaceRange(old, [sparse, active]);
+    });
+    segments.markIndexesUsed(active);
+    tail.clear();
+    start.apply(sideAfter.logStart);
+    await appender.restart(await options.disk.open(active.path("log"), "write"));
+    committed.restore(appendedTopics.encode(), appender.lastIndex);
+    appender.setCommitIndex(appender.lastIndex);
+    await sparse.writeIndexes(SPARSE_LEVEL);
+    segments.markIndexesUsed(sparse);
+    // After a crash before this, a start finds the configuration in the `.side` file.
+    const { configuration, configurationIndex } = sideAfter;
+    if (configuration.voters.length > 0 && configurationIndex >= stateFile.hard.configurationIndex)
+      await durably(stateFile.saveHard({ ...stateFile.hard, configuration, configurationIndex }));
   }
 
   async #replaceAll(marker: PrefixMarker, cold: readonly ColdRow[] = []): Promise<void> {

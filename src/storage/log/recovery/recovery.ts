@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { NO_MEMBERS, ProglogError } from "#base";
+import { NO_MEMBERS, ProglogError, SPARSE_LEVEL } from "#base";
 import type { Observer } from "#base";
 import { findCold } from "../cold/list-file.ts";
 import { durably } from "../disk/disk-errors.ts";
@@ -25,6 +25,8 @@ import {
 import type { FoundFiles, FoundSegment } from "../segment/segment-files.ts";
 import { createSegment, type Segment } from "../segment/segment.ts";
 import { finishCut, finishInstall } from "./truncation-steps.ts";
+import { finishInstallation, interruptedIn } from "../sparse/install.ts";
+import { provenCommitIndex } from "./history.ts";
 
 /** The result of a recovery. All of it is durable. */
 export interface Recovered extends Omit<Active, "segment"> {
@@ -72,6 +74,13 @@ async function recoverFrom(
   if (isMissing && ifMissing === "refuse") throw lostLog(directory);
   const isLost = isMissing && ifMissing === "damaged";
   const isFresh = isMissing && !isLost && !found.hasState;
+  const interrupted = interruptedIn(found.names);
+  if (interrupted !== undefined) {
+    // A killed process may have committed it only in the page cache.
+    await durably(disk.syncDirectory(directory));
+    await finishInstallation(options, interrupted, opened);
+    found = await listFiles(disk, directory);
+  }
   if ((opened?.hard.installing ?? 0) > 0) {
     await finishInstall(options, opened as StateFile);
     found = await listFiles(disk, directory);
@@ -117,11 +126,15 @@ async function recoverFrom(
     const { end, firstIndex, sizeBytes } = active.segment;
     await durably(kept.lowerMark(syncedMarkAt(end, firstIndex, sizeBytes)));
   }
+  const sealed = await sealedSegments(options, chain);
+  const known = Math.max(active.commitIndex, (afterCold?.firstIndex ?? 0) - 1);
+  const maySkip =
+    active.control.featureLevel >= SPARSE_LEVEL || sealed.some(({ head }) => head.followsSparse);
   return {
     ...active,
-    commitIndex: Math.max(active.commitIndex, (afterCold?.firstIndex ?? 0) - 1),
+    commitIndex: maySkip ? await provenCommitIndex(sealed, known) : known,
     stateFile: kept,
-    segments: [...(await sealedSegments(options, chain)), active.segment],
+    segments: [...sealed, active.segment],
     end: active.segment.end,
     stateLost: stateFile === undefined || isLost,
   };
@@ -228,7 +241,7 @@ async function dropUnbornSegment(
   const last = found[found.length - 1];
   if (last === undefined || last.fileBytes > 0) return false;
   const before = found[found.length - 2];
-  if (before?.cold !== undefined) return false;
+  if (before?.cold !== undefined || last.head?.followsSparse === true) return false;
   const outgrown = before !== undefined && before.fileBytes > (last.head?.previousBytes ?? 0);
   if (last.head !== undefined && !outgrown) return false;
   if (last.head === undefined && before === undefined && last.firstIndex !== 1) return false;

@@ -25,12 +25,12 @@ export class RepairLock {
   }
 
   /** Truncates after the running change is done. Changes that were prepared before are refused. */
-  async cut(work: () => Promise<void>): Promise<void> {
+  async cut<T>(work: () => Promise<T>): Promise<T> {
     this.#cuts++;
     this.#isCutting = true;
     await this.#changing;
     try {
-      await work();
+      return await work();
     } finally {
       this.#isCutting = false;
       this.#cuts++;

@@ -88,6 +88,7 @@ import type { CommittedState } from "./committed-state.ts";
 import { type EntrySource, Rebuild, type RebuildOptions } from "./rebuild.ts";
 import type { RecoveryReport } from "./recovery.ts";
 import { changedMeanwhile, type RepairLock } from "./repair-lock.ts";
+import { besideMerges } from "../segment/replaced.ts";
 
 /** Runs work on the active segment after all earlier work there, while nothing is appended. */
 export type Exclusively = (work: () => Promise<void>) => Promise<void>;
@@ -145,7 +146,11 @@ export class LogRepair {
   }
 
   /** Reads all frames on the disk at full speed. Notes the damaged ranges, and returns them by file. */
-  async verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
+  verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
+    return besideMerges(() => this.#verify(signal));
+  }
+
+  async #verify(signal: AbortSignal | undefined): Promise<Map<string, readonly DamagedRange[]>> {
     const damaged = new Map<string, readonly DamagedRange[]>();
     for (const segment of [...this.#deps.segments.all]) {
       if (segment.isCold) continue;

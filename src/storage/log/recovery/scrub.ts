@@ -7,6 +7,7 @@ import type { Cursor, DamagedRange, ScanResult } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import { changedMeanwhile, type RepairLock } from "./repair-lock.ts";
+import { SegmentReplaced } from "../segment/replaced.ts";
 
 interface Progress {
   readonly segment: Segment;
@@ -107,12 +108,20 @@ export class Scrub {
     return { segment, life: segment.life, position: 0, cursor: segment.start, damage: [] };
   }
 
+  /** A merge has read back its result, so the round continues behind it. */
+  async #afterMerge(error: unknown): Promise<boolean> {
+    if (!(error instanceof SegmentReplaced)) throw error;
+    await error.untilInstalled();
+    this.#at = this.#firstFrom((this.#at?.segment.firstIndex ?? 0) + 1);
+    return this.#at === undefined;
+  }
+
   /** Checks the bytes that the rate allows for one step, and returns the pause before the next. */
   async #stepAtRate(): Promise<number> {
     const bytes = (this.#options.scrubBytesPerSecond * limits.scrubStepMs) / 1000;
     let isRoundOver = true;
     try {
-      isRoundOver = await this.step(bytes);
+      isRoundOver = await this.step(bytes).catch((error: unknown) => this.#afterMerge(error));
       this.#options.observer.count("log_scrub_bytes_total", bytes);
     } catch (error) {
       if (error instanceof AssertionError) throw error;

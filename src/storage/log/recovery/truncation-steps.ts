@@ -61,7 +61,7 @@ export async function forgetPredecessor(
 ): Promise<void> {
   const side = await first.readSide();
   if (side === undefined || side.previousFirstIndex === 0) return;
-  const alone = { ...side, previousFirstIndex: 0, previousBytes: 0 };
+  const alone = { ...side, previousFirstIndex: 0, previousBytes: 0, followsSparse: false };
   await writeBeforeCut(disk, directory, first.path("side"), alone);
 }
 

@@ -1,7 +1,8 @@
 import { ENTRY_TYPE, firstIndexWhere, getU32, getU64, putU32, putU64 } from "#base";
 import type { Entry } from "#base";
 import type { OffsetRange } from "../format/erased-batch.ts";
-import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
+import { decodeSkip } from "../format/skip-entry.ts";
+import { comparePartitions, DEFAULT_PARTITION } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import { abortedIn } from "../format/transaction-entry.ts";
 import type { AbortedRange } from "../format/transaction-entry.ts";
@@ -16,6 +17,10 @@ const FIELD = { position: 0, producerId: 1, from: 2, to: 3 } as const;
 const FIELDS = 4;
 const PARTITION_MEMORY_BYTES = 160;
 
+/** `default` has only the partition 0, so these can stand for the rows of skips. */
+const GIVEN_UP: PartitionId = { ...DEFAULT_PARTITION, partition: 1 };
+const NEEDS: PartitionId = { ...DEFAULT_PARTITION, partition: 2 };
+
 interface PartitionRows extends PartitionId {
   /** In the order of their entries, and so of their markers. */
   readonly numbers: number[];
@@ -27,14 +32,21 @@ interface PartitionRows extends PartitionId {
  * The transactions that the entries of a segment abort. Their batches can be in earlier segments.
  *
  * Entries that were damaged when this index was built may have been aborts too. They are rows of
- * `default`, which has no transactions, with their indexes in place of offsets.
+ * `default`, which has no transactions, with their indexes in place of offsets. So are lost skips.
+ * Other skips drop an abort only with its records, so one number is enough for them: `needs`.
  */
 export class AbortedRanges {
   readonly #partitions = new PartitionMap<PartitionRows>();
   #rows = 0;
+  #needs = 0;
 
   get rows(): number {
     return this.#rows;
+  }
+
+  /** The highest `needs` of the segment's skips; 0 if it has none, and so is not sparse. */
+  get needs(): number {
+    return this.#needs;
   }
 
   get memoryBytes(): number {
@@ -43,13 +55,35 @@ export class AbortedRanges {
 
   /** The index of the last entry that is missing here; 0 if there is none. */
   get lastLostIndex(): number {
+    return Math.max(this.lastDamagedIndex, (this.givenUp.at(-1)?.to ?? 1) - 1);
+  }
+
+  /** The same without the lost skips. */
+  get lastDamagedIndex(): number {
     return this.#partitions.get(DEFAULT_PARTITION)?.numbers.at(FIELD.to - FIELDS) ?? 0;
+  }
+
+  /** The lost skips: their entries from `from` up to but not including `to`, and their positions. */
+  get givenUp(): (OffsetRange & { readonly position: number })[] {
+    const numbers = this.#partitions.get(GIVEN_UP)?.numbers ?? [];
+    return Array.from({ length: numbers.length / FIELDS }, (_, row) => ({
+      from: numbers[row * FIELDS + FIELD.from] as number,
+      to: numbers[row * FIELDS + FIELD.to] as number,
+      position: numbers[row * FIELDS + FIELD.position] as number,
+    }));
   }
 
   /** Adds an entry at its position. Entries must be added in order. */
   note(entry: Entry, position: number): void {
+    if (entry.type === ENTRY_TYPE.skip) this.#noteSkip(entry, position);
     if (entry.type !== ENTRY_TYPE.transaction) return;
     for (const range of abortedIn(entry)) this.#add(range, position);
+  }
+
+  #noteSkip(entry: Entry, position: number): void {
+    const { needs, isLost, nextIndex: to } = decodeSkip(entry);
+    this.#needs = Math.max(this.#needs, needs, 1);
+    if (isLost) this.#add({ ...GIVEN_UP, producerId: 0, from: entry.index, to }, position);
   }
 
   /** Adds the damage that the scan of the segment has found, in order. */
@@ -98,9 +132,10 @@ export class AbortedRanges {
   }
 
   encode(): Uint8Array {
-    const bytes = new Uint8Array(this.#rows * ABORTED_ROW_BYTES);
+    const needs = this.#needs > 0 ? [{ ...NEEDS, numbers: [0, 0, 0, this.#needs] }] : [];
+    const bytes = new Uint8Array((this.#rows + needs.length) * ABORTED_ROW_BYTES);
     let end = 0;
-    for (const { topicId, partition, numbers } of this.#partitions) {
+    for (const { topicId, partition, numbers } of [...this.#partitions, ...needs]) {
       for (let at = 0; at < numbers.length; at += FIELDS, end += ABORTED_ROW_BYTES) {
         putU64(bytes, end, topicId);
         putU32(bytes, end + 8, partition);
@@ -123,7 +158,8 @@ export class AbortedRanges {
         from: getU64(bytes, at + 24),
         to: getU64(bytes, at + 32),
       };
-      this.#add(range, getU32(bytes, at + 12));
+      if (comparePartitions(range, NEEDS) === 0) this.#needs = range.to;
+      else this.#add(range, getU32(bytes, at + 12));
     }
   }
 }

@@ -4,6 +4,7 @@ import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { grown, PartsIndex } from "./parts-index.ts";
+import { indexAfter } from "../format/skip-entry.ts";
 
 interface StoredIndexes {
   readonly index: Uint8Array | undefined;
@@ -20,6 +21,7 @@ export class Indexes {
   /** The position of the last entry, with a row or without. */
   #framePosition = Number.NEGATIVE_INFINITY;
   #lastIndex = 0;
+  #followsLongSkip = false;
   #lastTerm: number;
 
   constructor(previousTerm: number, loaded?: Pick<Indexes, "offsets" | "times" | "parts">) {
@@ -74,7 +76,10 @@ export class Indexes {
     const isNear =
       position - this.#lastPosition < baseLimits.indexIntervalBytes &&
       entry.index - this.#lastIndex < limits.indexIntervalEntries;
-    if (isNear && entry.term === this.#lastTerm) return;
+    // The archive can still have the entries of a skip. With rows around it, a cold read can leave them out.
+    const isAtSkip = this.#followsLongSkip;
+    this.#followsLongSkip = indexAfter(entry) - entry.index >= limits.indexedSkipEntriesMin;
+    if (isNear && entry.term === this.#lastTerm && !isAtSkip && !this.#followsLongSkip) return;
     this.#lastPosition = position;
     this.#lastIndex = entry.index;
     this.#lastTerm = entry.term;

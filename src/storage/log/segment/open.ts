@@ -59,7 +59,9 @@ async function sealedBytes(
   next: ChainLink,
 ): Promise<number> {
   const { previousBytes } = next.head;
-  if (next.guessed || fileBytes === previousBytes) return fileBytes;
+  // The former size of a sparse segment can be terabytes. If its file lacks the end, a scan reports that.
+  if (next.guessed || next.head.followsSparse === true || fileBytes === previousBytes)
+    return fileBytes;
   const fence = await lastFence(disk, segmentPath(directory, firstIndex, "log"), {
     fileBytes,
     salt: head.salt,

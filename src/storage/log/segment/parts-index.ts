@@ -67,8 +67,8 @@ export class PartsIndex {
 
   /** Adds an entry at its position. Entries must be added in order. */
   note(entry: Entry, position: number): void {
-    if (!hasParts(entry.type)) return;
     this.#aborted.note(entry, position);
+    if (!hasParts(entry.type)) return;
     for (const part of partsIn(entry)) {
       if (isEmptiedBatch(part.batch)) continue;
       this.#add(part, offsetsOf(part.batch).from, position);

@@ -1,3 +1,4 @@
+import type { Entry } from "#base";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import { reusedMemory } from "../disk/file-window.ts";
 import { FENCE_BYTES, writeFence } from "../format/entry.ts";
@@ -33,7 +34,7 @@ const UNPAUSED: Pace = {
 export class Replacement {
   readonly #disk: Disk;
   readonly #segment: Segment;
-  readonly #path: string;
+  readonly path: string;
   readonly #file: DiskFile;
   #isOpen = true;
   #writtenBytes = 0;
@@ -42,7 +43,7 @@ export class Replacement {
   private constructor(disk: Disk, segment: Segment, path: string, file: DiskFile) {
     this.#disk = disk;
     this.#segment = segment;
-    this.#path = path;
+    this.path = path;
     this.#file = file;
   }
 
@@ -75,14 +76,18 @@ export class Replacement {
 
   /**
    * Makes the file durable, and reads it as at a start. Undefined if it is damaged or does not end
-   * at `end`.
+   * at `end`. `onEntry` gets what was read.
    */
-  async check(end: Cursor, pace: Pace = UNPAUSED): Promise<CheckedFile | undefined> {
+  async check(
+    end: Cursor,
+    pace: Pace = UNPAUSED,
+    onEntry?: (entry: Entry) => void,
+  ): Promise<CheckedFile | undefined> {
     await this.#file.sync();
     const { head, start } = this.#segment;
     const sizeBytes = this.#writtenBytes;
     const indexes = new Indexes(head.previousTerm);
-    const file = await this.#disk.open(this.#path, "read");
+    const file = await this.#disk.open(this.path, "read");
     try {
       const allocate = reusedMemory();
       let result: ScanResult | undefined;
@@ -98,7 +103,10 @@ export class Replacement {
           bytesMax: stepBytes,
           chunkBytes: stepBytes,
           allocate,
-          onEntry: (entry, at) => indexes.note(entry, at),
+          onEntry: (entry, at) => {
+            indexes.note(entry, at);
+            onEntry?.(entry);
+          },
         });
         if (result.damage.length > 0) return undefined;
         await pace.pause(result.endPosition - position, 0);
@@ -119,13 +127,19 @@ export class Replacement {
   async install(): Promise<void> {
     await this.#close();
     await this.#segment.removeIndexes();
-    await this.#disk.rename(this.#path, this.#segment.path("log"));
+    await this.#disk.rename(this.path, this.#segment.path("log"));
+  }
+
+  /** Gives the file another name, which the caller makes durable. */
+  async renameTo(path: string): Promise<void> {
+    await this.#close();
+    await this.#disk.rename(this.path, path);
   }
 
   /** Deletes the file, unless it has replaced the segment's. */
   async drop(): Promise<void> {
     await this.#close();
-    await unlinkIfThere(this.#disk, this.#path);
+    await unlinkIfThere(this.#disk, this.path);
   }
 
   async #close(): Promise<void> {

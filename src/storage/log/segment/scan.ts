@@ -20,6 +20,7 @@ import {
 } from "../format/entry.ts";
 import type { Fence } from "../format/entry.ts";
 import * as limits from "../limits.ts";
+import { decodeSkip } from "../format/skip-entry.ts";
 
 /** A position between two entries. */
 export interface Cursor {
@@ -33,6 +34,10 @@ export interface Cursor {
 
 /** The position after an entry. */
 export function cursorAfter(entry: Entry): Cursor {
+  if (entry.type === ENTRY_TYPE.skip) {
+    const { nextIndex: index, nextOffset: offset } = decodeSkip(entry);
+    return { index, offset, term: entry.term, appendedAt: entry.appendedAt };
+  }
   return {
     index: entry.index + 1,
     offset: entry.baseOffset + entry.recordCount,

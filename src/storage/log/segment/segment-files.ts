@@ -34,6 +34,12 @@ export const DELETIONS_FILE = "deletions.side";
 export const COLD_FILE = "cold.list";
 const SEGMENT_FILE = /^(\d{20})\.(log|index|time|parts|side|kept|newest)$/;
 
+/** The first index of the segment to which a file belongs; undefined for other files. */
+export function segmentFileIndex(name: string): number | undefined {
+  const digits = SEGMENT_FILE.exec(name)?.[1];
+  return digits === undefined ? undefined : Number(digits);
+}
+
 /** A segment as found in the directory, before it is validated. */
 export interface FoundSegment {
   readonly firstIndex: number;

@@ -56,8 +56,9 @@ export class SegmentList {
     return this.#segments.findLast(isBefore) ?? this.first;
   }
 
-  /** The next segment; the first one if this one was removed. */
+  /** The next segment; the first one if retention has removed this one. Throws `SegmentReplaced`. */
   after(segment: Segment): Segment | undefined {
+    segment.refuseIfReplaced();
     return this.#segments[this.#segments.indexOf(segment) + 1];
   }
 
@@ -78,6 +79,17 @@ export class SegmentList {
   /** Removes all segments after `segment` from the list. */
   takeAfter(segment: Segment): Segment[] {
     return this.#forget(this.#segments.splice(this.#segments.indexOf(segment) + 1));
+  }
+
+  /** Replaces consecutive segments. The list is a new array then, so positions in the former one stay valid. */
+  replaceRange(old: readonly Segment[], segments: readonly Segment[]): void {
+    const at = this.#segments.indexOf(old[0] as Segment);
+    assert(
+      at >= 0 && this.#segments[at + old.length - 1] === old.at(-1),
+      "the log has the segments",
+    );
+    this.#segments = this.#segments.toSpliced(at, old.length, ...segments);
+    this.#forget([...old]);
   }
 
   /** Replaces the first segment by one with the same end. */

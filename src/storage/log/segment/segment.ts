@@ -18,6 +18,7 @@ import { Indexes } from "./indexes.ts";
 import { PartsFile, PartsIndex } from "./parts-index.ts";
 import type { PartRow, Readable } from "./parts-index.ts";
 import { ReadGate } from "./read-gate.ts";
+import { SegmentReplaced } from "./replaced.ts";
 import { cursorAfter, scanSegment } from "./scan.ts";
 import type { Cursor, DamagedRange, ScanOptions, ScanResult } from "./scan.ts";
 import {
@@ -44,7 +45,8 @@ export interface NewFile {
  * grows.
  */
 export class Segment {
-  readonly head: SideHead;
+  /** Only its link to the previous segment changes. */
+  head: SideHead;
   readonly directory: string;
   /** Set while only the archive has its entries. No read inside `reading` sees `isCold` change. */
   cold: ColdRow | undefined;
@@ -66,6 +68,8 @@ export class Segment {
   #damage: readonly DamagedRange[] = [];
   readonly #gate = new ReadGate();
   #life = 0;
+  /** Set when a sparse segment takes over. Resolves when the log has that one. */
+  #replaced: Promise<void> | undefined;
 
   /** `end` is the position after its last entry. */
   constructor(
@@ -155,7 +159,51 @@ export class Segment {
    * replaced meanwhile. Such a read must not start another one.
    */
   reading<T>(read: () => Promise<T>): Promise<T> {
-    return this.#gate.read(read);
+    return this.#gate.read(() => this.#unlessReplaced(read));
+  }
+
+  /** Throws `SegmentReplaced` if a sparse segment has taken over. */
+  refuseIfReplaced(): void {
+    if (this.#replaced !== undefined) throw new SegmentReplaced(this.#replaced);
+  }
+
+  /** The second check also replaces an error: a file that was deleted during the work would seem damaged. */
+  async #unlessReplaced<T>(work: () => Promise<T>): Promise<T> {
+    this.refuseIfReplaced();
+    try {
+      return await work();
+    } finally {
+      this.refuseIfReplaced();
+    }
+  }
+
+  /** Ends the use of segments after their running reads, and lets `install` replace their files. */
+  static async replaceAll(
+    segments: readonly Segment[],
+    install: () => Promise<void>,
+  ): Promise<void> {
+    let onInstalled = (): void => undefined;
+    const replaced = new Promise<void>((resolve) => (onInstalled = resolve));
+    try {
+      for (const segment of segments) {
+        await segment.#gate.replace(() => {
+          segment.#replaced = replaced;
+          segment.#life++;
+          return Promise.resolve();
+        });
+      }
+      await install();
+      for (const segment of segments) segment.cold = segment.kept = undefined;
+    } finally {
+      onInstalled();
+    }
+  }
+
+  /** Takes the head of a new `.side` file. A change that was prepared with the former one is refused. */
+  relink(head: SideHead): void {
+    this.head = head;
+    this.cold &&= { ...this.cold, head };
+    this.#life++;
   }
 
   /**
@@ -317,13 +365,14 @@ export class Segment {
 
   /** The only way to the entries. It refuses a cold segment, so no scan can take one for damaged. */
   withFile<T>(work: (file: DiskFile) => Promise<T>): Promise<T> {
-    if (this.cold !== undefined) return Promise.reject(notLocal(this));
-    return this.#files.use(this.path("log"), work);
+    return this.#unlessReplaced(() =>
+      this.isCold ? Promise.reject(notLocal(this)) : this.#files.use(this.path("log"), work),
+    );
   }
 
   /** Reads the `.side` file; undefined if it is damaged. */
   async readSide(): Promise<Side | undefined> {
-    const bytes = await readReplaceable(this.#disk, this.path("side"));
+    const bytes = await this.#unlessReplaced(() => readReplaceable(this.#disk, this.path("side")));
     return bytes === undefined ? undefined : decodeSide(bytes);
   }
 
@@ -385,13 +434,15 @@ export class Segment {
   async #inPartsFile<T>(
     read: (parts: PartsFile, file: Readable) => Promise<T | undefined>,
   ): Promise<T | undefined> {
-    const reading = this.#files.use(this.path("parts"), async (file) => {
+    const open = async (file: DiskFile): Promise<T | undefined> => {
       const life = this.#partsLife;
       const parts = this.#partsFile ?? (await PartsFile.open(file, this.#sizeBytes));
       if (life === this.#partsLife) this.#partsFile = parts;
       return parts && read(parts, file);
-    });
-    return reading.catch(() => undefined);
+    };
+    return this.#unlessReplaced(() =>
+      this.#files.use(this.path("parts"), open).catch(() => undefined),
+    );
   }
 
   /**
@@ -417,7 +468,9 @@ export class Segment {
    */
   async rowBefore(id: PartitionId, hint: RowHint = {}): Promise<TopicRow | undefined> {
     try {
-      return await this.#files.use(this.path("side"), (file) => findTopicRow(file, id, hint));
+      return await this.#unlessReplaced(() =>
+        this.#files.use(this.path("side"), (file) => findTopicRow(file, id, hint)),
+      );
     } catch (error) {
       if (isIoError(error)) return undefined;
       throw error;
@@ -501,10 +554,12 @@ export class Segment {
   }
 
   async #load(): Promise<Indexes> {
-    const [index, time] = await Promise.all([
-      readReplaceable(this.#disk, this.path("index")),
-      readReplaceable(this.#disk, this.path("time")),
-    ]);
+    const [index, time] = await this.#unlessReplaced(() =>
+      Promise.all([
+        readReplaceable(this.#disk, this.path("index")),
+        readReplaceable(this.#disk, this.path("time")),
+      ]),
+    );
     const loaded = Indexes.decode({ index, time }, this.head.previousTerm, this.#sizeBytes);
     if (loaded === undefined) return this.rebuildIndexes();
     this.#indexes = loaded;
@@ -515,6 +570,7 @@ export class Segment {
     extension: (typeof INDEX_FILES)[number],
     write: (file: DiskFile) => Promise<void>,
   ): Promise<boolean> {
+    this.refuseIfReplaced();
     try {
       const file = await this.#disk.open(this.path(extension), "replace");
       try {
@@ -542,6 +598,7 @@ export function headOnly(head: SideHead): SideHead {
     featureLevel: head.featureLevel,
     previousFirstIndex: head.previousFirstIndex,
     previousBytes: head.previousBytes,
+    ...(head.followsSparse === true && { followsSparse: true }),
     commitIndex: head.commitIndex,
     topicBytes: head.topicBytes,
   };

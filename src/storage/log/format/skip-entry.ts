@@ -1,0 +1,90 @@
+/**
+ * A *skip* stands for consecutive entries of one term that a sparse segment no longer has. Its header has
+ * the index and the base offset of the first of them. Its payload says where the log continues, so that a
+ * scan still notices a missing frame:
+ *
+ *     next index u64 · next offset u64 · needs u64 · flags u32 (1: lost)
+ *
+ * Reads by index return a skip like an entry, and copies of a log pass it on. But it is never appended or
+ * replayed: what its entries did to the state is only in the `.side` file of the next segment.
+ */
+import { assert, ENTRY_TYPE, getU32, getU64, putU32, putU64, unsupportedFormat } from "#base";
+import type { Entry } from "#base";
+import type { Cursor } from "../segment/scan.ts";
+
+export interface SkipCause {
+  /** The commit index of the server that dropped the entries. All their records were removed by then. */
+  readonly needs: number;
+  /** An operator has given the entries up, so they may have had records that are not removed. */
+  readonly isLost: boolean;
+}
+
+export interface Skip extends SkipCause {
+  /** The index and the base offset of the entry after the skipped ones. */
+  readonly nextIndex: number;
+  readonly nextOffset: number;
+}
+
+export const SKIP_PAYLOAD_BYTES = 28;
+const LOST = 1;
+
+export function isSkip({ type }: Pick<Entry, "type">): boolean {
+  return type === ENTRY_TYPE.skip;
+}
+
+/**
+ * The skip for the entries between two positions, which all have the term of `to`. A merge does not read
+ * the entries that it drops, so the time of `to` need only be one at or before that of the last one.
+ */
+export function skipBetween(
+  from: Pick<Cursor, "index" | "offset">,
+  to: Cursor,
+  { needs, isLost }: SkipCause,
+): Entry {
+  assert(to.index > from.index && to.offset >= from.offset, "a skip has at least one entry");
+  const payload = new Uint8Array(SKIP_PAYLOAD_BYTES);
+  putU64(payload, 0, to.index);
+  putU64(payload, 8, to.offset);
+  putU64(payload, 16, needs);
+  putU32(payload, 24, isLost ? LOST : 0);
+  const { index, offset: baseOffset } = from;
+  const { term, appendedAt } = to;
+  return { index, term, type: ENTRY_TYPE.skip, baseOffset, appendedAt, recordCount: 0, payload };
+}
+
+/** Throws `UNSUPPORTED_FORMAT` if the payload is malformed. */
+export function decodeSkip({ index, baseOffset, payload }: Entry): Skip {
+  if (payload.length === SKIP_PAYLOAD_BYTES) {
+    const [nextIndex, nextOffset] = [getU64(payload, 0), getU64(payload, 8)];
+    const flags = getU32(payload, 24);
+    if (nextIndex > index && nextOffset >= baseOffset && flags <= LOST)
+      return { nextIndex, nextOffset, needs: getU64(payload, 16), isLost: flags === LOST };
+  }
+  throw unsupportedFormat(`the skip at index ${index} is malformed`);
+}
+
+/** The index after an entry, or after all that a skip stands for. */
+export function indexAfter(entry: Entry): number {
+  return isSkip(entry) ? decodeSkip(entry).nextIndex : entry.index + 1;
+}
+
+/**
+ * The part of a skip between two positions; any other entry as it is. Servers merge at different times,
+ * so a skip from another one can begin before the entries that were asked for, and end after them. Only
+ * the caller knows the offsets at these positions. If they contradict the skip, it is returned unchanged,
+ * and the caller's check that it continues the log fails.
+ */
+export function clipped(entry: Entry, from: Pick<Cursor, "index" | "offset">, to?: Cursor): Entry {
+  if (!isSkip(entry)) return entry;
+  const skip = decodeSkip(entry);
+  const { index, baseOffset, term, appendedAt } = entry;
+  const ownEnd = { index: skip.nextIndex, offset: skip.nextOffset, term, appendedAt };
+  const start = from.index > index ? from : { index, offset: baseOffset };
+  const end = to !== undefined && to.index < ownEnd.index ? { ...to, term } : ownEnd;
+  const fits =
+    start.index < end.index &&
+    baseOffset <= start.offset &&
+    start.offset <= end.offset &&
+    end.offset <= ownEnd.offset;
+  return fits ? skipBetween(start, end, skip) : entry;
+}

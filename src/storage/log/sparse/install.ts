@@ -1,0 +1,155 @@
+/**
+ * The durable steps by which a sparse segment replaces others, and how a start completes them.
+ *
+ * 1. The new `.log` file is written under a temporary name, fsynced and checked.
+ * 2. The small files that change with it are *staged*: the `.side` file after it, and perhaps `cold.list`.
+ * 3. The new file is renamed to `<first index>-<end index>.<kind>`. This commits the replacement.
+ * 4. The replaced segments are deleted, and the staged files get their names.
+ * 5. The new file is renamed to `<first index>.log`.
+ *
+ * The directory is fsynced after each step from the second on. Before step 3, a start deletes the temporary
+ * and the staged files, and the log is unchanged. From then on, the name of the new file tells it to repeat
+ * steps 4 and 5. They create no data, so a full disk cannot stop them.
+ */
+import { join } from "node:path";
+import { durably } from "../disk/disk-errors.ts";
+import { decodeSideHead } from "../format/side-file.ts";
+import { type StateFile, syncedMarkAt } from "../format/state-file.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import type { Replacement } from "../segment/replacement.ts";
+import {
+  COLD_FILES,
+  INDEX_FILES,
+  readWhole,
+  segmentFileIndex,
+  segmentPath,
+  unlinkIfThere,
+} from "../segment/segment-files.ts";
+import type { SegmentExtension } from "../segment/segment-files.ts";
+
+/**
+ * A sparse segment with the entries from `firstIndex` up to but not including `endIndex`. A `merge`
+ * replaces the segments between them. A `piece` replaces all from `firstIndex` on, and an empty one follows it.
+ */
+export interface Installation {
+  readonly kind: "merge" | "piece";
+  readonly firstIndex: number;
+  readonly endIndex: number;
+}
+
+/** The content of files by their paths. */
+export type StagedFiles = ReadonlyMap<string, Uint8Array>;
+
+type Where = Pick<ResolvedLogOptions, "disk" | "directory" | "files">;
+
+const COMMITTED_FILE = /^(\d{20})-(\d{20})\.(merge|piece)$/;
+
+function nameOf({ kind, firstIndex, endIndex }: Installation): string {
+  return `${String(firstIndex).padStart(20, "0")}-${String(endIndex).padStart(20, "0")}.${kind}`;
+}
+
+/** It names the installation, so that no other one takes a leftover for its own. A start deletes `.tmp` files. */
+function stagedSuffix({ firstIndex, endIndex }: Installation): string {
+  return `.${firstIndex}-${endIndex}.tmp`;
+}
+
+/** The installation that a crash has interrupted after its commit. There is one at a time. */
+export function interruptedIn(names: readonly string[]): Installation | undefined {
+  const [, first, end, kind] = names.map((name) => COMMITTED_FILE.exec(name)).find(Boolean) ?? [];
+  if (kind !== "merge" && kind !== "piece") return undefined;
+  return { kind, firstIndex: Number(first), endIndex: Number(end) };
+}
+
+/** Steps 2 and 3. After any error but `STORAGE_FAILED`, the log is unchanged. */
+export async function commitInstallation(
+  { disk, directory }: Where,
+  installation: Installation,
+  file: Replacement,
+  staged: StagedFiles,
+): Promise<void> {
+  const suffix = stagedSuffix(installation);
+  try {
+    for (const [path, bytes] of staged) {
+      const small = await disk.open(path + suffix, "replace");
+      try {
+        await small.write(bytes, 0);
+        await small.sync();
+      } finally {
+        await small.close();
+      }
+    }
+    await durably(disk.syncDirectory(directory));
+  } catch (error) {
+    for (const path of staged.keys()) await unlinkIfThere(disk, path + suffix);
+    throw error;
+  }
+  // If a rename fails, it is unknown which name the disk has. So the log must not continue.
+  await durably(file.renameTo(join(directory, nameOf(installation))));
+  await durably(disk.syncDirectory(directory));
+}
+
+/** Steps 4 and 5; they can be repeated. `state` is undefined if `raft.state` is lost. Throws `STORAGE_FAILED`. */
+export function finishInstallation(
+  where: Where,
+  installation: Installation,
+  state: Pick<StateFile, "lowerMark"> | undefined,
+): Promise<void> {
+  const { disk, directory, files } = where;
+  const { kind, firstIndex, endIndex } = installation;
+  const pathOf = (index: number, extension: SegmentExtension): string =>
+    segmentPath(directory, index, extension);
+  const finish = async (): Promise<void> => {
+    const names = await disk.list(directory);
+    const suffix = stagedSuffix(installation);
+    const staged = names.filter((name) => name.endsWith(suffix));
+    const isReplaced = (index: number): boolean =>
+      index > firstIndex && (kind === "piece" || index < endIndex);
+    // Once the `.side` file after a piece has its name, the later segments are deleted, and it must stay.
+    if (kind === "merge" || staged.length > 0) {
+      if (kind === "piece") await markEnd(where, pathOf(endIndex, "side") + suffix, state);
+      for (const name of names) {
+        const isSegment = isReplaced(segmentFileIndex(name) ?? 0);
+        if (isSegment) await remove(where, join(directory, name));
+      }
+    }
+    for (const extension of [...INDEX_FILES, ...COLD_FILES])
+      await remove(where, pathOf(firstIndex, extension));
+    if (kind === "piece") await disk.syncDirectory(directory);
+    for (const name of staged) {
+      const path = join(directory, name.slice(0, -suffix.length));
+      await disk.rename(path + suffix, path);
+      await files.forget(path);
+    }
+    if (kind === "piece") await (await disk.open(pathOf(endIndex, "log"), "replace")).close();
+    await disk.syncDirectory(directory);
+    const logPath = pathOf(firstIndex, "log");
+    await files.removing(logPath, async () => {
+      await disk.rename(join(directory, nameOf(installation)), logPath);
+      await files.forget(logPath);
+      await disk.syncDirectory(directory);
+    });
+  };
+  return durably(finish());
+}
+
+/** The synced mark can name a segment that the piece replaces, and a start would miss that one. */
+async function markEnd(
+  { disk }: Where,
+  sidePath: string,
+  state: Pick<StateFile, "lowerMark"> | undefined,
+): Promise<void> {
+  const bytes = await readWhole(disk, sidePath);
+  const head = bytes && decodeSideHead(bytes);
+  // Without the head, the start refuses the log anyway.
+  if (head === undefined) return;
+  const { firstIndex: index, previousTerm: term, nextOffset: offset } = head;
+  await state?.lowerMark(syncedMarkAt({ index, term, offset }, index, 0));
+}
+
+async function remove({ disk, files }: Where, path: string): Promise<void> {
+  const unlink = async (): Promise<void> => {
+    await unlinkIfThere(disk, path);
+    await files.forget(path);
+  };
+  await (path.endsWith(".log") ? files.removing(path, unlink) : unlink());
+}

@@ -1,0 +1,158 @@
+/**
+ * A *piece* brings a log past skipped entries, which cannot be appended. It consists of entries and skips from
+ * another copy of the log, and of the state after them. A follower gets one from its leader, and a restore from a
+ * sparse pack.
+ *
+ * The piece is written beside the log, and then replaces its end in one step. The end must not be truncated
+ * before that: it can have entries that were committed because this replica had them.
+ */
+import { assert, ENTRY_TYPE, ProglogError } from "#base";
+import type { Entry } from "#base";
+import { EntryWriter } from "../cleanup/rewrite.ts";
+import { ENTRY_HEADER_BYTES } from "../format/entry.ts";
+import { cursorOfMarker } from "../format/side-file.ts";
+import type { PrefixMarker, Side } from "../format/side-file.ts";
+import { clipped, indexAfter } from "../format/skip-entry.ts";
+import * as limits from "../limits.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import type { Reader } from "../read/reader.ts";
+import { Replacement } from "../segment/replacement.ts";
+import type { CheckedFile } from "../segment/replacement.ts";
+import { continues, cursorAfter } from "../segment/scan.ts";
+import type { Cursor } from "../segment/scan.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import { newSalt, Segment } from "../segment/segment.ts";
+
+export interface PieceDeps {
+  readonly options: ResolvedLogOptions;
+  readonly segments: SegmentList;
+  readonly reader: Pick<Reader, "entries">;
+}
+
+/** What `LogTruncation.installPiece` needs of a piece that is complete. */
+export interface CheckedPiece {
+  /** The segment that it replaces, with all later ones. */
+  readonly replaced: Segment;
+  readonly file: Replacement;
+  readonly checked: CheckedFile;
+  readonly sideAfter: Side;
+}
+
+/** A piece that is being written. It changes nothing in the log. Always call `drop` in the end. */
+export class Piece {
+  readonly #deps: PieceDeps;
+  readonly #fromIndex: number;
+  readonly #replaced: Segment;
+  readonly #file: Replacement;
+  readonly #writer: EntryWriter;
+  #cursor: Cursor;
+  /** The records of `default` that it has, and their size. */
+  #defaultRecords = 0;
+  #defaultBytes = 0;
+  #checked: CheckedPiece | undefined;
+
+  private constructor(deps: PieceDeps, fromIndex: number, replaced: Segment, file: Replacement) {
+    this.#deps = deps;
+    this.#fromIndex = fromIndex;
+    this.#replaced = replaced;
+    this.#file = file;
+    this.#writer = new EntryWriter(file, replaced.start);
+    this.#cursor = replaced.start;
+  }
+
+  /**
+   * A piece replaces whole segments, because only they have a state before them. So it begins with a copy of this
+   * log's entries before `fromIndex` in the same segment.
+   */
+  static async begin(deps: PieceDeps, fromIndex: number): Promise<Piece> {
+    const { options, segments, reader } = deps;
+    const replaced = segments.forIndex(fromIndex);
+    assert(replaced !== undefined && fromIndex <= replaced.end.index, "a piece continues the log");
+    const file = await Replacement.open(options.disk, replaced, "piece");
+    const piece = new Piece(deps, fromIndex, replaced, file);
+    try {
+      await file.writeFences(replaced.start);
+      while (piece.cursor.index < fromIndex) {
+        const wanted = { maxBytes: limits.copyStepBytes, toIndex: fromIndex - 1 };
+        const entries = await reader.entries(piece.cursor.index, wanted);
+        if (entries.length === 0) throw misfit("the log was replaced while it was copied");
+        await piece.write(entries);
+      }
+      return piece;
+    } catch (error) {
+      await piece.drop();
+      throw error;
+    }
+  }
+
+  /** The position of the next entry that it needs. */
+  get cursor(): Cursor {
+    return this.#cursor;
+  }
+
+  /** Whether the log has the segment that the piece replaces, and no later one begins where the piece continues it. */
+  get fitsLog(): boolean {
+    return (
+      this.#deps.segments.forIndex(this.#fromIndex) === this.#replaced && !this.#replaced.isCold
+    );
+  }
+
+  get checked(): CheckedPiece {
+    assert(this.#checked !== undefined, "a piece is finished before it is installed");
+    return this.#checked;
+  }
+
+  /**
+   * Takes the next entries. The first one can be a skip that begins earlier, and the last one a skip that reaches
+   * beyond `end`. Throws `UNAVAILABLE` if they do not continue the piece, and errors of the disk.
+   */
+  async write(entries: readonly Entry[], end?: Cursor): Promise<void> {
+    for (const given of entries) {
+      const entry = clipped(given, this.#cursor, end);
+      if (!continues(entry, this.#cursor) || indexAfter(entry) > (end?.index ?? Infinity))
+        throw misfit(`entry ${given.index} does not continue it`);
+      this.#writer.take(entry);
+      this.#cursor = cursorAfter(entry);
+      if (entry.type !== ENTRY_TYPE.records) continue;
+      this.#defaultRecords += entry.recordCount;
+      this.#defaultBytes += entry.payload.length;
+    }
+    await this.#writer.flush();
+  }
+
+  /** Makes the file durable, and reads it back. `marker` is the state after its last entry. Throws like `write`. */
+  async finish(marker: PrefixMarker): Promise<void> {
+    const [replaced, file] = [this.#replaced, this.#file];
+    assert(marker.firstIndex > this.#fromIndex, "a piece has a new entry");
+    await this.#writer.end();
+    const checked = await file.check(cursorOfMarker(marker));
+    if (checked === undefined) throw misfit("it does not end where the state after it begins");
+    const sideAfter = {
+      ...marker,
+      salt: newSalt(this.#deps.options.random),
+      previousFirstIndex: replaced.firstIndex,
+      previousBytes: Math.max(checked.sizeBytes, this.#formerBytes(marker)),
+      followsSparse: true,
+      commitIndex: marker.firstIndex - 1,
+    };
+    this.#checked = { replaced, file, checked, sideAfter };
+  }
+
+  /** Deletes the file, unless it is installed. */
+  drop(): Promise<void> {
+    return this.#file.drop();
+  }
+
+  /** About the size of all entries when they were appended. The retention of `default` is computed from it. */
+  #formerBytes({ firstIndex, nextOffset, topicBytes = 0 }: PrefixMarker): number {
+    const { head } = this.#replaced;
+    const recordBytes = this.#defaultBytes / Math.max(1, this.#defaultRecords);
+    const defaultBytes = Math.ceil(recordBytes * (nextOffset - head.nextOffset));
+    const headerBytes = (firstIndex - head.firstIndex) * ENTRY_HEADER_BYTES;
+    return defaultBytes + headerBytes + Math.max(0, topicBytes - (head.topicBytes ?? 0));
+  }
+}
+
+function misfit(why: string): ProglogError {
+  return new ProglogError("UNAVAILABLE", `a piece of the log cannot be used: ${why}`);
+}

@@ -1,0 +1,77 @@
+/** Decides which neighbouring segments become one. It has no clock and reads nothing. */
+import * as limits from "../limits.ts";
+
+export interface MergeCandidate {
+  readonly firstIndex: number;
+  readonly endIndex: number;
+  readonly sizeBytes: number;
+  /** About what it would add to a merged file; 0 if it has no live records. */
+  readonly liveBytes: number;
+  /** Whether a merge of this segment alone would free enough. */
+  readonly isWorthAlone: boolean;
+  readonly isCold: boolean;
+  /** The times of the entry before it and of its last entry, in ms since 1970. */
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+export interface MergeRule {
+  readonly segmentBytesMax: number;
+  /** The time of the newest entry, if the result may become cold. */
+  readonly newestMs: number | undefined;
+}
+
+/**
+ * The merges to make, each of consecutive candidates. Candidates are in the order of the log, and have gaps
+ * where segments must stay as they are.
+ */
+export function planMerges<T extends MergeCandidate>(
+  candidates: readonly T[],
+  rule: MergeRule,
+): T[][] {
+  const merges: T[][] = [];
+  for (let at = 0; at < candidates.length;) {
+    const inputs = longestFrom(candidates.slice(at, at + limits.mergeInputsMax), rule);
+    if (inputs.length > 0) merges.push(inputs);
+    at += Math.max(1, inputs.length);
+  }
+  return merges;
+}
+
+/**
+ * The longest merge that begins with the first candidate.
+ *
+ * A segment that is not worth a merge of its own is copied only into a result with `mergeGrowthMin` times its
+ * bytes. A byte is then copied only a few times in its life, however many small neighbours arrive. Below
+ * `mergeSmallBytes`, a copy costs less than another set of files, unless it needs a download.
+ */
+function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: MergeRule): T[] {
+  let count = 0;
+  let totalBytes = 0;
+  const largest = { anyBytes: 0, coldBytes: 0 };
+  let fromMs: number | undefined;
+  for (const [at, each] of candidates.entries()) {
+    const { liveBytes, isWorthAlone, isCold } = each;
+    if (at > 0 && candidates[at - 1]?.endIndex !== each.firstIndex) break;
+    totalBytes += liveBytes;
+    if (liveBytes > 0) fromMs ??= each.fromMs;
+    if (at > 0 && (totalBytes > rule.segmentBytesMax || spansTooLong(fromMs, each, rule))) break;
+    if (!isWorthAlone) largest.anyBytes = Math.max(largest.anyBytes, liveBytes);
+    if (!isWorthAlone && isCold) largest.coldBytes = Math.max(largest.coldBytes, liveBytes);
+    const copiedBytes = totalBytes < limits.mergeSmallBytes ? largest.coldBytes : largest.anyBytes;
+    const pays = totalBytes >= limits.mergeGrowthMin * copiedBytes;
+    if (pays && (at > 0 || isWorthAlone)) count = at + 1;
+  }
+  return candidates.slice(0, count);
+}
+
+/** Cold records expire with their whole segment, so its first ones are late by the time that it spans. */
+function spansTooLong(
+  fromMs: number | undefined,
+  { toMs }: MergeCandidate,
+  { newestMs }: MergeRule,
+): boolean {
+  if (fromMs === undefined || newestMs === undefined) return false;
+  const ageMs = newestMs - toMs;
+  return toMs - fromMs > Math.max(limits.mergeSpanMsMin, ageMs * limits.mergeSpanFractionMax);
+}

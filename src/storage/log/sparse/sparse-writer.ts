@@ -1,0 +1,101 @@
+import { assert, isEmptiedBatch } from "#base";
+import type { Entry } from "#base";
+import { EntryWriter } from "../cleanup/rewrite.ts";
+import { withoutRemoved } from "../format/emptied-entries.ts";
+import type { IsRemoved } from "../format/emptied-entries.ts";
+import { clipped, decodeSkip, isSkip, skipBetween } from "../format/skip-entry.ts";
+import type { IndexRow } from "../segment/indexes.ts";
+import type { Replacement } from "../segment/replacement.ts";
+import { cursorAfter } from "../segment/scan.ts";
+import type { Cursor } from "../segment/scan.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import { entryWithoutErased, keeping } from "../topics/erasures.ts";
+import { batchesOf } from "./coverage.ts";
+
+/** Writes the live entries of consecutive segments into one file, and skips in place of all others. */
+export class SparseWriter {
+  readonly #writer: EntryWriter;
+  readonly #committed: Pick<CommittedTopics, "index" | "table">;
+  readonly #isRemoved: IsRemoved;
+  /** The position after what is written. */
+  #cursor: Cursor;
+  /** The term of the entry at the cursor, unless a later one begins there. */
+  #term: number;
+  /** The first entry of each later term in the segments so far. */
+  readonly #termStarts: IndexRow[] = [];
+  #segment: Segment | undefined;
+
+  constructor(
+    file: Replacement,
+    start: Cursor,
+    committed: Pick<CommittedTopics, "index" | "table">,
+    isRemoved: IsRemoved,
+  ) {
+    this.#writer = new EntryWriter(file, start);
+    this.#committed = committed;
+    this.#isRemoved = isRemoved;
+    this.#cursor = start;
+    this.#term = start.term;
+  }
+
+  /**
+   * Call this before the entries of each segment. Raft compares logs by their terms, so a skip ends where
+   * a term does. The index has a row there.
+   */
+  async enter(segment: Segment): Promise<void> {
+    this.#segment = segment;
+    let { term } = segment.start;
+    if (segment.end.term === term) return;
+    const { offsets } = await segment.indexes();
+    for (let at = 0; at < offsets.rows; at++) {
+      const row = offsets.row(at) as IndexRow;
+      if (row.term !== term) this.#termStarts.push(row);
+      term = row.term;
+    }
+  }
+
+  /** Takes entries of the present segment in order. It drops those without live records. */
+  async take(entries: readonly Entry[]): Promise<void> {
+    const segment = this.#segment;
+    assert(segment !== undefined, "a segment was entered");
+    for (const read of entries) {
+      // A skip from the archive can reach beyond the segment.
+      const entry = withoutRemoved(clipped(read, segment.start, segment.end), this.#isRemoved);
+      const stays = isSkip(entry)
+        ? decodeSkip(entry).isLost
+        : batchesOf(entry).some(({ batch }) => !isEmptiedBatch(batch));
+      if (!stays) continue;
+      this.#skipTo({ ...this.#cursor, index: entry.index, offset: entry.baseOffset });
+      const erasing = entryWithoutErased(entry, this.#committed.table.erasures);
+      this.#writer.take(entry, erasing?.catch(keeping(entry)));
+      this.#cursor = cursorAfter(entry);
+    }
+    await this.#writer.flush();
+  }
+
+  async end(end: Cursor): Promise<void> {
+    this.#skipTo(end);
+    await this.#writer.end();
+  }
+
+  #skipTo({ index, offset, appendedAt }: Cursor): void {
+    for (let next = this.#termStarts[0]; next !== undefined && next.index < index;) {
+      this.#skipInTerm(next.index, next.baseOffset, this.#cursor.appendedAt);
+      this.#term = next.term;
+      this.#termStarts.shift();
+      next = this.#termStarts[0];
+    }
+    this.#skipInTerm(index, offset, appendedAt);
+  }
+
+  #skipInTerm(index: number, offset: number, appendedAt: number): void {
+    if (index <= this.#cursor.index) return;
+    const end = { index, offset, term: this.#term, appendedAt };
+    // The index is taken after the decision to drop these entries, so it includes every removal that was used.
+    this.#writer.take(
+      skipBetween(this.#cursor, end, { needs: this.#committed.index, isLost: false }),
+    );
+    this.#cursor = end;
+  }
+}
