@@ -10,7 +10,7 @@
  */
 import { assert, ENTRY_TYPE, getU32, getU64, putU32, putU64, unsupportedFormat } from "#base";
 import type { Entry } from "#base";
-import type { Cursor } from "../segment/scan.ts";
+import type { Cursor } from "./cursor.ts";
 
 export interface SkipCause {
   /** The commit index of the server that dropped the entries. All their records were removed by then. */

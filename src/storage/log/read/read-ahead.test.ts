@@ -6,7 +6,12 @@ import type { Segment } from "../segment/segment.ts";
 import { AheadBudget, SegmentsAhead } from "./read-ahead.ts";
 
 test("the result of a segment that has changed is dropped, and the budget returns", async () => {
-  const all = [0, 1, 2, 3].map((firstIndex) => ({ firstIndex, life: 0, indexMemoryBytes: 0 }));
+  const all = [0, 1, 2, 3].map((firstIndex) => ({
+    firstIndex,
+    life: 0,
+    indexMemoryBytes: 0,
+    refuseIfReplaced: () => undefined,
+  }));
   const segments = all as unknown as [Segment, Segment, Segment, Segment];
   const budget = new AheadBudget(() => true);
   const ahead = new SegmentsAhead(new SegmentList(segments), budget, ({ firstIndex }) =>

@@ -21,16 +21,9 @@ import {
 import type { Fence } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import { decodeSkip } from "../format/skip-entry.ts";
+import type { Cursor } from "../format/cursor.ts";
 
-/** A position between two entries. */
-export interface Cursor {
-  /** The index and base offset of the next entry. */
-  readonly index: number;
-  readonly offset: number;
-  /** The term and timestamp of the previous entry. */
-  readonly term: number;
-  readonly appendedAt: number;
-}
+export type { Cursor };
 
 /** The position after an entry. */
 export function cursorAfter(entry: Entry): Cursor {

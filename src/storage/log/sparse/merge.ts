@@ -39,13 +39,13 @@ import { DEFAULT_TOPIC_ID, isEmptiedBatch } from "#base";
 import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { isRemovedIn } from "../cleanup/reclaimable.ts";
-import type { Tiering } from "../cold/tiering.ts";
 import type { IsRemoved } from "../format/emptied-entries.ts";
-import { encodeSide } from "../format/side-file.ts";
+import { encodeSide, type SideHead } from "../format/side-file.ts";
 import { decodeSkip, isSkip } from "../format/skip-entry.ts";
 import { offsetsOf } from "../format/topic-entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import type { LogParts } from "../parts.ts";
+import type { Reader } from "../read/reader.ts";
 import { changedMeanwhile } from "../recovery/repair-lock.ts";
 import type { RepairLock } from "../recovery/repair-lock.ts";
 import { lossesIn } from "../segment/damage.ts";
@@ -57,9 +57,17 @@ import type { TopicRows } from "../segment/side-search.ts";
 import { flagsOfTable } from "../topics/topic-table.ts";
 import { batchesOf, Coverage, liveRanges } from "./coverage.ts";
 import type { LiveRange, Span } from "./coverage.ts";
-import { commitInstallation, finishInstallation } from "./install.ts";
+import { commitInstallation, finishInstallation, type StagedFiles } from "./install.ts";
 import { liveEntries } from "./live-entries.ts";
 import { SparseWriter } from "./sparse-writer.ts";
+
+/** What merges need of `Tiering`, which describes the members. */
+export interface MergedTiering {
+  readonly evicts: boolean;
+  readonly reader: Reader;
+  isMoving(segment: Segment): boolean;
+  listWithout(merged: readonly Segment[], next: SideHead): StagedFiles;
+}
 
 export interface MergeDeps extends Omit<LogParts, "reader"> {
   readonly options: ResolvedLogOptions;
@@ -67,7 +75,7 @@ export interface MergeDeps extends Omit<LogParts, "reader"> {
   /** Makes everything durable that was written. */
   readonly sync: () => Promise<void>;
   /** Tiering must be able to end merges, so it is built after them. */
-  readonly tiering: () => Pick<Tiering, "evicts" | "isMoving" | "listWithout" | "reader">;
+  readonly tiering: () => MergedTiering;
 }
 
 export type MergeResult =
