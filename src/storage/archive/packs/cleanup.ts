@@ -21,13 +21,21 @@ import * as limits from "../limits.ts";
 import { isFrozen } from "../stores/object-store.ts";
 import { PackBuilder } from "./pack.ts";
 import type { Pack } from "./pack.ts";
+import { hidesStateAfter, isSparse } from "./row.ts";
 import type { Row } from "./row.ts";
-import { type ReadAccess, readCopiedRanges, readObject, readSide } from "./stored.ts";
+import {
+  type ReadAccess,
+  readCopiedRanges,
+  readObject,
+  readSide,
+  readSideAfter,
+} from "./stored.ts";
 
 /**
  * The topics, the log start and the configuration after the entry `index`. `rows` are packs, then
  * tail objects, and have that entry. Reads at most one pack, and the tail up to the entry.
  * `above` is a new state of the component above the log. Without it, that state is left out.
+ * No sparse pack may hide the state (`hidesStateAfter`).
  */
 export async function stateAfter(
   access: ReadAccess,
@@ -39,14 +47,17 @@ export async function stateAfter(
     ({ kind, before }) => kind === "pack" && before.index <= index + 1,
   );
   assert(first >= 0, "a pack begins at or before the entry");
-  const state = new ReplayedState(await readSide(access, rows[first] as Row), above);
+  const pack = rows[first] as Row;
+  assert(!hidesStateAfter(pack, index), "a sparse pack has no state between its ends");
+  const isPassed = isSparse(pack) && pack.before.index <= index;
+  const state = new ReplayedState(await (isPassed ? readSideAfter : readSide)(access, pack), above);
   const frames = ({ entries }: Frames): void => {
     for (const entry of entries) {
       // A tail object can begin inside the last pack.
       if (entry.index === state.cursor.index && entry.index <= index) state.apply(entry);
     }
   };
-  for (const row of rows.slice(first)) {
+  for (const row of rows.slice(isPassed ? first + 1 : first)) {
     if (state.cursor.index > index) break;
     await readObject(access, row, { frames });
   }
@@ -307,7 +318,8 @@ export async function rewritePack(
     chunks.push(rewritten.bytes);
     await pause?.(step.bytes.length);
   };
-  await readObject(access, row, { side, frames });
+  let end: PrefixMarker | undefined;
+  await readObject(access, row, { side, frames, after: (marker) => void (end = marker) });
   assert(builder !== undefined, "only packs are rewritten");
-  return found.isChanged ? builder.finish(found.needs, () => chunks) : undefined;
+  return found.isChanged ? builder.finish(found.needs, () => chunks, end) : undefined;
 }

@@ -9,6 +9,7 @@ import {
   cursorOfMarker,
   decodeLogStart,
   decodeRemovals,
+  decodeSkip,
   Erasures,
   erasuresIn,
   Indexes,
@@ -20,7 +21,7 @@ import type { Cursor, Frames, KnownErasure, PrefixMarker } from "#storage/log";
 import * as logLimits from "../../log/limits.ts";
 import type { ObjectBody } from "../stores/object-store.ts";
 import { CopiedRanges } from "./copied-ranges.ts";
-import { encodeRow, keyOf, objectBytes, SHA256_BYTES } from "./row.ts";
+import { encodeRow, isSamePlace, keyOf, objectBytes, SHA256_BYTES } from "./row.ts";
 import type { Row, RowFacts, RowName } from "./row.ts";
 
 /** A pack or a tail object that is ready for its upload, before it has a name. */
@@ -28,7 +29,10 @@ export interface Pack {
   readonly facts: RowFacts;
   /** What its entries erase. */
   readonly erasures: readonly KnownErasure[];
-  /** The erasures that the state before a pack remembers. After a gap, no entry has them. */
+  /**
+   * The erasures that the state before a pack remembers, or that after a sparse one. After a gap or a skip, no entry
+   * has them.
+   */
   readonly earlierErasures: readonly KnownErasure[];
   named(name: RowName): NamedPack;
 }
@@ -58,6 +62,10 @@ export class EntryFacts {
   logStart = 0;
   featureLevel = 0;
   hasEmptied = false;
+  hasSkips = false;
+  hasLost = false;
+  /** The highest `needs` of the skips. */
+  skipsNeed = 0;
   logBytes = 0;
   batchBytes = 0;
   defaultBytes = 0;
@@ -88,6 +96,11 @@ export class EntryFacts {
       this.logStart = decodeLogStart(payload).index;
     } else if (type === ENTRY_TYPE.featureLevel) {
       this.featureLevel = getU32(payload, 0);
+    } else if (type === ENTRY_TYPE.skip) {
+      const { needs, isLost } = decodeSkip(entry);
+      this.hasSkips = true;
+      this.hasLost ||= isLost;
+      this.skipsNeed = Math.max(this.skipsNeed, needs);
     }
   }
 
@@ -129,9 +142,15 @@ export class PackBuilder {
     this.#hash(bytes);
   }
 
-  /** `frames` yields the bytes of all added frames again. */
-  async finish(needs: number, frames: Chunks): Promise<Pack> {
+  /**
+   * `frames` yields the bytes of all added frames again. With `end`, the state after them, the pack is sparse. Skips
+   * require that, and raise `needs` to their own.
+   */
+  async finish(needs: number, frames: Chunks, end?: PrefixMarker): Promise<Pack> {
     const { entries } = this;
+    const after = end === undefined ? entries.after : cursorOfMarker(end);
+    assert(end !== undefined || !entries.hasSkips, "a pack with skips has the state after them");
+    assert(isSamePlace(after, entries.after), "the state after a pack is that after its entries");
     const start = this.#start;
     const side = this.#side;
     const { logBytes } = entries;
@@ -139,15 +158,18 @@ export class PackBuilder {
     const time = this.#indexes.times.encode(logBytes);
     const parts = await this.#encodeParts(logBytes);
     const copies = entries.copied.encode();
-    for (const section of [index, time, parts, copies]) await this.#hashInSteps(section);
+    const sideAfter = end === undefined ? new Uint8Array(0) : logWire.encodeMarker(end);
+    const lastSections = [index, time, parts, copies, sideAfter];
+    for (const section of lastSections) await this.#hashInSteps(section);
     const facts: RowFacts = {
       ...countsOf(entries),
       kind: "pack",
       before: cursorOfMarker(start),
+      after,
       logStartBefore: start.logStart.index,
-      logStartAfter: entries.logStart || start.logStart.index,
-      needs,
-      featureLevel: entries.featureLevel || start.featureLevel,
+      logStartAfter: end?.logStart.index ?? (entries.logStart || start.logStart.index),
+      needs: Math.max(needs, entries.skipsNeed),
+      featureLevel: end?.featureLevel ?? (entries.featureLevel || start.featureLevel),
       sectionBytes: {
         side: side.length,
         log: logBytes,
@@ -155,14 +177,16 @@ export class PackBuilder {
         time: time.length,
         parts: parts.length,
         copies: copies.length,
+        after: sideAfter.length,
       },
       sha256: new Uint8Array(this.#sha256.digest()),
     };
-    const erased = { erasures: entries.erasures.all, earlierErasures: erasuresIn(start.state) };
+    const earlierErasures = erasuresIn((end ?? start).state);
+    const erased = { erasures: entries.erasures.all, earlierErasures };
     async function* sections(): AsyncGenerator<Uint8Array> {
       yield* inSteps(side);
       yield* frames();
-      for (const section of [index, time, parts, copies]) yield* inSteps(section);
+      for (const section of lastSections) yield* inSteps(section);
     }
     return prepared(facts, erased, sections, this.#md5);
   }
@@ -196,6 +220,7 @@ export function tailObject(
   chunks: readonly Uint8Array[],
   { before, needs, featureLevel }: Pick<RowFacts, "before" | "needs" | "featureLevel">,
 ): Pack {
+  assert(!entries.hasSkips, "a tail object has no skips");
   const facts: RowFacts = {
     ...countsOf(entries),
     kind: "tail",
@@ -204,14 +229,22 @@ export function tailObject(
     logStartAfter: entries.logStart,
     needs,
     featureLevel,
-    sectionBytes: { side: 0, log: entries.logBytes, index: 0, time: 0, parts: 0, copies: 0 },
+    sectionBytes: {
+      side: 0,
+      log: entries.logBytes,
+      index: 0,
+      time: 0,
+      parts: 0,
+      copies: 0,
+      after: 0,
+    },
     sha256: new Uint8Array(SHA256_BYTES),
   };
   return prepared(facts, { erasures: entries.erasures.all, earlierErasures: [] }, () => chunks);
 }
 
-function countsOf({ after, erasures, batchBytes, defaultBytes }: EntryFacts) {
-  return { after, erasureCount: erasures.count, batchBytes, defaultBytes };
+function countsOf({ after, erasures, hasLost, batchBytes, defaultBytes }: EntryFacts) {
+  return { after, hasLost, erasureCount: erasures.count, batchBytes, defaultBytes };
 }
 
 function prepared(

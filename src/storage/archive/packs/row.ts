@@ -4,8 +4,11 @@ import { checkFeatureLevel } from "#storage/log";
 import type { Cursor } from "#storage/log";
 import type { ByteRange, ListedObject } from "../stores/object-store.ts";
 
-/** The parts of an object before its row, in their order. A tail object has only `log`. */
-export const SECTIONS = ["side", "log", "index", "time", "parts", "copies"] as const;
+/**
+ * The parts of an object before its row, in their order. A tail object has only `log`. Only a *sparse* pack has
+ * `after`, the state after its entries: it can have skips, so no replay gives that state.
+ */
+export const SECTIONS = ["side", "log", "index", "time", "parts", "copies", "after"] as const;
 export type Section = (typeof SECTIONS)[number];
 
 /** What a row says about the content of its object. */
@@ -20,8 +23,10 @@ export interface RowFacts {
    */
   readonly logStartBefore: number;
   readonly logStartAfter: number;
-  /** A restore that uses the object is exact from this index on; 0 if no batch in it is emptied. */
+  /** A restore that uses the object is exact from this index on; 0 if no batch in it is emptied or skipped. */
   readonly needs: number;
+  /** Whether it has a lost skip: an operator has given up entries that may have had live records. */
+  readonly hasLost: boolean;
   /** The feature level of the log after the entries; in a tail object, it may be a later one. */
   readonly featureLevel: number;
   /** The number of ranges that the entries erase. */
@@ -51,9 +56,11 @@ export const TAIL_PREFIX = "tail/";
 
 const MAGIC = 0x52414c50; // "PLAR"
 const VERSION = 1;
-const KINDS = ["pack", "tail"] as const;
-/** The size of `copies` is in the three bytes after the kind. The other sizes follow each other. */
+/** A release without sparse packs rejects their kinds, whatever the feature level of their entries is. */
+const KIND = { pack: 0, tail: 1, sparse: 2, sparseWithLost: 3 } as const;
+/** The size of `copies` is in the three bytes after the kind. The sizes before it follow each other. */
 const COPIES_FACTOR = 256;
+const U32_MAX = 0xffff_ffff;
 const AT = {
   version: 4,
   kind: 8,
@@ -68,6 +75,8 @@ const AT = {
   erasureCount: 120,
   batchBytes: 124,
   defaultBytes: 128,
+  /** In a sparse pack, whose `defaultBytes` has only four bytes. */
+  afterBytes: 132,
   sections: 136,
   sha256: 156,
   checksum: 188,
@@ -84,6 +93,15 @@ export function keyOf({ kind, before, after, epoch, serial }: Row): string {
   return kind === "pack"
     ? `${PACK_PREFIX}${first}-${keyNumber(epoch)}-${keyNumber(serial)}`
     : `${TAIL_PREFIX}${keyNumber(epoch)}/${first}-${keyNumber(after.index)}`;
+}
+
+export function isSparse({ sectionBytes }: RowFacts): boolean {
+  return sectionBytes.after > 0;
+}
+
+/** Whether the state after the entry `index` is unknown, because that is not at an end of a sparse pack. */
+export function hidesStateAfter(row: RowFacts, index: number): boolean {
+  return isSparse(row) && row.before.index <= index && index < row.after.index - 1;
 }
 
 /** The size of the whole object. */
@@ -104,19 +122,24 @@ export function rangeOf({ sectionBytes }: RowFacts, section: Section): ByteRange
 }
 
 export function isSameCursor(a: Cursor, b: Cursor): boolean {
-  return (
-    a.index === b.index &&
-    a.offset === b.offset &&
-    a.term === b.term &&
-    a.appendedAt === b.appendedAt
-  );
+  return isSamePlace(a, b) && a.appendedAt === b.appendedAt;
+}
+
+/** Without the time, of which a skip has only a lower bound. */
+export function isSamePlace(a: Cursor, b: Cursor): boolean {
+  return a.index === b.index && a.offset === b.offset && a.term === b.term;
+}
+
+function kindOf(row: Row): number {
+  if (!isSparse(row)) return KIND[row.kind];
+  return row.hasLost ? KIND.sparseWithLost : KIND.sparse;
 }
 
 export function encodeRow(row: Row): Uint8Array {
   const bytes = new Uint8Array(ROW_BYTES);
   putU32(bytes, 0, MAGIC);
   putU32(bytes, AT.version, VERSION);
-  putU32(bytes, AT.kind, KINDS.indexOf(row.kind) + row.sectionBytes.copies * COPIES_FACTOR);
+  putU32(bytes, AT.kind, kindOf(row) + row.sectionBytes.copies * COPIES_FACTOR);
   putU32(bytes, AT.featureLevel, row.featureLevel);
   putU64(bytes, AT.epoch, row.epoch);
   putU64(bytes, AT.serial, row.serial);
@@ -127,8 +150,11 @@ export function encodeRow(row: Row): Uint8Array {
   putU64(bytes, AT.needs, row.needs);
   putU32(bytes, AT.erasureCount, row.erasureCount);
   putU32(bytes, AT.batchBytes, row.batchBytes);
-  putU64(bytes, AT.defaultBytes, row.defaultBytes);
-  for (const [at, section] of SECTIONS.slice(0, -1).entries())
+  if (isSparse(row)) {
+    putU32(bytes, AT.defaultBytes, Math.min(row.defaultBytes, U32_MAX));
+    putU32(bytes, AT.afterBytes, row.sectionBytes.after);
+  } else putU64(bytes, AT.defaultBytes, row.defaultBytes);
+  for (const [at, section] of SECTIONS.slice(0, SECTIONS.indexOf("copies")).entries())
     putU32(bytes, AT.sections + 4 * at, row.sectionBytes[section]);
   bytes.set(row.sha256, AT.sha256);
   putU32(bytes, AT.checksum, crc32(bytes.subarray(0, AT.checksum)));
@@ -140,17 +166,18 @@ export function decodeRow(bytes: Uint8Array): Row | undefined {
   if (bytes.length !== ROW_BYTES || getU32(bytes, 0) !== MAGIC) return undefined;
   if (getU32(bytes, AT.checksum) !== crc32(bytes.subarray(0, AT.checksum))) return undefined;
   const version = getU32(bytes, AT.version);
-  const kind = KINDS[bytes[AT.kind] as number];
-  if (version !== VERSION || kind === undefined) {
-    const message = `an object of the archive has version ${version} and kind ${bytes[AT.kind] as number}, which this version of proglog does not support: use a newer one`;
+  const kind = bytes[AT.kind] as number;
+  if (version !== VERSION || kind > KIND.sparseWithLost) {
+    const message = `an object of the archive has version ${version} and kind ${kind}, which this version of proglog does not support: use a newer one`;
     throw unsupportedFormat(message);
   }
   const featureLevel = getU32(bytes, AT.featureLevel);
   checkFeatureLevel(featureLevel);
   const sizeOf = (section: Section): number =>
     getU32(bytes, AT.sections + 4 * SECTIONS.indexOf(section));
+  const hasAfter = kind >= KIND.sparse;
   return {
-    kind,
+    kind: kind === KIND.tail ? "tail" : "pack",
     epoch: getU64(bytes, AT.epoch),
     serial: getU64(bytes, AT.serial),
     before: getCursor(bytes, AT.before),
@@ -158,10 +185,11 @@ export function decodeRow(bytes: Uint8Array): Row | undefined {
     logStartBefore: getU64(bytes, AT.logStartBefore),
     logStartAfter: getU64(bytes, AT.logStartAfter),
     needs: getU64(bytes, AT.needs),
+    hasLost: kind === KIND.sparseWithLost,
     featureLevel,
     erasureCount: getU32(bytes, AT.erasureCount),
     batchBytes: getU32(bytes, AT.batchBytes),
-    defaultBytes: getU64(bytes, AT.defaultBytes),
+    defaultBytes: (hasAfter ? getU32 : getU64)(bytes, AT.defaultBytes),
     sectionBytes: {
       side: sizeOf("side"),
       log: sizeOf("log"),
@@ -169,6 +197,7 @@ export function decodeRow(bytes: Uint8Array): Row | undefined {
       time: sizeOf("time"),
       parts: sizeOf("parts"),
       copies: Math.floor(getU32(bytes, AT.kind) / COPIES_FACTOR),
+      after: hasAfter ? getU32(bytes, AT.afterBytes) : 0,
     },
     sha256: new Uint8Array(bytes.subarray(AT.sha256, AT.sha256 + SHA256_BYTES)),
   };

@@ -3,7 +3,14 @@ import { createHash } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { equalBytes, ProglogError, throwIfAborted } from "#base";
 import type { Entry } from "#base";
-import { cursorOfMarker, decodeSide, FrameReader, markerOf, OffsetIndex } from "#storage/log";
+import {
+  cursorOfMarker,
+  decodeSide,
+  FrameReader,
+  indexAfter,
+  markerOf,
+  OffsetIndex,
+} from "#storage/log";
 import type { Frames, KnownErasure, PrefixMarker } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as logLimits from "../../log/limits.ts";
@@ -15,6 +22,8 @@ import {
   decodeRow,
   encodeRow,
   isSameCursor,
+  isSamePlace,
+  isSparse,
   keyOf,
   objectBytes,
   objectOf,
@@ -88,13 +97,23 @@ export async function readRow(access: ReadAccess, object: ListedObject): Promise
 
 /** The state before the entries of a pack, with one request. */
 export async function readSide(access: ReadAccess, row: Row): Promise<PrefixMarker> {
-  return sideOf(access.store, row, await readSection(access, row, "side"));
+  return sideOf(access.store, row, "before", await readSection(access, row, "side"));
 }
 
-function sideOf(store: ReadableStore, row: Row, bytes: Uint8Array): PrefixMarker {
+/** The state after the entries of a sparse pack, with one request. */
+export async function readSideAfter(access: ReadAccess, row: Row): Promise<PrefixMarker> {
+  return sideOf(access.store, row, "after", await readSection(access, row, "after"));
+}
+
+function sideOf(
+  store: ReadableStore,
+  row: Row,
+  end: "before" | "after",
+  bytes: Uint8Array,
+): PrefixMarker {
   const side = decodeSide(bytes);
-  if (side !== undefined && isSameCursor(cursorOfMarker(side), row.before)) return markerOf(side);
-  throw damagedObject(store, keyOf(row), "the state before its entries is invalid");
+  if (side !== undefined && isSameCursor(cursorOfMarker(side), row[end])) return markerOf(side);
+  throw damagedObject(store, keyOf(row), `the state ${end} its entries is invalid`);
 }
 
 /** The section `copies` of a pack that has one, with one request; undefined if it is damaged. */
@@ -110,6 +129,8 @@ export interface ObjectVisitor {
   readonly side?: ((side: PrefixMarker) => Promise<void> | void) | undefined;
   /** Called for each step, with frames whose own checksums are right. */
   readonly frames: (frames: Frames) => Promise<void> | void;
+  /** Called last, for a sparse pack that is intact: the state after its entries. */
+  readonly after?: ((side: PrefixMarker) => Promise<void> | void) | undefined;
 }
 
 /** Reads and checks every byte of an object. It is intact only if this resolves. */
@@ -119,15 +140,18 @@ export async function readObject(
   visitor: ObjectVisitor,
 ): Promise<void> {
   const damaged = (why: string): ProglogError => damagedObject(access.store, keyOf(row), why);
-  const { side, log, index, time, parts, copies } = row.sectionBytes;
+  const { side, log, index, time, parts, copies, after } = row.sectionBytes;
   const hash = row.kind === "pack" ? createHash("sha256") : undefined;
   const reader = await open(access, objectOf(row));
+  const nextSide = async (end: "before" | "after", length: number): Promise<PrefixMarker> => {
+    const bytes = await reader.bytes(length);
+    for await (const step of inTurns(inSteps(bytes), access.signal)) hash?.update(step);
+    return sideOf(access.store, row, end, bytes);
+  };
   try {
-    if (hash !== undefined) {
-      const bytes = await reader.bytes(side);
-      for await (const step of inTurns(inSteps(bytes), access.signal)) hash.update(step);
-      const marker = sideOf(access.store, row, bytes);
-      await visitor.side?.(marker);
+    if (row.kind === "pack") {
+      const start = await nextSide("before", side);
+      await visitor.side?.(start);
     }
     const decoder = new FrameReader(row.before, damaged);
     for await (const piece of reader.pieces(log)) {
@@ -136,14 +160,17 @@ export async function readObject(
         await visitor.frames(frames);
       }
     }
-    if (!isSameCursor(decoder.end() ?? row.before, row.after))
+    const isSame = isSparse(row) ? isSamePlace : isSameCursor;
+    if (!isSame(decoder.end() ?? row.before, row.after))
       throw damaged("its entries do not end where its row says");
     for await (const piece of reader.pieces(index + time + parts + copies)) hash?.update(piece);
+    const end = isSparse(row) ? await nextSide("after", after) : undefined;
     if (!equalBytes(await reader.bytes(ROW_BYTES), encodeRow(row)))
       throw damaged("its row is not that of the catalog");
     if (hash?.digest().equals(row.sha256) === false) throw damaged("its SHA-256 is wrong");
     // Reading to the end lets a store use the connection again.
     await reader.isAtEnd();
+    if (end !== undefined) await visitor.after?.(end);
   } finally {
     await reader.close();
   }
@@ -170,7 +197,7 @@ export async function readErasures(access: ReadAccess, row: Row): Promise<readon
 
 /**
  * Some entries of an object from `fromIndex` on, at least one. Reads only a part of a pack, so only
- * the checksums of the entries are checked.
+ * the checksums of the entries are checked. See `entriesAt` for skips.
  */
 export async function readEntries(
   access: ReadAccess,
@@ -194,7 +221,7 @@ export async function readEntries(
 
 /**
  * The entries that an object has of a range, in steps. `byteRange` has their frames in the section `log`.
- * Only the checksums of these frames are checked.
+ * Only the checksums of these frames are checked. A skip is whole: it can begin before the range, and end after it.
  */
 export async function* entriesAt(
   access: ReadAccess,
@@ -217,11 +244,12 @@ export async function* entriesAt(
       leftBytes -= piece.length;
       for await (const frames of inTurns(decoder.take(piece), access.signal)) {
         const entries = frames.entries.filter(
-          ({ index }) => index >= fromIndex && index <= lastIndex,
+          (entry) => indexAfter(entry) > fromIndex && entry.index <= lastIndex,
         );
-        if (entries.length === 0) continue;
-        if (entries[0]?.index !== next) throw damaged("its index is wrong");
-        next += entries.length;
+        const [first] = entries;
+        if (first === undefined) continue;
+        if (first.index > next) throw damaged("its index is wrong");
+        next = indexAfter(entries.at(-1) as Entry);
         yield entries;
         if (next <= lastIndex) continue;
         // Reading to the end lets a store use the connection again.
