@@ -1,11 +1,13 @@
 import { PLACEMENT_LEVEL, TOPICS_LEVEL } from "#base";
 import type { ConfigurationMember, ProglogError } from "#base";
 import type { Log } from "#storage/log";
+import type { Appends } from "./appends/appends.ts";
 import { levelRefusal } from "./appends/topic-rules.ts";
 import type { OlderServers } from "./appends/topic-rules.ts";
 
 export interface FeatureLevelsDeps {
   readonly log: Log;
+  readonly appends: Pick<Appends, "isLeading" | "propose">;
   readonly olderServers: OlderServers;
   readonly leader: () => ConfigurationMember | undefined;
 }
@@ -13,6 +15,7 @@ export interface FeatureLevelsDeps {
 /** Which features a cluster can use while its servers have different versions. */
 export class FeatureLevels {
   readonly #deps: FeatureLevelsDeps;
+  #wanted = 0;
 
   constructor(deps: FeatureLevelsDeps) {
     this.#deps = deps;
@@ -26,6 +29,26 @@ export class FeatureLevels {
   /** Why the log cannot be raised to a feature level yet; undefined if it can, or has it. */
   refusal(level: number): ProglogError | undefined {
     return levelRefusal(level, this.#deps);
+  }
+
+  /** The highest level that `raise` was asked for since the start. Work waits while the log is below it. */
+  get wanted(): number {
+    return this.#wanted;
+  }
+
+  /**
+   * Raises the log to a level for background work. That ends the way back to older releases, so call this only
+   * when there is such work, and again in each pass. Resolves with true when the level is committed, and with false
+   * if this replica does not lead or the level is refused. Rejects like an append.
+   */
+  async raise(level: number): Promise<boolean> {
+    const { log, appends } = this.#deps;
+    this.#wanted = Math.max(this.#wanted, level);
+    if (this.current >= level && log.commitIndex >= log.lastIndex) return true;
+    if (!appends.isLeading || this.refusal(level) !== undefined) return false;
+    // If the log has the level, this appends nothing, and waits for the commit of its entry.
+    await appends.propose({ kind: "level", level }, {});
+    return true;
   }
 
   /** Why this cluster cannot have topics yet; undefined if it can. */

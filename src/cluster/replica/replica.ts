@@ -91,11 +91,6 @@ export class Replica implements AsyncDisposable {
     this.#configuration = consensus.configuration;
 
     const partitions = (this.partitions = new Partitions(log, () => this.#highWatermark));
-    const levels = (this.levels = new FeatureLevels({
-      log,
-      olderServers,
-      leader: () => this.leader,
-    }));
     this.#reads = new ReadRounds({
       clock,
       begin: () => consensus.readIndex(),
@@ -115,6 +110,12 @@ export class Replica implements AsyncDisposable {
       olderServers,
       leader: () => this.#leaderServer(),
     }));
+    const levels = (this.levels = new FeatureLevels({
+      log,
+      appends,
+      olderServers,
+      leader: () => this.leader,
+    }));
     this.transactions = new ReplicaTransactions({
       log,
       producers,
@@ -129,6 +130,7 @@ export class Replica implements AsyncDisposable {
       log,
       partitions,
       appends,
+      levels,
       readBarrier,
       trimMore: () => consensus.trimMore(),
       total: options.totalRetention,

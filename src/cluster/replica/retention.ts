@@ -4,6 +4,7 @@ import {
   DEFAULT_TOPIC_ID,
   offsetOutOfRange,
   ProglogError,
+  SPARSE_LEVEL,
   unknownTopic,
   withFields,
 } from "#base";
@@ -20,6 +21,7 @@ import type { Log, LogStart, PartitionRecords, Partitions, Removal } from "#stor
 import type { Appends } from "./appends/appends.ts";
 import { checkOffset } from "./appends/checks.ts";
 import * as baseLimits from "../../base/limits.ts";
+import type { FeatureLevels } from "./feature-levels.ts";
 import type { TotalRetentionOptions } from "./options.ts";
 import { TotalRetention } from "./total-retention.ts";
 import type { TotalRetentionDeps } from "./total-retention.ts";
@@ -32,6 +34,7 @@ export interface RetentionRule {
 
 export interface RetentionDeps extends TotalRetentionDeps {
   readonly partitions: Partitions;
+  readonly levels: Pick<FeatureLevels, "raise">;
   readonly readBarrier: (signal?: AbortSignal) => Promise<void>;
   /** Continues to delete segments that an earlier log start left. */
   readonly trimMore: () => void;
@@ -225,6 +228,7 @@ export class Retention {
       else await this.#appends.propose({ kind: "logStart", plan }, {});
       if (this.#appends.isLeading && planned() === undefined) await this.#expire();
       await this.#removeFromTopics();
+      if (this.#log.retention.reclaim.needsSparseLevel) await this.#deps.levels.raise(SPARSE_LEVEL);
       if (this.#total !== undefined && !this.#loop.signal.aborted) await this.#total.pass();
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;

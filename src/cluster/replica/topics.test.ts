@@ -9,6 +9,7 @@ import {
   decodeBatch,
   encodeBatch,
   isInternalName,
+  SPARSE_LEVEL,
 } from "#base";
 import type { AppendedBatch, AppendOptions, ProducerStamp } from "#base";
 import { recordsAt } from "./records-at.ts";
@@ -126,6 +127,26 @@ test("the topic of consumers raises the feature level once all servers support i
       assert.ok(isInternalName(CONSUMERS_TOPIC, replica.topicTable));
     },
     { olderServers: (level) => (level > olderLevel ? [{ name: "two", hasAnswered: true }] : []) },
+  );
+});
+
+test("background work raises the feature level once all servers support it, and no later entry lowers it", () => {
+  let older = [{ name: "two", hasAnswered: true }];
+  return withReplica(
+    async (replica, log) => {
+      assert.equal(await replica.levels.raise(SPARSE_LEVEL), false);
+      const direct = replica.appends.propose({ kind: "level", level: SPARSE_LEVEL }, {});
+      assert.match((await rejects(direct, "UNAVAILABLE", true)).message, /^merges .* on two/);
+      assert.deepEqual([log.control.featureLevel, replica.levels.wanted], [0, SPARSE_LEVEL]);
+      older = [];
+      const raised = replica.levels.raise(SPARSE_LEVEL);
+      await put(replica, "a", to("orders", { create: true }));
+      assert.deepEqual([await raised, log.control.featureLevel], [true, SPARSE_LEVEL]);
+      const { lastIndex } = log;
+      await replica.appends.propose({ kind: "level", level: SPARSE_LEVEL }, {});
+      assert.equal(log.lastIndex, lastIndex);
+    },
+    { olderServers: () => older },
   );
 });
 

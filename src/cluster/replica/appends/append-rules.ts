@@ -77,7 +77,7 @@ export function decide(
 function isNewData(content: Content): boolean {
   if (content.kind === "topic") return content.request.kind !== "delete";
   if (content.kind === "compaction") return needsSpace(content);
-  return content.kind !== "logStart" && content.kind !== "removal";
+  return content.kind !== "logStart" && content.kind !== "removal" && content.kind !== "level";
 }
 
 export function offsetMismatch(expected: number, next: number, to?: TopicPartition): ProglogError {

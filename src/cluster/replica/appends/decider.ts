@@ -158,6 +158,7 @@ import { isSameTarget, recordCountOf } from "./proposals.ts";
 import type {
   BatchesContent,
   ProducerContent,
+  LevelContent,
   Proposal,
   ProposalQueue,
   TopicContent,
@@ -210,6 +211,8 @@ export class Decider {
   readonly #entries = new RoundEntries();
   /** One of `#entries` changes a topic, so the log's table of topics is out of date. */
   #hasTopicChange = false;
+  /** The feature level to which this round has raised the log. The log may not have that entry yet. */
+  #raisedLevel = 0;
 
   constructor(deps: DeciderDeps) {
     const { log, producers, transactions, olderServers, creators } = deps;
@@ -242,6 +245,7 @@ export class Decider {
       this.#entries.end();
       this.#stamps.releaseAll();
       this.#hasTopicChange = false;
+      this.#raisedLevel = 0;
     }
   }
 
@@ -389,6 +393,7 @@ export class Decider {
         break;
       case "topic":
       case "removal":
+      case "level":
       case "compaction":
         this.#appendChange(proposal, content, round);
         break;
@@ -623,10 +628,10 @@ export class Decider {
     return this.#handOver() ? count : undefined;
   }
 
-  /** Appends the change of a topic, a removal, or an entry of compaction. The log has all earlier entries. */
+  /** Appends the change of a topic or of the level, a removal, or an entry of compaction. The log has all earlier entries. */
   #appendChange(
     proposal: Proposal,
-    content: TopicContent | CleanupContent,
+    content: TopicContent | LevelContent | CleanupContent,
     round: DecisionRound,
   ): void {
     try {
@@ -637,6 +642,9 @@ export class Decider {
           return;
         }
         this.#appendTopic(change);
+      } else if (content.kind === "level") {
+        this.#topics.checkAllowed(content.level);
+        this.#raiseLevel(content.level);
       } else {
         const { level, type, payload } = this.#topics.cleanupEntry(content, round);
         this.#raiseLevel(level);
@@ -661,7 +669,8 @@ export class Decider {
    * and does not misread it.
    */
   #raiseLevel(level: number): void {
-    if (this.#log.control.featureLevel >= level) return;
+    if (Math.max(this.#log.control.featureLevel, this.#raisedLevel) >= level) return;
+    this.#raisedLevel = level;
     const payload = new Uint8Array(4);
     putU32(payload, 0, level);
     this.#entries.add(ENTRY_TYPE.featureLevel, payload);

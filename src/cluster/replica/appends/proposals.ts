@@ -38,6 +38,7 @@ export type Content =
   | LogStartContent
   | TopicContent
   | RemovalContent
+  | LevelContent
   | TransactionContent
   | CompactionContent;
 
@@ -95,6 +96,12 @@ export interface RemovalContent {
   readonly kind: "removal";
   /** As by `encodeRemovals`. */
   readonly payload: Uint8Array;
+}
+
+/** Raises the feature level, for work that each server does without an entry of its own. */
+export interface LevelContent {
+  readonly kind: "level";
+  readonly level: number;
 }
 
 /** Creates a producer. */
@@ -251,6 +258,7 @@ export function proposalBytes(content: Content): number {
     case "logStart":
     case "topic":
     case "removal":
+    case "level":
       return PROPOSAL_BYTES;
   }
 }

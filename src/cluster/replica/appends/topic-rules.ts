@@ -17,6 +17,7 @@ import {
   SCHEMAS_TOPIC_SETTINGS,
   settingsOfClient,
   sourceIdOfDelayed,
+  SPARSE_LEVEL,
   TOPICS_LEVEL,
   TRANSACTIONS_LEVEL,
   unknownPartition,
@@ -294,6 +295,7 @@ const FEATURES: Readonly<Record<number, string>> = {
   [TRANSACTIONS_LEVEL]: "transactions and gaps between offsets",
   [COMPACTION_LEVEL]: "rounds of compaction",
   [CONTROLS_LEVEL]: "the features of release 0.4.0",
+  [SPARSE_LEVEL]: "merges of segments",
 };
 
 function featureOf(level: number): string {
