@@ -1,9 +1,10 @@
 /** A random program of transactions, truncations, restarts and rewrites, checked against a model. */
 import assert from "node:assert/strict";
 import { FaultDisk } from "../../sim/disk/index.ts";
-import { below, ENTRY_TYPE, seededRandom } from "../../src/base/index.ts";
+import { below, ENTRY_TYPE, seededRandom, SPARSE_LEVEL } from "../../src/base/index.ts";
 import { encodeLogStart, ReplayedState } from "../../src/storage/log/index.ts";
 import type { Log } from "../../src/storage/log/index.ts";
+import { catchUp, newLog } from "./sparse-rig.ts";
 import { TransactionRig } from "./transaction-rig.ts";
 import type { Place } from "./transaction-rig.ts";
 import { DIRECTORY, openOn, prepare } from "./workload.ts";
@@ -11,7 +12,7 @@ import { DIRECTORY, openOn, prepare } from "./workload.ts";
 const WRITERS = ["x", "y", "z"];
 const PLACES: readonly Place[] = ["a/0", "a/1", "b/0"];
 
-export async function runTransactions(seed: number, steps: number): Promise<void> {
+export async function runTransactions(seed: number, steps: number, merges = false): Promise<void> {
   const random = seededRandom(seed);
   const choose = (count: number): number => below(random, count);
   const pick = <T>(all: readonly T[]): T => all[choose(all.length)] as T;
@@ -23,6 +24,7 @@ export async function runTransactions(seed: number, steps: number): Promise<void
   let disk = new FaultDisk({ random: seededRandom(seed) });
   await prepare(disk);
   const rig = new TransactionRig(await openOn(disk, options));
+  if (merges) rig.put(ENTRY_TYPE.featureLevel, Uint8Array.of(SPARSE_LEVEL, 0, 0, 0));
   rig.create("a", 2);
   rig.create("b");
   for (const writer of WRITERS) rig.init(writer);
@@ -74,7 +76,7 @@ export async function runTransactions(seed: number, steps: number): Promise<void
   }
   await clean();
   await rig.check();
-  await checkNewcomer(rig.log);
+  await (merges ? checkFollower(rig) : checkNewcomer(rig.log));
   await rig.log.close();
 }
 
@@ -88,4 +90,15 @@ async function checkNewcomer(log: Log): Promise<void> {
   }
   assert.deepEqual(state.topics.encode(), log.topics.encode());
   assert.deepEqual(log.committedTopics.table.encode(), log.topics.encode());
+}
+
+/** A replica that gets pieces in place of skipped entries has the same table and the same records. */
+async function checkFollower(rig: TransactionRig): Promise<void> {
+  const source = rig.log;
+  const { log } = await newLog();
+  await log.truncation.reset((await source.entries.prefixMarker()) ?? assert.fail("no marker"));
+  await catchUp(source, log);
+  assert.deepEqual(log.topics.encode(), source.topics.encode());
+  rig.log = log;
+  await rig.check();
 }

@@ -58,6 +58,7 @@ export const ERASED = "erased";
 
 export class TransactionRig {
   log: Log;
+  term = 1;
   /** The change of the model by each entry. */
   #steps: { readonly index: number; readonly change: (model: Model) => void }[] = [];
   #records = 0;
@@ -70,7 +71,12 @@ export class TransactionRig {
   put(type: EntryType, payload: Uint8Array, change?: (model: Model) => void): void {
     const { log } = this;
     const index = log.lastIndex + 1;
-    const place = { index, term: 1, baseOffset: log.nextOffset, appendedAt: this.#nextTime };
+    const place = {
+      index,
+      term: this.term,
+      baseOffset: log.nextOffset,
+      appendedAt: this.#nextTime,
+    };
     const entry = { ...place, type, recordCount: 0, payload };
     assert.equal(log.entries.conflictWith(entry), undefined);
     log.append(entry);
@@ -141,7 +147,7 @@ export class TransactionRig {
   end(writer: string, result: TransactionResult, isRenamed = false): void {
     const row = this.row(writer);
     const next = isRenamed ? { id: NEW_PRODUCER_ID, epoch: 0 } : row.producer;
-    const options = { result, next, term: 1, appendedAt: this.#nextTime };
+    const options = { result, next, term: this.term, appendedAt: this.#nextTime };
     this.put(ENTRY_TYPE.transaction, encodeEnd(this.log.topics, row, options), (model) => {
       for (const { slots, added } of model.values()) {
         if (!added.delete(writer)) continue;

@@ -320,7 +320,7 @@ test("a log with the feature level of a newer version does not open, and its seg
       const before = await readFile(segment);
       await assert.rejects(open(copy), {
         code: "UNSUPPORTED_FORMAT",
-        message: /feature level 7, .* supports level 5/,
+        message: /feature level 7, .* supports level 6/,
       });
       assert.deepEqual(await readFile(segment), before);
       if (!isClosed) await log.close();

@@ -26,7 +26,7 @@ export interface Block {
 
 /**
  * Some blocks of a partition from the offset `next` on; without `id`, those of all entries from that index on.
- * `recordBytes` is the usual size of the partition's records.
+ * `recordBytes` is the usual size of the partition's records. With 0, every large last entry counts as foreign.
  */
 export async function blocksOf(
   segment: Segment,
@@ -49,7 +49,8 @@ export async function blocksOf(
     const { index: to, position: endPosition } = rowAt(after);
     // All entries of a row but the last one end within the interval of the index.
     const smallEnd = rowAt(after - 1).position + baseLimits.indexIntervalBytes;
-    const ownBytes = Math.max(baseLimits.indexIntervalBytes, 4 * recordBytes * (until - from));
+    const expectedBytes = recordBytes === 0 ? 0 : 4 * recordBytes * (until - from);
+    const ownBytes = Math.max(baseLimits.indexIntervalBytes, expectedBytes);
     const isForeign = to - index > 1 && endPosition - smallEnd > ownBytes;
     const bytes = (isForeign ? smallEnd : endPosition) - position;
     return { from: index, to, likelyTo: isForeign ? to - 1 : to, position, bytes, end: until };

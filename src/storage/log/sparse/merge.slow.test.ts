@@ -1,0 +1,283 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { FaultDisk } from "../../../../sim/disk/index.ts";
+import { CRASHES, labelled } from "../../../../test/log/crash-points.ts";
+import { addTraffic, newLog, reopen, rigOf } from "../../../../test/log/sparse-rig.ts";
+import type { TransactionRig } from "../../../../test/log/transaction-rig.ts";
+import { appendBatch, DIRECTORY } from "../../../../test/log/workload.ts";
+import { decodeBatch, ENTRY_TYPE, silentObserver } from "#base";
+import { encodeLogStart } from "../format/log-start.ts";
+import { indexAfter, isSkip } from "../format/skip-entry.ts";
+import type { Log } from "../log.ts";
+import type { LogOptions } from "../options.ts";
+import { awaitsCopy } from "../read/awaited.ts";
+import { PartsFile } from "../segment/parts-index.ts";
+
+async function filled(count: number, options: Partial<LogOptions> = {}, level?: number) {
+  const { disk, log } = await newLog(options);
+  const rig = rigOf(log, level);
+  await addTraffic(rig, count);
+  return { disk, log, rig };
+}
+
+const namesOn = (disk: FaultDisk): string[] => disk.medium.names(DIRECTORY).toSorted();
+
+async function termsOf(log: Log): Promise<(number | undefined)[]> {
+  const terms = [];
+  for (let index = 1; index <= log.lastIndex; index++) terms.push(await log.entries.termAt(index));
+  return terms;
+}
+
+async function checkWhole(rig: TransactionRig): Promise<void> {
+  await rig.commit();
+  await rig.check();
+  assert.equal((await rig.log.repairs.verify()).size, 0);
+}
+
+test("files and bytes follow the live records, not the traffic", async () => {
+  const costs = [];
+  for (const count of [20, 2_000]) {
+    const { disk, log, rig } = await filled(count);
+    await log.retention.reclaim.run();
+    await checkWhole(rig);
+    costs.push({ files: namesOn(disk).length, segments: log.entries.segmentCount });
+    // One sparse segment, the last sealed one, and the active one.
+    assert.ok(log.entries.sizeBytes < 9_000, `${log.entries.sizeBytes} bytes`);
+  }
+  assert.deepEqual(costs[0], costs[1]);
+  assert.equal(costs[0]?.segments, 3);
+});
+
+test("a merge keeps all terms and the state, also after a restart", async () => {
+  const { disk, log, rig } = await filled(30);
+  const [terms, topics] = [await termsOf(log), log.topics.encode()];
+  const runs = await log.entries.termRuns();
+  await log.retention.reclaim.run();
+  for (const each of [log, await reopen(rig, disk.clone().crash({ keep: "none" }))]) {
+    assert.deepEqual(await termsOf(each), terms);
+    assert.deepEqual(await each.entries.termRuns(), runs);
+    assert.deepEqual(each.topics.encode(), topics);
+  }
+  await checkWhole(rig);
+});
+
+test("a log below the level is not merged, and says that it needs the level", async () => {
+  const { log } = await filled(30, {}, 5);
+  const { segmentCount } = log.entries;
+  await log.retention.reclaim.run();
+  assert.equal(log.entries.segmentCount, segmentCount);
+  assert.equal(log.retention.reclaim.needsSparseLevel, true);
+});
+
+test("segments with emptied runs shrink once the level is raised", async () => {
+  const { disk, log, rig } = await filled(100, {}, 5);
+  await log.retention.reclaim.run();
+  rig.put(ENTRY_TYPE.featureLevel, Uint8Array.of(6, 0, 0, 0));
+  await log.sync();
+  await log.retention.reclaim.run();
+  assert.ok(log.entries.segmentCount > 30, "the level is not committed yet");
+  await rig.commit();
+  await log.close();
+  await reopen(rig, disk);
+  await rig.commit();
+  await rig.log.retention.reclaim.run();
+  assert.equal(rig.log.entries.segmentCount, 3);
+  await checkWhole(rig);
+});
+
+test("what is only dropped is not read, and a second pass changes nothing", async () => {
+  const { disk, log } = await newLog({ segmentBytesMax: 1_000_000 });
+  const rig = rigOf(log);
+  await addTraffic(rig, 40, 50_000);
+  await addTraffic(rig, 0);
+  const lastSealed = namesOn(disk)
+    .filter((name) => name.endsWith(".log"))
+    .at(-2) as string;
+  const { callCount } = disk;
+  await log.retention.reclaim.run();
+  const reads = disk.calls.filter(
+    ({ number, kind, path }) =>
+      number > callCount && kind === "read" && path.endsWith(".log") && !path.endsWith(lastSealed),
+  );
+  const readBytes = reads.reduce((sum, { bytes }) => sum + bytes, 0);
+  assert.ok(readBytes > 0 && readBytes < 50_000, `${readBytes} bytes of 7 MB were read`);
+  const after = disk.callCount;
+  await log.retention.reclaim.run();
+  assert.ok(!disk.calls.some(({ number, kind }) => number > after && kind === "rename"));
+  await checkWhole(rig);
+});
+
+test("live records of `default` stay, and removed ones are out of range", async () => {
+  const { disk, log } = await newLog();
+  const rig = rigOf(log);
+  rig.produce(undefined, "kept/0");
+  for (let n = 0; n < 40; n++) {
+    appendBatch(log, [`${n}`]);
+    for (let m = 0; m < 4; m++) rig.produce(undefined, "busy/0", 1, 500);
+  }
+  rig.removeBefore("busy/0", 160);
+  const start = { ...log.control.logStart, offset: 17 };
+  rig.put(ENTRY_TYPE.logStart, encodeLogStart(start));
+  await rig.commit();
+  await log.retention.startAt(start);
+  await log.retention.reclaim.run();
+  assert.equal(log.entries.segmentCount, 3);
+  const options = { maxBytes: 1, limitOffset: 40 };
+  for (let offset = 17; offset < 40; offset++) {
+    const [batch] = await log.records.readBatches(offset, options);
+    assert.equal(
+      Buffer.from(decodeBatch(batch as Uint8Array)[0]?.value ?? []).toString(),
+      `${offset}`,
+    );
+  }
+  // After this crash, the log start is not known to be committed.
+  const behind = await reopen(rig, disk.crash({ keep: "none" }));
+  assert.equal(behind.records.lowestOffset, 0);
+  await assert.rejects(behind.records.readBatches(3, options), { code: "OFFSET_OUT_OF_RANGE" });
+});
+
+test("a held segment is not merged", async () => {
+  const { log } = await filled(60);
+  log.entries.committed.hold(120);
+  await log.retention.reclaim.run();
+  assert.ok(await log.entries.markerAfterSparse(50));
+  for (let index = 120; index <= log.lastIndex;) {
+    const entries = await log.entries.read(index, { maxBytes: 10_000 });
+    assert.ok(!entries.some(isSkip));
+    index = indexAfter(entries.at(-1) ?? assert.fail());
+  }
+});
+
+test("a merge whose result lacks a live record keeps its inputs, and raises the alert", async (t) => {
+  const events: string[] = [];
+  const observer = {
+    ...silentObserver,
+    log: (_: string, event: string) => void events.push(event),
+    count: (name: string) => void events.push(name),
+  };
+  const { disk, log, rig } = await filled(30, { observer });
+  const names = namesOn(disk).filter((name) => name.endsWith(".log"));
+  const withoutRows = t.mock.method(PartsFile.prototype, "rowsFrom", () => Promise.resolve([]));
+  await log.retention.reclaim.run();
+  withoutRows.mock.restore();
+  assert.ok(events.includes("log.merge-proof-failed"));
+  assert.ok(events.includes("log_merge_proofs_failed_total"));
+  assert.deepEqual(
+    namesOn(disk).filter((name) => /\.(log|tmp)$/.test(name)),
+    names,
+  );
+  await checkWhole(rig);
+  await log.retention.reclaim.run();
+  assert.equal(log.entries.segmentCount, 3);
+  await checkWhole(rig);
+});
+
+test("a damaged live record is not merged away", async () => {
+  const { disk, log, rig } = await filled(30);
+  const path = `${DIRECTORY}/${namesOn(disk).find((name) => name.endsWith(".log"))}`;
+  disk.medium.flipBit(path, 8 * (Buffer.from(disk.medium.bytes(path)).indexOf("0....") + 2));
+  await log.retention.reclaim.run().catch(() => undefined);
+  await log.retention.reclaim.run();
+  assert.equal(log.repairs.damage.length, 1);
+  assert.equal(await log.entries.markerAfterSparse(1), undefined);
+  assert.equal(log.entries.segmentCount, 4, "the segments behind it are merged");
+  await assert.rejects(rig.read("kept/0"), { code: "DATA_LOSS" });
+});
+
+test("a replica that has not committed the removals shows no aborted record, and no loss", async () => {
+  const { disk, log } = await newLog();
+  const rig = rigOf(log);
+  // The first segment stays as it is, with the aborted record. Its abort is in the second one.
+  rig.produce("writer", "busy/0");
+  for (let n = 0; n < 8; n++) rig.produce(undefined, "kept/0", 1, 500);
+  for (let n = 0; n < 3; n++) rig.produce(undefined, "busy/0", 1, 1_000);
+  rig.end("writer", "abort");
+  for (let n = 0; n < 30; n++) rig.produce(undefined, "busy/0", 1, 1_000);
+  await rig.commit();
+  rig.removeBefore("busy/0", 35);
+  await rig.commit();
+  await log.retention.reclaim.run();
+  await reopen(rig, disk.crash({ keep: "none" }));
+  assert.equal(rig.reads("busy/0").lowestOffset, 0);
+  for (const from of [0, 10])
+    await assert.rejects(rig.read("busy/0", undefined, { from }), awaitsCopy);
+  await rig.log.retention.reclaim.run();
+  await checkWhole(rig);
+});
+
+test("a start never goes back into a sparse segment, even if the state after it is damaged", async () => {
+  const { disk, log, rig } = await filled(30);
+  await log.retention.reclaim.run();
+  const { firstIndex } = (await log.entries.markerAfterSparse(1)) ?? assert.fail();
+  const next = disk.crash({ keep: "none" });
+  assert.ok((await reopen(rig, next.clone())).commitIndex >= firstIndex - 1);
+  next.medium.flipBit(`${DIRECTORY}/${String(firstIndex).padStart(20, "0")}.side`, 8 * 20);
+  assert.ok((await reopen(rig, next)).commitIndex >= firstIndex - 1);
+});
+
+test("a read that has begun before any step of a merge gets all records", async () => {
+  for (let nth = 1, isHeld = true; isHeld; nth++) {
+    const { disk, log, rig } = await filled(8);
+    const wanted = await rig.read("kept/0");
+    const hold = disk.hold({ kind: ["read", "open"], nth });
+    const reading = rig.read("kept/0");
+    isHeld = await Promise.race([hold.arrived.then(() => true), reading.then(() => false)]);
+    const merging = log.retention.reclaim.run();
+    // The merge waits for the read if that is inside one of its segments.
+    for (let turn = 0; turn < 5; turn++) await new Promise(setImmediate);
+    hold.release();
+    await merging;
+    assert.deepEqual(await reading, wanted, `held at call ${nth}`);
+  }
+});
+
+test("a crash at any disk call of a merge loses nothing", async () => {
+  const { disk: prepared, log, rig } = await filled(8);
+  await log.close();
+  const terms = await termsOf(await reopen(rig, prepared.clone()));
+  for (let at = 0, isDone = false; !isDone; at++) {
+    for (const crash of [undefined, ...CRASHES]) {
+      const disk = prepared.clone();
+      await reopen(rig, disk);
+      disk.stopAfter(disk.callCount + at);
+      const merging = rig.log.retention.reclaim.run().then(() => true);
+      isDone = (await Promise.race([merging, disk.stopped])) === true;
+      // A crash before the first write changes nothing.
+      if (!disk.calls.some(({ path }) => path.endsWith(".tmp"))) break;
+      await labelled(`call ${at}, ${JSON.stringify(crash)}`, async () => {
+        const next = crash === undefined ? disk.kill() : disk.crash(crash);
+        assert.deepEqual(await termsOf(await reopen(rig, next)), terms);
+        await checkWhole(rig);
+        await rig.log.retention.reclaim.run();
+        assert.equal(rig.log.entries.segmentCount, 3);
+        assert.deepEqual(
+          namesOn(next).filter((name) => /tmp|merge/.test(name)),
+          [],
+        );
+        await reopen(rig, next.crash({ keep: "none" }));
+        await checkWhole(rig);
+      });
+    }
+  }
+});
+
+test("a failure of any disk call of a merge loses nothing", async () => {
+  const { disk: prepared, log, rig } = await filled(8);
+  await log.close();
+  for (let nth = 1, isHit = true; isHit; nth++) {
+    for (const error of ["EIO", "ENOSPC"] as const) {
+      const disk = prepared.clone();
+      await reopen(rig, disk);
+      const injection = disk.inject({ nth }, { error });
+      const failure = await rig.log.retention.reclaim.run().catch((caught: unknown) => caught);
+      isHit = injection.hits > 0;
+      injection.remove();
+      await labelled(`call ${nth}, ${error}`, async () => {
+        if ((failure as { code?: string } | undefined)?.code !== "STORAGE_FAILED")
+          await rig.check();
+        await reopen(rig, disk.crash());
+        await checkWhole(rig);
+      });
+    }
+  }
+});

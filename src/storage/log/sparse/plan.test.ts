@@ -1,0 +1,76 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { planMerges } from "./plan.ts";
+import type { MergeCandidate, MergeRule } from "./plan.ts";
+
+const MiB = 2 ** 20;
+const HOUR_MS = 3_600_000;
+const RULE: MergeRule = { segmentBytesMax: 64 * MiB, newestMs: undefined };
+
+type Given = Partial<MergeCandidate> & { readonly liveBytes: number };
+
+function candidatesOf(given: readonly Given[]): MergeCandidate[] {
+  const rest = { isWorthAlone: false, isCold: false, fromMs: 0, toMs: 0 };
+  return given.map((each, at) => ({
+    ...rest,
+    firstIndex: at,
+    endIndex: at + 1,
+    sizeBytes: each.liveBytes,
+    ...each,
+  }));
+}
+
+const plan = (given: readonly Given[], rule = RULE): number[][] =>
+  planMerges(candidatesOf(given), rule).map((inputs) => inputs.map((each) => each.firstIndex));
+
+const DEAD = { liveBytes: 0, isWorthAlone: true };
+
+test("segments without records become one, and a full neighbour is not copied", () => {
+  assert.deepEqual(plan([{ liveBytes: 60 * MiB }, DEAD, DEAD, { liveBytes: 60 * MiB }]), [[1, 2]]);
+});
+
+test("a small segment takes its neighbours, unless that needs a download", () => {
+  assert.deepEqual(plan([{ liveBytes: 1_000 }, DEAD]), [[0, 1]]);
+  assert.deepEqual(plan([{ liveBytes: 1_000, isCold: true }, DEAD]), [[1]]);
+});
+
+test("a merge never crosses a segment that is no candidate", () => {
+  assert.deepEqual(plan([DEAD, { ...DEAD, firstIndex: 5, endIndex: 6 }]), [[0], [5]]);
+});
+
+test("the result fits into a segment", () => {
+  const third = { liveBytes: 30 * MiB, isWorthAlone: true };
+  assert.deepEqual(plan([third, third, third]), [[0, 1], [2]]);
+});
+
+test("with tiering, records are not merged with much younger ones", () => {
+  const hourly = [0, 1].map((at) => ({
+    liveBytes: 100,
+    fromMs: at * HOUR_MS,
+    toMs: (at + 1) * HOUR_MS,
+  }));
+  assert.deepEqual(plan(hourly, { ...RULE, newestMs: 5 * HOUR_MS }), []);
+  assert.deepEqual(plan(hourly, { ...RULE, newestMs: 50 * HOUR_MS }), [[0, 1]]);
+});
+
+for (const isCold of [false, true]) {
+  test(`a ${isCold ? "cold" : "local"} byte is copied only a few times, and few segments remain`, () => {
+    const [count, bytes] = [2_000, 100_000];
+    let segments: Given[] = [];
+    let copiedBytes = 0;
+    for (let n = 0; n < count; n++) {
+      const all = candidatesOf([...segments, { liveBytes: bytes, isWorthAlone: true }]);
+      const merges = planMerges(all, RULE);
+      segments = all.flatMap((each) => {
+        const inputs = merges.find((merge) => merge.includes(each));
+        if (inputs === undefined) return [{ liveBytes: each.liveBytes, isCold }];
+        if (inputs[0] !== each) return [];
+        const liveBytes = inputs.reduce((sum, input) => sum + input.liveBytes, 0);
+        copiedBytes += liveBytes;
+        return [{ liveBytes, isCold }];
+      });
+    }
+    assert.ok(copiedBytes < 10 * count * bytes, `${copiedBytes / count / bytes} copies`);
+    assert.ok(segments.length < 25, `${segments.length} segments`);
+  });
+}
