@@ -45,6 +45,7 @@ export {
 export { nextAppendedAt, SegmentAges } from "./cleanup/segment-ages.ts";
 export { emptiedTopics, isEmptied, removalOfAll, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
 export type { TotalCut } from "./cleanup/total-retention.ts";
+export type { Indexed } from "./cold/blocks.ts";
 export type { ReplicaEntries } from "./cold/lost-segments.ts";
 export type { ColdPack, ColdSource, IndexRange, LostPack, TieringStatus } from "./cold/source.ts";
 export { encodeFrames, FrameReader, type Frames, framesInSteps } from "./copy/frames.ts";
@@ -112,7 +113,11 @@ export {
   NEW_PRODUCER_ID,
 } from "./format/transaction-entry.ts";
 export { clipped, decodeSkip, indexAfter, isSkip, skipBetween } from "./format/skip-entry.ts";
+export { Coverage, type LiveRange, liveRanges, type Span } from "./sparse/coverage.ts";
+export { liveEntries } from "./sparse/live-entries.ts";
 export type { Piece } from "./sparse/piece.ts";
+export { type MergeCandidate, planMerges, resultBytesOf } from "./sparse/plan.ts";
+export { SparseWriter } from "./sparse/sparse-writer.ts";
 export { logWire } from "./format/wire.ts";
 export { Log } from "./log.ts";
 export type { LogOptions } from "./options.ts";

@@ -70,9 +70,12 @@ export async function rewrite(
   return undefined;
 }
 
+/** Takes whole frames. */
+export type FrameSink = Pick<Replacement, "write" | "writeFences">;
+
 /** Writes entries with fences between them, and packs runs of emptied ones. */
 export class EntryWriter {
-  readonly #file: Replacement;
+  readonly #file: FrameSink;
   #frames: (Uint8Array | Promise<Uint8Array>)[] = [];
   /** The frames before those, which are not written yet. */
   readonly #complete: Uint8Array[] = [];
@@ -81,7 +84,7 @@ export class EntryWriter {
   #runBytes = 0;
   #cursor: Cursor;
 
-  constructor(file: Replacement, start: Cursor) {
+  constructor(file: FrameSink, start: Cursor) {
     this.#file = file;
     this.#cursor = start;
   }

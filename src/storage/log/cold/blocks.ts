@@ -5,11 +5,19 @@
 import { DEFAULT_TOPIC_ID, firstIndexWhere } from "#base";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as baseLimits from "../../../base/limits.ts";
-import type { IndexRow } from "../segment/indexes.ts";
+import type { Indexes, IndexRow } from "../segment/indexes.ts";
 import type { Segment } from "../segment/segment.ts";
 
 /** The blocks that are computed at once. */
 const BLOCKS_MAX = 256;
+
+/** A segment, or a pack of the archive, which has the same indexes. */
+export interface Indexed extends Pick<
+  Segment,
+  "start" | "end" | "sizeBytes" | "reading" | "partRows" | "abortedRanges"
+> {
+  indexes(): Promise<Pick<Indexes, "offsets">>;
+}
 
 /** The entries of one row of an index: from `from` up to but not including `to`. */
 export interface Block {
@@ -29,7 +37,7 @@ export interface Block {
  * `recordBytes` is the usual size of the partition's records. With 0, every large last entry counts as foreign.
  */
 export async function blocksOf(
-  segment: Segment,
+  segment: Indexed,
   id: PartitionId | undefined,
   next: number,
   recordBytes: number,

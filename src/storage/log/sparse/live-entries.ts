@@ -4,13 +4,12 @@ import { assert } from "#base";
 import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { blocksOf } from "../cold/blocks.ts";
-import type { Block } from "../cold/blocks.ts";
+import type { Block, Indexed } from "../cold/blocks.ts";
 import { indexAfter } from "../format/skip-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { Reader } from "../read/reader.ts";
 import type { Pace } from "../segment/replacement.ts";
-import type { Segment } from "../segment/segment.ts";
 import { Coverage } from "./coverage.ts";
 import type { LiveRange } from "./coverage.ts";
 
@@ -30,15 +29,18 @@ interface Stretch {
 /**
  * The entries with these offsets and the lost skips, in order, together with some entries between them. They
  * are only as complete as the indexes are, so the caller must prove that nothing is missing.
+ *
+ * A gap of up to `gapBytesMax` between two wanted blocks is read too, which saves a request.
  */
 export async function* liveEntries(
-  segment: Segment,
+  segment: Indexed,
   ranges: Iterable<LiveRange>,
   reader: Pick<Reader, "entries">,
   pace: Pick<Pace, "stepBytes">,
+  gapBytesMax: number = -Infinity,
 ): AsyncGenerator<readonly Entry[], void> {
   const found = new Coverage();
-  let next = segment.firstIndex;
+  let next = segment.start.index;
   async function* read(from: number, to: number, bytes: number): AsyncGenerator<Entry[], void> {
     for (next = Math.max(next, from); next < to;) {
       const maxBytes = Math.min(pace.stepBytes(), bytes);
@@ -50,16 +52,15 @@ export async function* liveEntries(
       yield entries;
     }
   }
-  for (const { from, to, position, endPosition, doubted } of stretchesOf(
-    await wantedIn(segment, ranges),
-  )) {
+  const stretches = stretchesOf(await wantedIn(segment, ranges), gapBytesMax);
+  for (const { from, to, position, endPosition, doubted } of stretches) {
     yield* read(from, to, Math.max(endPosition - position, baseLimits.indexIntervalBytes));
     const isMissing = ({ id, end }: Wanted): boolean => id !== undefined && found.endOf(id) < end;
     if (doubted.some(isMissing)) yield* read(to, to + 1, baseLimits.indexIntervalBytes);
   }
 }
 
-async function wantedIn(segment: Segment, ranges: Iterable<LiveRange>): Promise<Wanted[]> {
+async function wantedIn(segment: Indexed, ranges: Iterable<LiveRange>): Promise<Wanted[]> {
   const wanted: Wanted[] = [];
   let looks = 0;
   for (const range of ranges) {
@@ -77,12 +78,12 @@ async function wantedIn(segment: Segment, ranges: Iterable<LiveRange>): Promise<
   return wanted.sort((a, b) => a.from - b.from);
 }
 
-function stretchesOf(wanted: readonly Wanted[]): Stretch[] {
+function stretchesOf(wanted: readonly Wanted[], gapBytesMax: number): Stretch[] {
   const stretches: Stretch[] = [];
   for (const block of wanted) {
     const { from, to, likelyTo, position, bytes } = block;
     let last = stretches.at(-1);
-    if (last === undefined || from > last.to)
+    if (last === undefined || (from > last.to && position - last.endPosition > gapBytesMax))
       stretches.push((last = { from, to: from, position, endPosition: position, doubted: [] }));
     if (likelyTo > last.to) {
       last.to = likelyTo;

@@ -1,6 +1,4 @@
 import { SPARSE_LEVEL } from "#base";
-import { FENCE_BYTES, frameBytes } from "../format/entry.ts";
-import { SKIP_PAYLOAD_BYTES } from "../format/skip-entry.ts";
 import type { CleanupLoop } from "../cleanup/cleanup-loop.ts";
 import { WriteRate } from "../cleanup/pace.ts";
 import type { RemovedSegment } from "../cleanup/removed-segments.ts";
@@ -10,11 +8,8 @@ import { lossesIn } from "../segment/damage.ts";
 import type { Segment } from "../segment/segment.ts";
 import { Merge } from "./merge.ts";
 import type { MergeDeps, MergeResult } from "./merge.ts";
-import { planMerges } from "./plan.ts";
+import { planMerges, resultBytesOf } from "./plan.ts";
 import type { MergeCandidate } from "./plan.ts";
-
-/** The file of a sparse segment without records. */
-const EMPTY_BYTES = 2 * FENCE_BYTES + frameBytes(SKIP_PAYLOAD_BYTES);
 
 interface Candidate extends MergeCandidate {
   readonly found: RemovedSegment;
@@ -101,9 +96,10 @@ export class Merger {
   }
 
   #candidateOf(found: RemovedSegment): Candidate {
-    const { segment, hasKept } = found;
+    const { segment, hasKept, bytes: removedBytes, keptBytes } = found;
     const { firstIndex, start, end, sizeBytes, isCold } = segment;
-    const resultBytes = this.#resultBytes(found);
+    const mergedBytes = this.#mergedBytes.get(segment);
+    const resultBytes = resultBytesOf({ sizeBytes, removedBytes, keptBytes, mergedBytes });
     const fractionMin = isCold ? limits.mergeColdFractionMin : limits.reclaimFractionMin;
     return {
       found,
@@ -117,20 +113,6 @@ export class Merger {
       fromMs: start.appendedAt || end.appendedAt,
       toMs: end.appendedAt,
     };
-  }
-
-  /**
-   * About the size of a segment after a merge. The states count only batches, so entries without any, and runs of
-   * emptied ones, show only in a file that is far larger than its live batches. That also holds for a file with
-   * many terms. So the result of a merge is measured against itself, or it would be merged again and again.
-   */
-  #resultBytes({ segment, bytes, keptBytes }: RemovedSegment): number {
-    const { sizeBytes } = segment;
-    const mergedBytes = this.#mergedBytes.get(segment);
-    if (mergedBytes !== undefined)
-      return keptBytes < mergedBytes ? (sizeBytes * keptBytes) / mergedBytes : sizeBytes;
-    const framedBytes = EMPTY_BYTES + keptBytes * limits.mergeFramedRatioMax;
-    return Math.min(sizeBytes, Math.max(keptBytes, sizeBytes - bytes), framedBytes);
   }
 
   async #merge(candidates: readonly Candidate[], rate: WriteRate): Promise<boolean> {

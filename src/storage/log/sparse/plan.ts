@@ -1,5 +1,10 @@
 /** Decides which neighbouring segments become one. It has no clock and reads nothing. */
+import { FENCE_BYTES, frameBytes } from "../format/entry.ts";
+import { SKIP_PAYLOAD_BYTES } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
+
+/** The file of a sparse segment without records. */
+const EMPTY_BYTES = 2 * FENCE_BYTES + frameBytes(SKIP_PAYLOAD_BYTES);
 
 export interface MergeCandidate {
   readonly firstIndex: number;
@@ -19,6 +24,28 @@ export interface MergeRule {
   readonly segmentBytesMax: number;
   /** The time of the newest entry, if the result may become cold. */
   readonly newestMs: number | undefined;
+}
+
+export interface MergeEstimate {
+  readonly sizeBytes: number;
+  /** About the size of its batches that are removed, and of the others. */
+  readonly removedBytes: number;
+  readonly keptBytes: number;
+  /** For the result of a merge: `keptBytes` at that time. */
+  readonly mergedBytes: number | undefined;
+}
+
+/**
+ * About the size of a segment after a merge. The states count only batches, so entries without any, and runs of
+ * emptied ones, show only in a file that is far larger than its live batches. That also holds for a file with
+ * many terms. So the result of a merge is measured against itself, or it would be merged again and again.
+ */
+export function resultBytesOf(estimate: MergeEstimate): number {
+  const { sizeBytes, removedBytes, keptBytes, mergedBytes } = estimate;
+  if (mergedBytes !== undefined)
+    return keptBytes < mergedBytes ? (sizeBytes * keptBytes) / mergedBytes : sizeBytes;
+  const framedBytes = EMPTY_BYTES + keptBytes * limits.mergeFramedRatioMax;
+  return Math.min(sizeBytes, Math.max(keptBytes, sizeBytes - removedBytes), framedBytes);
 }
 
 /**

@@ -1,14 +1,14 @@
 import { assert, isEmptiedBatch } from "#base";
 import type { Entry } from "#base";
 import { EntryWriter } from "../cleanup/rewrite.ts";
+import type { FrameSink } from "../cleanup/rewrite.ts";
+import type { Indexed } from "../cold/blocks.ts";
 import { withoutRemoved } from "../format/emptied-entries.ts";
 import type { IsRemoved } from "../format/emptied-entries.ts";
 import { clipped, decodeSkip, isSkip, skipBetween } from "../format/skip-entry.ts";
 import type { IndexRow } from "../segment/indexes.ts";
-import type { Replacement } from "../segment/replacement.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
-import type { Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { entryWithoutErased, keeping } from "../topics/erasures.ts";
 import { batchesOf } from "./coverage.ts";
@@ -24,10 +24,10 @@ export class SparseWriter {
   #term: number;
   /** The first entry of each later term in the segments so far. */
   readonly #termStarts: IndexRow[] = [];
-  #segment: Segment | undefined;
+  #segment: Indexed | undefined;
 
   constructor(
-    file: Replacement,
+    file: FrameSink,
     start: Cursor,
     committed: Pick<CommittedTopics, "index" | "table">,
     isRemoved: IsRemoved,
@@ -43,7 +43,7 @@ export class SparseWriter {
    * Call this before the entries of each segment. Raft compares logs by their terms, so a skip ends where
    * a term does. The index has a row there.
    */
-  async enter(segment: Segment): Promise<void> {
+  async enter(segment: Indexed): Promise<void> {
     this.#segment = segment;
     let { term } = segment.start;
     if (segment.end.term === term) return;
