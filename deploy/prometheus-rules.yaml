@@ -216,6 +216,12 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} found damaged data on its disk"
+      - alert: ProglogMergeProofFailed
+        expr: increase(proglog_log_merge_proofs_failed_total[1d]) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has rejected a merge whose result lacked a live record"
       - alert: ProglogEventLoopSlow
         expr: proglog_event_loop_delay_seconds{statistic="p99"} > 0.1
         for: 10m

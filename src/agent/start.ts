@@ -209,6 +209,8 @@ async function startCluster(
     expect: config.bootstrap ? 1 : config.bootstrapExpect,
     catchUpBytesPerSecond: config.catchUpBytesPerSecond,
     retentionTotalBytes: config.retentionTotalBytes,
+    version: options.version,
+    heldLevel: config.featureLevelMax,
     compaction: compactionOptionsOf(config),
     lastSource: archiving?.entries,
     timing: options.timing,

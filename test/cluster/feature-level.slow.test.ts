@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FEATURE_LEVEL_MAX } from "../../src/base/index.ts";
 import type { ProglogError } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { coordinatorErrorOf, KAFKA_ERROR } from "../../src/protocols/kafka/errors.ts";
+import { runCli } from "../support/server.ts";
 import { startCluster, until } from "../support/cluster.ts";
 
 test("the first use of a feature waits for an absent server, and does not call it older", async (t) => {
@@ -27,4 +29,32 @@ test("the first use of a feature waits for an absent server, and does not call i
   await until(() => replica.topicsRefusal === undefined, "c has not answered");
   await using client = connect(`ipv4:${rpcAddress}`);
   assert.equal((await client.createTopic("orders")).created, true);
+});
+
+test("one server holds the level for all, the status shows it, and a log above the setting works", async (t) => {
+  const cluster = await startCluster(t, 2, {
+    settingsFor: (at) => (at === 1 ? { featureLevelMax: 0 } : {}),
+    optionsFor: (at) => ({ version: `9.${at}` }),
+  });
+  const { replica, rpcAddress } = await cluster.untilLed();
+  const create = (): Promise<unknown> => replica.changeTopic({ kind: "create", name: "orders" });
+  const held = /^topics need feature level 1, and --feature-level-max is lower on b: /;
+  await assert.rejects(create(), { code: "UNAVAILABLE", retryable: false, message: held });
+  assert.match(cluster.agents[1]?.replica.topicsRefusal?.message ?? "", held);
+  const { stdout } = await runCli(["cluster", "status", "--address", rpcAddress]);
+  assert.match(stdout, /^the log has feature level 0$/m);
+  assert.match(stdout, new RegExp(`^a .* 9\\.0 +${FEATURE_LEVEL_MAX}$`, "m"));
+  assert.match(stdout, new RegExp(`^b .* 9\\.1 +${FEATURE_LEVEL_MAX} \\(holds 0\\)$`, "m"));
+
+  await cluster.agents[1]?.close();
+  await cluster.start(1, { featureLevelMax: 1 });
+  await until(() => replica.isLeading && replica.topicsRefusal === undefined, "b allows level 1");
+  await create();
+
+  const { httpAddress = "", replica: joined } = await cluster.start(2, { featureLevelMax: 0 });
+  await cluster.untilVoters(3);
+  assert.equal(joined.featureLevel, 1);
+  const status = await (await fetch(`http://${httpAddress}/v1/status`)).text();
+  assert.match(status, /"code":"level-above-setting"/);
+  assert.match(status, /"release":\{"version":"9.1","supported_level":\d+,"held_level":1\}/);
 });

@@ -46,6 +46,10 @@ export interface ClusterOptions {
   readonly catchUpBytesPerSecond?: number | undefined;
   /** The size of all segments. 0: no limit. */
   readonly retentionTotalBytes?: number | undefined;
+  /** The version of the package, which the other servers show. */
+  readonly version?: string | undefined;
+  /** No leader raises the log above this feature level while this server is a member. */
+  readonly heldLevel?: number | undefined;
   /** Absent: no rounds. */
   readonly compaction?: CompactionOptions | undefined;
   readonly timing?: Partial<ReplicaTiming> | undefined;
@@ -106,6 +110,11 @@ export class Cluster {
     const clock = options.ports?.clock ?? systemClock;
     const started = await startLinkedReplica(data, options);
     const { replica, links } = started;
+    const { heldLevel = Infinity } = options;
+    if (replica.levels.current > heldLevel) {
+      const levels = { feature_level: replica.levels.current, feature_level_max: heldLevel };
+      observer.log("warn", "log.level-above-setting", levels);
+    }
     const readiness = new ClusterReadiness(replica, onReadiness, clock);
     const appendDrain = new AppendDrain(clock);
     const ownRemoval = new OwnRemoval(clock);
@@ -202,6 +211,8 @@ async function startLinkedReplica(data: DataLog, options: ClusterOptions): Promi
     observer,
     onFailure,
     ports,
+    version: options.version,
+    heldLevel: options.heldLevel,
   });
   const groups: ReplicaParts["groups"] = { rewrite: () => Promise.resolve(false) };
   try {

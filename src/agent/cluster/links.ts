@@ -9,7 +9,7 @@ import {
   onAbort,
   ProglogError,
 } from "#base";
-import type { ConfigurationMember, Observer } from "#base";
+import type { ConfigurationMember, Observer, ServerRelease } from "#base";
 import { logWire } from "#storage/log";
 import type { DataDirectory } from "#storage/log";
 import type { OlderServer, Replica } from "#cluster/replica";
@@ -52,6 +52,9 @@ interface LinksOptions {
   /** Called if the disk failed, or if the leader sends an entry that this version does not know. */
   readonly onFailure: (error: ProglogError) => void;
   readonly ports?: AgentPorts | undefined;
+  readonly version?: string | undefined;
+  /** The setting `feature-level-max`. */
+  readonly heldLevel?: number | undefined;
 }
 
 /** Another server has accepted our hello, or rejected it with a reason. */
@@ -87,13 +90,15 @@ export class Links {
   #admission: PeerAdmission | undefined;
   readonly #answerListeners: AnswerListener[] = [];
   #joining: Promise<void> | undefined;
-  /** The feature level that each server has named last. */
-  readonly #levels = new Map<number, number>();
+  /** What each server has said last about its program. */
+  readonly #releases = new Map<number, ServerRelease>();
+  readonly #ownRelease: ServerRelease;
 
   constructor(options: LinksOptions) {
     this.#options = options;
     this.#directory = options.directory;
     const { log, observer, addresses, security } = options;
+    this.#ownRelease = releaseIn(this.#identity());
     const identity = (): PeerIdentity => this.#identity();
     const { clock, random, dial = peerDial(security) } = options.ports ?? {};
     const shared = { identity, log, wire: logWire, observer, clock };
@@ -104,7 +109,7 @@ export class Links {
       random,
       onUnreachable: ({ replicaId }) => this.#replica?.consensus.unreachable(replicaId),
       onAnswer: (member, answer) => {
-        if (answer.kind === "welcome") this.#noteLevel(answer.from);
+        if (answer.kind === "welcome") this.#noteRelease(answer.from);
         for (const listener of this.#answerListeners) listener(member, answer);
       },
     });
@@ -117,7 +122,7 @@ export class Links {
       refuses: (hello) => this.#tooOld(hello) ?? this.#admission?.refuses(hello),
       // A server that connects to us needs our answers, and can be reached now.
       onHello: ({ from }) => {
-        this.#noteLevel(from);
+        this.#noteRelease(from);
         const { name, replicaId } = from;
         this.links.learn({ name, replicaId });
         this.links.heard(replicaId);
@@ -132,13 +137,35 @@ export class Links {
     return this.#listener.protocol;
   }
 
-  /** The members that have not said yet that their version supports a feature level. */
+  /** Undefined if the server has not been connected to this one. */
+  releaseOf(replicaId: number): ServerRelease | undefined {
+    const isOwn = replicaId === this.#directory.meta.replicaId;
+    return isOwn ? this.#ownRelease : this.#releases.get(replicaId);
+  }
+
+  /** The members that have not said yet that their version supports a feature level, or that hold the log below it. */
   below(level: number): readonly OlderServer[] {
-    const { replicaId: own } = this.#directory.meta;
-    return membersOf(this.#replica?.status.configuration ?? NO_MEMBERS)
-      .filter(({ replicaId }) => replicaId !== own)
-      .filter(({ replicaId }) => (this.#levels.get(replicaId) ?? 0) < level)
-      .map(({ name, replicaId }) => ({ name, hasAnswered: this.#levels.has(replicaId) }));
+    const { meta } = this.#directory;
+    const members = membersOf(this.#replica?.status.configuration ?? NO_MEMBERS);
+    const others = members.filter(({ replicaId }) => replicaId !== meta.replicaId);
+    const older: OlderServer[] = [];
+    for (const { name, replicaId } of [meta, ...others]) {
+      const release = this.releaseOf(replicaId);
+      const { supportedLevel = 0, heldLevel = supportedLevel } = release ?? {};
+      if (heldLevel >= level) continue;
+      older.push({ name, hasAnswered: release !== undefined, isHolding: supportedLevel >= level });
+    }
+    return older;
+  }
+
+  /** Throws if the version of a server cannot read the log. As a member, it would never answer the leader. */
+  checkReadsLog({ name, replicaId }: ConfigurationMember): void {
+    const level = this.#replica?.levels.current ?? 0;
+    const { supportedLevel = level } = this.releaseOf(replicaId) ?? {};
+    if (supportedLevel >= level) return;
+    throw misconfigured(
+      `the log has feature level ${level}, and the version of ${name} supports ${supportedLevel}: upgrade proglog on ${name}`,
+    );
   }
 
   /** Whether this server's connections to the named member are open. */
@@ -185,12 +212,13 @@ export class Links {
     const { damaged = false, commitIndex: committedIndex = 0 } = this.#replica?.status ?? {};
     const featureLevelMax = FEATURE_LEVEL_MAX;
     const ids = { clusterName, clusterId, name, replicaId };
-    return { ...ids, featureLevelMax, damaged, committedIndex };
+    const { version = "", heldLevel = featureLevelMax } = this.#options;
+    return { ...ids, featureLevelMax, program: { heldLevel, version }, damaged, committedIndex };
   }
 
-  #noteLevel({ replicaId, featureLevelMax }: PeerIdentity): void {
-    if (this.#levels.size >= transportLimits.peerConnectionsMax) this.#levels.clear();
-    this.#levels.set(replicaId, featureLevelMax);
+  #noteRelease(from: PeerIdentity): void {
+    if (this.#releases.size >= transportLimits.peerConnectionsMax) this.#releases.clear();
+    this.#releases.set(from.replicaId, releaseIn(from));
   }
 
   /** An older version cannot read this log. It would stop at the first entry that it does not know. */
@@ -251,6 +279,11 @@ export class Links {
     if (error.code !== "UNSUPPORTED_FORMAT" || hello === undefined) return;
     if (this.#replica?.status.leader === hello.from.replicaId) this.#options.onFailure(error);
   }
+}
+
+function releaseIn({ featureLevelMax: supportedLevel, program }: PeerIdentity): ServerRelease {
+  const { version = "", heldLevel = supportedLevel } = program ?? {};
+  return { version, supportedLevel, ...(heldLevel < supportedLevel && { heldLevel }) };
 }
 
 /** Raft would take the entries of another cluster for its own wherever their terms agree. */

@@ -25,7 +25,10 @@ class World implements AsyncDisposable {
     this.reconciler = new Reconciler({
       replica: this.#replica(),
       membership: this.#membership(),
-      links: { links: { learn: () => undefined, isOpen: () => true } },
+      links: {
+        links: { learn: () => undefined, isOpen: () => true },
+        checkReadsLog: () => undefined,
+      },
       observer: this.heard.observer,
       clock: {
         now: () => 0,

@@ -117,9 +117,10 @@ export class Reconciler {
 
   /** Resolves to whether the step succeeded. A failed one is tried again later. */
   async #do({ kind, member }: ReconcileStep): Promise<boolean> {
-    const { replica, observer } = this.#deps;
+    const { replica, links, observer } = this.#deps;
     const { name, replicaId } = member;
     try {
+      links.checkReadsLog(member);
       if (kind === "addLearner") await replica.members.addLearner(member);
       else await replica.members.promote(replicaId);
       observer.log("info", kind === "promote" ? "replica.votes" : "replica.added", {

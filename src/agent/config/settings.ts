@@ -1,5 +1,5 @@
 import { hostname } from "node:os";
-import { DEFAULT_PARTITIONS, ProglogError } from "#base";
+import { DEFAULT_PARTITIONS, FEATURE_LEVEL_MAX, ProglogError } from "#base";
 import type { LogLevel } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import * as raftLimits from "../../cluster/raft/limits.ts";
@@ -104,6 +104,7 @@ export interface AgentConfig {
   readonly scrubBytesPerSecond: number;
   /** 0: no limit. */
   readonly catchUpBytesPerSecond: number;
+  readonly featureLevelMax: number;
   /** In milliseconds. */
   readonly compactionInterval: number;
   /** 0: no limit. */
@@ -431,6 +432,15 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     "bytes per second that the leader reads for each server that is behind; 0: no limit",
     replicaLimits.catchUpBytesPerSecond,
   ),
+  featureLevelMax: {
+    argument: "<level>",
+    description:
+      "do not let the cluster raise its log above this feature level, so that you can go back to an " +
+      "older release; 5 is the level of 0.4.0",
+    schema: values.featureLevel,
+    fallback: () => FEATURE_LEVEL_MAX,
+    fallbackText: "the highest level of this version",
+  },
   compactionInterval: {
     argument: "<duration>",
     description: "time between two searches for partitions to compact",

@@ -1,4 +1,4 @@
-import { asMeant, BYTE_UNITS, isUnlimited, parseWithUnit } from "#base";
+import { asMeant, BYTE_UNITS, FEATURE_LEVEL_MAX, isUnlimited, parseWithUnit } from "#base";
 
 /**
  * The types of settings. Each accepts the text of a flag or a variable, and the numbers, booleans and lists of a file or
@@ -63,6 +63,11 @@ export function count(max: number): ValueSchema<number> {
     given === "" ? 0 : between(0, max, wholeNumber(given)),
   );
 }
+
+/** It can be the level of a later release, so that the setting can stay when a server goes back from that. */
+export const featureLevel: ValueSchema<number> = value("a feature level, like 5", (given) =>
+  given === "" ? FEATURE_LEVEL_MAX : between(0, 2 ** 32 - 1, wholeNumber(given)),
+);
 
 export function positiveCount(max: number): ValueSchema<number> {
   return value(`a number from 1 to ${max}`, (given) => between(1, max, wholeNumber(given)));

@@ -55,8 +55,9 @@ export class MemberMethods {
       throw new ProglogError("CONFIGURATION", text);
     }
     links.links.learn(member);
+    links.checkReadsLog(member);
     await replica.members.addLearner(member);
-    return { member: clusterMemberOf(replica, servers, member) };
+    return { member: clusterMemberOf(this.#cluster, member) };
   }
 
   /**

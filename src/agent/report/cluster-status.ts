@@ -1,17 +1,18 @@
 /** The answer to `GetStatus`, without its warnings. */
 import { membersOf } from "#base";
 import type { ArchiveStatus, ClusterMember, ClusterStatus, ConfigurationMember } from "#base";
-import type { Replica } from "#cluster/replica";
 import type { Cluster } from "../cluster/cluster.ts";
-import type { KnownServers } from "../cluster/known-servers.ts";
 import { tieringOf } from "./tiering.ts";
+
+type ClusterParts = Pick<Cluster, "replica" | "servers" | "links">;
 
 /** What this server knows about the cluster. Only the leader knows how far the others are. */
 export function clusterStatusOf(
-  { replica, servers }: Pick<Cluster, "replica" | "servers">,
+  cluster: ClusterParts,
   clusterName: string,
   archive: ArchiveStatus | undefined,
 ): ClusterStatus {
+  const { replica, servers } = cluster;
   const { term, commitIndex, lastIndex, configuration, damaged } = replica.status;
   const { clusterId, id } = servers.describeOwn();
   const members = membersOf(configuration);
@@ -27,6 +28,7 @@ export function clusterStatusOf(
     commitIndex,
     lastIndex,
     damaged,
+    featureLevel: replica.levels.current,
     answeredBy: id,
     leader: replica.leader?.name ?? "",
     lowest: replica.partitions.default.lowestOffset,
@@ -41,13 +43,12 @@ export function clusterStatusOf(
       ...(tiering !== undefined && { tiering }),
     },
     ...(archive !== undefined && { archive }),
-    members: isNew ? [] : members.map((member) => clusterMemberOf(replica, servers, member)),
+    members: isNew ? [] : members.map((member) => clusterMemberOf(cluster, member)),
   };
 }
 
 export function clusterMemberOf(
-  replica: Replica,
-  servers: KnownServers,
+  { replica, servers, links }: ClusterParts,
   member: ConfigurationMember,
 ): ClusterMember {
   const { name, replicaId } = member;
@@ -62,6 +63,7 @@ export function clusterMemberOf(
       }
     : { matchedIndex: undefined, silentMs: undefined };
   const own = { matchedIndex: replica.status.lastIndex, silentMs: 0 };
+  const release = links.releaseOf(replicaId);
   return {
     name,
     replicaId,
@@ -69,5 +71,6 @@ export function clusterMemberOf(
     role: isVoter ? "voter" : "learner",
     isLeader: replica.leader?.replicaId === replicaId,
     ...(isOwn ? own : other),
+    ...(release !== undefined && { release }),
   };
 }

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { startCluster, until } from "../../../test/support/cluster.ts";
 import { KafkaClient } from "../../../test/support/kafka-client.ts";
 import { startServer } from "../../../test/support/server.ts";
+import { CONSUMERS_LEVEL, FEATURE_LEVEL_MAX } from "#base";
 import { connect } from "#clients/browser";
 import type { HttpLog, ServerStatus } from "#clients/browser";
 import { FETCH } from "../../protocols/kafka/messages/index.ts";
@@ -72,9 +73,19 @@ test("the status counts appends and the reads of every protocol, also without me
   // With `default`, and the topic of the consumers' state.
   assert.deepEqual([status.topics, status.partitions], [3, 4]);
   const { rpcAddress } = agent;
+  const release = { version: "9.9", supportedLevel: FEATURE_LEVEL_MAX };
   assert.deepEqual(members, [
-    { name: "a", role: "voter", isLeader: true, rpcAddress, behindEntries: 0, silentMs: 0 },
+    {
+      name: "a",
+      role: "voter",
+      isLeader: true,
+      rpcAddress,
+      behindEntries: 0,
+      silentMs: 0,
+      release,
+    },
   ]);
+  assert.equal(status.featureLevel, CONSUMERS_LEVEL);
 
   const results = leases.map(({ lease, records }) => ({
     lease,

@@ -74,6 +74,7 @@ export class ServerReport {
       readiness,
       ofLeader: this.#leader.of(own),
       space: log.space,
+      levelRefusal: replica.levels.refusal(replica.levels.wanted)?.message,
       readings: this.#readings,
       reached: this.#deps.reached(),
       nowMs,
@@ -104,6 +105,7 @@ export class ServerReport {
       leader: own.leader || null,
       term: own.term,
       commitIndex: own.commitIndex,
+      featureLevel: replica.levels.current,
       members: membersOf(own, ofLeader),
       topics: own.storage?.topics ?? 0,
       partitions: own.storage?.partitions ?? 0,
@@ -159,7 +161,10 @@ export class ServerReport {
 
 function membersOf(own: ClusterStatus, ofLeader: ClusterStatus | undefined): MemberStatus[] {
   const { members, commitIndex } = ofLeader ?? own;
-  return members.map(({ name, role, isLeader, rpcAddress, matchedIndex, silentMs }) => {
+  return members.map(({ name, role, isLeader, rpcAddress, matchedIndex, silentMs, ...told }) => {
+    // A leader of an older release does not tell it.
+    const release =
+      told.release ?? own.members.find(({ replicaId }) => replicaId === told.replicaId)?.release;
     const isKnown = ofLeader !== undefined && silentMs !== undefined;
     return {
       name,
@@ -168,6 +173,7 @@ function membersOf(own: ClusterStatus, ofLeader: ClusterStatus | undefined): Mem
       rpcAddress,
       behindEntries: isKnown ? Math.max(0, commitIndex - (matchedIndex ?? 0)) : null,
       silentMs: isKnown ? Math.floor(silentMs) : null,
+      ...(release !== undefined && { release }),
     };
   });
 }

@@ -283,6 +283,18 @@ describe("warnings", () => {
     assert.deepEqual([of("", "*"), of("ca.pem", "https://shop.example")], ["", ""]);
   });
 
+  test("of the feature level, and of a merge that has failed its proof", () => {
+    const { said, facts, observer } = server();
+    const levelRefusal = "merges need more";
+    assert.match(said({ featureLevel: 5 }, { levelRefusal }), /^warning level-too-low: .* 5,/);
+    assert.equal(said({ featureLevel: 5, leader: "b" }, { levelRefusal }), "");
+    const config = { ...facts.config, featureLevelMax: 5 };
+    assert.equal(said({ featureLevel: 5 }, { config }), "");
+    assert.match(said({ featureLevel: 6 }, { config }), /^warning level-above-setting: /);
+    observer.count("log_merge_proofs_failed_total");
+    assert.match(said(), /^critical merge-proof-failed: a /);
+  });
+
   test("of settings that differ from the leader's", () => {
     const codes = (own: Partial<ClusterStatus>): string[] =>
       [...differencesOf({ ...HEALTHY, ...own }, HEALTHY)].map(({ code }) => code);
@@ -348,6 +360,7 @@ describe("the report of a server", () => {
       topicTable: { appliedRecords: 5 },
       appends: { reportTables: () => undefined },
       compaction: { collect: () => undefined },
+      levels: { refusal: () => undefined },
     };
     const ofLeader = { ...HEALTHY, archive: ARCHIVE, members: [member("a"), member("b", 19_990)] };
     const deps = {

@@ -18,12 +18,14 @@ import type { Views } from "./tiering-advice.ts";
 export interface ServerFacts {
   readonly config: Pick<
     AgentConfig,
-    "fsync" | "archiveInterval" | "httpAllowOrigin" | "serverTlsCaFile"
+    "fsync" | "featureLevelMax" | "archiveInterval" | "httpAllowOrigin" | "serverTlsCaFile"
   >;
   readonly readiness: Readiness;
   /** On a follower: a recent answer of the leader to `GetStatus`, if there is one. */
   readonly ofLeader?: ClusterStatus | undefined;
   readonly space: { readonly freeBytes: number; readonly reserveBytes: number };
+  /** Why the log cannot get the feature level that waiting work needs. */
+  readonly levelRefusal?: string | undefined;
   readonly readings: Pick<Readings, "series" | "sum" | "recent">;
   readonly reached: readonly ReachedLimit[];
   /** Since 1970. */
@@ -51,6 +53,7 @@ export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWar
   return [
     ...ofMembers(status, facts),
     ...ofDisk(status, facts, views),
+    ...ofLevel(status, facts),
     ...ofTiering(status, views),
     ...ofSpeed(name, facts),
     ...ofLimits(name, facts),
@@ -150,6 +153,13 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
       `The disk returns other bytes than were written: replace it. proglog log verify shows where.${before}`,
     );
   }
+  if (facts.readings.sum("log_merge_proofs_failed_total") > 0) {
+    yield critical(
+      "merge-proof-failed",
+      `${name} has rejected a merge of segments, because the result lacked a live record. It has kept the segments.`,
+      "The event log.merge-proof-failed names the first file and the offsets. Check the disk with proglog log verify; if that finds nothing, report a bug.",
+    );
+  }
   if (facts.config.fsync === "relaxed") {
     yield warning(
       "fsync-relaxed",
@@ -157,6 +167,23 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
       "Remove --fsync relaxed, unless this is a test.",
     );
   }
+}
+
+function* ofLevel(status: ClusterStatus, { config, levelRefusal }: ServerFacts): Warnings {
+  const { answeredBy: name, leader, featureLevel = 0 } = status;
+  if (featureLevel > config.featureLevelMax) {
+    yield warning(
+      "level-above-setting",
+      `The log has feature level ${featureLevel}, although ${name} has --feature-level-max ${config.featureLevelMax}. Releases below that level cannot open it.`,
+      "The setting only prevents a raise. Remove it, or restore a backup from before the raise.",
+    );
+  }
+  if (levelRefusal === undefined || leader !== name) return;
+  yield warning(
+    "level-too-low",
+    `The log stays at feature level ${featureLevel}, so removed records keep costing files, space and time.`,
+    `${levelRefusal.replace(/^./, (first) => first.toUpperCase())}.`,
+  );
 }
 
 function* ofTiering({ answeredBy: name, storage }: ClusterStatus, views: Views): Warnings {

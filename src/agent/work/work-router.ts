@@ -176,7 +176,8 @@ export class WorkRouter implements WorkControl {
       });
     } catch (caught) {
       if (ProglogError.from(caught).code !== "UNKNOWN_METHOD") throw caught;
-      const others = olderServers(level).map(({ name }) => name);
+      const older = olderServers(level).filter(({ isHolding }) => isHolding !== true);
+      const others = older.map(({ name }) => name);
       throw needsUpgrade(level, [...new Set([leaderName, ...others])]);
     }
   }

@@ -37,6 +37,16 @@ export interface RetentionSettings {
   readonly retentionMs: number;
 }
 
+/** The program that a server runs. */
+export interface ServerRelease {
+  /** Empty for release 0.4.0 and earlier ones, which do not tell it. */
+  readonly version: string;
+  /** The highest feature level that this version supports. */
+  readonly supportedLevel: number;
+  /** Its setting `feature-level-max`, if that is lower. */
+  readonly heldLevel?: number;
+}
+
 export interface ClusterMember {
   readonly name: string;
   readonly isLeader: boolean;
@@ -47,6 +57,8 @@ export interface ClusterMember {
   readonly matchedIndex: number | undefined;
   /** The time since the member was last heard from. Only the leader knows it for other members. */
   readonly silentMs: number | undefined;
+  /** Absent if the member has not been connected to the answering server since that started. */
+  readonly release?: ServerRelease;
 }
 
 /** The continuous archive, as the answering server sees it. */
@@ -124,6 +136,8 @@ export interface ClusterStatus {
   readonly warnings?: readonly StatusWarning[];
   /** Absent if the answering server is of release 0.2.0 or earlier. */
   readonly storage?: Storage;
+  /** The feature level of the log. Absent if the answering server is of release 0.4.0 or earlier. */
+  readonly featureLevel?: number;
 }
 
 export type GetServerStatusRequest = object;
@@ -137,6 +151,8 @@ export interface MemberStatus {
   readonly behindEntries: number | null;
   /** The time since the leader has heard from it, if the leader has answered. */
   readonly silentMs: number | null;
+  /** Absent if neither this server nor the leader knows it. */
+  readonly release?: ServerRelease;
 }
 
 export interface DiskStatus {
@@ -191,6 +207,8 @@ export interface ServerStatus {
   readonly archive: ArchiveStatus | null;
   /** Those of this server and of the leader, the critical ones first. */
   readonly warnings: readonly StatusWarning[];
+  /** The feature level of the log. Absent if the server is of release 0.4.0. */
+  readonly featureLevel?: number;
 }
 
 export interface GetPermissionsRequest {

@@ -24,7 +24,17 @@ interface ClusterOptions extends ClientOptions, PartitionsChoice, RetentionOptio
   readonly force?: boolean;
 }
 
-const HEADINGS = ["name", "replica id", "rpc address", "role", "leads", "index", "silent ms"];
+const HEADINGS = [
+  "name",
+  "replica id",
+  "rpc address",
+  "role",
+  "leads",
+  "index",
+  "silent ms",
+  "version",
+  "level",
+];
 
 export function define(command: Command, run: Run): void {
   command.addHelpText(
@@ -144,6 +154,8 @@ function showStatus({ out, terminal }: Context, status: ClusterStatus): void {
   out.line(
     `default has ${offsetsInWords(lowest, next)}, committed index ${commitIndex} of ${lastIndex}`,
   );
+  if (status.featureLevel !== undefined)
+    out.line(`the log has feature level ${status.featureLevel}`);
   out.line(retentionLine(status.retention));
   if (status.storage !== undefined) out.line(storageLine(status.storage));
   if (status.storage?.tiering !== undefined) out.line(tieringLine(status.storage.tiering));
@@ -159,7 +171,9 @@ function showStatus({ out, terminal }: Context, status: ClusterStatus): void {
 function row(member: ClusterMember): string[] {
   const { name, replicaId, rpcAddress, role, isLeader, matchedIndex, silentMs } = member;
   const words = [name, String(replicaId), rpcAddress || "-", role, isLeader ? "yes" : "no"];
-  return [...words, String(matchedIndex ?? "-"), String(silentMs ?? "-")];
+  const { version = "", supportedLevel = "-", heldLevel } = member.release ?? {};
+  const level = `${supportedLevel}${heldLevel === undefined ? "" : ` (holds ${heldLevel})`}`;
+  return [...words, String(matchedIndex ?? "-"), String(silentMs ?? "-"), version || "-", level];
 }
 
 function retentionLine(kept: { retentionBytes: number; retentionMs: number }): string {

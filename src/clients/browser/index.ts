@@ -65,6 +65,7 @@ export {
   type SearchOptions,
   type SearchPage,
   type ServerActivity,
+  type ServerRelease,
   type ServerStatus,
   type StatusWarning,
   type TopicInfo,

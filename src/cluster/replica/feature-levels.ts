@@ -3,7 +3,7 @@ import type { ConfigurationMember, ProglogError } from "#base";
 import type { Log } from "#storage/log";
 import type { Appends } from "./appends/appends.ts";
 import { levelRefusal } from "./appends/topic-rules.ts";
-import type { OlderServers } from "./appends/topic-rules.ts";
+import type { OlderServer, OlderServers } from "./appends/topic-rules.ts";
 
 export interface FeatureLevelsDeps {
   readonly log: Log;
@@ -59,12 +59,16 @@ export class FeatureLevels {
   /** Whether the leader is known, and has said that it checks `partitionCount` of appends. */
   get isPlacementChecked(): boolean {
     const leader = this.#deps.leader();
-    const older = this.#deps.olderServers(PLACEMENT_LEVEL);
-    return leader !== undefined && !older.some(({ name }) => name === leader.name);
+    return leader !== undefined && !this.#withoutPlacement.some(({ name }) => name === leader.name);
   }
 
   /** Whether that also holds for any next leader. */
   get isPlacementAlwaysChecked(): boolean {
-    return this.isPlacementChecked && this.#deps.olderServers(PLACEMENT_LEVEL).length === 0;
+    return this.isPlacementChecked && this.#withoutPlacement.length === 0;
+  }
+
+  /** The check stores nothing, so a server that holds the level makes it too. */
+  get #withoutPlacement(): readonly OlderServer[] {
+    return this.#deps.olderServers(PLACEMENT_LEVEL).filter(({ isHolding }) => isHolding !== true);
   }
 }

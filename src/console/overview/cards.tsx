@@ -57,8 +57,22 @@ function stateOf({ behindEntries, silentMs }: MemberStatus): VNode {
   return <span class="row with-dot good">In sync</span>;
 }
 
+/** Releases up to 0.4.0 tell only the feature level that they support. */
+function versionOf({ release }: MemberStatus): VNode {
+  if (release === undefined) return <None />;
+  const { version, supportedLevel, heldLevel } = release;
+  const held = heldLevel === undefined ? "" : `, holds level ${heldLevel}`;
+  return (
+    <span class="muted" title={`Supports feature level ${supportedLevel}${held}`}>
+      {printable(version) || `level ${supportedLevel}`}
+      {held && " (held)"}
+    </span>
+  );
+}
+
 const COLUMNS: readonly Column<MemberStatus>[] = [
   ...IDENTITY,
+  { title: "Version", width: "s", hiddenOn: "phone", cell: versionOf },
   { title: "State", width: "m", cell: stateOf },
   {
     title: "Behind",
@@ -74,6 +88,7 @@ export function Servers({ status }: { readonly status: ServerStatus | undefined 
   const position = status && (
     <span class="faint figures">
       Term {formatCount(status.term)} · index {formatCount(status.commitIndex)}
+      {status.featureLevel !== undefined && ` · feature level ${status.featureLevel}`}
     </span>
   );
   return (

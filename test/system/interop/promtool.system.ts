@@ -30,6 +30,8 @@ describe("promtool", hasPromtool, () => {
       await assert.rejects(client.read(99));
       const metrics = await (await fetch(`http://${address}/metrics`)).text();
       assert.match(metrics, /^proglog_appended_records_total 10$/m);
+      // `increase` does not see the first event of a series that begins with it.
+      assert.match(metrics, /^proglog_log_merge_proofs_failed_total 0$/m);
       assert.deepEqual(promtool(["check", "metrics"], metrics), { status: 0, said: "" });
     } finally {
       agent.signal("SIGTERM");
@@ -154,6 +156,8 @@ function rulesTest(): unknown {
           series('proglog_archive_failing{job="healthy",task="scrub"}', "0x20 1x40"),
           series('proglog_archive_failing{job="failing",task="tail"}', steady(1)),
           series('proglog_archive_failing{job="failing",task="maintenance"}', steady(1)),
+          series(`proglog_log_merge_proofs_failed_total{${well}}`, steady(0)),
+          series(`proglog_log_merge_proofs_failed_total{${ill}}`, "0x5 1x55"),
           series(`proglog_tiering_lost_segments{${well}}`, steady(0)),
           series(`proglog_tiering_lost_segments{${ill}}`, steady(2)),
           series(`proglog_tiering_failed_fetches_total{${well}}`, "0x27 5x33"),
@@ -165,6 +169,9 @@ function rulesTest(): unknown {
         alert_rule_test: [
           alert("ProglogColdRecordsLost", [
             ofIll("critical", "The archive has lost records of 2 cold segments of ill"),
+          ]),
+          alert("ProglogMergeProofFailed", [
+            ofIll("critical", "ill has rejected a merge whose result lacked a live record"),
           ]),
           alert("ProglogFetchesFailing", [
             ofIll("warning", "ill cannot fetch cold records from the archive"),

@@ -42,6 +42,11 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [1, "retention_bytes", "uint64"],
     [2, "retention_ms", "uint64", { isMeasured: true }],
   ],
+  "ServerRelease": [
+    [1, "version", "string"],
+    [2, "supported_level", "uint32"],
+    [3, "held_level", "uint32", { isOptional: true, absent: "omitted" }],
+  ],
   "Member": [
     [1, "name", "string"],
     [4, "is_leader", "bool"],
@@ -50,6 +55,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [3, "role", "enum", { words: ["voter","learner"], fallback: "voter" }],
     [6, "matched_index", "uint64", { isOptional: true, absent: "undefined" }],
     [7, "silent_ms", "uint64", { isMeasured: true, isOptional: true, absent: "undefined" }],
+    [8, "release", "message", { message: "ServerRelease", isOptional: true, absent: "omitted" }],
   ],
   "Archive": [
     [1, "location", "string"],
@@ -97,6 +103,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [14, "archive", "message", { message: "Archive", absent: "omitted" }],
     [20, "warnings", "message", { message: "Warning", isList: true, absent: "omitted" }],
     [13, "storage", "message", { message: "Storage", absent: "omitted" }],
+    [15, "feature_level", "uint32", { isOptional: true, absent: "omitted" }],
   ],
   "GetServerStatusRequest": [
   ],
@@ -107,6 +114,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [4, "rpc_address", "string"],
     [5, "behind_entries", "uint64", { isOptional: true, absent: "null" }],
     [6, "silent_ms", "double", { isOptional: true, absent: "null" }],
+    [7, "release", "message", { message: "ServerRelease", isOptional: true, absent: "omitted" }],
   ],
   "DiskStatus": [
     [1, "log_bytes", "uint64"],
@@ -141,6 +149,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [13, "activity", "message", { message: "ServerActivity" }],
     [14, "archive", "message", { message: "Archive", isOptional: true, absent: "null" }],
     [15, "warnings", "message", { message: "Warning", isList: true }],
+    [16, "feature_level", "uint32", { isOptional: true, absent: "omitted" }],
   ],
   "GetPermissionsRequest": [
     [1, "topics", "string", { isList: true }],

@@ -39,9 +39,11 @@ export interface OlderServer {
   readonly name: string;
   /** False if it has not named any level to this process, so that it may well be new enough. */
   readonly hasAnswered: boolean;
+  /** Its version supports the level, and its setting `feature-level-max` forbids a raise to it. */
+  readonly isHolding?: boolean;
 }
 
-/** The servers that have not said that their version supports a feature level. */
+/** The servers that have not said that their version supports a feature level, or that hold the log below it. */
 export type OlderServers = (level: number) => readonly OlderServer[];
 
 export type CleanupContent = RemovalContent | CompactionContent;
@@ -276,6 +278,8 @@ export function levelRefusal(
 ): ProglogError | undefined {
   const older = log.control.featureLevel < level ? olderServers(level) : [];
   if (older.length === 0) return undefined;
+  const holding = older.filter(({ isHolding }) => isHolding === true).map(({ name }) => name);
+  if (holding.length > 0) return isHeld(level, holding);
   const names = older.map(({ name }) => name);
   const isTooOld = older.some(({ hasAnswered }) => hasAnswered);
   return isTooOld ? needsUpgrade(level, names) : needsAnswer(level, names);
@@ -295,7 +299,7 @@ const FEATURES: Readonly<Record<number, string>> = {
   [TRANSACTIONS_LEVEL]: "transactions and gaps between offsets",
   [COMPACTION_LEVEL]: "rounds of compaction",
   [CONTROLS_LEVEL]: "the features of release 0.4.0",
-  [SPARSE_LEVEL]: "merges of segments",
+  [SPARSE_LEVEL]: "merges of old data",
 };
 
 function featureOf(level: number): string {
@@ -309,6 +313,15 @@ function needsAnswer(level: number, names: readonly string[]): ProglogError {
     "UNAVAILABLE",
     `the first use of ${featureOf(level)} needs the version of every server, and there is no answer from ${servers.join(", ")}: start or remove the absent servers`,
     { details: { servers: servers.join(",") }, notAppended: true },
+  );
+}
+
+function isHeld(level: number, names: readonly string[]): ProglogError {
+  const servers = names.toSorted();
+  return new ProglogError(
+    "UNAVAILABLE",
+    `${featureOf(level)} need feature level ${level}, and --feature-level-max is lower on ${servers.join(", ")}: remove that setting when you no longer need to go back to an older release`,
+    { details: { servers: servers.join(","), retryable: "false" }, notAppended: true },
   );
 }
 

@@ -49,6 +49,18 @@ test("a hello and its answers have the released bytes", () => {
   }
 });
 
+test("the held level and the version follow the released bytes, and later fields are ignored", () => {
+  const from = { ...FROM, program: { heldLevel: 5, version: "1" } };
+  const end = bytesOf("05000000 010031");
+  const hello = Buffer.concat([HELLO_BYTES, end]);
+  assert.deepEqual(bodyOf(encodeHello({ ...HELLO, from })), hello);
+  assert.deepEqual(decodeHello(Buffer.concat([hello, end])).from, from);
+  const welcome = { kind: "welcome", protocol: 1, from } as const;
+  const answer = Buffer.concat([bytesOf("0000 0100", FROM_HEX), end]);
+  assert.deepEqual(bodyOf(encodeAnswer(welcome)), answer);
+  assert.deepEqual(decodeAnswer(answer), welcome);
+});
+
 test("a text is cut after 255 bytes, also within a character, and can still be read", () => {
   const refusal = { kind: "refused", refusal: "busy", text: "é".repeat(200) } as const;
   const body = bodyOf(encodeAnswer(refusal));

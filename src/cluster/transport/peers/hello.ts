@@ -2,7 +2,7 @@
  * The handshake on a connection between replicas. Its format is the same in all versions, because
  * it negotiates the protocol version. New fields can only be added at the end.
  */
-import { FieldReader, FieldWriter, ProglogError } from "#base";
+import { FieldReader, FieldWriter, ProglogError, withFields } from "#base";
 import type { ReplicaId } from "#cluster/raft";
 import * as baseLimits from "../../../base/limits.ts";
 import { FRAME_HEAD_BYTES, RAFT_MAGIC, sealFrame } from "./frame.ts";
@@ -23,10 +23,19 @@ export interface PeerIdentity {
   readonly replicaId: ReplicaId;
   /** The highest feature level that its version supports. */
   readonly featureLevelMax: number;
+  /** Absent in release 0.4.0 and earlier ones. */
+  readonly program?: PeerProgram;
   /** The server may have lost acknowledged data. */
   readonly damaged: boolean;
   /** The last entry that it knows to be committed. Every leader has this entry. */
   readonly committedIndex: number;
+}
+
+/** The fields at the end of a hello and of a welcome. */
+export interface PeerProgram {
+  /** The operator does not allow a raise of the log above this feature level. */
+  readonly heldLevel: number;
+  readonly version: string;
 }
 
 export interface Hello {
@@ -73,6 +82,7 @@ export function encodeHello(hello: Hello): Frame {
   writer.u64(to.replicaId);
   writeText(writer, to.name);
   writeText(writer, hello.log);
+  writeProgram(writer, from);
   return finishFrame(writer);
 }
 
@@ -81,9 +91,10 @@ export function decodeHello(body: Uint8Array): Hello {
   const reader = new FieldReader(body, malformed);
   const [protocolMin, protocolMax, channel] = [reader.u16(), reader.u16(), reader.u8()];
   if (protocolMin > protocolMax || channel > 1) throw malformed();
-  const from = readIdentity(reader);
+  const identity = readIdentity(reader);
   const to = { replicaId: reader.u64(), name: readText(reader) };
   const log = readText(reader);
+  const from = withProgram(identity, reader);
   return { protocolMin, protocolMax, channel: channel === 0 ? "control" : "data", from, to, log };
 }
 
@@ -93,6 +104,7 @@ export function encodeAnswer(answer: HelloAnswer): Frame {
     writer.u16(0);
     writer.u16(answer.protocol);
     writeIdentity(writer, answer.from);
+    writeProgram(writer, answer.from);
   } else {
     writer.u16(REFUSALS.findIndex((refusal) => refusal === answer.refusal) + 1);
     writeText(writer, answer.text);
@@ -107,7 +119,11 @@ export function decodeAnswer(body: Uint8Array): HelloAnswer {
   if (code !== 0) {
     return { kind: "refused", refusal: REFUSALS[code - 1] ?? "other", text: readText(reader) };
   }
-  return { kind: "welcome", protocol: reader.u16(), from: readIdentity(reader) };
+  return {
+    kind: "welcome",
+    protocol: reader.u16(),
+    from: withProgram(readIdentity(reader), reader),
+  };
 }
 
 function beginFrame(): FieldWriter {
@@ -141,6 +157,17 @@ function readIdentity(reader: FieldReader): PeerIdentity {
     clusterName: readText(reader),
     clusterId: readText(reader),
   };
+}
+
+function writeProgram(writer: FieldWriter, { program }: PeerIdentity): void {
+  if (program === undefined) return;
+  writer.u32(program.heldLevel);
+  writeText(writer, program.version);
+}
+
+function withProgram(identity: PeerIdentity, reader: FieldReader): PeerIdentity {
+  if (reader.isAtEnd) return identity;
+  return withFields(identity, { program: { heldLevel: reader.u32(), version: readText(reader) } });
 }
 
 /** A short text, truncated at the limit. */
