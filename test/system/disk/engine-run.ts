@@ -2,10 +2,12 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, openSync, readFileSync, statSync } from "node:fs";
+import { closeSync, openSync, readdirSync, readFileSync, statSync } from "node:fs";
+import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { decodeBatch } from "../../../src/base/index.ts";
+import { decodeBatch, ENTRY_TYPE, SPARSE_LEVEL } from "../../../src/base/index.ts";
 import { openLog } from "../../../src/clients/embedded/index.ts";
+import { Log } from "../../../src/storage/log/index.ts";
 import { cleanEnvironment } from "../../support/program.ts";
 import { engineProgram } from "./engine-program.ts";
 import { valueOf } from "./engine-value.ts";
@@ -37,6 +39,8 @@ export class EngineRun {
   readonly #journal: (number | undefined)[] = [];
   /** The serial number that was read at each offset. It must never change. */
   readonly #seen: number[] = [];
+  /** The acknowledged records of the topic `kept`. Each has the value of its offset. */
+  #keptCount = 0;
   readonly #output: string;
 
   /**
@@ -80,6 +84,41 @@ export class EngineRun {
     assert.equal(offset, log.nextOffset, "every record was read");
     const serials = new Set(this.#seen);
     assert.equal(serials.size, this.#seen.length, "no record is duplicated");
+    if (this.#keptCount === 0) return;
+    let kept = 0;
+    for await (const batch of log.topic("kept").batches({ from: 0 })) {
+      for (const { value } of decodeBatch(batch))
+        assert.equal(Buffer.from(value ?? []).toString(), valueOf(kept++));
+    }
+    assert.ok(kept >= this.#keptCount, "every acknowledged record of the topic exists");
+  }
+
+  /** Creates the log with the feature level that allows merges, as the leader of a server would raise it. */
+  async allowMerges(): Promise<void> {
+    await (await openLog(this.directory, { freeBytesMin: 0 })).close();
+    await using log = await Log.open({ directory: this.#segments, freeBytesMin: 0 });
+    const { lastIndex, lastTerm, nextOffset: baseOffset, lastAppendedAt: appendedAt } = log;
+    const level = { type: ENTRY_TYPE.featureLevel, payload: Uint8Array.of(SPARSE_LEVEL, 0, 0, 0) };
+    log.append({
+      index: lastIndex + 1,
+      term: Math.max(1, lastTerm),
+      baseOffset,
+      appendedAt,
+      recordCount: 0,
+      ...level,
+    });
+    await log.sync();
+  }
+
+  /** The step that a merge has reached, by its file; undefined if none is running. */
+  get mergeStep(): "writing" | "installing" | undefined {
+    const names = readdirSync(this.#segments);
+    if (names.some((name) => name.endsWith(".merge"))) return "installing";
+    return names.some((name) => name.endsWith(".merge.tmp")) ? "writing" : undefined;
+  }
+
+  get #segments(): string {
+    return join(this.directory, "logs", "default");
   }
 
   /** The space that rewriting the present segments has given back. */
@@ -105,6 +144,10 @@ export class EngineRun {
         next >= this.#journal.length,
         `opened at ${next}, ${this.#journal.length} acknowledged`,
       );
+      return;
+    }
+    if (word === "kept") {
+      this.#keptCount = numbers[0] ?? 0;
       return;
     }
     assert.equal(word, "ack");

@@ -4,6 +4,7 @@
  *
  *     open <lowest offset> <next offset>
  *     ack <base offset> <first serial> <count>
+ *     kept <next offset of the topic `kept`>
  *
  * The arguments are the directory, and JSON with `first` (serial number), `writers` (number),
  * `groups` (appends of each writer; default: unlimited), `segmentBytesMax` and `rewrites` (whether
@@ -56,11 +57,13 @@ async function write(log: EmbeddedLog): Promise<void> {
   }
 }
 
-/** Appends records to a topic, removes them, and rewrites the segments without them. */
+/** Appends records to two topics, removes those of one, and rewrites or merges the segments without them. */
 async function pass(log: EmbeddedLog, signal: AbortSignal): Promise<void> {
-  const passing = log.topic("passing");
+  const [passing, kept] = [log.topic("passing"), log.topic("kept")];
   while (!signal.aborted) {
     await passing.append(Array.from({ length: 9 }, () => ({ value: new Uint8Array(800) })));
+    await kept.append([{ value: encoder.encode(valueOf(kept.nextOffset)) }]);
+    say("kept", kept.nextOffset);
     await passing.truncateFront(passing.nextOffset);
     await log.engine.reclaim();
   }

@@ -13,3 +13,12 @@ test(`${POWER_CUTS} power cuts with ext4 lose no acknowledged record`, needsImag
   t.diagnostic(`${POWER_CUTS} power cuts, ${acknowledged} records acknowledged, 0 lost`);
   assert.ok(acknowledged > 10 * POWER_CUTS, `${acknowledged} records were acknowledged`);
 });
+
+test(
+  `${POWER_CUTS} power cuts during merges lose no acknowledged record`,
+  needsImages,
+  async () => {
+    const acknowledged = await cutPower(5, POWER_CUTS, true);
+    assert.ok(acknowledged > 10 * POWER_CUTS, `${acknowledged} records were acknowledged`);
+  },
+);

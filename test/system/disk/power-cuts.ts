@@ -9,6 +9,7 @@ import { EngineRun } from "./engine-run.ts";
 
 /** System calls of the paused process finish within this time. */
 const SETTLE_MS = 50;
+const MERGE_TRIES_MAX = 2_000;
 
 /** An ext4 file system in a file. */
 class Image implements Disposable {
@@ -84,18 +85,27 @@ export function canMountImages(): boolean {
 /**
  * Repeatedly cuts the power of an ext4 file system to which a process appends. Only a copy of the
  * image remains, taken while the process is paused. Returns the number of acknowledged records.
- * Throws if one of them is lost.
+ * Throws if one of them is lost. With `duringMerges`, each cut hits a merge: every second one its installation.
  */
-export async function cutPower(seed: number, cuts: number): Promise<number> {
+export async function cutPower(seed: number, cuts: number, duringMerges = false): Promise<number> {
   const random = seededRandom(seed);
   using image = new Image();
   const run = new EngineRun(join(image.point, "data"), join(image.outside, "said"));
+  if (duringMerges) await run.allowMerges();
   for (let cut = 1; cut <= cuts; cut++) {
     const child = run.start({ rewrites: true });
     await child.opened();
     await sleep(50 + below(random, 250));
     child.signal("SIGSTOP");
     await sleep(SETTLE_MS);
+    const step = cut % 2 === 0 ? "installing" : "writing";
+    for (let tries = 0; duringMerges && run.mergeStep !== step; tries++) {
+      assert.ok(tries < MERGE_TRIES_MAX, `no merge was found ${step}`);
+      child.signal("SIGCONT");
+      await sleep(1 + below(random, 5));
+      child.signal("SIGSTOP");
+      if (run.mergeStep === step) await sleep(SETTLE_MS);
+    }
     image.copy();
     child.signal("SIGKILL");
     assert.equal(await child.ended, "SIGKILL");
