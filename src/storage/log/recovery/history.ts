@@ -22,7 +22,7 @@ export async function replay(segment: Segment, state: SideState): Promise<Contro
   const side = await segment.readSide();
   if (side === undefined) return undefined;
   let control = controlOf(side);
-  let isSparse = false;
+  let isSparse = false as boolean;
   state.restore(side.state);
   const { damage } = await segment.scan({
     onEntry: (entry) => {
@@ -83,7 +83,7 @@ export async function topicsBefore(
   table.restore(topicsIn(side.state));
   const later: Entry[] = [];
   let lacked: DamagedRange | undefined;
-  let isSparse = false;
+  let isSparse = false as boolean;
   const onEntry = (entry: Entry): void => {
     isSparse ||= isSkip(entry);
     if (isSparse) return;
@@ -119,7 +119,7 @@ export async function provenCommitIndex(
 ): Promise<number> {
   const stored = sealed.reduce((most, { head }) => Math.max(most, head.commitIndex), known);
   for (const segment of sealed.filter(({ end }) => end.index - 1 > stored).reverse()) {
-    let isSparse = false;
+    let isSparse = false as boolean;
     await segment.scan({ onEntry: (entry) => (isSparse = isSkip(entry)) });
     if (isSparse) return segment.end.index - 1;
   }
