@@ -48,6 +48,7 @@ export type RowName =
   | "backup"
   | "archive-appends"
   | "tiering"
+  | "years"
   | "archive-memory";
 
 /** In the order of the table. */
@@ -247,6 +248,12 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "cold reads, appends beside them, and a start and a join with twenty times the disk",
     load: () => import("./archive/tiering.ts"),
     minutesMax: 8,
+  },
+  years: {
+    title:
+      "files, memory, start, join, archive and restore after a hundred times the expired traffic",
+    load: () => import("./archive/years.ts"),
+    minutesMax: 15,
   },
   "archive-memory": {
     title: "memory of backup, restore and server; with --full, 10 GB against 1 GB",

@@ -75,6 +75,16 @@ export class AgentServer extends ServerProcess {
     return (await this.child.call("gossipAddress")) as string;
   }
 
+  /** After a full collection. */
+  async heapBytes(): Promise<number> {
+    return (await this.child.call("heapBytes")) as number;
+  }
+
+  /** Over all TCP connections so far. */
+  async receivedBytes(): Promise<number> {
+    return (await this.child.call("receivedBytes")) as number;
+  }
+
   /** Pauses the process, and with it its connections, until `resume`. */
   pause(): void {
     process.kill(this.child.pid, "SIGSTOP");

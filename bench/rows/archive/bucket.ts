@@ -23,8 +23,16 @@ export const BUCKET_NOTE: string = `SeaweedFS on this machine, behind a proxy th
 
 /** The result of a row if SeaweedFS is not installed; undefined if it is. */
 export function withoutSeaweed(row: string): RowResult[] | undefined {
-  if (spawnSync("weed", ["version"]).error === undefined) return undefined;
-  return [skipped({ row, unit: "-" }, "-", "the program weed (SeaweedFS) is not installed")];
+  return withoutProgram(row, "weed", "SeaweedFS");
+}
+
+export function withoutProgram(
+  row: string,
+  program: string,
+  name: string,
+): RowResult[] | undefined {
+  if (spawnSync(program, ["--help"]).error === undefined) return undefined;
+  return [skipped({ row, unit: "-" }, "-", `the program ${program} (${name}) is not installed`)];
 }
 
 /** Processes that start after it use this bucket's server, through the variables of AWS. */
