@@ -100,12 +100,12 @@ export class TopicLog {
   }
 
   /** T4: the log of a replica ends with this entry, and its state has this digest. */
-  state(replica: number, index: number, term: number, digest: string): void {
+  state(who: string, index: number, term: number, digest: string): void {
     const key = `${index}/${term}`;
     const known = this.#states.get(key);
     if (known === undefined) this.#states.set(key, digest);
     else if (known !== digest) {
-      const message = `replica ${replica} has other topics or producers after entry ${index} of term ${term} than another one: ${digest} instead of ${known}`;
+      const message = `${who} has other topics or producers after entry ${index} of term ${term} than another one: ${digest} instead of ${known}`;
       this.#report("T4", message);
     }
   }

@@ -40,10 +40,10 @@ describe("the entries of topics", () => {
     const log = new TopicLog((rule) => rules.push(rule));
     log.served(1, 5, "");
     log.served(2, 5, "3 a 0-0");
-    log.state(1, 5, 1, "one");
-    log.state(2, 5, 2, "two");
+    log.state("replica 1", 5, 1, "one");
+    log.state("replica 2", 5, 2, "two");
     assert.deepEqual(rules, ["T3"]);
-    log.state(3, 5, 1, "two");
+    log.state("replica 3", 5, 1, "two");
     assert.deepEqual(rules, ["T3", "T4"]);
   });
 });

@@ -5,7 +5,7 @@ import type { TopicFacts } from "../checkers/index.ts";
 import { partsOf } from "../replica/content.ts";
 import { topicFactsOf } from "../replica/topic-facts.ts";
 
-const TYPES = { records: 6, transaction: 9, compaction: 10 } as const;
+const TYPES = { default: 0, logStart: 3, records: 6, transaction: 9, compaction: 10 } as const;
 const KINDS = ["begin", "switch", "cancel"] as const;
 const TRANSACTIONAL = 0x10;
 const CONTROL = 0x20;
@@ -52,6 +52,13 @@ export function factsOf({ type, payload, appendedAt }: Entry): EntryFacts | unde
   if (type === TYPES.records || type === TYPES.transaction) {
     return { kind: "append", parts: partsOf(type, payload).map(partFactsOf), appendedAt };
   }
+  const ofDefault = { topicId: 0, partition: 0 };
+  if (type === TYPES.default)
+    return { kind: "append", parts: [partFactsOf({ ...ofDefault, batch: payload })], appendedAt };
+  if (type === TYPES.logStart) {
+    const offset = Number(Buffer.from(payload).readBigUInt64LE(8));
+    return { kind: "remove", removals: [{ ...ofDefault, offset }] };
+  }
   if (type !== TYPES.compaction) return topicFactsOf(type, payload) as EntryFacts | undefined;
   const view = new DataView(payload.buffer, payload.byteOffset, payload.byteLength);
   const u64 = (at: number): number => Number(view.getBigUint64(at, true));
@@ -60,7 +67,11 @@ export function factsOf({ type, payload, appendedAt }: Entry): EntryFacts | unde
   return { kind, topicId: u64(8), partition, copyId: u64(16), offset: u64(24), appendedAt };
 }
 
-function partFactsOf({ topicId, partition, batch }: ReturnType<typeof partsOf>[number]): PartFacts {
+function partFactsOf({
+  topicId,
+  partition,
+  batch,
+}: Omit<ReturnType<typeof partsOf>[number], "formerBytes">): PartFacts {
   const { attributes, producerId } = readBatchHeader(batch);
   const span = spanOf(batch);
   // The key of a marker is its version and its type, each an int16.

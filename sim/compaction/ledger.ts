@@ -20,8 +20,16 @@ import type { TopicPartition } from "../../src/base/index.ts";
 import { CommittedChain, type Report } from "../checkers/index.ts";
 import type { EntryFacts, PartFacts, RecordFacts, RoundFacts } from "./entries.ts";
 
-/** `state` is compacted, `mixed` also has retention, and `former` is a `compact` topic of 0.2.0. */
-export const TOPICS = { state: "state", mixed: "mixed", former: "former" } as const;
+/**
+ * `state` is compacted, `mixed` also has retention, and `former` is a `compact` topic of 0.2.0. `busy` has only
+ * retention, and exists in the subject `years`.
+ */
+export const TOPICS = { state: "state", mixed: "mixed", former: "former", busy: "busy" } as const;
+const PERMANENT: readonly string[] = [TOPICS.state, TOPICS.former];
+
+export function isCompacted({ topic }: Partition): boolean {
+  return topic === TOPICS.state || topic === TOPICS.mixed;
+}
 
 /** The settings of the compacted topics. */
 export interface Ages {
@@ -43,6 +51,7 @@ export interface Stored extends RecordFacts {
 
 export interface Partition {
   readonly topic: string;
+  readonly topicId: number;
   readonly number: number;
   /** By offset. */
   readonly records: Stored[];
@@ -84,6 +93,7 @@ export class Ledger extends CommittedChain<EntryFacts> {
     this.#ages = ages;
     this.#report = report;
     this.#count = count;
+    this.#create("default", 1);
   }
 
   partition(of: { readonly topicId: number; readonly partition: number }): Partition | undefined {
@@ -94,6 +104,13 @@ export class Ledger extends CommittedChain<EntryFacts> {
     const found = this.partitions.find((each) => each.topic === topic && each.number === partition);
     if (found === undefined) throw new Error(`the creation of ${topic} is not committed`);
     return found;
+  }
+
+  /** The parts of erased values by which files can be searched for them. */
+  get erasedValues(): string[] {
+    const records = this.partitions.flatMap((partition) => partition.records);
+    const erased = records.filter(({ erasedIndex }) => erasedIndex < Infinity);
+    return erased.flatMap(({ value }) => value?.match(/<v\d+>/) ?? []);
   }
 
   protected override apply(facts: EntryFacts): void {
@@ -131,7 +148,15 @@ export class Ledger extends CommittedChain<EntryFacts> {
   #create(topic: string, count: number): void {
     const partitions = Array.from({ length: count }, (_, number): Partition => {
       const offsets = { lowestOffset: 0, compactedTo: 0, switchIndex: 0 };
-      return { topic, number, records: [], open: new Map(), changes: [], ...offsets };
+      return {
+        topic,
+        topicId: this.index,
+        number,
+        records: [],
+        open: new Map(),
+        changes: [],
+        ...offsets,
+      };
     });
     this.#topics.set(this.index, partitions);
     this.partitions.push(...partitions);
@@ -139,7 +164,7 @@ export class Ledger extends CommittedChain<EntryFacts> {
 
   #remove(from: Partition | undefined, offset: number): void {
     if (from === undefined) return;
-    if (from.topic !== TOPICS.mixed) {
+    if (PERMANENT.includes(from.topic)) {
       this.#report("L3", `entry ${this.index} removes the records of ${nameOf(from)}`);
     }
     for (const record of from.records.slice(from.lowestOffset, offset)) this.#gone(from, record);
@@ -195,7 +220,7 @@ export class Ledger extends CommittedChain<EntryFacts> {
       const where = `${of && nameOf(of)} below ${facts.offset}`;
       this.#report(rule, `entry ${this.index} switches to a copy of ${where} that ${what}`);
     };
-    if (of === undefined || of.topic === TOPICS.former || copy?.end !== facts.offset) {
+    if (of === undefined || !isCompacted(of) || copy?.end !== facts.offset) {
       fail("L3", copy?.end === facts.offset ? "is not allowed" : `ends at ${copy?.end}`);
       return;
     }

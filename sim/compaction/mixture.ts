@@ -35,6 +35,8 @@ export interface Mixture extends Ages {
   readonly cutShare: number;
   /** A follower is down while the others compact. */
   readonly stragglers: number;
+  /** The records of `default` are permanent. */
+  readonly keepsDefault?: boolean;
 }
 
 export function drawMixture(random: Random): Mixture {

@@ -85,6 +85,7 @@ export class Operator {
   moveLogStart(): Promise<unknown> {
     return this.#stage.atLeader(async ({ replica, log, consumers }) => {
       await Promise.all([consumers.rewrite(), replica.appends.append({ value: Buffer.from("x") })]);
+      if (this.#stage.mixture.keepsDefault === true) return;
       await log.retention.topics.findFirstNeededIndex();
       await replica.retention.removeBefore(
         DEFAULT_TARGET,

@@ -277,10 +277,10 @@ function advance({ begun, table }: TableReader, { to, records }: Span): void {
   begun.position = to;
 }
 
-function problemOf(
+export function problemOf(
   stored: Stored | undefined,
   read: RecordFacts | undefined,
-  { fromIndex, toIndex }: Reading,
+  { fromIndex, toIndex }: Pick<Reading, "fromIndex" | "toIndex">,
 ): readonly [rule: string, what: string] | undefined {
   if (stored === undefined) return ["L1", "passes the committed log"];
   const { state, erasedIndex, droppedIndex } = stored;

@@ -5,7 +5,7 @@
 import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
 import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
 import { Ambush } from "./ambush.ts";
-import { nameOf, survivorsOf, TOPICS } from "./ledger.ts";
+import { nameOf, survivorsOf, isCompacted } from "./ledger.ts";
 import { drawMixture } from "./mixture.ts";
 import { Operator } from "./operator.ts";
 import { Readers } from "./readers.ts";
@@ -45,7 +45,7 @@ export function resultOf(run: CompactionRun, violations: RunResult["violations"]
     acknowledged: run.writers.acknowledged,
     topicRecords: stage.ledger.partitions.reduce((sum, { records }) => sum + records.length, 0),
     leaders: stage.cluster.watch.elections.leaders.size,
-    counts: stage.counts,
+    counts: { ...stage.counts, ...stage.cluster.sparseCounts },
   };
 }
 
@@ -159,7 +159,7 @@ export class CompactionRun {
   #unsettled(): readonly [rule: string, what: string] | undefined {
     for (const of of this.stage.ledger.partitions) {
       if (of.open.size > 0) return ["K5", `a transaction in ${nameOf(of)} stays open`];
-      if (of.topic === TOPICS.former) continue;
+      if (!isCompacted(of)) continue;
       const keys = new Set<string>();
       for (const { key, value } of survivorsOf(of)) {
         if (key === null) continue;

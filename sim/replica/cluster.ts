@@ -1,16 +1,22 @@
 import { below, chance, NO_MEMBERS, ProglogError, type Random } from "../../src/base/index.ts";
+import { ProducerTable } from "../../src/cluster/replica/index.ts";
 import type { PeerMessage, Replica, ReplicaStatus } from "../../src/cluster/replica/index.ts";
+import { TopicTable } from "../../src/storage/log/index.ts";
 import { describeTopics, TopicLog } from "../checkers/index.ts";
+import type { DiskCall } from "../disk/faults.ts";
 import { Cluster } from "../harness/index.ts";
 import { Network, type Swarm, type World } from "../world/index.ts";
 import { ContentDigests } from "./content.ts";
-import { type Companion, ReplicaMachine } from "./machine.ts";
-import { watchMessage, watchTopics } from "./wire.ts";
+import { FullLog } from "./full-log.ts";
+import { type Companion, digestOf, ReplicaMachine } from "./machine.ts";
+import { watchEntries, watchMessage, watchTopics } from "./wire.ts";
 
 const SPARES = 4;
 /** Reading a disk is slow, so one acknowledgement in this number is compared with the disk. */
 const ACKNOWLEDGEMENTS_PER_READ = 8;
 const OPERATOR_PAUSE_MS = 300;
+/** The temporary name of a segment's new file, with its purpose. */
+const NEW_SEGMENT = /\.log\.(\w+)\.tmp$/;
 
 /** The addresses of a message. */
 export interface Addressed {
@@ -29,6 +35,9 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
   onChange: ((machine: ReplicaMachine) => void) | undefined;
   /** Watches the topics; undefined in runs without them. */
   readonly topicLog: TopicLog | undefined;
+  readonly fullLog: FullLog = new FullLog(this.report);
+  /** The files with skips that servers have installed. The others come from repairs, fetches and rewrites. */
+  readonly sparseCounts = { merges: 0, pieces: 0, otherSparseFiles: 0 };
   readonly #digests = new ContentDigests();
   /** The number of replicas at the start. */
   readonly #replicas: number;
@@ -48,6 +57,7 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
     this.#replicas = replicas;
     this.#lastId = replicas;
     this.topicLog = this.swarm.topics ? new TopicLog(this.report) : undefined;
+    if (this.topicLog !== undefined) this.#replayInto(this.topicLog);
     this.network = new Network(
       world,
       this.swarm.network,
@@ -127,6 +137,7 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
 
   protected override changed(machine: ReplicaMachine, status: ReplicaStatus): void {
     super.changed(machine, status);
+    this.fullLog.committed(status.commitIndex, status.term);
     this.onChange?.(machine);
     const { replica, log, isWhole, replicaId } = machine;
     // The table of a damaged log is incomplete until the log is repaired.
@@ -134,7 +145,32 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
     const served = new Map([...replica.topicTable.all].map((topic) => [topic.id, topic]));
     this.topicLog.served(replicaId, status.commitIndex, describeTopics(served));
     if (log.truncation.isRunning) return;
-    this.topicLog.state(replicaId, log.lastIndex, log.lastTerm, machine.stateDigest);
+    this.topicLog.state(`replica ${replicaId}`, log.lastIndex, log.lastTerm, machine.stateDigest);
+  }
+
+  /** T4: a server that has got its state with a piece or from a `.side` file must agree with a replay too. */
+  #replayInto(topicLog: TopicLog): void {
+    const [topics, producers] = [new TopicTable(), new ProducerTable()];
+    this.fullLog.onCommitted = (entry) => {
+      topics.apply(entry);
+      producers.apply(entry);
+      topicLog.state(
+        "a replay of all entries",
+        entry.index,
+        entry.term,
+        digestOf(topics, producers),
+      );
+    };
+  }
+
+  #checkNewSegment({ name, disk }: ReplicaMachine, { kind, path }: DiskCall): void {
+    const purpose = kind === "rename" ? NEW_SEGMENT.exec(path)?.[1] : undefined;
+    // A single replica sends no entries, so they are not known.
+    if (purpose === undefined || this.#replicas === 1 || !disk.medium.has(path)) return;
+    const skips = this.fullLog.checkFile(`a ${purpose} of ${name}`, disk.medium.bytes(path));
+    const counter =
+      purpose === "merge" || purpose === "piece" ? (`${purpose}s` as const) : "otherSparseFiles";
+    if (skips > 0) this.sparseCounts[counter] += 1;
   }
 
   #add(initial: ConstructorParameters<typeof ReplicaMachine>[2]): ReplicaMachine {
@@ -143,6 +179,7 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
       this.#send(from, message),
     );
     if (initial === NO_MEMBERS) machine.replicaId = ++this.#lastId;
+    machine.diskWatchers.add((call) => this.#checkNewSegment(machine, call));
     machine.companion = this.#companionOf?.(machine);
     this.machines.push(machine);
     this.restart(machine);
@@ -195,6 +232,7 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
     watchMessage(this.watch, message, disk, this.#digests);
     const kind = message.kind === "raft" ? message.message.kind : message.kind;
     if (this.topicLog !== undefined) watchTopics(this.topicLog, message);
+    watchEntries(this.fullLog, message);
     this.onSend?.(message);
     const outside = { from: message.from, to: message.to, kind };
     if (this.isLost?.(outside, message) === true) return;

@@ -3,16 +3,22 @@ import type { EntryFacts, VoteFacts } from "../checkers/index.ts";
 import type { FaultDisk, Side } from "../disk/index.ts";
 
 const HEADER_BYTES = 48;
+const SKIP = 253;
 const FENCE = 255;
 const STATE_COPIES_AT = [0, 8_192];
 const STATE_HEAD_BYTES = 56;
 const STATE_MAGIC = "PLRS";
 
-export interface DiskEntry extends EntryFacts {
+export interface DiskEntry extends Omit<EntryFacts, "digest"> {
   /** Its position in the bytes that were read. */
   readonly at: number;
   readonly baseOffset: number;
   readonly recordCount: number;
+  readonly type: number;
+  readonly payload: Uint8Array;
+  /** A skip stands for several entries. */
+  readonly lastIndex: number;
+  readonly skip: { readonly nextOffset: number; readonly needs: number } | undefined;
 }
 
 export function segmentNames(disk: FaultDisk, directory: string, side: Side): string[] {
@@ -45,6 +51,9 @@ export class DurableEnd {
   }
 
   last(disk: FaultDisk): LastEntry {
+    // A start completes the installation of a piece, whose name is `<first index>-<end index>.piece`.
+    const piece = disk.medium.lastName(this.#directory, ".piece", "durable");
+    if (piece !== undefined) return { index: Number(piece.slice(21, 41)) - 1, term: undefined };
     const name = disk.medium.lastName(this.#directory, ".log", "durable");
     if (name === undefined) return { index: 0, term: undefined };
     // An empty segment proves that everything before it was durable.
@@ -68,7 +77,7 @@ export class DurableEnd {
     this.#name = name;
     this.#at = at + last.at;
     this.#checksum = viewOf(bytes).getUint32(last.at + 4, true);
-    return last;
+    return { index: last.lastIndex, term: last.term };
   }
 }
 
@@ -88,17 +97,25 @@ export function lastFenceAt(bytes: Uint8Array): number {
  * The entries of a segment up to the first frame with a wrong checksum. Parsed from `docs/internals/format.md`,
  * without the code of the log.
  */
-function parseSegment(bytes: Uint8Array): DiskEntry[] {
+export function parseSegment(bytes: Uint8Array): DiskEntry[] {
   const entries: DiskEntry[] = [];
   forEachFrame(bytes, (view, at, end) => {
-    if (view.getUint8(at + 44) === FENCE) return;
+    const type = view.getUint8(at + 44);
+    if (type === FENCE) return;
+    const u64 = (position: number): number => Number(view.getBigUint64(at + position, true));
     entries.push({
       at,
-      index: Number(view.getBigUint64(at + 8, true)),
-      term: Number(view.getBigUint64(at + 16, true)),
-      baseOffset: Number(view.getBigUint64(at + 24, true)),
+      index: u64(8),
+      term: u64(16),
+      baseOffset: u64(24),
       recordCount: view.getUint32(at + 40, true),
-      digest: crc32(bytes.subarray(at + HEADER_BYTES, end)),
+      type,
+      payload: bytes.subarray(at + HEADER_BYTES, end),
+      lastIndex: type === SKIP ? u64(HEADER_BYTES) - 1 : u64(8),
+      skip:
+        type === SKIP
+          ? { nextOffset: u64(HEADER_BYTES + 8), needs: u64(HEADER_BYTES + 16) }
+          : undefined,
     });
   });
   return entries;

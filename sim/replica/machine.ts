@@ -9,7 +9,7 @@ import {
   type ProglogError,
   type Random,
 } from "../../src/base/index.ts";
-import { Log } from "../../src/storage/log/index.ts";
+import { Log, type TopicTable } from "../../src/storage/log/index.ts";
 import {
   type CompactionOptions,
   type PeerMessage,
@@ -19,6 +19,7 @@ import {
   type ReplicaTiming,
 } from "../../src/cluster/replica/index.ts";
 import type { VoteFacts } from "../checkers/index.ts";
+import type { DiskCall } from "../disk/faults.ts";
 import { FaultDisk } from "../disk/index.ts";
 import { Machine, type ServedLog, type Site } from "../harness/index.ts";
 import * as raftLimits from "../../src/cluster/raft/limits.ts";
@@ -115,6 +116,11 @@ export abstract class DiskMachine extends Machine {
     ...silentObserver,
     log: (level, event, fields) => {
       if (event === "replica.append-failed") this.coreRestarted = true;
+      if (event === "log.merge-proof-failed")
+        this.site.report(
+          "Y2",
+          `a merge of ${this.name} fails its proof: ${JSON.stringify(fields)}`,
+        );
       this.logged?.(level, event, fields);
     },
   };
@@ -161,6 +167,8 @@ export class ReplicaMachine extends DiskMachine {
   replica: Replica | undefined;
   log: Log | undefined;
   companion: Companion | undefined;
+  /** Each gets the calls of the disk before they have an effect. */
+  readonly diskWatchers: Set<(call: DiskCall) => void> = new Set();
   #served: ServedReplica | undefined;
   #producers: ProducerTable = new ProducerTable();
   /** The configuration of an empty log. */
@@ -184,8 +192,7 @@ export class ReplicaMachine extends DiskMachine {
 
   /** A digest of the topics and producers after the last entry, committed or not. */
   get stateDigest(): string {
-    const topics = this.log?.topics.encode() ?? new Uint8Array(0);
-    return `${crc32(topics)} and ${crc32(this.#producers.encode())}`;
+    return digestOf(this.log?.topics, this.#producers);
   }
 
   override replaceDisk(replicaId: number): void {
@@ -202,6 +209,9 @@ export class ReplicaMachine extends DiskMachine {
   protected override async open(): Promise<void> {
     const { disk, random } = this;
     const { clock, life } = this.process;
+    disk.onCall = (call) => {
+      for (const watcher of this.diskWatchers) watcher(call);
+    };
     await disk.makeDirectory(DIRECTORY);
     for (const parent of ["/", "/data", "/data/logs"]) await disk.syncDirectory(parent);
     const producers = new ProducerTable();
@@ -211,6 +221,7 @@ export class ReplicaMachine extends DiskMachine {
       clock,
       random,
       state: producers,
+      observer: this.observer,
       replicaId: this.replicaId,
       initial: { configuration: this.#initial, vote: 0 },
       scrubBytesPerSecond: 256 * 1024,
@@ -258,6 +269,13 @@ export class ReplicaMachine extends DiskMachine {
     this.#served = servedBy(replica);
     this.companion?.started(replica);
   }
+}
+
+export function digestOf(
+  topics: Pick<TopicTable, "encode"> | undefined,
+  producers: ProducerTable,
+): string {
+  return `${crc32(topics?.encode() ?? "")} and ${crc32(producers.encode())}`;
 }
 
 /** The topic `default` of a replica, as the clients of the simulator use it. */

@@ -3,6 +3,7 @@ import type { TopicLog, VoteFacts, Watch } from "../checkers/index.ts";
 import { logUpTo } from "../harness/index.ts";
 import type { ContentDigests } from "./content.ts";
 import type { LastEntry } from "./disk-log.ts";
+import type { FullLog } from "./full-log.ts";
 import { topicFactsOf } from "./topic-facts.ts";
 
 /** The durable state of the sender; undefined if it is not compared. */
@@ -51,5 +52,18 @@ export function watchTopics(topics: TopicLog, envelope: PeerMessage): void {
   for (const { index, term, type, payload } of envelope.message.entries) {
     topics.entry(index, term, previous, () => topicFactsOf(type, payload));
     previous = term;
+  }
+}
+
+export function watchEntries(log: FullLog, envelope: PeerMessage): void {
+  if (envelope.kind !== "raft" || envelope.message.kind !== "appendEntries") return;
+  let { previousTerm } = envelope.message;
+  for (const entry of envelope.message.entries) {
+    const { index, term, payload } = entry;
+    log.sent({ index, term, previousTerm }, () => ({
+      ...entry,
+      payload: Uint8Array.from(payload),
+    }));
+    previousTerm = term;
   }
 }

@@ -55,6 +55,15 @@ export class Objects extends Map<string, Uint8Array> {
     return lost;
   }
 
+  /** Describes an object that has one of these values. */
+  withValue(values: readonly string[]): string | undefined {
+    for (const [key, bytes] of this) {
+      const found = valueIn(bytes, values);
+      if (found !== undefined) return `${key} has the erased ${found}`;
+    }
+    return undefined;
+  }
+
   /** Why a server of this cluster cannot rely on the archive for the entries `[from, end)`. */
   doubt(clusterId: string, from: number, end: number): string | undefined {
     const { head } = this;
@@ -69,4 +78,9 @@ export class Objects extends Map<string, Uint8Array> {
     }
     return undefined;
   }
+}
+
+export function valueIn(bytes: Uint8Array, values: readonly string[]): string | undefined {
+  const text = Buffer.from(bytes);
+  return values.find((value) => text.includes(value));
 }

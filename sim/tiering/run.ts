@@ -31,7 +31,7 @@ import { FORMER, MIXED, STATE } from "../compaction/writers.ts";
 import type { DiskCall } from "../disk/faults.ts";
 import { worldOf } from "../harness/index.ts";
 import type { RunOptions, RunResult } from "../outcome.ts";
-import { Objects } from "./objects.ts";
+import { Objects, valueIn } from "./objects.ts";
 import { CLUSTER_ID, Tier } from "./tier.ts";
 
 const LOOK_MS = 200;
@@ -104,7 +104,7 @@ class TieringRun {
       () => this.#storm(stormMs),
       () => this.#evictAll(),
       () => base.settle(),
-      () => this.#until("E2", () => this.#erasedObject()),
+      () => this.#until("E2", () => this.#objects.withValue(this.#stage.ledger.erasedValues)),
       // One of them for each seed, to keep it short.
       this.#stage.pick(
         () => this.#withoutStore(),
@@ -230,21 +230,6 @@ class TieringRun {
     counts["coldSegments"] = this.#members.flatMap(({ coldRanges }) => coldRanges).length;
   }
 
-  get #erasedValues(): string[] {
-    const records = this.#stage.ledger.partitions.flatMap((partition) => partition.records);
-    const erased = records.filter(({ erasedIndex }) => erasedIndex < Infinity);
-    return erased.flatMap(({ value }) => value?.match(/<v\d+>/) ?? []);
-  }
-
-  #erasedObject(): string | undefined {
-    const values = this.#erasedValues;
-    for (const [key, bytes] of this.#objects) {
-      const found = valueIn(bytes, values);
-      if (found !== undefined) return `${key} has the erased ${found}`;
-    }
-    return undefined;
-  }
-
   /** All servers start again, so that they have nothing in memory. */
   async #withoutStore(): Promise<void> {
     const stage = this.#stage;
@@ -299,7 +284,7 @@ class TieringRun {
     for (let i = 0; i < 2; i++) await play.answer(writers.append(FORMER, [writers.value(0)]));
     await play.until("all members agree", () => this.#stage.cluster.hasConverged());
     const tier = this.#follower;
-    this.#erasedBeforeFetch = this.#erasedValues;
+    this.#erasedBeforeFetch = this.#stage.ledger.erasedValues;
     tier.localBytes = 0;
     this.#restart(tier);
     this.#crashShare = this.#stage.pick(0, 0.02);
@@ -446,9 +431,4 @@ class TieringRun {
       await play.run(LOOK_MS);
     }
   }
-}
-
-function valueIn(bytes: Uint8Array, values: readonly string[]): string | undefined {
-  const text = Buffer.from(bytes);
-  return values.find((value) => text.includes(value));
 }

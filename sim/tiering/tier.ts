@@ -9,7 +9,7 @@ import {
 import { ArchiveWriter, fillForJoin, planJoin } from "../../src/storage/archive/index.ts";
 import type { CommandOptions, WriterLimits } from "../../src/storage/archive/index.ts";
 import type { Log } from "../../src/storage/log/index.ts";
-import type { Bucket } from "../archive/bucket.ts";
+import type { Bucket, Client } from "../archive/bucket.ts";
 import { worldsError } from "../compaction/stage.ts";
 import type { DiskCall } from "../disk/faults.ts";
 import { type Companion, DIRECTORY, type ReplicaMachine } from "../replica/machine.ts";
@@ -42,6 +42,7 @@ export class Tier implements Companion {
   /** The cluster id with which it evicts and fetches. */
   clusterId: string = CLUSTER_ID;
   writer: ArchiveWriter | undefined;
+  store: Client | undefined;
   /** The index after the entries that its last join took from the archive. */
   joinedEnd = 0;
   readonly #options: TierOptions;
@@ -52,14 +53,15 @@ export class Tier implements Companion {
     this.machine = machine;
     this.localBytes = options.localBytes;
     this.#options = options;
+    machine.diskWatchers.add((call) => options.onDiskCall(this, call));
   }
 
   async opened(log: Log): Promise<void> {
     const { machine, localBytes } = this;
-    const { bucket, retentionMs, beginsTiering, onDiskCall } = this.#options;
+    const { bucket, retentionMs, beginsTiering } = this.#options;
     const { process, random } = machine;
     const ports = { store: bucket.clientOf(process), clock: process.clock, random };
-    machine.disk.onCall = (call) => onDiskCall(this, call);
+    this.store = ports.store;
     const isNew = log.lastIndex === 0 && log.hardState.configuration.voters.length === 0;
     if (isNew && this.clusterId === CLUSTER_ID) await this.#join(log, ports).catch(worldsError);
     const data = this.#dataOf(log, () => CLUSTER_ID);
