@@ -4,6 +4,7 @@ import {
   chance,
   NO_MEMBERS,
   silentObserver,
+  SPARSE_LEVEL,
   type Configuration,
   type Observer,
   type ProglogError,
@@ -28,6 +29,7 @@ import { DurableEnd, durableVote, type LastEntry } from "./disk-log.ts";
 
 /** The directory of a replica's log. */
 export const DIRECTORY = "/data/logs/default";
+const HELD_LEVEL_SHARE = 0.25;
 
 type ServedWithProducers = ServedLog & Pick<Replica["appends"], "append" | "createProducer">;
 type ServedReplica = ServedWithProducers & { readonly replica: Replica };
@@ -200,6 +202,12 @@ export class ReplicaMachine extends DiskMachine {
     this.#initial = NO_MEMBERS;
   }
 
+  /** The same for all machines of a run. */
+  get #holdsLevel(): boolean {
+    const { swarm, world } = this.site;
+    return swarm.holdsLevel ?? chance(world.random("level"), HELD_LEVEL_SHARE);
+  }
+
   protected override close(): void {
     this.replica = undefined;
     this.#served = undefined;
@@ -256,6 +264,10 @@ export class ReplicaMachine extends DiskMachine {
       },
       catchUpBytesPerSecond: this.site.swarm.catchUpBytesPerSecond,
       compaction: this.companion?.compaction,
+      olderServers: (level) =>
+        this.#holdsLevel && level >= SPARSE_LEVEL
+          ? [{ name: this.name, hasAnswered: true, isHolding: true }]
+          : [],
       schedule: (task) => void clock.after(0, task),
       peers: {
         send: (message) => {

@@ -39,6 +39,8 @@ export interface Swarm {
   readonly topics: boolean;
   /** The newest records that a log keeps in memory, in runs with topics. Default: a few. */
   readonly tailCacheBytesMax?: number;
+  /** The replicas stay below the level of merges, and only rewrite their segments. Default: in some seeds. */
+  readonly holdsLevel?: boolean;
 }
 
 /**
@@ -108,4 +110,5 @@ export const QUIET: Swarm = {
   deletions: 0,
   catchUpBytesPerSecond: 0,
   topics: true,
+  holdsLevel: false,
 };
