@@ -101,17 +101,20 @@ function restore(core: Core, { snapshot }: InstallSnapshot): boolean {
   // No entry has the initial configuration, so a leader that joined later does not know it. A snapshot
   // without one covers no change of the configuration, and this replica keeps its own.
   const isKnown = configuration.voters.length > 0;
+  // A piece can end before the applied configuration, if damage has cost this replica the end of its log.
+  const isPiece = snapshot.pieceAfter !== undefined;
+  const switches = isKnown && !(isPiece && index < core.configurationIndex);
   // A member ignores a snapshot whose configuration omits it. A replica that waits to be added
   // accepts such snapshots: the leader may send several that are older than the addition if it
-  // compacts faster than it copies.
-  const isMember = core.membership.has(core.id);
-  if (isKnown && isMember && !new SortedConfiguration(configuration).has(core.id)) return false;
+  // compacts faster than it copies. Nothing can take the place of a piece, so it is never ignored.
+  const mayIgnore = isKnown && !isPiece && core.membership.has(core.id);
+  if (mayIgnore && !new SortedConfiguration(configuration).has(core.id)) return false;
   if (log.matches(index, term)) {
     // The log already holds these entries; only the commit index is new.
     log.commitTo(index);
     return false;
   }
   log.restore(snapshot);
-  if (isKnown) switchConfiguration(core, index, configuration, new Set());
+  if (switches) switchConfiguration(core, index, configuration, new Set());
   return true;
 }

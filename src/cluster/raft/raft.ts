@@ -2,10 +2,11 @@ import { assert, type Configuration, ENTRY_TYPE } from "#base";
 import { ACCEPTED, Core } from "./core.ts";
 import { noteRepaired } from "./damage.ts";
 import { maybeCampaign } from "./election.ts";
-import type { ConfigurationChange, Entry, NewEntry, ReplicaId } from "./entry.ts";
+import type { ConfigurationChange, NewEntry, ReplicaId } from "./entry.ts";
 import * as follower from "./follower.ts";
 import * as leader from "./leader.ts";
 import { appliedEntries, appliedSnapshot } from "./log/applied.ts";
+import type { Slice } from "./log/storage.ts";
 import { encodeConfigurationEntry } from "./members/configuration-entry.ts";
 import { changeConfiguration } from "./members/configuration.ts";
 import { switchConfiguration } from "./members/switch.ts";
@@ -264,11 +265,7 @@ export class Raft {
   }
 
   /** Entries in `[low, high)`, durable or not, if they are in memory. */
-  entries(
-    low: number,
-    high: number,
-    bytesMax: number,
-  ): readonly Entry[] | "compacted" | "unavailable" {
+  entries(low: number, high: number, bytesMax: number): Slice {
     return this.#core.log.slice(low, high, bytesMax);
   }
 

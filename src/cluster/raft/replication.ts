@@ -4,13 +4,14 @@ import type { Core } from "./core.ts";
 import type { ReplicaId } from "./entry.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { bytesOf } from "./log/raft-log.ts";
+import type { Snapshot } from "./log/storage.ts";
 import { jointCommitted, jointVote } from "./members/quorum.ts";
 import type { Progress } from "./progress.ts";
 import type { LeaderState } from "./role.ts";
 
 /**
- * Sends the next entries to a follower, a snapshot if they are compacted, or only the commit index.
- * Returns true if a message was sent.
+ * Sends the next entries to a follower, a snapshot if they are compacted, a piece if they are skipped,
+ * or only the commit index. Returns true if a message was sent.
  */
 export function sendAppend(
   core: Core,
@@ -33,6 +34,12 @@ export function sendAppend(
       : core.log.entriesFrom(progress.next, core.settings.messageBytesMax);
   if (entries === "unavailable") return false;
   if (entries === "compacted") return sendSnapshot(core, progress, to);
+  if (entries === "sparse") {
+    const piece = core.log.piece({ index: previousIndex, term: previousTerm });
+    // A piece continues the follower's log. Until that is known to match, an empty append probes it.
+    if (progress.match === previousIndex) return sendSnapshot(core, progress, to, piece);
+    entries = [];
+  }
   // A probe is repeated after each heartbeat, and a large entry can take longer than that to arrive.
   if (progress.state === "probe" && bytesOf(entries) > baseLimits.entryPayloadBytesMax)
     entries = [];
@@ -59,9 +66,9 @@ export function sendAppend(
  * Returns false if the follower is inactive or no snapshot is available; its next heartbeat
  * response triggers another attempt.
  */
-function sendSnapshot(core: Core, progress: Progress, to: ReplicaId): boolean {
+function sendSnapshot(core: Core, progress: Progress, to: ReplicaId, piece?: Snapshot): boolean {
   if (!progress.recentActive) return false;
-  const snapshot = core.log.snapshot();
+  const snapshot = piece ?? core.log.snapshot();
   if (snapshot === undefined) return false;
   assert(snapshot.index >= core.log.firstIndex - 1, "the log continues after the snapshot");
   progress.becomeSnapshot(snapshot.index);

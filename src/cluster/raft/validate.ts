@@ -18,7 +18,9 @@ type Check<K extends MessageKind> = (
 
 /** The types that messages may have. */
 const TYPES: ReadonlySet<unknown> = new Set(
-  Object.values(ENTRY_TYPE).filter((type) => !FILE_ONLY_TYPES.has(type)),
+  Object.values(ENTRY_TYPE).filter(
+    (type) => !FILE_ONLY_TYPES.has(type) && type !== ENTRY_TYPE.skip,
+  ),
 );
 
 function isIndex(value: unknown): value is number {
@@ -149,7 +151,8 @@ function checkProposed(entries: readonly Entry[]): RefusalReason | undefined {
 function checkSnapshot(snapshot: Snapshot, term: number): RefusalReason | undefined {
   if (!isIndex(snapshot.index) || !isIndex(snapshot.term)) return "malformed";
   if (snapshot.index === 0 || snapshot.term === 0 || snapshot.term > term) return "brokenChain";
-  const { configuration } = snapshot;
+  const { configuration, pieceAfter } = snapshot;
+  if (pieceAfter !== undefined && !(pieceAfter.index < snapshot.index)) return "brokenChain";
   return isUnknown(configuration) || isConfiguration(configuration)
     ? undefined
     : "badConfiguration";

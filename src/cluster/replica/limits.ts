@@ -21,7 +21,7 @@ export const raftInflightMessagesMax = 64;
 export const raftInflightBytesMax: number = 8 * MiB;
 /** The most recent entries in memory, for followers that are up to date. */
 export const raftTailBytesMax: number = 8 * MiB;
-/** Pieces read from disk for other followers, by number and by bytes. */
+/** Chunks read from disk for other followers, by number and by bytes. */
 export const raftChunksMax = 8;
 export const raftChunksBytesMax: number = 40 * MiB;
 /** Large entries leave the memory when none has been added for this time, because clients wait for that memory. */
@@ -30,6 +30,10 @@ export const raftLargeKeptMs = 5_000;
 export const catchUpBytesPerSecond: number = 32 * MiB;
 /** If the commit index rests this long with entries pending, a commit may need a slow follower. */
 export const catchUpStuckMs = 100;
+/** The longest pause of the catch-up rate before an answer with entries of a piece; half of `repairTimeoutMs`. */
+export const piecePauseMsMax = 1_000;
+/** A follower discards a piece after this many requests in a row that bring no entries. */
+export const pieceRequestsMax = 6;
 /** The delay before a failed read for a follower is repeated. */
 export const raftReadRetryMs = 1_000;
 /** Entries applied at once, before other tasks run. */

@@ -4,11 +4,13 @@
  *
  * One message, `fetchEntries`, asks three questions, so that older releases can decode all of them:
  *
- * - Entries for a repair (`ask`): `fromIndex` and `toIndex` are the first and the last. The answer has some
- *   entries from the first on.
+ * - Entries for a repair or a piece (`ask`): `fromIndex` and `toIndex` are the first and the last. The answer
+ *   has some entries from the first on.
  * - Entries that the archive has lost (`fromAny`): the range is reversed, so `toIndex` is the first and
  *   `fromIndex` the one after the last. The answer begins with the first of them that is intact on that disk.
  * - Whether a replica is running and complete (`ping`): both are 0. The answer has no entries.
+ *
+ * An answer can have skips. They are whole, so they can begin before the range and end after it.
  *
  * Releases without tiering take a reversed range for an empty one, and answer with no entries.
  *
@@ -35,7 +37,10 @@ export interface PeerEntriesDeps {
   readonly replicaId: ReplicaId;
   readonly peers: Peers;
   readonly clock: Clock;
-  readonly consensus: Pick<Consensus, "agreedIndex" | "configuration" | "isLeader" | "leader">;
+  readonly consensus: Pick<
+    Consensus,
+    "agreedIndex" | "configuration" | "isLeader" | "leader" | "readForPiece"
+  >;
   readonly readBarrier: () => Promise<void>;
 }
 
@@ -252,7 +257,7 @@ export class PeerEntries {
     const isForLost = toIndex < fromIndex;
     const reading = isForLost
       ? this.#readLost(toIndex, fromIndex - 1)
-      : this.#read(fromIndex, toIndex);
+      : this.#read(fromIndex, toIndex, to);
     const entries = await reading.catch((error: unknown) => {
       if (!(error instanceof ProglogError)) throw error;
       // An empty answer can make readers skip lost entries for good, so a temporary failure gets none.
@@ -262,11 +267,13 @@ export class PeerEntries {
     peers.send({ kind: "fetchedEntries", log: name, from, to, request, entries });
   }
 
-  async #read(fromIndex: number, lastIndex: number): Promise<readonly Entry[]> {
+  async #read(fromIndex: number, lastIndex: number, asker?: ReplicaId): Promise<readonly Entry[]> {
     const { log, consensus } = this.#deps;
     const toIndex = Math.min(lastIndex, consensus.agreedIndex);
     if (fromIndex < log.entries.firstIndex || fromIndex > toIndex) return [];
-    return log.entries.read(fromIndex, { maxBytes: baseLimits.raftMessageBytesMax, toIndex });
+    const options = { maxBytes: baseLimits.raftMessageBytesMax, toIndex };
+    const paced = asker === undefined ? asker : consensus.readForPiece(asker, fromIndex, toIndex);
+    return paced ?? log.entries.read(fromIndex, options);
   }
 
   /** The first of these entries that are intact on this disk. */

@@ -328,6 +328,7 @@ export class Replica implements AsyncDisposable {
       logFailed: (error) => this.#logFailed(error),
       received: (message) => this.peerEntries.take(message),
       holdsAppends: () => this.repair.holdsAppends,
+      fetchPiece: (leader, from, to, bytes) => this.peerEntries.ask(leader, from, to, bytes),
     });
     this.retention.start();
     this.compaction.start();

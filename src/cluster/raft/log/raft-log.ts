@@ -1,13 +1,7 @@
-import { assert } from "#base";
+import { assert, withFields } from "#base";
 import type { Entry } from "../entry.ts";
-import type { Snapshot, Storage } from "./storage.ts";
+import type { EntryId, Slice, Snapshot, Storage } from "./storage.ts";
 import { Unstable } from "./unstable.ts";
-
-/** Index and term identify an entry (log matching property, paper 5.3). */
-export interface EntryId {
-  readonly index: number;
-  readonly term: number;
-}
 
 /** The size of entries as used by all limits. */
 export function bytesOf(entries: readonly Pick<Entry, "payload">[]): number {
@@ -128,16 +122,12 @@ export class RaftLog {
   }
 
   /** Entries from `low` to the end of the log, at most `bytesMax` bytes. */
-  entriesFrom(low: number, bytesMax: number): readonly Entry[] | "compacted" | "unavailable" {
+  entriesFrom(low: number, bytesMax: number): Slice {
     const end = this.lastIndex + 1;
     return low >= end ? [] : this.slice(low, end, bytesMax);
   }
 
-  slice(
-    low: number,
-    high: number,
-    bytesMax: number,
-  ): readonly Entry[] | "compacted" | "unavailable" {
+  slice(low: number, high: number, bytesMax: number): Slice {
     assert(low < high && high <= this.lastIndex + 1, "a slice lies within the log");
     if (low < this.firstIndex) return "compacted";
     const { offset } = this.unstable;
@@ -155,6 +145,13 @@ export class RaftLog {
     return this.unstable.snapshot ?? this.#storage.snapshot();
   }
 
+  /** The piece that continues a log after this entry. `slice` has returned `sparse` for the next one. */
+  piece(pieceAfter: EntryId): Snapshot {
+    const end = this.#storage.pieceEnd?.(pieceAfter.index + 1);
+    assert(end !== undefined, "storage knows where a sparse segment ends");
+    return withFields(end, { pieceAfter });
+  }
+
   /** The next committed entries to apply. Asynchronous storage applies only durable entries. */
   nextCommitted(unstableToo: boolean): readonly Entry[] {
     if (!this.hasNextCommitted(unstableToo)) return [];
@@ -162,6 +159,7 @@ export class RaftLog {
     const high = this.#appliableIndex(unstableToo) + 1;
     const entries = this.slice(this.#applying + 1, high, bytesMax);
     assert(entries !== "compacted", "only applied entries are compacted");
+    assert(entries !== "sparse", "only applied entries are merged");
     if (entries !== "unavailable") return entries;
     this.#awaitsStorage = true;
     return [];

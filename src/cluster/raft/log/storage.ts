@@ -21,7 +21,24 @@ export interface Snapshot {
   readonly configuration: Configuration;
   /** Data of the driver; the core does not read it. */
   readonly data: unknown;
+  /**
+   * Set for a *piece*, which replaces only the entries after this one. The leader's log has skipped some of them,
+   * so it cannot append them. The follower's driver fetches the rest before it passes the message to the core.
+   */
+  readonly pieceAfter?: EntryId | undefined;
 }
+
+/** Index and term identify an entry (log matching property, paper 5.3). */
+export interface EntryId {
+  readonly index: number;
+  readonly term: number;
+}
+
+/**
+ * Entries, or why there are none. `unavailable`: they are not in memory; the driver loads them and then calls
+ * `Raft.reportEntriesAvailable`. `sparse`: the first one can only be sent in a piece.
+ */
+export type Slice = readonly Entry[] | "compacted" | "unavailable" | "sparse";
 
 export interface InitialState {
   readonly hardState: HardState;
@@ -44,18 +61,13 @@ export interface Storage {
   lastIndex(): number;
   /** The term at `index`, including `firstIndex() − 1`; undefined if it is not known. */
   term(index: number): number | undefined;
-  /**
-   * Entries in `[low, high)`, at most `bytesMax` bytes but at least one entry. `unavailable`: not
-   * in memory; the driver loads them and then calls `Raft.reportEntriesAvailable`.
-   */
-  entries(
-    low: number,
-    high: number,
-    bytesMax: number,
-  ): readonly Entry[] | "compacted" | "unavailable";
+  /** Entries in `[low, high)`, at most `bytesMax` bytes but at least one entry. */
+  entries(low: number, high: number, bytesMax: number): Slice;
   /**
    * The newest snapshot; undefined if none is available yet. Its index is at least `firstIndex() −
    * 1`.
    */
   snapshot(): Snapshot | undefined;
+  /** Where the piece with this entry ends. Called only after `entries` has returned `sparse` for it. */
+  pieceEnd?(low: number): Snapshot | undefined;
 }

@@ -29,9 +29,18 @@ import { Applier } from "./applier.ts";
 import { isSequel } from "./entry-checks.ts";
 import { HardStateKeeper } from "./hard-state.ts";
 import { Mail } from "./mail.ts";
-import { initialState, isAlone, openStorage, visibleEnd, writeBeginning } from "./open-storage.ts";
+import {
+  initialState,
+  isAlone,
+  offsetAfter,
+  openStorage,
+  visibleEnd,
+  writeBeginning,
+} from "./open-storage.ts";
 import type { Opened } from "./open-storage.ts";
 import { Persister } from "./persister.ts";
+import { PieceReceiver } from "./piece-receiver.ts";
+import type { FetchPiece, ReceivedMarker } from "./piece-receiver.ts";
 import type { RaftStorage } from "./raft-storage.ts";
 import { Ticks } from "./ticks.ts";
 import { Trimmer } from "./trimmer.ts";
@@ -65,6 +74,7 @@ export class Consensus {
   readonly #applier: Applier;
   readonly #storage: RaftStorage;
   readonly #mail: Mail;
+  readonly #pieces: PieceReceiver;
   readonly #ticks: Ticks;
   #handler: ConsensusHandler | undefined;
   #core: Raft;
@@ -98,6 +108,7 @@ export class Consensus {
       hard,
       quiesce: () => this.trimmer.idle(),
       onDurable: (task) => this.#durable(task),
+      onRefused: () => this.#pieceRefused(),
       onFailed: (error) => this.fail(error),
     });
     this.#applier = new Applier({
@@ -118,6 +129,17 @@ export class Consensus {
       replicaId,
       timing,
       peers,
+      clock,
+      observer,
+    });
+    this.#pieces = new PieceReceiver({
+      core: () => (this.#isStopped ? undefined : this.#core),
+      fetch: (...wanted) => (this.#handler as ConsensusHandler).fetchPiece(...wanted),
+      step: (message) => {
+        this.#mail.take(message);
+        this.#advance();
+      },
+      log,
       clock,
       observer,
     });
@@ -218,6 +240,12 @@ export class Consensus {
     if (matched >= this.#commitIndex) return this.#commitOffset;
     return this.#offsetAfter(matched);
   }
+  /** Reads for a follower that was sent a piece, at the catch-up rate; undefined for any other replica. */
+  readForPiece(follower: ReplicaId, low: number, toIndex: number): Promise<Entry[]> | undefined {
+    const isFetching = this.#core.progress.get(follower)?.state === "snapshot";
+    return isFetching ? this.#storage.readForPiece(low, toIndex) : undefined;
+  }
+
   receive(message: PeerMessage): void {
     if (this.#isClosed || this.#inbox.length >= limits.raftInboxMax) return;
     this.#inbox.push(message);
@@ -330,6 +358,8 @@ export class Consensus {
     this.#ticks.stop();
     this.#storage.close();
     this.#inbox = [];
+    if (this.#pieces.isInstalling) await this.#persister.stop();
+    await this.#pieces.close();
     await this.trimmer.idle();
     await this.#hard.idle();
   }
@@ -394,6 +424,8 @@ export class Consensus {
     if (message.kind !== "raft") {
       this.#mail.heard(message.from);
       this.#handler?.received(message);
+    } else if (this.#pieces.mustFetch(message)) {
+      if (this.#handler?.holdsAppends() !== true) this.#pieces.take(message);
     } else if (!isSequel(message.message, this.#core) || this.#handler?.holdsAppends() !== true) {
       this.#mail.take(message);
     }
@@ -411,10 +443,15 @@ export class Consensus {
   #durable({ snapshot, entries, responses }: StorageAppend): void {
     if (this.#isStopped) return;
     if (snapshot !== undefined) {
-      const marker = snapshot.data as PrefixMarker;
+      const marker = snapshot.data as ReceivedMarker;
       this.#storage.installed(marker);
       this.#commit(snapshot.index, marker.nextOffset);
       this.#configured();
+      if (marker.piece !== undefined) {
+        this.#pieces.release();
+        // The entry that has moved the log start may be among the skipped ones.
+        this.trimmer.start(marker.logStart);
+      }
     }
     this.#storage.stable(entries);
     this.#answer(responses);
@@ -488,6 +525,13 @@ export class Consensus {
     void this.#renew();
   }
 
+  /** The core counts on the piece, but has not acknowledged it. So this is equivalent to a crash. */
+  #pieceRefused(): void {
+    if (this.#isStopped) return;
+    this.#isStopped = true;
+    void this.#renew();
+  }
+
   /**
    * Starts a new core from the durable state. Returns false if this object was closed or the log
    * has failed.
@@ -496,6 +540,7 @@ export class Consensus {
     this.#persister.restart();
     this.#applier.restart();
     const failure = await this.#persister.settled();
+    this.#pieces.release();
     await this.#hard.idle();
     await this.trimmer.idle();
     if (this.#isClosed) return false;
@@ -505,6 +550,10 @@ export class Consensus {
       return false;
     }
     if (this.isAlone) this.#commit(this.#log.lastIndex, this.#log.nextOffset);
+    // A piece can have been installed without a report, and no core could apply its skips.
+    const { commitIndex } = this.#log;
+    if (commitIndex > this.#commitIndex)
+      this.#commit(commitIndex, await offsetAfter(this.#log, commitIndex));
     const end = visibleEnd(this.#log, this.#hard.wanted.damaged, this.#commitIndex);
     await this.#storage.restart(initialState(this.#hard, Math.min(this.#commitIndex, end)), end);
     this.#leadsFrom = undefined;
@@ -589,6 +638,7 @@ interface ConsensusHandler {
   received(message: PeerMessage): void;
   /** Whether appends must be ignored for now. */
   holdsAppends(): boolean;
+  readonly fetchPiece: FetchPiece;
 }
 
 /** The options of the core: the safe choice for each. */

@@ -1,6 +1,7 @@
 /** Validation of entries received from other replicas. */
 import { ENTRY_TYPE, FILE_ONLY_TYPES, ProglogError } from "#base";
 import type { Entry } from "#base";
+import { decodeSkip, isSkip } from "#storage/log";
 import type { Message, Raft } from "#cluster/raft";
 
 /** The known end of a log. */
@@ -10,13 +11,13 @@ export interface LogEnd {
 }
 
 /**
- * Throws `UNAVAILABLE` unless the entries are consecutive and continue `before`, if it is known.
+ * Throws `UNAVAILABLE` unless the entries are consecutive and continue `before`, if it is known. They may
+ * have skips, which the core refuses in an append. Throws `UNSUPPORTED_FORMAT` if a skip is malformed.
  */
 export function checkReceived(entries: readonly Entry[], before: LogEnd | undefined): void {
-  let previous: Entry | undefined;
+  let index = before?.index;
+  let offset = before?.nextOffset;
   for (const entry of entries) {
-    const offset = previous ? previous.baseOffset + previous.recordCount : before?.nextOffset;
-    const index = previous ? previous.index : before?.index;
     const continues =
       (offset === undefined || entry.baseOffset === offset) &&
       (index === undefined || entry.index === index + 1);
@@ -26,7 +27,9 @@ export function checkReceived(entries: readonly Entry[], before: LogEnd | undefi
         `received entry ${entry.index} does not continue the log`,
       );
     }
-    previous = entry;
+    const skip = isSkip(entry) ? decodeSkip(entry) : undefined;
+    index = skip ? skip.nextIndex - 1 : entry.index;
+    offset = skip ? skip.nextOffset : entry.baseOffset + entry.recordCount;
   }
 }
 

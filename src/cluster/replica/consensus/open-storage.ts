@@ -1,5 +1,6 @@
 import { hasCode, isSoleVoter, withFields } from "#base";
 import type { Configuration, Entry } from "#base";
+import { cursorAfter, indexAfter } from "#storage/log";
 import type { DamagedRange, Log } from "#storage/log";
 import type { InitialState, ReplicaId } from "#cluster/raft";
 import type { HardStateKeeper } from "./hard-state.ts";
@@ -103,7 +104,7 @@ async function markIfDamaged(
 }
 
 /** The offset after the entry at `index`. */
-async function offsetAfter(log: Log, index: number): Promise<number> {
+export async function offsetAfter(log: Log, index: number): Promise<number> {
   if (index === log.lastIndex) return log.nextOffset;
   if (index < log.entries.firstIndex)
     return (await log.entries.prefixMarker())?.nextOffset ?? log.records.lowestOffset;
@@ -111,7 +112,8 @@ async function offsetAfter(log: Log, index: number): Promise<number> {
   const local = log.tiering.localFrom(index).start;
   if (local.index > index) return local.offset;
   const entry = await intactEntry(log, index);
-  if (entry?.index === index) return entry.baseOffset + entry.recordCount;
+  // The `.side` file after a sparse segment commits all of it, so the index is never inside a skip.
+  if (entry !== undefined && indexAfter(entry) === index + 1) return cursorAfter(entry).offset;
   return offsetInDamage(log.repairs.damage, index) ?? log.records.lowestOffset;
 }
 

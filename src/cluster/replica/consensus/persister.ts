@@ -1,11 +1,12 @@
-import { assert, ProglogError } from "#base";
-import type { Log, PrefixMarker } from "#storage/log";
+import { assert, hasCode, ProglogError } from "#base";
+import type { Log } from "#storage/log";
 import type { StorageAppend } from "#cluster/raft";
 import type { HardStateKeeper } from "./hard-state.ts";
+import type { ReceivedMarker } from "./piece-receiver.ts";
 
 export interface PersisterLog extends Pick<Log, "append" | "lastIndex" | "nextOffset" | "sync"> {
   readonly entries: Pick<Log["entries"], "conflictWith">;
-  readonly truncation: Pick<Log["truncation"], "removeFrom" | "reset">;
+  readonly truncation: Pick<Log["truncation"], "installPiece" | "removeFrom" | "reset">;
 }
 
 export interface PersisterDeps {
@@ -15,6 +16,8 @@ export interface PersisterDeps {
   readonly quiesce: () => Promise<void>;
   /** Called when a task is durable, in the order of tasks. */
   readonly onDurable: (task: StorageAppend) => void;
+  /** The log has refused a piece, and is unchanged. All tasks were dropped, because they depend on the piece. */
+  readonly onRefused: () => void;
   /**
    * `RESOURCE_EXHAUSTED`: the log truncated its undurable end. Any other error: the log has failed.
    */
@@ -35,7 +38,7 @@ interface ExclusiveWork {
 /**
  * Makes the core's storage tasks durable, in order. Tasks that only append are passed to the log at
  * once, so that those that arrive during an fsync share the next one. Tasks that change term or
- * vote, truncate, or install a marker run alone. Therefore an fsync of truncated entries can never
+ * vote, truncate, or install a marker or a piece run alone. Therefore an fsync of truncated entries can never
  * acknowledge the entries that replaced them.
  */
 export class Persister {
@@ -201,7 +204,12 @@ export class Persister {
         const { term, vote } = hardState;
         await this.#hard.save({ term, vote });
       }
-      if (snapshot !== undefined) await this.#install(snapshot.data as PrefixMarker);
+      if (snapshot !== undefined && !(await this.#install(snapshot.data as ReceivedMarker))) {
+        if (life !== this.#life) return;
+        this.restart();
+        this.#deps.onRefused();
+        return;
+      }
       const [first] = entries;
       if (first !== undefined && this.#cuts(task)) {
         await this.#log.truncation.removeFrom(first.index);
@@ -219,11 +227,24 @@ export class Persister {
     if (life === this.#life) this.#pump();
   }
 
-  async #install(marker: PrefixMarker): Promise<void> {
+  /** Returns false if the log refuses a piece. */
+  async #install(marker: ReceivedMarker): Promise<boolean> {
+    const { truncation } = this.#log;
     await this.#hard.idle();
     await this.#deps.quiesce();
-    await this.#log.truncation.reset(marker);
+    try {
+      await (marker.piece ? truncation.installPiece(marker.piece.file) : truncation.reset(marker));
+    } catch (error) {
+      if (marker.piece !== undefined && hasCode(error, "UNAVAILABLE")) return false;
+      throw error;
+    }
+    await this.#hard.idle();
     this.#hard.reload();
+    // A save during the installation has overwritten the configuration with the former one.
+    const { configuration, configurationIndex } = marker;
+    if (marker.piece !== undefined && configurationIndex > this.#hard.wanted.configurationIndex)
+      await this.#hard.saveConfiguration(configurationIndex, configuration);
+    return true;
   }
 
   #appendAll({ entries }: StorageAppend): void {

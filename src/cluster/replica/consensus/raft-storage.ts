@@ -1,10 +1,12 @@
 import { assert, Deque, firstIndexWhere, heldEntries, ProglogError, sleep } from "#base";
 import type { Clock, Observer } from "#base";
+import { isSkip } from "#storage/log";
 import type { Log, PrefixMarker, TermRun } from "#storage/log";
-import type { Entry, InitialState, Snapshot, Storage } from "#cluster/raft";
+import type { Entry, InitialState, Slice, Snapshot, Storage } from "#cluster/raft";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { CatchUpPace } from "./catch-up-pace.ts";
+import type { ReceivedMarker } from "./piece-receiver.ts";
 
 /** The methods of the log that are used here. */
 export type StorageLog = Pick<
@@ -27,6 +29,8 @@ interface Chunk {
   readonly entries: readonly Entry[];
   readonly bytes: number;
   readonly hasLarge: boolean;
+  /** Set in place of entries if that at `low` can only be sent in a piece. */
+  readonly pieceEnd?: Snapshot;
 }
 
 /**
@@ -35,7 +39,7 @@ interface Chunk {
  * while the core continues.
  *
  * Invariants: only fsynced entries are visible; loaded entries are discarded if the log was
- * truncated meanwhile (`#generation`); the terms of the runs increase.
+ * truncated meanwhile (`#generation`); the terms of the runs increase; the core never gets a skip.
  */
 export class RaftStorage implements Storage {
   readonly #log: StorageLog;
@@ -108,15 +112,21 @@ export class RaftStorage implements Storage {
     this.#lastIndex = (entries[entries.length - 1] as Entry).index;
   }
 
-  /** The log was replaced by a marker. */
-  installed(marker: PrefixMarker): void {
+  /** The log was replaced by a marker, or its end by a piece. */
+  installed(marker: ReceivedMarker): void {
     this.#generation++;
     this.#tail.clear();
     this.#chunks = [];
     this.#countLarge();
-    this.#marker = marker;
     this.#lastIndex = marker.firstIndex - 1;
-    this.#runs = [{ fromIndex: marker.firstIndex - 1, term: marker.previousTerm }];
+    if (marker.piece === undefined) {
+      this.#marker = marker;
+      this.#runs = [{ fromIndex: marker.firstIndex - 1, term: marker.previousTerm }];
+      return;
+    }
+    this.#cutRuns(marker.piece.fromIndex);
+    for (const run of marker.piece.termRuns)
+      if (run.term !== this.#runs.at(-1)?.term) this.#runs.push(run);
   }
 
   /** Removes entries from `fromIndex`. */
@@ -202,12 +212,18 @@ export class RaftStorage implements Storage {
     return runs[later - 1]?.term;
   }
 
-  entries(
-    low: number,
-    high: number,
-    bytesMax: number,
-  ): readonly Entry[] | "compacted" | "unavailable" {
+  entries(low: number, high: number, bytesMax: number): Slice {
     if (low < this.#log.entries.firstIndex) return "compacted";
+    // Memory can still have merged entries, but the follower would have to write their removed records.
+    const isSparse = low <= this.#log.commitIndex && this.#log.entries.isSparseAt(low);
+    const found = isSparse ? undefined : this.#inMemory(low, high, bytesMax);
+    if (found !== undefined) return found;
+    if (this.pieceEnd(low) !== undefined) return "sparse";
+    void this.#load(low);
+    return "unavailable";
+  }
+
+  #inMemory(low: number, high: number, bytesMax: number): readonly Entry[] | undefined {
     const inTail = this.#tail.slice(low, high, bytesMax);
     if (inTail !== undefined) return inTail;
     for (const { low: from, entries } of this.#chunks) {
@@ -215,8 +231,11 @@ export class RaftStorage implements Storage {
       if (at < 0 || at >= entries.length) continue;
       return entries.slice(at, within(entries, at, at + high - low, bytesMax));
     }
-    void this.#load(low);
-    return "unavailable";
+    return undefined;
+  }
+
+  pieceEnd(low: number): Snapshot | undefined {
+    return this.#chunks.find((chunk) => chunk.low === low && chunk.pieceEnd)?.pieceEnd;
   }
 
   snapshot(): Snapshot | undefined {
@@ -225,12 +244,20 @@ export class RaftStorage implements Storage {
       void this.#loadMarker();
       return undefined;
     }
-    return {
-      index: marker.firstIndex - 1,
-      term: marker.previousTerm,
-      configuration: marker.configuration,
-      data: marker,
-    };
+    return snapshotOf(marker);
+  }
+
+  /**
+   * Entries and skips for a follower that fetches a piece, at the rate of followers that are behind. At a low rate
+   * there are fewer of them, because the follower waits only briefly for an answer.
+   */
+  async readForPiece(low: number, toIndex: number): Promise<Entry[]> {
+    const pausedBytes = (this.#deps.catchUpBytesPerSecond * limits.piecePauseMsMax) / 1_000;
+    const maxBytes = Math.min(pausedBytes || Infinity, baseLimits.raftMessageBytesMax);
+    await this.#pause(low, limits.piecePauseMsMax);
+    const entries = await this.#log.entries.read(low, { maxBytes, toIndex });
+    this.#pace.read(payloadBytesOf(entries));
+    return entries;
   }
 
   async #load(low: number): Promise<void> {
@@ -252,19 +279,34 @@ export class RaftStorage implements Storage {
   async #read(low: number): Promise<void> {
     const generation = this.#generation;
     const options = { maxBytes: baseLimits.raftMessageBytesMax, toIndex: this.#lastIndex };
-    const entries = await this.#log.entries.read(low, options);
+    const isSparse = (): boolean => this.#log.entries.isSparseAt(low);
+    const entries = isSparse() ? [] : await this.#log.entries.read(low, options);
     const misjudged = entries.find(({ index, term }) => term < (this.term(index) ?? 0));
     if (misjudged !== undefined && generation === this.#generation)
       await this.#correctTerms(misjudged.index);
+    // The segment can have been merged during the read, and the archive can have skips for a cold one.
+    if (isSparse() || entries.some(isSkip)) return this.#readPieceEnd(low, generation);
     if (generation !== this.#generation || entries[0]?.index !== low) return;
-    const bytes = entries.reduce((sum, { payload }) => sum + payload.length, 0);
+    const bytes = payloadBytesOf(entries);
+    this.#keep({ low, entries, bytes, hasLarge: entries.some(isLarge) });
+    this.#pace.read(bytes);
+  }
+
+  async #readPieceEnd(low: number, generation: number): Promise<void> {
+    const marker = await this.#log.entries.markerAfter(low);
+    if (generation !== this.#generation || marker === undefined) return;
+    // A large state must not displace every chunk, itself included.
+    const bytes = Math.min(marker.state.length, limits.raftChunksBytesMax / 2);
+    this.#keep({ low, entries: [], bytes, hasLarge: false, pieceEnd: snapshotOf(marker) });
+  }
+
+  #keep(chunk: Chunk): void {
     const chunks = this.#chunks;
-    chunks.push({ low, entries, bytes, hasLarge: entries.some(isLarge) });
-    const keptBytes = (): number => chunks.reduce((sum, chunk) => sum + chunk.bytes, 0);
+    chunks.push(chunk);
+    const keptBytes = (): number => chunks.reduce((sum, { bytes }) => sum + bytes, 0);
     while (chunks.length > limits.raftChunksMax || keptBytes() > limits.raftChunksBytesMax)
       chunks.shift();
-    this.#countLarge(entries);
-    this.#pace.read(bytes);
+    this.#countLarge(chunk.entries);
   }
 
   /**
@@ -284,14 +326,15 @@ export class RaftStorage implements Storage {
    * The pause is recomputed in short intervals, because the majority may start to depend on this
    * follower.
    */
-  async #pause(low: number): Promise<void> {
+  async #pause(low: number, msMax = Infinity): Promise<void> {
     const generation = this.#generation;
-    while (generation === this.#generation) {
+    for (let leftMs = msMax; leftMs > 0 && generation === this.#generation;) {
       const { commitIndex } = this.#log;
       const ms = this.#pace.pauseMs(low, { commitIndex, lastIndex: this.#lastIndex });
       if (ms === 0) return;
-      const sliceMs = Math.min(ms, limits.catchUpStuckMs);
+      const sliceMs = Math.min(ms, limits.catchUpStuckMs, leftMs);
       await sleep(this.#deps.clock, sliceMs);
+      leftMs -= sliceMs;
     }
   }
 
@@ -398,6 +441,15 @@ export class RaftTail {
     this.#bytes += sign * tailBytesOf(entry);
     if (isLarge(entry)) this.#largeBytes += sign * entry.payload.length;
   }
+}
+
+function snapshotOf(marker: PrefixMarker): Snapshot {
+  const { firstIndex, previousTerm: term, configuration } = marker;
+  return { index: firstIndex - 1, term, configuration, data: marker };
+}
+
+function payloadBytesOf(entries: readonly Entry[]): number {
+  return entries.reduce((sum, { payload }) => sum + payload.length, 0);
 }
 
 function isLarge({ payload }: Entry): boolean {

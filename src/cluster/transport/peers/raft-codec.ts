@@ -25,7 +25,7 @@ import * as limits from "../limits.ts";
 import { FRAME_HEAD_BYTES, sealFrame } from "./frame.ts";
 import type { Frame } from "./frame.ts";
 import type { LogWire, PeerMessage } from "./message.ts";
-import { OTHER_CODES, RAFT_KINDS, RAFT_LAYOUTS } from "./raft-layout.ts";
+import { OTHER_CODES, PIECE_CODE, RAFT_KINDS, RAFT_LAYOUTS } from "./raft-layout.ts";
 import type { Layout } from "./raft-layout.ts";
 
 const BODY_HEAD_BYTES = 24;
@@ -206,13 +206,16 @@ export class RaftCodec {
 
   /**
    * index u64 · term u64 · length of the configuration u64 · configuration · the marker up to the
-   * end
+   * end. For a piece, index and term of the entry before it follow the length.
    */
-  #withSnapshot(head: Head, { index, term, configuration, data }: Snapshot): Frame {
+  #withSnapshot(head: Head, snapshot: Snapshot): Frame {
+    const { index, term, configuration, data, pieceAfter } = snapshot;
     const members = encodeConfiguration(configuration);
     const numbers = [index, term, members.length];
+    if (pieceAfter !== undefined) numbers.push(pieceAfter.index, pieceAfter.term);
+    const code = pieceAfter === undefined ? head.code : PIECE_CODE;
     return sealFrame([
-      headOf(withFields(head, { numbers })),
+      headOf(withFields(head, { code, numbers })),
       members,
       this.#wire.encodeMarker(data),
     ]);
@@ -220,12 +223,15 @@ export class RaftCodec {
 
   #snapshot(reader: FrameBodyReader): Snapshot {
     const [index, term, membersBytes] = [reader.number(), reader.number(), reader.number()];
+    const piece = reader.code === PIECE_CODE && {
+      pieceAfter: { index: reader.number(), term: reader.number() },
+    };
     const configuration = decodeConfiguration(reader.take(membersBytes));
     const { voters, votersOutgoing, learners, learnersNext } = configuration;
     for (const group of [voters, votersOutgoing, learners, learnersNext]) {
       if (group.length > raftLimits.raftMembersMax) throw corrupt("its members");
     }
-    return { index, term, configuration, data: this.#wire.decodeMarker(reader.rest()) };
+    return { index, term, configuration, data: this.#wire.decodeMarker(reader.rest()), ...piece };
   }
 }
 

@@ -38,6 +38,12 @@ export const RAFT_LAYOUTS: Readonly<Record<MessageKind, Layout>> = {
   transferLeadership: { code: 29, numbers: ["target"] },
 };
 
+/**
+ * The number of an `installSnapshot` with a piece. A release without pieces rejects an unknown number, but it would
+ * ignore a flag, and replace its whole log by the marker.
+ */
+export const PIECE_CODE = 30;
+
 /** The numbers of messages that are not from the core. */
 export const OTHER_CODES = {
   ping: 1,
@@ -48,6 +54,7 @@ export const OTHER_CODES = {
   reply: 51,
 } as const;
 
-export const RAFT_KINDS: ReadonlyMap<number, MessageKind> = new Map(
-  Object.entries(RAFT_LAYOUTS).map(([kind, { code }]) => [code, kind as MessageKind]),
-);
+export const RAFT_KINDS: ReadonlyMap<number, MessageKind> = new Map([
+  ...Object.entries(RAFT_LAYOUTS).map(([kind, { code }]) => [code, kind as MessageKind] as const),
+  [PIECE_CODE, "installSnapshot"],
+]);

@@ -5,7 +5,8 @@ import type { CommittedEntries } from "../copy/committed-entries.ts";
 import { markerOf, type PrefixMarker } from "../format/side-file.ts";
 import type { TermRun } from "../segment/indexes.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
-import type { TopicTable } from "../topics/topic-table.ts";
+import { topicsIn } from "../topics/log-state.ts";
+import { flagsOfTable, type TopicTable } from "../topics/topic-table.ts";
 import { type ReadEntriesOptions, type Reader, readTwice } from "./reader.ts";
 import type { VisibleStart } from "./visible-start.ts";
 import { besideMerges } from "../segment/replaced.ts";
@@ -18,7 +19,7 @@ export interface ConfigurationAt {
 
 export interface LogEntriesDeps {
   readonly segments: SegmentList;
-  readonly appender: Pick<Appender, "isTruncating" | "syncedIndex" | "written">;
+  readonly appender: Pick<Appender, "commitIndex" | "isTruncating" | "syncedIndex" | "written">;
   readonly appendedTopics: TopicTable;
   readonly start: VisibleStart;
   /** Also reads cold segments. */
@@ -156,6 +157,32 @@ export class LogEntries {
   async prefixMarker(): Promise<PrefixMarker | undefined> {
     const side = await besideMerges(() => this.#segments.first.readSide());
     return side && markerOf(side);
+  }
+
+  /** Whether the segment with this entry was merged, or installed as a piece. Its entries must not be appended. */
+  isSparseAt(index: number): boolean {
+    const segment = this.#segments.forIndex(index);
+    const next = segment && this.#segments.forIndex(segment.end.index);
+    return next !== segment && next?.head.followsSparse === true;
+  }
+
+  /**
+   * The first state after an entry at which a piece can end: that before a later segment, if it is committed, intact
+   * and complete. Undefined if the entry is deleted. Throws `DATA_LOSS` if there is no such state.
+   */
+  markerAfter(index: number): Promise<PrefixMarker | undefined> {
+    return besideMerges(async () => {
+      const segments = this.#segments;
+      const first = segments.forIndex(index);
+      if (first === undefined) return undefined;
+      for (let next = segments.after(first); next !== undefined; next = segments.after(next)) {
+        if (next.firstIndex - 1 > this.#appender.commitIndex) break;
+        const side = await next.readSide();
+        if (index < segments.first.firstIndex) return undefined;
+        if (side && !flagsOfTable(topicsIn(side.state)).isIncomplete) return markerOf(side);
+      }
+      throw damagedFile(first.path("log"), "has skips, and no intact .side file follows it");
+    });
   }
 
   /**

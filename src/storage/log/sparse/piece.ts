@@ -21,7 +21,7 @@ import type { CheckedFile } from "../segment/replacement.ts";
 import { continues, cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
-import { newSalt, Segment } from "../segment/segment.ts";
+import { newSalt, type Segment } from "../segment/segment.ts";
 
 export interface PieceDeps {
   readonly options: ResolvedLogOptions;
@@ -67,7 +67,8 @@ export class Piece {
   static async begin(deps: PieceDeps, fromIndex: number): Promise<Piece> {
     const { options, segments, reader } = deps;
     const replaced = segments.forIndex(fromIndex);
-    assert(replaced !== undefined && fromIndex <= replaced.end.index, "a piece continues the log");
+    if (replaced === undefined || fromIndex > replaced.end.index)
+      throw misfit("it does not continue the log");
     const file = await Replacement.open(options.disk, replaced, "piece");
     const piece = new Piece(deps, fromIndex, replaced, file);
     try {

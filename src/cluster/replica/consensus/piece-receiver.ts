@@ -1,0 +1,190 @@
+/**
+ * How a follower passes entries that its leader has skipped (`storage/log/sparse/merge.ts`). They cannot be appended,
+ * so the leader sends `installSnapshot` with the state after their segment, marked as a *piece*.
+ *
+ * 1. The receiver holds the message back. The core goes on, so heartbeats and votes are answered.
+ * 2. It fetches the entries and skips up to that state, and writes them to a file beside the log.
+ * 3. If the piece still fits, it passes the message to the core, which takes it for a snapshot.
+ * 4. The persister replaces the end of the log by the file. Only then does the core acknowledge it.
+ *
+ * ## Why this is safe
+ *
+ * - The piece and everything before it is committed. The entry before it has the leader's term in this log, so
+ *   this log has the committed entries up to there.
+ * - The core installs a snapshot only if the log lacks its last entry. So no entry after the piece is committed,
+ *   and each committed one that the piece replaces is in it. They are replaced in one step, never earlier.
+ * - Before step 4, nothing has changed. After a crash or a failure, the leader sends the message again.
+ *
+ * The leader repeats the message after four election timeouts. That does not disturb a running transfer. The leader
+ * may also merge again meanwhile: its skips then reach beyond the piece, and are clipped.
+ */
+import { Deferred, problemOf, ProglogError, sleep, withFields } from "#base";
+import type { Clock, Entry, Observer } from "#base";
+import { cursorOfMarker } from "#storage/log";
+import type { Log, Piece, PrefixMarker, TermRun } from "#storage/log";
+import type { EntryId, InstallSnapshot, Raft, RaftEnvelope, ReplicaId } from "#cluster/raft";
+import * as baseLimits from "../../../base/limits.ts";
+import * as limits from "../limits.ts";
+
+/** The data of a snapshot that the core has accepted. */
+export interface ReceivedMarker extends PrefixMarker {
+  readonly piece?: {
+    readonly file: Piece;
+    readonly fromIndex: number;
+    /** The terms from `fromIndex` on. */
+    readonly termRuns: readonly TermRun[];
+  };
+}
+
+/** See `PeerEntries.ask`. */
+export type FetchPiece = (
+  leader: ReplicaId,
+  fromIndex: number,
+  toIndex: number,
+  bytes: number,
+) => Promise<readonly Entry[] | undefined>;
+
+export interface PieceReceiverDeps {
+  readonly log: Pick<Log, "entries" | "space" | "truncation">;
+  readonly clock: Clock;
+  readonly observer: Observer;
+  /** Undefined while it is being replaced. */
+  readonly core: () => Raft | undefined;
+  readonly fetch: FetchPiece;
+  /** Passes a message to the core, and its storage task to the persister. */
+  readonly step: (envelope: RaftEnvelope) => void;
+}
+
+interface Offer extends RaftEnvelope {
+  readonly message: InstallSnapshot & { readonly snapshot: { readonly pieceAfter: EntryId } };
+}
+
+export class PieceReceiver {
+  readonly #deps: PieceReceiverDeps;
+  readonly #closed = new AbortController();
+  /** The latest message that waits for the running transfer. */
+  #next: Offer | undefined;
+  #running: Promise<void> | undefined;
+  /** Set while the persister has the file. */
+  #installing: Deferred<void> | undefined;
+
+  constructor(deps: PieceReceiverDeps) {
+    this.#deps = deps;
+  }
+
+  get isInstalling(): boolean {
+    return this.#installing !== undefined;
+  }
+
+  /** Whether this is a piece that the core could install. For one that the log has, the core only commits. */
+  mustFetch(envelope: RaftEnvelope): envelope is Offer {
+    const { message } = envelope;
+    if (message.kind !== "installSnapshot" || message.snapshot.pieceAfter === undefined)
+      return false;
+    const { index, term } = message.snapshot;
+    const core = this.#deps.core();
+    return core === undefined || (index > core.commitIndex && core.termAt(index) !== term);
+  }
+
+  take(offer: Offer): void {
+    this.#next = offer;
+    this.#running ??= this.#run();
+  }
+
+  /** Call this when the persister has installed the piece, or has dropped its tasks and is idle. */
+  release(): void {
+    this.#installing?.resolve();
+    this.#installing = undefined;
+  }
+
+  /** The persister must not use the piece any more, and requests must end at once. */
+  async close(): Promise<void> {
+    this.#closed.abort();
+    this.release();
+    await this.#running;
+  }
+
+  async #run(): Promise<void> {
+    for (let offer = this.#next; offer !== undefined; offer = this.#next) {
+      this.#next = undefined;
+      try {
+        await this.#receive(offer);
+      } catch (caught) {
+        const reason = problemOf(caught).message;
+        this.#deps.observer.log("warn", "replica.piece-failed", { reason });
+      }
+    }
+    this.#running = undefined;
+  }
+
+  async #receive(offer: Offer): Promise<void> {
+    const { log, core, step } = this.#deps;
+    const { message } = offer;
+    const { snapshot } = message;
+    const marker = snapshot.data as PrefixMarker;
+    // The leader can know less than this replica has committed, if an acknowledgement was lost.
+    const fromIndex = Math.max(snapshot.pieceAfter.index, core()?.commitIndex ?? 0) + 1;
+    if (!this.#fits(offer, fromIndex) || log.entries.syncedIndex < fromIndex - 1) return;
+    if (marker.firstIndex !== snapshot.index + 1 || marker.previousTerm !== snapshot.term)
+      throw new ProglogError("UNAVAILABLE", "the leader's piece does not end at its marker");
+    const file = await log.truncation.beginPiece(fromIndex);
+    try {
+      const termRuns = await this.#fill(file, offer, fromIndex);
+      if (termRuns === undefined) return;
+      await file.finish(marker);
+      if (!this.#fits(offer, fromIndex) || !file.fitsLog) return;
+      const data: ReceivedMarker = withFields(marker, { piece: { file, fromIndex, termRuns } });
+      const installing = (this.#installing = new Deferred());
+      const stepped = core();
+      const whole = withFields(message, { snapshot: withFields(snapshot, { data }) });
+      step(withFields(offer, { message: whole }));
+      // The core has refused the message as malformed.
+      if (stepped?.commitIndex !== snapshot.index) this.release();
+      await installing.promise;
+    } finally {
+      await file.drop();
+    }
+  }
+
+  /** Whether the core would install the piece in place of its entries from `fromIndex` on. */
+  #fits(offer: Offer, fromIndex: number): boolean {
+    const core = this.#deps.core();
+    const { term, snapshot } = offer.message;
+    const { pieceAfter: before } = snapshot;
+    return (
+      core?.term === term &&
+      core.commitIndex < fromIndex &&
+      (core.commitIndex >= before.index || core.termAt(before.index) === before.term) &&
+      this.mustFetch(offer)
+    );
+  }
+
+  /** Writes the leader's entries, one answer at a time. Undefined if the piece is no longer needed. */
+  async #fill(file: Piece, offer: Offer, fromIndex: number): Promise<TermRun[] | undefined> {
+    const { log, clock, fetch } = this.#deps;
+    const end = cursorOfMarker(offer.message.snapshot.data as PrefixMarker);
+    const termRuns: TermRun[] = [];
+    let failures = 0;
+    while (file.cursor.index < end.index) {
+      if (!this.#fits(offer, fromIndex)) return undefined;
+      const next = file.cursor.index;
+      // The size of the answer is unknown, and a single entry can be large. So the timeout grows.
+      const bytes = baseLimits.raftMessageBytesMax * 2 ** failures;
+      const entries = (await fetch(offer.from, next, end.index - 1, bytes)) ?? [];
+      if (entries.length === 0) {
+        if (++failures >= limits.pieceRequestsMax)
+          throw new ProglogError("UNAVAILABLE", `the leader did not send entry ${next}`);
+        await sleep(clock, limits.repairRetryMs, this.#closed.signal);
+        continue;
+      }
+      failures = 0;
+      await file.write(entries, end);
+      for (const { index, term, payload } of entries) {
+        log.space.take(payload.length);
+        if (term !== termRuns.at(-1)?.term)
+          termRuns.push({ fromIndex: Math.max(index, next), term });
+      }
+    }
+    return termRuns;
+  }
+}
