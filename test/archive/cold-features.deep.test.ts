@@ -198,7 +198,7 @@ test("an erasure is pending until no pack has its content", async (t) => {
   await until(
     () =>
       onDisk.mock.callCount() > 0 &&
-      (onDisk.mock.calls[0]?.this as ErasedSegments).pending.length === 0,
+      (onDisk.mock.calls[0]?.this as ErasedSegments).pending.ranges.length === 0,
   );
   assert.deepEqual([isArchived(), (await client.reclaimStatus()).pendingErasures], [true, 1]);
   // A new leader does not wait for the next round of its maintenance.

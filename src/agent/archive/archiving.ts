@@ -106,6 +106,7 @@ export class Archiving {
    */
   async follow(replica: Replica, signal: AbortSignal | undefined): Promise<void> {
     this.#replica = replica;
+    replica.forgetter.archive = this.#writer;
     if (this.#config.archiveRestore) {
       // The waits between retries do not keep the process alive.
       const release = keepAlive();

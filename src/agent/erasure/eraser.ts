@@ -10,12 +10,13 @@
  *     search.ts, sought.ts              find the offsets
  *     tombstones.ts                     keeps former values of a compacted topic from coming back
  *     cluster/replica/range-eraser.ts   appends the entries with the ranges
+ *     cluster/replica/forgetter.ts      appends the entries that forget them
  *
  * ## States of a record
  *
  * ```text
  *  readable ──► found ──► hidden ──┬──► gone from this disk    each server for itself
- *     ▲           │                └──► gone from the archive  the leader
+ *     ▲           │                └──► gone from the archive  the leader ──► forgotten
  *     └───────────┘ any failure before the entry with its range is committed
  * ```
  *
@@ -28,12 +29,15 @@
  * - _Gone from the archive_: the entry has reached a pack, and its range `head`. The leader has replaced
  *   each pack that had content, and deleted the old one (`storage/archive/writer/cleaner.ts`). That also
  *   covers cold segments. Until then, a restore applies the range from the tail or from `head`.
+ * - _Forgotten_: the table is half full, retention or compaction has removed the record's batch, and the
+ *   leader has appended an entry that takes the range out of the table. It does not wait for any disk. A
+ *   server that still has the batch drops it whole (`storage/log/topics/forgetting.ts`).
  *
  * ## Invariants
  *
  * 1. **No read returns hidden content**, wherever the bytes still are: reads apply the table to what they
- *    get from memory, a segment or a pack. The table keeps a range until the log begins after its entry.
- *    The records are older than that entry, so by then no read can reach them.
+ *    get from memory, a segment or a pack. The table keeps a range until its batches are removed, or
+ *    the log begins after its entry. By then no read can reach the records.
  * 2. **An erasure makes no other record unreadable.** It cannot be revoked, so the leader first erases each
  *    readable batch in memory (`tryErasure`, `Search`). Otherwise, a compressed batch could turn out
  *    to be impossible to rewrite, and every read of it would fail.
@@ -82,13 +86,13 @@
  * 5. The state of consumers without the errors, and then the ranges of the records with those errors.
  *    Between the two, the errors are deleted but on the disk, where the next search finds them. An erasure
  *    by offset answers after `errorsWaitMsMax` even if this step is still running. A crash then leaves the
- *    errors until the next erasure in that topic.
+ *    errors until the next erasure in that topic, which finds them unless their ranges are forgotten.
  *
  * The remaining steps need no command, because a committed entry is on a majority and reaches the others.
  *
  * 6. A server renames a rewritten segment over the old one. No file records which ranges are done, so each
- *    start reads all of them again, and rewrites what has content. So does a repair of a sealed segment,
- *    whose source may not have rewritten its own yet.
+ *    start reads all of them again, and the spans of forgotten ones, and rewrites what has content. So does
+ *    a repair or a piece, whose source may not have rewritten its own segment yet.
  * 7. The leader rewrites packs. The range stays in `head` until no listed pack has content, so the next
  *    leader continues from there. `cleaner.ts` has the single steps.
  */
@@ -164,7 +168,9 @@ export class Eraser {
   ): Promise<ControlResponse<"EraseRecords">> {
     const { replica } = this.#deps;
     const partition = replica.topicTable.named(of.topic)?.partitions[of.partition];
-    this.#checkShare(partition?.topicId ?? DEFAULT_TOPIC_ID, 1, administers);
+    await replica.forgetter.makeRoom(() =>
+      this.#checkShare(partition?.topicId ?? DEFAULT_TOPIC_ID, 1, administers),
+    );
     const incomplete: string[] = [];
     const revival = { tombstones: 0, mayRevive: false };
     if (partition !== undefined && hasCompactPolicy(partition.topic.settings)) {
@@ -264,8 +270,7 @@ export class Eraser {
       await search.searchReadable();
       await search.searchRemoved(topicId);
       // Before the tombstones, so that a refused erasure does not delete the key from tables.
-      replica.eraser.checkRoom(search.found.count);
-      this.#checkShare(topicId, search.found.count, administers);
+      await this.#makeRoom(topicId, search.found.count, administers);
       const tombstones = await this.#appendKeyTombstones(topicId, key, search.readable.all);
       // Finds the tombstones, which have the key too. They are not counted as records.
       await search.searchReadable();
@@ -327,8 +332,7 @@ export class Eraser {
       const { all } = search.found;
       const total = all.reduce((sum, { from, to }) => sum + to - from, 0);
       if (total === count) return count;
-      replica.eraser.checkRoom(all.length);
-      this.#checkShare(topicId, all.length, administers);
+      await this.#makeRoom(topicId, all.length, administers);
       await replica.eraser.eraseAll(all);
       // Waits for releases that were decided before the erasure. If this fails, the leader has dropped
       // them, so the error does not matter.
@@ -348,6 +352,15 @@ export class Eraser {
   async close(): Promise<void> {
     this.#closing.abort(new ProglogError("UNAVAILABLE", "the server is stopping"));
     await Promise.allSettled(this.#running);
+  }
+
+  /** Rejects with `RESOURCE_EXHAUSTED` unless the log and the share of a topic can take more ranges. */
+  #makeRoom(topicId: number, more: number, administers?: Administers): Promise<void> {
+    const { eraser, forgetter } = this.#deps.replica;
+    return forgetter.makeRoom(() => {
+      eraser.checkRoom(more);
+      this.#checkShare(topicId, more, administers);
+    });
   }
 
   #checkShare(topicId: number, more: number, administers?: Administers): void {
@@ -470,7 +483,7 @@ export class Eraser {
     await search.searchReadable();
     await search.searchRemoved(archiveFromIndex);
     // The ranges are caused by the topic, but will count for the state, so both shares must have room.
-    for (const id of [topicId, stateId]) this.#checkShare(id, search.found.count);
+    for (const id of [topicId, stateId]) await this.#makeRoom(id, search.found.count);
     const end = search.found.all.at(-1)?.to ?? 0;
     const state = replica.topicTable.partition({ topicId: stateId, partition: 0 });
     // A leader of 0.3.0 cannot read a state with an erased record, so a rewrite of the state deletes these

@@ -3,7 +3,14 @@
  * keep them for a time. Erasing all removed offsets would be simpler, but a restore to an earlier time
  * would then lack the records of other keys.
  */
-import { CONSUMERS_LEVEL, isCompressed, limitError, membersOf, ProglogError } from "#base";
+import {
+  CONSUMERS_LEVEL,
+  isCompressed,
+  limitError,
+  membersOf,
+  ProglogError,
+  SPARSE_LEVEL,
+} from "#base";
 import type { ConfigurationMember, Observer } from "#base";
 import type { BatchSearch } from "#storage/archive";
 import { isUnreadable } from "#storage/compression";
@@ -138,6 +145,8 @@ export class Search {
     this.#isDiskComplete =
       ranges.length === 0 &&
       replica.log.retention.reclaimStatus.reclaimedBytes === 0 &&
+      // The sizes do not show every merge, and a piece has never had the skipped records.
+      replica.levels.current < SPARSE_LEVEL &&
       replica.log.tiering.status.coldSegments === 0 &&
       this.#deps.log.entries.firstIndex <= Math.max(1, firstId);
     const others = membersOf(replica.status.configuration).filter(

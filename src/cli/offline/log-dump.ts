@@ -145,14 +145,16 @@ class EntryLines {
     if (type === ENTRY_TYPE.transaction) return this.#transaction(entry);
     if (type === ENTRY_TYPE.compaction) return this.#compaction(entry);
     if (type !== ENTRY_TYPE.removal) return {};
-    const { removals, erasures } = decodeRemovals(payload);
+    const { removals, erasures, forgotten } = decodeRemovals(payload);
     const removed = removals.map(({ offset, removedBytes, ...id }) => {
       return { ...this.#nameOf(id), lowestOffset: offset, removedBytes };
     });
-    const erased = erasures.map(({ from, to, ...id }) => ({ ...this.#nameOf(id), from, to }));
+    const named = (ranges: typeof erasures): object[] =>
+      ranges.map(({ from, to, ...id }) => ({ ...this.#nameOf(id), from, to }));
     return {
       ...(removed.length > 0 && { removals: removed }),
-      ...(erased.length > 0 && { erasures: erased }),
+      ...(erasures.length > 0 && { erasures: named(erasures) }),
+      ...(forgotten.length > 0 && { forgotten: named(forgotten) }),
     };
   }
 

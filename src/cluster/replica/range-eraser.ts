@@ -8,11 +8,13 @@ import {
 } from "#storage/log";
 import type { Erasure, Log, OffsetRange, Partitions } from "#storage/log";
 import type { Appends } from "./appends/appends.ts";
+import type { Forgetter } from "./forgetter.ts";
 
 export interface RangeEraserDeps {
   readonly log: Pick<Log, "topics">;
   readonly partitions: Partitions;
   readonly appends: Pick<Appends, "propose">;
+  readonly forgetter: Pick<Forgetter, "makeRoom" | "erased">;
 }
 
 /**
@@ -39,11 +41,11 @@ export class RangeEraser {
     range: OffsetRange,
     prepare?: () => Promise<void>,
   ): Promise<void> {
-    const { log, partitions } = this.#deps;
+    const { log, partitions, forgetter } = this.#deps;
     const records = partitions.find(of, log.topics);
     const { topicId, partition } = records;
     const erasure = { topicId, partition, from: range.from, to: range.to };
-    checkErasure(records, erasure, log.topics.erasures);
+    await forgetter.makeRoom(() => checkErasure(records, erasure, log.topics.erasures));
     await tryErasure(records, range);
     if (prepare !== undefined) await prepare();
     await this.#propose([erasure]);
@@ -54,7 +56,7 @@ export class RangeEraser {
    * entries, so after a failure the first ranges can be erased. Rejects like `checkRoom`.
    */
   async eraseAll(erasures: readonly Erasure[]): Promise<void> {
-    this.checkRoom(erasures.length);
+    await this.#deps.forgetter.makeRoom(() => this.checkRoom(erasures.length));
     await this.#propose(erasures);
   }
 
@@ -68,5 +70,6 @@ export class RangeEraser {
       const payload = encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX));
       await this.#deps.appends.propose({ kind: "removal", payload }, {});
     }
+    this.#deps.forgetter.erased();
   }
 }

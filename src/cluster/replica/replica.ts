@@ -18,6 +18,7 @@ import { Consensus } from "./consensus/consensus.ts";
 import { noPeers } from "./dependencies.ts";
 import type { ReplicaPorts } from "./dependencies.ts";
 import { FeatureLevels } from "./feature-levels.ts";
+import { Forgetter } from "./forgetter.ts";
 import * as raftLimits from "../raft/limits.ts";
 import * as limits from "./limits.ts";
 import { ReadRounds } from "./linearizable-reads.ts";
@@ -54,6 +55,7 @@ export class Replica implements AsyncDisposable {
   readonly compaction: Compaction;
   readonly retention: Retention;
   readonly eraser: RangeEraser;
+  readonly forgetter: Forgetter;
   readonly peerEntries: PeerEntries;
   /** Membership changes; only the leader can make them. */
   readonly members: Members;
@@ -139,7 +141,15 @@ export class Replica implements AsyncDisposable {
       clock,
       observer,
     });
-    this.eraser = new RangeEraser({ log, partitions, appends });
+    const forgetter = (this.forgetter = new Forgetter({
+      log,
+      partitions,
+      appends,
+      levels,
+      clock,
+      observer,
+    }));
+    this.eraser = new RangeEraser({ log, partitions, appends, forgetter });
 
     const peerEntries = (this.peerEntries = new PeerEntries({
       log,
@@ -296,6 +306,7 @@ export class Replica implements AsyncDisposable {
   /** Refuses new appends, answers the accepted ones, and removes all listeners. */
   async close(): Promise<void> {
     this.retention.stop();
+    this.forgetter.stop();
     const closed = new ProglogError("UNAVAILABLE", "the server is stopping");
     const compacted = this.compaction.close();
     await this.appends.close();
@@ -331,6 +342,7 @@ export class Replica implements AsyncDisposable {
       fetchPiece: (leader, from, to, bytes) => this.peerEntries.ask(leader, from, to, bytes),
     });
     this.retention.start();
+    this.forgetter.start();
     this.compaction.start();
     if (started === undefined || this.#options.lastSource !== undefined) this.repair.start();
     await started;

@@ -153,6 +153,7 @@ export {
   type KnownErasure,
   tryErasure,
 } from "./topics/erasures.ts";
+export { goneErasures } from "./topics/forgetting.ts";
 export { erasuresIn, topicsIn } from "./topics/log-state.ts";
 export { planChange, type TopicRequest } from "./topics/topic-changes.ts";
 export {

@@ -4,8 +4,15 @@ const KiB = 1024;
 const MiB = 1024 * KiB;
 const DAY_MS = 24 * 60 * 60 * 1000;
 
-/** Ranges of erased records that a log remembers, until it begins after their erasure. */
+/** Ranges of erased records that a log remembers. It can forget one when its records are removed. */
 export const erasedRangesMax = 50_000;
+/** The pause between two looks for ranges to forget; and the same while the archive is erasing them. */
+export const forgettingPauseMs = 5_000;
+export const forgettingBusyPauseMs = 500;
+/** Unless an erasure lacks room, a leader forgets ranges only if they are this fraction of a crowded table. */
+export const forgottenFractionMin = 0.1;
+/** How long an erasure without room waits for the archive. Clients of 0.3.0 wait 30 s. */
+export const forgettingWaitMsMax = 20_000;
 /** Erasures and rounds of compaction that a log compares with a running read. After more, the read is repeated. */
 export const recentChangesMax = 4_096;
 /** Damaged bytes in which the server looks for the topics of lost entries. */

@@ -119,6 +119,7 @@ export class Log implements AsyncDisposable {
       segments,
       appender,
       committed,
+      start,
       reader,
       batchFinder: finder,
     });

@@ -8,6 +8,7 @@ import {
   throwIfAborted,
 } from "#base";
 import type { ArchiveStatus, BackgroundLoop, Clock, Observer, Random } from "#base";
+import type { KnownErasure } from "#storage/log";
 import { commandPorts, isDeposed } from "../catalog/catalog.ts";
 import type { CatalogPorts } from "../catalog/catalog.ts";
 import { checkOwner, claim, inspectForClaim, refusalOf } from "../catalog/claim.ts";
@@ -141,6 +142,16 @@ export class ArchiveWriter implements AsyncDisposable {
       lagMs: this.#lead === undefined ? null : lagMs,
       problem: problem?.message ?? null,
     };
+  }
+
+  /** Returns a test for the erasures whose content no listed pack has. Only a leader knows any. */
+  finishedErasures(): (erasure: KnownErasure) => boolean {
+    return this.#session?.finishedErasures() ?? (() => false);
+  }
+
+  /** Begins to erase now, and not only with the next maintenance. */
+  hurryErasures(): void {
+    this.#session?.hurryErasures();
   }
 
   /** Updates the gauges of its problems. */

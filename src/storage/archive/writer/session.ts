@@ -95,6 +95,7 @@
  */
 import { assert, labelsBy, ProglogError } from "#base";
 import type { BackgroundLoop, Clock, Fields, Observer, Random } from "#base";
+import type { KnownErasure } from "#storage/log";
 import { isDeposed } from "../catalog/catalog.ts";
 import type { Catalog } from "../catalog/catalog.ts";
 import type { Claimed } from "../catalog/claim.ts";
@@ -102,7 +103,7 @@ import { markOnlyCopy } from "../catalog/only-copy.ts";
 import type { Reliance } from "../catalog/only-copy.ts";
 import { answerQuestion } from "../catalog/presence.ts";
 import { sweepTail } from "../catalog/sweep.ts";
-import { undefinedIfDamaged } from "../packs/cleanup.ts";
+import { erasureTable, undefinedIfDamaged } from "../packs/cleanup.ts";
 import type { NamedPack, Pack } from "../packs/pack.ts";
 import { keyOf, objectBytes, TAIL_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
@@ -203,6 +204,7 @@ export class Session {
    */
   #isPackSlow = false;
   #arePacksFailing = false;
+  #isMaintenanceFailing = false;
   #nextSweepAtMs = -Infinity;
   /** The next regular maintenance. One that is woken earlier asks for no pack. */
   #nextMaintenanceAtMs = -Infinity;
@@ -266,6 +268,20 @@ export class Session {
     this.#tasks.packs.wake();
   }
 
+  /** Returns a test for the erasures that have entered `head` and left it again (invariant 6). */
+  finishedErasures(): (erasure: KnownErasure) => boolean {
+    const { packsEnd, erasures } = this.#catalog.head;
+    const pending = erasureTable(erasures);
+    return (erasure) => erasure.index < packsEnd && pending.within(erasure, erasure).length === 0;
+  }
+
+  /** Begins the regular maintenance now, unless the last one has failed. */
+  hurryErasures(): void {
+    if (this.#isMaintenanceFailing) return;
+    this.#nextMaintenanceAtMs = -Infinity;
+    this.#tasks.maintenance.wake();
+  }
+
   /** The objects that are known to be missing or damaged. */
   get losses(): readonly Loss[] {
     return this.#scrubber.losses;
@@ -299,6 +315,7 @@ export class Session {
       this.#assertOrder();
       if (isDeposed(error)) stop.abort(error);
       else this.#options.onOutcome(name, error);
+      if (name === "maintenance") this.#isMaintenanceFailing = error !== undefined;
       if (name === "packs") this.#arePacksFailing = error !== undefined;
       if (name === "packs" && this.#arePacksFailing && this.#isTailSkipped) this.#tasks.tail.wake();
       // These tasks download whole packs. An error such as damage lasts until a repair, so the

@@ -101,7 +101,8 @@ export class Reclaim {
       reclaimedBytes += savedIn(all[at - 1] as Segment, all[at] as Segment);
     }
     const reclaimableBytes = Math.max(0, Math.round(this.#reclaimableBytes));
-    return { reclaimableBytes, reclaimedBytes, pendingErasures: this.#deps.erased.pending.length };
+    const { ranges, spans } = this.#deps.erased.pending;
+    return { reclaimableBytes, reclaimedBytes, pendingErasures: ranges.length + spans.length };
   }
 
   /** Does all that can be done now, without pauses. */
@@ -223,14 +224,17 @@ export class Reclaim {
     const { erased, options } = this.#deps;
     const loop = this.#erasing;
     const { pending } = erased;
-    if (pending.length === 0) return limits.reclaimPauseMs;
+    if (pending.ranges.length + pending.spans.length === 0) return limits.reclaimPauseMs;
     const begunAtMs = options.clock.monotonic();
     let found = await erased.find(pending, loop.signal);
     const { segments } = found;
-    if (segments.length > 0) {
-      await this.#eraseIn(segments);
+    for (let left = limits.mergedReadsMax; found.segments.length > 0 && left > 0; left--) {
+      const tried = found.segments;
+      await this.#eraseIn(tried);
       // Only what the files have now shows that an erasure is complete.
       found = await erased.find(pending, loop.signal);
+      // A merge that began before the erasure has copied its content into a segment that was not tried.
+      if (found.segments.every((each) => tried.includes(each))) break;
     }
     if (loop.isHurried || (segments.length === 0 && found.isComplete)) return limits.reclaimPauseMs;
     const { erasingPauseMs, erasingBurstRounds } = limits;

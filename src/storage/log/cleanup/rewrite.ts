@@ -15,7 +15,8 @@ import { entryWithoutErased } from "../topics/erasures.ts";
 import type { Erasures } from "../topics/erasures.ts";
 
 export interface RewriteOptions {
-  readonly isRemoved: IsRemoved;
+  /** The rule for the entry with this index. */
+  readonly isRemovedAt: (index: number) => IsRemoved;
   readonly erasures: Erasures;
   readonly pace: Pace;
 }
@@ -27,7 +28,7 @@ export interface RewriteOptions {
 export async function rewrite(
   disk: Disk,
   segment: Segment,
-  { isRemoved, erasures, pace }: RewriteOptions,
+  { isRemovedAt, erasures, pace }: RewriteOptions,
 ): Promise<{ readonly file: Replacement; readonly checked: CheckedFile } | undefined> {
   const { life } = segment;
   const file = await Replacement.open(disk, segment, "rewrite");
@@ -48,7 +49,7 @@ export async function rewrite(
           chunkBytes: stepBytes,
           allocate,
           onEntry: (entry) => {
-            const left = withoutRemoved(entry, isRemoved);
+            const left = withoutRemoved(entry, isRemovedAt(entry.index));
             writer.take(left, entryWithoutErased(left, erasures));
           },
         }),

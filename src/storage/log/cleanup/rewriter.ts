@@ -5,6 +5,7 @@ import { changedMeanwhile } from "../recovery/repair-lock.ts";
 import type { RepairLock } from "../recovery/repair-lock.ts";
 import type { Pace } from "../segment/replacement.ts";
 import type { Segment } from "../segment/segment.ts";
+import { onlyForgotten } from "../topics/forgetting.ts";
 import type { CleanupLoop } from "./cleanup-loop.ts";
 import { StepSizes } from "./pace.ts";
 import type { WriteRate } from "./pace.ts";
@@ -116,9 +117,12 @@ export class Rewriter {
     const { cuts } = repairLock;
     const { life, sizeBytes } = segment;
     const removed = removedFor(this.#deps);
+    const isRemoved = isRemovedIn(removed);
+    const isHeld = segment.end.index > hold.firstHeld();
     const rewritten = await rewrite(options.disk, segment, {
       // A held segment is rewritten only for its erased records.
-      isRemoved: segment.end.index > hold.firstHeld() ? () => false : isRemovedIn(removed),
+      isRemovedAt: (index) =>
+        isHeld ? onlyForgotten(isRemoved, removed.topics, index) : isRemoved,
       erasures: removed.topics.erasures,
       pace,
     });

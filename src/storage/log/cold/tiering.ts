@@ -282,7 +282,7 @@ export class Tiering {
   get pendingErasures(): number {
     const { segments, committed } = this.#deps;
     const { table } = committed;
-    if (table.erasures.count === 0 || !segments.hasCold) return 0;
+    if (table.erasures.encodedBytes === 0 || !segments.hasCold) return 0;
     const isKept = segments.all.some(({ kept }) => kept?.isCurrent(table) === false);
     return table.erasures.all.filter(this.#mayBeInPacks).length || Number(isKept);
   }

@@ -1,7 +1,9 @@
 import { assert, ProglogError, throwIfAborted } from "#base";
 import type { Entry } from "#base";
+import { isRemovedIn, removedFor } from "../cleanup/reclaimable.ts";
 import { isDiskError, unreadable } from "../disk/disk-errors.ts";
 import type { SideState } from "../format/control-entries.ts";
+import { withoutRemoved } from "../format/emptied-entries.ts";
 import { markerOf } from "../format/side-file.ts";
 import type { PrefixMarker } from "../format/side-file.ts";
 import * as limits from "../limits.ts";
@@ -11,6 +13,7 @@ import type { StoredBatch } from "../read/removed-batches.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
 import { entryWithoutErased, keeping } from "../topics/erasures.ts";
+import { onlyForgotten } from "../topics/forgetting.ts";
 import { ReplayedState } from "./replayed-state.ts";
 
 /**
@@ -80,12 +83,15 @@ export class CommittedEntries {
   /** Some entries from `fromIndex` on, at least one, without the content of erased records. */
   async read(fromIndex: number, toIndex: number, maxBytes?: number): Promise<Entry[]> {
     const entries = await this.#read(fromIndex, toIndex, maxBytes);
-    const { erasures } = this.#deps.committed.table;
-    if (erasures.count === 0) return entries;
-    for (const [at, entry] of entries.entries()) {
-      const erasing = entryWithoutErased(entry, erasures);
+    const { table } = this.#deps.committed;
+    if (table.erasures.encodedBytes === 0) return entries;
+    for (const [at, read] of entries.entries()) {
+      // Ranges can be forgotten during each wait, so both rules use the table of one moment.
+      const isRemoved = isRemovedIn(removedFor(this.#deps));
+      const entry = withoutRemoved(read, onlyForgotten(isRemoved, table, read.index));
+      const erasing = entryWithoutErased(entry, table.erasures);
       // A batch that cannot be rewritten stays, as in the segment. Its erasure is copied too.
-      if (erasing !== undefined) entries[at] = await erasing.catch(keeping(entry));
+      entries[at] = erasing === undefined ? entry : await erasing.catch(keeping(entry));
     }
     return entries;
   }

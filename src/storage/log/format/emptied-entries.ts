@@ -20,7 +20,10 @@ import type { PartitionId } from "./topic-entry.ts";
  * Whether all records of a partition below an offset are removed for good. `compacted`: they are, but
  * a copy has the survivors, so a replica that gets the emptied batch must not take its offsets for deleted.
  */
-export type IsRemoved = (id: PartitionId, endOffset: number) => boolean | "compacted";
+export type IsRemoved = (
+  id: PartitionId & { readonly origin?: PartitionId | undefined },
+  endOffset: number,
+) => boolean | "compacted";
 
 /**
  * The entry without its removed records; the same one if there are none. All fields stay, and of each

@@ -330,18 +330,21 @@ export interface Removal extends PartitionId {
 export interface Erasure extends PartitionId, OffsetRange {}
 
 const REMOVAL_BYTES = 32;
-const REMOVAL_KIND = { before: 0, erasure: 1 } as const;
+const REMOVAL_KIND = { before: 0, erasure: 1, forgotten: 2 } as const;
 
 /**
  * For each one: topic id u64 · partition u32 · kind u32 · two numbers u64. Kind 0 removes the oldest
  * records: the first offset to keep · the removed bytes. Kind 1 erases records: the first offset · the
- * one after the last.
+ * one after the last. Kind 2, from `SPARSE_LEVEL` on, forgets the erased range with these two offsets.
  */
 export function encodeRemovals(
   removals: readonly Removal[],
   erasures: readonly Erasure[] = [],
+  forgotten: readonly Erasure[] = [],
 ): Uint8Array {
-  const bytes = new Uint8Array((removals.length + erasures.length) * REMOVAL_BYTES);
+  const bytes = new Uint8Array(
+    (removals.length + erasures.length + forgotten.length) * REMOVAL_BYTES,
+  );
   let at = 0;
   const put = (id: PartitionId, kind: number, first: number, second: number): void => {
     putU64(bytes, at, id.topicId);
@@ -353,6 +356,7 @@ export function encodeRemovals(
   };
   for (const each of removals) put(each, REMOVAL_KIND.before, each.offset, each.removedBytes);
   for (const each of erasures) put(each, REMOVAL_KIND.erasure, each.from, each.to);
+  for (const each of forgotten) put(each, REMOVAL_KIND.forgotten, each.from, each.to);
   return bytes;
 }
 
@@ -360,10 +364,12 @@ export function encodeRemovals(
 export function decodeRemovals(payload: Uint8Array): {
   readonly removals: readonly Removal[];
   readonly erasures: readonly Erasure[];
+  readonly forgotten: readonly Erasure[];
 } {
   if (payload.length % REMOVAL_BYTES !== 0) throw unsupportedFormat("a removal entry is truncated");
   const removals: Removal[] = [];
   const erasures: Erasure[] = [];
+  const forgotten: Erasure[] = [];
   for (let at = 0; at < payload.length; at += REMOVAL_BYTES) {
     const topicId = safe(getU64(payload, at));
     const partition = getU32(payload, at + 8);
@@ -374,9 +380,11 @@ export function decodeRemovals(payload: Uint8Array): {
       removals.push({ topicId, partition, offset: first, removedBytes: second });
     else if (kind === REMOVAL_KIND.erasure)
       erasures.push({ topicId, partition, from: first, to: second });
+    else if (kind === REMOVAL_KIND.forgotten)
+      forgotten.push({ topicId, partition, from: first, to: second });
     else throw unsupportedFormat("a removal entry has an unknown kind");
   }
-  return { removals, erasures };
+  return { removals, erasures, forgotten };
 }
 
 function safe(number: number): number {

@@ -56,7 +56,8 @@ export class LogRecords implements PartitionReads {
    */
   async readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
     const batches = await this.#retried(offset, () => this.#reader.batches(offset, options));
-    return withoutErased(DEFAULT_PARTITION, batches, this.#committed.table.erasures);
+    const id = { ...DEFAULT_PARTITION, lowestOffset: this.lowestOffset };
+    return withoutErased(id, batches, this.#committed.table.erasures);
   }
 
   /** The entry with the record at `offset`; undefined after the end of the log. */

@@ -5,6 +5,7 @@ import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
 import type { PartitionId, TopicPart } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { LogParts } from "../parts.ts";
+import { SegmentReplaced } from "../segment/replaced.ts";
 import type { Segment } from "../segment/segment.ts";
 import { readRun } from "./batch-finder.ts";
 import type { FoundBatch } from "./batch-finder.ts";
@@ -22,41 +23,58 @@ type RemovedBatchesDeps = Pick<LogParts, "committed" | "reader" | "segments" | "
 
 /**
  * The deleted and compacted batches of some topics, those of their copies, and optionally those of deleted
- * topics, in no order. Damaged batches are left out. A batch can have records that are not removed.
+ * topics, in no order, and some twice. Damaged batches are left out. A batch can have records that are not removed.
  */
 export async function* removedBatches(
   deps: RemovedBatchesDeps,
   topicIds: readonly number[],
   withDeleted: boolean,
 ): AsyncGenerator<StoredBatch, void> {
-  const { segments, committed } = deps;
+  const { segments } = deps;
   if (topicIds.includes(DEFAULT_TOPIC_ID)) yield* removedOfDefault(deps);
-  for (const segment of [...segments.all]) {
-    if (segment.cold !== undefined) continue;
+  // By index, so that a merge repeats only the search of its own segments.
+  for (let index = 0, attempts = 1; ;) {
+    const segment = segments.forIndex(index) ?? segments.first;
+    const isLast = segment === segments.active;
     try {
-      for (const { partitions } of topicIds.flatMap((id) => committed.table.withId(id) ?? [])) {
-        for (const partition of partitions) {
-          if (partition.topicId >= segment.end.index) break;
-          yield* batchesIn(segment, partition, partition.ownLowestOffset);
-          const { copy, lowestOffset } = partition;
-          if (copy !== undefined) yield* batchesIn(segment, copy, lowestOffset);
-        }
-      }
-      if (!withDeleted) continue;
-      for (const topicId of await segment.topicIds()) {
-        const { table, index } = committed;
-        const exists = (table.withId(topicId) ?? table.copyWithId(topicId)) !== undefined;
-        if (exists || topicId > index) continue;
-        for await (const found of batchesIn(segment, { topicId, partition: 0 }, Infinity)) {
-          if (found.isCopy && !topicIds.includes(found.topicId)) break;
-          yield found;
-        }
-      }
+      if (!segment.isCold) yield* removedIn(segment, deps, topicIds, withDeleted);
     } catch (error) {
-      if (segment.isCold) continue;
-      if (!isDiskError(error)) throw error;
-      // Otherwise, retention has deleted it meanwhile.
-      if (segments.all.includes(segment)) throw unreadable(error);
+      if (error instanceof SegmentReplaced && attempts++ < limits.mergedReadsMax) {
+        await error.untilInstalled();
+        continue;
+      }
+      if (error instanceof SegmentReplaced || !(segment.isCold || isDiskError(error))) throw error;
+      // Otherwise, it was evicted or retention has deleted it meanwhile.
+      if (!segment.isCold && segments.all.includes(segment)) throw unreadable(error);
+    }
+    if (isLast) return;
+    index = segment.end.index;
+    attempts = 1;
+  }
+}
+
+async function* removedIn(
+  segment: Segment,
+  { committed }: RemovedBatchesDeps,
+  topicIds: readonly number[],
+  withDeleted: boolean,
+): AsyncGenerator<StoredBatch, void> {
+  for (const { partitions } of topicIds.flatMap((id) => committed.table.withId(id) ?? [])) {
+    for (const partition of partitions) {
+      if (partition.topicId >= segment.end.index) break;
+      yield* batchesIn(segment, partition, partition.ownLowestOffset);
+      const { copy, lowestOffset } = partition;
+      if (copy !== undefined) yield* batchesIn(segment, copy, lowestOffset);
+    }
+  }
+  if (!withDeleted) return;
+  for (const topicId of await segment.reading(() => segment.topicIds())) {
+    const { table, index } = committed;
+    const exists = (table.withId(topicId) ?? table.copyWithId(topicId)) !== undefined;
+    if (exists || topicId > index) continue;
+    for await (const found of batchesIn(segment, { topicId, partition: 0 }, Infinity)) {
+      if (found.isCopy && !topicIds.includes(found.topicId)) break;
+      yield found;
     }
   }
 }
@@ -78,7 +96,7 @@ async function* removedOfDefault(deps: RemovedBatchesDeps): AsyncGenerator<Store
     } catch (error) {
       if (isDiskError(error) && segments.first !== first) continue;
       if (!(error instanceof ProglogError)) throw isDiskError(error) ? unreadable(error) : error;
-      // The batches there are emptied, damaged or cold.
+      // The batches there are emptied, skipped, damaged or cold.
       const next = Number(error.details["to_offset"] ?? error.details["lowest"]);
       if (!(next > offset)) throw error;
       offset = next;

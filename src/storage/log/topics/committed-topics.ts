@@ -18,6 +18,8 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import { abortedIn } from "../format/transaction-entry.ts";
 import type { AbortedRange } from "../format/transaction-entry.ts";
 import type { DamagedRange } from "../segment/scan.ts";
+import { hullOf } from "./erasures.ts";
+import type { KnownErasure } from "./erasures.ts";
 import { PartitionMap } from "./partition-map.ts";
 import { RecentChanges } from "./recent-changes.ts";
 import { RecordCounts } from "./record-counts.ts";
@@ -240,9 +242,15 @@ export class CommittedTopics {
     for (const listener of changed) listener();
   }
 
-  #noteErasures({ payload }: Entry): void {
+  /** One change for each partition: more than `recentChangesMax` would make every running read begin again. */
+  #noteErasures({ payload, index }: Entry): void {
     const { erasures } = decodeRemovals(payload);
-    for (const erasure of erasures) this.changes.add(erasure);
+    const changes = new PartitionMap<KnownErasure>();
+    for (const erasure of erasures) {
+      const added = { ...erasure, index };
+      changes.set(added, hullOf([changes.get(added) ?? added, added]));
+    }
+    for (const change of changes) this.changes.add(change);
     if (erasures.length > 0) this.#cache?.clear();
   }
 

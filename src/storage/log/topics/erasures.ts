@@ -29,8 +29,13 @@ import {
 import type { Erasure, PartitionId } from "../format/topic-entry.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
+import { PartitionMap } from "./partition-map.ts";
 
 const ROW_BYTES = 40;
+const ROW_KIND = { range: 0, span: 1 } as const;
+
+/** Its span stands for those of all deleted topics, which would otherwise stay for ever. */
+export const DELETED_TOPICS: PartitionId = { topicId: Number.MAX_SAFE_INTEGER, partition: 0 };
 
 /** An erasure in the table, with the index of its entry. */
 export interface KnownErasure extends Erasure {
@@ -44,6 +49,7 @@ export interface KnownErasure extends Erasure {
 export class Erasures {
   /** Sorted by partition and offset. Ranges neither overlap nor touch. */
   #all: KnownErasure[];
+  #forgotten: Erasures | undefined;
 
   /** `all` must be ranges of another table, in their order. */
   constructor(all: KnownErasure[] = []) {
@@ -58,20 +64,33 @@ export class Erasures {
     return this.#all;
   }
 
+  /** One span for each partition with forgotten ranges, with their latest index. See `forgetting.ts`. */
+  get forgotten(): Erasures {
+    return (this.#forgotten ??= new Erasures());
+  }
+
+  /** The ranges of each partition that has some. */
+  *byPartition(): Generator<readonly KnownErasure[]> {
+    // The caller may wait between two, while ranges are added.
+    const all = [...this.#all];
+    let start = 0;
+    for (const [at, range] of all.entries()) {
+      const next = all[at + 1];
+      if (next !== undefined && comparePartitions(next, range) === 0) continue;
+      yield all.slice(start, at + 1);
+      start = at + 1;
+    }
+  }
+
   add({ topicId, partition, ...erasure }: KnownErasure): void {
     const touched = this.#touching({ topicId, partition, ...erasure });
     const first = this.#all[touched.start];
     const isKnown = touched.end > touched.start && first !== undefined && covers(first, erasure);
     // Its records are erased already, and their content may have left the disk.
     if (isKnown) return;
-    const merged = [...this.#all.slice(touched.start, touched.end), erasure];
-    this.#all.splice(touched.start, touched.end - touched.start, {
-      topicId,
-      partition,
-      from: Math.min(...merged.map(({ from }) => from)),
-      to: Math.max(...merged.map(({ to }) => to)),
-      index: Math.max(...merged.map(({ index }) => index)),
-    });
+    const added = { topicId, partition, ...erasure };
+    const merged = hullOf([added, ...this.#all.slice(touched.start, touched.end)]);
+    this.#all.splice(touched.start, touched.end - touched.start, merged);
   }
 
   /** The number of ranges after the erasure. */
@@ -81,11 +100,37 @@ export class Erasures {
   }
 
   /**
-   * Forgets erasures whose entries are before an index, because the log begins there. Their records
-   * are older still. Deleted topics and removed records are no reason: their content can be on the
-   * disk until then.
+   * Moves ranges into the spans of their partitions, for the entry `index`. A range stays if a later erasure has
+   * widened it, because that one is not finished.
+   */
+  forget(ranges: readonly Erasure[], index: number, exists: (id: PartitionId) => boolean): void {
+    const spans = new PartitionMap<KnownErasure>();
+    const widen = (range: KnownErasure): void => {
+      const added = exists(range)
+        ? range
+        : { ...DELETED_TOPICS, from: 0, to: 1, index: range.index };
+      const span = spans.get(added);
+      spans.set(added, span === undefined ? added : hullOf([span, added]));
+    };
+    for (const span of this.forgotten.all) widen(span);
+    const gone = new Set<KnownErasure>();
+    for (const range of ranges) {
+      const known = this.#all[this.#firstEndingAt(range, range.from + 1)];
+      const isKnown = known !== undefined && comparePartitions(known, range) === 0;
+      if (isKnown && covers(range, known)) gone.add(known);
+      // An embedded log repeats its spans after a truncation, without their ranges.
+      widen({ ...range, index: isKnown && gone.has(known) ? known.index : index });
+    }
+    this.#all = this.#all.filter((each) => !gone.has(each));
+    this.#forgotten = new Erasures([...spans].sort(comparePartitions));
+  }
+
+  /**
+   * Drops the ranges and spans whose entries are before an index, because the log begins there. Their records
+   * are older still.
    */
   removeBefore(index: number): void {
+    this.#forgotten?.removeBefore(index);
     if (this.#all.some((each) => each.index < index))
       this.#all = this.#all.filter((each) => each.index >= index);
   }
@@ -112,9 +157,9 @@ export class Erasures {
     return found;
   }
 
-  /** The index of the latest erasure in a partition, or in some of its offsets; 0 if there is none. */
+  /** The index of the latest erasure in a partition, or in some of its offsets, also a forgotten one; 0 if there is none. */
   lastIndexIn(id: PartitionId, { from, to }: OffsetRange = { from: 0, to: Infinity }): number {
-    let index = 0;
+    let index = this.#forgotten?.lastIndexIn(id, { from, to }) ?? 0;
     for (let at = this.#firstEndingAt(id, from + 1); at < this.#all.length; at++) {
       const next = this.#all[at] as KnownErasure;
       if (comparePartitions(next, id) !== 0 || next.from >= to) break;
@@ -133,25 +178,28 @@ export class Erasures {
 
   /** The size of `encode()`. */
   get encodedBytes(): number {
-    return this.#all.length === 0 ? 0 : this.#all.length * ROW_BYTES + 4;
+    const rows = this.count + this.forgotten.count;
+    return rows === 0 ? 0 : rows * ROW_BYTES + 4;
   }
 
   /**
-   * For each range: topic id u64 · partition u32 · 0 u32 · first offset u64 · the one after the last
-   * u64 · index u64. Then their number u32. Nothing if there are none.
+   * For each range, and then for each span: topic id u64 · partition u32 · kind u32 (1: a span) · first offset
+   * u64 · the one after the last u64 · index u64. Then their number u32. Nothing if there are none.
    */
   encodeInto(bytes: Uint8Array, start: number): void {
-    if (this.#all.length === 0) return;
+    const rows = this.#all.concat(this.forgotten.all);
+    if (rows.length === 0) return;
     let at = start;
-    for (const { topicId, partition, from, to, index } of this.#all) {
+    for (const [row, { topicId, partition, from, to, index }] of rows.entries()) {
       putU64(bytes, at, topicId);
       putU32(bytes, at + 8, partition);
+      putU32(bytes, at + 12, row < this.count ? ROW_KIND.range : ROW_KIND.span);
       putU64(bytes, at + 16, from);
       putU64(bytes, at + 24, to);
       putU64(bytes, at + 32, index);
       at += ROW_BYTES;
     }
-    putU32(bytes, at, this.#all.length);
+    putU32(bytes, at, rows.length);
   }
 
   /** Reads the ranges at the end of `bytes`. Returns where they begin; undefined if malformed. */
@@ -169,12 +217,27 @@ export class Erasures {
         index: getU64(bytes, at + 32),
       };
     });
+    const isSpan = (row: number): boolean =>
+      getU32(bytes, start + row * ROW_BYTES + 12) === ROW_KIND.span;
+    this.#forgotten = new Erasures(this.#all.splice(firstIndexWhere(count, isSpan)));
     return start;
   }
 
   clear(): void {
     this.#all = [];
+    this.#forgotten = undefined;
   }
+}
+
+/** The smallest range that includes some of one partition, with their latest index. */
+export function hullOf(ranges: readonly KnownErasure[]): KnownErasure {
+  return ranges.reduce(({ topicId, partition, from, to, index }, next) => ({
+    topicId,
+    partition,
+    from: Math.min(from, next.from),
+    to: Math.max(to, next.to),
+    index: Math.max(index, next.index),
+  }));
 }
 
 /** Where the encoded ranges at the end of `bytes` begin; negative if they are malformed. */
@@ -217,24 +280,24 @@ export function checkRoomForErasures(erasures: Erasures, count: number): void {
   if (count <= 0 || erasures.count + count <= limits.erasedRangesMax) return;
   throw limitError(
     "erased_ranges",
-    `this log remembers ${erasures.count} ranges of erased records, and ${count} more would exceed the limit of ${limits.erasedRangesMax}: erase fewer and wider ranges, or wait until retention has deleted all records before earlier erasures`,
+    `this log remembers ${erasures.count} ranges of erased records, and ${count} more would exceed the limit of ${limits.erasedRangesMax}. A range counts while its records are stored: erase fewer and wider ranges, or wait until retention or compaction has removed records that were erased earlier`,
   );
+}
+
+/** The records of a partition, as an erasure reads them. */
+export interface ErasedRecords {
+  readonly lowestOffset: number;
+  readBatches(
+    offset: number,
+    options: { maxBytes: number; limitOffset: number; isolation: Isolation },
+  ): Promise<Uint8Array[]>;
 }
 
 /**
  * Throws the errors of `eraseRecords` if a batch cannot be read without the records of a range. An
  * erasure cannot be undone, so this is tried before it is appended.
  */
-export async function tryErasure(
-  records: {
-    readonly lowestOffset: number;
-    readBatches(
-      offset: number,
-      options: { maxBytes: number; limitOffset: number; isolation: Isolation },
-    ): Promise<Uint8Array[]>;
-  },
-  range: OffsetRange,
-): Promise<void> {
+export async function tryErasure(records: ErasedRecords, range: OffsetRange): Promise<void> {
   for (let from = Math.max(range.from, records.lowestOffset); from < range.to;) {
     // Open and aborted records can be erased too.
     const isolation = "uncommitted" as const;
@@ -263,10 +326,15 @@ export async function tryErasure(
  * `eraseRecords` for the first batch.
  */
 export async function withoutErased(
-  id: PartitionId,
+  id: PartitionId & { readonly lowestOffset: number },
   batches: Uint8Array[],
   erasures: Erasures,
 ): Promise<Uint8Array[]> {
+  // The batches can have been removed during the read, and their ranges forgotten.
+  if (erasures.forgotten.count > 0 && batches[0] !== undefined) {
+    const [{ from, to }, { lowestOffset }] = [offsetsOf(batches[0]), id];
+    if (to <= lowestOffset) throw offsetOutOfRange(from, { lowestOffset });
+  }
   if (erasures.count === 0) return batches;
   const left: Uint8Array[] = [];
   for (const batch of batches) {

@@ -2,6 +2,7 @@ import {
   Arena,
   batchHasGaps,
   batchRecordCount,
+  DEFAULT_TOPIC_ID,
   ENTRY_TYPE,
   getU32,
   getU64,
@@ -315,12 +316,15 @@ export class TopicTable implements SideState {
     } else if (type === ENTRY_TYPE.topic) {
       this.#change(decodeTopicChange(payload), index);
     } else if (type === ENTRY_TYPE.removal) {
-      const { removals, erasures } = decodeRemovals(payload);
+      const { removals, erasures, forgotten } = decodeRemovals(payload);
       for (const removal of removals) this.#removeBefore(removal);
       for (const erasure of erasures) {
         this.erasures.add({ ...erasure, index });
         this.#cancelRoundOf(erasure);
       }
+      const exists = ({ topicId }: PartitionId): boolean =>
+        topicId === DEFAULT_TOPIC_ID || this.#byId.has(topicId);
+      if (forgotten.length > 0) this.erasures.forget(forgotten, index, exists);
     } else if (type === ENTRY_TYPE.compaction) {
       this.#applyCompaction(entry);
     } else if (type === ENTRY_TYPE.logStart) {
@@ -589,7 +593,7 @@ export class TopicTable implements SideState {
     putU32(bytes, 8, this.partitionCount + this.#copies.size);
     const flags =
       (this.#isIncomplete ? FLAGS.incomplete : 0) +
-      (this.erasures.count > 0 ? FLAGS.erasures : 0) +
+      (this.erasures.encodedBytes > 0 ? FLAGS.erasures : 0) +
       (transactions.length > 0 ? FLAGS.transactions : 0);
     putU32(bytes, 12, flags);
     const end = this.#rows.copyTo(bytes, HEAD_BYTES, this.#pieces("place"));

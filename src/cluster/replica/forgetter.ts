@@ -1,0 +1,153 @@
+import { BackgroundLoop, hasCode, ProglogError, SPARSE_LEVEL } from "#base";
+import type { Clock, Observer } from "#base";
+import { encodeRemovals, goneErasures, REMOVALS_MAX } from "#storage/log";
+import type { KnownErasure, Log, Partitions } from "#storage/log";
+import * as logLimits from "../../storage/log/limits.ts";
+import type { Appends } from "./appends/appends.ts";
+import type { FeatureLevels } from "./feature-levels.ts";
+
+/** An archive, as far as it concerns erasures. */
+export interface ErasingArchive {
+  /** Returns a test for the erasures whose content no pack has any more. */
+  finishedErasures(): (erasure: KnownErasure) => boolean;
+  /** Begins the work on all erasures now. */
+  hurryErasures(): void;
+}
+
+export interface ForgetterDeps {
+  readonly log: Pick<Log, "committedTopics">;
+  readonly partitions: Partitions;
+  readonly appends: Pick<Appends, "isLeading" | "propose">;
+  readonly levels: Pick<FeatureLevels, "raise" | "refusal">;
+  readonly clock: Clock;
+  readonly observer: Observer;
+}
+
+/** The ranges that a pass has forgotten, and those that it has left although their records are removed. */
+interface Outcome {
+  readonly forgotten: number;
+  readonly waiting: number;
+  readonly waitsFor?: "archive" | "level";
+}
+
+/**
+ * Appends the entries that forget erased ranges, on the leader. `storage/log/topics/forgetting.ts` explains them.
+ *
+ * It forgets late, because a backup can apply only the ranges that it still finds. And it forgets many at once,
+ * because each server then rewrites the segments that have removed batches among them.
+ */
+export class Forgetter {
+  /** Set this if the log has a continuous archive. */
+  archive: ErasingArchive | undefined;
+  /** From this number of ranges on, the table counts as crowded. */
+  crowdedRanges: number = logLimits.erasedRangesMax / 2;
+  readonly #deps: ForgetterDeps;
+  readonly #loop: BackgroundLoop;
+  /** At the beginning of the last step. */
+  #wasCrowded = false;
+
+  constructor(deps: ForgetterDeps) {
+    this.#deps = deps;
+    const { clock } = deps;
+    this.#loop = new BackgroundLoop({
+      name: "replica.forgetting",
+      clock,
+      step: () => this.#step(),
+    });
+  }
+
+  start(): void {
+    this.#loop.start(logLimits.forgettingPauseMs);
+  }
+
+  stop(): void {
+    this.#loop.stop();
+  }
+
+  /** Call this after an erasure is committed. */
+  erased(): void {
+    if (this.#isCrowded && !this.#wasCrowded) this.#loop.wake();
+  }
+
+  /**
+   * Runs a check that throws `RESOURCE_EXHAUSTED` if there is no room for more ranges. Before it passes that
+   * error on, it forgets what it can, and waits for the archive if that would free more.
+   */
+  async makeRoom(check: () => void): Promise<void> {
+    const { clock } = this.#deps;
+    const untilMs = clock.monotonic() + logLimits.forgettingWaitMsMax;
+    let last: Outcome | undefined;
+    for (let refusal = refusalOf(check); refusal !== undefined; refusal = refusalOf(check)) {
+      const isLate = clock.monotonic() >= untilMs || this.#loop.signal.aborted;
+      if (last !== undefined && (isLate || (last.forgotten === 0 && last.waitsFor !== "archive")))
+        throw withReason(refusal, last, this.#deps.levels.refusal(SPARSE_LEVEL));
+      if (last?.forgotten === 0) await this.#loop.pause(logLimits.forgettingBusyPauseMs);
+      last = await this.#loop.run(() => this.#pass(1));
+    }
+  }
+
+  get #isCrowded(): boolean {
+    return this.#deps.log.committedTopics.table.erasures.count >= this.crowdedRanges;
+  }
+
+  async #step(): Promise<number> {
+    const { forgettingPauseMs, forgettingBusyPauseMs, forgottenFractionMin } = logLimits;
+    this.#wasCrowded = this.#isCrowded;
+    if (!this.#wasCrowded) return forgettingPauseMs;
+    try {
+      const { waitsFor } = await this.#pass(this.crowdedRanges * forgottenFractionMin);
+      if (waitsFor === "archive") return forgettingBusyPauseMs;
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      this.#deps.observer.log("warn", "replica.retention-failed", { code: error.code });
+    }
+    return forgettingPauseMs;
+  }
+
+  /** Forgets the ranges whose records have left the log and the archive, if there are at least `countMin`. */
+  async #pass(countMin: number): Promise<Outcome> {
+    const { log, partitions, appends, levels } = this.#deps;
+    const { committedTopics } = log;
+    const isKnown = appends.isLeading && !committedTopics.awaitsEntries;
+    const gone = isKnown
+      ? await goneErasures(committedTopics.table, (id) => partitions.recordsOf(id))
+      : [];
+    if (gone.length < countMin) return { forgotten: 0, waiting: 0 };
+    if (!(await levels.raise(SPARSE_LEVEL)))
+      return { forgotten: 0, waiting: gone.length, waitsFor: "level" };
+    const finished = gone.filter(this.archive?.finishedErasures() ?? (() => true));
+    if (finished.length < gone.length) this.archive?.hurryErasures();
+    const due = finished.length < countMin ? [] : finished;
+    for (let at = 0; at < due.length; at += REMOVALS_MAX) {
+      const payload = encodeRemovals([], [], due.slice(at, at + REMOVALS_MAX));
+      await appends.propose({ kind: "removal", payload }, {});
+    }
+    const waiting = gone.length - due.length;
+    return { forgotten: due.length, waiting, ...(waiting > 0 && { waitsFor: "archive" }) };
+  }
+}
+
+function refusalOf(check: () => void): ProglogError | undefined {
+  try {
+    check();
+    return undefined;
+  } catch (error) {
+    if (hasCode(error, "RESOURCE_EXHAUSTED")) return error;
+    throw error;
+  }
+}
+
+function withReason(
+  refusal: ProglogError,
+  { waiting, waitsFor }: Outcome,
+  levelRefusal: ProglogError | undefined,
+): ProglogError {
+  if (waitsFor === undefined) return refusal;
+  const until =
+    waitsFor === "archive"
+      ? "the archive has erased them: see its status"
+      : `the log has feature level ${SPARSE_LEVEL} (${levelRefusal?.message ?? "this server no longer leads"})`;
+  const { code, details, notAppended } = refusal;
+  const message = `${refusal.message}. The records of ${waiting} ranges are removed, but these count until ${until}`;
+  return new ProglogError(code, message, { details, notAppended });
+}
