@@ -4,6 +4,7 @@
  */
 import { assert, hasCode, ProglogError, systemClock, unlessAborted } from "#base";
 import type { Clock, Entry } from "#base";
+import { indexAfter } from "#storage/log";
 import type { ColdSource, Cursor, IndexRange, KnownErasure, PrefixMarker } from "#storage/log";
 import { commandPorts } from "../catalog/catalog.ts";
 import type { CatalogPorts, CommandOptions } from "../catalog/catalog.ts";
@@ -15,7 +16,7 @@ import { readPage } from "../catalog/pages.ts";
 import { inParallel, noArchive } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
 import { erasureTable } from "../packs/cleanup.ts";
-import { isSameCursor, keyOf, objectOf } from "../packs/row.ts";
+import { isSameCursor, isSparse, keyOf, objectOf } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
 import { entriesAt, isMissingObject, readRow, readSide } from "../packs/stored.ts";
@@ -24,7 +25,7 @@ import { ListedPacks } from "./listed-packs.ts";
 import { PackIndexes } from "./pack-indexes.ts";
 
 export interface ColdPacksOptions extends CommandOptions {
-  readonly log: Pick<PackSource, "clusterId" | "cursorAt">;
+  readonly log: Pick<PackSource, "clusterId" | "commitIndex" | "cursorAt">;
   readonly reliance: Reliance;
   /** Stores durably which archive has the cold segments; undefined if there are none. */
   readonly storeArchiveId: (archiveId: string | undefined) => Promise<void>;
@@ -68,8 +69,10 @@ export class ColdPacks implements ColdSource {
     try {
       // The owner is not enough: a copy of a data directory has the same cluster id, and other
       // entries from some index on. So the position after the last pack must be this log's too.
-      const own = end.index === to.index ? to : await this.#options.log.cursorAt(end.index);
-      if (own === undefined || !isSameCursor(own, end)) return false;
+      // Inside a skip, that is unknown. Equal logs at a later position prove the same.
+      const isOwn =
+        end.index === to.index ? isSameCursor(to, end) : await this.#hasEndFrom(listed, end);
+      if (!isOwn) return false;
       // The packs may have been verified weeks ago, and the leader finds a loss only after minutes.
       // One small request for each shows that it still exists.
       await inParallel(rows, (row) => readRow(this.#ports, objectOf(row)));
@@ -84,6 +87,18 @@ export class ColdPacks implements ColdSource {
     return true;
   }
 
+  /** Whether the log has the end of a pack, or that of the newest one that it can have. */
+  async #hasEndFrom(listed: ListedPacks, end: Cursor): Promise<boolean> {
+    const { log } = this.#options;
+    const has = async (position: Cursor): Promise<boolean> => {
+      const own = await log.cursorAt(position.index);
+      return own !== undefined && isSameCursor(own, position);
+    };
+    if (await has(end)) return true;
+    const newest = listed.verifiedEndUpTo(log.commitIndex);
+    return newest !== undefined && newest.index > end.index && has(newest);
+  }
+
   /** Binds the data directory to the archive before an eviction, or releases it. */
   setOnlyCopy(isOnlyCopy: boolean): Promise<void> {
     assert(!isOnlyCopy || this.#coveringId !== undefined, "an eviction follows `covers`");
@@ -91,17 +106,21 @@ export class ColdPacks implements ColdSource {
   }
 
   /**
-   * Passes the entries from `fromIndex` to `toIndex` in order, each once, without those that retention has deleted.
+   * Passes the entries from `fromIndex` to `toIndex` in order, without those that retention has deleted.
    * `DATA_LOSS` has the details `from_index` and `to_index`.
    */
   async read(
     fromIndex: number,
     toIndex: number,
-    take: (entries: readonly Entry[], needs: number) => Promise<void> | void,
+    take: Parameters<ColdSource["read"]>[2],
     signal: AbortSignal,
   ): Promise<void> {
     for await (const { entries, row } of this.#steps(fromIndex, toIndex, signal))
-      await take(entries, row.needs);
+      await take(entries, row.needs, isSparse(row));
+  }
+
+  bytesIn(range: IndexRange): number {
+    return this.#listed?.bytesIn(range) ?? Infinity;
   }
 
   async pendingErasures(): Promise<(erasure: KnownErasure) => boolean> {
@@ -149,7 +168,7 @@ export class ColdPacks implements ColdSource {
           this.#indexes.fetchAhead(listed.from(row.after.index));
         const range = { fromIndex: next, toIndex };
         for await (const entries of entriesAt({ store, signal }, row, byteRange, range)) {
-          next += entries.length;
+          next = indexAfter(entries.at(-1) as Entry);
           failures.length = 0;
           yield { entries, row };
         }

@@ -1,8 +1,12 @@
 import { firstIndexWhere } from "#base";
-import type { IndexRange } from "#storage/log";
+import type { Cursor, IndexRange } from "#storage/log";
 import type { Head } from "../catalog/head.ts";
 import type { Page } from "../catalog/pages.ts";
+import { isSparse } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
+
+/** Emptied entries take a few bytes in a pack, but a reader unpacks each of them. */
+const ENTRY_BYTES_MIN = 64;
 
 /** The packs of one `head` that a log can need, by the indexes of their entries. */
 export class ListedPacks {
@@ -41,6 +45,26 @@ export class ListedPacks {
   from(index: number): Row | undefined {
     const { rows } = this;
     return rows[firstIndexWhere(rows.length, (at) => (rows[at] as Row).after.index > index)];
+  }
+
+  /** About the size of some entries, if all of a pack have the same. Infinite unless packs have them all. */
+  bytesIn({ from, to }: IndexRange): number {
+    let bytes = 0;
+    for (let next = from; next < to;) {
+      const row = this.from(next);
+      if (row === undefined || row.before.index > next) return Infinity;
+      const meanBytes = row.sectionBytes.log / (row.after.index - row.before.index);
+      const count = Math.min(to, row.after.index) - next;
+      bytes += count * (isSparse(row) ? meanBytes : Math.max(meanBytes, ENTRY_BYTES_MIN));
+      next += count;
+    }
+    return bytes;
+  }
+
+  /** The end of the last verified pack that has no entries after `index`. */
+  verifiedEndUpTo(index: number): Cursor | undefined {
+    const endIndex = Math.min(index + 1, this.head.verifiedEnd);
+    return this.rows.findLast(({ after }) => after.index <= endIndex)?.after;
   }
 
   /** The packs with the entries `[fromIndex, endIndex)`; undefined unless verified ones have them all. */

@@ -3,6 +3,8 @@
  * index, never by position, so its packs may have other boundaries and may be rewritten.
  */
 import { DEFAULT_TOPIC_ID, firstIndexWhere } from "#base";
+import type { Entry } from "#base";
+import { skipBetween } from "../format/skip-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import type { Indexes, IndexRow } from "../segment/indexes.ts";
@@ -30,6 +32,8 @@ export interface Block {
   readonly bytes: number;
   /** Where a reader continues after it: an offset, or an index for a reader of entries. Infinite if unknown. */
   readonly end: number;
+  /** Whether it is one skip, which `skipAt` gives without the archive. */
+  readonly isSkip?: boolean;
 }
 
 /**
@@ -61,14 +65,15 @@ export async function blocksOf(
     const ownBytes = Math.max(baseLimits.indexIntervalBytes, expectedBytes);
     const isForeign = to - index > 1 && endPosition - smallEnd > ownBytes;
     const bytes = (isForeign ? smallEnd : endPosition) - position;
-    return { from: index, to, likelyTo: isForeign ? to - 1 : to, position, bytes, end: until };
+    const [likelyTo, isSkip] = [isForeign ? to - 1 : to, offsets.isSkipAt(first)];
+    return { from: index, to, likelyTo, position, bytes, end: until, isSkip };
   };
   if (isTopic) {
     return parts.slice(0, BLOCKS_MAX).map(({ position, offset }, at) => {
       const first = firstWhere((row) => row.position > position) - 1;
       let after = first + 1;
       const endPosition = Math.min(sizeBytes, position + baseLimits.indexIntervalBytes);
-      while (rowAt(after).position < endPosition) after += 1;
+      while (rowAt(after).position < endPosition && !offsets.isSkipAt(after)) after += 1;
       return blockOf(first, after, offset, parts[at + 1]?.offset ?? Infinity);
     });
   }
@@ -80,4 +85,16 @@ export async function blocksOf(
     if (until > from) blocks.push(blockOf(at, at + 1, from, until));
   }
   return blocks;
+}
+
+/** The skip of a block, from the indexes. Its `needs` is the highest one of the segment. */
+export async function skipAt(segment: Indexed, { from, to }: Block): Promise<Entry> {
+  const { start, end } = segment;
+  const { offsets } = await segment.indexes();
+  const { needs, givenUp } = await segment.abortedRanges();
+  const { baseOffset, term } = offsets.rowForIndex(from) as IndexRow;
+  const offset = to < end.index ? (offsets.rowForIndex(to) as IndexRow).baseOffset : end.offset;
+  const after = { index: to, offset, term, appendedAt: start.appendedAt };
+  const isLost = givenUp.some((lost) => lost.from === from);
+  return skipBetween({ index: from, offset: baseOffset }, after, { needs, isLost });
 }

@@ -6,7 +6,7 @@ import {
   ENTRY_TYPE,
   hasCode,
   isInternalTopic,
-  type ProglogError,
+  ProglogError,
   sourceIdOfDelayed,
   TOPICS_LEVEL,
   withFetches,
@@ -16,6 +16,7 @@ import { EntryWriter } from "../cleanup/rewrite.ts";
 import { durably } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
 import type { ColdRow } from "../format/cold-list.ts";
+import { clippedToSegment, decodeSkip, indexAfter } from "../format/skip-entry.ts";
 import { encodeParts } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
@@ -27,6 +28,7 @@ import { lossesIn } from "../segment/damage.ts";
 import { Indexes } from "../segment/indexes.ts";
 import { PartsFile } from "../segment/parts-index.ts";
 import { Replacement } from "../segment/replacement.ts";
+import { cursorAfter } from "../segment/scan.ts";
 import {
   damagedFile,
   INDEX_FILES,
@@ -37,6 +39,7 @@ import {
 import { headOnly, Segment } from "../segment/segment.ts";
 import { entryWithoutErased, keeping } from "../topics/erasures.ts";
 import type { Partition } from "../topics/topic-table.ts";
+import { type Block, blocksOf, skipAt } from "./blocks.ts";
 import type { Fetcher } from "./fetcher.ts";
 import { isInternal, KeptFile, originOf, writeKept } from "./kept-file.ts";
 import { linkTo, type LogDirectory, unlessUnreadable, writeColdList } from "./list-file.ts";
@@ -167,6 +170,8 @@ export class Moves {
    * Packs and segments have different boundaries, so the archive's retention can have deleted the
    * pack in which the first segment begins. A shorter segment, which begins with the archive's
    * first pack, then replaces it.
+   *
+   * The file has skips where the indexes or the packs have them. It is sparse then, like the result of a merge.
    */
   async fetchBack(cold: Segment, { source, checkRoom, signal }: FetchBackOptions): Promise<void> {
     const { options, segments, appender } = this.#deps;
@@ -186,10 +191,11 @@ export class Moves {
     const segment = side === undefined ? cold : new Segment(options, side, 0, cold.end, cold.cold);
     const file = await Replacement.open(disk, segment, "fetch");
     try {
-      await this.#download(segment, file, checkRoom);
+      await this.#download(segment, await skipsWithout(source, cold), file, checkRoom);
       const checked = await file.check(segment.end);
       if (checked === undefined) throw behindArchive();
       await install(async () => {
+        if ((checked.indexes.parts?.aborted.needs ?? 0) > 0) await this.#markAsSparse(cold);
         if (side !== undefined) {
           await writeSide(disk, segment.path("side"), side);
           await durably(disk.syncDirectory(directory));
@@ -208,27 +214,57 @@ export class Moves {
 
   async #download(
     { start, end, cold }: Segment,
+    skips: readonly Entry[],
     file: Replacement,
     checkRoom: FetchBackOptions["checkRoom"],
   ): Promise<void> {
     const { fetcher, committed, appender, withoutRemoved } = this.#deps;
     const writer = new EntryWriter(file, start);
     await file.writeFences(start);
+    let cursor = start;
     const write = async (entries: readonly Entry[], needs: number): Promise<void> => {
       // The pack lacks records that entries up to `needs` have removed. A log without those entries
       // still offers the records, and its own file would have a hole that looks like damage.
       if (needs > appender.syncedIndex) throw behindArchive(needs);
       // This segment stands for lost packs, so its size was unknown when the download began.
       if (cold?.indexBytes === 0) await checkRoom();
-      for (const entry of entries.map(withoutRemoved))
+      for (const given of entries) {
+        const entry = withoutRemoved(clippedToSegment(given, cursor, end));
         writer.take(
           entry,
           entryWithoutErased(entry, committed.table.erasures)?.catch(keeping(entry)),
         );
+        cursor = cursorAfter(entry);
+      }
       await writer.flush();
     };
-    await fetcher.download({ from: start.index, to: end.index, bytes: 0 }, "", write, 1);
+    const downloadTo = async (to: number): Promise<void> => {
+      if (cursor.index < to)
+        await fetcher.download({ from: cursor.index, to, bytes: 0 }, "", write, 1);
+    };
+    for (const skip of skips) {
+      await downloadTo(skip.index);
+      if (cursor.index < indexAfter(skip)) await write([skip], decodeSkip(skip).needs);
+    }
+    await downloadTo(end.index);
     await writer.end();
+  }
+
+  /**
+   * Says in the next `.side` file, and in its row, that a segment is committed and cannot be replayed. That is also
+   * true of a cold segment, so it can be durable before the file is back. A damaged `.side` file says nothing.
+   */
+  async #markAsSparse(segment: Segment): Promise<void> {
+    const { segments, options } = this.#deps;
+    const { disk, directory, files } = options;
+    const next = segments.after(segment) as Segment;
+    const side = next.head.followsSparse === true ? undefined : await next.readSide();
+    if (side === undefined) return;
+    const marked = { ...side, followsSparse: true, commitIndex: next.firstIndex - 1 };
+    await writeSide(disk, next.path("side"), marked);
+    await files.forget(next.path("side"));
+    next.relink(headOnly(marked));
+    await (next.isCold ? this.#writeList([]) : durably(disk.syncDirectory(directory)));
   }
 
   async #replaceFirst(former: Segment, shorter: Segment): Promise<void> {
@@ -343,6 +379,31 @@ export class Moves {
       }
     }
   }
+}
+
+/**
+ * The skips of a cold segment that a fetch back takes from its indexes: the lost ones, and those whose entries
+ * cost more than a further request. None if the indexes are damaged.
+ */
+async function skipsWithout(source: ColdSource, segment: Segment): Promise<Entry[]> {
+  const skips: Entry[] = [];
+  try {
+    if (segment.needsFile || !(await segment.indexes()).offsets.hasSkips) return [];
+    for (let next = segment.firstIndex; next < segment.end.index;) {
+      const blocks = await blocksOf(segment, undefined, next, Infinity);
+      for (const block of blocks.filter(({ isSkip }) => isSkip)) {
+        const skip = await skipAt(segment, block);
+        if (decodeSkip(skip).isLost || source.bytesIn(block) > limits.fetchGapBytesMax)
+          skips.push(skip);
+      }
+      next = (blocks.at(-1) as Block).end;
+    }
+  } catch (error) {
+    if (!(error instanceof ProglogError) || !segment.needsFile) throw error;
+  } finally {
+    segment.dropIndexes();
+  }
+  return skips;
 }
 
 /**

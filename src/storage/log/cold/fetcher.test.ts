@@ -21,7 +21,7 @@ function newFetcher(clock = new ManualClock()) {
   const fetcher = new Fetcher({ clock, observer: silentObserver }, (entry) => entry);
   const read: ColdSource["read"] = async (index, _, take) =>
     index < 1_000 ? take([{ ...ENTRY, index }], 0) : new Promise(() => undefined);
-  fetcher.source = { read };
+  fetcher.source = { read, bytesIn: () => Infinity };
   const fetch = (from: number, subject = ""): Promise<void> =>
     fetcher.fetch({ from, to: from + 1, bytes: payload.length }, newDemand(subject));
   return { fetcher, fetch, clock };

@@ -1,6 +1,7 @@
 import { errorText, firstIndexWhere, ProglogError, Semaphore, unlessAborted } from "#base";
 import type { Entry } from "#base";
 import { frameBytes } from "../format/entry.ts";
+import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { EntryMemory } from "./entry-memory.ts";
@@ -33,13 +34,14 @@ export function newDemand(subject: string): Demand {
 
 /** The result of one request. */
 export interface Chunk extends Span, Demand {
-  /** Undefined during the download. They end at `to`, and begin after `from` only if the archive does. */
+  /** Undefined during the download. They begin after `from` only if the archive does. Skips can reach beyond the span. */
   entries: readonly Entry[] | undefined;
   /** Has their payloads, until the chunk is dropped. */
   readonly memory: EntryMemory;
   loaded: Promise<void>;
   /** See `ColdSource.read`. */
   needs: number;
+  isSparse: boolean;
   isRead: boolean;
   usedAtMs: number;
 }
@@ -53,7 +55,7 @@ export interface Chunk extends Span, Demand {
  */
 export class Fetcher {
   readonly totals = { fetches: 0, failedFetches: 0, fetchedBytes: 0, fetchSeconds: 0 };
-  source: Pick<ColdSource, "read"> | undefined;
+  source: Pick<ColdSource, "bytesIn" | "read"> | undefined;
   /** See `TieringOptions.held`. */
   held: { bytes: number } = { bytes: 0 };
   readonly #options: Pick<ResolvedLogOptions, "clock" | "observer">;
@@ -186,15 +188,18 @@ export class Fetcher {
     const timeOut = (): void => stop.abort();
     let cancel = clock.after(limits.fetchMsMax, timeOut);
     let next = span.from;
-    const counted: typeof take = (entries, needs) => {
+    const counted: typeof take = (entries, givenNeeds, isFromSparse = false) => {
       stop.signal.throwIfAborted();
       cancel();
       cancel = clock.after(limits.fetchMsMax, timeOut);
-      for (const { payload, index } of entries) {
-        this.totals.fetchedBytes += frameBytes(payload.length);
-        next = index + 1;
+      let [needs, isSparse] = [givenNeeds, isFromSparse];
+      for (const entry of entries) {
+        this.totals.fetchedBytes += frameBytes(entry.payload.length);
+        next = indexAfter(entry);
+        // Another replica sends only its skips, which have these facts too.
+        if (isSkip(entry)) [needs, isSparse] = [Math.max(needs, decodeSkip(entry).needs), true];
       }
-      return take(entries, needs);
+      return take(entries, needs, isSparse);
     };
     const request = async (): Promise<void> => {
       if (this.source === undefined) stop.abort();
@@ -271,6 +276,7 @@ export class Fetcher {
       memory: new EntryMemory(),
       loaded: Promise.resolve(),
       needs: 0,
+      isSparse: false,
       isRead: false,
       usedAtMs: 0,
     };
@@ -285,8 +291,9 @@ export class Fetcher {
     const entries: Entry[] = [];
     let bytes = CHUNK_MEMORY_BYTES;
     try {
-      await this.download(chunk, chunk.subject, (some, needs) => {
+      await this.download(chunk, chunk.subject, (some, needs, isSparse = false) => {
         chunk.needs = Math.max(chunk.needs, needs);
+        chunk.isSparse ||= isSparse;
         // The chunk is far larger than the indexes said, so the pack still has records that had
         // left the segment before its eviction. They are dropped, to keep the memory near what was
         // planned.
@@ -308,7 +315,7 @@ export class Fetcher {
             : "the records are only in the archive, whose store has frozen their pack (InvalidObjectState). They are not lost: try again when an operator has restored the pack";
         throw new ProglogError("UNAVAILABLE", message, { cause: error });
       }
-      chunk.to = last.index + 1;
+      chunk.to = Math.min(chunk.to, indexAfter(last));
     }
     this.#makeRoom(bytes);
     chunk.entries = entries;

@@ -1,13 +1,14 @@
 import { ProglogError } from "#base";
 import type { Clock, Entry, Observer } from "#base";
 import type { LogStart } from "../format/log-start.ts";
+import { indexAfter } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { Fetcher } from "./fetcher.ts";
 import { type ColdSource, frozenRangeOf, type IndexRange, lostRangeOf } from "./source.ts";
 
-/** Consecutive entries from the disk of another replica, and the name of its server. */
+/** Consecutive entries and whole skips from the disk of another replica, and the name of its server. */
 export interface ReplicaEntries {
   readonly server: string;
   readonly entries: readonly [Entry, ...Entry[]];
@@ -98,7 +99,7 @@ export class LostSegments {
           // No replica has the entry `next`, so the outer loop asks the archive once more.
           if (found === undefined || lackedEnd > next) break;
           await take(found.entries, found.needs ?? 0);
-          next += found.entries.length;
+          next = indexAfter(found.entries.at(-1) as Entry);
         }
       }
     }
@@ -161,7 +162,7 @@ export class LostSegments {
     }
     const found = await this.others.read(range);
     // A server with these entries may have come back.
-    const index = found?.entries[0].index;
+    const index = found && Math.max(range.from, found.entries[0].index);
     if (index !== undefined) this.#deps.fetcher.forgetLost(index, index + 1);
     return found;
   }

@@ -18,6 +18,7 @@ import type { ColdSpan, Entry } from "#base";
 import { cursorIn, inflateSmallBatch } from "#storage/compression";
 import { isDiskError } from "../disk/disk-errors.ts";
 import type { Disk } from "../disk/disk.ts";
+import { indexAfter } from "../format/skip-entry.ts";
 import { DEFAULT_PARTITION, offsetsOf, type PartitionId, partsIn } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { Reader } from "../read/reader.ts";
@@ -63,7 +64,7 @@ async function rowsOf(reader: Reader, { start, end }: Segment, inflates: boolean
   const options = { maxBytes: limits.copyStepBytes, toIndex: end.index - 1 };
   for (let index = start.index; index < end.index;) {
     const entries = await reader.entries(index, options);
-    index = (entries.at(-1)?.index ?? Infinity) + 1;
+    index = entries.length > 0 ? indexAfter(entries.at(-1) as Entry) : Infinity;
     for (const part of entries.flatMap(batchesOf)) {
       const { topicId, partition, batch } = part;
       if (isEmptiedBatch(batch)) continue;

@@ -1,13 +1,14 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { ColdRead, ProglogError, unlessAborted } from "#base";
+import { ColdRead, firstIndexWhere, ProglogError, unlessAborted } from "#base";
 import type { Clock, ColdSpan, Entry } from "#base";
 import { isDiskError } from "../disk/disk-errors.ts";
+import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
-import { type Block, blocksOf } from "./blocks.ts";
+import { type Block, blocksOf, skipAt } from "./blocks.ts";
 import { newDemand } from "./fetcher.ts";
 import type { Chunk, Demand, Fetcher, Span } from "./fetcher.ts";
 import { isInternal, type KeptFile } from "./kept-file.ts";
@@ -22,7 +23,8 @@ export interface ColdWalk {
   /** Nothing is fetched ahead from here on. */
   readonly limit: number;
   /**
-   * Gets entries in order, also those of other partitions. Returns true to end the read.
+   * Gets entries in order, also those of other partitions. Returns true to end the read. A skip can overlap
+   * what came before, and reach beyond the segment.
    * It must copy the bytes that it keeps, because a payload is valid only during the call.
    */
   readonly take: (entry: Entry) => boolean;
@@ -34,6 +36,8 @@ export interface WalkResult {
   isPaused: boolean;
   /** Whether entries were passed over because the archive has lost them. */
   hasLost: boolean;
+  /** Whether a lost skip from the archive was among them. */
+  hasGivenUp?: boolean;
 }
 
 interface ColdReadsDeps {
@@ -54,6 +58,9 @@ interface ColdReadsDeps {
  * A read never waits for the archive, because it occupies a slot that readers of local records need
  * too, and a store can hang for long. It throws `ColdRead`. Its caller releases the slot, calls the
  * error's `fetch`, and reads again. No download begins without that call.
+ *
+ * Segments and packs are merged at different times. So the archive can answer with a skip where the indexes have
+ * entries, and it can have entries where the indexes have a skip. Such a skip is answered from the indexes.
  */
 export class ColdReads {
   readonly #deps: ColdReadsDeps;
@@ -77,21 +84,30 @@ export class ColdReads {
   async walk(segment: Segment, walk: ColdWalk): Promise<WalkResult> {
     const { fetcher } = this.#deps;
     if (segment.cold?.indexBytes === 0) return this.#withoutIndexes(segment, walk);
-    const result = { isPaused: false, hasLost: false };
+    const result = { isPaused: false, hasLost: false, hasGivenUp: false };
     let index = walk.id === undefined ? walk.next() : 0;
     let fresh: Chunk | undefined;
     this.#noteReader(walk);
     reading: for await (const blocks of this.#blocks(segment, walk.id, walk.next())) {
       for (const block of blocks) {
         for (index = Math.max(index, block.from); index < block.to && walk.next() < block.end;) {
+          if (block.isSkip === true) {
+            if (walk.take(await skipAt(segment, block))) break reading;
+            index = block.to;
+            continue;
+          }
           const chunk = fetcher.chunkWith(index);
           if (chunk?.entries !== undefined) {
             if (!chunk.isRead) fresh = chunk;
             this.#use(chunk, walk);
-            for (const to = Math.min(chunk.to, block.to); index < to; index++) {
-              const entry = chunk.entries.at(index - chunk.to);
-              if (entry !== undefined && walk.take(entry)) break reading;
+            segment.hasSparsePack ||= chunk.isSparse;
+            const to = Math.min(chunk.to, block.to);
+            for (const entry of entriesBetween(chunk.entries, index, to)) {
+              result.hasGivenUp ||= isSkip(entry) && decodeSkip(entry).isLost;
+              if (walk.take(entry)) break reading;
+              index = indexAfter(entry);
             }
+            index = Math.max(index, to);
             continue;
           }
           const lostEnd = fetcher.lostEnd(index);
@@ -181,6 +197,7 @@ export class ColdReads {
   /** The requests for what a reader needs next. Each separate range counts as at least a small request. */
   async #plan(first: Segment, walk: ColdWalk, { aheadBytes }: Demand): Promise<Span[]> {
     const { fetcher, segments } = this.#deps;
+    const limitIndex = walk.id === undefined ? walk.limit : Infinity;
     const spanBytes = Math.max(limits.fetchBytesMin, aheadBytes / AHEAD_FACTOR);
     const spans: Span[] = [];
     let leftBytes = aheadBytes;
@@ -195,15 +212,28 @@ export class ColdReads {
         // Near blocks leave no holes, so that the readers of other partitions need no requests of their own.
         let last = { likelyTo: segment.firstIndex, position: count > 0 ? 0 : -Infinity, bytes: 0 };
         for await (const blocks of this.#blocks(segment, walk.id, walk.next())) {
+          if (blocks.length === 0) break;
+          const { hasSkips } = (await segment.indexes()).offsets;
+          // The positions say nothing about the entries of skips, which the archive may still have.
+          const inArchive = (from: number, to: number): number =>
+            hasSkips && from < to ? (fetcher.source?.bytesIn({ from, to }) ?? Infinity) : -Infinity;
           for (const block of blocks) {
             const { position, bytes, end } = block;
-            const gapBytes = position - last.position - last.bytes;
-            const restBytes = segment.sizeBytes - position - bytes;
+            if (block.isSkip === true && end >= walk.limit) return spans;
+            if (block.isSkip === true) continue;
+            const gapBytes = Math.max(
+              position - last.position - last.bytes,
+              inArchive(last.likelyTo, block.from),
+            );
+            const restBytes = Math.max(
+              segment.sizeBytes - position - bytes,
+              inArchive(block.to, segment.end.index),
+            );
             const isNear = gapBytes <= this.#gapBytes(bytes);
             const addedBytes = isNear ? gapBytes + bytes : bytes;
             const from = fetcher.firstMissing(isNear ? last.likelyTo : block.from);
             const isAtEnd = isNear && end === Infinity && restBytes <= this.#gapBytes(bytes);
-            const to = isAtEnd ? segment.end.index : block.likelyTo;
+            const to = Math.min(limitIndex, isAtEnd ? segment.end.index : block.likelyTo);
             if (open !== undefined && isNear && from <= open.to && open.bytes < spanBytes) {
               open.to = Math.max(open.to, to);
               open.bytes += addedBytes;
@@ -261,6 +291,14 @@ export class ColdReads {
       next = blocks.at(-1)?.end;
     }
   }
+}
+
+/** The entries and skips of a chunk that overlap a range. */
+function entriesBetween(entries: readonly Entry[], from: number, to: number): Entry[] {
+  const first = firstIndexWhere(entries.length, (at) => indexAfter(entries[at] as Entry) > from);
+  let end = first;
+  while ((entries[end]?.index ?? Infinity) < to) end += 1;
+  return entries.slice(first, end);
 }
 
 /** The error for records that have left the archive, before this replica has the entry that removes them. */

@@ -11,16 +11,21 @@ export interface ColdSource {
   setOnlyCopy(isOnlyCopy: boolean): Promise<void>;
   /**
    * Passes the entries from `fromIndex` to `toIndex` in order, except those before the first pack. They lack
-   * records that entries up to `needs` have removed. Throws `UNAVAILABLE`, or `DATA_LOSS` with the first and
+   * records that entries up to `needs` have removed. A skip is whole: it can begin before the range or before the
+   * end of what was passed, and end after the range. `isSparse`: they are from a sparse pack, and must not be replayed.
+   *
+   * Throws `UNAVAILABLE`, or `DATA_LOSS` with the first and
    * the last lost entry in the details `from_index` and `to_index`. An `UNAVAILABLE` has them too,
    * and the detail `frozen`, if the store keeps the entries offline.
    */
   read(
     fromIndex: number,
     toIndex: number,
-    take: (entries: readonly Entry[], needs: number) => Promise<void> | void,
+    take: (entries: readonly Entry[], needs: number, isSparse?: boolean) => Promise<void> | void,
     signal: AbortSignal,
   ): Promise<void>;
+  /** About the bytes that a `read` of these entries would cost, without a request. Infinite if unknown. */
+  bytesIn(range: IndexRange): number;
   /** Returns a test for the erasures whose content may be in the archive now. Throws `UNAVAILABLE`. */
   pendingErasures(): Promise<(erasure: KnownErasure) => boolean>;
   /** The entries that the archive knows to be lost, without reading its packs. Throws `UNAVAILABLE`. */

@@ -216,7 +216,10 @@ export class Tiering {
   start({ source, localBytes, held }: TieringOptions): void {
     if (held !== undefined) this.#fetcher.held = held;
     this.#source = source;
-    this.#fetcher.source = { read: (...request) => this.#lost.read(source, ...request) };
+    this.#fetcher.source = {
+      read: (...request) => this.#lost.read(source, ...request),
+      bytesIn: (range) => source.bytesIn(range),
+    };
     this.#localBytes = localBytes;
     this.#loops.fetch.start(limits.tieringStepMs);
     if (localBytes > 0) this.#loops.evict.start(limits.tieringStepMs);

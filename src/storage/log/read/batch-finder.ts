@@ -201,7 +201,11 @@ export class BatchFinder {
       if (found.hasGap) kept.checkAgain();
       return;
     }
-    const { isPaused, hasLost } = await cold.walk(segment, {
+    const {
+      isPaused,
+      hasLost,
+      hasGivenUp = false,
+    } = await cold.walk(segment, {
       id,
       next: () => found.next,
       limit: found.aheadLimit,
@@ -209,6 +213,7 @@ export class BatchFinder {
       hasSome: () => found.batches.length > 0,
     });
     found.hasLost ||= hasLost;
+    found.hasGivenUp ||= hasGivenUp;
     if (isPaused) found.end();
   }
 
@@ -245,13 +250,14 @@ export class BatchFinder {
     let isCompacted = false;
     let cold: Segment | undefined;
     let hasLost = false;
+    let hasGivenUp = false;
     const sparse: Segment[] = [];
     if (this.#cold !== undefined) start.kept?.checkAgain();
     for (const segment of all.slice(all.indexOf(start))) {
       const found = new Found(offset, options);
       await this.#readSegment(segment, id, found);
       hasLost ||= found.hasLost;
-      if (segment.isCold && segment === start) cold = segment;
+      if (segment.isCold && segment === start) [cold, hasGivenUp] = [segment, found.hasGivenUp];
       if (
         !segment.isCold &&
         (cold === undefined || found.gapEnd === undefined) &&
@@ -268,7 +274,11 @@ export class BatchFinder {
       break;
     }
     if (hasLost) throw lostInArchive(offset, end);
-    if (cold !== undefined) throw this.#cold === undefined ? notLocal(cold, end) : behindArchive();
+    if (cold !== undefined) {
+      if (this.#cold === undefined) throw notLocal(cold, end);
+      hasGivenUp ||= (await cold.abortedRanges()).givenUp.length > 0;
+      throw hasGivenUp ? givenUp(offset, end, { awaits: AWAITS }) : behindArchive();
+    }
     if (sparse.length > 0 && sparse.every((each) => lossesIn(each).length === 0)) {
       // Unless they were given up, the records are removed, by an entry that this replica has not committed yet.
       const aborted = await Promise.all(sparse.map((each) => each.abortedRanges()));
@@ -335,6 +345,8 @@ class Found {
   isCompacted = false;
   /** Whether entries were passed over that the archive has lost. */
   hasLost = false;
+  /** Whether the archive has answered with a lost skip. */
+  hasGivenUp = false;
   /** Whether a scan has seen a skip. */
   hasSkips = false;
 

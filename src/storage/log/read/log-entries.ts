@@ -159,11 +159,16 @@ export class LogEntries {
     return side && markerOf(side);
   }
 
-  /** Whether the segment with this entry was merged, or installed as a piece. Its entries must not be appended. */
+  /**
+   * Whether the segment with this entry was merged, or installed as a piece. Its entries must not be appended. For a
+   * cold segment, only a read shows that the archive has merged it.
+   */
   isSparseAt(index: number): boolean {
     const segment = this.#segments.forIndex(index);
     const next = segment && this.#segments.forIndex(segment.end.index);
-    return next !== segment && next?.head.followsSparse === true;
+    return (
+      segment?.hasSparsePack === true || (next !== segment && next?.head.followsSparse === true)
+    );
   }
 
   /**

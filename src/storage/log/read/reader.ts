@@ -11,11 +11,12 @@ import { behindArchive, type ColdReads } from "../cold/reads.ts";
 import { givenUp, lostInArchive, unreadable } from "../disk/disk-errors.ts";
 import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
 import type { IndexRow } from "../segment/indexes.ts";
+import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor, DamagedRange } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
 import type { TailCache } from "./tail-cache.ts";
-import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
+import { clippedToSegment, decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import { besideMerges } from "../segment/replaced.ts";
 
 export interface ReadBatchesOptions {
@@ -222,9 +223,12 @@ export class Reader {
       const middle = Math.floor((low + high) / 2);
       const entry = await this.entryAt(middle).catch((error: unknown) => {
         if (hasCode(error, "DATA_LOSS")) return undefined;
+        // A skip has removed the records up to its end. A local search passes over it too.
+        if (hasCode(error, "OFFSET_OUT_OF_RANGE")) return Number(error.details["lowest"]);
         throw error;
       });
-      if (entry === undefined || entry.appendedAt >= timestampMs)
+      if (typeof entry === "number") low = entry;
+      else if (entry === undefined || entry.appendedAt >= timestampMs)
         high = entry?.baseOffset ?? middle;
       else low = entry.baseOffset + entry.recordCount;
     }
@@ -249,11 +253,14 @@ export class Reader {
     let next = Math.max(search.first, forEntries ? start.index : start.offset);
     // The end of the missing records or entries, if the reader gets nothing.
     let gapEnd = forEntries ? end.index : end.offset;
-    const take = (entry: Entry): boolean => {
+    let cursor = start;
+    const take = (given: Entry): boolean => {
+      const entry = clippedToSegment(given, cursor, end);
       const from = forEntries ? entry.index : entry.baseOffset;
       const isDone = from > next || search.take({ ...entry, payload: Buffer.from(entry.payload) });
+      cursor = cursorAfter(entry);
       if (isDone) gapEnd = from;
-      else next = Math.max(next, from + (forEntries ? 1 : entry.recordCount));
+      else next = Math.max(next, forEntries ? cursor.index : cursor.offset);
       return isDone;
     };
     const id = forEntries ? undefined : DEFAULT_PARTITION;

@@ -4,7 +4,7 @@ import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { grown, PartsIndex } from "./parts-index.ts";
-import { indexAfter } from "../format/skip-entry.ts";
+import { isIndexedSkip } from "../format/skip-entry.ts";
 
 interface StoredIndexes {
   readonly index: Uint8Array | undefined;
@@ -21,7 +21,7 @@ export class Indexes {
   /** The position of the last entry, with a row or without. */
   #framePosition = Number.NEGATIVE_INFINITY;
   #lastIndex = 0;
-  #followsLongSkip = false;
+  #followsSkip = false;
   #lastTerm: number;
 
   constructor(previousTerm: number, loaded?: Pick<Indexes, "offsets" | "times" | "parts">) {
@@ -76,15 +76,15 @@ export class Indexes {
     const isNear =
       position - this.#lastPosition < baseLimits.indexIntervalBytes &&
       entry.index - this.#lastIndex < limits.indexIntervalEntries;
-    // The archive can still have the entries of a skip. With rows around it, a cold read can leave them out.
-    const isAtSkip = this.#followsLongSkip;
-    this.#followsLongSkip = indexAfter(entry) - entry.index >= limits.indexedSkipEntriesMin;
-    if (isNear && entry.term === this.#lastTerm && !isAtSkip && !this.#followsLongSkip) return;
+    const isSkip = isIndexedSkip(entry);
+    const isAtSkip = isSkip || this.#followsSkip;
+    this.#followsSkip = isSkip;
+    if (isNear && entry.term === this.#lastTerm && !isAtSkip) return;
     this.#lastPosition = position;
     this.#lastIndex = entry.index;
     this.#lastTerm = entry.term;
     const { index, baseOffset, term } = entry;
-    this.offsets.add({ index, baseOffset, position, term });
+    this.offsets.add({ index, baseOffset, position, term }, isSkip);
     if (entry.type === ENTRY_TYPE.records) this.times.add(entry.appendedAt, baseOffset);
   }
 
@@ -112,9 +112,11 @@ export class Indexes {
  * verified at each use.
  *
  * File format, 24 bytes per row, little-endian: index u64 · base offset u64 · position u32 · term
- * delta u32 (relative to the term before the segment); then a trailer.
+ * delta u32 (relative to the term before the segment); then a trailer. The highest bit of the delta says that
+ * the row has only a skip.
  */
 const OFFSET_ROW_BYTES = 24;
+const SKIP_ROW = 2 ** 31;
 const ROWS_INITIAL = 64;
 
 export interface IndexRow {
@@ -134,6 +136,7 @@ export interface TermRun {
 export class OffsetIndex {
   readonly #termBase: number;
   #rows = 0;
+  #hasSkips = false;
   #index = new Float64Array(ROWS_INITIAL);
   #offset = new Float64Array(ROWS_INITIAL);
   #position = new Uint32Array(ROWS_INITIAL);
@@ -152,7 +155,16 @@ export class OffsetIndex {
     return this.#index.length * OFFSET_ROW_BYTES;
   }
 
-  add(row: IndexRow): void {
+  /** Whether any row has only a skip. */
+  get hasSkips(): boolean {
+    return this.#hasSkips;
+  }
+
+  isSkipAt(at: number): boolean {
+    return at < this.#rows && (this.#termDelta[at] as number) >= SKIP_ROW;
+  }
+
+  add(row: IndexRow, isSkip: boolean = false): void {
     assert(
       this.#rows === 0 || row.position > (this.#position[this.#rows - 1] as number),
       "rows are added in order of position",
@@ -161,7 +173,8 @@ export class OffsetIndex {
     this.#index[this.#rows] = row.index;
     this.#offset[this.#rows] = row.baseOffset;
     this.#position[this.#rows] = row.position;
-    this.#termDelta[this.#rows] = row.term - this.#termBase;
+    this.#termDelta[this.#rows] = row.term - this.#termBase + (isSkip ? SKIP_ROW : 0);
+    this.#hasSkips ||= isSkip;
     this.#rows++;
   }
 
@@ -171,8 +184,12 @@ export class OffsetIndex {
       index: this.#index[at] as number,
       baseOffset: this.#offset[at] as number,
       position: this.#position[at] as number,
-      term: this.#termBase + (this.#termDelta[at] as number),
+      term: this.#termAt(at),
     };
+  }
+
+  #termAt(at: number): number {
+    return this.#termBase + ((this.#termDelta[at] as number) & (SKIP_ROW - 1));
   }
 
   /** The last row whose base offset is at most `offset`. */
@@ -189,9 +206,8 @@ export class OffsetIndex {
   termRuns(): TermRun[] {
     const runs: TermRun[] = [];
     for (let at = 0; at < this.#rows; at++) {
-      const delta = this.#termDelta[at] as number;
-      if (delta === this.#termDelta[at - 1]) continue;
-      runs.push({ fromIndex: this.#index[at] as number, term: this.#termBase + delta });
+      const term = this.#termAt(at);
+      if (term !== runs.at(-1)?.term) runs.push({ fromIndex: this.#index[at] as number, term });
     }
     return runs;
   }
@@ -235,6 +251,7 @@ export class OffsetIndex {
       offset[row] = getU64(bytes, at + 8);
       position[row] = getU32(bytes, at + 16);
       termDelta[row] = getU32(bytes, at + 20);
+      this.#hasSkips ||= (termDelta[row] as number) >= SKIP_ROW;
     }
     this.#rows = rows;
     this.#index = index;

@@ -12,6 +12,7 @@ import {
 } from "#base";
 import type { Entry } from "#base";
 import type { DiskFile } from "../disk/disk.ts";
+import { isIndexedSkip } from "../format/skip-entry.ts";
 import { hasParts, offsetsOf, partsIn } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as baseLimits from "../../../base/limits.ts";
@@ -34,7 +35,8 @@ const ROWS_INITIAL = 64;
 /**
  * The batches of topics in a segment, in memory. Each partition has one row about every 4 KiB of
  * the segment in which it has batches, so a small topic is found without reading the others. All
- * its batches that begin less than `indexIntervalBytes` behind a row belong to that row.
+ * its batches that begin less than `indexIntervalBytes` behind a row belong to that row, unless an
+ * indexed skip is between them.
  *
  * Rows are in the order of their positions, and each names the row before it of the same partition.
  * A segment can have rows of 100,000 partitions, so objects for each would need too much memory.
@@ -50,6 +52,8 @@ export class PartsIndex {
   readonly #last = new Map<number, number>();
   readonly #lastOfOthers = new Map<number, Map<number, number>>();
   #aborted = new AbortedRanges();
+  /** The position of the last indexed skip. */
+  #skipPosition = -1;
 
   get aborted(): AbortedRanges {
     return this.#aborted;
@@ -68,6 +72,7 @@ export class PartsIndex {
   /** Adds an entry at its position. Entries must be added in order. */
   note(entry: Entry, position: number): void {
     this.#aborted.note(entry, position);
+    if (isIndexedSkip(entry)) this.#skipPosition = position;
     if (!hasParts(entry.type)) return;
     for (const part of partsIn(entry)) {
       if (isEmptiedBatch(part.batch)) continue;
@@ -101,8 +106,8 @@ export class PartsIndex {
 
   #add(id: PartitionId, offset: number, position: number): void {
     const before = this.#lastOf(id);
-    const last = before === NONE ? undefined : this.#position[before];
-    if (last !== undefined && position - last < baseLimits.indexIntervalBytes) return;
+    const last = before === NONE ? -Infinity : (this.#position[before] as number);
+    if (last > this.#skipPosition && position - last < baseLimits.indexIntervalBytes) return;
     if (this.#rows === this.#offset.length) this.#grow();
     this.#topicId[this.#rows] = id.topicId;
     this.#partition[this.#rows] = id.partition;

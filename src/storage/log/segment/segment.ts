@@ -53,6 +53,8 @@ export class Segment {
   kept: KeptFile | undefined;
   /** Whether it is cold, and a read cannot succeed until it is fetched back. */
   needsFile: boolean;
+  /** Whether a read has got its entries from a sparse pack, although its own indexes may have no skip. */
+  hasSparsePack: boolean = false;
   readonly #disk: Disk;
   readonly #files: FilePool;
   readonly #paths: Partial<Record<SegmentExtension, string>> = {};
@@ -220,7 +222,7 @@ export class Segment {
         this.#damage = [];
         this.#indexes = indexes;
         this.cold = this.kept = undefined;
-        this.needsFile = false;
+        this.needsFile = this.hasSparsePack = false;
         await forgotten;
       };
       // The old file stays open, so that reads that begin during the rename belong to it.

@@ -11,10 +11,11 @@ import {
   withFetches,
 } from "#base";
 import type { Entry, EntryType } from "#base";
-import type { ColdPack, ColdSource } from "../cold/source.ts";
+import type { ColdPack, ColdSource, IndexRange } from "../cold/source.ts";
 import { encodeFrames } from "../copy/frames.ts";
 import { noSideState } from "../format/control-entries.ts";
 import type { PrefixMarker } from "../format/side-file.ts";
+import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import { encodeParts, encodeTopicChange } from "../format/topic-entry.ts";
 import type { Log } from "../log.ts";
 import { type PartitionRecords, Partitions } from "../read/partitions.ts";
@@ -112,7 +113,7 @@ export async function entriesOf(log: Log): Promise<Entry[]> {
   for (
     let next = log.entries.firstIndex;
     next <= log.lastIndex;
-    next = (entries.at(-1) as Entry).index + 1
+    next = indexAfter(entries.at(-1) as Entry)
   )
     entries.push(...(await log.entries.read(next, { maxBytes: 5_000 })));
   return entries;
@@ -123,7 +124,8 @@ export async function settle(log: Log): Promise<void> {
 }
 
 export class MemoryArchive implements ColdSource {
-  readonly entries: readonly Entry[];
+  /** With skips, they stand for sparse packs. */
+  entries: readonly Entry[];
   first: PrefixMarker;
   isDown = false;
   isOnlyCopy = false;
@@ -145,7 +147,7 @@ export class MemoryArchive implements ColdSource {
   }
 
   readonly covers: ColdSource["covers"] = (_, { index }) =>
-    Promise.resolve(index <= Math.min(this.coveredEnd, this.entries.length + 1));
+    Promise.resolve(index <= Math.min(this.coveredEnd, indexAfter(this.entries.at(-1) as Entry)));
 
   readonly startAfter: ColdSource["startAfter"] = (index) =>
     Promise.resolve(this.first.firstIndex > index ? this.first : undefined);
@@ -155,6 +157,14 @@ export class MemoryArchive implements ColdSource {
 
   readonly pendingErasures: ColdSource["pendingErasures"] = () => Promise.resolve(() => false);
 
+  bytesIn({ from, to }: IndexRange): number {
+    return this.#between(from, to).reduce((sum, { payload }) => sum + payload.length, 0);
+  }
+
+  #between(from: number, to: number): Entry[] {
+    return this.entries.filter((entry) => indexAfter(entry) > from && entry.index < to);
+  }
+
   setOnlyCopy(isOnlyCopy: boolean): Promise<void> {
     this.isOnlyCopy = isOnlyCopy;
     return Promise.resolve();
@@ -162,10 +172,7 @@ export class MemoryArchive implements ColdSource {
 
   readonly read: ColdSource["read"] = async (fromIndex, toIndex, take) => {
     if (this.isDown) throw new ProglogError("UNAVAILABLE", "the store is down");
-    for (const entry of this.entries.slice(
-      Math.max(fromIndex, this.first.firstIndex) - 1,
-      toIndex,
-    )) {
+    for (const entry of this.#between(Math.max(fromIndex, this.first.firstIndex), toIndex + 1)) {
       if (entry.index >= this.lost.from && entry.index <= this.lost.to)
         throw new ProglogError("DATA_LOSS", "missing", {
           details: { from_index: String(entry.index), to_index: String(this.lost.to) },
@@ -174,9 +181,14 @@ export class MemoryArchive implements ColdSource {
     }
   };
 
+  /** The highest `needs` of its skips. */
+  get skipsNeed(): number {
+    return Math.max(0, ...this.entries.filter(isSkip).map((skip) => decodeSkip(skip).needs));
+  }
+
   async pack(log: Log, from: number, to: number): Promise<ColdPack> {
     const side = await log.entries.committed.stateAt(from, noSideState);
-    const { bytes, entries, positions } = encodeFrames(this.entries.slice(from - 1, to - 1));
+    const { bytes, entries, positions } = encodeFrames(this.#between(from, to));
     const sizeBytes = bytes.length;
     const indexes = new Indexes(side.previousTerm);
     entries.forEach((entry, at) => indexes.note(entry, positions[at] as number));
