@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { silentObserver } from "#base";
+import { SegmentAges } from "../cleanup/segment-ages.ts";
 import { planMerges } from "./plan.ts";
 import type { MergeCandidate, MergeRule } from "./plan.ts";
 
@@ -41,6 +43,25 @@ test("a merge never crosses a segment that is no candidate", () => {
 test("the result fits into a segment", () => {
   const third = { liveBytes: 30 * MiB, isWorthAlone: true };
   assert.deepEqual(plan([third, third, third]), [[0, 1], [2]]);
+});
+
+test("a result spans at most a year, so that the segments before it get their full age", () => {
+  const MONTH_MS = 730 * HOUR_MS;
+  const startMs = Date.UTC(2030, 0);
+  const months = Array.from({ length: 30 }, (_, at) => ({
+    ...DEAD,
+    fromMs: startMs + at * MONTH_MS,
+    toMs: startMs + (at + 1) * MONTH_MS,
+  }));
+  const ends = [0, ...plan(months).map((inputs) => (inputs.at(-1) as number) + 1), 30];
+  const segments = ends.map((month) => ({
+    end: { index: 0, offset: 0, term: 0, appendedAt: startMs + month * MONTH_MS },
+  }));
+  const nowMs = startMs + 30 * MONTH_MS;
+  const clock = { now: () => nowMs, monotonic: () => 0, after: () => () => undefined };
+  const ages = new SegmentAges({ clock, observer: silentObserver }, nowMs);
+  assert.equal(ages.of(segments, nowMs, 24 * MONTH_MS)[0], 30 * MONTH_MS);
+  assert.deepEqual(ends, [0, 12, 24, 30, 30]);
 });
 
 test("with tiering, records are not merged with much younger ones", () => {

@@ -83,6 +83,8 @@ function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: M
     totalBytes += liveBytes;
     if (liveBytes > 0) fromMs ??= each.fromMs;
     if (at > 0 && (totalBytes > rule.segmentBytesMax || spansTooLong(fromMs, each, rule))) break;
+    // Retention takes a longer time between the ends of two segments for an error of the clock, and does not count it.
+    if (at > 0 && each.toMs - (candidates[0] as T).fromMs > limits.clockErrorMsMin) break;
     if (!isWorthAlone) largest.anyBytes = Math.max(largest.anyBytes, liveBytes);
     if (!isWorthAlone && isCold) largest.coldBytes = Math.max(largest.coldBytes, liveBytes);
     const copiedBytes = totalBytes < limits.mergeSmallBytes ? largest.coldBytes : largest.anyBytes;
