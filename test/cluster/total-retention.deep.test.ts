@@ -6,13 +6,20 @@ import { test } from "node:test";
 import type { TestContext } from "node:test";
 import kafkajs from "kafkajs";
 import type { Agent } from "../../src/agent/index.ts";
-import { BackgroundLoop, systemClock } from "../../src/base/index.ts";
+import { replicaBehind } from "../../src/agent/released/replica.ts";
+import { BackgroundLoop, SPARSE_LEVEL, systemClock } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { runCli } from "../support/server.ts";
 
 const SEGMENT_BYTES = 16 * 1024;
 const TOTAL_BYTES = 8 * SEGMENT_BYTES;
+/** Without merges, the records that outlast the limit are written again at the end of the log. */
+const WITHOUT_MERGES = {
+  segmentBytes: SEGMENT_BYTES,
+  retentionTotalBytes: TOTAL_BYTES,
+  featureLevelMax: SPARSE_LEVEL - 1,
+};
 const value = new Uint8Array(4_000);
 
 function bytesOnDisk({ dataDir }: Agent): number {
@@ -53,7 +60,7 @@ function hurryRetention(t: TestContext): void {
 test("the oldest records of all topics leave the disks; groups, topics and producers stay", async (t) => {
   hurryRetention(t);
   const servers = await startCluster(t, 3, {
-    settings: { segmentBytes: SEGMENT_BYTES, retentionTotalBytes: TOTAL_BYTES, kafkaGroupDelay: 0 },
+    settings: { ...WITHOUT_MERGES, kafkaGroupDelay: 0 },
     // The fourth one has no coordinator for members.
     settingsFor: (at) => ({ kafkaPort: at < 3 ? "auto" : 0 }),
   });
@@ -118,8 +125,9 @@ test("the oldest records of all topics leave the disks; groups, topics and produ
 
 test("a quiet compacted topic keeps its keys, and does not keep the old segments", async (t) => {
   hurryRetention(t);
-  const sizes = { segmentBytes: SEGMENT_BYTES, retentionTotalBytes: TOTAL_BYTES };
-  const servers = await startCluster(t, 1, { settings: { ...sizes, compactionInterval: 20 } });
+  const servers = await startCluster(t, 1, {
+    settings: { ...WITHOUT_MERGES, compactionInterval: 20 },
+  });
   const leader = await servers.untilLed();
   const { replica } = leader;
   for (const name of ["compact", "compact,delete"]) {
@@ -148,8 +156,9 @@ test("a quiet compacted topic keeps its keys, and does not keep the old segments
 
 test("pending records and dedupeIds stay, and do not keep the old segments", async (t) => {
   hurryRetention(t);
-  const sizes = { segmentBytes: SEGMENT_BYTES, retentionTotalBytes: TOTAL_BYTES };
-  const servers = await startCluster(t, 1, { settings: { ...sizes, compactionInterval: 20 } });
+  const servers = await startCluster(t, 1, {
+    settings: { ...WITHOUT_MERGES, compactionInterval: 20 },
+  });
   const leader = await servers.untilLed();
   await using client = connect(leader.rpcAddress);
   const topic = client.topic("later", { create: true });
@@ -165,4 +174,48 @@ test("pending records and dedupeIds stay, and do not keep the old segments", asy
   t.mock.method(systemClock, "now", () => Date.now() + options.delayMs);
   await until(async () => (await topic.offsets()).next > 0);
   assert.equal((await topic.read(0)).text(), "kept");
+});
+
+test("with merges, compacted records and groups stay where they are, and the disk keeps the limit", async (t) => {
+  hurryRetention(t);
+  const settings = { compactionInterval: 20, kafkaGroupDelay: 0, kafkaPort: "auto" } as const;
+  const servers = await startCluster(t, 1, {
+    settings: { ...WITHOUT_MERGES, ...settings, featureLevelMax: SPARSE_LEVEL },
+  });
+  const leader = await servers.untilLed();
+  const { replica } = leader;
+  await using client = connect(leader.rpcAddress);
+  await client.createTopic("quiet", { settings: { "cleanup.policy": "compact" } });
+  await client.topic("quiet").produce({ key: "a", value: "kept" });
+  await consumeFirstRecord(leader);
+  await replicaBehind(replica).levels.raise(SPARSE_LEVEL);
+  const fill = async (): Promise<void> => {
+    const { highWatermark } = replica;
+    for (let at = 0; at < 50; at++) await replica.append({ value });
+    await until(
+      async () => {
+        await replicaBehind(replica).log.retention.reclaim.run();
+        const isCut = replica.lowestOffset > highWatermark;
+        return isCut && bytesOnDisk(leader) <= TOTAL_BYTES + SEGMENT_BYTES / 4;
+      },
+      () => `the disk has ${bytesOnDisk(leader)} bytes`,
+      20_000,
+    );
+  };
+  const places = (): unknown[] =>
+    [...replica.topicTable.all].map(({ partitions: [each] }) => [
+      each?.nextOffset,
+      each?.copy?.topicId,
+    ]);
+  await fill();
+  const before = places();
+  await fill();
+  assert.deepEqual(places(), before);
+  assert.ok(
+    bytesOnDisk(leader) > TOTAL_BYTES - 3 * SEGMENT_BYTES,
+    "no more is deleted than needed",
+  );
+  assert.equal((await client.topic("quiet").read(0)).text(), "kept");
+  const group = await runCli(["group", "describe", "billing", "--address", leader.rpcAddress]);
+  assert.match(group.stdout, /^quiet +0 +1 +1 +0/m, group.stderr);
 });

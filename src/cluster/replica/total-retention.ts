@@ -1,4 +1,4 @@
-import { DEFAULT_TOPIC, withFields } from "#base";
+import { DEFAULT_TOPIC, SPARSE_LEVEL, withFields } from "#base";
 import type { Observer } from "#base";
 import { encodeRemovals } from "#storage/log";
 import type { Log, LogStart, Partition, PartitionId, Removal, TotalCut } from "#storage/log";
@@ -72,11 +72,7 @@ export class TotalRetention {
         await appends.propose({ kind: "removal", payload: encodeRemovals(part) }, {});
         deleted.push(...ranges);
       }
-      let isComplete = true;
-      for (const topic of cut.internalTopics) {
-        if (this.#isSmall(topic) && !(await this.#options.rewriteGroups(topic))) isComplete = false;
-      }
-      this.#relocate(cut.compacted);
+      const isComplete = log.control.featureLevel >= SPARSE_LEVEL || (await this.#moveKept(cut));
       await log.retention.topics.findFirstNeededIndex();
       const from = log.control.logStart.offset;
       await this.#startAt(cut);
@@ -86,6 +82,19 @@ export class TotalRetention {
     } finally {
       this.#report(deleted, cut, sizeBytes);
     }
+  }
+
+  /**
+   * Writes the records that outlast a cut to the end of the log, so that the segments before it can be deleted.
+   * Only a log without merges needs this: a merge frees these segments, and the records stay where they are.
+   */
+  async #moveKept({ internalTopics, compacted }: TotalCut): Promise<boolean> {
+    let isComplete = true;
+    for (const topic of internalTopics) {
+      if (this.#isSmall(topic) && !(await this.#options.rewriteGroups(topic))) isComplete = false;
+    }
+    this.#relocate(compacted);
+    return isComplete;
   }
 
   #deletedBy(removal: Removal): Deleted[] {

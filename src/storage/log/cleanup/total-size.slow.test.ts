@@ -5,15 +5,26 @@ import { FaultDisk } from "../../../../sim/disk/index.ts";
 import { ManualClock } from "../../../../test/log/manual-clock.ts";
 import { beginCopy, compactByHand, fillCopy } from "../../../../test/log/rounds.ts";
 import { openOn, prepare } from "../../../../test/log/workload.ts";
-import { ENTRY_TYPE, seededRandom } from "#base";
+import { ENTRY_TYPE, seededRandom, SPARSE_LEVEL } from "#base";
 import type { EntryType } from "#base";
 import { noSideState } from "../format/control-entries.ts";
 import { encodeCompaction } from "../format/compaction-entry.ts";
 import { encodeLogStart } from "../format/log-start.ts";
+import type { LogStart } from "../format/log-start.ts";
 import { encodeRemovals, encodeTopicChange } from "../format/topic-entry.ts";
 import type { Log } from "../log.ts";
-import { commit, fill, MemoryArchive, produce, put, settle } from "../testing/tiered-log.ts";
+import {
+  commit,
+  fill,
+  MemoryArchive,
+  produce,
+  put,
+  settle,
+  valuesOf,
+} from "../testing/tiered-log.ts";
 import type { Partition } from "../topics/topic-table.ts";
+import { expiredEnd } from "./batch-retention.ts";
+import { removalOfAll } from "./topic-retention.ts";
 
 const SEGMENT_BYTES = 12_000;
 
@@ -146,5 +157,69 @@ test("whatever stays on the disk counts: few removed records, and the rest of re
       uncounted <= SEGMENT_BYTES,
       `${uncounted} of ${log.entries.sizeBytes} bytes do not count`,
     );
+  }
+});
+
+const allowMerges = (log: Log): Promise<void> =>
+  putter(log)(ENTRY_TYPE.featureLevel, Uint8Array.of(SPARSE_LEVEL, 0, 0, 0));
+
+async function removeAll(log: Log, name: string): Promise<void> {
+  await putter(log)(ENTRY_TYPE.removal, encodeRemovals([removalOfAll(partitionOf(log, name))]));
+}
+
+test("sparse segments count their files, and not the records that are removed after their merge", async () => {
+  await using log = await open();
+  const liveBytes = await mixed(log, "busy", 0);
+  await allowMerges(log);
+  await deleteBusy(log);
+  await log.retention.reclaim.run();
+  assert.ok(log.entries.sizeBytes < liveBytes + 3 * SEGMENT_BYTES);
+  assert.ok(log.entries.sizeBytes - (await countedBytes(log)) <= SEGMENT_BYTES);
+  await removeAll(log, "rare");
+  assert.ok((await countedBytes(log)) < liveBytes / 3);
+});
+
+/** Permanent records, then two records of `default` at a time among many that are merged away. */
+async function defaultAmongRemoved(level: number): Promise<Log> {
+  const log = await open();
+  await fill(log, 0);
+  await putter(log)(ENTRY_TYPE.featureLevel, Uint8Array.of(level, 0, 0, 0));
+  produce(log, "rare", 0);
+  for (let round = 0; round < 40; round++) {
+    for (const name of ["default", "busy", "busy", "default", "busy", "busy"])
+      produce(log, name, name === "busy" ? 3_000 : 1_000);
+    await commit(log);
+  }
+  await removeAll(log, "busy");
+  await log.retention.reclaim.run();
+  return log;
+}
+
+test("the limit of `default` keeps the same records as without merges, and at most a segment more", async () => {
+  const keptRecords = [];
+  for (const level of [SPARSE_LEVEL - 1, SPARSE_LEVEL]) {
+    await using log = await defaultAmongRemoved(level);
+    let start: LogStart | undefined = { ...log.control.logStart, retentionBytes: 30_000 };
+    for (let pass = 0; start !== undefined && pass < 100; pass++) {
+      await putter(log)(ENTRY_TYPE.logStart, encodeLogStart(start));
+      await log.retention.startAt(start);
+      await log.retention.reclaim.run();
+      start = log.retention.planLogStart(0);
+    }
+    keptRecords.push((await valuesOf(log, "default")).length);
+  }
+  const [dense = 0, sparse = 0] = keptRecords;
+  assert.ok(dense >= 20 && dense <= 30, `${dense} records`);
+  assert.ok(sparse >= dense - 2 && sparse <= dense + SEGMENT_BYTES / 1_000, `${sparse} records`);
+});
+
+test("`default` expires by the times of its records, also inside a sparse segment", async () => {
+  await using log = await defaultAmongRemoved(SPARSE_LEVEL);
+  const bounds = { retentionMs: 1, limitOffset: log.nextOffset, commitIndex: log.lastIndex };
+  for (let offset = 1; offset < log.nextOffset; offset++) {
+    const { appendedAt } = (await log.records.entryAt(offset)) ?? assert.fail();
+    // The second time is that of a dropped entry.
+    for (const to of [appendedAt, appendedAt - 1])
+      assert.equal(await expiredEnd(log.records, { from: 0, to }, bounds), offset);
   }
 });

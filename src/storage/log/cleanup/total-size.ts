@@ -129,9 +129,12 @@ export class TotalSize {
       sums.formerBytes - removedBytes * FRAMED_RATIO_MAX,
     );
     // The rule of `Reclaim`. Once it has no work left, no span is due, so the files themselves fit the limit.
-    const savedBytes = sums.formerBytes - sums.fileBytes;
+    const dueBytes = sums.fileBytes * limits.reclaimFractionMin;
+    // The same for `Merger`. What a sparse segment has saved says nothing about later removals.
+    const framedBytes = (keptBytes + sums.keptDefaultBytes) * limits.mergeFramedRatioMax;
+    const isMergeDue = sums.hasSparse && sums.fileBytes - framedBytes >= dueBytes;
     const isDue =
-      removedBytes - savedBytes >= sums.fileBytes * limits.reclaimFractionMin &&
+      (isMergeDue || removedBytes - sums.savedBytes >= dueBytes) &&
       liveBytes / (end.at - start.at) < this.#log.space.freeBytes;
     if (!isDue && !sums.hasCold) return sums.fileBytes;
     return Math.min(sums.fileBytes, liveBytes + sums.damagedBytes);
@@ -143,11 +146,13 @@ export class TotalSize {
     const sums = {
       fileBytes: 0,
       formerBytes: 0,
+      savedBytes: 0,
       damagedBytes: 0,
       topicBytes: 0,
       keptDefaultBytes: 0,
       removedDefaultBytes: 0,
       hasCold: false,
+      hasSparse: false,
     };
     for (let at = from; at < to; at++) {
       const { head, end, sizeBytes, isCold, damage } = this.#segments[at] as SizedSegment;
@@ -164,10 +169,16 @@ export class TotalSize {
       sums.hasCold ||= isCold;
       if (damage.length > 0) sums.damagedBytes += sizeBytes;
       const records = end.offset - head.nextOffset;
-      if (records === 0) continue;
       const entries = end.index - head.firstIndex;
       // `default` has the rest of the file, except for an unknown number of fences.
-      const rest = Math.max(0, formerBytes - inTopics - entries * ENTRY_HEADER_BYTES);
+      const rest =
+        records === 0 ? 0 : Math.max(0, formerBytes - inTopics - entries * ENTRY_HEADER_BYTES);
+      // A merge has also saved the headers of years. They would hide the removed records of its neighbours.
+      const isSparse = next?.followsSparse === true;
+      sums.hasSparse ||= isSparse;
+      const savedBytesMax = isSparse ? inTopics + rest : Infinity;
+      sums.savedBytes += Math.min(formerBytes - sizeBytes, savedBytesMax);
+      if (records === 0) continue;
       const unfenced = Math.max(rest - entries * FENCES_BYTES_MAX, records * BATCH_OVERHEAD_BYTES);
       const fraction = fractionBelow(lowestOffset, head.nextOffset, end.offset);
       sums.removedDefaultBytes += rest * fraction;
