@@ -1,9 +1,16 @@
 /** Opens and reads the log of a stopped server, and continues after damage. */
 import { openDataLog, SETTINGS } from "#agent";
 import type { DataLog } from "#agent";
-import { isCompactedAway, isCompressed, isEmptiedBatch, ProglogError } from "#base";
+import {
+  DEFAULT_TOPIC,
+  isCompactedAway,
+  isCompressed,
+  isEmptiedBatch,
+  ProglogError,
+  SPARSE_LEVEL,
+} from "#base";
 import { inflateBatch, isUnreadable } from "#storage/compression";
-import { offsetsOf, partsIn, realLogOf } from "#storage/log";
+import { decodeSkip, indexAfter, isSkip, offsetsOf, partsIn, realLogOf } from "#storage/log";
 import type {
   DamagedRange,
   Entry,
@@ -80,7 +87,8 @@ export async function* readableEntries(
       continue;
     }
     yield entries;
-    index = (entries.at(-1)?.index ?? log.lastIndex) + 1;
+    const last = entries.at(-1);
+    index = last === undefined ? log.lastIndex + 1 : indexAfter(last);
   }
 }
 
@@ -91,6 +99,8 @@ export interface TopicGap {
   readonly fromOffset: number;
   /** The first offset after the gap. */
   readonly toOffset: number;
+  /** An operator has given up entries in the gap, so the disk has all that it can have. */
+  readonly isGivenUp?: true;
 }
 
 /** The partition whose readers get the batches stored under an id; undefined for an unfinished copy. */
@@ -100,19 +110,38 @@ function readersOf(topics: TopicTable, id: PartitionId): Partition | undefined {
   return copy.state.isCurrent ? copy.origin : undefined;
 }
 
-/** Reads the whole log, and returns the gaps in the offsets of its present topics and their copies. */
+/**
+ * Reads the whole log, and returns the gaps in the offsets of its present topics and their copies. `default` has a
+ * gap only where entries were given up: its damage is known from a scan.
+ */
 export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<TopicGap[]> {
-  if (log.topics.size === 0) return [];
+  if (log.topics.size === 0 && log.control.featureLevel < SPARSE_LEVEL) return [];
   const gaps: TopicGap[] = [];
   /** The next expected offsets. Removed records are not expected. */
   const expected = new Map<Partition, number>();
+  /** The number of lost skips so far, and what it was at the last batch of each partition. */
+  let lostCount = 0;
+  const lostBefore = new Map<Partition, number>();
+  let needsIndex = 0;
+  let damagedRanges = 0;
   const found = (stored: Partition, from: number, to: number): void => {
     const fromOffset = expected.get(stored) ?? stored.ownLowestOffset;
     const read = from > fromOffset ? readersOf(log.topics, stored) : undefined;
     if (read !== undefined) {
-      gaps.push({ topic: read.topic.name, partition: read.partition, fromOffset, toOffset: from });
+      const gap = { topic: read.topic.name, partition: read.partition, fromOffset, toOffset: from };
+      gaps.push(lostCount > (lostBefore.get(stored) ?? 0) ? { ...gap, isGivenUp: true } : gap);
     }
     expected.set(stored, Math.max(fromOffset, to));
+    lostBefore.set(stored, lostCount);
+  };
+  const skipped = (entry: Entry): void => {
+    const { needs, isLost, nextOffset: toOffset } = decodeSkip(entry);
+    needsIndex = Math.max(needsIndex, needs);
+    if (!isLost) return;
+    lostCount += 1;
+    const fromOffset = Math.max(entry.baseOffset, log.records.lowestOffset);
+    if (fromOffset < toOffset)
+      gaps.push({ topic: DEFAULT_TOPIC, partition: 0, fromOffset, toOffset, isGivenUp: true });
   };
   const skipCold = (after: TopicRows): void => {
     for (let at = 0; at < after.count; at++) {
@@ -121,8 +150,10 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
       if (stored !== undefined) found(stored, 0, row.nextOffset);
     }
   };
-  for await (const entries of readableEntries(log, signal, () => undefined, skipCold)) {
+  const onDamage = (): void => void (damagedRanges += 1);
+  for await (const entries of readableEntries(log, signal, onDamage, skipCold)) {
     for (const entry of entries) {
+      if (isSkip(entry)) skipped(entry);
       for (const part of partsIn(entry)) {
         const partition = log.topics.partition(part);
         const { from, to } = offsetsOf(part.batch);
@@ -137,7 +168,9 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
     for (const each of partitions) found(each, each.nextOffset, each.nextOffset);
   }
   for (const copy of log.topics.copies) found(copy, copy.nextOffset, copy.nextOffset);
-  return gaps;
+  // A follower has got a piece, and not yet the removals that explain its gaps.
+  const isBehind = needsIndex > log.lastIndex && damagedRanges === 0;
+  return isBehind ? gaps.filter(({ isGivenUp }) => isGivenUp) : gaps;
 }
 
 /** Records that are stored as their producer sent them, and cannot be decoded. */

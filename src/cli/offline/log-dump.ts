@@ -1,4 +1,5 @@
 import {
+  hasCode,
   isCompactedAway,
   isEmptiedBatch,
   isMarkerBatch,
@@ -10,9 +11,11 @@ import { isUnreadable, openBatch } from "#storage/compression";
 import {
   decodeCompaction,
   decodeRemovals,
+  decodeSkip,
   decodeTopicChange,
   decodeTransaction,
   ENTRY_TYPE,
+  isSkip,
   NEW_PRODUCER_ID,
   partsIn,
   topicsIn,
@@ -60,6 +63,7 @@ export async function dump(
   const lines = new EntryLines(log, topics, options.records ?? false);
   for await (const group of entries) {
     for (const entry of group) {
+      if (isSkip(entry)) await lines.passSkip(entry);
       const line = lines.next(entry);
       if (options.records === true) await writeWithRecords(out, line, report);
       else out.json(line);
@@ -121,6 +125,8 @@ class EntryLines {
   readonly #log: Log;
   readonly #topics: TopicTable;
   readonly #withRecords: boolean;
+  /** The topics include all entries before this one. */
+  #nextIndex = 0;
 
   constructor(log: Log, topics: TopicTable, withRecords: boolean) {
     this.#log = log;
@@ -128,18 +134,31 @@ class EntryLines {
     this.#withRecords = withRecords;
   }
 
+  /** The dropped entries may have changed topics. Only the state after their segment shows how. */
+  async passSkip({ index }: Entry): Promise<void> {
+    if (index < this.#nextIndex) return;
+    const marker = await this.#log.entries.markerAfterSparse(index).catch((error: unknown) => {
+      // The names of the present topics are known without it.
+      if (!hasCode(error, "DATA_LOSS")) throw error;
+    });
+    if (marker === undefined) return;
+    this.#topics.restore(topicsIn(marker.state));
+    this.#nextIndex = marker.firstIndex;
+  }
+
   next(entry: Entry): Line {
     const { index, term, baseOffset, appendedAt, recordCount, payload } = entry;
     const type = TYPE_NAMES.get(entry.type);
     const line = { index, term, type, baseOffset, appendedAt, recordCount, bytes: payload.length };
     const content = this.#contentOf(entry);
-    this.#topics.apply(entry);
+    if (index >= this.#nextIndex && !isSkip(entry)) this.#topics.apply(entry);
     return { ...line, ...content };
   }
 
   #contentOf(entry: Entry): object {
     const { type, payload } = entry;
     if (type === ENTRY_TYPE.records) return this.#batch(payload);
+    if (type === ENTRY_TYPE.skip) return decodeSkip(entry);
     if (type === ENTRY_TYPE.topic) return this.#change(decodeTopicChange(payload));
     if (type === ENTRY_TYPE.topicRecords) return { parts: this.#parts(entry) };
     if (type === ENTRY_TYPE.transaction) return this.#transaction(entry);

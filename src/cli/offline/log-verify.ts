@@ -18,7 +18,7 @@ export async function verify(context: Context, directory: string): Promise<numbe
   );
   const topicGaps = await findTopicGaps(log, signal);
   const unreadable = await findUnreadable(log, signal);
-  const isWhole = damage.length === 0 && topicGaps.length === 0;
+  const isWhole = damage.length === 0 && topicGaps.every(({ isGivenUp }) => isGivenUp);
   const { lowestOffset } = log.records;
   const { syncedOffset: nextOffset, sizeBytes, segmentCount, firstIndex } = log.entries;
   const content = contentOf(log);
@@ -47,8 +47,8 @@ export async function verify(context: Context, directory: string): Promise<numbe
       const what = toOffset > fromOffset ? lost : none;
       out.line(`${file}: bytes ${position} to ${endPosition} are damaged: ${what}`);
     }
-    for (const { topic, partition, fromOffset, toOffset } of topicGaps) {
-      const lost = `offsets ${fromOffset} to ${toOffset - 1} are lost`;
+    for (const { topic, partition, fromOffset, toOffset, isGivenUp } of topicGaps) {
+      const lost = `offsets ${fromOffset} to ${toOffset - 1} ${isGivenUp ? "were given up" : "are lost"}`;
       out.line(`topic ${topic}, partition ${partition}: ${lost}`);
     }
     for (const { topic, partition, reason } of unreadable) {

@@ -250,6 +250,7 @@ async function checkTruncation(log: Log, fromIndex: number): Promise<void> {
       const message = `a server has ${what} after these records; they cannot be truncated`;
       throw new ProglogError("CONFIGURATION", message);
     }
+    // No skip is among them: a sparse segment is committed, and the caller has refused that.
     index = (entries.at(-1)?.index ?? log.entries.syncedIndex) + 1;
   }
 }

@@ -11,6 +11,7 @@ import type { CommittedEntries } from "./copy/committed-entries.ts";
 import type { Control } from "./format/control-entries.ts";
 import type { LogStart } from "./format/log-start.ts";
 import type { PrefixMarker } from "./format/side-file.ts";
+import { indexAfter, isSkip } from "./format/skip-entry.ts";
 import type { HardState } from "./format/state-file.ts";
 import type { Removal } from "./format/topic-entry.ts";
 import { Log } from "./log.ts";
@@ -252,9 +253,20 @@ export class ReleasedLog implements AsyncDisposable {
     return this.#log.records.entryAt(offset);
   }
 
-  /** Written entries from `fromIndex`. Waits for those of cold segments. */
-  readEntries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
-    return this.#log.entries.read(fromIndex, options);
+  /**
+   * Written entries from `fromIndex`, without those that a server's merge has dropped. Waits for those of cold
+   * segments.
+   */
+  async readEntries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
+    // A program that continues at the index after a skip's own would get that skip for ever.
+    for (let index = fromIndex; ;) {
+      const entries = await this.#log.entries.read(index, options);
+      const kept = entries.filter((entry) => !isSkip(entry));
+      const last = entries.at(-1);
+      if (kept.length > 0 || last === undefined) return kept;
+      index = indexAfter(last);
+      if (index > (options.toIndex ?? Infinity)) return [];
+    }
   }
 
   /**

@@ -38,12 +38,16 @@ export class Merger {
     this.#deps = deps;
   }
 
-  /** Whether the committed feature level allows sparse segments. */
+  /**
+   * Whether the committed feature level allows sparse segments. An embedded log shows its readers entries that no
+   * server has committed, and can truncate them. A merge would make them final.
+   */
   get isAllowed(): boolean {
     const { appender, committed } = this.#deps;
     if (appender.control.featureLevel < SPARSE_LEVEL) this.#levelIndex = undefined;
     else this.#levelIndex ??= appender.lastIndex;
-    return committed.index >= (this.#levelIndex ?? Infinity);
+    const { index } = committed;
+    return index >= (this.#levelIndex ?? Infinity) && index <= appender.commitIndex;
   }
 
   /** Whether a merge can take the segment once the level allows it. Otherwise only a rewrite frees its space. */

@@ -1,0 +1,143 @@
+/** A data directory with sparse segments, without a server. */
+import assert from "node:assert/strict";
+import { copyFileSync, cpSync, readdirSync, renameSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import type { TestContext } from "node:test";
+import { addTraffic, pieceOf, rigOf, SEGMENT_BYTES } from "../../../test/log/sparse-rig.ts";
+import { makeFolder } from "../../../test/support/program.ts";
+import { runCli } from "../../../test/support/server.ts";
+import { SPARSE_LEVEL } from "#base";
+import { openLog } from "#clients/embedded";
+import type { EmbeddedLog } from "#clients/embedded";
+import { cursorOfMarker, realLogOf, skipBetween } from "#storage/log";
+
+type Json = Record<string, unknown>;
+
+const OPTIONS = { segmentBytesMax: SEGMENT_BYTES, freeBytesMin: 0, fsync: false };
+
+/** `kept` has two readable records, and `default` has the second of two. `before` is a copy from before the merge. */
+async function makeLog(t: TestContext, level = SPARSE_LEVEL) {
+  const [dataDir, before] = [join(makeFolder(t), "data"), join(makeFolder(t), "before")];
+  await using log = await openLog(dataDir, { ...OPTIONS, reclaimBytesPerSecond: 0 });
+  const rig = rigOf(realLogOf(log.engine), level);
+  await log.append([{ value: "removed" }]);
+  await log.append([{ value: "plain" }]);
+  await addTraffic(rig, 30);
+  await rig.log.saveHardState({ ...rig.log.hardState, term: rig.term });
+  await log.truncateFront(1);
+  await rig.commit();
+  cpSync(logsOf(dataDir), before, { recursive: true });
+  await log.reclaim();
+  return { dataDir, before };
+}
+
+const logsOf = (dataDir: string): string => join(dataDir, "logs", "default");
+
+async function run(...args: string[]): Promise<Json[]> {
+  const { code, stdout, stderr } = await runCli(["log", ...args]);
+  assert.equal(code, 0, stdout + stderr);
+  return stdout.split("\n").flatMap((line) => (line === "" ? [] : [JSON.parse(line) as Json]));
+}
+
+async function checkCommands(dataDir: string): Promise<void> {
+  const [verdict] = await run("verify", dataDir, "--json");
+  assert.deepEqual([verdict?.["segment_count"], verdict?.["topic_gaps"]], [3, []]);
+  const offsets = async (topic: string): Promise<unknown[]> =>
+    (await run("export", dataDir, "--topic", topic)).map(({ offset }) => offset);
+  assert.deepEqual([await offsets("default"), await offsets("kept")], [[1], [0, 3]]);
+}
+
+test("dump prints each skip once and names the topics, and verify and export pass over it", async (t) => {
+  const { dataDir } = await makeLog(t);
+  await checkCommands(dataDir);
+  const entries = await run("dump", dataDir);
+  let next = 1;
+  for (const entry of entries) {
+    assert.equal(entry["index"], next);
+    next = Number(entry["next_index"] ?? next + 1);
+  }
+  assert.equal(entries[0]?.["type"], "skip");
+  const parts = entries.flatMap((entry) => (entry["parts"] ?? []) as Json[]);
+  assert.deepEqual(new Set(parts.map(({ topic }) => topic)), new Set(["kept", "busy"]));
+  const ends = entries.filter(({ change }) => change === "end");
+  assert.deepEqual(
+    ends.map((end) => end["transactional_id"]),
+    ["writer", "writer"],
+  );
+});
+
+test("the commands complete an interrupted merge in memory, and change no file", async (t) => {
+  const { dataDir, before } = await makeLog(t);
+  const folder = logsOf(dataDir);
+  const [first = "", end = ""] = readdirSync(folder)
+    .filter((name) => name.endsWith(".log"))
+    .sort()
+    .map((name) => name.slice(0, -4));
+  renameSync(join(folder, `${first}.log`), join(folder, `${first}-${end}.merge`));
+  renameSync(join(folder, `${end}.side`), join(folder, `${end}.side.1-${Number(end)}.tmp`));
+  for (const name of readdirSync(before).filter((each) => each < end || each === `${end}.side`))
+    copyFileSync(join(before, name), join(folder, name));
+  const names = readdirSync(folder);
+  await checkCommands(dataDir);
+  assert.deepEqual(readdirSync(folder), names);
+});
+
+test("verify takes no record for lost whose removal a follower has yet to get, or that was given up", async (t) => {
+  await using source = await openLog((await makeLog(t)).dataDir, OPTIONS);
+  const from = realLogOf(source.engine);
+  const marker = (await from.entries.markerAfterSparse(1)) ?? assert.fail();
+  const verdicts: string[] = [];
+  for (const isLost of [false, true]) {
+    const dataDir = join(makeFolder(t), "data");
+    const follower = await openLog(dataDir, OPTIONS);
+    const log = realLogOf(follower.engine);
+    const piece = isLost
+      ? await log.truncation.beginPiece(1)
+      : ((await pieceOf(from, log, 1)) ?? assert.fail());
+    if (isLost) {
+      await piece.write([skipBetween(piece.cursor, cursorOfMarker(marker), { needs: 1, isLost })]);
+      await piece.finish(marker);
+    }
+    await log.truncation.installPiece(piece).finally(() => piece.drop());
+    await follower.close();
+    const { code, stdout } = await runCli(["log", "verify", dataDir]);
+    assert.equal(code, 0, stdout);
+    verdicts.push(stdout);
+  }
+  assert.doesNotMatch(verdicts[0] ?? "", /partition 0/);
+  assert.match(verdicts[1] ?? "", /^topic default, partition 0: offsets 0 to 1 were given up$/m);
+  assert.match(verdicts[1] ?? "", /^topic kept, partition 0: offsets 0 to \d+ were given up$/m);
+});
+
+async function offsetsIn(log: EmbeddedLog, topic: string): Promise<number[]> {
+  const offsets = [];
+  for await (const { offset } of log.topic(topic).records()) offsets.push(offset);
+  return offsets;
+}
+
+test("openLog reads sparse segments, does not truncate them, and merges nothing that it can truncate", async (t) => {
+  await using log = await openLog((await makeLog(t)).dataDir, OPTIONS);
+  assert.deepEqual([await offsetsIn(log, "default"), await offsetsIn(log, "kept")], [[1], [0, 3]]);
+  await assert.rejects(log.truncateBack(1), { code: "CONFIGURATION", message: /committed/ });
+  let count = 0;
+  for (let index = 1; index <= log.engine.lastIndex; count++) {
+    const [entry = assert.fail()] = await log.engine.readEntries(index, { maxBytes: 1 });
+    assert.ok(entry.index >= index);
+    index = entry.index + 1;
+  }
+  assert.ok(count < 30);
+
+  await log.append([{ value: "taken back" }]);
+  for (let n = 0; n < 60; n++) await log.topic("busy").append([{ value: "x".repeat(500) }]);
+  await log.deleteTopic("busy");
+  await log.reclaim();
+  await log.truncateBack(2);
+  assert.deepEqual([await offsetsIn(log, "default"), await offsetsIn(log, "kept")], [[1], [0, 3]]);
+});
+
+test("openLog does not raise the feature level for merges", async (t) => {
+  await using log = await openLog((await makeLog(t, SPARSE_LEVEL - 1)).dataDir, OPTIONS);
+  await log.reclaim();
+  assert.equal(log.engine.control.featureLevel, SPARSE_LEVEL - 1);
+});
