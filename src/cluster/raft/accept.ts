@@ -85,7 +85,8 @@ export function acceptHeartbeat(core: Core, message: Heartbeat): StepResult {
 export function acceptSnapshot(core: Core, message: InstallSnapshot): StepResult {
   const { index, term } = message.snapshot;
   if (restore(core, message)) {
-    core.emit({ kind: "snapshotRestored", index, term });
+    if (message.snapshot.pieceAfter === undefined)
+      core.emit({ kind: "snapshotRestored", index, term });
     core.acknowledgeAppend(message.from, core.log.lastIndex);
   } else {
     core.emit({ kind: "snapshotIgnored", index, term });

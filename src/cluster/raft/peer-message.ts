@@ -37,6 +37,8 @@ export interface FetchedEntries extends Addressed {
    * them.
    */
   readonly entries: readonly Entry[];
+  /** The sender's log begins after `fromIndex`. Earlier releases neither set nor read this. */
+  readonly isDeleted?: true;
 }
 
 /** All messages between the replicas of a log. */

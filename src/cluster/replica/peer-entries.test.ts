@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ENTRY_TYPE, NO_MEMBERS, ProglogError } from "#base";
+import { skipBetween } from "#storage/log";
 import * as limits from "./limits.ts";
 import { PeerEntries, type PeerEntriesDeps } from "./peer-entries.ts";
 import { FakeClock } from "./testing/harness.ts";
@@ -15,8 +16,13 @@ const ENTRY = {
   recordCount: 1,
   payload: new Uint8Array(),
 };
-type State = "cold" | "local" | "partial" | "damaged" | "failing" | "down";
-const FIRST_LOCAL = { cold: 7, partial: 6, damaged: 1, local: 1, failing: 1, down: 1 };
+const SKIP = skipBetween(
+  { index: 2, offset: 0 },
+  { index: 9, offset: 4, term: 1, appendedAt: 0 },
+  { needs: 9, isLost: false },
+);
+type State = "cold" | "merged" | "local" | "partial" | "damaged" | "failing" | "down";
+const FIRST_LOCAL = { cold: 7, partial: 6, damaged: 1, local: 1, merged: 1, failing: 1, down: 1 };
 
 /** The voters 1 to 3, of which one leads, and the learner 4 with this name, which asks for the entries 5 and 6. */
 function cluster(learnerName: string, leader = 1, agreedIndex = 9) {
@@ -36,7 +42,7 @@ function cluster(learnerName: string, leader = 1, agreedIndex = 9) {
         ? Promise.reject(new ProglogError("UNAVAILABLE", "too many open files"))
         : states[at] === "damaged" && index === 5
           ? Promise.reject(new ProglogError("DATA_LOSS", "wrong checksum"))
-          : Promise.resolve([{ ...ENTRY, index }]);
+          : Promise.resolve([states[at] === "merged" ? SKIP : { ...ENTRY, index }]);
     const send: PeerEntriesDeps["peers"]["send"] = (message) => {
       if (states[message.to - 1] !== "down") replicas[message.to - 1]?.take(message);
     };
@@ -82,6 +88,13 @@ test("only a voter's disk counts as a copy, and the leader hears of the loss", a
   assert.deepEqual(await ask(), { server: "c", entries: [ENTRY] });
   states[2] = "failing";
   await assert.rejects(ask(), { code: "UNAVAILABLE" });
+});
+
+test("a skip that begins before the lost entries is a complete answer", async () => {
+  const { states, ask } = cluster("d");
+  states[1] = "merged";
+  states[2] = "down";
+  assert.deepEqual(await ask(), { server: "b", entries: [SKIP] });
 });
 
 test("the leader also hears of a loss if an earlier voter has the entries", async () => {

@@ -47,6 +47,9 @@ export interface PeerEntriesDeps {
 /** Undefined after a timeout, for entries that do not follow each other, and on `close`. */
 type Answer = readonly Entry[] | undefined;
 
+/** The answer of a replica whose log begins after the first entry. Only its identity tells it from other empty ones. */
+export const DELETED: readonly Entry[] = [];
+
 /** No entry has this index, so replicas of all releases answer a request for it at once. */
 const PING_INDEX = 0;
 
@@ -150,7 +153,7 @@ export class PeerEntries {
       const [first, ...rest] = answer ?? [];
       if (first === undefined) continue;
       found = { server, entries: [first, ...rest] };
-      end = first.index;
+      end = Math.max(first.index, from);
       if (end === from) break;
     }
     if (end === from || (hasAllAnswers && hasWaitedForSilent)) {
@@ -177,7 +180,7 @@ export class PeerEntries {
       const answer = await this.ask(replicaId, to, from, this.#expectedBytes);
       hasAllAnswers &&= answer !== undefined;
       const [first, ...rest] = answer ?? [];
-      if (first?.index !== from) throw this.#unanswered(false);
+      if (first === undefined || first.index > from) throw this.#unanswered(false);
       return { server, entries: [first, ...rest] as const, needs: Infinity };
     });
     const found = await Promise.any(answers).catch(() => undefined);
@@ -238,12 +241,12 @@ export class PeerEntries {
     return this.#answering;
   }
 
-  #received({ request, entries }: FetchedEntries): void {
+  #received({ request, entries, isDeleted }: FetchedEntries): void {
     const end = this.#openRequests.get(request);
     if (end === undefined) return;
     try {
       checkReceived(entries, undefined);
-      end(entries);
+      end(isDeleted ? DELETED : entries);
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       end(undefined);
@@ -264,13 +267,16 @@ export class PeerEntries {
       return isForLost && error.code === "UNAVAILABLE" ? undefined : [];
     });
     if (this.#isClosed || entries === undefined) return;
-    peers.send({ kind: "fetchedEntries", log: name, from, to, request, entries });
+    const isDeleted = fromIndex !== PING_INDEX && !isForLost && entries === DELETED;
+    const deleted = isDeleted && { isDeleted };
+    peers.send({ kind: "fetchedEntries", log: name, from, to, request, entries, ...deleted });
   }
 
   async #read(fromIndex: number, lastIndex: number, asker?: ReplicaId): Promise<readonly Entry[]> {
     const { log, consensus } = this.#deps;
     const toIndex = Math.min(lastIndex, consensus.agreedIndex);
-    if (fromIndex < log.entries.firstIndex || fromIndex > toIndex) return [];
+    if (fromIndex < log.entries.firstIndex) return DELETED;
+    if (fromIndex > toIndex) return [];
     const options = { maxBytes: baseLimits.raftMessageBytesMax, toIndex };
     const paced = asker === undefined ? asker : consensus.readForPiece(asker, fromIndex, toIndex);
     return paced ?? log.entries.read(fromIndex, options);

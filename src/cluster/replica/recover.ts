@@ -7,7 +7,8 @@ import { encodeConfigurationEntry } from "#cluster/raft";
 /**
  * Makes a replica the only voter of its log, at the operator's request, after the other replicas
  * were lost and no majority is left. Everything on its disk becomes committed. Damaged records
- * remain damaged and return `DATA_LOSS`.
+ * remain damaged and return `DATA_LOSS`. So do records that it has never got, because the others had
+ * merged them away after a removal that it lacks too.
  *
  * The configuration entry has a new term. It must not reach replicas of the old cluster, so the
  * caller first assigns a new cluster id. An interrupted recovery is repeated from the start.
@@ -19,6 +20,7 @@ export async function recoverAlone(
 ): Promise<{ readonly before: readonly ConfigurationMember[] }> {
   const { configuration } = log.hardState;
   const before = membersOf(configuration);
+  await log.repairs.loseSkipsThatNeedMore(log.lastIndex);
   const term = Math.max(log.hardState.term, log.lastTerm) + 1;
   await log.saveHardState(withFields(log.hardState, { term, vote: member.replicaId }));
   const index = log.lastIndex + 1;

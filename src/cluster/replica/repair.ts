@@ -31,6 +31,22 @@
  * the archive, and then the leader again. Attempts never end, because a source can come back. But once
  * each source has failed twice, reads of the range fail with `DATA_LOSS` in place of `UNAVAILABLE`.
  *
+ * ## Entries that the others no longer have
+ *
+ * A source may have merged the entries, and answer with skips, or it may have deleted them. What follows depends on
+ * the damaged segment:
+ *
+ * | segment                          | what the replica does                                                    |
+ * | -------------------------------- | ------------------------------------------------------------------------ |
+ * | sealed and applied               | It takes the skips. Deleted entries go with the next log start.          |
+ * | active, and the state is whole   | It ends the segment, which lets appends continue. Then it does the same. |
+ * | any other: the lost entries are  | It _gives up_ its log from the damage on, and is `damaged`. It catches   |
+ * | not applied, or the state lacks  | up like any follower, with pieces or a prefix marker.                    |
+ * | them                             |                                                                          |
+ *
+ * It gives up only if the leader has given such an answer twice, and nothing was applied in between. So each other
+ * source was asked, and waiting would not help. The leader has all committed entries that the replica drops.
+ *
  * ## Invariants
  *
  * - **Only committed entries are copied.** A source returns nothing above its commit index, and Raft
@@ -80,14 +96,17 @@
  *   again. The start deletes a partial copy.
  * - The segment is replaced, and the flag is not cleared. The replica is damaged, and needs only a cure.
  *   A cure from before the crash does not count, because it was only in memory.
+ * - The flag is stored, and the log is not yet given up, or partly. The start completes a truncation that has
+ *   begun. Otherwise the repair begins again.
  * - The flag is cleared. The replica is whole.
  */
 import { BackgroundLoop, problemOf, ProglogError } from "#base";
 import type { Clock, Observer } from "#base";
+import { isSkip } from "#storage/log";
 import type { DamagedRange, Entry, EntrySource, Exclusively, Log } from "#storage/log";
 import type { ReplicaId } from "#cluster/raft";
 import * as limits from "./limits.ts";
-import type { PeerEntries } from "./peer-entries.ts";
+import { DELETED, type PeerEntries } from "./peer-entries.ts";
 
 export interface RepairDeps {
   readonly log: Log;
@@ -98,6 +117,10 @@ export interface RepairDeps {
   readonly commitIndex: () => number;
   /** Replicas that may have the missing entries, the leader first. */
   readonly sources: () => readonly ReplicaId[];
+  /** 0 if no leader is known. */
+  readonly leader: () => ReplicaId;
+  /** See `Consensus.giveUpFrom`. */
+  readonly giveUpFrom: (index: number) => Promise<void>;
   /** The archive, if there is one. It is asked after them. */
   readonly lastSource: EntrySource | undefined;
   /**
@@ -123,6 +146,10 @@ export class Repair {
   #endFetch: ((entries: readonly Entry[]) => void) | undefined;
   /** Failed attempts for the damage at `fromIndex`. Each attempt uses the next source. */
   #failed = { fromIndex: 0, attempts: 0 };
+  /** The source of the running attempt, if it has merged or deleted entries that it was asked for. */
+  #lacking: ReplicaId | EntrySource | undefined;
+  /** The applied index when the leader last lacked entries of the damage at `fromIndex`. */
+  #stuck: { readonly fromIndex: number; readonly appliedIndex: number } | undefined;
   /**
    * The start has skipped committed entries of the active segment, and a source may still have them. It
    * never becomes true later: damage that is found then is in entries that the topics already include.
@@ -208,6 +235,7 @@ export class Repair {
     const next = this.#nextDamage();
     if (next === undefined || this.#sources().length === 0) return;
     const source = (from: number, to: number): Promise<readonly Entry[]> => this.#fetch(from, to);
+    this.#lacking = undefined;
     try {
       await this.#checkSourceHas(next);
       await log.repairs.run(source, keepIndex(), exclusively);
@@ -224,15 +252,37 @@ export class Repair {
       this.#failed = { fromIndex: next.fromIndex, attempts: this.#failures + 1 };
       if (error.code === "STORAGE_FAILED") onFailed(error);
       else if (isLogged) observer.log("warn", "replica.repair-failed", { reason: error.message });
+      if (error.code === "DATA_LOSS") await this.#doWithout(next);
     }
+  }
+
+  /** After a failed attempt. See "Entries that the others no longer have". */
+  async #doWithout(range: DamagedRange): Promise<void> {
+    const { log, leader, giveUpFrom, observer } = this.#deps;
+    const { fromIndex } = range;
+    if (this.#lacking === undefined || this.#nextDamage()?.fromIndex !== fromIndex) return;
+    const awaited = log.repairs.awaitedForSkips(range);
+    if (awaited === "end") return log.repairs.endSegment();
+    if (awaited === "nothing" || this.#lacking !== leader()) return;
+    const before = this.#stuck;
+    const appliedIndex = log.committedTopics.index;
+    this.#stuck = { fromIndex, appliedIndex };
+    if (before?.fromIndex !== fromIndex || before.appliedIndex !== appliedIndex) return;
+    this.#stuck = undefined;
+    observer.log("warn", "replica.log-given-up", { fromIndex, toIndex: log.lastIndex });
+    // A full disk leaves the log unchanged, and a new core reports any other failure.
+    await giveUpFrom(fromIndex).catch(problemOf);
   }
 
   /**
    * Requests the first damaged entry. A repair copies the intact bytes before it asks for any entry, so
    * without this, each attempt with a source that lacks the entry could copy most of a segment.
    */
-  async #checkSourceHas({ fromIndex }: DamagedRange): Promise<void> {
-    if ((await this.#fetch(fromIndex, fromIndex)).length > 0) return;
+  async #checkSourceHas(range: DamagedRange): Promise<void> {
+    const { fromIndex } = range;
+    const [first] = await this.#fetch(fromIndex, fromIndex);
+    const takesSkips = this.#deps.log.repairs.awaitedForSkips(range) === "nothing";
+    if (first !== undefined && (takesSkips || !isSkip(first))) return;
     throw new ProglogError(
       "DATA_LOSS",
       `entry ${fromIndex} is damaged, and the other copy did not return it`,
@@ -257,7 +307,10 @@ export class Repair {
         : peerEntries.ask(source, fromIndex, toIndex, bytes);
     return new Promise((resolve, reject) => {
       this.#endFetch = resolve;
-      answer.then((entries) => resolve(entries ?? []), reject);
+      answer.then((entries = []) => {
+        if (entries === DELETED || entries.some(isSkip)) this.#lacking = source;
+        resolve(entries);
+      }, reject);
     });
   }
 }

@@ -171,6 +171,8 @@ export class Replica implements AsyncDisposable {
       peerEntries,
       commitIndex: () => consensus.agreedIndex,
       sources: () => this.#repairSources(),
+      leader: () => consensus.leader,
+      giveUpFrom: (index) => consensus.giveUpFrom(index),
       lastSource,
       keepIndex: () => (consensus.damaged ? consensus.commitIndex : Number.MAX_SAFE_INTEGER),
       exclusively: consensus.exclusively,

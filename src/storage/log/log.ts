@@ -175,7 +175,9 @@ export class Log implements AsyncDisposable {
       finder: tiering.finder,
     });
     this.repairs = new LogRepair({
-      disk: options.disk,
+      options,
+      appended,
+      tiering,
       recovery: found,
       stateFile,
       segments,

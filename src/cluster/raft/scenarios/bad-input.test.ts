@@ -71,6 +71,7 @@ const BAD: Readonly<Record<string, readonly [unknown, string]>> = {
     "badConfiguration",
   ],
   "a fence": [{ ...append, entries: [{ ...entry, type: ENTRY_TYPE.fence }] }, "malformed"],
+  "a skip": [{ ...append, entries: [{ ...entry, type: ENTRY_TYPE.skip }] }, "malformed"],
   "a change with an unknown operation": [
     {
       ...append,

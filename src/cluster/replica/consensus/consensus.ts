@@ -264,6 +264,29 @@ export class Consensus {
     this.wake();
   }
 
+  /**
+   * Truncates the log at damage that no repair can fill, so that this follower catches up from there. It is `damaged`
+   * until then, as after a start that has lost the end of the log. The commit index can decrease.
+   */
+  async giveUpFrom(index: number): Promise<void> {
+    if (this.#isStopped || this.#core.role === "leader") return;
+    this.#isStopped = true;
+    this.#applier.restart();
+    await this.#persister.stop();
+    await this.trimmer.idle();
+    this.trimmer.forget();
+    try {
+      await this.#hard.save({ damaged: true });
+      await this.#log.truncation.giveUpFrom(index);
+    } finally {
+      if (this.#commitIndex > this.#log.lastIndex) {
+        this.#commitIndex = this.#log.lastIndex;
+        this.#commitOffset = this.#log.nextOffset;
+      }
+      if (await this.#renew()) this.#handler?.committed();
+    }
+  }
+
   /** Runs work that changes the log's files, while nothing is appended. */
   readonly exclusively: Exclusively = (work) =>
     this.#persister.exclusively(() => this.#storage.reread(work));
@@ -449,6 +472,8 @@ export class Consensus {
       this.#configured();
       if (marker.piece !== undefined) {
         this.#pieces.release();
+        const fields = { fromIndex: marker.piece.fromIndex, toIndex: snapshot.index };
+        this.#deps.observer.log("info", "replica.piece-installed", fields);
         // The entry that has moved the log start may be among the skipped ones.
         this.trimmer.start(marker.logStart);
       }

@@ -124,22 +124,24 @@ export class PieceReceiver {
     const marker = snapshot.data as PrefixMarker;
     // The leader can know less than this replica has committed, if an acknowledgement was lost.
     const fromIndex = Math.max(snapshot.pieceAfter.index, core()?.commitIndex ?? 0) + 1;
-    if (!this.#fits(offer, fromIndex) || log.entries.syncedIndex < fromIndex - 1) return;
+    // A new core can have a shorter log.
+    const first = core();
+    const fits = (): boolean => core() === first && this.#fits(offer, fromIndex);
+    if (!fits() || log.entries.syncedIndex < fromIndex - 1) return;
     if (marker.firstIndex !== snapshot.index + 1 || marker.previousTerm !== snapshot.term)
       throw new ProglogError("UNAVAILABLE", "the leader's piece does not end at its marker");
     const file = await log.truncation.beginPiece(fromIndex);
     try {
-      const termRuns = await this.#fill(file, offer, fromIndex);
+      const termRuns = await this.#fill(file, offer, fits);
       if (termRuns === undefined) return;
       await file.finish(marker);
-      if (!this.#fits(offer, fromIndex) || !file.fitsLog) return;
+      if (!fits() || !file.fitsLog) return;
       const data: ReceivedMarker = withFields(marker, { piece: { file, fromIndex, termRuns } });
       const installing = (this.#installing = new Deferred());
-      const stepped = core();
       const whole = withFields(message, { snapshot: withFields(snapshot, { data }) });
       step(withFields(offer, { message: whole }));
       // The core has refused the message as malformed.
-      if (stepped?.commitIndex !== snapshot.index) this.release();
+      if (first?.commitIndex !== snapshot.index) this.release();
       await installing.promise;
     } finally {
       await file.drop();
@@ -160,13 +162,13 @@ export class PieceReceiver {
   }
 
   /** Writes the leader's entries, one answer at a time. Undefined if the piece is no longer needed. */
-  async #fill(file: Piece, offer: Offer, fromIndex: number): Promise<TermRun[] | undefined> {
+  async #fill(file: Piece, offer: Offer, fits: () => boolean): Promise<TermRun[] | undefined> {
     const { log, clock, fetch } = this.#deps;
     const end = cursorOfMarker(offer.message.snapshot.data as PrefixMarker);
     const termRuns: TermRun[] = [];
     let failures = 0;
     while (file.cursor.index < end.index) {
-      if (!this.#fits(offer, fromIndex)) return undefined;
+      if (!fits()) return undefined;
       const next = file.cursor.index;
       // The size of the answer is unknown, and a single entry can be large. So the timeout grows.
       const bytes = baseLimits.raftMessageBytesMax * 2 ** failures;

@@ -27,6 +27,11 @@ export class Trimmer {
     return this.#last !== undefined;
   }
 
+  /** Call this when it is idle, and the entry with the last log start may be truncated. */
+  forget(): void {
+    this.#last = undefined;
+  }
+
   /** Continues if segments were left, such as held ones. */
   more(): void {
     if (this.#segmentsLeft > 0 && this.#last !== undefined) this.start(this.#last);

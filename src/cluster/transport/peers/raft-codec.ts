@@ -70,7 +70,8 @@ export class RaftCodec {
         return sealFrame([headOf({ code: OTHER_CODES.fetchEntries, numbers })]);
       }
       case "fetchedEntries": {
-        const head = { code: OTHER_CODES.fetchedEntries, numbers: [message.request] };
+        const flag = message.isDeleted === true;
+        const head = { code: OTHER_CODES.fetchedEntries, flag, numbers: [message.request] };
         return this.#withEntries(head, message.entries);
       }
       case "call": {
@@ -102,7 +103,9 @@ export class RaftCodec {
       }
       case OTHER_CODES.fetchedEntries: {
         const request = reader.number();
-        return { kind: "fetchedEntries", log, from, to, request, entries: this.#entries(reader) };
+        const entries = this.#entries(reader);
+        const deleted = reader.flag && { isDeleted: reader.flag };
+        return { kind: "fetchedEntries", log, from, to, request, entries, ...deleted };
       }
       case OTHER_CODES.call: {
         const call = reader.number();

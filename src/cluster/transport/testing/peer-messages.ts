@@ -80,7 +80,16 @@ const FIELDS: Readonly<Record<MessageKind, Readonly<Record<string, fc.Arbitrary<
   heartbeat: { commit: number, readRound: number },
   heartbeatResponse: { readRound: number, damageId: number },
   installSnapshot: {
-    snapshot: fc.record({ index: number, term: number, configuration, data: marker }),
+    snapshot: fc.record(
+      {
+        index: number,
+        term: number,
+        configuration,
+        data: marker,
+        pieceAfter: fc.record({ index: number, term: number }),
+      },
+      { requiredKeys: ["index", "term", "configuration", "data"] },
+    ),
   },
   timeoutNow: {},
   propose: { entries: fc.array(entry, { maxLength: 5 }) },
@@ -115,7 +124,14 @@ export const peerMessage: fc.Arbitrary<PeerMessage> = fc.oneof(
     .record({ request: number, fromIndex: number, toIndex: number })
     .map((own) => ({ kind: "fetchEntries" as const, ...ENDS, ...own })),
   fc
-    .record({ request: number, entries: fc.array(entry, { maxLength: 5 }) })
+    .record(
+      {
+        request: number,
+        entries: fc.array(entry, { maxLength: 5 }),
+        isDeleted: fc.constant(true as const),
+      },
+      { requiredKeys: ["request", "entries"] },
+    )
     .map((own) => ({ kind: "fetchedEntries" as const, ...ENDS, ...own })),
   fc
     .record({ call: number, method: u16, payload: fc.uint8Array() })

@@ -14,6 +14,7 @@ import type { ResolvedLogOptions } from "../options.ts";
 import type { Reader } from "../read/reader.ts";
 import type { TailCache } from "../read/tail-cache.ts";
 import type { VisibleStart } from "../read/visible-start.ts";
+import { lossesIn } from "../segment/damage.ts";
 import { DELETIONS_FILE, readReplaceable, unlinkIfThere } from "../segment/segment-files.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { closingSide, emptySegment, Segment } from "../segment/segment.ts";
@@ -69,6 +70,21 @@ export class LogTruncation {
     assert(fromIndex >= segments.first.firstIndex, "a truncation starts inside the log");
     await this.#exclusively(async () => {
       if (fromIndex <= appender.lastIndex) await this.#cut(fromIndex);
+    });
+  }
+
+  /**
+   * Removes all entries from the first damaged one of a segment that is not applied, also committed ones. That is safe
+   * only for a replica that is stored as `damaged`: it has no influence until it has them again.
+   */
+  async giveUpFrom(fromIndex: number): Promise<void> {
+    const { segments, reclaim } = this.#deps;
+    await reclaim.release(({ end }) => end.index > fromIndex);
+    await this.#exclusively(async () => {
+      const segment = segments.forIndex(fromIndex);
+      // The state is computed from the rest of the segment, so that must be intact.
+      const [first] = segment === undefined ? [] : lossesIn(segment);
+      if (first !== undefined) await this.#cut(first.fromIndex);
     });
   }
 

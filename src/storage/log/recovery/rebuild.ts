@@ -1,6 +1,10 @@
+import { ENTRY_TYPE } from "#base";
 import type { Entry, ProglogError } from "#base";
 import type { Disk } from "../disk/disk.ts";
+import type { IsRemoved } from "../format/emptied-entries.ts";
 import { FENCE_BYTES, frameOf } from "../format/entry.ts";
+import { clipped, indexAfter, isSkip, skipBetween } from "../format/skip-entry.ts";
+import { offsetsOf } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import { Replacement } from "../segment/replacement.ts";
 import type { CheckedFile } from "../segment/replacement.ts";
@@ -8,10 +12,11 @@ import { continues, cursorAfter } from "../segment/scan.ts";
 import type { Cursor, DamagedRange, ScanResult } from "../segment/scan.ts";
 import { damagedFile } from "../segment/segment-files.ts";
 import type { Segment } from "../segment/segment.ts";
+import { batchesOf } from "../sparse/coverage.ts";
 
 /**
  * Returns entries from another replica, from `fromIndex` up to at most `toIndex`; empty if it has
- * none.
+ * none. Skips are whole, so they can reach beyond both ends.
  */
 export type EntrySource = (fromIndex: number, toIndex: number) => Promise<readonly Entry[]>;
 
@@ -22,6 +27,13 @@ export interface RebuildOptions {
   readonly keepIndex: number;
   /** The received entries are added to this list. */
   readonly kept?: Entry[] | undefined;
+  /** Whether no state depends on the lost entries, so that skips may take their place. */
+  readonly takesSkips: boolean;
+  /**
+   * For a sparse segment: what is removed by the commit index `needs`. The source can still have all that the lost
+   * skips stood for, which need not fit into a segment. Entries with nothing else become skips again.
+   */
+  readonly removed?: { readonly isRemoved: IsRemoved; readonly needs: () => number } | undefined;
 }
 
 interface Gap {
@@ -35,7 +47,7 @@ interface Gap {
  *
  * The lost range consisted of entries and fences, so the same entries and as many fences fill it
  * exactly, and a sealed segment keeps its length. It gets another one if the other replica no longer
- * has removed records.
+ * has removed records, or if either has merged the range.
  */
 export class Rebuild {
   readonly #segment: Segment;
@@ -44,6 +56,7 @@ export class Rebuild {
   /** The position up to which the old file was copied. */
   #copiedTo = 0;
   #cut: Cursor | undefined;
+  #hasSkips = false;
   /** Set by `prepare` for a sealed segment, which cannot grow. So the lock is not held during its check. */
   #checked: CheckedFile | undefined;
 
@@ -83,6 +96,11 @@ export class Rebuild {
     return this.#cut;
   }
 
+  /** Whether a gap was filled with skips. The segment is sparse then. */
+  get hasSkips(): boolean {
+    return this.#hasSkips;
+  }
+
   /** Copies what was appended since, and replaces the old file. Durable when it resolves. */
   async install(): Promise<ScanResult> {
     const checked = this.#checked ?? (await this.#complete());
@@ -118,22 +136,39 @@ export class Rebuild {
     });
   }
 
-  async #fill({ range, before }: Gap, { source, keepIndex, kept }: RebuildOptions): Promise<void> {
+  async #fill({ range, before }: Gap, options: RebuildOptions): Promise<void> {
+    const { source, keepIndex, kept, takesSkips, removed } = options;
     const start = this.#file.writtenBytes;
     const last = Math.min(range.toIndex, keepIndex);
     let cursor: Cursor = before;
+    // The time in a skip is only a lower bound.
+    const end = { ...before, index: range.toIndex + 1, offset: range.toOffset };
+    /** Where the entries before the cursor begin that have been dropped, and have no skip yet. */
+    let dropped: Cursor | undefined;
+    const endSkip = async (): Promise<void> => {
+      if (dropped === undefined || removed === undefined) return;
+      await this.#write(skipBetween(dropped, cursor, { needs: removed.needs(), isLost: false }));
+      dropped = undefined;
+    };
     while (cursor.index <= last) {
       const entries = await source(cursor.index, last);
       if (entries.length === 0)
         throw lost(this.#segment, "no other server has the missing entries");
-      for (const entry of entries) {
-        if (!continues(entry, cursor))
+      for (const received of entries) {
+        if (isSkip(received) && !takesSkips)
+          throw lost(this.#segment, "the other copy has merged entries that this server needs");
+        const entry = clipped(received, cursor, end);
+        if (!continues(entry, cursor) || indexAfter(entry) > end.index)
           throw lost(this.#segment, "the received entries do not continue the log");
-        await this.#file.write(frameOf(entry));
+        const isDropped = removed !== undefined && isAllRemoved(entry, removed.isRemoved);
+        if (!isDropped || entry.term !== cursor.term) await endSkip();
+        if (isDropped) dropped ??= cursor;
+        else await this.#write(entry);
         kept?.push(entry);
         cursor = cursorAfter(entry);
       }
     }
+    await endSkip();
     const whole = last === range.toIndex;
     if (whole && cursor.offset !== range.toOffset) {
       throw lost(this.#segment, "the received entries do not end where the next ones start");
@@ -141,10 +176,25 @@ export class Rebuild {
     if (!whole) this.#cut = cursor;
     // Fences fill the rest up to the next intact frame; a single one if the length changes.
     const restBytes = range.endPosition - range.position - (this.#file.writtenBytes - start);
-    const fits = whole && restBytes >= 0 && restBytes % FENCE_BYTES === 0;
+    const fits = whole && !this.#hasSkips && restBytes >= 0 && restBytes % FENCE_BYTES === 0;
     await this.#file.writeFences(cursor, fits ? restBytes / FENCE_BYTES : 1);
     this.#copiedTo = range.endPosition;
   }
+
+  #write(entry: Entry): Promise<void> {
+    this.#hasSkips ||= isSkip(entry);
+    return this.#file.write(frameOf(entry));
+  }
+}
+
+/** A skip stays, because it can stand for removals that this replica does not know yet. */
+function isAllRemoved(entry: Entry, isRemoved: IsRemoved): boolean {
+  if (isSkip(entry)) return false;
+  const isDefault = entry.type === ENTRY_TYPE.records;
+  return batchesOf(entry).every((part) => {
+    const end = isDefault ? entry.baseOffset + entry.recordCount : offsetsOf(part.batch).to;
+    return isRemoved(part, end) !== false;
+  });
 }
 
 async function findGaps(segment: Segment): Promise<Gap[]> {

@@ -26,6 +26,10 @@
  * - **Received entries fill the gap exactly.** Each must continue the one before it, and the last must end at
  *   the offset where the intact entries continue (`Rebuild`). That they are the same entries follows from
  *   Raft: the source returns only committed ones, and all replicas have the same at an index.
+ * - **Skips fill a gap only if no state depends on its entries.** The source may have merged them. They are then
+ *   accepted in a sealed segment that is applied, because the next `.side` file has the state after it. That file
+ *   is first made to say that it follows a sparse segment, so that no start goes back into it (`sparse/merge.ts`).
+ *   For other segments, `cluster/replica/repair.ts` decides what to do.
  * - **An outdated copy is never installed.** It would bring truncated entries back, or undo a rewrite.
  *   `RepairLock` refuses it after a truncation. For a sealed segment, `Segment.life` shows whether the file
  *   was replaced meanwhile. The active segment is not rewritten, so it is enough that it is still active.
@@ -63,6 +67,8 @@
  * | the copy is written, partly or wholly   | The damaged file. It deletes the copy, like every `.tmp` file.   |
  * | the synced mark is lowered (only if the | The same. The mark is only a lower bound of what was durable,    |
  * | copy of the active segment ends early)  | and requests no truncation.                                      |
+ * | the next `.side` file is replaced (only | The same. The segment counts as sparse, which only forbids its   |
+ * | if the copy has skips)                  | replay. `cold.list` can still have the former head.              |
  * | the index files are deleted             | The same. Indexes are rebuilt by a scan when they are needed.    |
  * | the copy is renamed                     | The repaired file; after a power failure, perhaps the damaged one. |
  * | the directory is fsynced                | The repaired file. All later steps change only memory.           |
@@ -74,16 +80,22 @@ import { hasCode } from "#base";
 import type { Entry } from "#base";
 import type { Appender } from "../appender.ts";
 import type { Reclaim } from "../cleanup/reclaim.ts";
+import { isRemovedIn } from "../cleanup/reclaimable.ts";
 import { durably } from "../disk/disk-errors.ts";
-import type { Disk } from "../disk/disk.ts";
+import { encodeSide } from "../format/side-file.ts";
 import { type StateFile, syncedMarkAt } from "../format/state-file.ts";
+import type { ResolvedLogOptions } from "../options.ts";
 import type { TailCache } from "../read/tail-cache.ts";
 import type { VisibleStart } from "../read/visible-start.ts";
 import { lossesBefore, lossesIn } from "../segment/damage.ts";
 import type { DamagedRange } from "../segment/scan.ts";
+import { damagedFile, writeWhole } from "../segment/segment-files.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
-import type { Segment } from "../segment/segment.ts";
+import { headOnly, type Segment } from "../segment/segment.ts";
+import { loseSkips } from "../sparse/lose-skips.ts";
+import type { MergedTiering } from "../sparse/merge.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
+import type { AppendedState } from "./appended-state.ts";
 import type { CommittedState } from "./committed-state.ts";
 import { type EntrySource, Rebuild, type RebuildOptions } from "./rebuild.ts";
 import type { RecoveryReport } from "./recovery.ts";
@@ -97,15 +109,17 @@ export type Exclusively = (work: () => Promise<void>) => Promise<void>;
 const atOnce: Exclusively = (work) => work();
 
 export interface LogRepairDeps {
-  readonly disk: Disk;
+  readonly options: Pick<ResolvedLogOptions, "directory" | "disk" | "files">;
   readonly recovery: RecoveryReport;
   readonly stateFile: Pick<StateFile, "lowerMark">;
   readonly segments: SegmentList;
   readonly tail: Pick<TailCache, "clear">;
   readonly start: VisibleStart;
-  readonly committed: Pick<CommittedTopics, "awaitsEntries">;
+  readonly committed: Pick<CommittedTopics, "awaitsEntries" | "index" | "table">;
+  readonly appended: Pick<AppendedState, "wholeTopics">;
+  readonly tiering: Pick<MergedTiering, "listWithout">;
   readonly committedState: CommittedState;
-  readonly appender: Pick<Appender, "commitIndex" | "exclusively" | "restart">;
+  readonly appender: Pick<Appender, "commitIndex" | "endSegment" | "exclusively" | "restart">;
   readonly repairLock: RepairLock;
   readonly reclaim: Pick<Reclaim, "lookAgain" | "release">;
 }
@@ -143,6 +157,38 @@ export class LogRepair {
   /** Whether the segment must not be deleted now. */
   isRepairing(segment: Segment): boolean {
     return segment === this.#repairing;
+  }
+
+  /**
+   * What lets a repair accept skips for a damaged range.
+   *
+   * - `nothing`: its segment is sealed and applied.
+   * - `end`: its segment is the active one, but the state has its entries. Call `endSegment`.
+   * - `commit`: the entries of its segment must be applied first. That can need the lost ones.
+   */
+  awaitedForSkips({ fromIndex }: DamagedRange): "nothing" | "end" | "commit" {
+    const { segments, committed, appended } = this.#deps;
+    const segment = segments.forIndex(fromIndex) ?? segments.first;
+    if (segment === segments.active) return appended.wholeTopics === undefined ? "commit" : "end";
+    return segment.end.index <= committed.index + 1 ? "nothing" : "commit";
+  }
+
+  /** Seals the active segment, so that the next `.side` file has the state with its damaged entries. */
+  async endSegment(): Promise<void> {
+    const { appended, appender } = this.#deps;
+    if (appended.wholeTopics !== undefined) await appender.endSegment();
+  }
+
+  /** For a log that continues without the other replicas, after its entry `lastIndex`. See `loseSkips`. */
+  async loseSkipsThatNeedMore(lastIndex: number): Promise<void> {
+    const { options, segments, repairLock } = this.#deps;
+    await repairLock.change(repairLock.cuts, async () => {
+      for (const segment of segments.sealed) {
+        if (segment.isCold || segments.after(segment)?.head.followsSparse !== true) continue;
+        const { needs } = await segment.reading(() => segment.abortedRanges());
+        if (needs > lastIndex) await loseSkips(options.disk, segment, lastIndex);
+      }
+    });
   }
 
   /** Reads all frames on the disk at full speed. Notes the damaged ranges, and returns them by file. */
@@ -184,9 +230,24 @@ export class LogRepair {
     await reclaim.release((each) => each === segment);
     const sealed = segment !== segments.active;
     // A sealed segment cannot end early, because the next one continues it.
-    const options = { sealed, source, keepIndex: sealed ? Number.MAX_SAFE_INTEGER : keepIndex };
+    const takesSkips = this.awaitedForSkips(first as DamagedRange) === "nothing";
+    const options = {
+      sealed,
+      source,
+      keepIndex: sealed ? Number.MAX_SAFE_INTEGER : keepIndex,
+      takesSkips,
+      removed: takesSkips ? this.#removedIfSparse(segment) : undefined,
+    };
     await this.#repair(segment, options, exclusively).finally(() => (this.#repairing = undefined));
     return true;
+  }
+
+  #removedIfSparse(segment: Segment): RebuildOptions["removed"] {
+    const { segments, committed, start } = this.#deps;
+    const isSparse = segments.forIndex(segment.end.index)?.head.followsSparse === true;
+    if (!isSparse || committed.table.isIncomplete || committed.awaitsEntries) return undefined;
+    const isRemoved = isRemovedIn({ topics: committed.table, lowestOffset: start.committedOffset });
+    return { isRemoved, needs: () => committed.index };
   }
 
   async #repair(
@@ -194,11 +255,13 @@ export class LogRepair {
     options: RebuildOptions,
     exclusively: Exclusively,
   ): Promise<void> {
-    const { disk, segments, repairLock, committed, committedState, reclaim } = this.#deps;
+    const { segments, repairLock, committed, committedState, reclaim } = this.#deps;
     const { cuts } = repairLock;
     const { life } = segment;
     const repaired: Entry[] = [];
-    const kept = committed.awaitsEntries ? repaired : undefined;
+    // The topics need no entry of a segment that is applied, and its skips can stand for many.
+    const kept = committed.awaitsEntries && !options.takesSkips ? repaired : undefined;
+    const { disk } = this.#deps.options;
     const rebuild = await Rebuild.prepare(disk, segment, { ...options, kept });
     try {
       if (options.sealed) {
@@ -207,6 +270,7 @@ export class LogRepair {
           // The topics come first. The replica can commit these entries as soon as it can read them,
           // and readers must then find them in the topics.
           await committedState.completeTopics(repaired);
+          if (rebuild.hasSkips) await this.#markAsSparse(segment);
           await rebuild.install();
         });
         // The source may still have had records that are removed or erased.
@@ -223,8 +287,30 @@ export class LogRepair {
     }
   }
 
+  /** Rewrites the `.side` file after a segment, as a merge does. Call this under the repair lock. */
+  async #markAsSparse(segment: Segment): Promise<void> {
+    const { options, segments, tiering } = this.#deps;
+    const { disk, directory, files } = options;
+    const next = segments.after(segment) as Segment;
+    if (next.head.followsSparse === true) return;
+    const side = await next.readSide();
+    if (side === undefined) throw damagedFile(next.path("side"), "is damaged");
+    const linked = { ...side, followsSparse: true, commitIndex: next.firstIndex - 1 };
+    const head = headOnly(linked);
+    const changed = new Map([[next.path("side"), encodeSide(linked)]]);
+    for (const [path, bytes] of [
+      ...changed,
+      ...(next.isCold ? tiering.listWithout([], head) : []),
+    ]) {
+      await writeWhole(disk, path, bytes);
+      await files.forget(path);
+    }
+    await durably(disk.syncDirectory(directory));
+    next.relink(head);
+  }
+
   async #installActive(rebuild: Rebuild): Promise<void> {
-    const { disk, segments, stateFile, tail, appender, committedState } = this.#deps;
+    const { options, segments, stateFile, tail, appender, committedState } = this.#deps;
     const { active } = segments;
     const refused = await appender.exclusively(async () => {
       // Before the file becomes shorter: a start takes a mark above the end of the log for damage.
@@ -236,7 +322,7 @@ export class LogRepair {
       if ("refusal" in result) return result;
       active.shrink(result.endPosition, result.cursor);
       tail.clear();
-      await appender.restart(await disk.open(active.path("log"), "write"));
+      await appender.restart(await options.disk.open(active.path("log"), "write"));
       // Entries about topics may have been among the repaired ones.
       await committedState.restoreTopics(appender.commitIndex);
       return undefined;
