@@ -2,7 +2,7 @@
  * Writes a lost `head` again, from the rows at the ends of the objects. The store can also have objects
  * that no `head` listed: of failed uploads, of deposed writers, and packs that were rewritten since.
  */
-import { ProglogError } from "#base";
+import { firstIndexWhere, ProglogError } from "#base";
 import type { KnownErasure } from "#storage/log";
 import { erasuresIn } from "#storage/log";
 import * as limits from "../limits.ts";
@@ -117,7 +117,11 @@ function tailEpochs(listed: readonly ListedTail[]): TailEpoch[] {
   });
 }
 
-/** Of packs that overlap or do not fit together, the newer one counts. */
+/**
+ * Of packs that overlap or do not fit together, the newer one counts. They are chosen from the newest to the oldest,
+ * because the result of a merge may never have been listed. If a later pack replaces a part of it, the other inputs
+ * must count again.
+ */
 function choosePacks(
   rows: readonly Row[],
   listed: readonly ListedTail[],
@@ -125,17 +129,21 @@ function choosePacks(
 ): Row[] {
   const ends = new Map(rows.map(({ epoch }) => [epoch, 0]));
   for (const epoch of ends.keys()) ends.set(epoch, endFor(epoch, listed));
-  const isNewer = (a: Row, b: Row): boolean => (a.epoch - b.epoch || a.serial - b.serial) > 0;
   const conflicts = ({ after }: Row, { before }: Row): boolean =>
     after.index > before.index || (after.index === before.index && !isSameCursor(after, before));
+  // The last one comes first, so that most are added at the end.
   const packs: Row[] = [];
-  // They are in the order of their first indexes.
-  for (const row of rows) {
+  for (const row of rows.toSorted((a, b) => b.epoch - a.epoch || b.serial - a.serial)) {
     if (row.after.index > (ends.get(row.epoch) ?? 0)) continue;
-    const last = packs.at(-1);
-    if (last === undefined || !conflicts(last, row)) packs.push(row);
-    else if (isNewer(row, last)) packs[packs.length - 1] = row;
+    const at = firstIndexWhere(
+      packs.length,
+      (each) => (packs[each] as Row).before.index < row.before.index,
+    );
+    const [earlier, later] = [packs[at], packs[at - 1]];
+    if (!(earlier && conflicts(earlier, row)) && !(later && conflicts(row, later)))
+      packs.splice(at, 0, row);
   }
+  packs.reverse();
   // Packs are uploaded in parallel, so the last one can exist although the one before it failed.
   // Listing it would make a gap, and would replace the tail that has the entries of that gap.
   const [before, last] = packs.slice(-2);
