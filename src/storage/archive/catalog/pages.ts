@@ -46,7 +46,8 @@ export function newPage(
 
 /**
  * Divides the rows among pages and `head`. Each former page keeps its range of indexes, so that one
- * changed row changes one page. `same` is that page if its rows have not changed.
+ * changed row changes one page. `same` is that page if its rows have not changed. Merges and retention shorten
+ * pages, so neighbours are joined where they fit into one, or into `head`.
  */
 export function paginate(
   all: readonly Row[],
@@ -61,7 +62,16 @@ export function paginate(
     while ((all[at]?.after.index ?? Infinity) <= end) at += 1;
     const rows = all.slice(from, at);
     const isSame = rows.length === page.rows.length && rows.every((row, i) => row === page.rows[i]);
-    if (rows.length > 0) pages.push(isSame ? { rows, same: page } : { rows });
+    const last = pages.at(-1)?.rows;
+    if (rows.length === 0) continue;
+    if (last !== undefined && last.length + rows.length <= rowsMax)
+      pages[pages.length - 1] = { rows: [...last, ...rows] };
+    else pages.push(isSame ? { rows, same: page } : { rows });
+  }
+  const lastCount = pages.at(-1)?.rows.length ?? Infinity;
+  if (lastCount + all.length - at < rowsMax) {
+    pages.pop();
+    at -= lastCount;
   }
   for (; all.length - at >= rowsMax; at += rowsMax)
     pages.push({ rows: all.slice(at, at + rowsMax) });

@@ -14,11 +14,13 @@ import type { KnownErasure } from "#storage/log";
 import * as limits from "../limits.ts";
 import { erasuresBefore, undefinedIfDamaged } from "../packs/cleanup.ts";
 import { objectOf, PACK_PREFIX, TAIL_PREFIX } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
 import { readObject, readRow } from "../packs/stored.ts";
 import { isFrozen, type ListedObject } from "../stores/object-store.ts";
 import type { Catalog } from "./catalog.ts";
 import { asTail, firstIndexOfPack, nameInKey, PAGE_PREFIX } from "./keys.ts";
 import { isCounted } from "./tail.ts";
+import { inParallel } from "./view.ts";
 
 /** Returns the number of deleted objects. `onKept` gets each unlisted pack that may be a last copy. */
 export async function sweepAll(catalog: Catalog, onKept?: (key: string) => void): Promise<number> {
@@ -59,15 +61,22 @@ async function sweep(
   };
   for (const prefix of prefixes) {
     const hasOnlyCopies = head.isOnlyCopy && prefix === PACK_PREFIX;
+    const removeUnneeded = async (objects: readonly ListedObject[]): Promise<void> => {
+      const checks = new Map<Row, Promise<boolean>>();
+      const keys = await inParallel(objects, async (object) => {
+        if (!hasOnlyCopies || !(await mayBeLastCopy(catalog, object, checks))) return [object.key];
+        onKept?.(object.key);
+        return [];
+      });
+      await remove(keys.flat());
+    };
     await retry(async () => {
-      const keys: string[] = [];
+      const objects: ListedObject[] = [];
       for await (const object of store.list(prefix, { signal })) {
-        if (!isGarbage(object)) continue;
-        if (hasOnlyCopies && (await mayBeLastCopy(catalog, object))) onKept?.(object.key);
-        else keys.push(object.key);
-        if (keys.length === limits.sweptKeysMax) await remove(keys.splice(0));
+        if (isGarbage(object)) objects.push(object);
+        if (objects.length === limits.sweptKeysMax) await removeUnneeded(objects.splice(0));
       }
-      await remove(keys);
+      await removeUnneeded(objects);
     });
   }
   return deleted;
@@ -80,11 +89,12 @@ async function sweep(
  * Normally an unlisted pack is garbage. But an operator may have put back an older copy of `head`,
  * or have rebuilt it: a rebuild leaves out damaged packs, and chooses among overlapping ones
  * without reading them. With tiering no log can upload such entries again, so the sweep first reads
- * the listed packs that stand for this one.
+ * the listed packs that stand for this one. `checks` has the results, because a merged pack stands for many.
  */
 async function mayBeLastCopy(
   { head, packs, ports }: Catalog,
   object: ListedObject,
+  checks: Map<Row, Promise<boolean>>,
 ): Promise<boolean> {
   const first = firstIndexOfPack(object.key);
   if (first >= head.packsEnd) return true;
@@ -105,12 +115,19 @@ async function mayBeLastCopy(
     // Without a row, its end is unknown, and all later packs would be read.
     if (row === undefined && before.index > first) continue;
     const isVerified = after.index <= head.verifiedEnd && !head.lostPacks.includes(before.index);
-    const reading = isVerified
-      ? readRow(ports, objectOf(listed))
-      : readObject(ports, listed, { frames: () => undefined });
-    if ((await reading.then(() => true, frozenOrUndefined)) !== true) return true;
+    const read = (): Promise<unknown> =>
+      isVerified
+        ? readRow(ports, objectOf(listed))
+        : readObject(ports, listed, { frames: () => undefined });
+    const check = checks.get(listed) ?? isIntact(read());
+    checks.set(listed, check);
+    if (!(await check)) return true;
   }
   return next < endIndex;
+}
+
+async function isIntact(reading: Promise<unknown>): Promise<boolean> {
+  return (await reading.then(() => true, frozenOrUndefined)) === true;
 }
 
 /** For `catch`: a frozen pack must not stop the sweep of the others. */

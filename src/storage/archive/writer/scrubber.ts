@@ -131,8 +131,8 @@ export class Scrubber {
 
   /** Returns false if the object is lost. */
   async #scrub(object: Needed, pause: (bytes: number) => Promise<void>): Promise<boolean> {
-    await pause(limits.scrubRequestBytes);
-    // Cleanup may have replaced it since it became due.
+    // Cleanup may have replaced it since it became due, and one merge replaces many packs.
+    if (this.#isNeeded(object)) await pause(limits.scrubRequestBytes);
     if (this.#isNeeded(object)) await this.#examine([object], () => this.#readAll(object, pause));
     return !this.#losses.has(object.key);
   }
