@@ -17,8 +17,8 @@ import { inParallel, readArchive } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
 import { erasureTable, originalsIn, reliableTopicsBefore } from "../packs/cleanup.ts";
 import { IndexedPack } from "../packs/indexed-pack.ts";
-import { keyOf, type Row } from "../packs/row.ts";
-import { damagedObject, readSide } from "../packs/stored.ts";
+import { isSparse, keyOf, type Row } from "../packs/row.ts";
+import { damagedObject, readSide, readSideAfter } from "../packs/stored.ts";
 import type { ReadAccess } from "../packs/stored.ts";
 import { isFrozen } from "../stores/object-store.ts";
 
@@ -203,7 +203,8 @@ function wantedOf(
 
 /**
  * The copies and the derived topics of a pack. One that no longer exists is in the state before the pack, or
- * was created in the pack, by the entry whose index is its id.
+ * was created in the pack, by the entry whose index is its id. A sparse pack lacks such entries. But its batches
+ * were live after it, so the state there has them all.
  */
 async function contentsOf(
   { access, topics }: Pass,
@@ -217,8 +218,8 @@ async function contentsOf(
     const created = new Set<number>();
     for (const id of all) {
       let content = known.get(id) ?? contentIn(topics, id);
-      if (content === undefined && id < row.before.index) {
-        former ??= await topicsBefore(access, row);
+      if (content === undefined && (id < row.before.index || isSparse(row))) {
+        former ??= await formerTopics(access, row);
         content = contentIn(former, id);
       }
       if (content !== undefined) known.set(id, content);
@@ -243,9 +244,10 @@ async function contentsOf(
   });
 }
 
-async function topicsBefore(access: ReadAccess, row: Row): Promise<TopicTable> {
+async function formerTopics(access: ReadAccess, row: Row): Promise<TopicTable> {
   const table = new TopicTable();
-  table.restore(topicsIn((await readSide(access, row)).state));
+  const side = await (isSparse(row) ? readSideAfter : readSide)(access, row);
+  table.restore(topicsIn(side.state));
   return table;
 }
 
