@@ -20,11 +20,11 @@ import * as limits from "../limits.ts";
 import { stateAfter } from "../packs/cleanup.ts";
 import { keyOf, type Row } from "../packs/row.ts";
 import { damagedObject, readIndexes, readSide } from "../packs/stored.ts";
-import { overtaken, Reading } from "../restore/reading.ts";
+import { isOvertaken, overtaken, Reading } from "../restore/reading.ts";
 import type { ReadOptions } from "../restore/reading.ts";
 import { isFrozen } from "../stores/object-store.ts";
 
-/** A rewrite keeps the entries of a pack, and changes its name and its indexes. */
+/** A rewrite keeps the entries of a pack, and changes its name and its indexes. After a merge, this fails. */
 function current<T>(
   reading: Reading,
   { before, after }: Row,
@@ -47,12 +47,11 @@ async function coldPackOf(reading: Reading, row: Row): Promise<ColdPack> {
   return { side, sizeBytes, index, time, parts };
 }
 
-async function* inGroups<T>(
-  packs: readonly Row[],
-  read: (row: Row) => Promise<T>,
-): AsyncGenerator<T> {
-  for (const left = [...packs]; left.length > 0;)
-    yield* await inParallel(left.splice(0, limits.catalogReadsMax), read);
+/** The pack that a merge has made of this one and its neighbours, as far as the reading knows. */
+function mergedWith({ chain }: Reading, { before, after }: Row): Row | undefined {
+  const row = chain.with(before.index)?.row;
+  if (row === undefined || row.after.index < after.index) return undefined;
+  return row.before.index < before.index || row.after.index > after.index ? row : undefined;
 }
 
 /** Why a pack gives no cold segment. A lost one is missing or damaged. */
@@ -161,20 +160,35 @@ export async function resetCold(reading: Reading, history: ColdHistory): Promise
       yield { start, side, next: markerAt(end, next, end.index - 1, next.state), sizeBytes };
     }
   }
-  const read = async (row: Row) => {
-    const pack =
-      known?.get(row.before.index) ?? (await current(reading, row, coldPackOf).catch(passes));
-    return { row, pack };
+  const read = async (row: Row): Promise<ColdPack | Unreadable | "merged"> =>
+    known?.get(row.before.index) ??
+    current(reading, row, coldPackOf).catch((error: unknown) =>
+      mergedWith(reading, row) === undefined ? passes(error) : "merged",
+    );
+  /** The packs that have the entries of these now. The first one can also have entries that are done. */
+  const afterMerges = (rows: readonly Row[]): Row[] => {
+    const merged = [...new Set(rows.map((row) => mergedWith(reading, row) ?? row))];
+    if ((merged.at(-1) as Row).after.index > marker.firstIndex) throw overtaken(reading.store);
+    while ((unread.at(-1)?.row.after.index ?? 0) > (merged[0] as Row).before.index) unread.pop();
+    return merged;
   };
   async function* segments(): AsyncGenerator<ColdPack | LostPack> {
-    for await (const { row, pack } of inGroups(packs, read)) {
-      if (typeof pack === "string") {
-        unread.push({ row, why: pack });
-        continue;
+    for (let left = [...packs], rereads = 0; left.length > 0;) {
+      for (const pack of await inParallel(left.slice(0, limits.catalogReadsMax), read)) {
+        if (pack === "merged") {
+          if (rereads++ === limits.rereadsMax) throw overtaken(reading.store);
+          left = afterMerges(left);
+          break;
+        }
+        const row = left.shift() as Row;
+        rereads = 0;
+        if (typeof pack === "string") unread.push({ row, why: pack });
+        else {
+          yield* standIns(pack.side);
+          yield pack;
+          former = row;
+        }
       }
-      yield* standIns(pack.side);
-      yield pack;
-      former = row;
     }
     yield* standIns(marker);
   }
@@ -232,6 +246,22 @@ export interface JoinOptions extends Omit<ReadOptions, "view">, JoinPlan {
 
 /** The log must be new. It then is that of a follower which is a little behind. */
 export async function fillForJoin(options: JoinOptions): Promise<void> {
+  const { archiveId, owner } = options.view.head;
+  for (let plan: JoinPlan = options, attempts = 1; ; attempts++) {
+    try {
+      await fill({ ...options, ...plan });
+      return;
+    } catch (error) {
+      // If the join has lasted longer than the retention, even its last pack can be merged or deleted.
+      if (!isOvertaken(error) || attempts === limits.rereadsMax) throw error;
+      const next = await planJoin(options);
+      if (next?.view.head.archiveId !== archiveId || next.view.head.owner !== owner) throw error;
+      plan = next;
+    }
+  }
+}
+
+async function fill(options: JoinOptions): Promise<void> {
   const { log, view, newState } = options;
   const reading = new Reading(options, view);
   const packs = [...options.packs];

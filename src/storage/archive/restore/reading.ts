@@ -155,7 +155,13 @@ async function existingView(options: ReadOptions): Promise<ArchiveView> {
 
 export function overtaken({ location }: ObjectStore): ProglogError {
   const message = `the archive ${location} has replaced or deleted entries while they were read: try again`;
-  return new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
+  return new ProglogError("UNAVAILABLE", message, {
+    details: { ...NOT_RETRYABLE, reason: "overtaken" },
+  });
+}
+
+export function isOvertaken(error: unknown): boolean {
+  return error instanceof ProglogError && error.details["reason"] === "overtaken";
 }
 
 export function sizeOf(rows: readonly Row[]): number {

@@ -23,7 +23,7 @@ interface Stage {
 /**
  * Writes the `.side` file and the indexes of a cold segment for each pack, and then the list. A
  * start ignores and deletes them until the installation of the marker `installIndex` has begun, so
- * a join takes effect for all packs or for none.
+ * a join takes effect for all packs or for none. A pack replaces earlier ones that do not begin before it.
  */
 export async function stageCold(
   where: LogDirectory,
@@ -51,6 +51,8 @@ async function writeCold(
     const { side, sizeBytes, index, time, parts } = isLost ? await standInFor(pack) : pack;
     const indexes = Indexes.decode({ index, time }, side.previousTerm, sizeBytes);
     assert(indexes !== undefined, "the archive has checked the indexes");
+    // The archive has merged the last packs meanwhile. A start deletes the files of segments without a row.
+    while ((rows.at(-1)?.head.firstIndex ?? 0) >= side.firstIndex) rows.pop();
     const head = { ...side, salt, ...linkTo(rows.at(-1)) };
     // A file without its body counts as damaged, so no reader or follower gets an invented state.
     const sideBytes = pack.side === undefined ? SIDE_HEAD_BYTES : undefined;
