@@ -38,8 +38,12 @@ export const tailObjectBytesMax: number = 16 * MiB;
  */
 export const readEntriesMin = 16;
 export const readBytesMax: number = 2 * MiB;
-/** A pack is rewritten if removed records are at least this fraction of its entries. */
+/** A pack is rewritten, or merged on its own, if removed records are at least this fraction of its entries. */
 export const rewrittenFractionMin = 0.5;
+/** The live batches of a merge of several packs. With their frames and skips, they still fit into a pack. */
+export const mergedPackBytesMax: number = 32 * MiB;
+/** A pack with so few live entries is merged with any neighbour: a download of them costs about one request. */
+export const smallPackBytesMax: number = 64 * 1024;
 /** The entries that a restore has appended and that are not durable yet: twice this size. */
 export const restoreSyncBytes: number = 4 * MiB;
 /** The objects that a restore keeps in memory because it reads them again: the tail, and one pack. */

@@ -1,17 +1,12 @@
-import { firstIndexWhere } from "#base";
 import type { OffsetIndex } from "#storage/log";
-import * as baseLimits from "../../../base/limits.ts";
-import * as logLimits from "../../log/limits.ts";
 import * as limits from "../limits.ts";
 import { undefinedIfDamaged } from "../packs/cleanup.ts";
+import { framesOf } from "../packs/pack-segment.ts";
 import { keyOf } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { readOffsetIndex } from "../packs/stored.ts";
 import type { ReadAccess } from "../packs/stored.ts";
 import type { ByteRange } from "../stores/object-store.ts";
-
-/** It allows for a run of emptied entries, which share one frame, also if that does not compress. */
-const NEAR_BYTES = baseLimits.indexIntervalBytes + logLimits.emptiedRunBytesWanted + 1024;
 
 /** The offset indexes of the packs that were read last. Concurrent reads share one download. */
 export class PackIndexes {
@@ -28,15 +23,7 @@ export class PackIndexes {
     const all = { from: 0, to: row.sectionBytes.log };
     if (fromIndex <= row.before.index && toIndex >= row.after.index - 1) return all;
     const offsets = await this.#indexOf(row).catch(undefinedIfDamaged);
-    if (offsets === undefined) return all;
-    const later = firstIndexWhere(offsets.rows, (at) => (offsets.row(at)?.index ?? 0) > toIndex);
-    // An entry without a row begins soon after the row before it, but it can be very large.
-    const isNextNear = toIndex + 1 < (offsets.row(later)?.index ?? row.after.index);
-    const nearEnd = (offsets.row(later - 1)?.position ?? 0) + NEAR_BYTES;
-    return {
-      from: offsets.rowForIndex(fromIndex)?.position ?? all.from,
-      to: Math.min(offsets.row(later)?.position ?? all.to, isNextNear ? nearEnd : Infinity),
-    };
+    return offsets === undefined ? all : framesOf(offsets, row, fromIndex, toIndex);
   }
 
   /** Begins the download of an index. A read that needs it later reports a failure. */

@@ -225,7 +225,7 @@ export async function reliableTopicsBefore(
 }
 
 /** One such pack must not keep the cleaner from the others. */
-function undefinedIfUnreadable(error: unknown): undefined {
+export function undefinedIfUnreadable(error: unknown): undefined {
   if (!isFrozen(error)) undefinedIfDamaged(error);
 }
 
