@@ -45,7 +45,7 @@ export function startTiering(
 }
 
 /**
- * Throws `CONFIGURATION` if the log has cold segments, and the settings name no archive or another one.
+ * Throws `CONFIGURATION` if the log has cold segments, and the settings name no archive or that of another cluster.
  * With a store that is down or empty, the server starts: it still has its newer records.
  */
 export async function checkColdArchive(
@@ -62,6 +62,8 @@ export async function checkColdArchive(
     );
   }
   const head = await headAtStart(store, observer);
+  // The cluster may have begun a new archive while this server was away. `ColdPacks` decides whether it can be used.
+  if (head?.owner === data.directory.meta.clusterId) return;
   const wrong = head && wrongArchive(store, head, archiveId);
   if (wrong !== undefined) throw wrong;
 }

@@ -192,7 +192,7 @@ function* ofTiering({ answeredBy: name, storage }: ClusterStatus, views: Views):
     yield critical(
       "cold-records-lost",
       `The archive has lost records of ${counted(lostSegments, "cold segment")} of ${name}.`,
-      `proglog archive verify names the object. Put it back from a copy or an earlier version of the bucket. If it names none, a restore has given that pack up: this warning then stays until the log begins after it. ${KEEP_DISKS}`,
+      `proglog archive verify names the object. Put it back from a copy or an earlier version of the bucket. Otherwise run proglog archive give-up. If it names none, a restore has passed that pack: this warning then stays until the log begins after it. ${KEEP_DISKS}`,
     );
   }
   if (isAboveLimit(views.own)) {

@@ -60,7 +60,8 @@ export function wrongArchive(
   return misconfigured(
     `the older records of this server are only in the archive ${archiveId}, and ${location} has ${found}. ` +
       "Set --archive to the former location, or copy all objects from there. " +
-      "To begin a new archive, first run with the former one and --local-bytes 0, until the server has no cold bytes",
+      "To begin a new archive, first run with the former one and --local-bytes 0, until the server has no cold bytes. " +
+      'If the former one is lost for good, use an empty location, and run "proglog archive give-up"',
   );
 }
 

@@ -9,14 +9,14 @@ import type { ColdSource, Cursor, IndexRange, KnownErasure, PrefixMarker } from 
 import { commandPorts } from "../catalog/catalog.ts";
 import type { CatalogPorts, CommandOptions } from "../catalog/catalog.ts";
 import { readHead, readHeadSummary } from "../catalog/head.ts";
-import { pageKey } from "../catalog/keys.ts";
+import { firstIndexOfPack, pageKey } from "../catalog/keys.ts";
 import { wrongArchive } from "../catalog/only-copy.ts";
 import type { Reliance } from "../catalog/only-copy.ts";
 import { readPage } from "../catalog/pages.ts";
 import { inParallel, noArchive } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
 import { erasureTable } from "../packs/cleanup.ts";
-import { isSameCursor, isSparse, keyOf, objectOf } from "../packs/row.ts";
+import { isSameCursor, isSparse, keyOf, objectOf, PACK_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
 import { entriesAt, isMissingObject, readRow, readSide } from "../packs/stored.ts";
@@ -36,7 +36,7 @@ export interface ColdPacksOptions extends CommandOptions {
  * in the store.
  *
  * Readers skip the records of a `DATA_LOSS`. So every failure is `UNAVAILABLE`, unless the server's own
- * archive answers and lacks the entries.
+ * archive answers and lacks the entries. If the location lacks that archive, the error has the detail `absent`.
  */
 export class ColdPacks implements ColdSource {
   readonly #options: ColdPacksOptions;
@@ -115,8 +115,18 @@ export class ColdPacks implements ColdSource {
     take: Parameters<ColdSource["read"]>[2],
     signal: AbortSignal,
   ): Promise<void> {
-    for await (const { entries, row } of this.#steps(fromIndex, toIndex, signal))
-      await take(entries, row.needs, isSparse(row));
+    let next = fromIndex;
+    try {
+      for await (const { entries, row } of this.#steps(fromIndex, toIndex, signal)) {
+        await take(entries, row.needs, isSparse(row));
+        const last = entries.at(-1);
+        if (last !== undefined) next = indexAfter(last);
+      }
+    } catch (error) {
+      if (!isAbsent(error)) throw error;
+      const details = { absent: "true", from_index: String(next), to_index: String(toIndex) };
+      throw new ProglogError("UNAVAILABLE", error.message, { cause: error, details });
+    }
   }
 
   bytesIn(range: IndexRange): number {
@@ -132,13 +142,18 @@ export class ColdPacks implements ColdSource {
   }
 
   async missing(): Promise<IndexRange[]> {
-    return (await this.#list()).missing;
+    const listed = await this.#list().catch(unlessAbsent);
+    const from = listed?.head.packsEnd ?? 0;
+    const hasEvictedMore = this.#options.reliance.isCold(from, Infinity);
+    return [...(listed?.missing ?? []), ...(hasEvictedMore ? [{ from, to: Infinity }] : [])];
   }
 
   /** The state before the first entry that `read` passes, if that is after `index`. */
   async startAfter(index: number, signal: AbortSignal): Promise<PrefixMarker | undefined> {
     const { store } = this.#ports;
-    const { rows, firstIndex } = await unlessAborted(this.#list(), signal);
+    const listed = await unlessAborted(this.#list(), signal).catch(unlessAbsent);
+    if (listed === undefined) return undefined;
+    const { rows, firstIndex } = listed;
     const [first] = rows;
     if (first === undefined) throw unavailable(noArchive(store));
     if (firstIndex <= index) return undefined;
@@ -182,6 +197,9 @@ export class ColdPacks implements ColdSource {
         // fails twice, and a `head` that was requested after that still lists it.
         await unlessAborted(Promise.allSettled([this.#listing]), signal);
         listed = await unlessAborted(this.#list(), signal);
+        // A rebuild of `head` cannot know of lost packs behind the last one.
+        if (listed.from(next) === undefined && failures.length > 0)
+          throw unavailable(await this.#absentFrom(listed.head.packsEnd, error));
         const [key = "", listedKey] = [found, listed.from(next)].map((each) => each && keyOf(each));
         if (hasCode(error, "DATA_LOSS") && failures.includes(key) && key === listedKey)
           throw lossOf(error, found as Row, next, toIndex);
@@ -220,12 +238,44 @@ export class ColdPacks implements ColdSource {
       return former;
     const head = (await readHead(store, { signal }))?.head;
     const wrong = wrongArchive(store, head, reliance.archiveId);
-    if (wrong !== undefined || head === undefined) throw wrong ?? noArchive(store);
+    if (head === undefined) throw await this.#absentFrom(0, wrong ?? noArchive(store));
+    if (wrong !== undefined && head.owner !== this.#options.log.clusterId) throw absent(wrong);
     const known = former?.head.archiveId === head.archiveId ? former.pages : [];
     const pages = await inParallel(head.pages, async (link) => {
       return known.find((page) => pageKey(page.link) === pageKey(link)) ?? readPage(ports, link);
     });
-    return (this.#listed = new ListedPacks(head, pages));
+    const listed = new ListedPacks(head, pages);
+    if (wrong !== undefined) {
+      if (!(await this.#replacesFormer(listed))) throw absent(wrong);
+      await this.#options.storeArchiveId(String(head.archiveId));
+    }
+    return (this.#listed = listed);
+  }
+
+  /**
+   * A leader begins a new archive when it has no cold segment left. The other servers can then use that one for
+   * theirs, on the conditions of an eviction: verified packs have the entries, and end at a position of this log.
+   */
+  async #replacesFormer({ head, rows, missing }: ListedPacks): Promise<boolean> {
+    const { reliance, log } = this.#options;
+    const end = rows.findLast(({ after }) => after.index <= head.verifiedEnd)?.after;
+    // The position must be that of a local entry, because reading a cold one would wait for this answer.
+    if (end === undefined || reliance.isCold(end.index - 1, Infinity)) return false;
+    if (missing.some(({ from, to }) => reliance.isCold(from, to - 1))) return false;
+    const own = await log.cursorAt(end.index);
+    return own !== undefined && isSameCursor(own, end);
+  }
+
+  /** Marks the error unless the store has a pack from this index on, which a rebuild of `head` would list. */
+  async #absentFrom(index: number, error: ProglogError): Promise<ProglogError> {
+    const { store, signal } = this.#ports;
+    try {
+      for await (const { key } of store.list(PACK_PREFIX, { signal }))
+        if (firstIndexOfPack(key) >= index) return error;
+    } catch (failure) {
+      return worldsError(failure);
+    }
+    return absent(error);
   }
 }
 
@@ -245,10 +295,25 @@ function frozenAt(cause: ProglogError, { after }: Row, fromIndex: number): Progl
   return new ProglogError("UNAVAILABLE", unavailable(cause).message, { cause, details });
 }
 
-/** Without the details of its cause, which can tell clients not to retry. */
+/** The location has answered, and lacks the archive. A wrong setting does that too, so it is no `DATA_LOSS`. */
+function absent(cause: ProglogError): ProglogError {
+  return new ProglogError(cause.code, cause.message, { cause, details: { absent: "true" } });
+}
+
+function isAbsent(error: unknown): error is ProglogError {
+  return error instanceof ProglogError && "absent" in error.details;
+}
+
+function unlessAbsent(error: unknown): undefined {
+  if (!isAbsent(error)) throw error;
+  return undefined;
+}
+
+/** Without the other details of its cause, which can tell clients not to retry. */
 function unavailable(cause: unknown): ProglogError {
   const message = `cold records cannot be fetched now: ${worldsError(cause).message}`;
-  return new ProglogError("UNAVAILABLE", message, { cause });
+  const details = isAbsent(cause) ? { absent: "true" } : {};
+  return new ProglogError("UNAVAILABLE", message, { cause, details });
 }
 
 /** Throws our own mistakes. */

@@ -750,7 +750,10 @@ function damageOf(
     return new ProglogError("DATA_LOSS", `${what}. The leader uploads the entries again`);
   const end = new Date(row.after.appendedAt).toISOString();
   const [failing, otherwise] = head.isOnlyCopy
-    ? ["reads and restores", "wait for the repair if another server has the entries"]
+    ? [
+        "reads and restores",
+        'wait for the repair if another server has the entries. Otherwise run "proglog archive give-up"',
+      ]
     : ["restores", "use another location"];
   return new ProglogError(
     "DATA_LOSS",

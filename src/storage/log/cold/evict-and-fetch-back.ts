@@ -450,11 +450,11 @@ function intact<T>(segment: Segment, fromSide: T | undefined): T {
   return fromSide;
 }
 
-/** An entry with only this batch. Readers use its index and its time. */
+/** An entry with only this batch. Readers use its index and its time, and a salvage its base offset too. */
 function keptEntry({ topicId, partition }: Partition, found: FoundBatch): Entry {
-  const { index, appendedAt, batch, formerBytes } = found;
+  const { index, baseOffset, appendedAt, batch, formerBytes } = found;
   const origin = found.origin && { ...found.origin, appendedAt };
   const payload = encodeParts([{ topicId, partition, batch, formerBytes, origin }]);
   const type = ENTRY_TYPE.topicRecords;
-  return { index, term: 0, type, baseOffset: 0, appendedAt, recordCount: 0, payload };
+  return { index, term: 0, type, baseOffset, appendedAt, recordCount: 0, payload };
 }

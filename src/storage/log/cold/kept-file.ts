@@ -104,6 +104,15 @@ export class KeptFile {
     });
   }
 
+  /** Its frames, each with one batch; none if the file is missing or damaged. */
+  async entries(): Promise<Entry[]> {
+    const entries: Entry[] = [];
+    const take = (entry: Entry): void =>
+      void entries.push({ ...entry, payload: Buffer.from(entry.payload) });
+    if (!(await this.load())) return [];
+    return (await this.withFile((file) => readContent(file, take))) ? entries : [];
+  }
+
   async #load(): Promise<boolean> {
     const content = await this.withFile(readContent).catch((error: unknown) => {
       if (!isDiskError(error)) throw error;
@@ -114,7 +123,10 @@ export class KeptFile {
   }
 }
 
-async function readContent(file: DiskFile): Promise<Content | undefined> {
+async function readContent(
+  file: DiskFile,
+  onEntry?: (entry: Entry) => void,
+): Promise<Content | undefined> {
   const sizeBytes = (await file.size()) - TRAILER_BYTES;
   const window = new FileWindow(file, sizeBytes + TRAILER_BYTES);
   const index = new PartsIndex();
@@ -126,6 +138,7 @@ async function readContent(file: DiskFile): Promise<Content | undefined> {
     if (!frameIsIntact(window.bytes, window.at(position), total)) return undefined;
     const entry = readEntry(window.bytes, window.at(position), total);
     index.note(entry, position);
+    onEntry?.(entry);
     for (const { topicId, partition, batch } of partsIn(entry)) {
       const last = partitions.at(-1);
       const offsets = offsetsOf(batch);

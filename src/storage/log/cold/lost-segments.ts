@@ -6,7 +6,13 @@ import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { Fetcher } from "./fetcher.ts";
-import { type ColdSource, frozenRangeOf, type IndexRange, lostRangeOf } from "./source.ts";
+import {
+  absentRangeOf,
+  type ColdSource,
+  frozenRangeOf,
+  type IndexRange,
+  lostRangeOf,
+} from "./source.ts";
 
 /** Consecutive entries and whole skips from the disk of another replica, and the name of its server. */
 export interface ReplicaEntries {
@@ -65,7 +71,7 @@ export class LostSegments {
    * Without the third, a replica could have uploaded and evicted the last copy between the first
    * two.
    *
-   * The replicas are asked for frozen entries too, but their error stays `UNAVAILABLE`.
+   * The replicas are asked for frozen entries and those of an absent archive too, but their error stays `UNAVAILABLE`.
    */
   async read(
     source: ColdSource,
@@ -78,7 +84,7 @@ export class LostSegments {
         await source.read(next, toIndex, take, signal);
         return;
       } catch (error) {
-        const frozen = frozenRangeOf(error);
+        const frozen = frozenRangeOf(error) ?? absentRangeOf(error);
         const lost = frozen ?? lostRangeOf(error);
         if (lost === undefined || this.others?.exist() !== true) throw error;
         if (lost.from < lackedEnd) {
@@ -105,6 +111,12 @@ export class LostSegments {
     }
   }
 
+  /** The cold segments with lost entries, oldest first. None without a leader, because the replicas cannot be asked. */
+  get segments(): Segment[] {
+    if (this.others?.haveLeader() !== true) return [];
+    return [...this.#find().keys()].sort((a, b) => a.firstIndex - b.firstIndex);
+  }
+
   /** The segments for which the other replicas must be asked now, each with its lost entries. */
   due(): [Segment, IndexRange][] {
     if (this.others?.haveLeader() !== true) return [];
@@ -127,7 +139,7 @@ export class LostSegments {
     if (found !== undefined && server !== this.#lacked.get(segment)?.server) {
       const reason =
         `the archive has lost entries that the server ${server} still has. They cannot be copied, ` +
-        `because no server has the rest of their segment: keep the disk of ${server} until the pack is back`;
+        `because no server has the rest of their segment: keep the disk of ${server} until the pack is back, or run "proglog archive give-up"`;
       observer.log("warn", "log.last-copy-found", { fromIndex: found.entries[0].index, reason });
     }
     this.#lacked.set(segment, { atMs: clock.monotonic(), server });
@@ -142,11 +154,16 @@ export class LostSegments {
     this.#nextPollAtMs = Infinity;
     let waitMs = limits.tieringRetryMs;
     try {
-      this.#missing = await source.missing();
+      await this.refresh(source);
       waitMs = limits.lostPollMs;
     } finally {
       this.#nextPollAtMs = clock.monotonic() + waitMs;
     }
+  }
+
+  /** The same at once. */
+  async refresh(source: ColdSource): Promise<void> {
+    this.#missing = await source.missing();
   }
 
   /** Call this when the archive is known to have all entries of a segment. */

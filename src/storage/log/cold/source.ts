@@ -16,7 +16,7 @@ export interface ColdSource {
    *
    * Throws `UNAVAILABLE`, or `DATA_LOSS` with the first and
    * the last lost entry in the details `from_index` and `to_index`. An `UNAVAILABLE` has them too,
-   * and the detail `frozen`, if the store keeps the entries offline.
+   * and the detail `frozen`, if the store keeps the entries offline, or `absent`, if it has no such archive.
    */
   read(
     fromIndex: number,
@@ -48,6 +48,11 @@ export function lostRangeOf(error: unknown): IndexRange | undefined {
 /** The entries that it names as frozen. */
 export function frozenRangeOf(error: unknown): IndexRange | undefined {
   return hasCode(error, "UNAVAILABLE") && "frozen" in error.details ? rangeIn(error) : undefined;
+}
+
+/** The entries that it names because the location has no archive with them. They may be in another location. */
+export function absentRangeOf(error: unknown): IndexRange | undefined {
+  return hasCode(error, "UNAVAILABLE") && "absent" in error.details ? rangeIn(error) : undefined;
 }
 
 function rangeIn({ details }: ProglogError): IndexRange | undefined {

@@ -102,7 +102,8 @@ export function recordsLost(from: number, to: number, what: string, more?: objec
 /** The same for cold records, which the other replicas lack too. */
 export function lostInArchive(from: number, to: number): ProglogError {
   const what =
-    "were only in the archive, where their pack is missing or damaged: put it back if you have a copy";
+    "were only in the archive, where their pack is missing or damaged: put it back if you have a copy, " +
+    'or run "proglog archive give-up"';
   return recordsLost(from, to, what, { cold: "true" });
 }
 

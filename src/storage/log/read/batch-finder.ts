@@ -57,6 +57,8 @@ const RUNS_MAX = 8;
 const EMPTY_SEGMENTS_MAX = 8;
 
 export interface FoundBatch extends PlacedBatch {
+  /** That of its entry, and so an offset of `default`. */
+  readonly baseOffset: number;
   /** In a copy, that of its newest source batch. */
   readonly appendedAt: number;
   /** Its size when it was appended. */
@@ -498,14 +500,15 @@ async function scanWhole(segment: Segment, id: PartitionId, found: Found): Promi
 }
 
 function batchesIn(entry: Entry, id: PartitionId): FoundBatch[] {
-  const { index } = entry;
+  const { index, baseOffset } = entry;
   return partsIn(entry)
     .filter(({ topicId, partition }) => topicId === id.topicId && partition === id.partition)
     .map((part) => {
       const { from, to } = offsetsOf(part.batch);
       const { batch, origin } = part;
       const { appendedAt } = origin ?? entry;
-      return { from, to, index, appendedAt, batch, formerBytes: formerPartBytes(part), origin };
+      const formerBytes = formerPartBytes(part);
+      return { from, to, index, baseOffset, appendedAt, batch, formerBytes, origin };
     });
 }
 

@@ -96,6 +96,8 @@ export function refusalError(action: string, refusal: Refusal, key = ""): Proglo
   return new ProglogError(
     errorCode,
     `${action} failed with ${answer}${quoted}${typeof advice === "string" ? `. ${advice}` : ""}`,
-    code === FROZEN ? { details: { frozen: "true", key } } : {},
+    code === FROZEN
+      ? { details: { frozen: "true", key } }
+      : { ...(code === "NoSuchBucket" && { details: { absent: "true" } }) },
   );
 }
