@@ -245,6 +245,7 @@ describe("the handshake", () => {
     name: fc.string({ unit: "grapheme", maxLength: 20 }),
     replicaId: fc.maxSafeNat(),
     featureLevelMax: fc.nat(2 ** 32 - 1),
+    program: fc.record({ heldLevel: fc.nat(2 ** 32 - 1), version: fc.string({ maxLength: 20 }) }),
     damaged: fc.boolean(),
     committedIndex: fc.maxSafeNat(),
   });
