@@ -168,6 +168,10 @@ export class Program {
     this.erasures.push({ ...erasure, index: this.lastIndex });
   }
 
+  raiseLevel(level: number): void {
+    this.#put(ENTRY_TYPE.featureLevel, Uint8Array.of(level, 0, 0, 0));
+  }
+
   newTerm(): void {
     this.#term += 1;
     this.#put(ENTRY_TYPE.noop, new Uint8Array(0));

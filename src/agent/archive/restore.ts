@@ -9,6 +9,7 @@ import {
   describeArchive,
   Downloads,
   firstUploadUnfinished,
+  givenUpIn,
   isIncomplete,
   lacksLastPack,
   listLastPack,
@@ -85,6 +86,8 @@ export interface RestoredDirectory {
   readonly coldBytes?: number;
   /** Absent unless the restore has passed packs. */
   readonly losses?: LossReport;
+  /** The entries that an operator of the former cluster has given up; absent if there are none. */
+  readonly givenUp?: readonly { readonly fromIndex: number; readonly toIndex: number }[];
 }
 
 /**
@@ -129,10 +132,11 @@ export async function restoreDataDirectory(
       plan = await planRestore({ ...access, view, target, allowLostPacks });
     }
     const { index, appendedAt } = plan;
+    const givenUp = await givenUpIn(access, plan);
     const result = (): RestoredDirectory => {
       const { coldBytes } = data.log.tiering.status;
       const sizes = { sizeBytes: data.log.entries.sizeBytes, ...(coldBytes > 0 && { coldBytes }) };
-      return { clusterId, index, appendedAt, ...sizes };
+      return { clusterId, index, appendedAt, ...sizes, ...(givenUp.length > 0 && { givenUp }) };
     };
     const found = await survey?.lossesOf(plan);
     if (found !== undefined) {

@@ -4,7 +4,7 @@ import type { Messages } from "#api/methods";
 import { codecOf } from "./messages/codec.ts";
 
 export type BackupRequest =
-  | { readonly kind: "barrier" }
+  | { readonly kind: "barrier"; readonly featureLevelMax?: number }
   | { readonly kind: "cursor"; readonly index: number }
   | { readonly kind: "pack"; readonly fromIndex: number; readonly lastIndex: number };
 
@@ -26,7 +26,10 @@ const RESPONSE = codecOf("BackupResponse");
 export function encodeBackupRequest(request: BackupRequest): Buffer {
   switch (request.kind) {
     case "barrier":
-      return REQUEST.encode({ request: { case: "barrier", value: true } });
+      return REQUEST.encode({
+        request: { case: "barrier", value: true },
+        featureLevelMax: request.featureLevelMax ?? 0,
+      });
     case "cursor":
       return REQUEST.encode({ request: { case: "cursorAt", value: request.index } });
     case "pack":
@@ -35,10 +38,10 @@ export function encodeBackupRequest(request: BackupRequest): Buffer {
 }
 
 export function decodeBackupRequest(bytes: Uint8Array): BackupRequest {
-  const { request } = REQUEST.decode(bytes);
+  const { request, featureLevelMax } = REQUEST.decode(bytes);
   switch (request?.case) {
     case "barrier":
-      return { kind: "barrier" };
+      return { kind: "barrier", featureLevelMax };
     case "cursorAt":
       return { kind: "cursor", index: request.value };
     case "pack":

@@ -114,15 +114,26 @@ async function restore(context: Context, location: string, options: RestoreOptio
       onProgress: ({ doneBytes, totalBytes }) => show(doneBytes / totalBytes, doneBytes),
     }),
   );
-  const { clusterId, losses } = restored;
+  const { clusterId, losses, givenUp } = restored;
   if (json) {
-    out.json({ dataDir, ...pointJson(restored), clusterId, tookOver: takeOver, ...losses });
+    out.json({
+      dataDir,
+      ...pointJson(restored),
+      clusterId,
+      tookOver: takeOver,
+      ...losses,
+      givenUp,
+    });
     return;
   }
   const archive = takeOver ? ` --archive ${locationWords(location, options)}` : "";
   for (const line of losses === undefined ? [] : lossLines(losses)) out.line(line);
+  for (const { fromIndex, toIndex } of givenUp ?? [])
+    out.line(
+      `the former cluster gave up the entries ${fromIndex} to ${toIndex}; reads of their records fail with DATA_LOSS`,
+    );
   out.line(
-    `restored everything${losses === undefined ? "" : " else"} up to ${pointText(restored)}; the id of the new cluster is ${clusterId}`,
+    `restored everything${(losses ?? givenUp) === undefined ? "" : " else"} up to ${pointText(restored)}; the id of the new cluster is ${clusterId}`,
   );
   out.line(`start its server: proglog agent --data-dir ${shellWord(dataDir)}${archive}`);
   if (restored.coldBytes !== undefined)

@@ -6,7 +6,14 @@ import {
   decodeBackupResponse,
   encodeBackupRequest,
 } from "#api/codecs";
-import { misconfigured, onAbort, ProglogError, Semaphore, throwIfAborted } from "#base";
+import {
+  FEATURE_LEVEL_MAX,
+  misconfigured,
+  onAbort,
+  ProglogError,
+  Semaphore,
+  throwIfAborted,
+} from "#base";
 import {
   type Connection,
   decodeAnswer,
@@ -78,7 +85,7 @@ export class BackupReader {
   }
 
   async #barrier(signal: AbortSignal | undefined): Promise<BackupState> {
-    await this.#send({ kind: "barrier" }, signal);
+    await this.#send({ kind: "barrier", featureLevelMax: FEATURE_LEVEL_MAX }, signal);
     const { state } = await this.#receive(["state"], signal);
     this.#clusterId ??= state.clusterId;
     if (state.clusterId === this.#clusterId) return state;

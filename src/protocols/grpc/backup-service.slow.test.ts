@@ -2,13 +2,13 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { LogServer } from "../../../test/support/log-server.ts";
 import { ServedLog } from "../../../test/support/served-log.ts";
-import { ProglogError } from "#base";
+import { FEATURE_LEVEL_MAX, ProglogError } from "#base";
 import { ClusterClient } from "#clients/node";
 import { type BackupControl, type Caller, Gate, Meter } from "#server/service";
 import type { GrpcServerOptions } from "./server.ts";
 
 const STATE = { clusterId: "one", featureLevel: 2, firstIndex: 3, commitIndex: 2 ** 40 };
-const CURSOR = { index: 3, offset: 2 ** 41, term: 7, appendedAt: 1_800_000_000_123 };
+const CURSOR = { index: 3, offset: 2 ** 41, term: 7, appendedAt: 1_800_000_000_123, offsetMin: 0 };
 const CHUNK_BYTES = 512 * 1024;
 
 /** A pack has one chunk for each index. */
@@ -87,6 +87,19 @@ describe("the Backup call", () => {
     assert.deepEqual(backups.asked.slice(3), ["pack", "barrier", "cursor"]);
     backups.state = { ...STATE, clusterId: "other" };
     await assert.rejects(reader.barrier(), /another cluster/);
+  });
+
+  test("a client below the log's level is rejected before it changes its backup", async () => {
+    const backups = new Source();
+    await using server = await start({ backups });
+    await using client = clientOf(server);
+    backups.state = { ...STATE, featureLevel: FEATURE_LEVEL_MAX };
+    await client.backupReader().barrier();
+    backups.state = { ...STATE, featureLevel: FEATURE_LEVEL_MAX + 1 };
+    await assert.rejects(client.backupReader().barrier(), {
+      code: "UNSUPPORTED_FORMAT",
+      message: /use the version of the server/,
+    });
   });
 
   test("the server reads no faster than the client, and stops when that leaves", async () => {

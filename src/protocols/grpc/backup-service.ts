@@ -1,7 +1,16 @@
 import type { ServerDuplexStream } from "@grpc/grpc-js";
 import { decodeBackupRequest, encodeBackupResponse } from "#api/codecs";
 import type { BackupRequest, BackupResponse } from "#api/codecs";
-import { limitError, onAbort, ProglogError, reported, UsageBySubject, unlessAborted } from "#base";
+import {
+  limitError,
+  onAbort,
+  ProglogError,
+  reported,
+  SPARSE_LEVEL,
+  unsupportedFormat,
+  UsageBySubject,
+  unlessAborted,
+} from "#base";
 import type { Observer } from "#base";
 import type { BackupControl } from "#server/service";
 import { signalOf, statusWith } from "./calls.ts";
@@ -85,7 +94,9 @@ export class BackupService {
   async *#answer(request: BackupRequest, signal: AbortSignal): AsyncGenerator<BackupResponse> {
     const control = this.#control;
     if (request.kind === "barrier") {
-      yield { kind: "state", state: await control.barrier(signal) };
+      const state = await control.barrier(signal);
+      checkClient(state.featureLevel, request.featureLevelMax);
+      yield { kind: "state", state };
     } else if (request.kind === "cursor") {
       yield { kind: "cursor", cursor: await control.cursorAt(request.index, signal) };
     } else {
@@ -96,6 +107,17 @@ export class BackupService {
       yield { kind: "packEnd" };
     }
   }
+}
+
+/**
+ * An older client would mark its backup as unfinished before it meets an entry that it cannot read, or take a skip
+ * for another history. Those below `SPARSE_LEVEL` state no level.
+ */
+function checkClient(level: number, clientLevelMax = 0): void {
+  if (level < SPARSE_LEVEL || level <= clientLevelMax) return;
+  throw unsupportedFormat(
+    `the log has feature level ${level}, which this "proglog backup" does not support: use the version of the server, or a newer one`,
+  );
 }
 
 /** The call's own iterator would destroy it at an error, before the status is sent. */

@@ -37,6 +37,7 @@ export {
   type ArchiveDescription,
   configurationAtEnd,
   describeArchive,
+  givenUpIn,
   planRestore,
   type RestorePlan,
   type RestoreTarget,

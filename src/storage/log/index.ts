@@ -48,6 +48,7 @@ export type { TotalCut } from "./cleanup/total-retention.ts";
 export type { Indexed } from "./cold/blocks.ts";
 export type { ReplicaEntries } from "./cold/lost-segments.ts";
 export type { ColdPack, ColdSource, IndexRange, LostPack, TieringStatus } from "./cold/source.ts";
+export type { KnownCursor } from "./copy/committed-entries.ts";
 export { encodeFrames, FrameReader, type Frames, framesInSteps } from "./copy/frames.ts";
 export { ReplayedState } from "./copy/replayed-state.ts";
 export {
@@ -65,7 +66,7 @@ export {
   directoryState,
   openDataDirectory,
 } from "./directory/data-directory.ts";
-export { diskFull } from "./disk/disk-errors.ts";
+export { diskFull, isDiskFull } from "./disk/disk-errors.ts";
 export type { Disk, DiskFile, DurableWriter } from "./disk/disk.ts";
 export { overlayDisk } from "./disk/overlay-disk.ts";
 export {

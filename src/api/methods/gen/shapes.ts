@@ -775,6 +775,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
   ],
   "BackupRequest": [
     [1, "request", "oneof", { message: "BackupRequest.request", isOptional: true, absent: "omitted" }],
+    [4, "feature_level_max", "uint32"],
   ],
   "BackupRequest.request": [
     [1, "barrier", "bool"],
@@ -792,6 +793,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [2, "offset", "uint64"],
     [3, "term", "uint64"],
     [4, "appended_at_ms", "uint64", { name: "appendedAt", isMeasured: true }],
+    [5, "offset_min", "uint64", { isOptional: true, absent: "omitted" }],
   ],
   "BackupResponse": [
     [1, "response", "oneof", { message: "BackupResponse.response", isOptional: true, absent: "omitted" }],

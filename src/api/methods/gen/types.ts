@@ -134,6 +134,7 @@ export interface Messages {
   };
   BackupRequest: {
     readonly request?: { readonly case: "barrier"; readonly value: boolean } | { readonly case: "cursorAt"; readonly value: number } | { readonly case: "pack"; readonly value: Messages["BackupRange"] };
+    readonly featureLevelMax: number;
   };
   BackupState: {
     readonly clusterId: string;
@@ -146,6 +147,7 @@ export interface Messages {
     readonly offset: number;
     readonly term: number;
     readonly appendedAt: number;
+    readonly offsetMin?: number;
   };
   BackupResponse: {
     readonly response?: { readonly case: "state"; readonly value: Messages["BackupState"] } | { readonly case: "cursor"; readonly value: Messages["BackupCursor"] } | { readonly case: "chunk"; readonly value: Uint8Array } | { readonly case: "packEnd"; readonly value: boolean };

@@ -14,7 +14,7 @@
 import { hasCode, misconfigured, printable, ProglogError, systemClock } from "#base";
 import type { Cursor } from "#storage/log";
 import * as limits from "../limits.ts";
-import { isSameCursor, keyOf, PACK_PREFIX } from "../packs/row.ts";
+import { fitsLog, keyOf, PACK_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
 import { isMissingObject, readRow } from "../packs/stored.ts";
@@ -279,7 +279,7 @@ async function compare(
   // a gap the log no longer has that position, and terms and offsets can only have grown since.
   const fits = isGap
     ? cursor.term >= end.term && cursor.offset >= end.offset
-    : isSameCursor(cursor, end);
+    : fitsLog(cursor, end);
   if (!fits) throw diverged(`they have different entries at index ${end.index - 1}`);
   return commitIndex;
 }
@@ -394,7 +394,7 @@ async function epochOfRemains(
   const { after } = await readRow({ store, signal }, newest);
   await log.barrier(signal);
   const cursor = await log.cursorAt(after.index, signal);
-  if (cursor !== undefined && isSameCursor(cursor, after)) return epoch;
+  if (cursor !== undefined && fitsLog(cursor, after)) return epoch;
   throw refusal(
     "tail objects that this log lacks",
     isOnlyCopy

@@ -73,6 +73,12 @@ export class IndexedPack {
     return this.#intact(await (await this.#openParts()).topicIds(this.#section));
   }
 
+  /** The entries of its lost skips. */
+  async givenUp(): Promise<{ readonly fromIndex: number; readonly toIndex: number }[]> {
+    const { givenUp } = this.#intact(await (await this.#openParts()).aborted(this.#section));
+    return givenUp.map(({ from, to }) => ({ fromIndex: from, toIndex: to - 1 }));
+  }
+
   /** Passes the entries with these indexes, and some around them. */
   async readIndexes(indexes: readonly number[], take: TakeEntry): Promise<void> {
     if (indexes.length === 0) return;

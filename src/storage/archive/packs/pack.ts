@@ -2,7 +2,15 @@
 import { createHash } from "node:crypto";
 import type { Hash } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { assert, concatBytes, ENTRY_TYPE, formerBatchBytes, getU32, isEmptiedBatch } from "#base";
+import {
+  assert,
+  concatBytes,
+  ENTRY_TYPE,
+  formerBatchBytes,
+  getU32,
+  isEmptiedBatch,
+  ProglogError,
+} from "#base";
 import type { Entry } from "#base";
 import {
   cursorAfter,
@@ -27,12 +35,9 @@ import type { Row, RowFacts, RowName } from "./row.ts";
 /** A pack or a tail object that is ready for its upload, before it has a name. */
 export interface Pack {
   readonly facts: RowFacts;
-  /** What its entries erase. */
+  /** What its entries erase, also the skipped ones. */
   readonly erasures: readonly KnownErasure[];
-  /**
-   * The erasures that the state before a pack remembers, or that after a sparse one. After a gap or a skip, no entry
-   * has them.
-   */
+  /** The erasures that the state before a pack remembers. After a gap, no entry has them. */
   readonly earlierErasures: readonly KnownErasure[];
   named(name: RowName): NamedPack;
 }
@@ -50,6 +55,28 @@ export interface NamedPack {
 export interface PackOptions {
   /** Computes the MD5 of the body together with the row, for a store that needs it. */
   readonly needsMd5?: boolean | undefined;
+  /**
+   * The state before an entry, if the archive has it. A log has none inside a sparse segment, so a pack can begin or
+   * end there only with this.
+   */
+  readonly archivedStateAt?: ((index: number) => Promise<PrefixMarker | undefined>) | undefined;
+}
+
+/** The state before the first entry of a pack, which the log lacks. Its segment ends before `nextIndex`. */
+export async function archivedStart(
+  { archivedStateAt }: PackOptions,
+  fromIndex: number,
+  nextIndex: number,
+): Promise<PrefixMarker> {
+  const start = await archivedStateAt?.(fromIndex);
+  if (start !== undefined) return start;
+  const message = `the state before entry ${fromIndex} is unknown: the log has merged that entry, and no readable pack ends there. Put that pack back from a copy, or use another location`;
+  throw new ProglogError("DATA_LOSS", message, { details: { state_index: String(nextIndex) } });
+}
+
+/** For the error of `archivedStart`: the next index before which the log has a state. */
+export function nextStateIndex({ details }: ProglogError): number | undefined {
+  return details["state_index"] === undefined ? undefined : Number(details["state_index"]);
 }
 
 type Chunks = ObjectBody["chunks"];
@@ -79,6 +106,12 @@ export class EntryFacts {
     for (const entry of entries) this.#note(entry);
     this.after = cursorAfter(entries[entries.length - 1] as Entry);
     this.logBytes += bytes.length;
+  }
+
+  /** Skipped erasures are only in the state after the entries, which began at `firstIndex`. */
+  addErasuresOf(end: PrefixMarker, firstIndex: number): void {
+    for (const erasure of erasuresIn(end.state))
+      if (erasure.index >= firstIndex) this.erasures.add(erasure);
   }
 
   #note(entry: Entry): void {
@@ -152,6 +185,7 @@ export class PackBuilder {
     assert(end !== undefined || !entries.hasSkips, "a pack with skips has the state after them");
     assert(isSamePlace(after, entries.after), "the state after a pack is that after its entries");
     const start = this.#start;
+    if (end !== undefined) entries.addErasuresOf(end, start.firstIndex);
     const side = this.#side;
     const { logBytes } = entries;
     const index = this.#indexes.offsets.encode(logBytes);
@@ -168,7 +202,8 @@ export class PackBuilder {
       after,
       logStartBefore: start.logStart.index,
       logStartAfter: end?.logStart.index ?? (entries.logStart || start.logStart.index),
-      needs: Math.max(needs, entries.skipsNeed),
+      // No state is known between the ends of a sparse pack.
+      needs: end === undefined ? needs : Math.max(needs, entries.skipsNeed, after.index - 1),
       featureLevel: end?.featureLevel ?? (entries.featureLevel || start.featureLevel),
       sectionBytes: {
         side: side.length,
@@ -181,8 +216,7 @@ export class PackBuilder {
       },
       sha256: new Uint8Array(this.#sha256.digest()),
     };
-    const earlierErasures = erasuresIn((end ?? start).state);
-    const erased = { erasures: entries.erasures.all, earlierErasures };
+    const erased = { erasures: entries.erasures.all, earlierErasures: erasuresIn(start.state) };
     async function* sections(): AsyncGenerator<Uint8Array> {
       yield* inSteps(side);
       yield* frames();

@@ -1,7 +1,7 @@
 import { crc32 } from "node:zlib";
 import { getU32, getU64, putU32, putU64, unsupportedFormat } from "#base";
 import { checkFeatureLevel } from "#storage/log";
-import type { Cursor } from "#storage/log";
+import type { Cursor, KnownCursor } from "#storage/log";
 import type { ByteRange, ListedObject } from "../stores/object-store.ts";
 
 /**
@@ -128,6 +128,15 @@ export function isSameCursor(a: Cursor, b: Cursor): boolean {
 /** Without the time, of which a skip has only a lower bound. */
 export function isSamePlace(a: Cursor, b: Cursor): boolean {
   return a.index === b.index && a.offset === b.offset && a.term === b.term;
+}
+
+/** Whether a position in the archive can be this one of a log. Behind a skip, that compares the term and bounds. */
+export function fitsLog(own: KnownCursor, cursor: Cursor): boolean {
+  if (own.offsetMin === undefined) return isSameCursor(own, cursor);
+  const { index, term, offset } = cursor;
+  return (
+    index === own.index && term === own.term && own.offsetMin <= offset && offset <= own.offset
+  );
 }
 
 function kindOf(row: Row): number {

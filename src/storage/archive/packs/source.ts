@@ -5,26 +5,32 @@ import {
   getU32,
   hasCode,
   invalid,
+  misconfigured,
   NOT_RETRYABLE,
   ProglogError,
   throwIfAborted,
 } from "#base";
 import {
+  clipped,
+  cursorAfter,
+  cursorOfMarker,
   decodeRemovals,
   entryWithoutErased,
   type Erasures,
+  erasuresIn,
   framesInSteps,
   ReplayedState,
 } from "#storage/log";
 import type { Entry } from "#base";
-import type { Cursor, Frames, Log, PrefixMarker, SideState } from "#storage/log";
+import type { Cursor, Frames, KnownCursor, Log, PrefixMarker, SideState } from "#storage/log";
 import * as logLimits from "../../log/limits.ts";
 import * as limits from "../limits.ts";
 import type { CallOptions } from "../stores/object-store.ts";
 import { erasureTable } from "./cleanup.ts";
-import { EntryFacts, PackBuilder, tailObject } from "./pack.ts";
+import { archivedStart, EntryFacts, PackBuilder, tailObject } from "./pack.ts";
 import type { Pack, PackOptions } from "./pack.ts";
-import { streamEnd, streamFrames, streamStart } from "./stream.ts";
+import { isSamePlace } from "./row.ts";
+import { streamEnd, streamFrames, streamNoState, streamState } from "./stream.ts";
 
 /** A log after a read barrier. */
 export interface SourceState {
@@ -46,12 +52,28 @@ export interface BackupSource {
    * The position before the entry `index`, with the term and the time of the entry before it.
    * Undefined unless `index` is between the first index and the commit index + 1.
    */
-  cursorAt(index: number, signal?: AbortSignal): Promise<Cursor | undefined>;
+  cursorAt(index: number, signal?: AbortSignal): Promise<KnownCursor | undefined>;
   /**
    * The entries from `fromIndex` to the end of their segment, and at most to `lastIndex`. Both are
-   * committed indexes, or this throws `INVALID_ARGUMENT`. In a very large segment, it ends earlier.
+   * committed indexes, or this throws `INVALID_ARGUMENT`. In a very large segment, it ends earlier. In a sparse one, it
+   * can end later.
    */
   pack(fromIndex: number, lastIndex: number, options?: CallOptions & PackOptions): Promise<Pack>;
+  /** An empty state of the kind that the log was opened with. */
+  newState(): SideState;
+}
+
+/** For the entries that were read from an index on: the state at which their pack ends, if that must be sparse. */
+type EndOf = (index: number, entries: readonly Entry[]) => Promise<PrefixMarker | undefined>;
+
+interface Read extends CallOptions {
+  readonly fromIndex: number;
+  readonly toIndex: number;
+  readonly bytesMax: number;
+  /** The position before the first entry. Without it, the first skip stays whole. */
+  readonly start: Cursor | undefined;
+  readonly endOf: EndOf;
+  readonly erased?: Erasures | undefined;
 }
 
 export interface LogPackOptions extends CallOptions, PackOptions {
@@ -114,7 +136,6 @@ export class PackSource implements BackupSource {
     this.#entries.hold(index);
   }
 
-  /** An empty state of the kind that the log was opened with. */
   newState(): SideState {
     return this.#options.newState();
   }
@@ -139,7 +160,7 @@ export class PackSource implements BackupSource {
     return { clusterId, featureLevel, firstIndex, commitIndex };
   }
 
-  async cursorAt(index: number): Promise<Cursor | undefined> {
+  async cursorAt(index: number): Promise<KnownCursor | undefined> {
     if (!Number.isSafeInteger(index) || index > this.commitIndex + 1) return undefined;
     return this.#entries.cursorAt(index).catch((error: unknown) => {
       if (hasCode(error, "OFFSET_OUT_OF_RANGE")) return undefined;
@@ -154,24 +175,41 @@ export class PackSource implements BackupSource {
   async erasuresFrom(fromIndex: number, signal?: AbortSignal): Promise<Erasures> {
     const erasures = erasureTable(this.#log.committedTopics.table.erasures.all);
     const toIndex = Math.min(this.logStartIndex - 1, this.commitIndex);
-    for await (const steps of this.#reads(fromIndex, toIndex, Infinity, { signal })) {
-      for (const { type, payload, index } of steps.flatMap(({ entries }) => entries)) {
+    for (let next = fromIndex; next <= toIndex;) {
+      throwIfAborted(signal);
+      const entries = await this.#entries.read(next, toIndex);
+      for (const { type, payload, index } of entries) {
         if (type !== ENTRY_TYPE.removal) continue;
         for (const each of decodeRemovals(payload).erasures) erasures.add({ ...each, index });
       }
+      const end = await this.#entries.stateAfterSparse(next, entries);
+      for (const each of end === undefined ? [] : erasuresIn(end.state)) erasures.add(each);
+      next = end?.firstIndex ?? next + entries.length;
     }
     return erasures;
   }
 
   /** Reads the entries once for the row and the digests, and again for each upload, so that they need no memory. */
   async pack(fromIndex: number, lastIndex: number, options: LogPackOptions = {}): Promise<Pack> {
-    const { signal, erased } = options;
-    const { start, reads } = await this.#begin(fromIndex, lastIndex, options);
+    const { signal, erased, archivedStateAt } = options;
+    const range = this.#rangeOf(fromIndex, lastIndex);
+    const start =
+      (await this.#stateAt(fromIndex, signal)) ??
+      (await archivedStart(options, fromIndex, this.#segmentEnd(fromIndex)));
     const builder = await PackBuilder.after(start, options);
     const endsEarly = lastIndex < (this.segmentEnds(fromIndex)[0] ?? Infinity);
-    const state = endsEarly ? new ReplayedState(start, this.newState()) : undefined;
+    let state = endsEarly ? new ReplayedState(start, this.newState()) : undefined;
+    let sparse: { readonly fromIndex: number; readonly end: PrefixMarker } | undefined;
+    const endOf: EndOf = async (index, entries) => {
+      const own = await this.#entries.stateAfterSparse(index, entries);
+      if (own === undefined) return undefined;
+      const end = own.firstIndex > lastIndex + 1 ? await archivedStateAt?.(lastIndex + 1) : own;
+      [sparse, state] = [{ fromIndex: index, end: end ?? own }, undefined];
+      return sparse.end;
+    };
+    const read = { ...range, start: cursorOfMarker(start), erased };
     let checksum = 0;
-    for await (const steps of reads) {
+    for await (const steps of this.#reads({ ...read, endOf, signal })) {
       for (const [at, step] of steps.entries()) {
         if (at > 0) await nextTurn();
         builder.add(step);
@@ -180,9 +218,14 @@ export class PackSource implements BackupSource {
       }
     }
     this.#stateAfter = state?.marker();
-    const { after, logBytes } = builder.entries;
-    const again = () => this.#readAgain(fromIndex, after.index - 1, { logBytes, checksum }, erased);
-    return builder.finish(await this.#needsOf(builder.entries, signal), again);
+    const { after, logBytes, hasEmptied } = builder.entries;
+    if (sparse !== undefined && !isSamePlace(after, cursorOfMarker(sparse.end)))
+      throw otherEntries(after.index - 1);
+    // The same bytes need the same reads.
+    const sameEnd: EndOf = (index) =>
+      Promise.resolve(index === sparse?.fromIndex ? sparse.end : undefined);
+    const again = () => this.#readAgain({ ...read, endOf: sameEnd }, { logBytes, checksum });
+    return builder.finish(await this.#needsOf(hasEmptied, signal), again, sparse?.end);
   }
 
   /** The content of `pack` for `receivePack`, in chunks of at most `copyStepBytes`. */
@@ -191,43 +234,82 @@ export class PackSource implements BackupSource {
     lastIndex: number,
     signal?: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
-    const { start, reads } = await this.#begin(fromIndex, lastIndex, { signal });
-    const entries = new EntryFacts(await this.#entries.cursorAt(fromIndex));
-    yield* streamStart(start);
-    for await (const steps of reads) {
-      for (const step of steps) entries.add(step);
+    const range = this.#rangeOf(fromIndex, lastIndex);
+    const state = await this.#stateAt(fromIndex, signal);
+    yield* state === undefined ? [streamNoState(this.#segmentEnd(fromIndex))] : streamState(state);
+    const start = state && cursorOfMarker(state);
+    let end: PrefixMarker | undefined;
+    const endOf: EndOf = async (index, entries) =>
+      (end = await this.#entries.stateAfterSparse(index, entries));
+    let facts: EntryFacts | undefined;
+    for await (const steps of this.#reads({ ...range, start, endOf, signal })) {
+      for (const step of steps) {
+        const { index, baseOffset: offset, term, appendedAt } = step.entries[0] as Entry;
+        (facts ??= new EntryFacts({ index, offset, term, appendedAt })).add(step);
+      }
       yield* streamFrames(steps);
     }
-    yield streamEnd(entries.after.index, await this.#needsOf(entries, signal));
+    const { after, hasEmptied } = facts as EntryFacts;
+    yield streamEnd(after.index, await this.#needsOf(hasEmptied, signal));
+    if (end !== undefined) yield* streamState(end);
   }
 
-  /** The entries from `fromIndex` to `lastIndex`, or the first `tailObjectBytesMax` of them. */
+  /**
+   * The entries from `fromIndex` to `lastIndex`, or the first `tailObjectBytesMax` of them. A tail object is replayed,
+   * so it ends before a sparse segment. Throws `UNAVAILABLE` if it would begin in one: a pack is due for that.
+   */
   async tail(fromIndex: number, lastIndex: number, signal?: AbortSignal): Promise<Pack> {
     this.#checkRange(fromIndex, lastIndex);
-    const { tailBytesMax = limits.tailObjectBytesMax } = this.#options;
+    const { tailBytesMax: bytesMax = limits.tailObjectBytesMax } = this.#options;
     const before = await this.#entries.cursorAt(fromIndex);
+    const merged = (): ProglogError =>
+      new ProglogError(
+        "UNAVAILABLE",
+        `the log has merged entry ${fromIndex}, so the tail waits for a pack with it`,
+      );
+    if (before.offsetMin !== undefined) throw merged();
     const entries = new EntryFacts(before);
     const chunks: Uint8Array[] = [];
-    for await (const steps of this.#reads(fromIndex, lastIndex, tailBytesMax, { signal })) {
+    let end: PrefixMarker | undefined;
+    const endOf: EndOf = async (index, read) =>
+      (end = await this.#entries.stateAfterSparse(index, read));
+    const read = { fromIndex, toIndex: lastIndex, bytesMax, start: before, endOf, signal };
+    for await (const steps of this.#reads(read)) {
+      if (end !== undefined) break;
       for (const step of steps) {
         entries.add(step);
         chunks.push(step.bytes);
       }
     }
-    const needs = await this.#needsOf(entries, signal);
+    if (chunks.length === 0) throw merged();
+    const needs = await this.#needsOf(entries.hasEmptied, signal);
     const { featureLevel } = this.#log.control;
     return tailObject(entries, chunks, { before, needs, featureLevel });
   }
 
-  async #begin(fromIndex: number, lastIndex: number, options: LogPackOptions) {
+  /** Whether a pack can begin or end before this entry without a state from the archive. */
+  async hasStateAt(index: number, signal?: AbortSignal): Promise<boolean> {
+    return (await this.#stateAt(index, signal)) !== undefined;
+  }
+
+  /** The index of the first entry in the segment with this one. */
+  segmentStart(index: number): number {
+    return this.#entries.segmentStart(index);
+  }
+
+  #segmentEnd(index: number): number {
+    return (this.segmentEnds(index)[0] ?? this.commitIndex) + 1;
+  }
+
+  async #stateAt(index: number, signal?: AbortSignal): Promise<PrefixMarker | undefined> {
+    if (this.#stateAfter?.firstIndex === index) return this.#stateAfter;
+    return this.#entries.knownStateAt(index, this.newState(), signal);
+  }
+
+  #rangeOf(fromIndex: number, lastIndex: number): Pick<Read, "fromIndex" | "toIndex" | "bytesMax"> {
     this.#checkRange(fromIndex, lastIndex);
-    const { packBytesMax = limits.packBytesMax } = this.#options;
-    const toIndex = Math.min(lastIndex, this.segmentEnds(fromIndex)[0] ?? lastIndex);
-    const start =
-      this.#stateAfter?.firstIndex === fromIndex
-        ? this.#stateAfter
-        : await this.#entries.stateAt(fromIndex, this.newState(), options.signal);
-    return { start, reads: this.#reads(fromIndex, toIndex, packBytesMax, options) };
+    const { packBytesMax: bytesMax = limits.packBytesMax } = this.#options;
+    return { fromIndex, toIndex: Math.min(lastIndex, this.#segmentEnd(fromIndex) - 1), bytesMax };
   }
 
   #checkRange(fromIndex: number, lastIndex: number): void {
@@ -243,24 +325,34 @@ export class PackSource implements BackupSource {
    * Records are emptied only after their removal is committed, here or on the server that sent them.
    * A barrier after the read therefore includes it.
    */
-  async #needsOf({ hasEmptied }: EntryFacts, signal: AbortSignal | undefined): Promise<number> {
+  async #needsOf(hasEmptied: boolean, signal: AbortSignal | undefined): Promise<number> {
     return hasEmptied ? (await this.barrier(signal)).commitIndex : 0;
   }
 
-  async *#reads(
-    fromIndex: number,
-    toIndex: number,
-    bytesMax: number,
-    { signal, erased }: LogPackOptions,
-  ): AsyncGenerator<readonly Frames[]> {
+  /**
+   * A merge can come between any two reads. From the first one that is of a sparse segment, they continue up to the
+   * state that `endOf` gives, whatever the limits are: a pack can end nowhere else.
+   */
+  async *#reads(read: Read): AsyncGenerator<readonly Frames[]> {
+    const { endOf, signal, erased } = read;
+    let { fromIndex: next, toIndex, bytesMax, start: cursor } = read;
+    let end: Cursor | undefined;
     let readBytes = logLimits.copyStepBytes;
-    for (let next = fromIndex, bytes = 0; next <= toIndex && bytes < bytesMax;) {
+    for (let bytes = 0; next <= toIndex && bytes < bytesMax;) {
       throwIfAborted(signal);
       const entries = await this.#entries.read(next, toIndex, readBytes);
+      const state = end === undefined ? await endOf(next, entries) : undefined;
+      if (state !== undefined) {
+        end = cursorOfMarker(state);
+        [toIndex, bytesMax] = [end.index - 1, Infinity];
+      }
+      if (end !== undefined) fitBetween(entries, cursor, end);
       if (erased !== undefined && erased.count > 0) await eraseIn(entries, erased);
-      const wantedBytes = limits.readEntriesMin * (entries.at(-1)?.payload.length ?? 0);
+      const last = entries.at(-1) as Entry;
+      const wantedBytes = limits.readEntriesMin * last.payload.length;
       readBytes = Math.max(logLimits.copyStepBytes, Math.min(wantedBytes, limits.readBytesMax));
-      next += entries.length;
+      cursor = cursorAfter(last);
+      next = cursor.index;
       const steps = framesInSteps(entries);
       for (const step of steps) bytes += step.bytes.length;
       yield steps;
@@ -268,18 +360,16 @@ export class PackSource implements BackupSource {
   }
 
   async *#readAgain(
-    fromIndex: number,
-    toIndex: number,
+    read: Read,
     first: { readonly logBytes: number; readonly checksum: number },
-    erased: Erasures | undefined,
   ): AsyncGenerator<Uint8Array> {
     let logBytes = 0;
     let checksum = 0;
     const changed = (): ProglogError => {
-      const message = `records in the entries ${fromIndex} to ${toIndex} were removed or erased during their upload`;
+      const message = `records in the entries from ${read.fromIndex} on were removed or erased during their upload`;
       return new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
     };
-    for await (const steps of this.#reads(fromIndex, toIndex, Infinity, { erased })) {
+    for await (const steps of this.#reads(read)) {
       for (const step of steps) {
         logBytes += step.bytes.length;
         if (logBytes > first.logBytes) throw changed();
@@ -289,6 +379,24 @@ export class PackSource implements BackupSource {
     }
     if (logBytes !== first.logBytes || checksum !== first.checksum) throw changed();
   }
+}
+
+/** Cuts the skips at both ends of a read. A position from the archive can contradict them. */
+function fitBetween(entries: Entry[], start: Cursor | undefined, end: Cursor): void {
+  entries.length = entries.findLastIndex(({ index }) => index < end.index) + 1;
+  for (const at of new Set([0, entries.length - 1])) {
+    const entry = entries[at] as Entry;
+    entries[at] = clipped(entry, start ?? { index: entry.index, offset: entry.baseOffset }, end);
+  }
+  const { index, baseOffset } = entries[0] as Entry;
+  if (start !== undefined && (index !== start.index || baseOffset !== start.offset))
+    throw otherEntries(start.index - 1);
+}
+
+function otherEntries(index: number): ProglogError {
+  return misconfigured(
+    `this log and the archive have different entries at index ${index}: use another location`,
+  );
 }
 
 /** Continues a checksum with the length and the checksum of each frame, which cover all its bytes. */

@@ -191,7 +191,10 @@ async function* inTurns<T>(steps: Iterable<T>, signal: AbortSignal | undefined):
 export async function readErasures(access: ReadAccess, row: Row): Promise<readonly KnownErasure[]> {
   if (row.erasureCount === 0) return [];
   const entries = new EntryFacts(row.before);
-  await readObject(access, row, { frames: (frames) => entries.add(frames) });
+  await readObject(access, row, {
+    frames: (frames) => entries.add(frames),
+    after: (end) => entries.addErasuresOf(end, row.before.index),
+  });
   return entries.erasures.all;
 }
 

@@ -5,23 +5,36 @@
  *     length u32 · the state before the entries, as a `.side`
  *     for each read: length u32 · whole frames
  *     0 u32 · index after the last entry u64 · needs u64 · CRC-32 of these two u32
+ *     only for a sparse pack: length u32 · the state after the entries
+ *
+ * The server has no state inside a sparse segment. If the pack begins there, the first length is 0, and the index
+ * after that segment follows as a u64. The first skip can then begin before the pack.
  */
 import { crc32 } from "node:zlib";
 import { getU32, getU64, ProglogError, putU32, putU64 } from "#base";
-import { cursorOfMarker, FrameReader, logWire } from "#storage/log";
-import type { Frames, PrefixMarker } from "#storage/log";
+import { clipped, cursorOfMarker, encodeFrames, FrameReader, logWire } from "#storage/log";
+import type { Entry } from "#base";
+import type { Cursor, Frames, PrefixMarker } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as logLimits from "../../log/limits.ts";
 import * as limits from "../limits.ts";
 import { ChunkReader } from "./chunk-reader.ts";
-import { inSteps, PackBuilder } from "./pack.ts";
+import { archivedStart, inSteps, PackBuilder } from "./pack.ts";
 import type { Pack, PackOptions } from "./pack.ts";
+import { isSamePlace } from "./row.ts";
 
 const LENGTH_BYTES = 4;
+const INDEX_BYTES = 8;
 const END_BYTES = 20;
 
-export function streamStart(start: PrefixMarker): Iterable<Uint8Array> {
-  return withLength([logWire.encodeMarker(start)]);
+export function streamState(state: PrefixMarker): Iterable<Uint8Array> {
+  return withLength([logWire.encodeMarker(state)]);
+}
+
+export function streamNoState(segmentEnd: number): Uint8Array {
+  const bytes = new Uint8Array(LENGTH_BYTES + INDEX_BYTES);
+  putU64(bytes, LENGTH_BYTES, segmentEnd);
+  return bytes;
 }
 
 export function streamFrames(steps: readonly Frames[]): Iterable<Uint8Array> {
@@ -55,19 +68,25 @@ export async function receivePack(
 ): Promise<Pack> {
   const reader = new ChunkReader(chunks, () => invalid("it ends too early"));
   try {
-    const sideBytes = await nextLength(reader, logLimits.sideFileBytesMax);
-    const start = logWire.decodeMarker(await reader.bytes(sideBytes));
+    const start =
+      (await nextState(reader)) ??
+      (await archivedStart(options, fromIndex, getU64(await reader.bytes(INDEX_BYTES), 0)));
     if (start.firstIndex !== fromIndex)
       throw invalid(`it begins at index ${start.firstIndex}, not ${fromIndex}`);
     const builder = await PackBuilder.after(start, options);
     const kept = await receiveFrames(reader, start, builder);
     const end = await reader.bytes(END_BYTES);
+    const after = (await reader.isAtEnd()) ? undefined : await nextState(reader);
+    const { entries } = builder;
     const isWhole =
+      (after === undefined
+        ? !entries.hasSkips
+        : isSamePlace(cursorOfMarker(after), entries.after)) &&
       getU32(end, 16) === crc32(end.subarray(0, 16)) &&
-      getU64(end, 0) === builder.entries.after.index &&
+      getU64(end, 0) === entries.after.index &&
       kept.length > 0;
     if (!isWhole || !(await reader.isAtEnd())) throw invalid("its end does not match its entries");
-    return await builder.finish(getU64(end, 8), () => kept);
+    return await builder.finish(getU64(end, 8), () => kept, after);
   } finally {
     await reader.close();
   }
@@ -78,19 +97,37 @@ async function receiveFrames(
   start: PrefixMarker,
   builder: PackBuilder,
 ): Promise<Uint8Array[]> {
-  const decoder = new FrameReader(cursorOfMarker(start), invalid);
+  const decoder = new FrameReader(undefined, invalid);
   const kept: Uint8Array[] = [];
-  // The read that reaches the limit of a pack is its last one.
-  const bytesMax = limits.packBytesMax + 2 * (limits.readBytesMax + baseLimits.largeEntryBytesMax);
+  // A sparse pack ends only with its segment. The entry that reaches the limit of that is its last one.
+  const bytesMax =
+    baseLimits.segmentBytesHighest + 2 * (limits.readBytesMax + baseLimits.largeEntryBytesMax);
   for (;;) {
     const length = await nextLength(reader, bytesMax - builder.entries.logBytes);
     if (length === 0) return kept;
     for await (const piece of reader.pieces(length)) {
-      for (const frames of decoder.take(piece)) builder.add(frames);
-      kept.push(piece);
+      for (const taken of decoder.take(piece)) {
+        const frames = kept.length === 0 ? continuing(taken, cursorOfMarker(start)) : taken;
+        builder.add(frames);
+        kept.push(frames.bytes);
+      }
     }
     decoder.end();
   }
+}
+
+/** The first frames of a pack, without the part of a skip that is before it. */
+function continuing(frames: Frames, start: Cursor): Frames {
+  const first = frames.entries[0] as Entry;
+  const own = clipped(first, start);
+  if (own.index !== start.index || own.baseOffset !== start.offset || own.term < start.term)
+    throw invalid(`entry ${start.index} does not continue the entries before it`);
+  return first.index === own.index ? frames : encodeFrames(frames.entries.with(0, own));
+}
+
+async function nextState(reader: ChunkReader): Promise<PrefixMarker | undefined> {
+  const length = await nextLength(reader, logLimits.sideFileBytesMax);
+  return length === 0 ? undefined : logWire.decodeMarker(await reader.bytes(length));
 }
 
 async function nextLength(reader: ChunkReader, lengthMax: number): Promise<number> {

@@ -11,9 +11,10 @@ import { markOnlyCopy } from "../catalog/only-copy.ts";
 import { overlaps, storeWithdrawn } from "../catalog/withdrawn.ts";
 import type { Withdrawn } from "../catalog/withdrawn.ts";
 import { undefinedIfDamaged } from "../packs/cleanup.ts";
-import { keyOf } from "../packs/row.ts";
+import { isSparse, keyOf } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
+import { readSideAfter } from "../packs/stored.ts";
 import { resetCold, sideBefore, whyUnreadable } from "../cold-source/join-and-restore.ts";
 import { PackRun } from "../writer/pack-run.ts";
 import { guessState } from "./guessed-state.ts";
@@ -109,13 +110,19 @@ async function stateAfterPacks(
   const first = lastWithState(losses);
   const side =
     first === undefined ? await log.entries.prefixMarker() : await sideBefore(reading, first);
-  const state = new ReplayedState(side as PrefixMarker, source.newState());
+  let state = new ReplayedState(side as PrefixMarker, source.newState());
   const replay = async (row: Row): Promise<void> => {
+    if (isSparse(row)) {
+      state = new ReplayedState(await readSideAfter(reading, row), source.newState());
+      return;
+    }
     for await (const entries of entriesOf(reading, row, state.cursor.index))
       for (const entry of entries) state.apply(entry);
   };
   for (const row of losses.packs) {
-    if (row.before.index === state.cursor.index)
+    if (
+      isSparse(row) ? row.after.index > state.cursor.index : row.before.index === state.cursor.index
+    )
       await reading.run(() => replay(row)).catch(undefinedIfDamaged);
   }
   if (state.cursor.index === losses.packs.at(-1)?.after.index) return { marker: state.marker() };

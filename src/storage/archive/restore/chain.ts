@@ -6,11 +6,13 @@
  * For example, entry 150 removes the records of entry 40, and the log empties that batch before it is
  * packed. The pack then *needs* 150. A restore to index 100 would lack records that the log had at
  * that time, so it is rejected. From 150 on they are removed anyway, and a restore is exact.
+ *
+ * A sparse pack has no state between its ends. It needs at least its last index, so no earlier one of it is exact.
  */
 import { ENTRY_TYPE, firstIndexWhere, ProglogError } from "#base";
 import { decodeLogStart } from "#storage/log";
 import type { Frames } from "#storage/log";
-import { isSameCursor, keyOf } from "../packs/row.ts";
+import { isSameCursor, isSparse, keyOf } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { type ReadAccess, readEntries, readObject } from "../packs/stored.ts";
 
@@ -107,6 +109,7 @@ export class Chain {
 
   /** The log start never falls, so all later entries of the link are exact too. */
   async #firstExactIn(link: Link): Promise<number> {
+    if (isSparse(link.row)) return link.lastIndex;
     const before = Math.max(link.firstIndex, exactFrom(link, link.logStartBefore));
     if (before === Math.max(link.firstIndex, exactFrom(link, link.logStartAfter))) return before;
     const starts = await this.#logStartsIn(link);
@@ -140,7 +143,7 @@ export class Chain {
 
   /**
    * The last entry that was appended at or before a time; 0 if there is none. `isCertain` is false if
-   * later entries up to that time may be missing, in a gap or after the end.
+   * later entries up to that time may be missing, in a gap, in a sparse pack or after the end.
    */
   async indexAt(timeMs: number): Promise<{ readonly index: number; readonly isCertain: boolean }> {
     // Not a binary search: times fall after the correction of a clock that was years ahead.
@@ -152,6 +155,7 @@ export class Chain {
     if (after.appendedAt <= timeMs)
       return { index: link.lastIndex, isCertain: after.appendedAt === timeMs };
     let index = before.index - 1;
+    if (isSparse(link.row)) return { index, isCertain: before.appendedAt === timeMs };
     const frames = ({ entries }: Frames): void => {
       index = entries.findLast(({ appendedAt }) => appendedAt <= timeMs)?.index ?? index;
     };

@@ -29,6 +29,9 @@ import { sideBefore, whyUnreadable } from "../cold-source/join-and-restore.ts";
 import type { Reading } from "./reading.ts";
 import { entriesOf } from "./survey.ts";
 
+/** A sparse pack can stand for billions of entries, and offsets end at 2^53. This is nine years of a million a second. */
+const SKIPPED_OFFSETS_MAX = 2 ** 48;
+
 export interface Guess {
   readonly marker: PrefixMarker;
   /** The entries that it stands for. */
@@ -71,7 +74,8 @@ export async function guessState(
       row.batchBytes === row.defaultBytes &&
       row.before.index <= (lost[at - 1]?.after ?? start).index,
   );
-  skipOffsets(topics, traces, hasOnlyDefault ? 0 : (end.index - start.index) * lostOffsetsPerEntry);
+  const count = Math.min((end.index - start.index) * lostOffsetsPerEntry, SKIPPED_OFFSETS_MAX);
+  skipOffsets(topics, traces, hasOnlyDefault ? 0 : count);
   addProducers(topics, traces, end.index);
   // `head` keeps an erasure until no pack has its content.
   for (const erasure of reading.view.erasures)

@@ -2,7 +2,12 @@
 import { invalid } from "#base";
 import type { Configuration } from "#base";
 import { isIncomplete, isUnfinished } from "../catalog/head.ts";
+import { inParallel } from "../catalog/view.ts";
 import type { ArchiveView } from "../catalog/view.ts";
+import { whyUnreadable } from "../cold-source/join-and-restore.ts";
+import { IndexedPack } from "../packs/indexed-pack.ts";
+import { hidesStateAfter, isSparse } from "../packs/row.ts";
+import type { Gap } from "../writer/pack-run.ts";
 import type { Chain, Link } from "./chain.ts";
 import {
   erasuresUnknown,
@@ -98,6 +103,11 @@ async function planIn(
     const why = `${whyIncomplete(view.head)}, or name a target with --to`;
     throw await rejected(why, end + 1);
   }
+  const around = chain.with(isCertain ? index : index + 1)?.row;
+  if (around !== undefined && (isCertain ? hidesStateAfter(around, index) : isSparse(around)))
+    throw await rejected(
+      "the entries of that time were merged, and only the records that were live later are archived",
+    );
   const link = isCertain && Number.isInteger(index) ? chain.with(index) : undefined;
   if (link === undefined) throw await rejected(whyOutside(chain, index, end));
   const logStart = await chain.logStartAt(link, index);
@@ -122,6 +132,21 @@ async function planIn(
       chain.links.slice(first, chain.links.indexOf(link) + 1).map(({ row }) => row),
     ),
   };
+}
+
+/** The entries of a plan that an operator has given up. The restored log has lost skips for them too. */
+export async function givenUpIn(options: ReadOptions, plan: RestorePlan): Promise<Gap[]> {
+  const reading = new Reading(options, plan.view);
+  const rangesOf = ({ row }: Link): Promise<Gap[]> =>
+    new IndexedPack(reading, row).givenUp().catch((error: unknown) => {
+      // A restore can pass such a pack.
+      whyUnreadable(error);
+      return [{ fromIndex: row.before.index, toIndex: row.after.index - 1 }];
+    });
+  const links = reading.chain.links.filter(
+    ({ row, lastIndex }) => row.hasLost && lastIndex >= plan.logStart && lastIndex <= plan.index,
+  );
+  return (await reading.run(() => inParallel(links, rangesOf))).flat();
 }
 
 /** The reason for `isIncomplete`, and what to do. */

@@ -2,18 +2,21 @@ import { assert, ENTRY_TYPE, hasCode, isEmptiedBatch, ProglogError } from "#base
 import type { Entry } from "#base";
 import {
   diskFull,
+  ENTRY_HEADER_BYTES,
   entryWithoutErased,
   Erasures,
+  indexAfter,
+  isDiskFull,
   isRemovedIn,
   partsIn,
   fractionBelow,
   withoutRemoved,
 } from "#storage/log";
-import type { Frames, Log, PrefixMarker, Removed, SideState } from "#storage/log";
+import type { Frames, Log, Piece, PrefixMarker, Removed, SideState } from "#storage/log";
 import type { ArchiveView } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
 import { removedIn } from "../packs/cleanup.ts";
-import { objectBytes } from "../packs/row.ts";
+import { isSparse, objectBytes } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { readObject } from "../packs/stored.ts";
 import { isFrozen } from "../stores/object-store.ts";
@@ -67,7 +70,8 @@ interface LeftOut {
 }
 
 /**
- * Fills a log as a leader fills a follower: with the state before a pack, and then the entries. They
+ * Fills a log as a leader fills a follower: with the state before a pack, and then the entries. Those of
+ * sparse packs become pieces. They
  * are durable when this resolves, and the log has the configuration of the archived cluster. Records
  * that were erased later are erased too, and records that are removed at the target are left out.
  */
@@ -114,7 +118,7 @@ export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint>
     const leftOut = { isRemoved: isRemovedIn(removed), wholeFromIndex };
     await new Restore({ ...options, plan: rest }, reading, leftOut).run();
   } catch (error) {
-    if (!hasCode(error, "RESOURCE_EXHAUSTED")) throw error;
+    if (!hasCode(error, "RESOURCE_EXHAUSTED") && !isDiskFull(error)) throw error;
     const message = `the disk is full: this restore needs about ${neededBytes} bytes; free some space, or use another directory`;
     throw new ProglogError("RESOURCE_EXHAUSTED", message, { cause: error });
   }
@@ -128,6 +132,14 @@ export function appendRest(options: RestoreOptions, reading: Reading): Promise<v
   return new Restore({ ...options, plan }, reading, leftOut).run();
 }
 
+/** A piece costs several fsyncs and a segment, so consecutive sparse packs share one. */
+interface OpenPiece {
+  readonly piece: Piece;
+  sizeBytes: number;
+  /** The state after the last pack that it has whole. */
+  end?: PrefixMarker;
+}
+
 class Restore {
   readonly #options: RestoreOptions;
   readonly #reading: Reading;
@@ -138,6 +150,8 @@ class Restore {
   #erasuresFrom: ArchiveView | undefined;
   /** The index of the next entry to append; undefined until the log has its prefix. */
   #next: number | undefined;
+  /** It continues the log at `#next`. */
+  #open: OpenPiece | undefined;
   #doneBytes = 0;
   #unsyncedBytes = 0;
   /** About the size of the entries without records since the segments were last rewritten. */
@@ -161,8 +175,10 @@ class Restore {
           (row) => this.#takeObject(row),
         ),
       );
+      await this.#installPiece();
       await this.#startSync();
     } finally {
+      await this.#open?.piece.drop();
       await this.#syncing;
     }
     if (log.lastAppendedAt !== plan.appendedAt) throw overtaken(store);
@@ -177,15 +193,50 @@ class Restore {
     const { totalBytes } = plan;
     let readBytes = this.#doneBytes;
     const frames = async (step: Frames): Promise<void> => {
-      await this.#append(step);
+      await (isSparse(row) ? this.#write(row, step) : this.#append(step));
       readBytes += step.bytes.length;
-      const index = (this.#next ?? 0) - 1;
+      const index = (this.#open?.piece.cursor.index ?? this.#next ?? 0) - 1;
       onProgress?.({ doneBytes: Math.min(readBytes, totalBytes), totalBytes, index });
     };
     const side = (marker: PrefixMarker): Promise<void> => this.#takeSide(row, marker);
-    await readObject(this.#reading, row, { side, frames });
+    const after = (marker: PrefixMarker): void => {
+      if (this.#open !== undefined) this.#open.end = marker;
+    };
+    const { piece, sizeBytes = 0, end } = this.#open ?? {};
+    const isFull = sizeBytes + row.sectionBytes.log > limits.packBytesMax;
+    // After a failed download, the piece has a part of this pack.
+    if (!isSparse(row) || (isFull && end?.firstIndex === piece?.cursor.index))
+      await this.#installPiece();
+    await readObject(this.#reading, row, { side, frames, after });
     this.#doneBytes += objectBytes(row);
-    await this.#reclaim();
+    if (!isSparse(row)) await this.#reclaim();
+  }
+
+  /** The pack can begin before the piece, if the writer has merged packs meanwhile. */
+  async #write(row: Row, { entries }: Frames): Promise<void> {
+    const { log } = this.#options;
+    if (this.#open === undefined) {
+      await this.#startSync();
+      await this.#syncing;
+      this.#open = { piece: await log.truncation.beginPiece(log.lastIndex + 1), sizeBytes: 0 };
+    }
+    const open = this.#open;
+    const wanted = await this.#wantedOf(entries, open.piece.cursor.index);
+    await open.piece.write(wanted, row.after);
+    for (const { payload } of wanted) open.sizeBytes += ENTRY_HEADER_BYTES + payload.length;
+  }
+
+  async #installPiece(): Promise<void> {
+    if (this.#open === undefined) return;
+    const { log, store } = this.#options;
+    const { piece, end } = this.#open;
+    // A repair has replaced the sparse pack of which it has a part.
+    if (end?.firstIndex !== piece.cursor.index) throw overtaken(store);
+    await piece.finish(end);
+    await log.truncation.installPiece(piece);
+    this.#open = undefined;
+    this.#next = end.firstIndex;
+    await piece.drop();
   }
 
   /** Packs entries without records into runs, as the server did. They can be most of its entries. */
@@ -226,21 +277,17 @@ class Restore {
     if (this.#next === undefined) {
       await log.truncation.reset(side);
       this.#next = side.firstIndex;
-    } else if (this.#next === side.firstIndex) {
+    } else if (this.#next === side.firstIndex && this.#open === undefined) {
       if (this.#isTruncated) await this.#throwDiskFull();
       checkState(store, row, side, log);
     }
   }
 
   async #append({ entries }: Frames): Promise<void> {
-    const { log, plan } = this.#options;
+    const { log } = this.#options;
     const next = this.#next;
     assert(next !== undefined, "a restore begins with a pack");
-    const { isRemoved, wholeFromIndex } = this.#leftOut;
-    const wanted = entries
-      .filter(({ index }) => index >= next && index <= plan.index)
-      .map((entry) => (entry.index < wholeFromIndex ? withoutRemoved(entry, isRemoved) : entry));
-    if (this.#erasures.count > 0) await this.#erase(wanted);
+    const wanted = await this.#wantedOf(entries, next);
     if (this.#isTruncated) await this.#throwDiskFull();
     for (const entry of wanted) {
       log.append(entry);
@@ -251,6 +298,17 @@ class Restore {
     }
     this.#next = next + wanted.length;
     if (this.#unsyncedBytes >= limits.restoreSyncBytes) await this.#startSync();
+  }
+
+  /** The entries from an index up to the target, without removed and erased records. */
+  async #wantedOf(entries: readonly Entry[], fromIndex: number): Promise<Entry[]> {
+    const { plan } = this.#options;
+    const { isRemoved, wholeFromIndex } = this.#leftOut;
+    const wanted = entries
+      .filter((entry) => indexAfter(entry) > fromIndex && entry.index <= plan.index)
+      .map((entry) => (entry.index < wholeFromIndex ? withoutRemoved(entry, isRemoved) : entry));
+    if (this.#erasures.count > 0) await this.#erase(wanted);
+    return wanted;
   }
 
   async #erase(entries: Entry[]): Promise<void> {
@@ -305,7 +363,8 @@ function bytesWithout({ topics, lowestOffset }: Removed, rows: readonly Row[]): 
   const totalBytes = sizeOf(rows);
   const keptFraction = keptBytes >= batchBytes ? 1 : keptBytes / batchBytes;
   // An entry without its records has about the size of a header until its segment is rewritten.
-  const emptied = sum(({ before, after }) => after.index - before.index) * (1 - keptFraction);
+  const emptied =
+    sum((row) => (isSparse(row) ? 0 : row.after.index - row.before.index)) * (1 - keptFraction);
   const emptiedBytes = Math.min(
     emptied * limits.emptiedEntryBytes,
     emptied * limits.packedEntryBytes + limits.packBytesMax,

@@ -2,7 +2,7 @@ import { assert, ProglogError } from "#base";
 import { encodeLogStart, flagsOfTable, ReplayedState, topicsIn } from "#storage/log";
 import type { Control, Frames, PrefixMarker, TopicTable } from "#storage/log";
 import { isIncomplete } from "../catalog/head.ts";
-import { keyOf, objectBytes, objectOf, PACK_PREFIX } from "../packs/row.ts";
+import { isSparse, keyOf, objectBytes, objectOf, PACK_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { damagedObject, readObject, readRow } from "../packs/stored.ts";
 import type { ReadableStore } from "../packs/stored.ts";
@@ -20,7 +20,7 @@ export interface VerifyOptions extends ReadOptions {
 }
 
 /**
- * Reads every byte that a restore can use, up to the present end, and replays the entries. Throws
+ * Reads every byte that a restore can use, up to the present end, and replays the entries that are not in sparse packs. Throws
  * `DATA_LOSS` at the first object that is damaged or missing, and at the end `UNAVAILABLE` if the last
  * backup or the first upload has not ended.
  */
@@ -47,12 +47,14 @@ export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDesc
     };
     const frames = ({ entries, bytes }: Frames): void => {
       assert(state !== undefined, "an archive begins with a pack");
-      for (const entry of entries) if (entry.index === state.cursor.index) state.apply(entry);
+      for (const entry of isSparse(row) ? [] : entries)
+        if (entry.index === state.cursor.index) state.apply(entry);
       readBytes += bytes.length;
       const index = state.cursor.index - 1;
       onProgress?.({ doneBytes: Math.min(readBytes, totalBytes), totalBytes, index });
     };
-    await readObject(reading, row, { side, frames });
+    const after = (marker: PrefixMarker): void => void (state = new ReplayedState(marker));
+    await readObject(reading, row, { side, frames, after });
     doneBytes += objectBytes(row);
   };
   await withAdvice(reading, async () => {

@@ -8,7 +8,7 @@ import type { BackupSource } from "../packs/source.ts";
 import { sizeOf } from "../restore/reading.ts";
 import { bodyOf } from "../stores/body.ts";
 import { checkConditions } from "../stores/conditions.ts";
-import type { ObjectStore } from "../stores/object-store.ts";
+import type { ByteRange, ObjectBody, ObjectStore } from "../stores/object-store.ts";
 import { Cleaner } from "./cleaner.ts";
 import * as limits from "./limits.ts";
 import { gapsAfter, PackRun } from "./pack-run.ts";
@@ -67,18 +67,33 @@ export interface OneTimeBackupOptions extends Omit<BackupOptions, "store" | "ret
   readonly output: Pick<ObjectStore, "location" | "put">;
 }
 
-/** A whole backup for a tar file: it writes one object at a time and `head` last, and reads none. */
+/**
+ * A whole backup for a tar file: it writes one object at a time, and `head` last. It keeps the last pack, which has the
+ * only state at its end if the server merges the segments there before the next pack.
+ */
 export async function runOneTimeBackup(options: OneTimeBackupOptions): Promise<BackupSummary> {
   const { output, source } = options;
   const never = (): never => {
     throw new AssertionError("a one-time backup only adds objects");
   };
+  let last: { readonly key: string; readonly body: ObjectBody } | undefined;
   const store: ObjectStore = {
     location: output.location,
-    get: never,
+    get: (key, { range } = {}) => {
+      const { body } = last?.key === key ? last : never();
+      const { sizeBytes } = body;
+      return Promise.resolve({
+        sizeBytes,
+        version: key,
+        chunks: partOf(body, range ?? { from: 0, to: sizeBytes }),
+      });
+    },
     list: never,
     delete: never,
-    put: (key, body, call) => output.put(key, body, call),
+    put: (key, body, call) => {
+      last = { key, body };
+      return output.put(key, body, call);
+    },
     swap: (key, bytes, _, call) => output.put(key, bodyOf(bytes), call).then(() => key),
   };
   const ports = portsOf({ ...options, store });
@@ -87,6 +102,15 @@ export async function runOneTimeBackup(options: OneTimeBackupOptions): Promise<B
   const head = { ...state.head, epoch: 1, goalIndex: commitIndex };
   const catalog = new Catalog(ports, { ...state, head }, undefined);
   return new BackupRun({ ...options, store }, catalog, true).run();
+}
+
+async function* partOf(body: ObjectBody, { from, to }: ByteRange): AsyncGenerator<Uint8Array> {
+  let at = 0;
+  for await (const chunk of body.chunks()) {
+    if (at >= to) return;
+    yield chunk.subarray(Math.max(0, from - at), to - at);
+    at += chunk.length;
+  }
 }
 
 function portsOf(options: BackupOptions): CatalogPorts {

@@ -1,16 +1,17 @@
 import { hasCode, ProglogError } from "#base";
 import type { Clock } from "#base";
-import type { Frames, KnownErasure, SideState } from "#storage/log";
+import type { Frames, KnownErasure, PrefixMarker, SideState } from "#storage/log";
 import { encodeFrames } from "#storage/log";
 import type { Catalog } from "../catalog/catalog.ts";
 import { readIntactPart } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
 import { stateAfter } from "../packs/cleanup.ts";
 import type { Pack } from "../packs/pack.ts";
-import { PackBuilder } from "../packs/pack.ts";
+import { nextStateIndex, PackBuilder } from "../packs/pack.ts";
 import type { Row } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
-import { type ReadAccess, readObject } from "../packs/stored.ts";
+import { type ReadAccess, readObject, readSide } from "../packs/stored.ts";
+import { isFrozen } from "../stores/object-store.ts";
 
 /** Entries that the log deleted before they were in a pack: from `fromIndex` to `toIndex`. */
 export interface Gap {
@@ -91,8 +92,8 @@ export class PackRun {
     const { clock, uploadsMax, listAfterMs } = this.#options;
     for (let from = Math.max(this.nextIndex, firstIndex); from <= lastIndex;) {
       const pack = (await this.#packBeforeGap(from)) ?? (await this.#packFrom(from, lastIndex));
-      if (pack === undefined) {
-        from = await this.#firstIndexAfter(from);
+      if (typeof pack === "number") {
+        from = pack;
         continue;
       }
       const upload = this.#upload(pack, this.nextIndex);
@@ -121,16 +122,25 @@ export class PackRun {
     return packOfTail();
   }
 
-  /** Undefined if retention has deleted its entries. */
-  async #packFrom(fromIndex: number, lastIndex: number): Promise<Pack | undefined> {
+  /** If no pack can begin there, the next index at which one can. */
+  async #packFrom(fromIndex: number, lastIndex: number): Promise<Pack | number> {
     const { catalog, source, listAfterMs } = this.#options;
     const { store, retry, signal } = catalog.ports;
-    const options = { signal, needsMd5: store.needsMd5 };
+    const archivedStateAt = async (index: number): Promise<PrefixMarker | undefined> => {
+      if (index !== this.nextIndex) return undefined;
+      while (this.#uploading.length > 0) await this.#awaitUpload();
+      const last = this.#unlisted.at(-1)?.row ?? catalog.packs.at(-1);
+      return stateInPacks(catalog.ports, last === undefined ? [] : [last], index, source);
+    };
+    const options = { signal, needsMd5: store.needsMd5, archivedStateAt };
     try {
       return await retry(() => source.pack(fromIndex, lastIndex, options));
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
-      if (error.code === "OFFSET_OUT_OF_RANGE") return undefined;
+      if (error.code === "OFFSET_OUT_OF_RANGE") return this.#firstIndexAfter(fromIndex);
+      // New records must still be archived, so they follow a gap. The repair of the lost pack fills it.
+      const stateIndex = nextStateIndex(error);
+      if (catalog.head.kind === "continuous" && stateIndex !== undefined) return stateIndex;
       // The log is damaged here, and every run fails until it is repaired. The packs before the
       // damage are listed, or each of those runs would upload them again.
       if (error.code === "DATA_LOSS" && listAfterMs !== Infinity) await this.#listAll();
@@ -190,6 +200,24 @@ export class PackRun {
     for (const { row } of added.splice(0)) catalog.release(row);
     await onListed();
   }
+}
+
+/** The state before an entry, from a pack that begins or ends there. Undefined if no readable one does. */
+export async function stateInPacks(
+  access: ReadAccess,
+  packs: readonly Row[],
+  index: number,
+  source: Pick<BackupSource, "newState">,
+): Promise<PrefixMarker | undefined> {
+  const unlessUnreadable = (error: unknown): undefined => {
+    if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) throw error;
+  };
+  const next = packs.find(({ before }) => before.index === index);
+  const side = next && (await readSide(access, next).catch(unlessUnreadable));
+  const former = packs.find(({ after }) => after.index === index);
+  if (side !== undefined || former === undefined) return side;
+  const replay = stateAfter(access, [former], index - 1, source.newState());
+  return (await replay.catch(unlessUnreadable))?.marker();
 }
 
 /** The erasures in the intact objects of the stored tail, and whether all objects are intact. */

@@ -6,19 +6,28 @@ import type { SideState } from "../format/control-entries.ts";
 import { withoutRemoved } from "../format/emptied-entries.ts";
 import { markerOf } from "../format/side-file.ts";
 import type { PrefixMarker } from "../format/side-file.ts";
+import { isSkip } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
 import type { LogParts } from "../parts.ts";
 import { removedBatches } from "../read/removed-batches.ts";
 import type { StoredBatch } from "../read/removed-batches.ts";
+import { besideMerges } from "../segment/replaced.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
+import type { Segment } from "../segment/segment.ts";
 import { entryWithoutErased, keeping } from "../topics/erasures.ts";
 import { onlyForgotten } from "../topics/forgetting.ts";
 import { ReplayedState } from "./replayed-state.ts";
 
+/** A position, as far as the log still knows it. */
+export interface KnownCursor extends Cursor {
+  /** Set if the entry before it is skipped. The offset is then between this and `offset`, and the time is unknown. */
+  readonly offsetMin?: number;
+}
+
 /**
  * The committed entries of a log, for a copy of it. Each step reads by index, so a segment may be
- * rewritten meanwhile. Reads throw `OFFSET_OUT_OF_RANGE` for entries that retention has deleted, and
+ * rewritten or merged meanwhile. Reads throw `OFFSET_OUT_OF_RANGE` for entries that retention has deleted, and
  * `DATA_LOSS` for damaged ones.
  */
 export class CommittedEntries {
@@ -58,29 +67,75 @@ export class CommittedEntries {
   }
 
   /** The position before the entry `index`. */
-  async cursorAt(index: number): Promise<Cursor> {
+  async cursorAt(index: number): Promise<KnownCursor> {
     const segment = this.#deps.segments.forIndex(index);
     if (segment?.firstIndex === index) return segment.start;
-    const [before] = await this.#read(index - 1, index - 1, 1);
-    return cursorAfter(before as Entry);
+    const [before] = (await this.#read(index - 1, index - 1, 1)) as [Entry];
+    const after = cursorAfter(before);
+    if (!isSkip(before)) return after;
+    return { ...after, index, offsetMin: after.index === index ? after.offset : before.baseOffset };
   }
 
   /**
    * The state before the entry `index`. `above` is a new state of the component above the log.
-   * Replays a part of one segment, or more if `.side` files are damaged.
+   * Replays a part of one segment, or more if `.side` files are damaged. Throws `OFFSET_OUT_OF_RANGE` inside a
+   * sparse segment.
    */
   async stateAt(index: number, above: SideState, signal?: AbortSignal): Promise<PrefixMarker> {
-    const start = await this.#markerUpTo(index);
+    const state = await this.knownStateAt(index, above, signal);
+    if (state !== undefined) return state;
+    const message = `entries before index ${index} were merged, so the state there is unknown: use the first index of a segment`;
+    throw new ProglogError("OFFSET_OUT_OF_RANGE", message);
+  }
+
+  /** The same, but undefined inside a sparse segment. */
+  async knownStateAt(
+    index: number,
+    above: SideState,
+    signal?: AbortSignal,
+  ): Promise<PrefixMarker | undefined> {
+    const start = await besideMerges(() => this.#markerUpTo(index));
     if (start.firstIndex === index) return { ...start, commitIndex: index - 1 };
     const state = new ReplayedState(start, above);
     while (state.cursor.index < index) {
       throwIfAborted(signal);
-      for (const entry of await this.#read(state.cursor.index, index - 1)) state.apply(entry);
+      const from = state.cursor.index;
+      const entries = await this.#read(from, index - 1);
+      if ((await this.stateAfterSparse(from, entries)) !== undefined) return undefined;
+      for (const entry of entries) state.apply(entry);
     }
     return state.marker();
   }
 
-  /** Some entries from `fromIndex` on, at least one, without the content of erased records. */
+  /**
+   * Undefined if the entries that were just read from `index` on can be replayed. Otherwise they are from a sparse
+   * segment, and this is the state after it. Only the entries show that the archive has merged a cold segment.
+   */
+  stateAfterSparse(index: number, entries: readonly Entry[]): Promise<PrefixMarker | undefined> {
+    return besideMerges(async () => {
+      const { segments } = this.#deps;
+      this.#refuseDeleted(index);
+      const segment = segments.forIndex(index) as Segment;
+      const next = segments.after(segment);
+      if (next === undefined) return undefined;
+      const isSparse = segment.hasSparsePack || next.head.followsSparse === true;
+      if (!isSparse && !entries.some(isSkip)) return undefined;
+      const side = await next.readSide().catch(asUnreadable);
+      if (side === undefined) throw damagedSide(next);
+      return { ...markerOf(side), commitIndex: side.firstIndex - 1 };
+    });
+  }
+
+  /** The index of the first entry in the segment with this one. */
+  segmentStart(index: number): number {
+    this.#refuseDeleted(index);
+    return (this.#deps.segments.forIndex(index) as Segment).firstIndex;
+  }
+
+  /**
+   * Some entries from `fromIndex` on, at least one, without the content of erased records. A skip is whole: it can
+   * begin before `fromIndex`, and end after `toIndex`.
+   */
   async read(fromIndex: number, toIndex: number, maxBytes?: number): Promise<Entry[]> {
     const entries = await this.#read(fromIndex, toIndex, maxBytes);
     const { table } = this.#deps.committed;
@@ -104,14 +159,11 @@ export class CommittedEntries {
   async #markerUpTo(index: number): Promise<PrefixMarker> {
     const { segments } = this.#deps;
     for (const segment of segments.all.filter((each) => each.firstIndex <= index).reverse()) {
-      const side = await segment.readSide().catch((error: unknown) => {
-        throw isDiskError(error) ? unreadable(error) : error;
-      });
+      const side = await segment.readSide().catch(asUnreadable);
       if (side !== undefined) return markerOf(side);
     }
     this.#refuseDeleted(index);
-    const file = segments.first.path("side");
-    throw new ProglogError("DATA_LOSS", `${file} is damaged: use another server`);
+    throw damagedSide(segments.first);
   }
 
   async #read(from: number, toIndex: number, maxBytes = limits.copyStepBytes): Promise<Entry[]> {
@@ -122,9 +174,9 @@ export class CommittedEntries {
       entries = await this.#reader.entries(from, { maxBytes, toIndex });
     } catch (error) {
       this.#refuseDeleted(from);
-      throw isDiskError(error) ? unreadable(error) : error;
+      return asUnreadable(error);
     }
-    if (entries[0]?.index === from) return entries;
+    if (entries[0] !== undefined && entries[0].index <= from) return entries;
     this.#refuseDeleted(from);
     throw new ProglogError("DATA_LOSS", `entry ${from} is damaged on this server's disk`);
   }
@@ -138,4 +190,12 @@ export class CommittedEntries {
       { details: { first_index: String(firstIndex) } },
     );
   }
+}
+
+function asUnreadable(error: unknown): never {
+  throw isDiskError(error) ? unreadable(error) : error;
+}
+
+function damagedSide(segment: Segment): ProglogError {
+  return new ProglogError("DATA_LOSS", `${segment.path("side")} is damaged: use another server`);
 }
