@@ -121,10 +121,14 @@ export const mergeRoundsMax = 4;
 /** The time for which merges leave out a segment that could not be read, and those of a merge that was refused. */
 export const mergeRetryMs = 30_000;
 export const mergeRefusedRetryMs: number = 10 * 60 * 1000;
+/** The time for which a large download for a merge waits if retention is in the middle of its segment. */
+export const mergeColdWaitMs: number = 60 * 60 * 1000;
+/** The time for which a running merge keeps its segments from being evicted or fetched back. */
+export const mergeHoldMsMax = 30_000;
+/** Sparse segments below `mergeSmallBytes` are not evicted, up to this fraction of `localBytes`. */
+export const sparseLocalFractionMax = 0.25;
 /** How often one read begins again because its segments were merged. */
 export const mergedReadsMax = 16;
-/** A skip of at least this many entries has its own row in the offset index. */
-export const indexedSkipEntriesMin = 16;
 /** How often, and at which interval, an erasure looks whether the segment that it has ended is committed. */
 export const erasureCommitChecksMax = 50;
 export const erasureCommitCheckMs = 100;

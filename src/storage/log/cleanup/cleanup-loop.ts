@@ -40,8 +40,9 @@ export class CleanupLoop {
     return this.#callers > 0;
   }
 
-  start(): void {
-    this.#loop.start(limits.reclaimPauseMs);
+  /** Plans a pass in the background, unless one is planned. */
+  start(afterMs: number = limits.reclaimPauseMs): void {
+    this.#loop.start(afterMs);
   }
 
   /** Runs a pass without pauses, after `first` if that is given. */

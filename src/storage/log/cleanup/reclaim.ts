@@ -31,7 +31,8 @@ export interface ReclaimDeps extends RewriterDeps, CleanupLoopDeps, MergeDeps {
  * itself: entries keep everything that other replicas compare or compute.
  *
  * Both kinds of work can take hours, so each has its own loop. Otherwise a large erasure would let the
- * disk fill, and a busy topic would delay erasures.
+ * disk fill, and a busy topic would delay erasures. Merges that download have a third loop, because the archive
+ * can hang.
  */
 export class Reclaim {
   /** Whether the committed topics are known. */
@@ -42,6 +43,7 @@ export class Reclaim {
   readonly #removed: RemovedSegments;
   readonly #freeing: CleanupLoop;
   readonly #erasing: CleanupLoop;
+  readonly #downloading: CleanupLoop;
   #reclaimableBytes = 0;
   /** The monotonic times from which segments are rewritten that wait for retention, or have failed. */
   readonly #dueAtMs = new WeakMap<Segment, number>();
@@ -57,11 +59,11 @@ export class Reclaim {
     this.#removed = new RemovedSegments(deps);
     this.#freeing = new CleanupLoop("log.reclaim", deps, () => this.#free());
     this.#erasing = new CleanupLoop("log.erasure", deps, () => this.#erase());
+    this.#downloading = new CleanupLoop("log.cold-merges", deps, () => this.#mergeCold());
     const onFetched = (): void => deps.erased.lookAgain();
     this.#merger = new Merger({
       ...deps,
       rewriter: this.#rewriter,
-      loop: this.#freeing,
       onFetched,
     });
   }
@@ -90,8 +92,14 @@ export class Reclaim {
     return this.#rewriter.release(isWanted);
   }
 
+  /** See `Merger.holds`. */
+  isMerging(segment: Segment): boolean {
+    return this.#merger.holds(segment);
+  }
+
   async close(): Promise<void> {
-    await Promise.all([this.#erasing.close(), this.#freeing.close(), this.release(() => true)]);
+    const loops = [this.#erasing, this.#freeing, this.#downloading];
+    await Promise.all([...loops.map((loop) => loop.close()), this.release(() => true)]);
   }
 
   get status(): ReclaimStatus {
@@ -109,8 +117,20 @@ export class Reclaim {
   async run(): Promise<void> {
     // Also what could not be rewritten before.
     this.lookAgain();
-    // An erasure can wait for a rewrite of the other loop, so that one must hurry from the start.
-    await this.#freeing.run(() => this.#erasing.run());
+    for (let rounds = 0; ; rounds++) {
+      const [{ merges }, { hasCold }] = [this.#merger, this.#deps.segments];
+      // An erasure can wait for a rewrite of the other loop, so that one must hurry from the start.
+      await this.#freeing.run(() => this.#erasing.run());
+      if (rounds === limits.mergeRoundsMax || !hasCold) return;
+      await this.#downloading.run();
+      if (this.#merger.merges === merges) return;
+    }
+  }
+
+  async #mergeCold(): Promise<number> {
+    if ((await this.#merger.coldPass(this.#downloading)) > 0)
+      this.#busyUntilMs = this.#deps.options.clock.monotonic() + 2 * baseLimits.retentionIntervalMs;
+    return Infinity;
   }
 
   /** Rewrites the segments that are worth it. Resolves with the pause until the next pass. */
@@ -126,10 +146,11 @@ export class Reclaim {
     for (let rounds = 0; rounds < limits.mergeRoundsMax; rounds++) {
       const merger = this.#merger;
       const ready = found.filter((each) => merger.takes(each) && this.#hasWaited(each));
-      if ((await merger.pass(ready)) === 0) break;
+      if ((await merger.pass(ready, loop)) === 0) break;
       this.#busyUntilMs = clock.monotonic() + 2 * baseLimits.retentionIntervalMs;
       found = await this.#find();
     }
+    if (!loop.isHurried && this.#deps.segments.hasCold) this.#downloading.start(0);
     const held = hold.firstHeld();
     const due = found.filter((each) => each.segment.end.index <= held && this.#isDue(each));
     // Those that need the least room and the fewest writes come first.

@@ -53,6 +53,9 @@ interface Front extends PartitionId, Pick<Partition, "ownLowestOffset" | "remove
  * Finds the segments with removed records. Behind one record that is kept, a log has ever more
  * segments, so a search must not read the states of all. Removals cut only the beginning of a
  * partition. After one, only the segments from its former front to its new one are looked at again.
+ *
+ * A start knows nothing about any segment, and can have 100,000 cold ones. So one search reads their states
+ * only within `retentionReadBytesMax`, and leaves the others to the next searches.
  */
 export class RemovedSegments {
   readonly #deps: RemovedSegmentsDeps;
@@ -86,6 +89,7 @@ export class RemovedSegments {
     /** The topics before a segment, from the look at the one before. */
     let known: { readonly segment: Segment; readonly rows: TopicRows | undefined } | undefined;
     let isNeeded = false;
+    let leftBytes = limits.retentionReadBytesMax;
     for (const [at, segment] of all.entries()) {
       if (at % limits.looksPerTurn === limits.looksPerTurn - 1) await nextTurn();
       if (signal.aborted) return [];
@@ -100,9 +104,15 @@ export class RemovedSegments {
         next.firstIndex <= movedIndex;
       if (!isCurrent) {
         this.#looks.delete(segment);
+        if (segment.isCold && leftBytes <= 0) {
+          isNeeded = true;
+          continue;
+        }
         const before = known?.segment === segment ? known.rows : await segment.topicsBefore();
         const after = await next.topicsBefore();
         known = { segment: next, rows: after };
+        if (segment.isCold)
+          leftBytes -= Math.max(after?.encoded.length ?? 0, limits.retentionReadBytesMin);
         look = before && after && (await this.#look(segment, before, next, after));
         movedIndex = this.#firstMovedIndex();
       }

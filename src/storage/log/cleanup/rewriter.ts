@@ -56,6 +56,11 @@ export class Rewriter {
 
   /** With `isErasing`, the new file replaces the old one even if it is larger. */
   async rewrite(segment: Segment, job: RewriteJob, isErasing: boolean): Promise<RewriteResult> {
+    // A merge of cold segments can wait for the archive, and must not delay an erasure.
+    const isDelaying = ({ inputs }: Running): boolean =>
+      inputs.includes(segment) && inputs.some(({ isCold }) => isCold);
+    if (isErasing && [...this.#running].some(isDelaying))
+      await this.release((each) => each === segment);
     return this.alone([segment], job, async (pace) =>
       !segment.isCold && (await this.#rewrite(segment, pace, isErasing)) ? "rewritten" : "passed",
     );
@@ -102,6 +107,7 @@ export class Rewriter {
     const { segments, options } = this.#deps;
     const sizes = new StepSizes(segments, segment);
     return {
+      signal,
       stepBytes: () => sizes.next(),
       pause: async (readBytes, writtenBytes) => {
         // All rewrites share the limit of the options.

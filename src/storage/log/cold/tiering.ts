@@ -13,12 +13,17 @@
  *     active ──► local ───────────────► cold ◄─────────── from the indexes of each pack
  *                 │ ▲                   │  │
  *                 │ └──── fetch back ───┘  │
- *                 └─────► deleted ◄────────┘ retention
+ *                 ├─────► deleted ◄────────┤ retention
+ *                 └─────► replaced ◄───────┘ a merge, whose result is a new local segment
  *
  * A read of a cold segment *fetches* entries into memory, and changes no file (`reads.ts`). A
  * segment is *fetched back* to the disk only if `localBytes` is 0, if it cannot be read while cold
  * (`Segment.needsFile`), or if the archive has lost entries of it that another replica still has
  * (`lost-segments.ts`).
+ *
+ * A merge (`sparse/merger.ts`) downloads only the live entries of cold segments, and nothing of one
+ * without any. The archive merges its packs at other times and boundaries, so a cold segment and
+ * its packs can each have skips where the other has entries.
  *
  * ## Invariants
  *
@@ -37,6 +42,10 @@
  *    `.log` or `.kept` file. `pendingErasures` counts an erasure until packs and `.kept` are clean.
  * 6. A failure of the store is never taken for a loss. Readers skip the records of a `DATA_LOSS`,
  *    so they get `UNAVAILABLE` until the archive and the other replicas have answered.
+ * 7. A segment that comes back with skips is marked as sparse in the next `.side` file before its
+ *    file exists, so no start replays it.
+ * 8. Moves and merges do not starve each other. A merge takes no segment that is being moved. A move
+ *    leaves the inputs of a merge alone for `mergeHoldMsMax`, and an eviction then ends that merge.
  *
  * ## A worked failure: the power fails during an eviction
  *
@@ -67,7 +76,8 @@
  * - The deletion of `.log`: it is cold, with its indexes and its `.kept` file.
  *
  * Fetch back
- * - The temporary file: the segment is cold, and the download is repeated from its beginning.
+ * - The temporary file, or the mark in the next `.side` file: the segment is cold, and the download is
+ *   repeated from its beginning.
  * - The deletion of the old indexes: it is cold without them. A read that needs them has it fetched
  *   back, and gets `UNAVAILABLE` until then.
  * - The rename to `.log`: it is local despite its row, and missing indexes are rebuilt from it.
@@ -77,6 +87,10 @@
  *
  * Renewal of `.kept`
  * - One rename replaces the file. If the old one has erased records, it is renewed again.
+ *
+ * Merge (`sparse/install.ts`)
+ * - The new file under its temporary name, or the staged list: the inputs are cold as before.
+ * - The rename to `.merge`: the start completes the merge first, and installs the list without them.
  *
  * Retention
  * - The deletion of `.side`, which comes first: the segment is gone, and its row is ignored.
@@ -108,6 +122,7 @@ import type { BatchFinder } from "../read/batch-finder.ts";
 import type { Reader } from "../read/reader.ts";
 import type { RepairLock } from "../recovery/repair-lock.ts";
 import { lossesIn } from "../segment/damage.ts";
+import { SegmentReplaced } from "../segment/replaced.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 import { Fetcher } from "./fetcher.ts";
@@ -127,7 +142,7 @@ export interface TieringDeps extends Pick<
   readonly repairLock: RepairLock;
   /** Like `reader`, it cannot read cold segments. */
   readonly finder: BatchFinder;
-  readonly reclaim: Pick<Reclaim, "release" | "lookAgain" | "isStarted">;
+  readonly reclaim: Pick<Reclaim, "release" | "lookAgain" | "isMerging" | "isStarted">;
   readonly space: SpaceGuard;
   /** Makes everything durable that was written. */
   readonly sync: () => Promise<void>;
@@ -241,6 +256,26 @@ export class Tiering {
   /** Whether segments of this log become cold. */
   get evicts(): boolean {
     return this.#localBytes > 0 && this.#localBytes < Infinity;
+  }
+
+  /** Whether a merge may download the live entries of a cold segment. */
+  mayDownload(segment: Segment): boolean {
+    return this.evicts && this.#source !== undefined && !this.#isLost(segment);
+  }
+
+  /**
+   * Whether merges that download must wait. Their results are local, and a backlog of them could fill the disk
+   * faster than evictions free it.
+   */
+  get awaitsEvictions(): boolean {
+    const { all } = this.#deps.segments;
+    const staying = this.#staying();
+    const older = all.slice(0, all.findLastIndex(({ isCold }) => isCold) + 1);
+    const bytes = older.reduce(
+      (sum, each) => sum + (each.isCold || staying.has(each) ? 0 : each.sizeBytes),
+      0,
+    );
+    return bytes > this.#spareBytes && !this.#fits;
   }
 
   /** See `Moves.listWithout`. */
@@ -362,17 +397,21 @@ export class Tiering {
 
   async #evictOne(source: ColdSource): Promise<boolean> {
     const { segments, committed, appender, reclaim, options } = this.#deps;
-    const { localBytes, indexBytes, coldSegments } = this.status;
-    const fits = this.#localBytes === 0 || localBytes + indexBytes <= this.#localBytes;
-    if (fits || coldSegments >= limits.coldSegmentsMax) return false;
+    const { localBytes, coldSegments } = this.status;
+    if (this.#fits || coldSegments >= limits.coldSegmentsMax) return false;
+    const staying = this.#staying();
     const isEvictable = (each: Segment): boolean =>
       !each.isCold &&
+      !staying.has(each) &&
+      segments.forIndex(each.firstIndex) === each &&
       each.end.index <= Math.min(committed.index, appender.commitIndex) &&
       lossesIn(each).length === 0 &&
       this.#mayMove(each);
     for (const segment of segments.all.slice(0, -limits.unevictedSegmentsMin).filter(isEvictable)) {
       if (!(await unlessAborted(source.covers(segment.start, segment.end), this.#stop.signal)))
         continue;
+      // A merge may have taken it during that request.
+      if (!isEvictable(segment)) continue;
       return this.#move(segment, async () => {
         this.#lost.archived(segment);
         // Before any file goes, so that no start accepts cold segments with another archive or
@@ -387,6 +426,31 @@ export class Tiering {
       });
     }
     return false;
+  }
+
+  get #fits(): boolean {
+    const { localBytes, indexBytes } = this.status;
+    return this.#localBytes === 0 || localBytes + indexBytes <= this.#localBytes;
+  }
+
+  /**
+   * The small sparse segments that are not evicted. They are still merged with each new neighbour, which would need
+   * a download each time. The newest ones get a share of the limit. A file of one page frees nothing.
+   */
+  #staying(): Set<Segment> {
+    const { all } = this.#deps.segments;
+    const staying = new Set<Segment>();
+    let leftBytes = this.#localBytes * limits.sparseLocalFractionMax;
+    for (let at = all.length - 2; at >= 0; at--) {
+      const segment = all[at] as Segment;
+      const { isCold, sizeBytes } = segment;
+      if (isCold || all[at + 1]?.head.followsSparse !== true) continue;
+      const isSmall = sizeBytes < Math.min(leftBytes, limits.mergeSmallBytes);
+      if (!isSmall && sizeBytes > limits.diskPageBytes) continue;
+      staying.add(segment);
+      leftBytes -= sizeBytes;
+    }
+    return staying;
   }
 
   /**
@@ -519,13 +583,13 @@ export class Tiering {
   }
 
   #mayMove(segment: Segment): boolean {
-    const { options, committed } = this.#deps;
+    const { options, committed, reclaim } = this.#deps;
     const retry = this.#retries.get(segment);
     const isDue =
       retry === undefined ||
       retry.atMs <= options.clock.monotonic() ||
       retry.atIndex <= committed.index;
-    return isDue && !this.#moving.has(segment);
+    return isDue && !this.#moving.has(segment) && !reclaim.isMerging(segment);
   }
 
   /**
@@ -534,6 +598,7 @@ export class Tiering {
    */
   async #move(segment: Segment, work: () => Promise<void>): Promise<true> {
     const { options, sync, space } = this.#deps;
+    const { head } = segment;
     this.#moving.add(segment);
     try {
       // A move drops removed records for good. Without fsync, a power failure could lose the entry
@@ -543,6 +608,13 @@ export class Tiering {
       await space.refresh();
       return true;
     } catch (error) {
+      // A merge of the segments before or after it has made the prepared files obsolete.
+      if (error instanceof SegmentReplaced) await error.untilInstalled();
+      if (
+        error instanceof SegmentReplaced ||
+        (segment.head !== head && hasCode(error, "UNAVAILABLE"))
+      )
+        return true;
       // If the move has failed because this replica is behind the archive, it is repeated as soon
       // as the replica has caught up. A new server can be elected from then on, and needs its
       // `.kept` files.

@@ -10,7 +10,6 @@
  */
 import { assert, ENTRY_TYPE, getU32, getU64, putU32, putU64, unsupportedFormat } from "#base";
 import type { Entry } from "#base";
-import * as limits from "../limits.ts";
 import type { Cursor } from "./cursor.ts";
 
 export interface SkipCause {
@@ -69,15 +68,8 @@ export function indexAfter(entry: Entry): number {
   return isSkip(entry) ? decodeSkip(entry).nextIndex : entry.index + 1;
 }
 
-/**
- * Whether the indexes of a segment have rows around this entry. The archive can still have the entries of a
- * skip, and with these rows a cold read can leave them out.
- */
-export function isIndexedSkip(entry: Entry): boolean {
-  if (!isSkip(entry)) return false;
-  const { nextIndex, isLost } = decodeSkip(entry);
-  return isLost || nextIndex - entry.index >= limits.indexedSkipEntriesMin;
-}
+/** Whether the indexes of a segment have rows around this entry. */
+export const isIndexedSkip: typeof isSkip = isSkip;
 
 /** Like `clipped`, for the end of a segment. A skip that ends there gets the exact time of that end. */
 export function clippedToSegment(entry: Entry, from: Cursor, end: Cursor): Entry {

@@ -4,7 +4,6 @@ import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { grown, PartsIndex } from "./parts-index.ts";
-import { isIndexedSkip } from "../format/skip-entry.ts";
 
 interface StoredIndexes {
   readonly index: Uint8Array | undefined;
@@ -76,7 +75,9 @@ export class Indexes {
     const isNear =
       position - this.#lastPosition < baseLimits.indexIntervalBytes &&
       entry.index - this.#lastIndex < limits.indexIntervalEntries;
-    const isSkip = isIndexedSkip(entry);
+    // The archive can still have the entries of a skip, and even one can be large. With rows around the skip, a cold
+    // read can leave them out.
+    const isSkip = entry.type === ENTRY_TYPE.skip;
     const isAtSkip = isSkip || this.#followsSkip;
     this.#followsSkip = isSkip;
     if (isNear && entry.term === this.#lastTerm && !isAtSkip) return;

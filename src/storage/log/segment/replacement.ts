@@ -19,6 +19,8 @@ export interface Pace {
   readonly stepBytes: () => number;
   /** Called after each step. Rejects to end the task. */
   readonly pause: (readBytes: number, writtenBytes: number) => Promise<void>;
+  /** Aborted when the task must end, for a step that waits for the archive. */
+  readonly signal?: AbortSignal;
 }
 
 const UNPAUSED: Pace = {

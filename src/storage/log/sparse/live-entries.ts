@@ -60,13 +60,31 @@ export async function* liveEntries(
   }
 }
 
-async function wantedIn(segment: Indexed, ranges: Iterable<LiveRange>): Promise<Wanted[]> {
+/** The size of the blocks with these offsets, and the number of their stretches. See `blocksOf` for `recordBytes`. */
+export async function liveBlockBytes(
+  segment: Indexed,
+  ranges: Iterable<LiveRange>,
+  recordBytes: number,
+): Promise<{ readonly bytes: number; readonly stretches: number }> {
+  const stretches = stretchesOf(await wantedIn(segment, ranges, recordBytes), -Infinity);
+  const bytes = stretches.reduce(
+    (sum, { position, endPosition }) => sum + endPosition - position,
+    0,
+  );
+  return { bytes, stretches: stretches.length };
+}
+
+async function wantedIn(
+  segment: Indexed,
+  ranges: Iterable<LiveRange>,
+  recordBytes = 0,
+): Promise<Wanted[]> {
   const wanted: Wanted[] = [];
   let looks = 0;
   for (const range of ranges) {
     if (++looks % limits.looksPerTurn === 0) await nextTurn();
     for (let offset = range.from; offset < range.to;) {
-      const blocks = await segment.reading(() => blocksOf(segment, range, offset, 0));
+      const blocks = await segment.reading(() => blocksOf(segment, range, offset, recordBytes));
       for (const block of blocks)
         wanted.push({ ...block, id: range, end: Math.min(block.end, range.to) });
       offset = blocks.at(-1)?.end ?? Infinity;

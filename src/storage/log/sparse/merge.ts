@@ -35,7 +35,7 @@
  *
  * `install.ts` has all steps, and what a start finds after each.
  */
-import { DEFAULT_TOPIC_ID, isEmptiedBatch } from "#base";
+import { DEFAULT_TOPIC_ID, isEmptiedBatch, unlessAborted } from "#base";
 import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { isRemovedIn } from "../cleanup/reclaimable.ts";
@@ -43,6 +43,7 @@ import type { IsRemoved } from "../format/emptied-entries.ts";
 import { encodeSide, type SideHead } from "../format/side-file.ts";
 import { decodeSkip, isSkip } from "../format/skip-entry.ts";
 import { offsetsOf } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import type { LogParts } from "../parts.ts";
 import type { Reader } from "../read/reader.ts";
@@ -64,7 +65,9 @@ import { SparseWriter } from "./sparse-writer.ts";
 /** What merges need of `Tiering`, which describes the members. */
 export interface MergedTiering {
   readonly evicts: boolean;
+  readonly awaitsEvictions: boolean;
   readonly reader: Reader;
+  mayDownload(segment: Segment): boolean;
   isMoving(segment: Segment): boolean;
   listWithout(merged: readonly Segment[], next: SideHead): StagedFiles;
 }
@@ -134,7 +137,7 @@ export class Merge {
 
   /** Undefined if it gives up. */
   async #write(file: Replacement, pace: Pace): Promise<Span | undefined> {
-    const { committed, segments, tiering } = this.#deps;
+    const { committed, segments } = this.#deps;
     const { start, end } = this.#result;
     const writer = new SparseWriter(file, start, committed, this.#isRemoved);
     await file.writeFences(start);
@@ -148,9 +151,10 @@ export class Merge {
       // Such indexes were built without some entries, so they can lack a term too.
       if (lastDamagedIndex > 0) await this.#rebuildIndexes(segment);
       this.#isBehind ||= needs > committed.index;
+      if (this.#isBehind) return undefined;
       await writer.enter(segment);
       const ranges = this.#liveIn({ start: segment.start, end: segment.end, before, after });
-      for await (const entries of liveEntries(segment, ranges, tiering().reader, pace)) {
+      for await (const entries of this.#liveEntries(segment, [...ranges], pace)) {
         const { writtenBytes } = file;
         for (const entry of entries) this.#noteIfBehind(entry);
         if (this.#isBehind || writtenBytes > baseLimits.segmentBytesHighest) return undefined;
@@ -165,6 +169,18 @@ export class Merge {
     this.reading = undefined;
     await writer.end(end);
     return { start, end, before: first, after: before };
+  }
+
+  #liveEntries(
+    segment: Segment,
+    ranges: readonly LiveRange[],
+    pace: Pace,
+  ): AsyncIterable<readonly Entry[]> {
+    const { reader } = this.#deps.tiering();
+    if (!segment.isCold || ranges.length === 0) return liveEntries(segment, ranges, reader, pace);
+    const entries: typeof reader.entries = (...request) =>
+      unlessAborted(reader.entries(...request), pace.signal);
+    return liveEntries(segment, ranges, { entries }, pace, limits.fetchGapBytesMax);
   }
 
   #liveIn(span: Span): Iterable<LiveRange> {

@@ -1,4 +1,5 @@
-import { SPARSE_LEVEL } from "#base";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { hasCode, SPARSE_LEVEL } from "#base";
 import type { CleanupLoop } from "../cleanup/cleanup-loop.ts";
 import { WriteRate } from "../cleanup/pace.ts";
 import type { RemovedSegment } from "../cleanup/removed-segments.ts";
@@ -6,6 +7,7 @@ import type { Rewriter } from "../cleanup/rewriter.ts";
 import * as limits from "../limits.ts";
 import { lossesIn } from "../segment/damage.ts";
 import type { Segment } from "../segment/segment.ts";
+import { ColdSizes } from "./cold-sizes.ts";
 import { Merge } from "./merge.ts";
 import type { MergeDeps, MergeResult } from "./merge.ts";
 import { planMerges, resultBytesOf } from "./plan.ts";
@@ -15,27 +17,53 @@ interface Candidate extends MergeCandidate {
   readonly found: RemovedSegment;
 }
 
+interface Running {
+  readonly inputs: readonly Segment[];
+  /** The monotonic time at which it began. */
+  readonly atMs: number;
+}
+
 export interface MergerDeps extends MergeDeps {
   readonly rewriter: Rewriter;
-  readonly loop: CleanupLoop;
   /** Called after a merge of cold segments. Records that were erased during it can be on the disk now. */
   readonly onFetched: () => void;
 }
 
-/** Chooses the merges of a log, and runs them. `merge.ts` explains a merge. */
+/**
+ * Chooses the merges of a log, and runs them. `merge.ts` explains a merge.
+ *
+ * A cold segment without live records is merged like a local one, from its indexes. Merges that download live
+ * entries have a pass of their own, so that the others continue while the archive is down or hangs.
+ */
 export class Merger {
-  /** Whether the last pass has found merges that the feature level does not allow. */
-  needsLevel: boolean = false;
+  /** The merges that it has made. */
+  merges: number = 0;
   readonly #deps: MergerDeps;
+  readonly #coldSizes: ColdSizes;
+  /** At most one of each pass. */
+  readonly #running = new Set<Running>();
+  /** Whether the last pass of each kind has found merges. */
+  readonly #hasWork = { local: false, cold: false };
+  #ready: readonly RemovedSegment[] = [];
   /** An index at or after the entry that has raised the feature level. */
   #levelIndex: number | undefined;
   /** The bytes of live batches that were expected in each segment that this process has merged. */
   readonly #mergedBytes = new WeakMap<Segment, number>();
   /** The monotonic times before which segments are left out, because their merge has failed. */
   readonly #retryAtMs = new WeakMap<Segment, number>();
+  /** The monotonic times since which cold segments wait for retention, and since which their proof fails. */
+  readonly #passingSinceMs = new WeakMap<Segment, number>();
+  readonly #unprovenSinceMs = new WeakMap<Segment, number>();
 
   constructor(deps: MergerDeps) {
     this.#deps = deps;
+    this.#coldSizes = new ColdSizes(deps);
+  }
+
+  /** Whether the last passes have found merges that the feature level does not allow. */
+  get needsLevel(): boolean {
+    const { local, cold } = this.#hasWork;
+    return (local || (cold && this.#deps.segments.hasCold)) && !this.isAllowed;
   }
 
   /**
@@ -57,32 +85,107 @@ export class Merger {
     return !isLastSealed && isComplete && !committed.table.isIncomplete && !committed.awaitsEntries;
   }
 
-  /** Makes the merges that are worth it among these segments. Resolves with the number of those that it made. */
-  async pass(ready: readonly RemovedSegment[]): Promise<number> {
-    const { options, segments, tiering, loop } = this.#deps;
-    const candidates = ready.filter((each) => this.#mayMerge(each));
-    const merges = planMerges(
-      candidates.map((each) => this.#candidateOf(each)),
-      {
-        segmentBytesMax: options.segmentBytesMax,
-        newestMs: tiering().evicts ? segments.active.end.appendedAt : undefined,
-      },
+  /** Whether a running merge has this segment, and an eviction or a fetch back should let it finish. */
+  holds(segment: Segment): boolean {
+    const sinceMs = this.#deps.options.clock.monotonic() - limits.mergeHoldMsMax;
+    return [...this.#running].some(
+      ({ inputs, atMs }) => atMs > sinceMs && inputs.includes(segment),
     );
-    this.needsLevel = !this.isAllowed && merges.length > 0;
+  }
+
+  /**
+   * Makes the merges that are worth it among these segments, and need no download. Resolves with the number of those
+   * that it made.
+   */
+  async pass(ready: readonly RemovedSegment[], loop: CleanupLoop): Promise<number> {
+    this.#ready = ready;
+    const candidates = ready.filter((each) => !needsDownload(each) && this.#mayMerge(each, loop));
+    const merges = this.#plan(candidates.map((each) => this.#candidateOf(each)));
+    this.#hasWork.local = merges.length > 0;
+    return this.#mergeAll(merges, loop);
+  }
+
+  /** The same for the other merges among the segments of the last `pass`. It can wait for the archive. */
+  async coldPass(loop: CleanupLoop): Promise<number> {
+    const candidates: Candidate[] = [];
+    const ready = this.#ready;
+    this.#ready = [];
+    for (const [at, found] of ready.entries()) {
+      if (at % limits.looksPerTurn === limits.looksPerTurn - 1) await nextTurn();
+      if (loop.signal.aborted) return 0;
+      if (!this.#mayMerge(found, loop)) continue;
+      const candidate = this.#candidateOf(found);
+      if (!needsDownload(found) || !candidate.isWorthAlone) candidates.push(candidate);
+      else await loop.attempt(() => this.#addMeasured(found, loop, candidates));
+    }
+    const merges = this.#plan(candidates).filter((inputs) =>
+      inputs.some(({ found }) => needsDownload(found)),
+    );
+    this.#hasWork.cold = merges.length > 0;
+    return this.#mergeAll(merges, loop);
+  }
+
+  /** Adds a cold segment that seems worth its download, with what its indexes say about that. */
+  async #addMeasured(
+    found: RemovedSegment,
+    loop: CleanupLoop,
+    candidates: Candidate[],
+  ): Promise<boolean> {
+    const { segment, isPassing } = found;
+    const bytesMin = this.#mergedBytes.has(segment)
+      ? 0
+      : await this.#coldSizes.measure(found).catch(ifUnavailable(Infinity));
+    const candidate = this.#candidateOf(found, bytesMin);
+    // Servers have different boundaries, so retention often stops inside a cold segment until its next step.
+    if (isPassing && candidate.liveBytes >= limits.mergeSmallBytes && !loop.isHurried) {
+      const nowMs = this.#deps.options.clock.monotonic();
+      const sinceMs = this.#passingSinceMs.get(segment) ?? nowMs;
+      this.#passingSinceMs.set(segment, sinceMs);
+      if (nowMs - sinceMs < limits.mergeColdWaitMs) return false;
+    }
+    candidates.push(candidate);
+    return true;
+  }
+
+  /** Those that need the least room and the fewest writes come first. */
+  #plan(candidates: readonly Candidate[]): Candidate[][] {
+    const { options, segments, tiering } = this.#deps;
+    const newestMs = tiering().evicts ? segments.active.end.appendedAt : undefined;
+    const merges = planMerges(candidates, { segmentBytesMax: options.segmentBytesMax, newestMs });
+    return merges.sort((a, b) => liveBytesOf(a) - liveBytesOf(b));
+  }
+
+  async #mergeAll(merges: readonly Candidate[][], loop: CleanupLoop): Promise<number> {
+    const { options, tiering } = this.#deps;
     if (!this.isAllowed) return 0;
-    // Those that need the least room and the fewest writes come first.
-    merges.sort((a, b) => liveBytesOf(a) - liveBytesOf(b));
     const rate = new WriteRate(options.clock, liveBytesOf(merges.flat()));
     let count = 0;
     for (const inputs of merges) {
-      if (loop.signal.aborted) break;
-      if (await loop.attempt(() => this.#merge(inputs, rate))) count += 1;
+      const downloads = inputs.some(({ found }) => needsDownload(found));
+      if (loop.signal.aborted || (downloads && tiering().awaitsEvictions)) break;
+      const merge = (): Promise<boolean> => this.#merge(inputs, loop, rate);
+      // The fetcher reports a failure of the archive.
+      if (await loop.attempt(downloads ? () => merge().catch(ifUnavailable(false)) : merge))
+        count += 1;
     }
+    this.merges += count;
     return count;
   }
 
-  #mayMerge(found: RemovedSegment): boolean {
-    const { appender, committed, hold, tiering, options, loop } = this.#deps;
+  /**
+   * Whether another merge has the segment or a neighbour. A merge changes the head of the segment after it, so one of
+   * the two would fail after all its work.
+   */
+  #isBesideMerge({ firstIndex, end }: Segment): boolean {
+    for (const running of this.#running) {
+      const [first, last] = [running.inputs[0], running.inputs.at(-1)] as [Segment, Segment];
+      if (firstIndex <= last.end.index && first.firstIndex <= end.index) return true;
+    }
+    return false;
+  }
+
+  #mayMerge(found: RemovedSegment, loop: CleanupLoop): boolean {
+    const { appender, committed, hold, tiering, options } = this.#deps;
     const { segment } = found;
     const { index: end } = segment.end;
     const retryAtMs = loop.isHurried ? undefined : this.#retryAtMs.get(segment);
@@ -95,15 +198,18 @@ export class Merger {
       lossesIn(segment).length === 0 &&
       !segment.needsFile &&
       !tiering().isMoving(segment) &&
+      (!needsDownload(found) || tiering().mayDownload(segment)) &&
+      !this.#isBesideMerge(segment) &&
       options.clock.monotonic() >= (retryAtMs ?? -Infinity)
     );
   }
 
-  #candidateOf(found: RemovedSegment): Candidate {
+  #candidateOf(found: RemovedSegment, bytesMin = 0): Candidate {
     const { segment, hasKept, bytes: removedBytes, keptBytes } = found;
     const { firstIndex, start, end, sizeBytes, isCold } = segment;
     const mergedBytes = this.#mergedBytes.get(segment);
-    const resultBytes = resultBytesOf({ sizeBytes, removedBytes, keptBytes, mergedBytes });
+    const estimated = resultBytesOf({ sizeBytes, removedBytes, keptBytes, mergedBytes });
+    const resultBytes = Math.min(sizeBytes, Math.max(estimated, bytesMin));
     const fractionMin = isCold ? limits.mergeColdFractionMin : limits.reclaimFractionMin;
     return {
       found,
@@ -119,23 +225,33 @@ export class Merger {
     };
   }
 
-  async #merge(candidates: readonly Candidate[], rate: WriteRate): Promise<boolean> {
-    const { rewriter, loop, options, onFetched } = this.#deps;
+  async #merge(
+    candidates: readonly Candidate[],
+    loop: CleanupLoop,
+    rate: WriteRate,
+  ): Promise<boolean> {
+    const { rewriter, options, onFetched } = this.#deps;
     const inputs = candidates.map(({ found }) => found.segment);
     const job = { loop, rate, bytes: liveBytesOf(candidates) };
     const result = await rewriter.alone(inputs, job, async (pace) => {
       // The merges before this one have taken time.
-      if (!candidates.every(({ found }) => this.#mayMerge(found))) return undefined;
+      if (!candidates.every(({ found }) => this.#mayMerge(found, loop))) return undefined;
       const merge = new Merge(this.#deps, inputs);
-      return merge.run(pace).catch((error: unknown) => {
+      const running = { inputs, atMs: options.clock.monotonic() };
+      this.#running.add(running);
+      try {
+        return await merge.run(pace);
+      } catch (error) {
         // The next pass merges the segments around one that cannot be read.
         this.#leaveOut(merge.reading ? [merge.reading] : [], limits.mergeRetryMs);
         throw error;
-      });
+      } finally {
+        this.#running.delete(running);
+      }
     });
     if (typeof result !== "object") return false;
     if (result.kind !== "merged") {
-      this.#refused(inputs, result);
+      this.#refused(candidates, result);
       return false;
     }
     const { segment } = result;
@@ -158,9 +274,19 @@ export class Merger {
     return true;
   }
 
-  #refused(inputs: readonly Segment[], result: Exclude<MergeResult, { kind: "merged" }>): void {
+  #refused(
+    candidates: readonly Candidate[],
+    result: Exclude<MergeResult, { kind: "merged" }>,
+  ): void {
     const { observer } = this.#deps.options;
-    if (result.kind === "behind") return;
+    const inputs = candidates.map(({ found }) => found.segment);
+    const cold = candidates
+      .filter(({ found }) => needsDownload(found))
+      .map(({ found }) => found.segment);
+    if (result.kind === "behind" || (result.kind === "unproven" && this.#mayBeBehind(cold))) {
+      this.#leaveOut(cold, limits.mergeRetryMs);
+      return;
+    }
     this.#leaveOut(inputs, limits.mergeRefusedRetryMs);
     if (result.kind !== "unproven") return;
     const { topicId, partition, from, to } = result.missing;
@@ -175,6 +301,17 @@ export class Merger {
     });
   }
 
+  /**
+   * The indexes of a cold segment can lack batches that were emptied by a removal which this replica has not got yet,
+   * and no scan can show that. So its failed proof counts only if it still fails after the time to catch up.
+   */
+  #mayBeBehind(cold: readonly Segment[]): boolean {
+    const nowMs = this.#deps.options.clock.monotonic();
+    const times = cold.map((segment) => this.#unprovenSinceMs.get(segment) ?? nowMs);
+    cold.forEach((segment, at) => this.#unprovenSinceMs.set(segment, times[at] as number));
+    return cold.length > 0 && nowMs - Math.min(...times) < limits.mergeRefusedRetryMs;
+  }
+
   #leaveOut(segments: readonly Segment[], ms: number): void {
     const atMs = this.#deps.options.clock.monotonic() + ms;
     for (const segment of segments) this.#retryAtMs.set(segment, atMs);
@@ -183,4 +320,16 @@ export class Merger {
 
 function liveBytesOf(candidates: readonly MergeCandidate[]): number {
   return candidates.reduce((sum, { liveBytes }) => sum + liveBytes, 0);
+}
+
+function needsDownload({ segment, hasKept }: RemovedSegment): boolean {
+  return segment.isCold && hasKept;
+}
+
+/** For `catch`. */
+function ifUnavailable<T>(result: T): (error: unknown) => T {
+  return (error) => {
+    if (!hasCode(error, "UNAVAILABLE")) throw error;
+    return result;
+  };
 }

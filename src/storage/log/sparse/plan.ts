@@ -4,7 +4,7 @@ import { SKIP_PAYLOAD_BYTES } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
 
 /** The file of a sparse segment without records. */
-const EMPTY_BYTES = 2 * FENCE_BYTES + frameBytes(SKIP_PAYLOAD_BYTES);
+export const EMPTY_BYTES: number = 2 * FENCE_BYTES + frameBytes(SKIP_PAYLOAD_BYTES);
 
 export interface MergeCandidate {
   readonly firstIndex: number;

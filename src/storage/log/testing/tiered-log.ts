@@ -15,7 +15,7 @@ import type { ColdPack, ColdSource, IndexRange } from "../cold/source.ts";
 import { encodeFrames } from "../copy/frames.ts";
 import { noSideState } from "../format/control-entries.ts";
 import type { PrefixMarker } from "../format/side-file.ts";
-import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
+import { indexAfter } from "../format/skip-entry.ts";
 import { encodeParts, encodeTopicChange } from "../format/topic-entry.ts";
 import type { Log } from "../log.ts";
 import { type PartitionRecords, Partitions } from "../read/partitions.ts";
@@ -128,6 +128,7 @@ export class MemoryArchive implements ColdSource {
   entries: readonly Entry[];
   first: PrefixMarker;
   isDown = false;
+  hangs = false;
   isOnlyCopy = false;
   coveredEnd: number = Infinity;
   needs = 0;
@@ -147,7 +148,7 @@ export class MemoryArchive implements ColdSource {
   }
 
   readonly covers: ColdSource["covers"] = (_, { index }) =>
-    Promise.resolve(index <= Math.min(this.coveredEnd, indexAfter(this.entries.at(-1) as Entry)));
+    Promise.resolve(index <= Math.min(this.coveredEnd, this.endIndex));
 
   readonly startAfter: ColdSource["startAfter"] = (index) =>
     Promise.resolve(this.first.firstIndex > index ? this.first : undefined);
@@ -172,6 +173,7 @@ export class MemoryArchive implements ColdSource {
 
   readonly read: ColdSource["read"] = async (fromIndex, toIndex, take) => {
     if (this.isDown) throw new ProglogError("UNAVAILABLE", "the store is down");
+    if (this.hangs) await new Promise(() => undefined);
     for (const entry of this.#between(Math.max(fromIndex, this.first.firstIndex), toIndex + 1)) {
       if (entry.index >= this.lost.from && entry.index <= this.lost.to)
         throw new ProglogError("DATA_LOSS", "missing", {
@@ -181,9 +183,9 @@ export class MemoryArchive implements ColdSource {
     }
   };
 
-  /** The highest `needs` of its skips. */
-  get skipsNeed(): number {
-    return Math.max(0, ...this.entries.filter(isSkip).map((skip) => decodeSkip(skip).needs));
+  get endIndex(): number {
+    const last = this.entries.at(-1);
+    return last === undefined ? 1 : indexAfter(last);
   }
 
   async pack(log: Log, from: number, to: number): Promise<ColdPack> {
