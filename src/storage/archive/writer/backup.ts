@@ -2,7 +2,7 @@ import { AssertionError, ProglogError, systemClock } from "#base";
 import { Catalog, commandPorts, emptyState } from "../catalog/catalog.ts";
 import type { CatalogPorts, CommandOptions } from "../catalog/catalog.ts";
 import { claim } from "../catalog/claim.ts";
-import { objectBytes } from "../packs/row.ts";
+import { keyOf, objectBytes } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
 import { sizeOf } from "../restore/reading.ts";
@@ -197,7 +197,13 @@ class BackupRun {
       lastAppendedAt: this.#catalog.packs.at(-1)?.after.appendedAt ?? 0,
       // This limit and `pause` protect a server's appends, and a command has none.
       examinedPacksMax: Infinity,
-      onRewritten: () => (this.#counts.rewrittenPacks += 1),
+      onRewritten: (_, formerCount) => (this.#counts.rewrittenPacks += formerCount),
+      onUnproven: (inputs, { topicId, partition, from, to }) => {
+        const message =
+          `a merge of the packs from ${keyOf(inputs[0] as Row)} on lacked the offsets ${from} to ${to - 1} of partition ${partition} of topic ${topicId}, so it has kept them. ` +
+          "The backup has all new entries. Run archive verify, and report this as a bug if that finds no damage";
+        throw new ProglogError("DATA_LOSS", message);
+      },
       onExpired: (count) => (this.#counts.expiredPacks += count),
     });
   }

@@ -14,37 +14,45 @@
  * In an archive that is the only copy, 4 comes before 3. The sweep can refuse to delete a pack
  * there, and the erasure must then stay pending.
  *
- * Retention replaces packs by the steps 1, 2 and 4, or only unlists and sweeps them.
+ * Retention replaces packs by the steps 1, 2 and 4, or only unlists and sweeps them. From feature level 6 on, it
+ * merges neighbours into one sparse pack (`pack-merger.ts`). Below that level, it rewrites each pack on its own.
+ *
+ * A merge changes no erasure in `head`. Its result has no content that its inputs lack, and erasures are searched
+ * in the packs that are listed at the time. One swap lists the result and unlists all inputs. In an only copy, the
+ * result is read back before that, so `verifiedEnd` holds for it, wherever that is.
  */
-import { below, ProglogError, silentObserver } from "#base";
-import type { Clock } from "#base";
+import { assert, below, ProglogError, silentObserver, SPARSE_LEVEL } from "#base";
 import { SegmentAges } from "#storage/log";
 import type { Cursor, KnownErasure, ReplayedState } from "#storage/log";
+import * as logLimits from "../../log/limits.ts";
 import { isDeposed } from "../catalog/catalog.ts";
-import type { Catalog } from "../catalog/catalog.ts";
 import { erasuresInKept, sweepAll } from "../catalog/sweep.ts";
 import { packsWithErased, packsWithRemoved, rewritePack, stateAfter } from "../packs/cleanup.ts";
+import type { Pack } from "../packs/pack.ts";
 import type { Row } from "../packs/row.ts";
 import { Chain } from "../restore/chain.ts";
 import { isFrozen } from "../stores/object-store.ts";
 import * as limits from "../limits.ts";
+import { PackMerger } from "./pack-merger.ts";
+import type { PackMergerOptions } from "./pack-merger.ts";
 
-export interface CleanerOptions {
-  readonly catalog: Catalog;
-  readonly clock: Clock;
+export interface CleanerOptions extends PackMergerOptions {
   /** How far back a restore can go; 0: without a limit. */
   readonly retentionMs: number;
   /** The time of the newest entry that is known. A wall clock far ahead of it is not trusted at once. */
   readonly lastAppendedAt: number;
-  /** Limits the rate of rewrites: it waits for the time that these bytes may take. */
-  readonly pause?: (bytes: number) => Promise<void>;
-  /** The packs that one call of `clean` examines for removed records. */
-  readonly examinedPacksMax: number;
-  readonly onRewritten: (row: Row) => void;
+  /** A pack has replaced this number of others. */
+  readonly onRewritten: (row: Row, formerCount: number) => void;
   /** No object has the content of this number of erasures any more. */
   readonly onErased?: (count: number) => void;
   /** This number of packs has left the catalog. */
   readonly onExpired: (count: number) => void;
+}
+
+/** Some consecutive packs, and a function that makes the one to replace them, if any. */
+interface Replacing {
+  readonly former: readonly Row[];
+  readonly make: () => Promise<Pack | undefined>;
 }
 
 /**
@@ -54,9 +62,10 @@ export interface CleanerOptions {
 export class Cleaner {
   readonly #options: CleanerOptions;
   readonly #ages: SegmentAges;
+  readonly #merger: PackMerger;
   /** `SegmentAges` knows a pack by the identity of this object. */
   readonly #ends = new WeakMap<Row, { readonly end: Cursor }>();
-  /** The pass through all packs: the position of its state, and of the next pack to examine. */
+  /** Below level 6, the pass through all packs: the position of its state, and of the next pack to examine. */
   #pass: { stateIndex: number; nextIndex: number } | undefined;
 
   constructor(options: CleanerOptions) {
@@ -64,10 +73,11 @@ export class Cleaner {
     // The log reports the jumps of the clock.
     const ports = { clock: options.clock, observer: silentObserver };
     this.#ages = new SegmentAges(ports, options.lastAppendedAt);
+    this.#merger = new PackMerger(options);
   }
 
-  /** Erasure, retention and the sweep. */
-  async clean(): Promise<void> {
+  /** Erasure, retention and the sweep. Returns whether it has merged packs, and has left more for the next call. */
+  async clean(): Promise<boolean> {
     const { catalog } = this.#options;
     const failures: ProglogError[] = [];
     const note = (error: unknown): void => {
@@ -75,9 +85,10 @@ export class Cleaner {
       failures.push(error);
     };
     await this.erase().catch(note);
-    await this.#expire().catch(note);
+    const hasMore = await this.#expire().catch(note);
     if (catalog.hasGarbage) await sweepAll(catalog);
     if (failures[0] !== undefined) throw failures[0];
+    return hasMore === true;
   }
 
   /** Replaces the packs with records of the erasures in `head`. */
@@ -133,14 +144,14 @@ export class Cleaner {
 
   /**
    * Removes what no restore within the retention needs: packs below the log start, and removed records
-   * where they are half of a pack.
+   * in the others. Returns what `clean` does.
    */
-  async #expire(): Promise<void> {
+  async #expire(): Promise<boolean> {
     const { catalog, retentionMs, onExpired } = this.#options;
-    if (retentionMs === 0) return;
+    if (retentionMs === 0) return false;
     await catalog.settle();
     const oldest = this.#oldestNeeded(catalog.packs);
-    if (oldest === undefined) return;
+    if (oldest === undefined) return false;
     const isKept = ({ after }: Row): boolean => after.index > oldest.logStartAfter;
     const expiredCount = catalog.packs.findIndex(isKept);
     if (expiredCount > 0) {
@@ -148,7 +159,34 @@ export class Cleaner {
       await catalog.update(({ packs }) => ({ packs: packs.filter(isKept) }));
       onExpired(expiredCount);
     }
+    // The level there counts, not the newest one. A restore can go there, and its log must be allowed to have skips.
+    if (oldest.featureLevel >= SPARSE_LEVEL) return this.#merge(oldest.after.index - 1);
     await this.#reclaim(oldest.after.index - 1);
+    return false;
+  }
+
+  /** Merges packs with the state after the entry `index`. Returns what `clean` does. */
+  async #merge(index: number): Promise<boolean> {
+    const { catalog } = this.#options;
+    const { ports } = catalog;
+    const merger = this.#merger;
+    if (!merger.hasWork(index)) return false;
+    const state = await ports.retry(() => stateAfter(ports, catalog.packs, index));
+    // It would take the topics that it lacks for deleted.
+    if (state.topics.isIncomplete) return false;
+    const failures = new Map<Row, ProglogError>();
+    const isCut = await merger.examine(state);
+    let hasMerged = false;
+    for (let round = 0; round < logLimits.mergeRoundsMax; round++) {
+      const merges = merger.plan(index).map((inputs) => ({
+        former: inputs.map(({ row }) => row),
+        make: () => merger.merge(inputs, state),
+      }));
+      if (merges.length === 0) break;
+      if ((await this.#replaceAll(merges, failures)) > 0) hasMerged = true;
+    }
+    throwFirst(failures);
+    return isCut && hasMerged;
   }
 
   /**
@@ -215,21 +253,35 @@ export class Cleaner {
     rows: Iterable<Row>,
     removed: ReplayedState | undefined,
   ): Promise<Map<Row, ProglogError>> {
+    const { catalog, pause } = this.#options;
+    const { ports } = catalog;
+    const rewrites = [...rows].map((row) => {
+      const options = () => ({ erasures: catalog.head.erasures, removed, pause });
+      return { former: [row], make: () => ports.retry(() => rewritePack(ports, row, options())) };
+    });
     const failures = new Map<Row, ProglogError>();
-    /** The uploads that `head` does not list yet, by the packs that they replace. */
-    const uploaded = new Map<Row, Row>();
+    await this.#replaceAll(rewrites, failures);
+    return failures;
+  }
+
+  /** Returns the number of new packs. `failures` gets the errors that concern only some packs, by the first one. */
+  async #replaceAll(all: readonly Replacing[], failures: Map<Row, ProglogError>): Promise<number> {
+    /** The uploads that `head` does not list yet, each with the packs that it replaces. */
+    const uploaded = new Map<Row, readonly Row[]>();
     let bytes = 0;
+    let count = 0;
     try {
-      for (const former of rows) {
-        const row = await this.#rewrite(former, removed).catch((error: unknown) => {
+      for (const each of all) {
+        const row = await this.#upload(each).catch((error: unknown) => {
           if (!(error instanceof ProglogError)) throw error;
           const isOfPack = error.code === "DATA_LOSS" || error.code === "UNSUPPORTED_COMPRESSION";
           if (!isOfPack && !isFrozen(error)) throw error;
-          failures.set(former, error);
+          failures.set(each.former[0] as Row, error);
         });
         if (row === undefined) continue;
-        uploaded.set(former, row);
-        bytes += former.sectionBytes.log;
+        uploaded.set(row, each.former);
+        count += 1;
+        for (const { sectionBytes } of each.former) bytes += sectionBytes.log;
         if (
           bytes < limits.unlistedRewriteBytesMax &&
           uploaded.size < limits.unlistedRewritePacksMax
@@ -242,36 +294,39 @@ export class Cleaner {
       // Also after a failure, so that a store which fails often does not undo all progress.
       await this.#list(uploaded);
     }
-    return failures;
+    return count;
   }
 
-  /** Returns the uploaded replacement; undefined if the pack needs none. */
-  async #rewrite(former: Row, removed: ReplayedState | undefined): Promise<Row | undefined> {
-    const { catalog, pause } = this.#options;
-    const { ports } = catalog;
-    const options = { erasures: catalog.head.erasures, removed, pause };
-    const pack = await ports.retry(() => rewritePack(ports, former, options));
+  /** Returns the uploaded replacement; undefined if there is none. */
+  async #upload({ former, make }: Replacing): Promise<Row | undefined> {
+    const pack = await make();
     if (pack === undefined) return undefined;
-    const row = await catalog.upload(pack);
-    const end = this.#ends.get(former);
+    const row = await this.#options.catalog.upload(pack);
+    const end = this.#ends.get(former.at(-1) as Row);
     if (end !== undefined) this.#ends.set(row, end);
     return row;
   }
 
   /** Replaces packs in the catalog, and empties `uploaded`. */
-  async #list(uploaded: Map<Row, Row>): Promise<void> {
+  async #list(uploaded: Map<Row, readonly Row[]>): Promise<void> {
     const { catalog, onRewritten } = this.#options;
     if (uploaded.size === 0) return;
-    const replaced = new Map(uploaded);
+    const results = [...uploaded];
     uploaded.clear();
+    const replaced = new Map<Row, Row[]>();
+    for (const [row, former] of results)
+      for (const [at, each] of former.entries()) replaced.set(each, at === 0 ? [row] : []);
     try {
-      await catalog.update(({ packs }) => ({
-        packs: packs.map((each) => replaced.get(each) ?? each),
-      }));
+      await catalog.update(({ packs }) => {
+        const count = packs.filter((each) => replaced.has(each)).length;
+        assert(count === replaced.size, "only the cleaner replaces packs while it runs");
+        return { packs: packs.flatMap((each) => replaced.get(each) ?? each) };
+      });
     } finally {
-      for (const row of [...replaced].flat()) catalog.release(row);
+      catalog.hasGarbage = true;
+      for (const [row] of results) catalog.release(row);
     }
-    for (const row of replaced.values()) onRewritten(row);
+    for (const [row, former] of results) onRewritten(row, former.length);
   }
 }
 

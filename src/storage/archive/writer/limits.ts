@@ -69,6 +69,8 @@ export const writerLimits: WriterLimits = {
   headPollMs: 10_000,
 };
 
+/** With a short retention, the leader looks for merges this often in its time, and not only at each maintenance. */
+export const mergePassesPerRetentionMin = 4;
 /** The scrub stores its progress at most this often while it reads. A new leader repeats that much of it. */
 export const scrubStoreIntervalMs = 2_000;
 /** The damaged or unread objects that the progress lists. After a change of leader, others wait for the next round. */

@@ -8,7 +8,7 @@ import type { Page } from "../catalog/pages.ts";
 import { inParallel } from "../catalog/view.ts";
 import { objectOf, PACK_PREFIX, ROW_BYTES, TAIL_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
-import { readObject, readRow } from "../packs/stored.ts";
+import { isMissingObject, readObject, readRow } from "../packs/stored.ts";
 import { isFrozen, type ListedObject } from "../stores/object-store.ts";
 import { isLasting } from "./cleaner.ts";
 import * as limits from "./limits.ts";
@@ -204,4 +204,42 @@ export class Scrubber {
     const row = object.row ?? (await readRow(ports, object));
     await readObject(ports, row, { frames: ({ bytes }) => pause?.(bytes.length) });
   }
+}
+
+/** The losses in words. `lasting` has those that the leader cannot repair. */
+export function damageOf(
+  { ports, head }: Catalog,
+  all: readonly Loss[],
+  lasting: readonly Loss[],
+): ProglogError {
+  const { location } = ports.store;
+  const [{ key, row, error }, ...more] = (lasting.length > 0 ? lasting : all).toSorted(
+    (a, b) => Number(isFrozen(a.error)) - Number(isFrozen(b.error)),
+  ) as [Loss, ...Loss[]];
+  const frozenCount = more.filter((loss) => isFrozen(loss.error)).length;
+  const others = Object.entries({ lost: more.length - frozenCount, frozen: frozenCount })
+    .map(([state, count]) => (count > 0 ? `, and ${count} more objects are ${state}` : ""))
+    .join("");
+  const state = isMissingObject(error) ? "missing" : "damaged";
+  const what = `${key} in the archive ${location} is ${isFrozen(error) ? "frozen" : state}${others}`;
+  if (isFrozen(error) && lasting.length > 0) {
+    const text = `${what}: ${error.message}. New records are still archived. The leader notices a restored object within ten minutes`;
+    return new ProglogError(error.code, text, { details: error.details });
+  }
+  if (lasting.length === 0 || row === undefined)
+    return new ProglogError("DATA_LOSS", `${what}. The leader uploads the entries again`);
+  const end = new Date(row.after.appendedAt).toISOString();
+  const [failing, otherwise] = head.isOnlyCopy
+    ? [
+        "reads and restores",
+        'wait for the repair if another server has the entries. Otherwise run "proglog archive give-up"',
+      ]
+    : ["restores", "use another location"];
+  return new ProglogError(
+    "DATA_LOSS",
+    `${what}. The leader no longer has its entries, which end at ${end}, so ${failing} that need them fail. ` +
+      `New records are still archived. Put the object back from a copy, or ${otherwise}. ` +
+      "The leader notices a restored object at its next check, which can take ten minutes or more",
+    { details: { key } },
+  );
 }

@@ -91,9 +91,9 @@
  *   its entries, and the task `verify` reads it back.
  * - A tail object has an erasure that no pack has. Restores apply it from the tail. The first
  *   maintenance searches the inherited tail, and asks for a pack, which brings it into `head`.
- * - A rewrite, an expiry or a repair was under way: see `cleaner.ts` and `repair.ts`.
+ * - A rewrite, a merge, an expiry or a repair was under way: see `cleaner.ts` and `repair.ts`.
  */
-import { assert, labelsBy, ProglogError } from "#base";
+import { assert, labelsBy, ProglogError, SPARSE_LEVEL } from "#base";
 import type { BackgroundLoop, Clock, Fields, Observer, Random } from "#base";
 import type { KnownErasure } from "#storage/log";
 import { isDeposed } from "../catalog/catalog.ts";
@@ -108,16 +108,16 @@ import type { NamedPack, Pack } from "../packs/pack.ts";
 import { keyOf, objectBytes, TAIL_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
-import { isMissingObject } from "../packs/stored.ts";
 import { Reading } from "../restore/reading.ts";
 import { isFrozen } from "../stores/object-store.ts";
 import { Cleaner, isLasting } from "./cleaner.ts";
+import { mergePassesPerRetentionMin } from "./limits.ts";
 import type { WriterLimits } from "./limits.ts";
 import { gapsAfter, packOfTail, PackRun, tailErasures } from "./pack-run.ts";
 import type { Gap } from "./pack-run.ts";
 import { repair, repairsOf } from "./repair.ts";
 import type { Repair } from "./repair.ts";
-import { neededFor, Scrubber } from "./scrubber.ts";
+import { damageOf, neededFor, Scrubber } from "./scrubber.ts";
 import type { Loss, Needed } from "./scrubber.ts";
 import { startTask } from "./task.ts";
 
@@ -126,7 +126,7 @@ const byObject = labelsBy("object");
 /**
  * - `tail` uploads the new entries once an interval.
  * - `packs` uploads and lists packs, and deletes the tail objects that they replace.
- * - `maintenance` repairs, erases, expires and sweeps.
+ * - `maintenance` repairs, erases, expires, merges and sweeps.
  * - `check` compares the store's listings with `head`, and `scrub` slowly reads all objects.
  * - `verify` reads new packs back, so that servers may evict their entries.
  * - `head` looks for a successor.
@@ -232,9 +232,17 @@ export class Session {
       pause: (bytes) =>
         this.#tasks.maintenance.pause((1_000 * bytes) / limits.rewriteBytesPerSecond),
       examinedPacksMax: limits.examinedPacksMax,
-      onRewritten: (row) => {
+      lostPacks: () => this.#lostRows(),
+      onRewritten: (row, packs) => {
+        const fields = { first_index: row.before.index };
         this.#countUpload(row);
-        observer.log("info", "archive.pack-rewritten", { first_index: row.before.index });
+        if (packs === 1) observer.log("info", "archive.pack-rewritten", fields);
+        else observer.log("info", "archive.packs-merged", { ...fields, packs });
+      },
+      onUnproven: (inputs, { topicId, partition, from: fromOffset, to: toOffset }) => {
+        const where = { key: keyOf(inputs[0] as Row), packs: inputs.length, topicId, partition };
+        observer.count("log_merge_proofs_failed_total");
+        observer.log("error", "archive.merge-proof-failed", { ...where, fromOffset, toOffset });
       },
       onErased: (ranges) => observer.log("info", "archive.erased", { ranges }),
       onExpired: (packs) => observer.log("info", "archive.packs-expired", { packs }),
@@ -331,7 +339,7 @@ export class Session {
   /**
    * Runs after each step of each task. The marks on the left are only ever set to 0, or to at most
    * the present value of the one on their right. `tailEnd` never falls, and neither does `packsEnd`:
-   * rewrites and repairs keep the end of a pack, and the last pack never expires. `forcedPackEnd`
+   * rewrites and repairs keep the end of a pack, and the last pack is never merged and never expires. `forcedPackEnd`
    * returns to 0 when packs reach it, and then they have reached `brokenTailEnd` too.
    */
   #assertOrder(): void {
@@ -511,9 +519,25 @@ export class Session {
     const replacesTail = isTailLong || isLastFrozen;
     const forcedEnd = Math.max(
       this.#earlyPackEnd,
+      this.#endForMerges(ageMs),
       replacesTail ? this.#tailEnd : this.#forcedPackEnd,
     );
     return Math.max(forcedEnd - 1, source.segmentEnds(head.packsEnd).at(-1) ?? 0);
+  }
+
+  /**
+   * Merges use only the removals that packs have, and leave the last pack as it is. So once that is older than the
+   * retention, the tail becomes a pack. Its last entry is left for a further one, or a quiet log would keep up to a
+   * segment of removed records in the archive.
+   */
+  #endForMerges(lastPackAgeMs: number): number {
+    const level = this.#tail.at(-1)?.row?.featureLevel ?? this.#catalog.head.featureLevel;
+    if (!this.#merges(level) || lastPackAgeMs < this.#options.retentionMs) return 0;
+    return this.#tailEnd > this.#packsEnd + 1 ? this.#tailEnd - 1 : this.#tailEnd;
+  }
+
+  #merges(featureLevel: number): boolean {
+    return this.#options.retentionMs > 0 && featureLevel >= SPARSE_LEVEL;
   }
 
   /**
@@ -524,6 +548,9 @@ export class Session {
     const { source, limits, onArchived } = this.#options;
     const { packs, head } = this.#catalog;
     for (const gap of gapsAfter(packs, this.#handledPacksEnd)) this.#reportGap(gap, GAP_REASON);
+    const formerLast = packs.findLast(({ after }) => after.index <= this.#handledPacksEnd);
+    if (this.#merges(head.featureLevel) && !this.#merges(formerLast?.featureLevel ?? 0))
+      this.#tasks.maintenance.wake();
     const hasPassedTail = head.packsEnd >= this.#tailEnd;
     this.#tail = this.#tail.filter(({ nextIndex }) => nextIndex > head.packsEnd);
     if (this.#brokenTailEnd > 0 && this.#brokenTailEnd <= head.packsEnd) {
@@ -584,9 +611,7 @@ export class Session {
     if (repairCount > this.#repairCount) this.#tasks.maintenance.wake();
     this.#repairCount = repairCount;
     const { head, packs } = catalog;
-    const lostRows = (): Row[] =>
-      this.losses.flatMap(({ row }) => (row?.kind === "pack" ? row : []));
-    const [known, listed] = [new Set(lostRows()), new Set(head.lostPacks)];
+    const [known, listed] = [new Set(this.#lostRows()), new Set(head.lostPacks)];
     const missed = reliance?.takeDoubted() ?? [];
     const isMissed = ({ before, after }: Row): boolean =>
       missed.some((index) => before.index <= index && index < after.index);
@@ -604,11 +629,15 @@ export class Session {
       verifiedEnd = row.after.index;
       if (clock.monotonic() >= untilMs) break;
     }
-    const lostPacks = lostRows().map(({ before }) => before.index);
+    const lostPacks = this.#lostRows().map(({ before }) => before.index);
     const isSame = verifiedEnd === head.verifiedEnd && lostPacks.join() === head.lostPacks.join();
     if (isSame) return limits.packIntervalMs;
     await catalog.update(() => ({ verifiedEnd, lostPacks }));
     return 0;
+  }
+
+  #lostRows(): Row[] {
+    return this.losses.flatMap(({ row }) => (row?.kind === "pack" ? row : []));
   }
 
   #handleLosses(losses: readonly Loss[]): void {
@@ -688,8 +717,9 @@ export class Session {
       this.#nextSweepAtMs = clock.monotonic() + limits.sweepIntervalMs;
     }
     const failure = await this.#repairAll();
+    let hasMore: boolean;
     try {
-      await this.#cleaner.clean();
+      hasMore = await this.#cleaner.clean();
     } catch (error) {
       // The cleaner may have met a damaged pack that the scrub has not reached. Only the scrubber's
       // losses are repaired, so it must read that pack too.
@@ -699,7 +729,12 @@ export class Session {
       throw error;
     }
     if (failure !== undefined) throw failure;
-    return this.#nextMaintenanceAtMs - clock.monotonic();
+    if (hasMore) return 0;
+    const waitMs = this.#nextMaintenanceAtMs - clock.monotonic();
+    if (!this.#merges(this.#catalog.head.featureLevel)) return waitMs;
+    // Otherwise a short retention would be only a small part of what the archive keeps.
+    const mergeMs = this.#options.retentionMs / mergePassesPerRetentionMin;
+    return Math.min(waitMs, Math.max(limits.packIntervalMs, mergeMs));
   }
 
   /**
@@ -725,43 +760,6 @@ export class Session {
     observer.count("archive_uploads_total", 1, byObject(row.kind));
     observer.count("archive_uploaded_bytes_total", objectBytes(row), byObject(row.kind));
   }
-}
-
-function damageOf(
-  { ports, head }: Catalog,
-  all: readonly Loss[],
-  lasting: readonly Loss[],
-): ProglogError {
-  const { location } = ports.store;
-  const [{ key, row, error }, ...more] = (lasting.length > 0 ? lasting : all).toSorted(
-    (a, b) => Number(isFrozen(a.error)) - Number(isFrozen(b.error)),
-  ) as [Loss, ...Loss[]];
-  const frozenCount = more.filter((loss) => isFrozen(loss.error)).length;
-  const others = Object.entries({ lost: more.length - frozenCount, frozen: frozenCount })
-    .map(([state, count]) => (count > 0 ? `, and ${count} more objects are ${state}` : ""))
-    .join("");
-  const state = isMissingObject(error) ? "missing" : "damaged";
-  const what = `${key} in the archive ${location} is ${isFrozen(error) ? "frozen" : state}${others}`;
-  if (isFrozen(error) && lasting.length > 0) {
-    const text = `${what}: ${error.message}. New records are still archived. The leader notices a restored object within ten minutes`;
-    return new ProglogError(error.code, text, { details: error.details });
-  }
-  if (lasting.length === 0 || row === undefined)
-    return new ProglogError("DATA_LOSS", `${what}. The leader uploads the entries again`);
-  const end = new Date(row.after.appendedAt).toISOString();
-  const [failing, otherwise] = head.isOnlyCopy
-    ? [
-        "reads and restores",
-        'wait for the repair if another server has the entries. Otherwise run "proglog archive give-up"',
-      ]
-    : ["restores", "use another location"];
-  return new ProglogError(
-    "DATA_LOSS",
-    `${what}. The leader no longer has its entries, which end at ${end}, so ${failing} that need them fail. ` +
-      `New records are still archived. Put the object back from a copy, or ${otherwise}. ` +
-      "The leader notices a restored object at its next check, which can take ten minutes or more",
-    { details: { key } },
-  );
 }
 
 const LOST_REASON =

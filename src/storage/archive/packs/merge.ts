@@ -1,0 +1,153 @@
+/**
+ * Merges neighbouring packs into one sparse pack, as a log merges its segments (`storage/log/sparse/merge.ts`). It
+ * finds the live entries through the indexes of the packs, and downloads little else. So it has the same proof: the
+ * states around the inputs say which offsets they have, and the bytes of the result must have all live ones.
+ */
+import { assert, ProglogError } from "#base";
+import {
+  Coverage,
+  flagsOfTable,
+  FrameReader,
+  isRemovedIn,
+  liveEntries,
+  liveRanges,
+  SparseWriter,
+  TopicRows,
+  topicsIn,
+} from "#storage/log";
+import type { LiveRange, PrefixMarker, ReplayedState, Span } from "#storage/log";
+import * as logLimits from "../../log/limits.ts";
+import * as limits from "../limits.ts";
+import { removedIn } from "./cleanup.ts";
+import { PackSegment } from "./pack-segment.ts";
+import { PackBuilder } from "./pack.ts";
+import type { Pack } from "./pack.ts";
+import { isSparse, keyOf } from "./row.ts";
+import type { Row } from "./row.ts";
+import { damagedObject, readSide, readSideAfter } from "./stored.ts";
+import type { ReadAccess } from "./stored.ts";
+
+/** A pack, and where the state after it is. */
+export interface Neighbours {
+  readonly row: Row;
+  /** The pack that continues it. A sparse pack has that state itself, so it can also be before a gap. */
+  readonly next: Row;
+}
+
+export interface MergeInput extends Neighbours {
+  /** False saves all requests for most packs. The proof does not rely on it. */
+  readonly mayHaveLive: boolean;
+}
+
+export type PackMerge =
+  | { readonly kind: "merged"; readonly pack: Pack; readonly span: Span }
+  /** The estimates were wrong, and the result is too large for a pack. */
+  | { readonly kind: "too-large" }
+  | { readonly kind: "unproven"; readonly missing: LiveRange };
+
+/** Reads the states around packs. It keeps the last one, which is also the first one of the next pack. */
+export class Boundaries {
+  readonly #access: ReadAccess;
+  #last: PrefixMarker | undefined;
+
+  constructor(access: ReadAccess) {
+    this.#access = access;
+  }
+
+  before(row: Row): Promise<PrefixMarker> {
+    return this.#at(row.before.index, row, readSide);
+  }
+
+  after({ row, next }: Neighbours): Promise<PrefixMarker> {
+    const { index } = row.after;
+    return isSparse(row) ? this.#at(index, row, readSideAfter) : this.#at(index, next, readSide);
+  }
+
+  async around(pack: Neighbours): Promise<Span> {
+    const before = await this.before(pack.row);
+    return spanOf(pack.row, before, await this.after(pack));
+  }
+
+  async #at(index: number, row: Row, read: typeof readSide): Promise<PrefixMarker> {
+    if (this.#last?.firstIndex === index) return this.#last;
+    const marker = await read(this.#access, row);
+    assert(marker.firstIndex === index, "a dense pack is merged only if another one continues it");
+    // Its offsets are guessed, so they prove nothing.
+    if (flagsOfTable(topicsIn(marker.state)).isIncomplete)
+      throw damagedObject(this.#access.store, keyOf(row), "its state is incomplete");
+    return (this.#last = marker);
+  }
+}
+
+function spanOf(
+  { before: start, after: end }: Pick<Row, "before" | "after">,
+  before: PrefixMarker,
+  after: PrefixMarker,
+): Span {
+  const [first, last] = [topicsIn(before.state), topicsIn(after.state)];
+  return { start, end, before: new TopicRows(first), after: new TopicRows(last) };
+}
+
+export function liveIn(span: Span, { topics, control }: ReplayedState): Generator<LiveRange> {
+  return liveRanges(span, topics, control.logStart.offset);
+}
+
+/**
+ * The entries of consecutive packs that have live records in `state`, as a pack in memory. `pause` is called after
+ * each download with its size. Throws `DATA_LOSS` if a part that it needs is damaged.
+ */
+export async function mergePacks(
+  access: ReadAccess,
+  inputs: readonly MergeInput[],
+  state: ReplayedState,
+  pause?: (bytes: number) => Promise<void>,
+): Promise<PackMerge> {
+  const [{ row: first }, last] = [inputs[0], inputs.at(-1)] as [MergeInput, MergeInput];
+  const index = state.cursor.index - 1;
+  // An earlier state would take topics that are created in the inputs for deleted, and records that they lack for live.
+  const isLater = ({ row }: MergeInput): boolean => Math.max(row.after.index, row.needs) <= index;
+  assert(inputs.every(isLater), "the state is after the inputs, and has all their removals");
+  const boundaries = new Boundaries(access);
+  const start = await boundaries.before(first);
+  const builder = await PackBuilder.after(start);
+  const decoder = new FrameReader(first.before, (why) => {
+    return new ProglogError(
+      "DATA_LOSS",
+      `the packs from ${keyOf(first)} on have wrong indexes: ${why}`,
+    );
+  });
+  const coverage = new Coverage();
+  const chunks: Uint8Array[] = [];
+  const write = (bytes: Uint8Array): Promise<void> => {
+    for (const frames of decoder.take(bytes)) {
+      builder.add(frames);
+      for (const entry of frames.entries) coverage.add(entry);
+    }
+    chunks.push(bytes);
+    return Promise.resolve();
+  };
+  const writer = new SparseWriter(
+    { write, writeFences: () => Promise.resolve() },
+    first.before,
+    { index, table: state.topics },
+    isRemovedIn(removedIn(state)),
+  );
+  const pace = { stepBytes: () => limits.readBytesMax };
+  for (const input of inputs) {
+    const pack = new PackSegment(access, input.row);
+    await writer.enter(pack);
+    if (!input.mayHaveLive && !input.row.hasLost) continue;
+    const ranges = liveIn(await boundaries.around(input), state);
+    for await (const entries of liveEntries(pack, ranges, pack, pace, logLimits.fetchGapBytesMax)) {
+      await writer.take(entries);
+      if (builder.entries.logBytes > limits.packBytesMax) return { kind: "too-large" };
+      await pause?.(entries.reduce((sum, { payload }) => sum + payload.length, 0));
+    }
+  }
+  await writer.end(last.row.after);
+  const end = await boundaries.after(last);
+  const span = spanOf({ before: first.before, after: last.row.after }, start, end);
+  for (const missing of liveIn(span, state))
+    if (!coverage.has(missing)) return { kind: "unproven", missing };
+  return { kind: "merged", pack: await builder.finish(index, () => chunks, end), span };
+}

@@ -1,0 +1,257 @@
+import { below, DEFAULT_TOPIC_ID, hasCode } from "#base";
+import type { Clock } from "#base";
+import {
+  fractionBelow,
+  planMerges,
+  resultBytesOf,
+  topicBytesBetween,
+  TopicRows,
+} from "#storage/log";
+import type { KnownErasure, LiveRange, MergeCandidate, ReplayedState, Span } from "#storage/log";
+import * as logLimits from "../../log/limits.ts";
+import type { Catalog } from "../catalog/catalog.ts";
+import { inParallel } from "../catalog/view.ts";
+import * as limits from "../limits.ts";
+import { originalsIn, undefinedIfUnreadable } from "../packs/cleanup.ts";
+import { Boundaries, liveIn, mergePacks } from "../packs/merge.ts";
+import type { MergeInput, Neighbours } from "../packs/merge.ts";
+import type { Pack } from "../packs/pack.ts";
+import { isSparse, keyOf } from "../packs/row.ts";
+import type { Row, RowFacts } from "../packs/row.ts";
+import { isFrozen } from "../stores/object-store.ts";
+
+export interface PackMergerOptions {
+  readonly catalog: Catalog;
+  readonly clock: Clock;
+  /** Limits the rate of rewrites and merges: it waits for the time that these bytes may take. */
+  readonly pause?: (bytes: number) => Promise<void>;
+  /** The packs that one call of `clean` examines for removed records. */
+  readonly examinedPacksMax: number;
+  /** The packs that are known to be lost or frozen. */
+  readonly lostPacks?: () => readonly Row[];
+  /** The result of a merge has lacked these live offsets, so its inputs stay. */
+  readonly onUnproven: (inputs: readonly Row[], missing: LiveRange) => void;
+}
+
+interface Estimate {
+  /** Exact. It never becomes true again, because removals are final. */
+  readonly mayHaveLive: boolean;
+  /** About the size of the live batches. */
+  readonly keptBytes: number;
+}
+
+/**
+ * Chooses the merges of an archive's packs, and makes their results. `cleaner.ts` stores them.
+ *
+ * An estimate costs a request, so it is kept until records of its pack are removed. A binary search finds those
+ * packs. Only the first pass of a writer examines them all.
+ */
+export class PackMerger {
+  readonly #options: PackMergerOptions;
+  /** By the digest of a pack, which is the same object before and after its upload. */
+  readonly #estimates = new WeakMap<RowFacts["sha256"], Estimate>();
+  /** The same for `keptBytes` at the time of a merge. */
+  readonly #mergedBytes = new WeakMap<RowFacts["sha256"], number>();
+  /** The monotonic times before which packs are left out, because they have failed. */
+  readonly #retryAtMs = new WeakMap<Row, number>();
+  /** The index of the state for which the estimates hold, and all offsets that are live in it. */
+  #estimated: { readonly index: number; readonly live: readonly LiveRange[] } | undefined;
+  /** Where the examination continues if more packs wait than one call takes. */
+  #nextIndex: number | undefined;
+
+  constructor(options: PackMergerOptions) {
+    this.#options = options;
+  }
+
+  /** Whether the state after the entry `index` can lead to a merge. This needs no request. */
+  hasWork(index: number): boolean {
+    const { index: formerIndex = 0 } = this.#estimated ?? {};
+    // After a jump of the clock, the retention can begin earlier. The estimates do not hold there.
+    if (index < formerIndex) return false;
+    const packs = this.#mergeable(index);
+    if (index > formerIndex) return packs.length > 0;
+    return packs.some(({ row }) => !this.#estimates.has(row.sha256)) || this.plan(index).length > 0;
+  }
+
+  /** Brings the estimates up to a state. Returns whether more packs wait for the next call. */
+  async examine(state: ReplayedState): Promise<boolean> {
+    const { catalog, examinedPacksMax } = this.#options;
+    await this.#dropChanged(state);
+    const due = this.#mergeable(state.cursor.index - 1).filter(
+      ({ row }) => !this.#estimates.has(row.sha256),
+    );
+    const isCut = due.length > examinedPacksMax;
+    const part = isCut ? this.#nextOf(due) : due;
+    // Neighbours share a state, so each request for one serves two packs.
+    const runLength = Math.max(
+      limits.catalogReadsMax,
+      Math.ceil(part.length / limits.catalogReadsMax),
+    );
+    const runs: Neighbours[][] = [];
+    while (part.length > 0) runs.push(part.splice(0, runLength));
+    await inParallel(runs, async (run) => {
+      const boundaries = new Boundaries(catalog.ports);
+      for (const pack of run) {
+        const { row } = pack;
+        const span = await catalog.ports
+          .retry(() => boundaries.around(pack))
+          .catch(undefinedIfUnreadable);
+        if (span === undefined) this.#leaveOut([row], logLimits.mergeRetryMs);
+        else this.#estimates.set(row.sha256, await estimateOf(row, span, state));
+      }
+    });
+    return isCut;
+  }
+
+  /** The merges that are worth it by the estimates, with the state after the entry `index`. */
+  plan(index: number): MergeInput[][] {
+    const { catalog } = this.#options;
+    const candidates = this.#mergeable(index).flatMap((pack) => this.#candidateOf(pack) ?? []);
+    return planMerges(candidates, {
+      segmentBytesMax: limits.mergedPackBytesMax,
+      // A new server makes a cold segment of each pack.
+      newestMs: catalog.verifies ? catalog.packs.at(-1)?.after.appendedAt : undefined,
+    });
+  }
+
+  /** Undefined if the inputs must stay. */
+  async merge(inputs: readonly MergeInput[], state: ReplayedState): Promise<Pack | undefined> {
+    const { catalog, pause, onUnproven } = this.#options;
+    const { ports } = catalog;
+    const rows = inputs.map(({ row }) => row);
+    const result = await ports
+      .retry(() => mergePacks(ports, inputs, state, pause))
+      .catch((error: unknown) => {
+        if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) throw error;
+        // The next plan merges the packs around one that cannot be read.
+        const isBad = (row: Row): boolean => keyOf(row) === error.details["key"];
+        const bad = inputs.find(({ row }) => isBad(row)) ?? inputs.find(({ next }) => isBad(next));
+        this.#leaveOut(bad === undefined ? rows : [bad.row], logLimits.mergeRetryMs);
+        throw error;
+      });
+    if (result.kind === "merged") {
+      const { facts } = result.pack;
+      const estimate = await estimateOf(facts, result.span, state);
+      this.#estimates.set(facts.sha256, estimate);
+      this.#mergedBytes.set(facts.sha256, estimate.keptBytes);
+      return result.pack;
+    }
+    if (result.kind === "unproven") {
+      this.#leaveOut(rows, logLimits.mergeRefusedRetryMs);
+      onUnproven(rows, result.missing);
+    } else {
+      // They count as full until more of their records are removed.
+      for (const row of rows)
+        this.#mergedBytes.set(row.sha256, this.#estimates.get(row.sha256)?.keptBytes ?? 0);
+    }
+    return undefined;
+  }
+
+  /**
+   * The packs that end before the entry `index`. The pack with that entry stays as it is, so every point from there
+   * on is exact, and the last pack is never merged.
+   */
+  #mergeable(index: number): Neighbours[] {
+    const { catalog, clock, lostPacks } = this.#options;
+    const { packs, head } = catalog;
+    const lost = new Set([
+      ...head.lostPacks,
+      ...(lostPacks?.() ?? []).map(({ before }) => before.index),
+    ]);
+    const nowMs = clock.monotonic();
+    return packs.flatMap((row, at) => {
+      const next = packs[at + 1];
+      if (next === undefined || Math.max(row.after.index, row.needs) > index) return [];
+      if (lost.has(row.before.index) || nowMs < (this.#retryAtMs.get(row) ?? -Infinity)) return [];
+      const isContinued = next.before.index === row.after.index && !lost.has(next.before.index);
+      return isSparse(row) || isContinued ? { row, next } : [];
+    });
+  }
+
+  /** Drops the estimates of the packs with records that were removed since the former state. */
+  async #dropChanged(state: ReplayedState): Promise<void> {
+    const { ports, packs } = this.#options.catalog;
+    const { cursor, topics, control } = state;
+    const former = this.#estimated;
+    if (former?.index === cursor.index - 1) return;
+    const removed = (former?.live ?? []).flatMap((range): KnownErasure | [] => {
+      const lowest =
+        range.topicId === DEFAULT_TOPIC_ID
+          ? control.logStart.offset
+          : (topics.partition(range)?.ownLowestOffset ?? Infinity);
+      // Their records are before the former state, as those of an erasure are before its entry.
+      const index = (former?.index ?? 0) + 1;
+      return lowest > range.from ? { ...range, to: Math.min(range.to, lowest), index } : [];
+    });
+    const live = packs.filter((row) => this.#estimates.get(row.sha256)?.mayHaveLive);
+    const changed = await ports.retry(() => originalsIn(ports, live, removed));
+    for (const row of changed.keys()) this.#estimates.delete(row.sha256);
+    const [before, after] = [new TopicRows(new Uint8Array(0)), new TopicRows(topics.encode())];
+    const all = { start: { ...cursor, offset: 0 }, end: cursor, before, after };
+    this.#estimated = { index: cursor.index - 1, live: [...liveIn(all, state)] };
+  }
+
+  /**
+   * It begins at a random pack. If each leader began with the first one, and none led for a whole pass, the later
+   * packs would never be examined.
+   */
+  #nextOf(due: readonly Neighbours[]): Neighbours[] {
+    const { catalog, examinedPacksMax } = this.#options;
+    const from = this.#nextIndex;
+    const at =
+      from === undefined
+        ? below(catalog.ports.random, due.length)
+        : Math.max(
+            0,
+            due.findIndex(({ row }) => row.before.index >= from),
+          );
+    const part = [...due.slice(at), ...due.slice(0, at)].slice(0, examinedPacksMax);
+    this.#nextIndex = part.at(-1)?.row.after.index;
+    return part;
+  }
+
+  #candidateOf({ row, next }: Neighbours): (MergeCandidate & MergeInput) | undefined {
+    const estimate = this.#estimates.get(row.sha256);
+    if (estimate === undefined) return undefined;
+    const { mayHaveLive, keptBytes } = estimate;
+    const { before, after, batchBytes, sectionBytes } = row;
+    const sizeBytes = sectionBytes.log;
+    const mergedBytes = mayHaveLive ? this.#mergedBytes.get(row.sha256) : undefined;
+    const resultBytes = resultBytesOf({
+      sizeBytes,
+      removedBytes: batchBytes - keptBytes,
+      keptBytes,
+      // All batches of a sparse pack were live when it was made.
+      mergedBytes: mergedBytes ?? (isSparse(row) ? batchBytes : undefined),
+    });
+    // A sparse pack has two states.
+    const savedBytes = sizeBytes - resultBytes - (isSparse(row) ? 0 : sectionBytes.side);
+    return {
+      row,
+      next,
+      mayHaveLive,
+      firstIndex: before.index,
+      endIndex: after.index,
+      sizeBytes,
+      liveBytes: mayHaveLive ? resultBytes : 0,
+      isWorthAlone: savedBytes >= sizeBytes * limits.rewrittenFractionMin,
+      isCold: resultBytes > limits.smallPackBytesMax,
+      // No entry precedes the first pack of a log.
+      fromMs: before.appendedAt || after.appendedAt,
+      toMs: after.appendedAt,
+    };
+  }
+
+  #leaveOut(rows: readonly Row[], ms: number): void {
+    const atMs = this.#options.clock.monotonic() + ms;
+    for (const row of rows) this.#retryAtMs.set(row, atMs);
+  }
+}
+
+async function estimateOf(pack: RowFacts, span: Span, state: ReplayedState): Promise<Estimate> {
+  if (liveIn(span, state).next().done === true) return { mayHaveLive: false, keptBytes: 0 };
+  const { keptBytes } = await topicBytesBetween(span.before, span.after, state.topics);
+  const removed = fractionBelow(state.control.logStart.offset, span.start.offset, span.end.offset);
+  const inDefault = pack.defaultBytes * (1 - removed);
+  return { mayHaveLive: true, keptBytes: Math.min(pack.batchBytes, keptBytes + inDefault) };
+}
