@@ -26,8 +26,8 @@ export const TIERING_BUGS: readonly Mistake[] = [
   {
     name: "evicts-across-gap",
     file: "src/storage/archive/cold-source/listed-packs.ts",
-    find: " || row.before.index > next",
-    replace: "",
+    find: " || row.before.index > next) return undefined;",
+    replace: ") return undefined;",
     why: "a server evicts entries between two packs",
   },
   {
@@ -83,9 +83,9 @@ export const TIERING_BUGS: readonly Mistake[] = [
   {
     name: "outage-is-data-loss",
     file: "src/storage/archive/cold-source/cold-packs.ts",
-    find: 'new ProglogError("UNAVAILABLE", message, { cause })',
+    find: 'return new ProglogError("UNAVAILABLE", message, { cause, details })',
     replace:
-      'new ProglogError("DATA_LOSS", message, { details: { from_index: "1", to_index: "1000000" } })',
+      'return new ProglogError("DATA_LOSS", message, { details: { from_index: "1", to_index: "1000000" } })',
     why: "readers skip cold records while the store is down",
   },
   {

@@ -143,6 +143,22 @@ describe("an archive that is the only copy", () => {
     assert.equal(await covers({ ...packs[1], after }, coldOf(copy)), false);
   });
 
+  test("covers a segment whose pack ends inside a skip, if the newest pack ends in this log", async (t) => {
+    const { program, packs, covers, coldOf } = await tiered(t);
+    const end = packs[1].after;
+    for (const laterMs of [0, 1]) {
+      const log = (await serverOf(program)).source();
+      const after = (await log.cursorAt(end.index - 1)) ?? assert.fail();
+      const cursorAt = log.cursorAt.bind(log);
+      log.cursorAt = async (index) => {
+        const own = (await cursorAt(index)) ?? assert.fail();
+        if (index === end.index) return { ...own, appendedAt: 0, offsetMin: 0 };
+        return { ...own, appendedAt: own.appendedAt + laterMs };
+      };
+      assert.equal(await covers({ ...packs[1], after }, coldOf(log)), laterMs === 0);
+    }
+  });
+
   test("returns any range, also after a rewrite and with a damaged index", async (t) => {
     const { store, program, packs, read, settle, coldOf } = await tiered(t);
     for (let from = 1; from < 40; from += 3)
