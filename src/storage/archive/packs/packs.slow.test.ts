@@ -93,7 +93,7 @@ describe("a pack", () => {
     const program = new Program().grow(seededRandom(3), 200);
     const server = await serverWith(program, 1_000_000);
     const source = server.source();
-    const { mock } = t.mock.method(server.log.entries.committed, "stateAt");
+    const { mock } = t.mock.method(server.log.entries.committed, "knownStateAt");
     for (let from = 1; from + 9 <= program.lastIndex; from += 10) {
       const expected = await objectOf(await server.source().pack(from, from + 9));
       mock.resetCalls();

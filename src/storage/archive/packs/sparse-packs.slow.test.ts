@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { restored } from "../../../../test/archive/archives.ts";
-import { Program, Server, valueAt } from "../../../../test/archive/log-program.ts";
+import { type Program, Server, START_MS, valueAt } from "../../../../test/archive/log-program.ts";
 import {
   assertRestores,
   keysWith,
@@ -14,6 +14,7 @@ import {
 import { leader, Rig } from "../../../../test/archive/writing-server.ts";
 import { below, seededRandom, SPARSE_LEVEL } from "#base";
 import { DEFAULT_PARTITION, encodeFrames, skipBetween } from "#storage/log";
+import { clockErrorMsMin } from "../../log/limits.ts";
 import { Catalog, commandPorts, emptyState } from "../catalog/catalog.ts";
 import { rebuildHead } from "../catalog/rebuild.ts";
 import { describeArchive, givenUpIn, planRestore } from "../restore/plan.ts";
@@ -22,7 +23,7 @@ import { verifyArchive } from "../restore/verify.ts";
 import { MemoryStore } from "../testing/memory-store.ts";
 import { runBackup, runOneTimeBackup } from "../writer/backup.ts";
 import { PackBuilder } from "./pack.ts";
-import { isSparse, keyOf } from "./row.ts";
+import { isSparse, keyOf, type Row } from "./row.ts";
 import type { BackupSource } from "./source.ts";
 import { receivePack } from "./stream.ts";
 
@@ -221,12 +222,14 @@ describe("a backup across skips", () => {
 });
 
 describe("a restore of sparse packs", () => {
-  /** Each pack has ten entries, of which the last nine are skipped. */
-  async function manySmall(isLost: boolean) {
+  /** Packs of ten entries each, of which the last nine are skipped. Entries are `stepMs` apart. */
+  async function manySmall({ isLost = false, stepMs = 1 } = {}) {
     const [program, store] = [pinned(), new MemoryStore()];
     program.removeBefore(ORDERS, 1);
     const first = program.lastIndex + 1;
     for (let at = 0; at < 200; at++) program.newProducer();
+    for (const [at, entry] of program.entries.entries())
+      program.entries[at] = { ...entry, appendedAt: START_MS + at * stepMs };
     const server = await serverOf(program);
     const { committed } = server.log.entries;
     const ports = commandPorts({ store });
@@ -235,41 +238,57 @@ describe("a restore of sparse packs", () => {
       emptyState("backup", "ab".repeat(16), ports.random),
       undefined,
     );
-    const packs = [await catalog.upload(await server.source().pack(1, first - 1))];
     const stateAt = (index: number) => committed.stateAt(index, server.source().newState());
-    for (let from = first; from <= program.lastIndex; from += 10) {
+    const upload = async (from: number, next: number): Promise<Row> => {
       const builder = await PackBuilder.after(await stateAt(from));
-      const [start, end] = [
-        await committed.cursorAt(from + 1),
-        await committed.cursorAt(from + 10),
-      ];
+      const [start, end] = [await committed.cursorAt(from + 1), await committed.cursorAt(next)];
       const skip = skipBetween(start, end, { needs: 1, isLost: isLost && from === first });
       const frames = encodeFrames([...(await committed.read(from, from)), skip]);
       builder.add(frames);
-      const pack = await builder.finish(0, () => [frames.bytes], await stateAt(from + 10));
-      packs.push(await catalog.upload(pack));
-    }
+      return catalog.upload(await builder.finish(0, () => [frames.bytes], await stateAt(next)));
+    };
+    const packs = [await catalog.upload(await server.source().pack(1, first - 1))];
+    for (let from = first; from <= program.lastIndex; from += 10)
+      packs.push(await upload(from, from + 10));
     await catalog.update(() => ({ packs }));
-    return { program, store, first };
+    return { program, store, first, catalog, upload };
   }
 
   test("makes one piece of many small ones, and can end at each", async () => {
-    const { program, store, first } = await manySmall(false);
+    const { program, store, first } = await manySmall();
     const { log, producers } = await restored(store, END);
     await program.check(log, producers, program.lastIndex);
     assert.equal(log.entries.segmentCount, 3);
     await assertRestores(store, program, first + 29);
   });
 
+  test("lets no piece span more than a year", async () => {
+    const { store } = await manySmall({ stepMs: clockErrorMsMin / 100 });
+    assert.equal((await restored(store, END)).log.entries.segmentCount, 4);
+  });
+
+  test("continues inside a pack that has replaced those it was reading", async () => {
+    const { program, store, first, catalog, upload } = await manySmall();
+    const plan = await planRestore({ store, target: END });
+    const { packs } = catalog;
+    const merged = await upload(first, first + 150);
+    await catalog.update(() => ({ packs: packs.toSpliced(1, 15, merged) }));
+    for (const row of packs.slice(8, 16)) store.objects.delete(keyOf(row));
+    const { log, producers } = await Server.open();
+    await restoreLog({ store, plan, log });
+    await program.check(log, producers, program.lastIndex);
+    await verifyArchive({ store, view: plan.view });
+  });
+
   test("names the entries that an operator has given up", async () => {
-    const { store, first } = await manySmall(true);
+    const { store, first } = await manySmall({ isLost: true });
     const plan = await planRestore({ store, target: END });
     const expected = [{ fromIndex: first + 1, toIndex: first + 9 }];
     assert.deepEqual(await givenUpIn({ store }, plan), expected);
   });
 
   test("ends with an error on a disk that is full at any point", async () => {
-    const { store } = await manySmall(false);
+    const { store } = await manySmall();
     const plan = await planRestore({ store, target: END });
     const neededBytes = (await restored(store, END)).disk.usedBytes;
     let failures = 0;

@@ -14,6 +14,7 @@ import {
 } from "#storage/log";
 import type { Frames, Log, Piece, PrefixMarker, Removed, SideState } from "#storage/log";
 import type { ArchiveView } from "../catalog/view.ts";
+import * as logLimits from "../../log/limits.ts";
 import * as limits from "../limits.ts";
 import { removedIn } from "../packs/cleanup.ts";
 import { isSparse, objectBytes } from "../packs/row.ts";
@@ -135,9 +136,20 @@ export function appendRest(options: RestoreOptions, reading: Reading): Promise<v
 /** A piece costs several fsyncs and a segment, so consecutive sparse packs share one. */
 interface OpenPiece {
   readonly piece: Piece;
+  /** The time at which it begins, in ms since 1970. */
+  readonly fromMs: number;
   sizeBytes: number;
   /** The state after the last pack that it has whole. */
   end?: PrefixMarker;
+}
+
+function endsBefore({ piece, fromMs, sizeBytes, end }: OpenPiece, row: Row): boolean {
+  if (!isSparse(row)) return true;
+  // After a failed download, the piece has a part of this pack.
+  if (end?.firstIndex !== piece.cursor.index) return false;
+  // Retention takes a longer segment for an error of the clock, and does not count its time.
+  const isLong = row.after.appendedAt - fromMs > logLimits.clockErrorMsMin;
+  return isLong || sizeBytes + row.sectionBytes.log > limits.packBytesMax;
 }
 
 class Restore {
@@ -202,11 +214,7 @@ class Restore {
     const after = (marker: PrefixMarker): void => {
       if (this.#open !== undefined) this.#open.end = marker;
     };
-    const { piece, sizeBytes = 0, end } = this.#open ?? {};
-    const isFull = sizeBytes + row.sectionBytes.log > limits.packBytesMax;
-    // After a failed download, the piece has a part of this pack.
-    if (!isSparse(row) || (isFull && end?.firstIndex === piece?.cursor.index))
-      await this.#installPiece();
+    if (this.#open !== undefined && endsBefore(this.#open, row)) await this.#installPiece();
     await readObject(this.#reading, row, { side, frames, after });
     this.#doneBytes += objectBytes(row);
     if (!isSparse(row)) await this.#reclaim();
@@ -218,7 +226,9 @@ class Restore {
     if (this.#open === undefined) {
       await this.#startSync();
       await this.#syncing;
-      this.#open = { piece: await log.truncation.beginPiece(log.lastIndex + 1), sizeBytes: 0 };
+      const piece = await log.truncation.beginPiece(log.lastIndex + 1);
+      // No entry precedes the first pack of a log.
+      this.#open = { piece, fromMs: piece.cursor.appendedAt || row.after.appendedAt, sizeBytes: 0 };
     }
     const open = this.#open;
     const wanted = await this.#wantedOf(entries, open.piece.cursor.index);
