@@ -48,10 +48,11 @@ test("a piece brings the log start and the configuration of its skipped entries"
   await using rig = await SparseCluster.start();
   const { cluster, leader, follower } = rig;
   const { retention, members, partitions } = leader.running;
-  await cluster.append(leader, "first");
+  for (let i = 0; i < 20; i++) await cluster.append(leader, "v".repeat(100));
   await cluster.caughtUp(leader);
   cluster.crash(follower, { keep: "all" });
   await rig.write(1);
+  await cluster.wait(leader.opened.retention.topics.findFirstNeededIndex());
   await cluster.wait(retention.removeBefore(DEFAULT_TARGET, partitions.default.highWatermark));
   await cluster.wait(members.addLearner({ replicaId: 4, name: "four" }));
   await rig.write(12);
@@ -59,9 +60,10 @@ test("a piece brings the log start and the configuration of its skipped entries"
   cluster.lose = () => rig.count("replica.piece-installed") > 0;
   await cluster.open(follower);
   await cluster.until(() => rig.count("replica.piece-installed") > 0);
+  await cluster.until(() => follower.opened.entries.firstIndex > 1);
   for (let starts = 0; starts < 2; starts++) {
     assert.equal(follower.running.status.configuration.learners.length, 1);
-    assert.equal(follower.running.partitions.default.lowestOffset, 5);
+    assert.equal(follower.running.partitions.default.lowestOffset, 24);
     assert.equal(follower.running.partitions.default.highWatermark, follower.opened.nextOffset);
     await cluster.restart(follower);
   }

@@ -23,7 +23,7 @@ test("a sealed segment takes skips, and a start never goes back into it", async 
   await cluster.until(() => rig.count("replica.segment-mended") > 0);
   assert.ok(await rig.hasSkips(follower));
   await cluster.restart(follower);
-  assert.ok(follower.opened.entries.isSparseAt(Number(/\d{20}/.exec(second))));
+  assert.equal(follower.opened.entries.isSparseAt(Number(/\d{20}/.exec(second))), true);
   await rig.expectWhole(follower);
   assert.equal(rig.count("replica.log-given-up"), 0);
 });
@@ -39,7 +39,7 @@ test("a sparse segment does not grow if its source is dense", async () => {
   await scrub(rig, follower);
   await cluster.until(() => rig.count("replica.segment-mended") > 0);
   assert.equal(await rig.hasSkips(leader), false);
-  assert.ok(follower.disk.medium.bytes(sparse).length <= length + 128);
+  assert.ok(follower.disk.medium.bytes(sparse).length <= length + 128, "the segment has grown");
   await cluster.restart(follower);
   await rig.expectWhole(follower);
 });
