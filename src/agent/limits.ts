@@ -129,3 +129,6 @@ export const kafkaTransactionTimeoutSettingMsMin = 1_000;
 
 /** The default of `compaction-extra-bytes-per-hour`. */
 export const compactionExtraBytesPerHourDefault: number = 32 * 1024 * 1024;
+
+/** The ranges of offsets in one answer of `GiveUpRecords`. */
+export const lostRangesShownMax = 10_000;

@@ -31,6 +31,7 @@ import type { AgentGroups } from "./groups.ts";
 import { HealthListener } from "./health-listener.ts";
 import { Listeners } from "./listeners.ts";
 import type { ListenerAddresses } from "./listeners.ts";
+import { archiveMethods } from "./methods/archive-methods.ts";
 import { erasureMethods } from "./methods/erasure-methods.ts";
 import { LeaderMethods } from "./methods/leader-methods.ts";
 import { MemberMethods } from "./methods/member-methods.ts";
@@ -276,6 +277,7 @@ function startServices(
   });
   methods.register(new MemberMethods(cluster, clock).handlers);
   methods.register(topicMethods(replica));
+  methods.register(archiveMethods(replica, data.log));
   methods.register(transactionMethods(replica, clock));
   return { topics, gate, registry, tails, methods };
 }

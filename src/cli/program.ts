@@ -71,7 +71,7 @@ const COMMANDS: Readonly<Record<string, CommandEntry>> = {
     load: () => import("./commands/restore.ts"),
   },
   archive: {
-    description: "show or check a backup or a continuous archive",
+    description: "show or check a backup or a continuous archive, or give up lost records",
     load: () => import("./commands/archive.ts"),
   },
   certs: {

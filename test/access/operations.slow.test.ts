@@ -448,6 +448,7 @@ const ROWS: Record<
       }),
       control("TransferLeadership", { to: "unknown" }),
       control("AddMember", { name: "unknown" }),
+      control("GiveUpRecords", { recordsMax: 0, archiveIsGone: false }),
       control("RemoveMember", { name: "unknown", force: false }),
       control("AbortTransaction", { transactionalId: "unknown" }),
       http("POST /v1/transactions/abort", { transactional_id: "unknown" }),

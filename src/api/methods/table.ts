@@ -80,6 +80,7 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
   TransferLeadership: OF_CLUSTER,
   AddMember: OF_CLUSTER,
   RemoveMember: OF_CLUSTER,
+  GiveUpRecords: { ...OF_CLUSTER, slow: true },
 
   // These two routes accept more than their messages, and have their own handlers in `http/topic-routes.ts`.
   CreateTopic: { ...OF_TOPIC, http: "POST /v1/topics" },

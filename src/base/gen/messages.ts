@@ -421,6 +421,33 @@ export interface ErasedKey {
   readonly incomplete: readonly string[];
 }
 
+export interface GiveUpRecordsRequest {
+  /** The call fails if more records than this are lost. 0 changes nothing, and only names them. */
+  readonly recordsMax?: number | undefined;
+  /** Required if the answer has `archive_is_absent`. */
+  readonly archiveIsGone: boolean;
+}
+
+export interface LostRecords {
+  readonly topic: string;
+  readonly partition: number;
+  readonly from: number;
+  /** The first offset after them. */
+  readonly to: number;
+}
+
+export interface GiveUpRecordsResponse {
+  /** At most 10,000, by topic, partition and offset. */
+  readonly ranges: readonly LostRecords[];
+  /** The number of all lost offsets. */
+  readonly records: number;
+  readonly givenUp: boolean;
+  /** The leader's location has no archive, or another one. With a wrong setting, the records are not lost. */
+  readonly archiveIsAbsent: boolean;
+  /** Voters that do not answer. Their disks may have some of the records. */
+  readonly silentServers: readonly string[];
+}
+
 export type ListDelayedRequest = object;
 
 export interface DelayedRecord {
@@ -1013,6 +1040,8 @@ export interface ControlMethods {
   EraseRecords: { readonly request: EraseRecordsRequest; readonly response: EraseRecordsResponse };
   /** Erases all records of a key in all partitions of a topic, with their dead letters. It reads the whole topic, so allow for a long deadline. After a failure, repeat the call. */
   EraseKey: { readonly request: EraseKeyRequest; readonly response: ErasedKey };
+  /** Names the cold records that neither the archive nor a voter has, and gives them up if the request confirms it. It reads what is left of their segments, so allow for a long deadline. After a failure, repeat the call. */
+  GiveUpRecords: { readonly request: GiveUpRecordsRequest; readonly response: GiveUpRecordsResponse };
   /** Returns the next 100 delayed records of a topic, and the number of all. It needs the permission `consume`. */
   ListDelayed: { readonly request: ListDelayedRequest; readonly response: DelayedRecords };
   /** Lists the groups of consumers and of Kafka clients, by name. */

@@ -22,6 +22,7 @@ import { notice } from "../output/notice.ts";
 import { counted, sizeInWords } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 import { typedPath } from "../user-input.ts";
+import { defineGiveUp } from "./archive-give-up.ts";
 
 interface ArchiveOptions extends StoreChoice {
   readonly rebuild?: boolean;
@@ -61,6 +62,7 @@ export function define(command: Command, run: Run): void {
       "--force",
       "take over also an archive that has the only copy of its cluster's older records",
     );
+  defineGiveUp(command, run);
 }
 
 async function status(context: Context, location: string, options: ArchiveOptions): Promise<void> {

@@ -298,6 +298,7 @@ const REQUESTS: { readonly [Name in LeaderMethodName]: ControlRequest<Name> } = 
   DeleteBefore: { offset: 0 },
   EraseRecords: { from: 0, to: 1 },
   EraseKey: { key: "k" },
+  GiveUpRecords: { recordsMax: 0, archiveIsGone: false },
   ListDelayed: {},
   ListGroups: { prefix: "", limit: 0 },
   ListReaders: { topics: ["orders"] },

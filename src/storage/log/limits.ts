@@ -266,6 +266,9 @@ export const fetchMsMax = 30_000;
 export const lostRetryMs = 10_000;
 /** The interval at which a log asks the archive which entries it has lost, and the other replicas for them. */
 export const lostPollMs = 30_000;
+/** The pause between two looks for segments to salvage, and until one with lost live records is surveyed again. */
+export const salvagePauseMs = 2_000;
+export const salvageRetryMs = 600_000;
 /** Readers get `DATA_LOSS` for this time after a loss was last confirmed. Then the entries may be back. */
 export const lossFinalMs = 300_000;
 /** Entries that replicas have missed in the archive, and whose packs the leader has not checked yet. */

@@ -21,6 +21,7 @@ export const SIGNATURES: Readonly<Record<keyof ControlMethods, Signature>> = {
   DeleteBefore: {"request":"DeleteBeforeRequest","response":"DeleteBeforeResponse"},
   EraseRecords: {"request":"EraseRecordsRequest","response":"EraseRecordsResponse"},
   EraseKey: {"request":"EraseKeyRequest","response":"EraseKeyResponse"},
+  GiveUpRecords: {"request":"GiveUpRecordsRequest","response":"GiveUpRecordsResponse"},
   ListDelayed: {"request":"ListDelayedRequest","response":"DelayedRecords"},
   ListGroups: {"request":"ListGroupsRequest","response":"ListGroupsResponse"},
   ListReaders: {"request":"ListReadersRequest","response":"ListReadersResponse"},
@@ -291,6 +292,23 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [2, "dead_letters", "uint64"],
     [3, "removed_records", "uint64"],
     [4, "incomplete", "string", { isList: true }],
+  ],
+  "GiveUpRecordsRequest": [
+    [1, "records_max", "uint64"],
+    [2, "archive_is_gone", "bool", { isRequired: true }],
+  ],
+  "LostRecords": [
+    [1, "topic", "string"],
+    [2, "partition", "uint32"],
+    [3, "from", "uint64"],
+    [4, "to", "uint64"],
+  ],
+  "GiveUpRecordsResponse": [
+    [1, "ranges", "message", { message: "LostRecords", isList: true }],
+    [2, "records", "uint64"],
+    [3, "given_up", "bool"],
+    [4, "archive_is_absent", "bool"],
+    [5, "silent_servers", "string", { isList: true }],
   ],
   "ListDelayedRequest": [
     [10, "log", "string"],

@@ -70,7 +70,12 @@ export class Reclaim {
 
   /** Whether segments would be merged if the log had `SPARSE_LEVEL`. */
   get needsSparseLevel(): boolean {
-    return this.#merger.needsLevel;
+    return this.#merger.needsLevel || (this.#deps.tiering().needsSparseLevel && !this.allowsSparse);
+  }
+
+  /** Whether the log has committed that level. */
+  get allowsSparse(): boolean {
+    return this.#merger.isAllowed;
   }
 
   /** Call this when the committed topics are known. */

@@ -19,7 +19,8 @@
  * A read of a cold segment *fetches* entries into memory, and changes no file (`reads.ts`). A
  * segment is *fetched back* to the disk only if `localBytes` is 0, if it cannot be read while cold
  * (`Segment.needsFile`), or if the archive has lost entries of it that another replica still has
- * (`lost-segments.ts`).
+ * (`lost-segments.ts`). If some entries are nowhere, the rest is *salvaged* as a sparse segment (`salvage.ts`):
+ * at once if no live record is lost, and otherwise when an operator gives them up.
  *
  * A merge (`sparse/merger.ts`) downloads only the live entries of cold segments, and nothing of one
  * without any. The archive merges its packs at other times and boundaries, so a cold segment and
@@ -112,7 +113,7 @@ import {
 import type { Entry } from "#base";
 import type { Reclaim } from "../cleanup/reclaim.ts";
 import { isRemovedIn } from "../cleanup/reclaimable.ts";
-import { isDiskError } from "../disk/disk-errors.ts";
+import { directoryError, isDiskError } from "../disk/disk-errors.ts";
 import { withoutRemoved } from "../format/emptied-entries.ts";
 import type { SpaceGuard } from "../free-space.ts";
 import * as limits from "../limits.ts";
@@ -120,7 +121,7 @@ import type { ResolvedLogOptions } from "../options.ts";
 import type { LogParts } from "../parts.ts";
 import type { BatchFinder } from "../read/batch-finder.ts";
 import type { Reader } from "../read/reader.ts";
-import type { RepairLock } from "../recovery/repair-lock.ts";
+import { changedMeanwhile, type RepairLock } from "../recovery/repair-lock.ts";
 import { lossesIn } from "../segment/damage.ts";
 import { SegmentReplaced } from "../segment/replaced.ts";
 import type { Segment } from "../segment/segment.ts";
@@ -130,6 +131,8 @@ import { LostSegments, type OtherReplicas } from "./lost-segments.ts";
 import { Moves } from "./evict-and-fetch-back.ts";
 import { readNewest } from "./newest-file.ts";
 import { ColdReads } from "./reads.ts";
+import type { Salvage } from "./salvage.ts";
+import { type ColdLoss, type LossDecision, Salvager } from "./salvager.ts";
 import type { ColdSource, TieringStatus } from "./source.ts";
 import type { SideHead } from "../format/side-file.ts";
 import type { StagedFiles } from "../sparse/install.ts";
@@ -142,7 +145,10 @@ export interface TieringDeps extends Pick<
   readonly repairLock: RepairLock;
   /** Like `reader`, it cannot read cold segments. */
   readonly finder: BatchFinder;
-  readonly reclaim: Pick<Reclaim, "release" | "lookAgain" | "isMerging" | "isStarted">;
+  readonly reclaim: Pick<
+    Reclaim,
+    "allowsSparse" | "release" | "lookAgain" | "isMerging" | "isStarted"
+  >;
   readonly space: SpaceGuard;
   /** Makes everything durable that was written. */
   readonly sync: () => Promise<void>;
@@ -170,6 +176,7 @@ export class Tiering {
   readonly #fetcher: Fetcher;
   readonly #lost: LostSegments;
   readonly #moves: Moves;
+  readonly #salvager: Salvager;
   readonly #stop = new AbortController();
   readonly #loops: Readonly<Record<Job, BackgroundLoop>>;
   readonly #moving = new Set<Segment>();
@@ -226,6 +233,15 @@ export class Tiering {
       finder: this.finder,
       withoutRemoved: emptied,
     });
+    this.#salvager = new Salvager({
+      ...deps,
+      fetcher,
+      withoutRemoved: emptied,
+      tiering: () => this,
+      lost: this.#lost,
+      allowsSparse: () => deps.reclaim.allowsSparse,
+      install: (salvage) => this.#salvage(salvage),
+    });
   }
 
   start({ source, localBytes, held }: TieringOptions): void {
@@ -281,6 +297,24 @@ export class Tiering {
   /** See `Moves.listWithout`. */
   listWithout(merged: readonly Segment[], next: SideHead): StagedFiles {
     return this.#moves.listWithout(merged, next);
+  }
+
+  /** See `Salvager.needsLevel`. */
+  get needsSparseLevel(): boolean {
+    return this.#salvager.needsLevel;
+  }
+
+  /** Finds the live records that are lost, and gives them up if `decide` agrees. Throws `UNAVAILABLE` if they are not known. */
+  giveUp(decide: LossDecision): Promise<ColdLoss> {
+    const giveUp = async (): Promise<ColdLoss> => {
+      const source = this.#source;
+      if (source !== undefined && this.#deps.segments.hasCold) await this.#lost.refresh(source);
+      return this.#salvager.giveUp(decide);
+    };
+    return this.#loops.fetch.run(giveUp).catch((error: unknown) => {
+      if (hasCode(error, "STORAGE_FAILED")) this.#report(error);
+      throw isDiskError(error) ? directoryError(this.#deps.options.directory, error) : error;
+    });
   }
 
   /** See `LostSegments.awaitsOthers`. */
@@ -454,7 +488,7 @@ export class Tiering {
   }
 
   /**
-   * Does the most urgent of the other work: it copies lost entries, fetches back a segment for
+   * Does the most urgent of the other work: it copies or salvages lost entries, fetches back a segment for
    * which a read waits, renews a `.kept` file, fetches back for `localBytes` 0, or at last writes
    * the list.
    */
@@ -462,6 +496,7 @@ export class Tiering {
     const { segments, committed } = this.#deps;
     const isOff = this.#localBytes === 0;
     await this.#copyLost(source);
+    if (await this.#salvager.step((each) => this.#mayFetch(each))) return true;
     const stale = segments.all.findLast(
       (each) => each.kept?.isCurrent(committed.table) === false && this.#mayMove(each),
     );
@@ -497,6 +532,7 @@ export class Tiering {
       try {
         if (!(await unlessAborted(this.#lost.mayComplete(segment, lost), this.#stop.signal)))
           continue;
+        this.#salvager.lookAgain(segment);
         if (!segment.isCold || !this.#mayFetch(segment)) continue;
         await this.#move(segment, async () => {
           await this.#checkRoom(segment, segment.sizeBytes + this.#spareBytes);
@@ -507,6 +543,32 @@ export class Tiering {
         this.#report(error);
       }
     }
+  }
+
+  async #salvage(salvage: Salvage): Promise<void> {
+    const { reclaim, options } = this.#deps;
+    const { inputs } = salvage;
+    const first = inputs[0] as Segment;
+    const source = this.#source;
+    if (source === undefined) throw changedMeanwhile();
+    const install = async (): Promise<void> => {
+      await this.#checkRoom(first, salvage.foundBytes);
+      await reclaim.release((each) => inputs.includes(each));
+      // A damaged pack is replaced as a whole, so the leader needs the segments with its intact entries too.
+      if (salvage.isWhole && inputs.length === 1) return this.#fetchBack(first, source, true);
+      const segment = await salvage.install();
+      this.#isListStale = true;
+      this.#fetcher.forgetLost(segment.firstIndex, segment.end.index);
+      // As after a fetch back: records may have been erased meanwhile, and the archive may seem to cover it.
+      reclaim.lookAgain();
+      const atMs = options.clock.monotonic() + limits.copyKeptMs;
+      this.#retries.set(segment, { atMs, atIndex: Infinity });
+      options.observer.log("info", "log.segment-salvaged", { file: segment.path("log") });
+    };
+    for (const each of inputs) this.#moving.add(each);
+    await this.#move(first, install).finally(() => {
+      for (const each of inputs) this.#moving.delete(each);
+    });
   }
 
   async #fetchBack(segment: Segment, source: ColdSource, wasLost: boolean): Promise<void> {

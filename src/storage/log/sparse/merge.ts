@@ -65,6 +65,7 @@ import { SparseWriter } from "./sparse-writer.ts";
 /** What merges need of `Tiering`, which describes the members. */
 export interface MergedTiering {
   readonly evicts: boolean;
+  readonly needsSparseLevel: boolean;
   readonly awaitsEvictions: boolean;
   readonly reader: Reader;
   mayDownload(segment: Segment): boolean;
@@ -93,32 +94,33 @@ export type MergeResult =
 export class Merge {
   /** The input that is being read, to which an error belongs. */
   reading: Segment | undefined;
-  readonly #deps: MergeDeps;
+  /** The segment that replaces the inputs. */
+  readonly result: Segment;
+  readonly #deps: Omit<MergeDeps, "hold">;
   readonly #inputs: readonly Segment[];
   readonly #first: Segment;
   readonly #next: Segment;
-  readonly #result: Segment;
   readonly #lives: readonly number[];
   readonly #cuts: number;
   readonly #isRemoved: IsRemoved;
   #isBehind = false;
 
   /** The inputs must be consecutive segments of the log, and committed. */
-  constructor(deps: MergeDeps, inputs: readonly Segment[]) {
+  constructor(deps: Omit<MergeDeps, "hold">, inputs: readonly Segment[]) {
     const { options, segments, committed, start, repairLock } = deps;
     const last = inputs.at(-1) as Segment;
     this.#deps = deps;
     this.#inputs = inputs;
     this.#first = inputs[0] as Segment;
     this.#next = segments.after(last) as Segment;
-    this.#result = new Segment(options, this.#first.head, 0, last.end);
+    this.result = new Segment(options, this.#first.head, 0, last.end);
     this.#lives = inputs.map(({ life }) => life);
     this.#cuts = repairLock.cuts;
     this.#isRemoved = isRemovedIn({ topics: committed.table, lowestOffset: start.committedOffset });
   }
 
   async run(pace: Pace): Promise<MergeResult> {
-    const file = await Replacement.open(this.#deps.options.disk, this.#result, "merge");
+    const file = await Replacement.open(this.#deps.options.disk, this.result, "merge");
     try {
       const span = await this.#write(file, pace);
       if (span === undefined) return { kind: this.#isBehind ? "behind" : "too-large" };
@@ -128,8 +130,8 @@ export class Merge {
         throw damagedFile(file.path, "was not read back as it was written");
       const missing = this.#firstMissing(span, coverage);
       if (missing !== undefined) return await this.#explain(missing);
-      await this.#install(file, checked);
-      return { kind: "merged", segment: this.#result };
+      await this.install(file, checked);
+      return { kind: "merged", segment: this.result };
     } finally {
       await file.drop();
     }
@@ -138,7 +140,7 @@ export class Merge {
   /** Undefined if it gives up. */
   async #write(file: Replacement, pace: Pace): Promise<Span | undefined> {
     const { committed, segments } = this.#deps;
-    const { start, end } = this.#result;
+    const { start, end } = this.result;
     const writer = new SparseWriter(file, start, committed, this.#isRemoved);
     await file.writeFences(start);
     this.reading = this.#first;
@@ -229,9 +231,14 @@ export class Merge {
       throw damagedFile(segment.path("log"), "is damaged, and is merged only after its repair");
   }
 
-  async #install(file: Replacement, { sizeBytes, indexes }: CheckedFile): Promise<void> {
+  /** Replaces the inputs by a file that is proved. The files in `more` change in the same step. */
+  async install(
+    file: Replacement,
+    { sizeBytes, indexes }: CheckedFile,
+    more: StagedFiles = new Map(),
+  ): Promise<void> {
     const { options, repairLock, segments, appender, tiering, sync } = this.#deps;
-    const [inputs, next, result] = [this.#inputs, this.#next, this.#result];
+    const [inputs, next, result] = [this.#inputs, this.#next, this.result];
     // The removals are final only when they are durable.
     if (!options.fsync) await sync();
     await repairLock.change(this.#cuts, async () => {
@@ -252,6 +259,7 @@ export class Merge {
       const staged = new Map([
         [next.path("side"), encodeSide(linked)],
         ...tiering().listWithout(inputs, head),
+        ...more,
       ]);
       const { firstIndex } = result;
       const installation = { kind: "merge", firstIndex, endIndex: next.firstIndex } as const;
@@ -278,7 +286,7 @@ export class Merge {
 }
 
 /** A state that was computed without damaged entries has guessed offsets, which prove nothing. */
-async function statesBefore(segment: Segment): Promise<TopicRows> {
+export async function statesBefore(segment: Segment): Promise<TopicRows> {
   const rows = await segment.topicsBefore();
   if (rows !== undefined && !flagsOfTable(rows.encoded).isIncomplete) return rows;
   throw damagedFile(segment.path("side"), "is damaged or incomplete");

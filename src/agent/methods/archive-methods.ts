@@ -1,0 +1,46 @@
+/** The method of operators that gives up lost cold records. `storage/log/cold/salvage.ts` does the work. */
+import type { ControlRequest } from "#api/methods";
+import { invalid, SPARSE_LEVEL } from "#base";
+import type { Replica } from "#cluster/replica";
+import type { Log } from "#storage/log";
+import * as limits from "../limits.ts";
+import type { SomeHandlers } from "./leader-methods.ts";
+
+export function archiveMethods(replica: Replica, log: Log): SomeHandlers {
+  const decide = async (
+    { recordsMax = 0, archiveIsGone }: ControlRequest<"GiveUpRecords">,
+    { records, isArchiveAbsent }: { records: number; isArchiveAbsent: boolean },
+  ): Promise<boolean> => {
+    if (recordsMax === 0) return false;
+    if (records > recordsMax) {
+      throw invalid(
+        `${records} records are lost, and only ${recordsMax} were confirmed. Nothing was given up: look at them again`,
+      );
+    }
+    if (isArchiveAbsent && !archiveIsGone) {
+      throw invalid(
+        "the leader finds none of its archive, which a wrong --archive or a missing mount can cause too. " +
+          "Nothing was given up. If no copy of the archive exists, add --archive-is-gone",
+      );
+    }
+    if (await replica.levels.raise(SPARSE_LEVEL)) return true;
+    throw replica.levels.refusal(SPARSE_LEVEL) ?? replica.appends.notLeader();
+  };
+  return {
+    GiveUpRecords: async (request) => {
+      const loss = await log.tiering.giveUp((found) => decide(request, found));
+      const silent = replica.status.configuration.voters.filter(
+        ({ replicaId }) =>
+          replicaId !== replica.replicaId &&
+          replica.members.silentMs(replicaId) >= limits.promotedSilentMs,
+      );
+      return {
+        ranges: loss.ranges.slice(0, limits.lostRangesShownMax),
+        records: loss.records,
+        givenUp: loss.isGivenUp,
+        archiveIsAbsent: loss.isArchiveAbsent,
+        silentServers: silent.map(({ name }) => name),
+      };
+    },
+  };
+}

@@ -1,0 +1,83 @@
+/** `proglog archive give-up`. */
+import type { Command } from "commander";
+import type { ControlResponse } from "#api/methods";
+import { internalContentOf, isInternalName } from "#base";
+import * as apiLimits from "../../api/codecs/limits.ts";
+import { wholeNumber } from "../client-options.ts";
+import type { ClientOptions } from "../client-options.ts";
+import { subcommandsOf } from "../operator.ts";
+import type { OperatorContext } from "../operator.ts";
+import { counted, rangeInWords } from "../output/words.ts";
+import type { Run } from "../run.ts";
+
+interface GiveUpOptions extends ClientOptions {
+  readonly confirm?: number;
+  readonly archiveIsGone?: boolean;
+}
+
+type Loss = ControlResponse<"GiveUpRecords">;
+
+export function defineGiveUp(parent: Command, run: Run): void {
+  const command = subcommandsOf<GiveUpOptions>(parent, run)(
+    "give-up",
+    "show the cold records that neither the archive nor a server has, and give them up",
+    giveUp,
+  )
+    .option(
+      "--confirm <records>",
+      "give them up for good, unless they are more than this number",
+      wholeNumber(1),
+    )
+    .option("--archive-is-gone", "also if the leader finds none of its archive")
+    .addHelpText(
+      "after",
+      "\nWithout --confirm, nothing is changed. Afterwards, reads of these records fail with DATA_LOSS, also if\n" +
+        "their pack comes back. The cluster then archives, evicts and makes backups again.",
+    );
+  // The leader reads what is left of each segment.
+  const timeoutSeconds = apiLimits.erasureTimeoutMs / 1_000;
+  command.options.find(({ long }) => long === "--timeout")?.default(timeoutSeconds);
+  command.setOptionValueWithSource("timeout", timeoutSeconds, "default");
+}
+
+async function giveUp(context: OperatorContext, options: GiveUpOptions): Promise<void> {
+  const { confirm: recordsMax = 0, archiveIsGone = false } = options;
+  const loss = await context.ask("GiveUpRecords", { recordsMax, archiveIsGone });
+  context.print({ ...loss }, [...linesOf(loss)].join("\n"));
+  for (const warning of warningsOf(loss)) context.terminal.warn(warning);
+  if (loss.givenUp || loss.records === 0 || context.json) return;
+  const flags = `--confirm ${loss.records}${loss.archiveIsAbsent ? " --archive-is-gone" : ""}`;
+  context.terminal.say(`nothing was changed. To give these records up for good, add ${flags}`);
+}
+
+function* linesOf({ ranges, records, givenUp }: Loss): Generator<string> {
+  let shown = 0;
+  for (const { topic, partition, from, to } of ranges) {
+    shown += to - from;
+    yield `topic ${topic}, partition ${partition}: ${rangeInWords(from, to)}`;
+  }
+  if (shown < records) yield `further partitions: ${counted(records - shown, "record")}`;
+  if (records === 0) yield "the leader knows of no lost record that is still needed";
+  else yield `${givenUp ? "given up" : "lost"}: ${counted(records, "record")}`;
+}
+
+function* warningsOf(loss: Loss): Generator<string> {
+  const { ranges, records, givenUp, archiveIsAbsent, silentServers } = loss;
+  if (records === 0) return;
+  if (archiveIsAbsent && !givenUp) {
+    yield (
+      "THE LEADER FINDS NONE OF ITS ARCHIVE. If its --archive is wrong, or a disk is not mounted, these records " +
+      "are NOT lost: correct that instead. If you give them up, the cluster cannot use the former archive again"
+    );
+  }
+  for (const name of givenUp ? [] : silentServers)
+    yield `the server ${name} does not answer, and its disk may have some of these records: start it first if you can`;
+  for (const topic of new Set(ranges.map((range) => range.topic))) {
+    if (!isInternalName(topic)) continue;
+    const { what } = internalContentOf(topic);
+    yield givenUp
+      ? `${topic} has ${what}, and the server cannot use a part of them: run "proglog topic delete ${topic} --force", and create them again`
+      : `${topic} has ${what}, all of which you must then delete. A server that has been in the cluster longer may have them: ` +
+        'make it the leader with "proglog cluster transfer-leader", and run this command again';
+  }
+}

@@ -1,0 +1,178 @@
+/**
+ * Turns what is left of a cold segment into consecutive entries again. A *hole* is a range of entries that
+ * neither the archive nor another replica has. Skips fill it, around the entries that the `.kept` file can rebuild.
+ */
+import { batchProducerId, ENTRY_TYPE, firstIndexWhere, isMarkerBatch, markerResult } from "#base";
+import type { Entry } from "#base";
+import type { Cursor } from "../format/cursor.ts";
+import { decodeSkip, isSkip, skipBetween } from "../format/skip-entry.ts";
+import type { SkipCause } from "../format/skip-entry.ts";
+import { encodeParts, offsetsOf, partsIn } from "../format/topic-entry.ts";
+import type { TopicPart } from "../format/topic-entry.ts";
+import { encodeTransaction } from "../format/transaction-entry.ts";
+import type { AbortedRanges } from "../segment/aborted-ranges.ts";
+import type { IndexRow } from "../segment/indexes.ts";
+import { cursorAfter } from "../segment/scan.ts";
+import type { Segment } from "../segment/segment.ts";
+
+export interface RemainsOptions {
+  /** For the skips in holes. It is called for each, because removals continue meanwhile. */
+  readonly cause: () => SkipCause;
+  /** Whether each hole must get a skip, even if that costs its last rebuilt entry. */
+  readonly marksHoles: boolean;
+  readonly onEntry: (entry: Entry, isInHole: boolean) => void;
+}
+
+export class Remains {
+  /** Whether rebuilt entries have filled a hole, so that no skip marks it. */
+  hasUnmarkedHole = false;
+  readonly #options: RemainsOptions;
+  readonly #end: Cursor;
+  /** The rows of the segment's index. A stand-in has none. */
+  readonly #rows: readonly IndexRow[];
+  /** In order, without their terms. */
+  readonly #rebuilt: readonly Entry[];
+  #cursor: Cursor;
+
+  private constructor(
+    { start, end }: Segment,
+    rows: readonly IndexRow[],
+    rebuilt: readonly Entry[],
+    options: RemainsOptions,
+  ) {
+    this.#options = options;
+    this.#end = end;
+    this.#rows = rows;
+    this.#rebuilt = rebuilt;
+    this.#cursor = start;
+  }
+
+  static async of(segment: Segment, options: RemainsOptions): Promise<Remains> {
+    if (segment.cold?.indexBytes === 0) return new Remains(segment, [], [], options);
+    const { offsets } = await segment.indexes();
+    const rows = Array.from({ length: offsets.rows }, (_, at) => offsets.row(at) as IndexRow);
+    const kept = (await segment.kept?.entries()) ?? [];
+    const rebuilt = kept.length > 0 ? rebuiltFrom(kept, await segment.abortedRanges()) : [];
+    if (segment.isCold) segment.dropIndexes();
+    return new Remains(segment, rows, rebuilt, options);
+  }
+
+  /** The first entry that it has not passed on. */
+  get nextIndex(): number {
+    return this.#cursor.index;
+  }
+
+  /** Takes the next entry that was found. Those between the former one and this one are a hole. */
+  take(entry: Entry): void {
+    const { index, baseOffset: offset, term, appendedAt } = entry;
+    if (index > this.#cursor.index) {
+      const before = { index, offset, term, appendedAt: this.#cursor.appendedAt };
+      this.#fill(before, this.#options.cause, true);
+    }
+    if (!isSkip(entry)) return this.#pass(entry, false);
+    // The skip is written again, because its server may have had only assumed terms, and no `.kept` file.
+    const skip = decodeSkip(entry);
+    const after = { index: skip.nextIndex, offset: skip.nextOffset, term, appendedAt };
+    this.#fill(after.index < this.#end.index ? after : this.#end, () => skip, false);
+  }
+
+  end(): void {
+    this.#fill(this.#end, this.#options.cause, true);
+  }
+
+  #pass(entry: Entry, isInHole: boolean): void {
+    this.#options.onEntry(entry, isInHole);
+    this.#cursor = cursorAfter(entry);
+  }
+
+  #fill(to: Cursor, cause: () => SkipCause, isHole: boolean): void {
+    const from = this.#cursor.index;
+    if (to.index <= from) return;
+    const all = this.#rebuilt;
+    const firstFrom = (index: number): number =>
+      firstIndexWhere(all.length, (at) => (all[at] as Entry).index >= index);
+    const rebuilt = isHole || cause().isLost ? all.slice(firstFrom(from), firstFrom(to.index)) : [];
+    if (rebuilt.length === to.index - from) {
+      if (this.#options.marksHoles || !isHole) rebuilt.pop();
+      else this.hasUnmarkedHole = true;
+    }
+    for (const entry of rebuilt) {
+      const { index } = entry;
+      // A `.kept` file of release 0.4.0 has no base offsets. That of the index row is then a lower bound, which
+      // is exact unless records of `default` lie between the two.
+      const { term, baseOffset: rowOffset } = this.#rows[this.#rowOf(index)] as IndexRow;
+      const offset = this.#within(Math.max(entry.baseOffset, rowOffset), to);
+      const { appendedAt } = this.#cursor;
+      this.#skipTo({ index, offset, term, appendedAt }, cause, isHole);
+      const baseOffset = this.#cursor.offset;
+      this.#pass(
+        { ...entry, term, baseOffset, appendedAt: Math.max(appendedAt, entry.appendedAt) },
+        isHole,
+      );
+    }
+    this.#skipTo(to, cause, isHole);
+  }
+
+  /**
+   * One skip for each term. Without an index, all entries get the term of `to`, which is safe for the
+   * reason that `join-segments.ts` gives.
+   */
+  #skipTo(to: Cursor, cause: () => SkipCause, isHole: boolean): void {
+    while (this.#cursor.index < to.index) {
+      const { appendedAt } = this.#cursor;
+      let at = this.#rowOf(this.#cursor.index);
+      const term = this.#rows[at]?.term ?? Math.min(to.term, this.#end.term);
+      while (this.#rows[at]?.term === term && (this.#rows[at] as IndexRow).index < to.index) at++;
+      const { index = to.index, baseOffset = 0 } = this.#rows[at] ?? {};
+      const end =
+        index < to.index ? { index, offset: this.#within(baseOffset, to), appendedAt } : to;
+      this.#pass(skipBetween(this.#cursor, { ...end, term }, cause()), isHole);
+    }
+  }
+
+  #rowOf(index: number): number {
+    const rows = this.#rows;
+    return firstIndexWhere(rows.length, (at) => (rows[at] as IndexRow).index > index) - 1;
+  }
+
+  #within(offset: number, to: Cursor): number {
+    return Math.min(Math.max(offset, this.#cursor.offset), to.offset);
+  }
+}
+
+/**
+ * One entry for the batches of each index. It lacks the batches of other topics, and of a transaction's head it has
+ * only what hides aborted records. That is enough in a sparse segment, which is never replayed.
+ */
+function rebuiltFrom(kept: readonly Entry[], aborted: AbortedRanges): Entry[] {
+  const byIndex = new Map<number, { entry: Entry; parts: TopicPart[] }>();
+  for (const entry of kept) {
+    const known = byIndex.get(entry.index) ?? { entry, parts: [] };
+    known.parts.push(...partsIn(entry));
+    byIndex.set(entry.index, known);
+  }
+  return [...byIndex.values()]
+    .sort((a, b) => a.entry.index - b.entry.index)
+    .map(({ entry, parts }) => ({ ...entry, ...contentOf(parts, aborted) }));
+}
+
+function contentOf(
+  parts: readonly TopicPart[],
+  ranges: AbortedRanges,
+): Pick<Entry, "type" | "payload"> {
+  const markers = parts.filter(
+    ({ batch }) => isMarkerBatch(batch) && markerResult(batch) === "abort",
+  );
+  if (markers[0] === undefined)
+    return { type: ENTRY_TYPE.topicRecords, payload: encodeParts(parts) };
+  const producer = { id: batchProducerId(markers[0].batch), epoch: 0 };
+  const aborted = markers.flatMap((marker) => {
+    const { from: end } = offsetsOf(marker.batch);
+    return ranges
+      .within(marker, { from: end - 1, to: end })
+      .filter(({ to }) => to === end)
+      .map(({ topicId, partition, from }) => ({ topicId, partition, firstOffset: from }));
+  });
+  const change = { kind: "end", result: "abort", producer, next: producer, aborted } as const;
+  return { type: ENTRY_TYPE.transaction, payload: encodeTransaction(change, parts) };
+}

@@ -1,0 +1,187 @@
+/** The way on after the archive has lost cold records, with real servers. */
+import assert from "node:assert/strict";
+import { cpSync, readdirSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import type { Agent } from "../../src/agent/index.ts";
+import { hasCode } from "../../src/base/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
+import { ArchivedServers, untilArchived } from "../support/archived-server.ts";
+import { startCluster, type TestCluster } from "../support/cluster.ts";
+import { makeFolder } from "../support/program.ts";
+import { runCli, succeeds } from "../support/server.ts";
+import { until } from "../support/until.ts";
+
+const TIERED = { segmentBytes: 16_384, localBytes: 131_072, fsync: "relaxed" } as const;
+const RECORDS = 70;
+
+interface Shown {
+  readonly ranges: readonly { topic: string; from: number; to: number }[];
+  readonly records: number;
+}
+
+async function fill(agent: Agent, topic: string): Promise<void> {
+  await using client = connect(agent.rpcAddress);
+  await client.createTopic(topic);
+  for (let n = 0; n < RECORDS; n++)
+    await client.topic(topic).produce({ value: `${n}`.padEnd(4_000) });
+}
+
+function untilEvicted({ replica }: Agent, bytes = 100_000): Promise<void> {
+  return until(
+    () => replica.tiering.coldBytes > bytes,
+    () => JSON.stringify(replica.tiering),
+  );
+}
+
+async function schemaAt({ rpcAddress }: Agent, body?: object): Promise<string> {
+  const path = `/subjects/orders-value/versions${body ? "" : "/1"}`;
+  const init = body && { method: "POST", body: JSON.stringify(body) };
+  const answer = await fetch(`http://${rpcAddress}${path}`, {
+    ...init,
+    headers: { "content-type": "application/json" },
+  });
+  assert.equal(answer.status, 200);
+  return answer.text();
+}
+
+/** Reads each offset of `old` from this server alone. */
+async function lostAt({ rpcAddress }: Agent): Promise<number[]> {
+  await using client = connect(rpcAddress);
+  const lost: number[] = [];
+  for (let offset = 0; offset < RECORDS; offset++) {
+    try {
+      assert.equal((await client.topic("old").read(offset)).text().trim(), `${offset}`);
+    } catch (error) {
+      if (!hasCode(error, "DATA_LOSS")) throw error;
+      lost.push(offset);
+    }
+  }
+  return lost;
+}
+
+function giveUp({ rpcAddress }: Agent, ...flags: string[]): ReturnType<typeof runCli> {
+  return runCli(["archive", "give-up", "--address", rpcAddress, ...flags]);
+}
+
+async function shownBy(agent: Agent): Promise<Shown & { readonly offsets: number[] }> {
+  const { code, stdout, stderr } = await giveUp(agent, "--json");
+  assert.equal(code, 0, stderr);
+  const shown = JSON.parse(stdout) as Shown;
+  assert.deepEqual(
+    shown.ranges.map(({ topic }) => topic),
+    ["old"],
+  );
+  const { from, to } = shown.ranges[0] ?? assert.fail();
+  return { ...shown, offsets: Array.from({ length: to - from }, (_, at) => from + at) };
+}
+
+/** All three servers have evicted the first records of `old`, and a schema. */
+async function coldCluster(t: TestContext): Promise<{ cluster: TestCluster; archive: string }> {
+  const archive = join(makeFolder(t), "archive");
+  const settings = { ...TIERED, archive, archiveInterval: 10 };
+  const cluster = await startCluster(t, 3, { settings });
+  const leader = await cluster.untilLed();
+  await schemaAt(leader, { schema: '"string"' });
+  await fill(leader, "old");
+  for (const agent of cluster.agents) await untilEvicted(agent, 160_000);
+  return { cluster, archive };
+}
+
+async function restart(cluster: TestCluster, meanwhile: () => void): Promise<Agent> {
+  await Promise.all(cluster.agents.map((agent) => agent.close()));
+  meanwhile();
+  // The first server finds the others only through gossip, which they begin.
+  for (const at of cluster.agents.keys()) await cluster.start(at, { bootstrap: false });
+  return cluster.untilLed();
+}
+
+test("a cluster gives up one lost pack, and is healthy again", async (t) => {
+  const { cluster, archive } = await coldCluster(t);
+  const packs = join(archive, "packs");
+  const leader = await restart(cluster, () =>
+    rmSync(join(packs, readdirSync(packs).sort()[3] ?? "")),
+  );
+  await until(() => leader.archiveStatus()?.problem?.includes("archive give-up") === true);
+  const follower = cluster.agents.find((agent) => agent !== leader) ?? assert.fail();
+  const lost = await lostAt(leader);
+  const { offsets, records } = await shownBy(follower);
+  assert.deepEqual(offsets, lost);
+  assert.ok(records > 1 && records < 10 && lost[0] !== 0);
+
+  const refused = await giveUp(follower, "--confirm", `${records - 1}`);
+  assert.match(refused.stderr, /only \d+ were confirmed. Nothing was given up/);
+  assert.match((await giveUp(follower, "--confirm", `${records}`)).stdout, /given up: \d+ records/);
+  await until(
+    () => leader.archiveStatus()?.problem === null,
+    () => JSON.stringify(leader.archiveStatus()),
+  );
+  await succeeds(["archive", "verify", archive]);
+  for (const agent of cluster.agents) assert.deepEqual(await lostAt(agent), lost);
+
+  const joined = await cluster.start(3);
+  await cluster.untilVoters(4);
+  assert.deepEqual(await lostAt(joined), lost);
+  await until(() => cluster.agents.every(({ replica }) => replica.tiering.lostSegments === 0));
+
+  const servers = new ArchivedServers(t);
+  const backup = servers.path("backup");
+  await succeeds(["backup", backup, "--address", follower.rpcAddress]);
+  for (const [name, from] of Object.entries({ backup, archive })) {
+    const dataDir = servers.path(`from-${name}`);
+    const { code, stdout, stderr } = await runCli(["restore", from, "--data-dir", dataDir]);
+    assert.equal(code, 0, stderr);
+    assert.match(stdout + stderr, /given up/);
+    await using restored = await servers.start(`from-${name}`, { archive: "" });
+    assert.deepEqual(await lostAt(restored), lost);
+    assert.match(await schemaAt(restored), /string/);
+  }
+});
+
+test("a cluster gives up its emptied archive, and a server that was away follows", async (t) => {
+  const { cluster, archive } = await coldCluster(t);
+  const [own, former] = [join(cluster.folder, "c"), join(cluster.folder, "former-c")];
+  let leader = await restart(cluster, () => {
+    rmSync(archive, { recursive: true });
+    cpSync(own, former, { recursive: true });
+  });
+  if (leader === cluster.agents[2]) {
+    await succeeds(["cluster", "transfer-leader", "--address", leader.rpcAddress]);
+    leader = await cluster.untilLed();
+  }
+  const { offsets, records } = await shownBy(leader);
+  assert.match((await giveUp(leader)).stderr, /NOT lost[^]*--archive-is-gone/);
+  const flags = ["--confirm", `${records}`];
+  assert.match((await giveUp(leader, ...flags)).stderr, /Nothing was given up.*--archive-is-gone/);
+  assert.equal((await giveUp(leader, ...flags, "--archive-is-gone")).code, 0);
+  await untilArchived(leader);
+  await fill(leader, "new");
+  await untilEvicted(leader);
+
+  // To the others, its former directory is a server that has missed all this.
+  leader = await restart(cluster, () => {
+    rmSync(own, { recursive: true });
+    cpSync(former, own, { recursive: true });
+  });
+  for (const agent of cluster.agents) {
+    await until(() => agent.replica.committedIndex >= leader.replica.committedIndex);
+    assert.deepEqual(await lostAt(agent), offsets);
+    assert.match(await schemaAt(agent), /string/);
+  }
+  await untilEvicted(cluster.agents[2] ?? assert.fail(), 350_000);
+});
+
+test("a server whose live records are all on its disk begins a new archive without a command", async (t) => {
+  const servers = new ArchivedServers(t);
+  const first = await servers.start("data", TIERED);
+  await schemaAt(first, { schema: '"string"' });
+  await fill(first, "old");
+  await untilEvicted(first);
+  await first.close();
+  const agent = await servers.start("data", { ...TIERED, archive: servers.path("new") });
+  await succeeds(["topic", "delete", "old", "--force", "--address", agent.rpcAddress]);
+  await untilArchived(agent);
+  await succeeds(["backup", servers.path("backup"), "--address", agent.rpcAddress]);
+  await succeeds(["restore", servers.path("backup"), "--data-dir", servers.path("restored")]);
+  assert.match(await schemaAt(await servers.start("restored", { archive: "" })), /string/);
+});
