@@ -22,6 +22,8 @@ import {
   continueFeatures,
   copyOf,
   expectedOf,
+  MERGED,
+  mergeSegments,
   TIERED,
 } from "../fixtures/releases.ts";
 import { runCli } from "../support/server.ts";
@@ -90,6 +92,17 @@ test("a backup of a directory of release 0.1.0 restores whole", async (t) => {
   await using original = await start(dataDir);
   assert.ok(restored.commitLog.highWatermark > restored.commitLog.lowestOffset);
   assert.deepEqual(await stateOf(restored), await stateOf(original));
+});
+
+test("a directory of release 0.1.0 is whole after a merge, and so is its backup", async (t) => {
+  const dataDir = copyOf(t, "format-1", "killed");
+  await using server = await start(dataDir, MERGED);
+  const state = await stateOf(server);
+  await mergeSegments(server);
+  assert.deepEqual(await stateOf(server), state);
+  await server.close();
+  await using restored = await startRestored(t, await backUp(dataDir));
+  assert.deepEqual(await stateOf(restored), state);
 });
 
 test("a backup of a directory of release 0.2.0 restores whole", async (t) => {

@@ -12,6 +12,8 @@ import {
   continueFeatures,
   copyOf,
   expectedOf,
+  MERGED,
+  mergeSegments,
   TIERED,
 } from "../fixtures/releases.ts";
 import { runCli } from "../support/server.ts";
@@ -19,6 +21,14 @@ import { produceStamped, storedState } from "../support/stored-state.ts";
 import type { StoredFixture } from "../support/stored-state.ts";
 
 const OUT_OF_ORDER_SEQUENCE_NUMBER = 45;
+/** Each directory, and whether its segments are merged first. */
+const VARIANTS = [
+  ["clean", false],
+  ["killed", false],
+  ["tiered", false],
+  ["killed", true],
+  ["tiered", true],
+] as const;
 
 /** Members keep their generation and their partitions, without a rebalance. */
 async function continueMembers(kafka: KafkaClient, { members }: StoredFixture): Promise<void> {
@@ -49,25 +59,37 @@ async function continueProducers(kafka: KafkaClient, { batches }: StoredFixture)
 
 for (const release of ["release-0.2.0", "release-0.3.0", "release-0.4.0"]) {
   const fixtures = expectedOf(release);
-  for (const name of ["clean", "killed", "tiered"] as const) {
+  for (const [name, isMerged] of VARIANTS) {
     const expected = fixtures[name];
     if (expected === undefined) continue;
-    test(`${release}, ${name}: topics and groups are whole, and clients continue`, async (t) => {
+    const title = `${release}, ${name}${isMerged ? ", merged" : ""}`;
+    test(`${title}: topics and groups are whole, and clients continue`, async (t) => {
       const setClock = continueClock(t, expected);
       const dataDir = copyOf(t, release, name);
-      const verified = await runCli(["log", "verify", dataDir]);
-      assert.equal(verified.code, 0, verified.stdout + verified.stderr);
-
       const listen = { rpcPort: 0, bindAddr: "127.0.0.1:0", kafkaPort: "auto" } as const;
       const tiering = name === "tiered" && {
         ...TIERED,
         archive: copyOf(t, release, "tiered-archive"),
       };
-      const settings = { dataDir, ...listen, ...tiering };
+      const sizes = { ...MERGED, localBytes: tiering ? 8 * MERGED.segmentBytes : 0 };
+      const settings = { dataDir, ...listen, ...tiering, ...(isMerged && sizes) };
+      if (isMerged) {
+        await using merging = await startAgent(settings);
+        await mergeSegments(merging);
+      }
+      const verified = await runCli(["log", "verify", dataDir]);
+      assert.equal(verified.code, 0, verified.stdout + verified.stderr);
+
       await using server = await startAgent(settings);
       const { rpcAddress, kafkaAddress = "" } = server;
       assert.deepEqual(await storedState(rpcAddress, kafkaAddress), expected.state);
-      assert.equal(server.replica.tiering.fetches > 0, name === "tiered", "cold records were read");
+      // The result of a merge is local.
+      if (!isMerged)
+        assert.equal(
+          server.replica.tiering.fetches > 0,
+          name === "tiered",
+          "cold records were read",
+        );
       await using client = connect(rpcAddress);
       assert.ok((await client.reclaimStatus()).reclaimedBytes > 0, "segments were rewritten");
       using kafka = await KafkaClient.open(kafkaAddress);

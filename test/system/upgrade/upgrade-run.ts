@@ -5,7 +5,7 @@ import { KafkaProgram } from "../kafka/kafka-clients.ts";
 import { GroupRun } from "../kafka/kafka-group-run.ts";
 import { ACKNOWLEDGEMENTS, startLoad, stopLoad } from "../kafka/kafka-leader-kills.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
-import { PRESENT, replaceAll, VersionClient } from "./upgrade.ts";
+import { HOLD, PRESENT, replaceAll, VersionClient } from "./upgrade.ts";
 import type { Version } from "./upgrade.ts";
 
 /** Small segments, so that each version opens finished ones of the other. */
@@ -38,7 +38,8 @@ export async function upgradeAndGoBack(
   cluster: ClusterProcesses,
   plan: UpgradePlan,
 ): Promise<void> {
-  const { released, upgraded, isModern = false } = plan;
+  const { released, isModern = false } = plan;
+  const upgraded = { ...plan.upgraded, flags: [...(plan.upgraded.flags ?? []), ...HOLD] };
   const { addresses, kafkaAddresses: servers } = cluster;
   await using program = await KafkaProgram.start("confluent");
   await using client = connect(addresses.join(","));

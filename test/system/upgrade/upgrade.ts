@@ -25,6 +25,9 @@ const EXPLAINING_LINES = 10;
 
 export const PRESENT: Version = { main: MAIN, client: join(root, "dist", "client", "index.js") };
 
+/** Without these flags, a leader of this version ends the way back as soon as segments are worth a merge. */
+export const HOLD: readonly string[] = ["--feature-level-max", "5"];
+
 /**
  * Installs a release in a folder. To start its servers, pass `main` to `AgentProcess`, to
  * `ClusterProcesses.start`, or to `install` for one server of a cluster.
