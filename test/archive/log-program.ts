@@ -23,7 +23,13 @@ import {
   ENTRY_TYPE,
   partsOf,
 } from "../../src/storage/log/index.ts";
-import type { KnownErasure, Log, LogOptions, PartitionId } from "../../src/storage/log/index.ts";
+import type {
+  Erasure,
+  KnownErasure,
+  Log,
+  LogOptions,
+  PartitionId,
+} from "../../src/storage/log/index.ts";
 import { encodeProducerCreated } from "../../src/cluster/replica/producers/codec.ts";
 import { ProducerTable } from "../../src/cluster/replica/producers/producers.ts";
 import { openOn, prepare } from "../log/workload.ts";
@@ -166,6 +172,11 @@ export class Program {
     const erasure = { topicId, partition, from, to };
     this.#put(ENTRY_TYPE.removal, encodeRemovals([], [erasure]));
     this.erasures.push({ ...erasure, index: this.lastIndex });
+  }
+
+  /** One entry that erases or forgets ranges, outside the model. */
+  putRanges(erased: readonly Erasure[], forgotten: readonly Erasure[] = []): void {
+    this.#put(ENTRY_TYPE.removal, encodeRemovals([], erased, forgotten));
   }
 
   raiseLevel(level: number): void {

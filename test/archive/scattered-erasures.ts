@@ -67,7 +67,9 @@ export async function eraseScattered(
   const replica = replicaBehind(leader.replica);
   const isSmall = crowdedRanges !== undefined;
   if (isSmall) replica.forgetter.crowdedRanges = crowdedRanges;
-  await using client = connect(`ipv4:${leader.rpcAddress}`, { retry: { attemptsMax: 1 } });
+  await using client = connect(`ipv4:${leader.rpcAddress}`, {
+    retry: { attemptsMax: 1, delayMsMin: 10, delayMsMax: 10 },
+  });
   await client.topic("settings", { create: true }).produce({ value: "kept for ever" });
   await client.createTopic(TOPIC, { settings: { "retention.ms": "1000" } });
   const partition = replica.topicTable.named(TOPIC)?.partitions[0] ?? assert.fail();

@@ -87,6 +87,12 @@ async function backUp(context: Context, location: string, options: BackupOptions
       source: await reachSource(client, signal),
       signal,
       onRetry: (error) => noticeRetry(context, error),
+      onMissedErasures: (index) =>
+        notice(
+          context,
+          `the cluster has forgotten erasures that this backup has not copied, so its objects before entry ${index} ` +
+            "may have erased content. To remove it, back up into a new directory or prefix, and delete this backup",
+        ),
       onProgress: ({ doneEntries, totalEntries, uploadedBytes }) =>
         show(doneEntries / totalEntries, uploadedBytes),
     };

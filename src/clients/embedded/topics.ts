@@ -9,6 +9,7 @@ import {
   ProglogError,
   recordLimitOf,
   rejected,
+  SPARSE_LEVEL,
   stampAppendTime,
   stampBatch,
   TOPICS_LEVEL,
@@ -23,7 +24,9 @@ import {
   encodeParts,
   encodeRemovals,
   encodeTopicChange,
+  erasedRangesMax,
   findPartition,
+  goneErasures,
   Partitions,
   planChange,
   realLogOf,
@@ -32,7 +35,7 @@ import {
   TopicTable,
   tryErasure,
 } from "#storage/log";
-import type { Log, Partition, ReleasedLog, Removal, TopicChange } from "#storage/log";
+import type { Erasure, Log, Partition, ReleasedLog, Removal, TopicChange } from "#storage/log";
 import * as baseLimits from "../../base/limits.ts";
 import { EmbeddedRecords } from "./records.ts";
 import type { DurableRecords } from "./records.ts";
@@ -120,6 +123,7 @@ export class EmbeddedTopics {
       const records = this.#partitions.find(of);
       const { topicId, partition } = records;
       const erasure = { topicId, partition, from, to };
+      if (log.topics.erasures.count >= erasedRangesMax) await this.#forgetErasures();
       checkErasure(records, erasure, log.topics.erasures);
       await tryErasure(records, erasure).catch((error: unknown) => {
         // Parts of damaged records may still be on the disk.
@@ -130,6 +134,20 @@ export class EmbeddedTopics {
       this.#writer.put(ENTRY_TYPE.removal, payload);
       await this.#writer.sync();
     });
+  }
+
+  /** Forgets the ranges whose records have left the log. Older releases cannot open it afterwards. */
+  async #forgetErasures(): Promise<void> {
+    const { table } = this.#writer.log.committedTopics;
+    this.#putForgotten(await goneErasures(table, (id) => this.#partitions.recordsOf(id)));
+  }
+
+  #putForgotten(ranges: readonly Erasure[]): void {
+    if (ranges.length > 0) this.#writer.raiseLevel(SPARSE_LEVEL);
+    for (let at = 0; at < ranges.length; at += REMOVALS_MAX) {
+      const payload = encodeRemovals([], [], ranges.slice(at, at + REMOVALS_MAX));
+      this.#writer.put(ENTRY_TYPE.removal, payload);
+    }
   }
 
   /** The partition for an append, which creates a missing topic. */
@@ -214,19 +232,21 @@ export class EmbeddedTopics {
       }
     }
     if (removals.length > 0) put();
-    const erasures = former.erasures.all.flatMap((erasure) => {
+    const stored = (erasure: Erasure): Erasure[] => {
       const isDefault = erasure.topicId === DEFAULT_TOPIC_ID;
       const { nextOffset } = isDefault ? this.#writer.log : (this.#table.partition(erasure) ?? {});
       // The content of a deleted topic can still be on the disk.
       const end = nextOffset ?? erasure.to;
       return erasure.from < end ? [{ ...erasure, to: Math.min(erasure.to, end) }] : [];
-    });
+    };
+    const erasures = former.erasures.all.flatMap(stored);
     // The truncation can have removed the entry that raised it.
     if (erasures.length > 0) this.#writer.raiseLevel(TOPICS_LEVEL);
     for (let at = 0; at < erasures.length; at += REMOVALS_MAX) {
       const payload = encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX));
       this.#writer.put(ENTRY_TYPE.removal, payload);
     }
+    this.#putForgotten(former.erasures.forgotten.all.flatMap(stored));
   }
 }
 

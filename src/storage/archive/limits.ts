@@ -2,6 +2,10 @@ const MiB = 1024 * 1024;
 
 // The catalog
 
+/** The pending erasures for which `head` has room beside its rows. */
+export const headErasuresMax = 100_000;
+/** A pack ends, and packs are listed, when their entries have erased so many ranges. */
+export const listedErasuresMax = 20_000;
 /** `head`, with its newest rows and its pending erasures. */
 export const headBytesMax: number = 4 * MiB;
 /** The rows of a page. `head` has fewer. */

@@ -155,7 +155,7 @@ export {
   tryErasure,
 } from "./topics/erasures.ts";
 export { goneErasures } from "./topics/forgetting.ts";
-export { erasuresIn, topicsIn } from "./topics/log-state.ts";
+export { erasuresIn, forgottenIndexIn, topicsIn } from "./topics/log-state.ts";
 export { planChange, type TopicRequest } from "./topics/topic-changes.ts";
 export {
   type Copy,

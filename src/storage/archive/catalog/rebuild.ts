@@ -168,5 +168,15 @@ async function erasuresOf(
     }
     found.push((await unlessDamaged(key, () => readErasures(ports, row))) ?? []);
   }
-  return erasureTable(found.flat()).all;
+  const { all } = erasureTable(found.flat());
+  const last = packs.at(-1);
+  if (all.length <= limits.headErasuresMax || last === undefined) return all;
+  // The former `head` had no room for them all, so most are finished. The unfinished ones are the newest, or the log
+  // has waited for them and not forgotten them.
+  const side = await unlessDamaged(keyOf(last), () => readSide(ports, last));
+  const remembered = side === undefined ? [] : erasuresIn(side.state);
+  const newest = all.toSorted((a, b) => b.index - a.index);
+  return erasureTable(
+    newest.slice(0, limits.headErasuresMax - remembered.length).concat(remembered),
+  ).all;
 }

@@ -68,7 +68,7 @@ export class IndexedPack {
     this.#row = row;
   }
 
-  /** The topics and copies whose partition 0 has batches that are not emptied. */
+  /** The topics and copies with batches that are not emptied. */
   async topicIds(): Promise<number[]> {
     return this.#intact(await (await this.#openParts()).topicIds(this.#section));
   }

@@ -20,6 +20,7 @@ import {
   decodeSkip,
   Erasures,
   erasuresIn,
+  forgottenIndexIn,
   Indexes,
   logWire,
   offsetsOf,
@@ -39,6 +40,8 @@ export interface Pack {
   readonly erasures: readonly KnownErasure[];
   /** The erasures that the state before a pack remembers. After a gap, no entry has them. */
   readonly earlierErasures: readonly KnownErasure[];
+  /** The index of the latest erasure that the state before it has forgotten, or that after a sparse pack. */
+  readonly forgottenIndex: number;
   named(name: RowName): NamedPack;
 }
 
@@ -216,7 +219,11 @@ export class PackBuilder {
       },
       sha256: new Uint8Array(this.#sha256.digest()),
     };
-    const erased = { erasures: entries.erasures.all, earlierErasures: erasuresIn(start.state) };
+    const erased = {
+      erasures: entries.erasures.all,
+      earlierErasures: erasuresIn(start.state),
+      forgottenIndex: forgottenIndexIn((end ?? start).state),
+    };
     async function* sections(): AsyncGenerator<Uint8Array> {
       yield* inSteps(side);
       yield* frames();
@@ -274,7 +281,11 @@ export function tailObject(
     },
     sha256: new Uint8Array(SHA256_BYTES),
   };
-  return prepared(facts, { erasures: entries.erasures.all, earlierErasures: [] }, () => chunks);
+  return prepared(
+    facts,
+    { erasures: entries.erasures.all, earlierErasures: [], forgottenIndex: 0 },
+    () => chunks,
+  );
 }
 
 function countsOf({ after, erasures, hasLost, batchBytes, defaultBytes }: EntryFacts) {
@@ -283,7 +294,7 @@ function countsOf({ after, erasures, hasLost, batchBytes, defaultBytes }: EntryF
 
 function prepared(
   facts: RowFacts,
-  erased: Pick<Pack, "erasures" | "earlierErasures">,
+  erased: Pick<Pack, "erasures" | "earlierErasures" | "forgottenIndex">,
   sections: Chunks,
   sectionsMd5?: Hash,
 ): Pack {

@@ -338,6 +338,7 @@ export class PackSource implements BackupSource {
     let { fromIndex: next, toIndex, bytesMax, start: cursor } = read;
     let end: Cursor | undefined;
     let readBytes = logLimits.copyStepBytes;
+    let rangesLeft = limits.listedErasuresMax;
     for (let bytes = 0; next <= toIndex && bytes < bytesMax;) {
       throwIfAborted(signal);
       const entries = await this.#entries.read(next, toIndex, readBytes);
@@ -347,6 +348,12 @@ export class PackSource implements BackupSource {
         [toIndex, bytesMax] = [end.index - 1, Infinity];
       }
       if (end !== undefined) fitBetween(entries, cursor, end);
+      // All erasures of a pack enter `head` at once, and a segment can have more than fit there.
+      const fullAt =
+        bytesMax === Infinity
+          ? -1
+          : entries.findIndex((each) => (rangesLeft -= erasedRangesIn(each)) <= 0);
+      if (fullAt >= 0) [entries.length, bytesMax] = [fullAt + 1, 0];
       if (erased !== undefined && erased.count > 0) await eraseIn(entries, erased);
       const last = entries.at(-1) as Entry;
       const wantedBytes = limits.readEntriesMin * last.payload.length;
@@ -397,6 +404,10 @@ function otherEntries(index: number): ProglogError {
   return misconfigured(
     `this log and the archive have different entries at index ${index}: use another location`,
   );
+}
+
+function erasedRangesIn({ type, payload }: Entry): number {
+  return type === ENTRY_TYPE.removal ? decodeRemovals(payload).erasures.length : 0;
 }
 
 /** Continues a checksum with the length and the checksum of each frame, which cover all its bytes. */

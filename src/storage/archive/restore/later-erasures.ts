@@ -6,6 +6,7 @@ import {
   encodeRemovals,
   erasedRangesMax,
   erasuresIn,
+  forgottenIndexIn,
   nextAppendedAt,
   REMOVALS_MAX,
   successorOf,
@@ -45,7 +46,16 @@ export async function appendLaterErasures(options: LaterErasuresOptions): Promis
     const to = Math.min(erasure.to, records?.nextOffset ?? 0);
     return erasure.from < to ? [{ ...erasure, to }] : [];
   });
-  if (erasures.splice(erasedRangesMax - log.topics.erasures.count).length > 0) {
+  const isReadable = (erasure: KnownErasure): boolean =>
+    erasure.to >
+    (erasure.topicId === DEFAULT_TOPIC_ID
+      ? log.control.logStart.offset
+      : (log.topics.partition(erasure)?.lowestOffset ?? 0));
+  const room = erasedRangesMax - log.topics.erasures.count;
+  // No consumer gets removed records, so their ranges are left out first.
+  if (erasures.length > room)
+    erasures.sort((a, b) => Number(isReadable(b)) - Number(isReadable(a)));
+  if (erasures.splice(room).some(isReadable)) {
     const message = `more than ${erasedRangesMax} ranges of the restored records are erased`;
     warn(new ProglogError("RESOURCE_EXHAUSTED", message));
   }
@@ -99,11 +109,14 @@ async function erasuresUpTo(
   if (row.kind !== "pack") return [];
   const inGap = firstIndex > fromIndex ? erasuresIn((await readSide(reading, row)).state) : [];
   if (row.erasureCount === 0) return inGap;
-  // The state before the next pack is much shorter than this one. It has the erasures from the log start on.
+  // The state before the next pack is much shorter than this one. It has the erasures from the log start on, unless
+  // some are forgotten.
   const next = chain.with(row.after.index)?.row;
+  const isUsable = next?.kind === "pack" && logStartAfter <= firstIndex;
+  const state = isUsable ? (await readSide(reading, next)).state : undefined;
   const own =
-    next?.kind === "pack" && logStartAfter <= firstIndex
-      ? erasuresIn((await readSide(reading, next)).state)
+    state !== undefined && forgottenIndexIn(state) < firstIndex
+      ? erasuresIn(state)
       : await readErasures(reading, row);
   return [...inGap, ...own];
 }

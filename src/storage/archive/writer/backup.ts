@@ -19,6 +19,8 @@ export interface BackupOptions extends CommandOptions {
   /** How far back a restore can go afterwards. Default, and 0: without a limit. */
   readonly retentionMs?: number | undefined;
   readonly onProgress?: ((progress: BackupProgress) => void) | undefined;
+  /** Called once if the packs before an index may keep the content of erasures that the log has forgotten. */
+  readonly onMissedErasures?: ((beforeIndex: number) => void) | undefined;
   readonly limits?: Partial<limits.WriterLimits> | undefined;
 }
 
@@ -124,6 +126,7 @@ class BackupRun {
   readonly #isOneTime: boolean;
   readonly #counts = { entries: 0, packs: 0, uploadedBytes: 0, rewrittenPacks: 0, expiredPacks: 0 };
   #totalEntries = 0;
+  #hasMissedErasures = false;
 
   constructor(options: BackupOptions, catalog: Catalog, isOneTime: boolean) {
     this.#isOneTime = isOneTime;
@@ -143,6 +146,10 @@ class BackupRun {
       uploadsMax: isOneTime ? 1 : this.#limits.packUploadsMax,
       listAfterMs: isOneTime ? Infinity : this.#limits.packIntervalMs,
       onUploaded: (row: Row) => this.#uploaded(row),
+      onMissedErasures: (index: number) => {
+        if (!this.#hasMissedErasures) this.#options.onMissedErasures?.(index);
+        this.#hasMissedErasures = true;
+      },
       onListed: async () => {
         const isCrowded = catalog.head.erasures.length >= this.#limits.pendingErasuresMax;
         if (isCrowded && !isOneTime) await this.#newCleaner().erase();

@@ -42,6 +42,11 @@ export interface PackRunOptions {
   /** The packs that leave `head` in the write that lists the new ones. */
   readonly isWithdrawn?: (row: Row) => boolean;
   readonly onUploaded: (row: Row) => void;
+  /**
+   * The log has forgotten erasures whose entries no pack has, so the packs before this index may keep their content.
+   * Called before the next pack is listed, because no later run notices it.
+   */
+  readonly onMissedErasures?: (beforeIndex: number) => void;
   /** Called after each write of `head`. */
   readonly onListed: () => Promise<void> | void;
 }
@@ -65,6 +70,10 @@ export class PackRun {
   readonly #uploading: Promise<Uploaded>[] = [];
   readonly #unlisted: Uploaded[] = [];
   #listedAtMs: number;
+  /** The erasures of the packs that were made since the last listing of all. */
+  #erasureCount = 0;
+  /** In a new archive: the erasures up to this index were committed before any pack was read, so none has their content. */
+  #appliedIndex = 0;
 
   private constructor(options: PackRunOptions) {
     this.#options = options;
@@ -89,13 +98,19 @@ export class PackRun {
 
   /** Makes packs of the entries up to `lastIndex` that the log still has. It began at `firstIndex`. */
   async copy(firstIndex: number, lastIndex: number): Promise<void> {
-    const { clock, uploadsMax, listAfterMs } = this.#options;
+    const { clock, uploadsMax, listAfterMs, onMissedErasures } = this.#options;
+    if (this.nextIndex === 0) this.#appliedIndex = lastIndex;
     for (let from = Math.max(this.nextIndex, firstIndex); from <= lastIndex;) {
       const pack = (await this.#packBeforeGap(from)) ?? (await this.#packFrom(from, lastIndex));
       if (typeof pack === "number") {
         from = pack;
         continue;
       }
+      if (
+        this.nextIndex > 0 &&
+        pack.forgottenIndex >= Math.max(this.nextIndex, this.#appliedIndex + 1)
+      )
+        onMissedErasures?.(this.nextIndex);
       const upload = this.#upload(pack, this.nextIndex);
       // The upload is awaited later, in its order. Until then its failure must not count as
       // unhandled.
@@ -105,7 +120,10 @@ export class PackRun {
       from = Math.max(from, this.nextIndex);
       this.needs = Math.max(this.needs, pack.facts.needs);
       if (this.#uploading.length >= uploadsMax) await this.#awaitUpload();
-      if (clock.monotonic() - this.#listedAtMs >= listAfterMs) await this.#list();
+      this.#erasureCount += pack.erasures.length;
+      const isCrowded = this.#erasureCount >= limits.listedErasuresMax && listAfterMs !== Infinity;
+      if (isCrowded) await this.#listAll();
+      else if (clock.monotonic() - this.#listedAtMs >= listAfterMs) await this.#list();
     }
   }
 
@@ -181,6 +199,7 @@ export class PackRun {
 
   async #listAll(): Promise<void> {
     while (this.#uploading.length > 0) await this.#awaitUpload();
+    this.#erasureCount = 0;
     await this.#list();
   }
 
@@ -192,9 +211,15 @@ export class PackRun {
     const { catalog, clock, isWithdrawn = () => false, onListed } = this.#options;
     const added = this.#unlisted;
     if (added.length === 0) return;
+    const all = added.flatMap(({ erasures }) => erasures);
+    // A tar file has one `head` for all erasures of the log's life.
+    const erasures =
+      all.length <= limits.headErasuresMax
+        ? all
+        : all.filter(({ index }) => index > this.#appliedIndex);
     await catalog.update(({ head, packs }) => ({
       packs: [...packs.filter((row) => !isWithdrawn(row)), ...added.map(({ row }) => row)],
-      erasures: [...head.erasures, ...added.flatMap(({ erasures }) => erasures)],
+      erasures: [...head.erasures, ...erasures],
     }));
     this.#listedAtMs = clock.monotonic();
     for (const { row } of added.splice(0)) catalog.release(row);

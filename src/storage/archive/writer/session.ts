@@ -453,6 +453,8 @@ export class Session {
         packOfTail: () => this.#packOfTail(),
         onUploaded: (row: Row) => this.#countUpload(row),
         onListed: () => this.#handleListedPacks(),
+        onMissedErasures: (index: number) =>
+          this.#options.observer.log("error", "archive.erasures-missed", { before_index: index }),
       };
       const cancel = clock.after(limits.slowPackMs, () => {
         this.#isPackSlow = true;

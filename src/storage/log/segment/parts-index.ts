@@ -90,9 +90,9 @@ export class PartsIndex {
       }));
   }
 
-  /** The topics that have rows in partition 0. */
+  /** The topics that have rows. */
   topicIds(): number[] {
-    return [...this.#last.keys()];
+    return [...new Set(this.#topicId.subarray(0, this.#rows))];
   }
 
   /** Removes all rows from a position. */
@@ -432,19 +432,16 @@ export class PartsFile {
   /** Like `PartsIndex.topicIds`; undefined if a page is damaged. */
   async topicIds(file: Readable): Promise<number[] | undefined> {
     const ids = new Set<number>();
-    const note = (rows: Uint8Array, at: number): void => {
-      if (getU32(rows, at + 16) === 0) ids.add(getU64(rows, at));
-    };
     const directory = this.#directory;
     for (let page = 0; page < this.pages; page++) {
       const at = page * ROW_BYTES;
-      note(directory, at);
+      ids.add(getU64(directory, at));
       // The rows are sorted, so the page has no other topic if the next one begins with the same.
       const isLast = page === this.pages - 1;
       if (!isLast && getU64(directory, at) === getU64(directory, at + ROW_BYTES)) continue;
       const bytes = await this.page(file, page);
       if (bytes === undefined) return undefined;
-      for (let row = 0; row < rowsIn(bytes); row++) note(bytes, row * ROW_BYTES);
+      for (let row = 0; row < rowsIn(bytes); row++) ids.add(getU64(bytes, row * ROW_BYTES));
     }
     return [...ids];
   }

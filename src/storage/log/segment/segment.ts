@@ -398,7 +398,7 @@ export class Segment {
     return this.#inPartsFile((parts, file) => parts.rowsFrom(file, id, offset, count));
   }
 
-  /** The topics whose partition 0 has batches in this segment that are not emptied. */
+  /** The topics that have batches in this segment that are not emptied. */
   async topicIds(): Promise<number[]> {
     const known =
       this.#indexes?.parts?.topicIds() ??

@@ -246,8 +246,8 @@ export class CommittedTopics {
   #noteErasures({ payload, index }: Entry): void {
     const { erasures } = decodeRemovals(payload);
     const changes = new PartitionMap<KnownErasure>();
-    for (const erasure of erasures) {
-      const added = { ...erasure, index };
+    for (const { topicId, partition, from, to } of erasures) {
+      const added = { topicId, partition, from, to, index };
       changes.set(added, hullOf([changes.get(added) ?? added, added]));
     }
     for (const change of changes) this.changes.add(change);

@@ -12,6 +12,7 @@ import {
   checkBatchChecksum,
   decodeBatch,
   encodeBatch,
+  ENTRY_TYPE,
   hasErasedRecords,
   readBatchHeader,
   replaceRecords,
@@ -24,6 +25,9 @@ import type { Disk } from "../disk/disk.ts";
 import { realDisk } from "../disk/real-disk.ts";
 import { eraseRecords } from "../format/erased-batch.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
+import { encodeRemovals, REMOVALS_MAX } from "../index.ts";
+import { erasedRangesMax } from "../limits.ts";
+import { realLogOf } from "../released-log.ts";
 import { Erasures } from "./erasures.ts";
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
@@ -223,3 +227,45 @@ for (const name of ["default", "people"]) {
     assert.deepEqual(await valuesOf(topic), ["a"]);
   });
 }
+
+test("a full table of an embedded log forgets removed records, also across a truncation", async (t) => {
+  const directory = makeFolder(t);
+  const options = { freeBytesMin: 0, reclaimBytesPerSecond: 0 };
+  let log = await openLog(directory, options);
+  await log.append([{ value: bytes("a") }]);
+  await log.append([{ value: bytes("b") }]);
+  await log.topic("people").append([{ value: bytes("secret") }]);
+  const engine = realLogOf(log.engine);
+  const topicId = engine.topics.named("people")?.id ?? assert.fail();
+  for (let from = 0; from < 2 * erasedRangesMax; from += 2 * REMOVALS_MAX) {
+    const rangeAt = (at: number) => ({
+      topicId,
+      partition: 0,
+      from: from + 2 * at,
+      to: from + 2 * at + 1,
+    });
+    const ranges = Array.from({ length: REMOVALS_MAX }, (_, at) => rangeAt(at));
+    const { lastIndex, nextOffset: baseOffset, lastAppendedAt: appendedAt } = engine;
+    const place = { index: lastIndex + 1, term: engine.hardState.term, baseOffset, appendedAt };
+    engine.append({
+      ...place,
+      type: ENTRY_TYPE.removal,
+      recordCount: 0,
+      payload: encodeRemovals([], ranges),
+    });
+  }
+  await engine.sync();
+  await log.close();
+
+  log = await openLog(directory, options);
+  await assert.rejects(log.erase(0), { code: "RESOURCE_EXHAUSTED" });
+  await log.append([{ value: bytes("c") }]);
+  await log.deleteTopic("people");
+  await log.erase(0);
+  await log.truncateBack(2);
+  await log.erase(1);
+  assert.deepEqual(await valuesOf(log), [null, null]);
+  await log.engine.reclaim();
+  assert.equal(timesOnDisk(directory, "secret"), 0);
+  await log.close();
+});

@@ -35,7 +35,12 @@ const ROW_BYTES = 40;
 const ROW_KIND = { range: 0, span: 1 } as const;
 
 /** Its span stands for those of all deleted topics, which would otherwise stay for ever. */
-export const DELETED_TOPICS: PartitionId = { topicId: Number.MAX_SAFE_INTEGER, partition: 0 };
+export const DELETED_TOPICS: Erasure = {
+  topicId: Number.MAX_SAFE_INTEGER,
+  partition: 0,
+  from: 0,
+  to: 1,
+};
 
 /** An erasure in the table, with the index of its entry. */
 export interface KnownErasure extends Erasure {
@@ -82,14 +87,14 @@ export class Erasures {
     }
   }
 
-  add({ topicId, partition, ...erasure }: KnownErasure): void {
-    const touched = this.#touching({ topicId, partition, ...erasure });
+  add({ topicId, partition, from, to, index }: KnownErasure): void {
+    const erasure = { topicId, partition, from, to, index };
+    const touched = this.#touching(erasure);
     const first = this.#all[touched.start];
     const isKnown = touched.end > touched.start && first !== undefined && covers(first, erasure);
     // Its records are erased already, and their content may have left the disk.
     if (isKnown) return;
-    const added = { topicId, partition, ...erasure };
-    const merged = hullOf([added, ...this.#all.slice(touched.start, touched.end)]);
+    const merged = hullOf([erasure, ...this.#all.slice(touched.start, touched.end)]);
     this.#all.splice(touched.start, touched.end - touched.start, merged);
   }
 
@@ -105,21 +110,22 @@ export class Erasures {
    */
   forget(ranges: readonly Erasure[], index: number, exists: (id: PartitionId) => boolean): void {
     const spans = new PartitionMap<KnownErasure>();
-    const widen = (range: KnownErasure): void => {
-      const added = exists(range)
-        ? range
-        : { ...DELETED_TOPICS, from: 0, to: 1, index: range.index };
-      const span = spans.get(added);
-      spans.set(added, span === undefined ? added : hullOf([span, added]));
+    const widen = (range: Erasure, lastIndex: number): void => {
+      const { topicId, partition, from, to } = exists(range) ? range : DELETED_TOPICS;
+      const added = { topicId, partition, from, to, index: lastIndex };
+      spans.set(added, hullOf([spans.get(added) ?? added, added]));
     };
-    for (const span of this.forgotten.all) widen(span);
+    for (const span of this.forgotten.all) widen(span, span.index);
     const gone = new Set<KnownErasure>();
     for (const range of ranges) {
       const known = this.#all[this.#firstEndingAt(range, range.from + 1)];
-      const isKnown = known !== undefined && comparePartitions(known, range) === 0;
-      if (isKnown && covers(range, known)) gone.add(known);
+      const isKnown =
+        known?.from === range.from &&
+        known.to === range.to &&
+        comparePartitions(known, range) === 0;
+      if (isKnown) gone.add(known);
       // An embedded log repeats its spans after a truncation, without their ranges.
-      widen({ ...range, index: isKnown && gone.has(known) ? known.index : index });
+      widen(range, isKnown ? known.index : index);
     }
     this.#all = this.#all.filter((each) => !gone.has(each));
     this.#forgotten = new Erasures([...spans].sort(comparePartitions));

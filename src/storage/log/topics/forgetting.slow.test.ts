@@ -110,10 +110,10 @@ describe("a forgotten range", () => {
   });
 
   test("of a deleted topic leaves the disk, and all such topics share one span", async () => {
-    const { disk, log, rig } = await erased("wide/0");
+    const { disk, log, rig } = await erased("wide/1");
     addSecret(rig, "busy/0");
     rig.erase("busy/0", 0, 1);
-    for (const place of ["wide/0", "busy/0"] as const) {
+    for (const place of ["wide/1", "busy/0"] as const) {
       const { topicId } = rig.at(place);
       rig.put(ENTRY_TYPE.topic, encodeTopicChange({ kind: "delete", topicId }));
       assert.deepEqual(await forget(rig), [0]);

@@ -79,8 +79,17 @@ function split(bytes: Uint8Array): { readonly topics: Uint8Array; readonly above
 
 /** The erasures that an encoded state remembers. Does not decode its topics. */
 export function erasuresIn(state: Uint8Array): readonly KnownErasure[] {
+  return tableIn(state).all;
+}
+
+/** The index of the latest erasure that an encoded state has forgotten; 0 if there is none. */
+export function forgottenIndexIn(state: Uint8Array): number {
+  return tableIn(state).forgotten.all.reduce((last, { index }) => Math.max(last, index), 0);
+}
+
+function tableIn(state: Uint8Array): Erasures {
   const topics = topicsIn(state);
   const erasures = new Erasures();
   if (flagsOfTable(topics).hasErasures) erasures.restoreFromEnd(topics);
-  return erasures.all;
+  return erasures;
 }
