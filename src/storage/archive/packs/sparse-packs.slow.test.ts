@@ -177,7 +177,10 @@ describe("a backup across skips", () => {
       change(program);
       const other = await serverOf(traffic(program, 100));
       await expire(other, program);
-      await assert.rejects(runBackup({ store, source: remote(other) }), /does not continue/);
+      await assert.rejects(runBackup({ store, source: remote(other) }), {
+        code: "CONFIGURATION",
+        message: /does not continue the archive/,
+      });
     }
   });
 
