@@ -54,7 +54,7 @@
  *    object is deleted only after a swap has stopped listing it.
  * 5. The log has every entry from `packsEnd` on, so a lost tail object can be replaced by a pack.
  *    Every server *holds* its log from there against retention. The hold ends if it would fill the
- *    disk (`Hold`), and the archive then gets a gap.
+ *    disk (`Hold`). The archive then gets a sparse pack for merged entries, or a gap for deleted ones.
  * 6. An erasure is not forgotten while a listed pack has its records. It enters `head` in the swap
  *    that lists the pack with its entry, and leaves only after those packs are replaced.
  *
