@@ -47,12 +47,13 @@ export class ListedPacks {
     return rows[firstIndexWhere(rows.length, (at) => (rows[at] as Row).after.index > index)];
   }
 
-  /** About the size of some entries, if all of a pack have the same. Infinite unless packs have them all. */
+  /** About the size of some entries, if all of a pack have the same. Infinite unless intact packs have them all. */
   bytesIn({ from, to }: IndexRange): number {
     let bytes = 0;
     for (let next = from; next < to;) {
       const row = this.from(next);
       if (row === undefined || row.before.index > next) return Infinity;
+      if (this.head.lostPacks.includes(row.before.index)) return Infinity;
       const meanBytes = row.sectionBytes.log / (row.after.index - row.before.index);
       const count = Math.min(to, row.after.index) - next;
       bytes += count * (isSparse(row) ? meanBytes : Math.max(meanBytes, ENTRY_BYTES_MIN));

@@ -435,6 +435,23 @@ test("a joined server does not download a merged pack whose records are all live
   assert.equal((await downloadsOf(log, () => log.retention.reclaim.run())).requests, 0);
 });
 
+test("a cold segment from before the first topic is not fetched for a merge", async () => {
+  const { log } = await newLog({ segmentBytesMax: SEGMENT_BYTES });
+  for (let n = 0; n < 120; n++) appendBatch(log, ["".padEnd(BUSY_BYTES)]);
+  const rig = rigOf(log);
+  const start = { ...log.control.logStart, offset: 30 };
+  rig.put(ENTRY_TYPE.logStart, encodeLogStart(start));
+  await rig.commit();
+  await log.retention.startAt(start);
+  log.retention.reclaim.start();
+  log.tiering.start({ source: await MemoryArchive.of(log), localBytes: 1 });
+  await settle(log);
+  await log.retention.reclaim.run();
+  await settle(log);
+  assert.deepEqual([log.tiering.isCold(1, 1), log.tiering.status.fetches], [true, 0]);
+  await log.close();
+});
+
 test("while the archive hangs, local merges, erasures and evictions continue, and the log closes", async () => {
   const made = await evicted();
   const { rig, source, clock, disk } = made;

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { hasCode, SPARSE_LEVEL } from "#base";
+import { hasCode, SPARSE_LEVEL, TOPICS_LEVEL } from "#base";
 import type { CleanupLoop } from "../cleanup/cleanup-loop.ts";
 import { WriteRate } from "../cleanup/pace.ts";
 import type { RemovedSegment } from "../cleanup/removed-segments.ts";
@@ -196,12 +196,18 @@ export class Merger {
       end <= committed.index + 1 &&
       (end <= hold.firstHeld() || segment.isCold) &&
       lossesIn(segment).length === 0 &&
-      !segment.needsFile &&
+      (!segment.isCold || this.#hasAllIndexes(segment)) &&
       !tiering().isMoving(segment) &&
       (!needsDownload(found) || tiering().mayDownload(segment)) &&
       !this.#isBesideMerge(segment) &&
       options.clock.monotonic() >= (retryAtMs ?? -Infinity)
     );
+  }
+
+  /** A segment from before the first topic has no `.parts` file. No topic holds it, so it goes with the log start. */
+  #hasAllIndexes({ needsFile, end }: Segment): boolean {
+    const next = this.#deps.segments.forIndex(end.index) as Segment;
+    return !needsFile && next.head.featureLevel >= TOPICS_LEVEL;
   }
 
   #candidateOf(found: RemovedSegment, bytesMin = 0): Candidate {
