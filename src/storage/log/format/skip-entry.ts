@@ -68,9 +68,6 @@ export function indexAfter(entry: Entry): number {
   return isSkip(entry) ? decodeSkip(entry).nextIndex : entry.index + 1;
 }
 
-/** Whether the indexes of a segment have rows around this entry. */
-export const isIndexedSkip: typeof isSkip = isSkip;
-
 /** Like `clipped`, for the end of a segment. A skip that ends there gets the exact time of that end. */
 export function clippedToSegment(entry: Entry, from: Cursor, end: Cursor): Entry {
   const part = clipped(entry, from, end);

@@ -12,7 +12,7 @@ import {
 } from "#base";
 import type { Entry } from "#base";
 import type { DiskFile } from "../disk/disk.ts";
-import { isIndexedSkip } from "../format/skip-entry.ts";
+import { isSkip } from "../format/skip-entry.ts";
 import { hasParts, offsetsOf, partsIn } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as baseLimits from "../../../base/limits.ts";
@@ -35,8 +35,8 @@ const ROWS_INITIAL = 64;
 /**
  * The batches of topics in a segment, in memory. Each partition has one row about every 4 KiB of
  * the segment in which it has batches, so a small topic is found without reading the others. All
- * its batches that begin less than `indexIntervalBytes` behind a row belong to that row, unless an
- * indexed skip is between them.
+ * its batches that begin less than `indexIntervalBytes` behind a row belong to that row, unless a
+ * skip is between them.
  *
  * Rows are in the order of their positions, and each names the row before it of the same partition.
  * A segment can have rows of 100,000 partitions, so objects for each would need too much memory.
@@ -52,7 +52,7 @@ export class PartsIndex {
   readonly #last = new Map<number, number>();
   readonly #lastOfOthers = new Map<number, Map<number, number>>();
   #aborted = new AbortedRanges();
-  /** The position of the last indexed skip. */
+  /** The position of the last skip. */
   #skipPosition = -1;
 
   get aborted(): AbortedRanges {
@@ -72,7 +72,7 @@ export class PartsIndex {
   /** Adds an entry at its position. Entries must be added in order. */
   note(entry: Entry, position: number): void {
     this.#aborted.note(entry, position);
-    if (isIndexedSkip(entry)) this.#skipPosition = position;
+    if (isSkip(entry)) this.#skipPosition = position;
     if (!hasParts(entry.type)) return;
     for (const part of partsIn(entry)) {
       if (isEmptiedBatch(part.batch)) continue;
