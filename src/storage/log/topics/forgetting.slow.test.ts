@@ -61,7 +61,7 @@ async function assertCleaned(log: Log, disk: FaultDisk): Promise<void> {
   assert.equal(log.topics.erasures.count, 0);
   assert.notDeepEqual(filesWithSecret(disk), []);
   assert.equal(await copyHasSecret(log), false);
-  assert.ok(log.retention.reclaimStatus.pendingErasures > 0);
+  assert.notEqual(log.retention.reclaimStatus.pendingErasures, 0);
   await log.retention.reclaim.run();
   assert.deepEqual(filesWithSecret(disk), []);
   assert.equal(log.retention.reclaimStatus.pendingErasures, 0);
@@ -154,6 +154,20 @@ describe("a forgotten range", () => {
     await assertCleaned(log, disk);
     assert.ok(log.topics.partition(PLACE)?.copy !== undefined);
     await rig.check();
+  });
+
+  test("leaves a segment again that a repair has brought it back to", async () => {
+    const { disk, log, rig } = await erased();
+    rig.removeBefore("busy/0", 2);
+    assert.deepEqual(await forget(rig), [0]);
+    const unclean = await log.entries.read(1, { maxBytes: 1e7 });
+    const [name] = filesWithSecret(disk);
+    await assertCleaned(log, disk);
+    disk.medium.overwrite(`${DIRECTORY}/${name}`, 1_000, new Uint8Array(3_000));
+    await log.repairs.verify();
+    const source = (from: number, to: number) => Promise.resolve(unclean.slice(from - 1, to));
+    assert.equal(await log.repairs.run(source, log.lastIndex), true);
+    await assertCleaned(log, disk);
   });
 
   test("leaves a piece whose source has not erased it", async () => {
