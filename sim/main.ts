@@ -14,7 +14,7 @@
  * restores, against a store that fails. The subject `transactions` runs replicas with Kafka's port, and
  * clients that copy records exactly once. The subject `compaction` runs replicas with compacted
  * topics, their readers and their consumers. `batches` is `consumers` with batches and limits, and
- * `tiering` is `compaction` with cold segments.
+ * `tiering` is `compaction` with cold segments. `years` adds busy expiring traffic beside permanent records.
  *
  * Exits with status 1 if a rule was violated, and prints the command that repeats the run.
  */

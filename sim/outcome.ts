@@ -3,7 +3,7 @@ import type { Violation } from "./checkers/index.ts";
 /**
  * What is simulated: the Raft core on simulated disks, a replica with its log, whole servers, the
  * coordinator of Kafka's groups, consumers with their leases, replicas with their archive, with Kafka's
- * transactions, with compacted topics, or with cold segments.
+ * transactions, with compacted topics, with cold segments, or with merges.
  */
 export type Subject =
   | "core"
@@ -17,7 +17,8 @@ export type Subject =
   | "archive"
   | "transactions"
   | "compaction"
-  | "tiering";
+  | "tiering"
+  | "years";
 
 export interface RunOptions {
   readonly seed: number;

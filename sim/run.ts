@@ -19,6 +19,7 @@ export const SUBJECTS: readonly Subject[] = [
   "transactions",
   "compaction",
   "tiering",
+  "years",
 ];
 
 /** Runs one seed. */
@@ -61,6 +62,10 @@ export async function run(options: RunOptions): Promise<RunResult> {
     case "tiering": {
       const { runTiering } = await import("./tiering/run.ts");
       return runTiering(options);
+    }
+    case "years": {
+      const { runYears } = await import("./years/run.ts");
+      return runYears(options);
     }
   }
 }

@@ -21,6 +21,7 @@ const SEEDS = {
   transactions: 2,
   compaction: 2,
   tiering: 1,
+  years: 1,
 } as const;
 
 for (const subject of SUBJECTS) {

@@ -15,6 +15,7 @@ export const MINUTES: Readonly<Record<Subject, number>> = {
   transactions: 0.07,
   compaction: 0.04,
   tiering: 0.03,
+  years: 0.03,
 };
 
 /**

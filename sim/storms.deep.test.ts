@@ -19,6 +19,7 @@ const SEEDS = {
   transactions: 8,
   compaction: 8,
   tiering: 2,
+  years: 2,
 } as const;
 
 for (const subject of SUBJECTS) {

@@ -21,6 +21,7 @@ const COUNTED: Readonly<Record<string, string>> = {
   "archive.diverged": "divergences",
   "archive.gap": "gaps",
   "archive.pack-rewritten": "rewrittenPacks",
+  "archive.packs-merged": "packMerges",
   "archive.packs-expired": "expiries",
   "archive.damaged": "foundHarms",
   "archive.repaired": "archiveRepairs",
@@ -144,6 +145,7 @@ export class Archiver implements Companion {
     stage.world.note(event, this.machine.number);
     const counter = COUNTED[event];
     if (counter !== undefined) stage.count(counter);
+    if (event === "archive.merge-proof-failed") this.machine.failedProof(fields);
     if (event === "archive.claimed") this.#hasClaimed = true;
     if (event === "archive.deposed") this.#hasClaimed = false;
     const { harms } = stage.archive;

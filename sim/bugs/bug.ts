@@ -23,6 +23,8 @@ export interface Mistake {
   /** Occurs exactly once in the file. */
   readonly find: string;
   readonly replace: string;
+  /** A second substitution in the file, which turns off a guard against the first one. */
+  readonly unguarded?: Pick<Mistake, "find" | "replace">;
   /** The effect, as `--list-bugs` prints it. */
   readonly why: string;
 }

@@ -21,6 +21,7 @@ import { SERVER_BUGS } from "./server-bugs.ts";
 import { TIERING_BUGS } from "./tiering-bugs.ts";
 import { TOPIC_BUGS } from "./topic-bugs.ts";
 import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
+import { YEARS_BUGS } from "./years-bugs.ts";
 
 export type { Mistake } from "./bug.ts";
 export { sweep } from "./sweep.ts";
@@ -39,6 +40,7 @@ export const MISTAKES: readonly Mistake[] = [
   ...TRANSACTION_BUGS,
   ...COMPACTION_BUGS,
   ...TIERING_BUGS,
+  ...YEARS_BUGS,
 ];
 
 /** The bugs that have a finder. */

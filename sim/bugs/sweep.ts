@@ -8,6 +8,7 @@ import { DELAY_BUGS } from "./delay-bugs.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
 import { TIERING_BUGS } from "./tiering-bugs.ts";
 import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
+import { YEARS_BUGS } from "./years-bugs.ts";
 import { plant } from "./workshop.ts";
 
 /** A finder, and the effort of its search. */
@@ -27,6 +28,7 @@ const SCRIPT_PREFIXES: Partial<Record<Subject, string>> = {
   transactions: "transaction-",
   compaction: "compaction-",
   tiering: "tiering-",
+  years: "years-",
 };
 
 /** The smallest subject that runs the mistake, and the simulated minutes of each seed. */
@@ -40,6 +42,7 @@ function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: n
   if (TRANSACTION_BUGS.includes(bug)) return { subject: "transactions", minutes: 0.1 };
   if (COMPACTION_BUGS.includes(bug)) return { subject: "compaction", minutes: 0.07 };
   if (TIERING_BUGS.includes(bug)) return { subject: "tiering", minutes: 0.03 };
+  if (YEARS_BUGS.includes(bug)) return { subject: "years", minutes: 0.05 };
   if (bug.file.includes("/core/modern/")) return { subject: "modern-groups", minutes: 1 };
   if (bug.file.startsWith("src/groups/kafka/core")) return { subject: "groups", minutes: 1 };
   return { subject: bug.file.startsWith("src/cluster/raft") ? "core" : "replica", minutes: 1 };
@@ -58,7 +61,7 @@ export async function sweep(bug: Mistake, cpuSecondsMax: number): Promise<Found 
   let runs = 0;
   const byScripts = async (): Promise<Found | undefined> => {
     for (const name of Object.keys(SCENARIOS)) {
-      if (/^(archive|transaction|compaction|tiering)-/.exec(name)?.[0] !== prefix) continue;
+      if (/^(archive|transaction|compaction|tiering|years)-/.exec(name)?.[0] !== prefix) continue;
       runs += 1;
       const [violation] = await simulator.scenario(name);
       if (violation === undefined) continue;
@@ -67,9 +70,11 @@ export async function sweep(bug: Mistake, cpuSecondsMax: number): Promise<Found 
     }
     return undefined;
   };
+  // A seed of `years` takes as long as most of its scripts together.
+  const scriptsAfterSeconds = stage.subject === "years" ? 0 : SCRIPTS_AFTER_SECONDS;
   let arePlayed = false;
   for (let seed = 1; spent() < cpuSecondsMax; seed++) {
-    if (!arePlayed && spent() > SCRIPTS_AFTER_SECONDS) {
+    if (!arePlayed && spent() >= scriptsAfterSeconds) {
       arePlayed = true;
       const found = await byScripts();
       if (found !== undefined) return found;

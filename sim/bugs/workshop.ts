@@ -47,8 +47,12 @@ export async function findAgain(
 }
 
 /** The text of the bug's file with the substitution. */
-async function substituted({ name, file, find, replace }: Mistake): Promise<string> {
-  const text = await readFile(join(ROOT, file), "utf8");
+async function substituted(bug: Mistake): Promise<string> {
+  const text = replacedIn(await readFile(join(ROOT, bug.file), "utf8"), bug);
+  return bug.unguarded === undefined ? text : replacedIn(text, { ...bug, ...bug.unguarded });
+}
+
+function replacedIn(text: string, { name, file, find, replace }: Mistake): string {
   const places = text.split(find).length - 1;
   if (places !== 1) {
     throw new Error(

@@ -26,6 +26,8 @@ export type TopicFacts =
       }[];
       /** The content of the records from `from` up to but not including `to` is erased. */
       readonly erasures?: readonly ErasedOffsets[];
+      /** Erased ranges that the log no longer remembers. */
+      readonly forgotten?: readonly ErasedOffsets[];
     };
 
 interface ErasedOffsets {

@@ -65,6 +65,8 @@
  *
  * Tiering: E1 to E5, see `sim/tiering/run.ts`.
  *
+ * Sparse segments: Y1 to Y6, see `sim/years/run.ts`.
+ *
  * The chaos run uses a code only for the same rule. Its own rules have names, such as `stale-end`.
  */
 export interface Violation {

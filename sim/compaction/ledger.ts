@@ -80,6 +80,8 @@ export interface LedgerListener {
 export class Ledger extends CommittedChain<EntryFacts> {
   readonly partitions: Partition[] = [];
   listener: LedgerListener | undefined;
+  /** Gets the `erasedValues` of each range that is forgotten. */
+  onForgotten: ((values: readonly string[]) => void) | undefined;
   readonly #report: Report;
   readonly #count: (name: string) => void;
   readonly #ages: Ages;
@@ -109,8 +111,7 @@ export class Ledger extends CommittedChain<EntryFacts> {
   /** The parts of erased values by which files can be searched for them. */
   get erasedValues(): string[] {
     const records = this.partitions.flatMap((partition) => partition.records);
-    const erased = records.filter(({ erasedIndex }) => erasedIndex < Infinity);
-    return erased.flatMap(({ value }) => value?.match(/<v\d+>/) ?? []);
+    return marksOf(records.filter(({ erasedIndex }) => erasedIndex < Infinity));
   }
 
   protected override apply(facts: EntryFacts): void {
@@ -126,6 +127,7 @@ export class Ledger extends CommittedChain<EntryFacts> {
       case "remove":
         for (const removal of facts.removals) this.#remove(this.partition(removal), removal.offset);
         for (const range of facts.erasures ?? []) this.#erase(this.partition(range), range);
+        for (const range of facts.forgotten ?? []) this.#forget(this.partition(range), range);
         break;
       case "append":
         for (const part of facts.parts) this.#add(part, facts.appendedAt);
@@ -180,6 +182,21 @@ export class Ledger extends CommittedChain<EntryFacts> {
     }
     of.changes.push(this.index);
     this.#count(range.from < of.compactedTo ? "erasuresInCopies" : "otherErasures");
+  }
+
+  #forget(of: Partition | undefined, range: { readonly from: number; readonly to: number }): void {
+    if (of === undefined) return;
+    const records = of.records.slice(range.from, range.to);
+    const live = records.find(
+      ({ offset, droppedIndex }) => offset >= of.lowestOffset && droppedIndex === Infinity,
+    );
+    if (live !== undefined)
+      this.#report(
+        "Y4",
+        `entry ${this.index} forgets the erasure of the live offset ${live.offset} of ${nameOf(of)}`,
+      );
+    this.#count("forgottenRanges");
+    this.onForgotten?.(marksOf(records));
   }
 
   #add(part: PartFacts, appendedAt: number): void {
@@ -267,6 +284,10 @@ export class Ledger extends CommittedChain<EntryFacts> {
   #gone(from: Partition, record: Stored): void {
     if (record.state !== "marker") this.listener?.gone(from, record);
   }
+}
+
+function marksOf(records: readonly Stored[]): string[] {
+  return records.flatMap(({ value }) => value?.match(/<v\d+>/) ?? []);
 }
 
 type Problem = readonly [rule: string, what: string] | undefined;

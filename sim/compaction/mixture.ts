@@ -37,6 +37,8 @@ export interface Mixture extends Ages {
   readonly stragglers: number;
   /** The records of `default` are permanent. */
   readonly keepsDefault?: boolean;
+  /** The number of erased ranges from which the leader forgets some. */
+  readonly crowdedRanges?: number;
 }
 
 export function drawMixture(random: Random): Mixture {

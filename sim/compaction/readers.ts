@@ -52,13 +52,14 @@ export class Readers {
     this.#stage = stage;
   }
 
-  /** One read, from memory or from the disk. */
-  async readOnce(server: Server, target: TopicPartition): Promise<void> {
+  /** One read, from memory or from the disk; by default at a random offset. */
+  async readOnce(server: Server, target: TopicPartition, at?: number): Promise<void> {
     const stage = this.#stage;
     await stage.ask(server, async (served) => {
       const tails = await open(served, target);
       const { lowestOffset, highWatermark } = tails.log;
-      const offset = lowestOffset + stage.below(Math.max(0, highWatermark - lowestOffset) + 1);
+      const offset =
+        at ?? lowestOffset + stage.below(Math.max(0, highWatermark - lowestOffset) + 1);
       await this.#read(server, served, tails, offset, stage.pick(...READ_BYTES), stage.chance(0.5));
     });
   }

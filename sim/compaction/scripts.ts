@@ -10,7 +10,7 @@ import type { Server } from "./server.ts";
 import { Stage } from "./stage.ts";
 import { STATE, type Transaction } from "./writers.ts";
 
-const CALM: Mixture = {
+export const CALM: Mixture = {
   swarm: { ...QUIET, tickMs: 50 },
   limits: { intervalMs: 100, recentMs: 0 },
   lagMsMin: 0,

@@ -52,6 +52,8 @@ export class Server implements Companion {
     const { process, random, log } = this.machine;
     const { clock } = process;
     const schedule = (task: () => void): void => void clock.after(0, task);
+    replica.forgetter.crowdedRanges =
+      this.#mixture.crowdedRanges ?? replica.forgetter.crowdedRanges;
     const topics = new ClusterLog(replica, {
       ask: () => Promise.reject(replica.appends.notLeader()),
       gate: { enter: () => undefined, leave: () => undefined },

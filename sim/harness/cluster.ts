@@ -121,6 +121,10 @@ export abstract class Cluster<M extends Machine = Machine> implements Site {
       machine.coreRestarted = false;
       this.watch.restarted(replicaId, { ...UNKNOWN, commit: seen?.commitIndex ?? 0 });
     }
+    if (machine.givesUp && commitIndex < (seen?.commitIndex ?? 0)) {
+      machine.givesUp = false;
+      this.watch.restarted(replicaId, UNKNOWN);
+    }
     const isSame = seen?.role === role && seen.term === term && seen.vote === vote;
     if (isSame && seen.commitIndex === commitIndex) return;
     this.#seen.set(machine, { role, term, vote, commitIndex });

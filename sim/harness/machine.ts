@@ -35,6 +35,8 @@ export abstract class Machine {
   wasDamaged = false;
   /** The replica restarted from its disk without a restart of the process. */
   coreRestarted = false;
+  /** The replica is about to cut committed entries behind damage that no other one can repair. */
+  givesUp = false;
   readonly random: Random;
   protected readonly site: Site;
 

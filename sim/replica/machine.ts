@@ -6,6 +6,7 @@ import {
   silentObserver,
   SPARSE_LEVEL,
   type Configuration,
+  type Fields,
   type Observer,
   type ProglogError,
   type Random,
@@ -100,6 +101,11 @@ export abstract class DiskMachine extends Machine {
     return this.wasDamaged ? undefined : durableVote(this.disk, DIRECTORY);
   }
 
+  /** A merge of segments or of packs has lacked a live offset. */
+  failedProof(fields: Fields | undefined): void {
+    this.site.report("Y2", `a merge of ${this.name} fails its proof: ${JSON.stringify(fields)}`);
+  }
+
   /** The process has ended: drops everything in its memory. */
   protected abstract close(how: "kill" | "power"): void;
 
@@ -118,11 +124,8 @@ export abstract class DiskMachine extends Machine {
     ...silentObserver,
     log: (level, event, fields) => {
       if (event === "replica.append-failed") this.coreRestarted = true;
-      if (event === "log.merge-proof-failed")
-        this.site.report(
-          "Y2",
-          `a merge of ${this.name} fails its proof: ${JSON.stringify(fields)}`,
-        );
+      if (event === "replica.log-given-up") this.givesUp = this.wasDamaged;
+      if (event === "log.merge-proof-failed") this.failedProof(fields);
       this.logged?.(level, event, fields);
     },
   };

@@ -30,15 +30,16 @@ export function topicFactsOf(type: number, payload: Uint8Array): TopicFacts | un
     const place = { topicId: u64(32 * i), partition: u32(32 * i + 8) };
     return {
       ...place,
-      isErasure: u32(32 * i + 12) === 1,
+      kind: u32(32 * i + 12),
       from: u64(32 * i + 16),
       to: u64(32 * i + 24),
     };
   });
   return {
     kind: "remove",
-    removals: rows.flatMap((row) => (row.isErasure ? [] : [{ ...row, offset: row.from }])),
-    erasures: rows.filter(({ isErasure }) => isErasure),
+    removals: rows.flatMap((row) => (row.kind === 0 ? [{ ...row, offset: row.from }] : [])),
+    erasures: rows.filter(({ kind }) => kind === 1),
+    forgotten: rows.filter(({ kind }) => kind === 2),
   };
 }
 

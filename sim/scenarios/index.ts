@@ -11,6 +11,7 @@ import type * as archiveScripts from "../archive/scripts.ts";
 import type * as compactionScripts from "../compaction/scripts.ts";
 import type * as consumerScripts from "../consumers/scripts.ts";
 import type * as transactionScripts from "../transactions/scripts.ts";
+import type * as yearsScripts from "../years/scripts.ts";
 import type * as serverScripts from "./cluster/servers.ts";
 import { damagedVoter, forgottenVote } from "./core/damaged-voter.ts";
 import { figure8 } from "./core/figure-8.ts";
@@ -169,6 +170,19 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "compaction-fully-compacted": async () => (await ofCompaction()).fullyCompacted(),
   "compaction-erased-in-former-copy": async () => (await ofCompaction()).erasedInFormerCopy(),
   "compaction-erased-during-round": async () => (await ofCompaction()).erasedDuringRound(),
+  "years-reads-in-merge": async () => (await ofYears()).readsInMerge(),
+  "years-start-after-merge": async () => (await ofYears()).startAfterMerge(),
+  "years-uncommitted-removal": async () => (await ofYears()).uncommittedRemoval(),
+  "years-read-before-removal": async () => (await ofYears()).readBeforeRemoval(),
+  "years-erased-beside-removed": async () => (await ofYears()).erasedBesideRemoved(),
+  "years-forgotten-while-away": async () => (await ofYears()).forgottenWhileAway(),
+  "years-forgotten-and-repaired": async () => (await ofYears()).forgottenAndRepaired(),
+  "years-expired-in-outage": async () => (await ofYears()).expiredInOutage(),
+  "years-twice-the-traffic": async () => (await ofYears()).twiceTheTraffic(),
+  "years-power-cuts-in-merge": async () => (await ofYears()).powerCutsInMerge(),
+  "years-power-cuts-in-installation": async () => (await ofYears()).powerCutsInInstallation(),
+  "years-kills-in-merge": async () => (await ofYears()).killsInMerge(),
+  "years-kills-in-installation": async () => (await ofYears()).killsInInstallation(),
 };
 
 // Loaded on demand: most scenarios do not need whole servers.
@@ -192,6 +206,10 @@ function ofTransactions(): Promise<typeof transactionScripts> {
 
 function ofCompaction(): Promise<typeof compactionScripts> {
   return import("../compaction/scripts.ts");
+}
+
+function ofYears(): Promise<typeof yearsScripts> {
+  return import("../years/scripts.ts");
 }
 
 /** Plays a scenario and returns its violations. */

@@ -56,9 +56,12 @@ export class Objects extends Map<string, Uint8Array> {
   }
 
   /** Describes an object that has one of these values. */
-  withValue(values: readonly string[]): string | undefined {
+  withValue(
+    values: readonly string[],
+    counts: (key: string) => boolean = () => true,
+  ): string | undefined {
     for (const [key, bytes] of this) {
-      const found = valueIn(bytes, values);
+      const found = counts(key) ? valueIn(bytes, values) : undefined;
       if (found !== undefined) return `${key} has the erased ${found}`;
     }
     return undefined;

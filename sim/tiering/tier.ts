@@ -1,4 +1,4 @@
-import { ProglogError } from "../../src/base/index.ts";
+import { type Fields, ProglogError, silentObserver } from "../../src/base/index.ts";
 import { ProducerTable, type Replica } from "../../src/cluster/replica/index.ts";
 import { packSourceOf } from "../../src/agent/archive/pack-source.ts";
 import {
@@ -77,11 +77,13 @@ export class Tier implements Companion {
       limits: { ...LIMITS, ...this.#options.limits },
       source: packSourceOf(data, barrier),
       reliance: relianceOf(data),
+      observer: { ...silentObserver, log: (_, event, fields) => this.#logged(event, fields) },
     });
   }
 
   started(replica: Replica): void {
     const { writer } = this;
+    replica.forgetter.archive = writer;
     const tell = (): void => writer?.setLeading(replica.isLeading);
     replica.onChange(tell);
     tell();
@@ -109,6 +111,11 @@ export class Tier implements Companion {
       .filter((name) => name.endsWith(".log"))
       .slice(0, -2);
     return closed.reduce((sum, name) => sum + medium.bytes(`${DIRECTORY}/${name}`).length, 0);
+  }
+
+  #logged(event: string, fields: Fields | undefined): void {
+    if (event === "archive.packs-merged") this.#options.count("packMerges");
+    if (event === "archive.merge-proof-failed") this.machine.failedProof(fields);
   }
 
   async #join(log: Log, ports: CommandOptions): Promise<void> {
