@@ -1,6 +1,7 @@
 /** Merges of packs outside the retention. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
+import { restored } from "../../../../test/archive/archives.ts";
 import { Program, Server, valueAt } from "../../../../test/archive/log-program.ts";
 import {
   assertRestores,
@@ -14,15 +15,29 @@ import {
   type Rig,
   standby,
 } from "../../../../test/archive/writing-server.ts";
-import { ProglogError, seededRandom, silentObserver, SPARSE_LEVEL, systemClock } from "#base";
+import { priceAt, PriceList, PRICES } from "../../../../test/log/price-list.ts";
+import { addTraffic, rigOf } from "../../../../test/log/sparse-rig.ts";
+import {
+  ENTRY_TYPE,
+  ProglogError,
+  seededRandom,
+  silentObserver,
+  SPARSE_LEVEL,
+  systemClock,
+} from "#base";
 import { ProducerTable } from "#cluster/replica";
-import { PartsFile } from "#storage/log";
+import { encodeFrames, offsetsOf, PartsFile, skipBetween } from "#storage/log";
 import type { PartitionId } from "#storage/log";
 import { Catalog, commandPorts } from "../catalog/catalog.ts";
+import { readHead } from "../catalog/head.ts";
 import { rebuildHead } from "../catalog/rebuild.ts";
 import { fillForJoin, planJoin } from "../cold-source/join-and-restore.ts";
 import { stateAfter } from "../packs/cleanup.ts";
+import { PackBuilder } from "../packs/pack.ts";
 import { isSparse, keyOf, type Row } from "../packs/row.ts";
+import { readSide } from "../packs/stored.ts";
+import { ArchivedBatches } from "../restore/archived-batches.ts";
+import { givenUpIn } from "../restore/plan.ts";
 import { describeArchive, planRestore } from "../restore/plan.ts";
 import { restoreLog } from "../restore/restore.ts";
 import { verifyArchive } from "../restore/verify.ts";
@@ -142,12 +157,12 @@ test("the removals in the tail of a quiet log reach the packs, and the last pack
 
 test("nothing is merged with an unlimited retention, or before the retention begins at level 6", async (t) => {
   const unlimited = await merged(t, traffic(10), { retentionMs: 0 });
-  assert.ok(!(await packsOf(unlimited.store)).some(isSparse));
+  assert.deepEqual((await packsOf(unlimited.store)).filter(isSparse), []);
   const { store, program, server } = await backedUp(traffic(10, newProgram(5)));
   assert.ok((await backUp(store, program, server, 1)).rewrittenPacks > 5);
   program.raiseLevel(SPARSE_LEVEL);
   await backUp(store, program, server, 1);
-  assert.ok(!(await packsOf(store)).some(isSparse));
+  assert.deepEqual((await packsOf(store)).filter(isSparse), []);
   // The packs have emptied runs.
   program.newTerm();
   await backUp(store, program, server, 1);
@@ -332,7 +347,7 @@ test("an only copy lists no result that it has not read back", async (t) => {
   };
   await rig.lead();
   await age(rig);
-  assert.ok(!(await packsOf(rig.store)).some(isSparse));
+  assert.deepEqual((await packsOf(rig.store)).filter(isSparse), []);
   await assertRestores(rig.store, rig.program);
 });
 
@@ -343,6 +358,91 @@ test("an erasure reaches a record in a merged pack", async (t) => {
   assert.deepEqual(keysWith(rig.store, valueAt(KEPT, 2)), []);
   assert.equal((await viewOf(rig.store)).erasures.length, 0);
   await assertRestores(rig.store, rig.program);
+});
+
+/** Backs a log up, with a retention that begins before the entry that `addEntry` appends. */
+async function mergeAll(store: MemoryStore, server: Server, addEntry: () => Promise<void>) {
+  const source = server.source();
+  await runBackup({ store, source });
+  await addEntry();
+  const clock = { ...systemClock, now: () => server.log.lastAppendedAt + 1 };
+  await runBackup({ store, source, clock, retentionMs: 1 });
+  assert.equal((await packsOf(store)).length, 3);
+}
+
+test("an abort stays with its records, and a transaction stays open across a merged pack", async () => {
+  const [store, server] = [new MemoryStore(), await Server.open()];
+  const rig = rigOf(server.log);
+  rig.init("slow");
+  rig.produce("slow", "kept/0");
+  await addTraffic(rig, 12);
+  await mergeAll(store, server, () => {
+    rig.end("slow", "abort");
+    return rig.commit();
+  });
+  rig.log = (await restored(store, { kind: "end" })).log;
+  await rig.check();
+});
+
+test("a merged pack has the current copy of a compacted topic, and erasures find it there", async (t) => {
+  const [store, server] = [new MemoryStore(), await Server.open()];
+  const prices = await PriceList.create(server.log);
+  await prices.put(ENTRY_TYPE.featureLevel, Uint8Array.of(SPARSE_LEVEL, 0, 0, 0));
+  for (const keys of ["s", ""]) {
+    await prices.write(keys + "ab".repeat(10));
+    await prices.round();
+  }
+  await prices.endSegment();
+  await mergeAll(store, server, () => prices.write("c"));
+  assert.deepEqual(keysWith(store, priceAt(1)), []);
+  const [first] = await packsOf(store);
+  assert.deepEqual(keysWith(store, priceAt(0)), [keyOf(first)]);
+  // The log no longer knows the copy in the pack, and the entry that created it is skipped.
+  await prices.round();
+  const found: number[] = [];
+  const get = t.mock.method(store, "get");
+  await new ArchivedBatches({ store }).search(server.source().clusterId, {
+    ranges: [{ ...PRICES, from: 0, to: 1 }],
+    wantsDeleted: undefined,
+    topics: server.log.topics,
+    fromIndex: 0,
+    signal: new AbortController().signal,
+    take: ({ batch }) => Promise.resolve(void found.push(offsetsOf(batch).from)),
+  });
+  assert.ok(found.includes(0));
+  assert.ok(
+    get.mock.calls.every(({ arguments: [key, options] }) => key !== keyOf(first) || options?.range),
+  );
+  await prices.erase(0);
+  await runBackup({ store, source: server.source() });
+  assert.deepEqual(keysWith(store, priceAt(0)), []);
+  const { log } = await restored(store, { kind: "end" });
+  assert.deepEqual(await new PriceList(log).read(), await prices.read());
+});
+
+test("entries that an operator has given up stay lost, whether their records are removed or not", async () => {
+  const { store, program, server } = await backedUp(traffic(20));
+  const { head, version } = (await readHead(store)) ?? assert.fail();
+  const packs = await packsOf(store);
+  const catalog = new Catalog(commandPorts({ store }), { head, pages: [], packs }, version);
+  const keys = [valueAt(KEPT, 1), valueAt(BUSY, 150)].flatMap((text) => keysWith(store, text));
+  const lost = packs.filter((row) => keys.includes(keyOf(row)));
+  for (const row of lost) {
+    const builder = await PackBuilder.after(await readSide({ store }, row));
+    const frames = encodeFrames([skipBetween(row.before, row.after, { needs: 1, isLost: true })]);
+    builder.add(frames);
+    const end = await readSide({ store }, packs[packs.indexOf(row) + 1] as Row);
+    const given = await catalog.upload(await builder.finish(0, () => [frames.bytes], end));
+    await catalog.update((state) => ({
+      packs: state.packs.map((each) => (each === row ? given : each)),
+    }));
+  }
+  await backUp(store, program, server, 1);
+  assert.equal((await packsOf(store)).length, 3);
+  assert.deepEqual(
+    await givenUpIn({ store }, await planRestore({ store, target: { kind: "end" } })),
+    lost.map(({ before, after }) => ({ fromIndex: before.index, toIndex: after.index - 1 })),
+  );
 });
 
 test("after a failure at any request, the archive restores, also with a rebuilt head, and the next run ends the work", async () => {
@@ -411,10 +511,19 @@ async function overtaking(
 }
 
 test("a join that a merge overtakes gets a cold segment for each entry", async (t) => {
+  let joins = 0;
   await overtaking(t, async (store, program) => {
     const server = await Server.open();
-    const plan = (await planJoin({ store })) ?? assert.fail();
-    await fillForJoin({ store, ...plan, log: server.log, newState: () => new ProducerTable() });
+    const { packs, ...plan } = (await planJoin({ store })) ?? assert.fail();
+    // Every other join would end inside the merged pack.
+    const planned = packs.slice(0, joins++ % 2 === 0 ? undefined : -5);
+    await fillForJoin({
+      store,
+      ...plan,
+      packs: planned,
+      log: server.log,
+      newState: () => new ProducerTable(),
+    });
     const { log } = await server.reopen();
     assert.equal(log.entries.firstIndex, 1);
     assert.deepEqual(log.repairs.damage, []);
