@@ -48,16 +48,16 @@ async function schemaAt({ rpcAddress }: Agent, body?: object): Promise<string> {
 /** Reads each offset of `old` from this server alone. */
 async function lostAt({ rpcAddress }: Agent): Promise<number[]> {
   await using client = connect(rpcAddress);
-  const lost: number[] = [];
-  for (let offset = 0; offset < RECORDS; offset++) {
+  const reads = Array.from({ length: RECORDS }, async (_, offset) => {
     try {
       assert.equal((await client.topic("old").read(offset)).text().trim(), `${offset}`);
+      return [];
     } catch (error) {
       if (!hasCode(error, "DATA_LOSS")) throw error;
-      lost.push(offset);
+      return [offset];
     }
-  }
-  return lost;
+  });
+  return (await Promise.all(reads)).flat();
 }
 
 function giveUp({ rpcAddress }: Agent, ...flags: string[]): ReturnType<typeof runCli> {
@@ -131,7 +131,7 @@ test("a cluster gives up one lost pack, and is healthy again", async (t) => {
     const dataDir = servers.path(`from-${name}`);
     const { code, stdout, stderr } = await runCli(["restore", from, "--data-dir", dataDir]);
     assert.equal(code, 0, stderr);
-    assert.match(stdout + stderr, /given up/);
+    assert.match(stdout + stderr, /gave up/);
     await using restored = await servers.start(`from-${name}`, { archive: "" });
     assert.deepEqual(await lostAt(restored), lost);
     assert.match(await schemaAt(restored), /string/);

@@ -10,10 +10,12 @@ import { makeFolder } from "../../../test/support/program.ts";
 import {
   batchEndOffset,
   below,
+  ENTRY_TYPE,
   hasCode,
   isMarkerBatch,
   ProglogError,
   seededRandom,
+  SPARSE_LEVEL,
   withFetches,
 } from "#base";
 import { rebuildHead } from "#storage/archive";
@@ -314,4 +316,39 @@ test("a frozen pack is never lost, also beside a lost one", async (t) => {
     withFetches(() => reads.readBatches(offset, { maxBytes: 1, limitOffset: 60 }));
   await assert.rejects(read(to - 1), { code: "UNAVAILABLE", message: /has frozen their pack/ });
   assert.equal((await read(to)).length, 1);
+});
+
+test("giving up the lost packs of a restore changes no answer, also if the last one is among them", async (t) => {
+  for (const positions of [[0, 2], [1, 2], [-1]]) {
+    const program = orders(40);
+    const store = await archiveOf(program, program.lastIndex - 5);
+    const { packs } = await viewOf(store);
+    for (const at of positions) harm(store, keyOf(packs.at(at) ?? assert.fail()), "missing");
+    await using result = await restored(t, store);
+    const { log } = result;
+    const contents = (): Promise<unknown[]> =>
+      Promise.all(
+        ["default", ...log.topics.sorted.map(({ name }) => name)].map((name) =>
+          contentOf(log, name),
+        ),
+      );
+    const before = await contents();
+    const { lastIndex, lastTerm: term, nextOffset: baseOffset, lastAppendedAt: appendedAt } = log;
+    const level = { type: ENTRY_TYPE.featureLevel, payload: Uint8Array.of(SPARSE_LEVEL, 0, 0, 0) };
+    log.append({ ...level, index: lastIndex + 1, term, baseOffset, appendedAt, recordCount: 0 });
+    await log.sync();
+    log.setCommitIndex(log.lastIndex);
+    const read = (): Promise<undefined> => Promise.resolve(undefined);
+    log.tiering.copyLostFrom({ exist: () => false, haveLeader: () => true, read });
+    const loss = await log.tiering.giveUp(() => Promise.resolve(true));
+    const printed = result.losses?.ranges.filter(({ kind }) => kind === "lost") ?? [];
+    assert.ok(loss.isGivenUp && loss.records > 0);
+    assert.equal(
+      loss.records,
+      printed.reduce((sum, { from, to }) => sum + to - from, 0),
+    );
+    assert.equal(log.tiering.status.lostSegments, 0);
+    assert.deepEqual(await contents(), before);
+    assert.equal((await log.tiering.giveUp(() => Promise.resolve(false))).records, 0);
+  }
 });

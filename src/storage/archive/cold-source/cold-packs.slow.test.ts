@@ -239,6 +239,34 @@ describe("an archive that is the only copy", () => {
     assert.deepEqual(store.keys(), []);
   });
 
+  test("counts as absent only if the store answers, and has no pack that a rebuild would list", async (t) => {
+    const { store, writer, evictAll, read, coldOf } = await tiered(t);
+    evictAll();
+    await writer.close();
+    const detailsOf = (): Promise<unknown> =>
+      read(2, 5, coldOf()).catch((error: unknown) => {
+        const { code, details } = ProglogError.from(error);
+        return { code, ...details };
+      });
+    store.objects.delete("head");
+    assert.deepEqual(await detailsOf(), { code: "UNAVAILABLE" });
+    store.objects.clear();
+    const absent = { code: "UNAVAILABLE", absent: "true", from_index: "2", to_index: "5" };
+    assert.deepEqual(await detailsOf(), absent);
+    store.intercept = () => Promise.reject(storeDown());
+    assert.deepEqual(await detailsOf(), { code: "UNAVAILABLE" });
+  });
+
+  test("replaces a former archive if it has all cold entries, and is of this log", async (t) => {
+    const { reliance, packs, head, read, coldOf } = await tiered(t);
+    Object.assign(reliance, { archiveId: "1", coldEnd: head().packsEnd + 1 });
+    await assert.rejects(read(2, 5, coldOf()), /only in the archive 1,/);
+    reliance.coldEnd = packs[1].after.index;
+    const copy = await serverOf(new Program().grow(seededRandom(2), 200));
+    await assert.rejects(read(2, 5, coldOf(copy.source())), /only in the archive 1,/);
+    assert.deepEqual(await read(2, 5, coldOf()), range(2, 5));
+  });
+
   test("is not continued from an older head, and keeps its id through a rebuild", async (t) => {
     const { store, program, writer, read, settle, lead, head, evictAll } = await tiered(t);
     const older = store.objects.get("head") as Uint8Array;

@@ -69,7 +69,10 @@ export class Remains {
       const before = { index, offset, term, appendedAt: this.#cursor.appendedAt };
       this.#fill(before, this.#options.cause, true);
     }
-    if (!isSkip(entry)) return this.#pass(entry, false);
+    if (!isSkip(entry)) {
+      this.#pass(entry, false);
+      return;
+    }
     // The skip is written again, because its server may have had only assumed terms, and no `.kept` file.
     const skip = decodeSkip(entry);
     const after = { index: skip.nextIndex, offset: skip.nextOffset, term, appendedAt };
