@@ -11,7 +11,7 @@ import { ArchivedServers, untilArchived } from "../../../test/support/archived-s
 import { startCluster, until } from "../../../test/support/cluster.ts";
 import { hearing } from "../../../test/support/heard.ts";
 import { runCli, startServer } from "../../../test/support/server.ts";
-import { ProglogError } from "#base";
+import { ProglogError, SPARSE_LEVEL } from "#base";
 import { ClusterClient, connect } from "#clients/node";
 import { Log } from "#storage/log";
 import { ProducerTable } from "#cluster/replica";
@@ -314,4 +314,28 @@ test("transactions: their records are erased by key, and no tombstone overtakes 
   await later.commit();
   await using table = await client.topic(topic).table();
   assert.deepEqual([...table.keys()], ["eve"]);
+});
+
+test("a key that this disk has merged away is erased in the archive", async (t) => {
+  const servers = new ArchivedServers(t);
+  const agent = await servers.start("a", SMALL);
+  const replica = replicaBehind(agent.replica);
+  await using client = connect(agent.rpcAddress);
+  await client.topic("settings", { create: true }).produce({ value: "kept for ever" });
+  const people = client.topic(topic, { create: true });
+  await people.produce({ key: KEY, value: MARKER });
+  for (let n = 0; n < 5; n++) await people.produce({ value: FILLER });
+  await replica.retention.truncateTopic(topic);
+  await replica.levels.raise(SPARSE_LEVEL);
+  await until(async () => {
+    await replica.log.retention.reclaim.run();
+    return filesWith(agent.dataDir, MARKER).length === 0;
+  });
+  assert.equal(replica.log.entries.isSparseAt(1), true);
+  assert.notDeepEqual(filesWith(servers.archive, MARKER), []);
+  assert.equal((await eraseKey(agent)).removedRecords, 1);
+  await untilArchived(agent);
+  replica.forgetter.archive?.hurryErasures();
+
+  await until(() => filesWith(servers.archive, MARKER).length === 0);
 });
