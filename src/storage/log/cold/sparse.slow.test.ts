@@ -135,7 +135,7 @@ test("dense cold segments are read from merged packs, with their aborts", async 
     const last = entries.find((entry) => indexAfter(entry) === end + 1);
     assert.deepEqual(last && cursorAfter(last), await log.entries.committed.cursorAt(end + 1));
   }
-  assert.ok(log.entries.isSparseAt(1));
+  assert.equal(log.entries.isSparseAt(1), true);
 });
 
 test("a read of a sparse cold segment does not download the entries of its skips", async () => {
@@ -306,7 +306,10 @@ test("segments that come back with skips are never replayed, after a crash at an
     const { log } = rig;
     assert.deepEqual(log.topics.encode(), topics);
     for (const { index } of made.source.entries.filter(isSkip))
-      assert.ok(log.tiering.isCold(index, index) || log.entries.isSparseAt(index));
+      assert.ok(
+        log.tiering.isCold(index, index) || log.entries.isSparseAt(index),
+        `${index} can be replayed`,
+      );
     made.start(0);
     await settle(log);
     await rig.check();
@@ -432,6 +435,9 @@ test("a joined server does not download a merged pack whose records are all live
   await mergeArchive(made);
   await joined(made, [1, (rig.log.entries.committed.segmentEnds(1).at(-2) as number) + 1]);
   const { log } = rig;
+  // No merge takes the last sealed segment.
+  for (let n = 0; n < 3; n++) rig.produce(undefined, "kept/0", 1, SEGMENT_BYTES);
+  await rig.commit();
   assert.equal((await downloadsOf(log, () => log.retention.reclaim.run())).requests, 0);
 });
 
