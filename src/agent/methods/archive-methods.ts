@@ -1,7 +1,9 @@
 /** The method of operators that gives up lost cold records. `storage/log/cold/salvage.ts` does the work. */
 import type { ControlRequest } from "#api/methods";
-import { invalid, SPARSE_LEVEL } from "#base";
+import { invalid, ProglogError, sourcesOf, SPARSE_LEVEL } from "#base";
+import type { TopicLookup } from "#base";
 import type { Replica } from "#cluster/replica";
+import type { CallAccess } from "#server/service";
 import type { Log } from "#storage/log";
 import * as limits from "../limits.ts";
 import type { SomeHandlers } from "./leader-methods.ts";
@@ -27,8 +29,11 @@ export function archiveMethods(replica: Replica, log: Log): SomeHandlers {
     throw replica.levels.refusal(SPARSE_LEVEL) ?? replica.appends.notLeader();
   };
   return {
-    GiveUpRecords: async (request) => {
-      const loss = await log.tiering.giveUp((found) => decide(request, found));
+    GiveUpRecords: async (request, access) => {
+      const loss = await log.tiering.giveUp((found) => {
+        for (const { topic } of found.ranges) checkNotDenied(access, topic, log.topics);
+        return decide(request, found);
+      });
       const silent = replica.status.configuration.voters.filter(
         ({ replicaId }) =>
           replicaId !== replica.replicaId &&
@@ -43,4 +48,16 @@ export function archiveMethods(replica: Replica, log: Log): SomeHandlers {
       };
     },
   };
+}
+
+/** A line that denies a topic, or its source, wins over the permission for the cluster. The error must not name that topic. */
+function checkNotDenied(access: CallAccess | undefined, topic: string, topics: TopicLookup): void {
+  if (access === undefined) return;
+  const { caller } = access;
+  const isDenied =
+    caller.isDeniedFor(["administer"], topic) ||
+    sourcesOf(topic, topics).some((source) => caller.isDeniedFor(["administer"], source, topic));
+  if (!isDenied) return;
+  const message = `${caller.subject} is not permitted to administer a topic that has lost records. Nothing was given up`;
+  throw new ProglogError("PERMISSION_DENIED", message);
 }

@@ -130,8 +130,9 @@ export class LeaderMethods implements ClusterControl {
     const log = topicOf(request) ?? "";
     const { creator = "" }: CommonFields = request;
     const named = creator === "" ? undefined : { subject: creator, peer: "" };
-    const isErasure = name === "EraseRecords" || name === "EraseKey";
-    const needsCaller = isErasure || (scope === "groups" && access?.allowsAllGroups === false);
+    // Only the leader finds out which topics these affect.
+    const findsTopics = ["EraseRecords", "EraseKey", "GiveUpRecords"].includes(name);
+    const needsCaller = findsTopics || (scope === "groups" && access?.allowsAllGroups === false);
     const caller = needsCaller ? access?.caller : named;
     const payload = encodeForwardedCall({
       name,
