@@ -1,6 +1,6 @@
 /** Backs up the data directories of all releases, and restores the archive of each version. */
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
@@ -17,6 +17,7 @@ import { untilArchived } from "../support/archived-server.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";
 import {
+  addFiller,
   commitOpen,
   continueClock,
   continueFeatures,
@@ -215,3 +216,48 @@ test(`a new server joins from the tiered archive of ${TIERED_RELEASE}, and conti
   await commitOpen(second, tiered);
   await continueFeatures(second, "committed", tiered, setClock);
 });
+
+for (const [release, directory, name] of [
+  ["release-0.3.0", "killed", "archive"],
+  ["release-0.4.0", "killed", "archive"],
+  ["release-0.4.0", "tiered", "tiered-archive"],
+] as const) {
+  test(`the packs of the ${name} of ${release} are merged, and restore whole`, async (t) => {
+    const expected = expectedOf(release)[directory] ?? assert.fail();
+    const setClock = continueClock(t, expected);
+    const archive = copyOf(t, release, name);
+    const localBytes = directory === "tiered" ? 8 * MERGED.segmentBytes : 0;
+    const settings = {
+      ...MERGED,
+      archive,
+      localBytes,
+      archiveInterval: 10,
+      archiveRetention: 1_000,
+    };
+    const folder = join(archive, "packs");
+    const lastIndex = Math.max(...readdirSync(folder).map((pack) => parseInt(pack)));
+    const oldPacks = (): string[] =>
+      readdirSync(folder).filter((pack) => parseInt(pack) <= lastIndex);
+    const oldBytes = (): number =>
+      oldPacks().reduce(
+        (sum, pack) => sum + (statSync(join(folder, pack), { throwIfNoEntry: false })?.size ?? 0),
+        0,
+      );
+    const releasedBytes = oldBytes();
+    await using server = await start(copyOf(t, release, directory), settings);
+    await commitOpen(server, expected);
+    await mergeSegments(server);
+    // Only packs before the newest one outside the retention are merged.
+    await addFiller(server);
+    await until(
+      () => oldPacks().length === 1 && oldBytes() < releasedBytes / 2,
+      () => `${oldPacks().length} packs have ${oldBytes()} of ${releasedBytes} bytes`,
+    );
+    const state = await stateOf(server);
+    await untilArchived(server);
+    await server.close();
+    await using restored = await startRestored(t, openStore(archive, { env: {} }));
+    assert.deepEqual(await stateOf(restored), state);
+    await continueFeatures(restored, "committed", expected, setClock);
+  });
+}
