@@ -9,8 +9,8 @@
  *
  * ## Why this is safe
  *
- * - The piece and everything before it is committed. The entry before it has the leader's term in this log, so
- *   this log has the committed entries up to there.
+ * - The piece and everything before it is committed. The entry before it has the leader's term, in the core and
+ *   on the disk. So the disk has the committed entries up to there, and the piece can begin with a copy of some.
  * - The core installs a snapshot only if the log lacks its last entry. So no entry after the piece is committed,
  *   and each committed one that the piece replaces is in it. They are replaced in one step, never earlier.
  * - Before step 4, nothing has changed. After a crash or a failure, the leader sends the message again.
@@ -128,6 +128,9 @@ export class PieceReceiver {
     const first = core();
     const fits = (): boolean => core() === first && this.#fits(offer, fromIndex);
     if (!fits() || log.entries.syncedIndex < fromIndex - 1) return;
+    // The core commits entries before they are written, so the disk can still have those that they replace.
+    const writtenTerm = await log.entries.termAt(fromIndex - 1);
+    if (!fits() || writtenTerm !== first?.termAt(fromIndex - 1)) return;
     if (marker.firstIndex !== snapshot.index + 1 || marker.previousTerm !== snapshot.term)
       throw new ProglogError("UNAVAILABLE", "the leader's piece does not end at its marker");
     const file = await log.truncation.beginPiece(fromIndex);
