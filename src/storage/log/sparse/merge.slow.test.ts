@@ -5,7 +5,7 @@ import { CRASHES, labelled } from "../../../../test/log/crash-points.ts";
 import { addTraffic, newLog, reopen, rigOf } from "../../../../test/log/sparse-rig.ts";
 import type { TransactionRig } from "../../../../test/log/transaction-rig.ts";
 import { appendBatch, DIRECTORY } from "../../../../test/log/workload.ts";
-import { decodeBatch, ENTRY_TYPE, silentObserver } from "#base";
+import { decodeBatch, ENTRY_TYPE, errorText, hasCode, silentObserver } from "#base";
 import { encodeLogStart } from "../format/log-start.ts";
 import { indexAfter, isSkip } from "../format/skip-entry.ts";
 import type { Log } from "../log.ts";
@@ -228,6 +228,27 @@ test("a read that has begun before any step of a merge gets all records", async 
     hold.release();
     await merging;
     assert.deepEqual(await reading, wanted, `held at call ${nth}`);
+  }
+});
+
+test("a merge ends without an alarm if a leader's prefix marker replaces the log during any read", async () => {
+  const { log: leader } = await filled(30);
+  const marker = (await leader.entries.markerAfter(100)) ?? assert.fail();
+  for (let nth = 1, isHeld = true; isHeld; nth++) {
+    // The live records of the first segment are so far apart that each needs a read.
+    const { disk, log } = await filled(20, { segmentBytesMax: 20_000 });
+    const hold = disk.hold({ kind: "read", nth });
+    const merging = log.retention.reclaim.run().catch((error: unknown) => error);
+    isHeld = await Promise.race([hold.arrived.then(() => true), merging.then(() => false)]);
+    if (!isHeld) break;
+    const resetting = log.truncation.reset(marker);
+    // The reset waits if the merge is being installed.
+    for (let turn = 0; turn < 20; turn++) await new Promise(setImmediate);
+    hold.release();
+    await resetting;
+    const error = await merging;
+    assert.ok(error === undefined || hasCode(error, "UNAVAILABLE"), `${nth}: ${errorText(error)}`);
+    assert.equal(log.entries.firstIndex, marker.firstIndex);
   }
 });
 

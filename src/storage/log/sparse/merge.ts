@@ -35,7 +35,7 @@
  *
  * `install.ts` has all steps, and what a start finds after each.
  */
-import { DEFAULT_TOPIC_ID, isEmptiedBatch, unlessAborted } from "#base";
+import { DEFAULT_TOPIC_ID, hasCode, isEmptiedBatch, unlessAborted } from "#base";
 import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { isRemovedIn } from "../cleanup/reclaimable.ts";
@@ -132,9 +132,18 @@ export class Merge {
       if (missing !== undefined) return await this.#explain(missing);
       await this.install(file, checked);
       return { kind: "merged", segment: this.result };
+    } catch (error) {
+      // Files that a prefix marker has deleted look damaged.
+      if (hasCode(error, "DATA_LOSS")) this.#refuseAfterCut();
+      throw error;
     } finally {
       await file.drop();
     }
+  }
+
+  /** A truncation does not wait for a merge, and one for a prefix marker deletes its inputs. */
+  #refuseAfterCut(): void {
+    if (this.#deps.repairLock.hasCutSince(this.#cuts)) throw changedMeanwhile();
   }
 
   /** Undefined if it gives up. */
@@ -179,10 +188,14 @@ export class Merge {
     pace: Pace,
   ): AsyncIterable<readonly Entry[]> {
     const { reader } = this.#deps.tiering();
-    if (!segment.isCold || ranges.length === 0) return liveEntries(segment, ranges, reader, pace);
-    const entries: typeof reader.entries = (...request) =>
-      unlessAborted(reader.entries(...request), pace.signal);
-    return liveEntries(segment, ranges, { entries }, pace, limits.fetchGapBytesMax);
+    const entries: typeof reader.entries = async (...request) => {
+      const reading = reader.entries(...request);
+      const found = await (segment.isCold ? unlessAborted(reading, pace.signal) : reading);
+      this.#refuseAfterCut();
+      return found;
+    };
+    const gapBytesMax = segment.isCold ? limits.fetchGapBytesMax : undefined;
+    return liveEntries(segment, ranges, { entries }, pace, gapBytesMax);
   }
 
   #liveIn(span: Span): Iterable<LiveRange> {
