@@ -62,8 +62,8 @@ export async function pieceOf(
   log: Log,
   fromIndex: number,
 ): Promise<Piece | undefined> {
-  const marker = await source.entries.markerAfterSparse(fromIndex);
-  if (marker === undefined) return undefined;
+  if (!source.entries.isSparseAt(fromIndex)) return undefined;
+  const marker = (await source.entries.markerAfter(fromIndex)) ?? assert.fail();
   const end = cursorOfMarker(marker);
   const piece = await log.truncation.beginPiece(fromIndex);
   while (piece.cursor.index < end.index) {

@@ -137,7 +137,7 @@ class EntryLines {
   /** The dropped entries may have changed topics. Only the state after their segment shows how. */
   async passSkip({ index }: Entry): Promise<void> {
     if (index < this.#nextIndex) return;
-    const marker = await this.#log.entries.markerAfterSparse(index).catch((error: unknown) => {
+    const marker = await this.#log.entries.markerAfter(index).catch((error: unknown) => {
       // The names of the present topics are known without it.
       if (!hasCode(error, "DATA_LOSS")) throw error;
     });

@@ -86,7 +86,7 @@ test("the commands complete an interrupted merge in memory, and change no file",
 test("verify takes no record for lost whose removal a follower has yet to get, or that was given up", async (t) => {
   await using source = await openLog((await makeLog(t)).dataDir, OPTIONS);
   const from = realLogOf(source.engine);
-  const marker = (await from.entries.markerAfterSparse(1)) ?? assert.fail();
+  const marker = (await from.entries.markerAfter(1)) ?? assert.fail();
   const verdicts: string[] = [];
   for (const isLost of [false, true]) {
     const dataDir = join(makeFolder(t), "data");

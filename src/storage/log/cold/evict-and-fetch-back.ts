@@ -50,7 +50,7 @@ import { join } from "node:path";
 import { encodeColdList } from "../format/cold-list.ts";
 import type { SideHead } from "../format/side-file.ts";
 import { COLD_FILE } from "../segment/segment-files.ts";
-import type { StagedFiles } from "../sparse/install.ts";
+import { markAsFollowingSparse, type StagedFiles } from "../sparse/install.ts";
 
 interface MovesDeps extends Pick<LogParts, "appender" | "segments" | "committed" | "reader"> {
   readonly options: ResolvedLogOptions;
@@ -195,7 +195,8 @@ export class Moves {
       const checked = await file.check(segment.end);
       if (checked === undefined) throw behindArchive();
       await install(async () => {
-        if ((checked.indexes.parts?.aborted.needs ?? 0) > 0) await this.#markAsSparse(cold);
+        if ((checked.indexes.parts?.aborted.needs ?? 0) > 0)
+          await markAsFollowingSparse(options, segments.after(cold) as Segment, this);
         if (side !== undefined) {
           await writeSide(disk, segment.path("side"), side);
           await durably(disk.syncDirectory(directory));
@@ -248,23 +249,6 @@ export class Moves {
     }
     await downloadTo(end.index);
     await writer.end();
-  }
-
-  /**
-   * Says in the next `.side` file, and in its row, that a segment is committed and cannot be replayed. That is also
-   * true of a cold segment, so it can be durable before the file is back. A damaged `.side` file says nothing.
-   */
-  async #markAsSparse(segment: Segment): Promise<void> {
-    const { segments, options } = this.#deps;
-    const { disk, directory, files } = options;
-    const next = segments.after(segment) as Segment;
-    const side = next.head.followsSparse === true ? undefined : await next.readSide();
-    if (side === undefined) return;
-    const marked = { ...side, followsSparse: true, commitIndex: next.firstIndex - 1 };
-    await writeSide(disk, next.path("side"), marked);
-    await files.forget(next.path("side"));
-    next.relink(headOnly(marked));
-    await (next.isCold ? this.#writeList([]) : durably(disk.syncDirectory(directory)));
   }
 
   async #replaceFirst(former: Segment, shorter: Segment): Promise<void> {

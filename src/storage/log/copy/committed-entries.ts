@@ -118,8 +118,7 @@ export class CommittedEntries {
       const segment = segments.forIndex(index) as Segment;
       const next = segments.after(segment);
       if (next === undefined) return undefined;
-      const isSparse = segment.hasSparsePack || next.head.followsSparse === true;
-      if (!isSparse && !entries.some(isSkip)) return undefined;
+      if (!segments.isSparse(segment) && !entries.some(isSkip)) return undefined;
       const side = await next.readSide().catch(asUnreadable);
       if (side === undefined) throw damagedSide(next);
       return { ...markerOf(side), commitIndex: side.firstIndex - 1 };

@@ -43,7 +43,7 @@ export interface SideHead {
   /** First index and size of the previous segment, to detect a missing one; 0 if there was none. */
   readonly previousFirstIndex: number;
   readonly previousBytes: number;
-  /** Whether the previous segment was installed as a sparse one. `previousBytes` is then the sum of those that it replaced. */
+  /** Whether the previous segment is sparse. `previousBytes` is then the size of all its entries when they were appended. */
   readonly followsSparse?: boolean | undefined;
   readonly commitIndex: number;
   /** The size of all earlier entries of topic records; undefined means 0. */
@@ -62,6 +62,11 @@ export type PrefixMarker = Omit<
   Side,
   "salt" | "previousFirstIndex" | "previousBytes" | "followsSparse"
 >;
+
+/** A `.side` file after a sparse segment. That one is committed, so no start and no truncation goes back into it. */
+export function followingSparse(side: Side): Side {
+  return { ...side, followsSparse: true, commitIndex: side.firstIndex - 1 };
+}
 
 /** The fields of a `.side` file that are equal on all replicas. */
 export function markerOf(side: Side): PrefixMarker {

@@ -159,16 +159,10 @@ export class LogEntries {
     return side && markerOf(side);
   }
 
-  /**
-   * Whether the segment with this entry was merged, or installed as a piece. Its entries must not be appended. For a
-   * cold segment, only a read shows that the archive has merged it.
-   */
+  /** Whether the segment with this entry is sparse. See `SegmentList.isSparse`. */
   isSparseAt(index: number): boolean {
     const segment = this.#segments.forIndex(index);
-    const next = segment && this.#segments.forIndex(segment.end.index);
-    return (
-      segment?.hasSparsePack === true || (next !== segment && next?.head.followsSparse === true)
-    );
+    return segment !== undefined && this.#segments.isSparse(segment);
   }
 
   /**
@@ -187,23 +181,6 @@ export class LogEntries {
         if (side && !flagsOfTable(topicsIn(side.state)).isIncomplete) return markerOf(side);
       }
       throw damagedFile(first.path("log"), "has skips, and no intact .side file follows it");
-    });
-  }
-
-  /**
-   * The state after the segment with this entry, if that segment has skips. Its entries reach another log only as a
-   * piece, which ends there. Throws `DATA_LOSS` if the state is damaged.
-   */
-  markerAfterSparse(index: number): Promise<PrefixMarker | undefined> {
-    return besideMerges(async () => {
-      const segment = this.#segments.forIndex(index);
-      const next = segment && this.#segments.after(segment);
-      if (segment === undefined || next === undefined) return undefined;
-      const { needs } = await segment.reading(() => segment.abortedRanges());
-      if (needs === 0) return undefined;
-      const side = await next.readSide();
-      if (side === undefined) throw damagedFile(next.path("side"), "is damaged");
-      return markerOf(side);
     });
   }
 }

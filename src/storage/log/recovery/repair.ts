@@ -82,16 +82,16 @@ import type { Appender } from "../appender.ts";
 import type { Reclaim } from "../cleanup/reclaim.ts";
 import { isRemovedIn } from "../cleanup/reclaimable.ts";
 import { durably } from "../disk/disk-errors.ts";
-import { encodeSide } from "../format/side-file.ts";
 import { type StateFile, syncedMarkAt } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import type { TailCache } from "../read/tail-cache.ts";
 import type { VisibleStart } from "../read/visible-start.ts";
 import { lossesBefore, lossesIn } from "../segment/damage.ts";
 import type { DamagedRange } from "../segment/scan.ts";
-import { damagedFile, writeWhole } from "../segment/segment-files.ts";
+import { damagedFile } from "../segment/segment-files.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
-import { headOnly, type Segment } from "../segment/segment.ts";
+import type { Segment } from "../segment/segment.ts";
+import { markAsFollowingSparse } from "../sparse/install.ts";
 import { loseSkips } from "../sparse/lose-skips.ts";
 import type { MergedTiering } from "../sparse/merge.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
@@ -184,7 +184,7 @@ export class LogRepair {
     const { options, segments, repairLock } = this.#deps;
     await repairLock.change(repairLock.cuts, async () => {
       for (const segment of segments.sealed) {
-        if (segment.isCold || segments.after(segment)?.head.followsSparse !== true) continue;
+        if (segment.isCold || !segments.isSparse(segment)) continue;
         const { needs } = await segment.reading(() => segment.abortedRanges());
         if (needs > lastIndex) await loseSkips(options.disk, segment, lastIndex);
       }
@@ -244,8 +244,8 @@ export class LogRepair {
 
   #removedIfSparse(segment: Segment): RebuildOptions["removed"] {
     const { segments, committed, start } = this.#deps;
-    const isSparse = segments.forIndex(segment.end.index)?.head.followsSparse === true;
-    if (!isSparse || committed.table.isIncomplete || committed.awaitsEntries) return undefined;
+    if (!segments.isSparse(segment) || committed.table.isIncomplete || committed.awaitsEntries)
+      return undefined;
     const isRemoved = isRemovedIn({ topics: committed.table, lowestOffset: start.committedOffset });
     return { isRemoved, needs: () => committed.index };
   }
@@ -287,26 +287,11 @@ export class LogRepair {
     }
   }
 
-  /** Rewrites the `.side` file after a segment, as a merge does. Call this under the repair lock. */
   async #markAsSparse(segment: Segment): Promise<void> {
     const { options, segments, tiering } = this.#deps;
-    const { disk, directory, files } = options;
     const next = segments.after(segment) as Segment;
-    if (next.head.followsSparse === true) return;
-    const side = await next.readSide();
-    if (side === undefined) throw damagedFile(next.path("side"), "is damaged");
-    const linked = { ...side, followsSparse: true, commitIndex: next.firstIndex - 1 };
-    const head = headOnly(linked);
-    const changed = new Map([[next.path("side"), encodeSide(linked)]]);
-    for (const [path, bytes] of [
-      ...changed,
-      ...(next.isCold ? tiering.listWithout([], head) : []),
-    ]) {
-      await writeWhole(disk, path, bytes);
-      await files.forget(path);
-    }
-    await durably(disk.syncDirectory(directory));
-    next.relink(head);
+    if (!(await markAsFollowingSparse(options, next, tiering)))
+      throw damagedFile(next.path("side"), "is damaged");
   }
 
   async #installActive(rebuild: Rebuild): Promise<void> {

@@ -62,6 +62,15 @@ export class SegmentList {
     return this.#segments[this.#segments.indexOf(segment) + 1];
   }
 
+  /**
+   * Whether a segment can lack entries, so that those which it has must not be appended or replayed. For a cold
+   * one, only a read shows that the archive has merged it.
+   */
+  isSparse(segment: Segment): boolean {
+    const next = this.forIndex(segment.end.index);
+    return segment.hasSparsePack || (next !== segment && next?.head.followsSparse === true);
+  }
+
   push(segment: Segment): void {
     assert(
       segment.firstIndex === this.active.end.index,

@@ -13,7 +13,8 @@
  */
 import { join } from "node:path";
 import { durably } from "../disk/disk-errors.ts";
-import { decodeSideHead } from "../format/side-file.ts";
+import { decodeSideHead, encodeSide, followingSparse } from "../format/side-file.ts";
+import type { SideHead } from "../format/side-file.ts";
 import { type StateFile, syncedMarkAt } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import type { Replacement } from "../segment/replacement.ts";
@@ -24,8 +25,10 @@ import {
   segmentFileIndex,
   segmentPath,
   unlinkIfThere,
+  writeWhole,
 } from "../segment/segment-files.ts";
 import type { SegmentExtension } from "../segment/segment-files.ts";
+import { headOnly, type Segment } from "../segment/segment.ts";
 
 /**
  * A sparse segment with the entries from `firstIndex` up to but not including `endIndex`. A `merge`
@@ -130,6 +133,31 @@ export function finishInstallation(
     });
   };
   return durably(finish());
+}
+
+/**
+ * For a segment that gets skips by a repair or a fetch back, and keeps its bounds: changes the head of the `next` one as
+ * a merge does, also in `cold.list`. Call this under the repair lock, before the file is replaced. A dense segment with
+ * that mark is only never replayed. Returns false if the `.side` file is damaged.
+ */
+export async function markAsFollowingSparse(
+  { disk, directory, files }: Where,
+  next: Segment,
+  list: { listWithout(merged: readonly Segment[], next: SideHead): StagedFiles },
+): Promise<boolean> {
+  if (next.head.followsSparse === true) return true;
+  const side = await next.readSide();
+  if (side === undefined) return false;
+  const marked = followingSparse(side);
+  const head = headOnly(marked);
+  const listed = next.isCold ? list.listWithout([], head) : [];
+  for (const [path, bytes] of [[next.path("side"), encodeSide(marked)] as const, ...listed]) {
+    await writeWhole(disk, path, bytes);
+    await files.forget(path);
+  }
+  await durably(disk.syncDirectory(directory));
+  next.relink(head);
+  return true;
 }
 
 /** The synced mark can name a segment that the piece replaces, and a start would miss that one. */

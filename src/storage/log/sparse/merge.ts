@@ -13,7 +13,7 @@
  *    are live, and a scan of the new file must find them all.
  * 2. An abort stays as long as a record that it hides. Its entry has a marker in each partition, behind these
  *    records. The marker is live until they are removed, so invariant 1 covers it.
- * 3. A sparse segment is committed and never replayed. The state after it is the `.side` file of the next one.
+ * 3. A sparse segment is committed and never replayed. The state after it is in the `.side` file of the next one.
  *    That file says that everything before it is committed, so no start and no truncation goes back there.
  * 4. The last sealed segment is not merged. If the `.side` file of the active one is damaged, a start computes
  *    it from that segment.
@@ -40,7 +40,7 @@ import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { isRemovedIn } from "../cleanup/reclaimable.ts";
 import type { IsRemoved } from "../format/emptied-entries.ts";
-import { encodeSide, type SideHead } from "../format/side-file.ts";
+import { encodeSide, followingSparse, type SideHead } from "../format/side-file.ts";
 import { decodeSkip, isSkip } from "../format/skip-entry.ts";
 import { offsetsOf } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
@@ -84,7 +84,7 @@ export interface MergeDeps extends Omit<LogParts, "reader"> {
 
 export type MergeResult =
   | { readonly kind: "merged"; readonly segment: Segment }
-  /** The inputs lack records whose removal this replica has not committed yet. */
+  /** The inputs lack records whose removal this replica has not committed yet. `Merge.reading` says which one. */
   | { readonly kind: "behind" }
   /** The estimates were wrong, and the result is too large for a segment. */
   | { readonly kind: "too-large" }
@@ -146,7 +146,7 @@ export class Merge {
     if (this.#deps.repairLock.hasCutSince(this.#cuts)) throw changedMeanwhile();
   }
 
-  /** Undefined if it gives up. */
+  /** Undefined if this replica is behind, or the file becomes too large. */
   async #write(file: Replacement, pace: Pace): Promise<Span | undefined> {
     const { committed, segments } = this.#deps;
     const { start, end } = this.result;
@@ -161,8 +161,10 @@ export class Merge {
       const { needs, lastDamagedIndex } = await segment.reading(() => segment.abortedRanges());
       // Such indexes were built without some entries, so they can lack a term too.
       if (lastDamagedIndex > 0) await this.#rebuildIndexes(segment);
-      this.#isBehind ||= needs > committed.index;
-      if (this.#isBehind) return undefined;
+      if (needs > committed.index) {
+        this.#isBehind = true;
+        return undefined;
+      }
       await writer.enter(segment);
       const ranges = this.#liveIn({ start: segment.start, end: segment.end, before, after });
       for await (const entries of this.#liveEntries(segment, [...ranges], pace)) {
@@ -232,9 +234,10 @@ export class Merge {
       if (segment.isCold) continue;
       this.reading = segment;
       await segment.reading(() => segment.scan({ onEntry: (entry) => this.#noteIfBehind(entry) }));
+      if (this.#isBehind) return { kind: "behind" };
       await this.#rebuildIndexes(segment);
     }
-    return this.#isBehind ? { kind: "behind" } : { kind: "unproven", missing };
+    return { kind: "unproven", missing };
   }
 
   /** Throws `DATA_LOSS` if the segment is damaged. */
@@ -261,13 +264,11 @@ export class Merge {
         throw changedMeanwhile();
       const side = await next.readSide();
       if (side === undefined) throw damagedFile(next.path("side"), "is damaged");
-      const linked = {
+      const linked = followingSparse({
         ...side,
         previousFirstIndex: result.firstIndex,
         previousBytes: Math.max(sizeBytes, this.#formerBytes),
-        followsSparse: true,
-        commitIndex: next.firstIndex - 1,
-      };
+      });
       const head = headOnly(linked);
       const staged = new Map([
         [next.path("side"), encodeSide(linked)],

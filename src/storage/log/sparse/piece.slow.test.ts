@@ -54,7 +54,7 @@ test("entries that do not continue a piece are refused, and the log is unchanged
   const piece = await log.truncation.beginPiece(4);
   const later = await source.entries.read(30, { maxBytes: 1 });
   await assert.rejects(piece.write(later), { code: "UNAVAILABLE" });
-  const marker = (await source.entries.markerAfterSparse(4)) ?? assert.fail();
+  const marker = (await source.entries.markerAfter(4)) ?? assert.fail();
   await assert.rejects(piece.finish(marker), { code: "UNAVAILABLE" });
   await piece.drop();
   assert.equal(log.lastIndex, 3);
@@ -65,7 +65,7 @@ test("after a crash at any disk call of an installation, the log has its former 
   const { source, rig, disk: prepared, log } = await pair(10);
   await addUncommitted(log);
   await log.close();
-  const { firstIndex: endIndex } = (await source.entries.markerAfterSparse(11)) ?? assert.fail();
+  const { firstIndex: endIndex } = (await source.entries.markerAfter(11)) ?? assert.fail();
   const outcomes = new Set<number>();
   for (let at = 0, isDone = false; !isDone; at++) {
     for (const crash of [undefined, ...CRASHES]) {

@@ -10,7 +10,7 @@ import { assert, ENTRY_TYPE, ProglogError } from "#base";
 import type { Entry } from "#base";
 import { EntryWriter } from "../cleanup/rewrite.ts";
 import { ENTRY_HEADER_BYTES } from "../format/entry.ts";
-import { cursorOfMarker } from "../format/side-file.ts";
+import { cursorOfMarker, followingSparse } from "../format/side-file.ts";
 import type { PrefixMarker, Side } from "../format/side-file.ts";
 import { clipped, indexAfter } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
@@ -128,14 +128,12 @@ export class Piece {
     await this.#writer.end();
     const checked = await file.check(cursorOfMarker(marker));
     if (checked === undefined) throw misfit("it does not end where the state after it begins");
-    const sideAfter = {
+    const sideAfter = followingSparse({
       ...marker,
       salt: newSalt(this.#deps.options.random),
       previousFirstIndex: replaced.firstIndex,
       previousBytes: Math.max(checked.sizeBytes, this.#formerBytes(marker)),
-      followsSparse: true,
-      commitIndex: marker.firstIndex - 1,
-    };
+    });
     this.#checked = { replaced, file, checked, sideAfter };
   }
 
