@@ -2,12 +2,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { FaultDisk } from "../../../../sim/disk/index.ts";
 import { CRASHES, labelled } from "../../../../test/log/crash-points.ts";
+import { ManualClock } from "../../../../test/log/manual-clock.ts";
 import { addTraffic, newLog, reopen, rigOf } from "../../../../test/log/sparse-rig.ts";
 import type { TransactionRig } from "../../../../test/log/transaction-rig.ts";
 import { appendBatch, DIRECTORY } from "../../../../test/log/workload.ts";
-import { decodeBatch, ENTRY_TYPE, errorText, hasCode, silentObserver } from "#base";
+import { decodeBatch, encodeBatch, ENTRY_TYPE, errorText, hasCode, silentObserver } from "#base";
+import type { Entry } from "#base";
+import { withoutRemoved } from "../format/emptied-entries.ts";
 import { encodeLogStart } from "../format/log-start.ts";
 import { indexAfter, isSkip } from "../format/skip-entry.ts";
+import { encodeParts } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
 import type { Log } from "../log.ts";
 import type { LogOptions } from "../options.ts";
 import { awaitsCopy } from "../read/awaited.ts";
@@ -140,7 +145,7 @@ test("a held segment is not merged", async () => {
   const { log } = await filled(60);
   log.entries.committed.hold(120);
   await log.retention.reclaim.run();
-  assert.ok(await log.entries.markerAfterSparse(50));
+  assert.ok(log.entries.isSparseAt(50));
   for (let index = 120; index <= log.lastIndex;) {
     const entries = await log.entries.read(index, { maxBytes: 10_000 });
     assert.ok(!entries.some(isSkip));
@@ -179,7 +184,7 @@ test("a damaged live record is not merged away", async () => {
   await log.retention.reclaim.run().catch(() => undefined);
   await log.retention.reclaim.run();
   assert.equal(log.repairs.damage.length, 1);
-  assert.equal(await log.entries.markerAfterSparse(1), undefined);
+  assert.equal(log.entries.isSparseAt(1), false);
   assert.equal(log.entries.segmentCount, 4, "the segments behind it are merged");
   await assert.rejects(rig.read("kept/0"), { code: "DATA_LOSS" });
 });
@@ -205,10 +210,33 @@ test("a replica that has not committed the removals shows no aborted record, and
   await checkWhole(rig);
 });
 
+test("a segment whose emptied records are never removed does not keep its neighbours from merging", async () => {
+  const clock = new ManualClock();
+  const { disk, log } = await newLog({ clock });
+  const rig = rigOf(log);
+  rig.create("emptied");
+  const batch = encodeBatch([{ value: new Uint8Array(100) }], { nowMs: 1, leaderEpoch: 1 });
+  const payload = encodeParts([{ topicId: rig.at("emptied/0").topicId, partition: 0, batch }]);
+  const entry = { type: ENTRY_TYPE.topicRecords, payload } as Entry;
+  rig.put(entry.type, withoutRemoved(entry, () => true).payload);
+  await addTraffic(rig, 30);
+  await log.startAsOf(log.lastIndex);
+  for (let pass = 0; pass < 4; pass++) {
+    clock.advance(limits.reclaimPauseMs);
+    for (let quietTurns = 0; quietTurns < 5; quietTurns++) {
+      const { callCount } = disk;
+      await new Promise(setImmediate);
+      if (disk.callCount > callCount) quietTurns = 0;
+    }
+  }
+  assert.equal(log.entries.isSparseAt(1), false);
+  assert.equal(log.entries.segmentCount, 4);
+});
+
 test("a start never goes back into a sparse segment, even if the state after it is damaged", async () => {
   const { disk, log, rig } = await filled(30);
   await log.retention.reclaim.run();
-  const { firstIndex } = (await log.entries.markerAfterSparse(1)) ?? assert.fail();
+  const { firstIndex } = (await log.entries.markerAfter(1)) ?? assert.fail();
   const next = disk.crash({ keep: "none" });
   assert.ok((await reopen(rig, next.clone())).commitIndex >= firstIndex - 1);
   next.medium.flipBit(`${DIRECTORY}/${String(firstIndex).padStart(20, "0")}.side`, 8 * 20);
@@ -234,13 +262,12 @@ test("a read that has begun before any step of a merge gets all records", async 
 test("a merge ends without an alarm if a leader's prefix marker replaces the log during any read", async () => {
   const { log: leader } = await filled(30);
   const marker = (await leader.entries.markerAfter(100)) ?? assert.fail();
-  for (let nth = 1, isHeld = true; isHeld; nth++) {
+  for (let nth = 1; ; nth++) {
     // The live records of the first segment are so far apart that each needs a read.
     const { disk, log } = await filled(20, { segmentBytesMax: 20_000 });
     const hold = disk.hold({ kind: "read", nth });
     const merging = log.retention.reclaim.run().catch((error: unknown) => error);
-    isHeld = await Promise.race([hold.arrived.then(() => true), merging.then(() => false)]);
-    if (!isHeld) break;
+    if (await Promise.race([hold.arrived.then(() => false), merging.then(() => true)])) break;
     const resetting = log.truncation.reset(marker);
     // The reset waits if the merge is being installed.
     for (let turn = 0; turn < 20; turn++) await new Promise(setImmediate);

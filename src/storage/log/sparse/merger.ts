@@ -245,11 +245,16 @@ export class Merger {
       const merge = new Merge(this.#deps, inputs);
       const running = { inputs, atMs: options.clock.monotonic() };
       this.#running.add(running);
-      try {
-        return await merge.run(pace);
-      } catch (error) {
-        // The next pass merges the segments around one that cannot be read.
+      // The next pass merges the segments around one that cannot be read, or lacks records. It can lack them for good:
+      // a cluster that is recovered from a server that was behind never gets their removal.
+      const leaveOutInput = (): void =>
         this.#leaveOut(merge.reading ? [merge.reading] : [], limits.mergeRetryMs);
+      try {
+        const ended = await merge.run(pace);
+        if (ended.kind === "behind") leaveOutInput();
+        return ended;
+      } catch (error) {
+        leaveOutInput();
         throw error;
       } finally {
         this.#running.delete(running);
