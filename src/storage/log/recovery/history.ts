@@ -83,10 +83,7 @@ export async function topicsBefore(
   table.restore(topicsIn(side.state));
   const later: Entry[] = [];
   let lacked: DamagedRange | undefined;
-  let isSparse = false as boolean;
   const onEntry = (entry: Entry): void => {
-    isSparse ||= isSkip(entry);
-    if (isSparse) return;
     if (entry.index <= upToIndex) table.apply(entry);
     // Copied, because the payload is a view of a larger buffer.
     else if (changesTopicTable(entry))
@@ -102,9 +99,18 @@ export async function topicsBefore(
     // The lost entries may have created topics.
     table.lost([]);
   };
-  for (const segment of all.slice(first)) await segment.scan({ onEntry, onDamage });
-  // The state after a sparse segment is damaged, and nothing else has it.
-  if (isSparse) return undefined;
+  for (const segment of all.slice(first)) {
+    // A skip is met only if the state after its segment is damaged. The rest of that segment then counts as lost.
+    const untilSkip = (entry: Entry, position: number): boolean => {
+      if (isSkip(entry)) {
+        const { end, sizeBytes: endPosition } = segment;
+        const from = { fromIndex: entry.index, fromOffset: entry.baseOffset, position };
+        onDamage({ ...from, toIndex: end.index - 1, toOffset: end.offset, endPosition });
+      } else onEntry(entry);
+      return isSkip(entry);
+    };
+    await segment.scan({ onEntry: untilSkip, onDamage });
+  }
   return { index: upToIndex, topics: table.encode(), later, lacked };
 }
 

@@ -243,6 +243,27 @@ test("a start never goes back into a sparse segment, even if the state after it 
   assert.ok((await reopen(rig, next)).commitIndex >= firstIndex - 1);
 });
 
+test("a start takes no uncommitted removal for committed if the state after a sparse segment is damaged", async () => {
+  const { disk, log, rig } = await filled(30);
+  await log.retention.reclaim.run();
+  // The commit index is in the last sealed segment, and all before that one are merged.
+  for (let n = 0; n < 4; n++) rig.produce(undefined, "kept/0", 1, 1_000);
+  rig.removeBefore("kept/0", 1);
+  await log.sync();
+  await log.retention.reclaim.run();
+  const { firstIndex } = (await log.entries.markerAfter(1)) ?? assert.fail();
+  const next = disk.crash({ keep: "none" });
+  next.medium.flipBit(`${DIRECTORY}/${String(firstIndex).padStart(20, "0")}.side`, 8 * 200);
+  const { committedTopics, commitIndex, lastIndex } = await reopen(rig, next);
+  assert.ok(commitIndex < lastIndex);
+  assert.deepEqual([committedTopics.index, committedTopics.lacksEntries], [commitIndex, true]);
+  await rig.log.retention.reclaim.run();
+  await rig.truncate(lastIndex);
+  await rig.commit();
+  assert.equal(committedTopics.lacksEntries, false);
+  await rig.check();
+});
+
 test("a read that has begun before any step of a merge gets all records", async () => {
   for (let nth = 1, isHeld = true; isHeld; nth++) {
     const { disk, log, rig } = await filled(8);
