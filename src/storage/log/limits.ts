@@ -127,6 +127,8 @@ export const mergeColdWaitMs: number = 60 * 60 * 1000;
 export const mergeHoldMsMax = 30_000;
 /** Sparse segments below `mergeSmallBytes` are not evicted, up to this fraction of `localBytes`. */
 export const sparseLocalFractionMax = 0.25;
+/** Those of one page are never evicted, unless that is more than this fraction of a segment. */
+export const sparseTinyFractionMax: number = 1 / 16;
 /** How often one read begins again because its segments were merged. */
 export const mergedReadsMax = 16;
 /** How often, and at which interval, an erasure looks whether the segment that it has ended is committed. */

@@ -474,13 +474,18 @@ export class Tiering {
   #staying(): Set<Segment> {
     const { all } = this.#deps.segments;
     const staying = new Set<Segment>();
+    const { segmentBytesMax } = this.#deps.options;
+    const tinyBytes = Math.min(
+      limits.diskPageBytes,
+      segmentBytesMax * limits.sparseTinyFractionMax,
+    );
     let leftBytes = this.#localBytes * limits.sparseLocalFractionMax;
     for (let at = all.length - 2; at >= 0; at--) {
       const segment = all[at] as Segment;
       const { isCold, sizeBytes } = segment;
       if (isCold || all[at + 1]?.head.followsSparse !== true) continue;
       const isSmall = sizeBytes < Math.min(leftBytes, limits.mergeSmallBytes);
-      if (!isSmall && sizeBytes > limits.diskPageBytes) continue;
+      if (!isSmall && sizeBytes > tinyBytes) continue;
       staying.add(segment);
       leftBytes -= sizeBytes;
     }
