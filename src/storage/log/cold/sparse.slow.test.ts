@@ -25,7 +25,9 @@ async function tiered(localBytes = 1) {
   const events: string[] = [];
   const observer: Observer = {
     ...silentObserver,
-    log: (level, event) => void (level === "warn" || level === "error" ? events.push(event) : 0),
+    log: (level, event) => {
+      if (level === "warn" || level === "error") events.push(event);
+    },
   };
   const clock = new ManualClock();
   const options = { clock, observer, segmentBytesMax: SEGMENT_BYTES };
