@@ -23,13 +23,13 @@ const TIMES = 100;
 const EXPIRING_PER_SECOND = 3;
 const EXPIRING_BYTES = 4 * KiB;
 const PERMANENT_PER_SECOND = 10;
-const PERMANENT_BYTES = KiB;
+const PERMANENT_BYTES = 2 * KiB;
 const KEYS = 20;
 const SETTINGS = {
   segmentBytes: 64 * KiB,
   archiveRetention: 10_000,
 } satisfies Partial<AgentConfig>;
-const LOCAL_BYTES = 256 * KiB;
+const LOCAL_BYTES = 512 * KiB;
 /** Longer than the pauses of retention, merges and the archive's cleaner together. */
 const SETTLED_MS = 45_000;
 const LOOK_MS = 1_000;
