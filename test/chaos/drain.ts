@@ -10,7 +10,7 @@ import type { History } from "./load/history.ts";
 import { nameOf } from "./load/history.ts";
 import type { Journal } from "./load/journal.ts";
 import { textIn } from "./load/readers.ts";
-import { hasColdSegments, readDirectory } from "./segment-reader.ts";
+import { endOf, hasColdSegments, readDirectory, SKIP } from "./segment-reader.ts";
 import type { FoundEntry } from "./segment-reader.ts";
 import { readPartitions } from "./segment-topics.ts";
 import type { Watch } from "./watch.ts";
@@ -171,12 +171,16 @@ async function readBack(
 /** Compares the files of all servers, with a reader that implements the format independently. */
 function compareFiles(lab: Lab, drained: ReadonlyMap<History, Drained>, journal: Journal): void {
   const known = new Map<number, Pick<FoundEntry, "digest" | "rest">>();
+  const terms = new Map<string, ReadonlyMap<number, number>>();
   for (const { at, name, dataDir } of lab.core) {
     const found = readDirectory(dataDir);
     const { partitions, damage } = readPartitions(dataDir, found);
     for (const what of [...found.damage, ...damage])
       journal.violate("files-differ", `${name}: ${what}`);
-    for (const { index, digest, rest } of found.entries) {
+    terms.set(name, termsOf(found.entries));
+    for (const { index, type, digest, rest } of found.entries) {
+      // Each server merges for itself.
+      if (type === SKIP) continue;
       const other = known.get(index);
       const isOther = digest !== (other?.digest ?? digest) && digest !== undefined;
       if (isOther || rest !== (other?.rest ?? rest)) {
@@ -198,4 +202,21 @@ function compareFiles(lab: Lab, drained: ReadonlyMap<History, Drained>, journal:
       });
     }
   }
+  for (const [name, own] of terms) {
+    for (const [index, term] of own) {
+      if ([...terms.values()].every((other) => (other.get(index) ?? term) === term)) continue;
+      journal.violate(
+        "files-differ",
+        `${name} has the term ${term} at index ${index}, unlike another server`,
+      );
+    }
+  }
+}
+
+/** The term of each index, also of skipped ones. */
+function termsOf(entries: readonly FoundEntry[]): Map<number, number> {
+  const terms = new Map<number, number>();
+  for (const entry of entries)
+    for (let index = entry.index; index < endOf(entry).index; index++) terms.set(index, entry.term);
+  return terms;
 }

@@ -156,6 +156,8 @@ export class Lab {
     const seeds = others.map(({ host }) => `${host.address}:${host.gossipPort}`);
     const flags = ["--data-dir", dataDir, "--node-name", name, ...FLAGS, ...LOG_FORMAT];
     flags.push(...COMPACTION, "--archive", this.archive, "--kafka-port", String(host.kafkaPort));
+    // So short that the archive merges its packs too.
+    flags.push("--archive-retention", "20s");
     flags.push("--rpc-port", String(host.rpcPort), "--advertise-rpc-addr", host.rpcAddress);
     flags.push("--bind-addr", `${host.address}:${host.gossipPort}`);
     flags.push("--start-join-addrs", seeds.join(","));

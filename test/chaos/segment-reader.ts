@@ -19,6 +19,8 @@ export interface FoundEntry {
   /** The digest of what removing the records leaves. */
   readonly rest: string;
   readonly payload: Buffer;
+  /** The first index of its segment. */
+  readonly segment: number;
 }
 
 export interface FoundLog {
@@ -34,6 +36,7 @@ const LENGTH_MIN = 40;
 const LENGTH_MAX = 40 + (24 << 20);
 const FENCE = 255;
 const EMPTIED = 254;
+export const SKIP = 253;
 const RECORDS = 0;
 const TOPIC_RECORDS = 6;
 const TRANSACTION = 9;
@@ -57,7 +60,7 @@ export function readDirectory(dataDir: string): FoundLog {
     const [name, isLast] = [`${first}.log`, number >= last];
     const bytes = readWhole(join(folder, name));
     if (bytes.length === 0 && hasColdSegments(dataDir)) runs.push((run = []));
-    else readSegment(bytes, name, isLast, { entries: run, damage });
+    else readSegment(bytes, name, isLast, { entries: run, damage, segment: Number(first) });
   }
   if (saysDamaged(readWhole(join(folder, "raft.state")))) {
     damage.push("raft.state: this replica is marked as damaged");
@@ -114,6 +117,7 @@ function readWhole(path: string): Buffer {
 interface Sink {
   readonly entries: FoundEntry[];
   readonly damage: string[];
+  readonly segment: number;
 }
 
 function readSegment(bytes: Buffer, name: string, isLast: boolean, sink: Sink): void {
@@ -138,7 +142,7 @@ function readSegment(bytes: Buffer, name: string, isLast: boolean, sink: Sink): 
   }
 }
 
-type Read = Omit<FoundEntry, "digest" | "rest"> & { readonly appendedAt: number };
+type Read = Omit<FoundEntry, "digest" | "rest" | "segment"> & { readonly appendedAt: number };
 
 function headOf(frame: Buffer): Read {
   return {
@@ -227,22 +231,30 @@ function restOf({ type, payload }: Read): { readonly rest: Buffer; readonly isWh
   return { rest: Buffer.concat(pieces), isWhole };
 }
 
-function noteEntry(read: Read, where: string, { entries, damage }: Sink): void {
+function noteEntry(read: Read, where: string, { entries, damage, segment }: Sink): void {
   const { rest, isWhole } = restOf(read);
   const { payload, ...head } = read;
   const digestOf = (bytes: Buffer): string =>
     createHash("sha256").update(JSON.stringify(head)).update(bytes).digest("base64");
   const digest = isWhole ? digestOf(payload) : undefined;
-  const entry: FoundEntry = { ...read, digest, rest: digestOf(rest) };
+  const entry: FoundEntry = { ...read, segment, digest, rest: digestOf(rest) };
   const before = entries.at(-1);
   if (before !== undefined) {
+    const { index, offset } = endOf(before);
     const continues =
-      entry.index === before.index + 1 &&
-      entry.term >= before.term &&
-      entry.baseOffset === before.baseOffset + before.count;
+      entry.index === index && entry.term >= before.term && entry.baseOffset === offset;
     if (!continues) damage.push(`${where}: entry ${entry.index} does not continue ${before.index}`);
   }
   entries.push(entry);
+}
+
+/** The index and the offset after an entry, or after all entries that a skip stands for. */
+export function endOf({ type, index, baseOffset, count, payload }: FoundEntry): {
+  index: number;
+  offset: number;
+} {
+  if (type === SKIP) return { index: u64(payload, 0), offset: u64(payload, 8) };
+  return { index: index + 1, offset: baseOffset + count };
 }
 
 /** The length of the complete frame at this position; 0 if there is none. */

@@ -4,7 +4,15 @@
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { readBatch, recordsOf, topicBatchesAt, u64, withoutSize } from "./segment-reader.ts";
+import {
+  endOf,
+  readBatch,
+  recordsOf,
+  SKIP,
+  topicBatchesAt,
+  u64,
+  withoutSize,
+} from "./segment-reader.ts";
 import type { FoundEntry, FoundLog } from "./segment-reader.ts";
 
 export interface FoundPartitions {
@@ -42,9 +50,14 @@ const PARTITION_ROW = 48;
 
 export function readPartitions(dataDir: string, log: FoundLog): FoundPartitions {
   const { entries } = log;
-  const topics = topicsBefore(dataDir, entries[0]?.index ?? 1);
+  // No state can be computed across a skip, so the topics begin after the last sparse segment.
+  const sparse = entries.findLast(({ type }) => type === SKIP)?.segment ?? 0;
+  const earlier = entries.filter(({ segment }) => segment <= sparse);
+  const last = earlier.at(-1);
+  const topics = topicsBefore(dataDir, last ? endOf(last).index : (entries[0]?.index ?? 1));
+  for (const entry of earlier) addEarlier(entry, topics);
   const damage: string[] = [];
-  for (const entry of entries) {
+  for (const entry of entries.slice(earlier.length)) {
     if (fits(entry, topics)) continue;
     damage.push(`entry ${entry.index} does not fit the topics before it`);
   }
@@ -93,19 +106,36 @@ function fits(entry: FoundEntry, topics: Map<number, Topic>): boolean {
 
 /** Returns false unless each batch continues its partition. */
 function addBatches(entry: FoundEntry, topics: ReadonlyMap<number, Topic>): boolean {
-  const { payload } = entry;
-  for (let at = topicBatchesAt(entry); at < payload.length;) {
-    const partition = topics.get(u64(payload, at))?.partitions[payload.readUInt32LE(at + 8)];
-    const end = at + 16 + payload.readUInt32LE(at + 12);
-    const batch = withoutSize(payload.subarray(at + 16, end));
+  for (const { partition, batch } of batchesIn(entry, topics)) {
     if (partition === undefined || Number(batch.readBigInt64BE(0)) !== partition.next) return false;
     for (const value of readBatch(batch, partition.next)) {
       if (value !== undefined) partition.values.set(partition.next, value);
       partition.next += 1;
     }
-    at = end;
   }
   return true;
+}
+
+/** Adds the records of an entry from before the topics, unless their topic was deleted. */
+function addEarlier(entry: FoundEntry, topics: ReadonlyMap<number, Topic>): void {
+  for (const { partition, batch } of batchesIn(entry, topics)) {
+    const baseOffset = Number(batch.readBigInt64BE(0));
+    for (const [n, value] of readBatch(batch, baseOffset).entries())
+      if (value !== undefined) partition?.values.set(baseOffset + n, value);
+  }
+}
+
+function* batchesIn(
+  entry: FoundEntry,
+  topics: ReadonlyMap<number, Topic>,
+): Generator<{ partition: Partition | undefined; batch: Buffer }> {
+  const { payload } = entry;
+  for (let at = topicBatchesAt(entry); at < payload.length;) {
+    const partition = topics.get(u64(payload, at))?.partitions[payload.readUInt32LE(at + 8)];
+    const end = at + 16 + payload.readUInt32LE(at + 12);
+    yield { partition, batch: withoutSize(payload.subarray(at + 16, end)) };
+    at = end;
+  }
 }
 
 /** Returns false if the topic is unknown. */

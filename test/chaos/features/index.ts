@@ -9,6 +9,7 @@ import type { Feature } from "./feature.ts";
 import { freshness } from "./freshness.ts";
 import { kafkaGroups } from "./kafka-groups.ts";
 import { largeRecords } from "./large-records.ts";
+import { merges } from "./merges.ts";
 import { modernGroups } from "./modern-groups.ts";
 import { payments } from "./payments.ts";
 import { schemas } from "./schemas.ts";
@@ -32,6 +33,7 @@ export const FEATURES: readonly Feature[] = [
   answers,
   freshness,
   largeRecords,
+  merges,
   tiering,
   archive,
   appends,
