@@ -1,7 +1,7 @@
 /** `proglog archive give-up`. */
 import type { Command } from "commander";
-import type { ControlResponse } from "#api/methods";
 import { internalContentOf, isInternalName } from "#base";
+import type { GiveUpRecordsResponse as Loss } from "#base";
 import * as apiLimits from "../../api/codecs/limits.ts";
 import { wholeNumber } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
@@ -14,8 +14,6 @@ interface GiveUpOptions extends ClientOptions {
   readonly confirm?: number;
   readonly archiveIsGone?: boolean;
 }
-
-type Loss = ControlResponse<"GiveUpRecords">;
 
 export function defineGiveUp(parent: Command, run: Run): void {
   const command = subcommandsOf<GiveUpOptions>(parent, run)(
