@@ -402,6 +402,9 @@ test("a replica with a part of the lost entries serves them and is named, until 
   Object.assign(source, { lost: { from, to }, knowsLoss: true, coveredEnd: 0 });
   peersOf(log, source).first = firstHeld;
   await settle(log);
+  // One survey for a salvage reads the rest of the segment.
+  clock.advance(limits.tieringRetryMs);
+  await settle(log);
   const { fetchedBytes } = log.tiering.status;
   clock.advance(limits.tieringRetryMs);
   await settle(log);
