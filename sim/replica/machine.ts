@@ -30,7 +30,6 @@ import { DurableEnd, durableVote, type LastEntry } from "./disk-log.ts";
 
 /** The directory of a replica's log. */
 export const DIRECTORY = "/data/logs/default";
-const HELD_LEVEL_SHARE = 0.25;
 
 type ServedWithProducers = ServedLog & Pick<Replica["appends"], "append" | "createProducer">;
 type ServedReplica = ServedWithProducers & { readonly replica: Replica };
@@ -205,10 +204,10 @@ export class ReplicaMachine extends DiskMachine {
     this.#initial = NO_MEMBERS;
   }
 
-  /** The same for all machines of a run. */
+  /** In every fourth seed, so that a few consecutive ones have both kinds. `worldOf` has multiplied it by 16. */
   get #holdsLevel(): boolean {
     const { swarm, world } = this.site;
-    return swarm.holdsLevel ?? chance(world.random("level"), HELD_LEVEL_SHARE);
+    return swarm.holdsLevel ?? Math.floor(world.seed / 16) % 4 === 3;
   }
 
   protected override close(): void {
