@@ -162,6 +162,27 @@ test("only the records of a lost pack are given up, and only those that were sho
   assert.equal((await rig.log.tiering.giveUp(look)).records, 0);
 });
 
+test("records are given up although a merge changes the head of their segment meanwhile", async () => {
+  const { disk, rig, archive } = await coldLog();
+  const log = await reopen(rig, disk);
+  Object.assign(archive, { lost: { from: 58, to: 66 }, knowsLoss: true });
+  let merges = false;
+  const read: ColdSource["read"] = async (...request) => {
+    if (merges) {
+      merges = false;
+      for (const partition of ["busy/0", GROUPS] as const) rig.removeBefore(partition, 15);
+      rig.put(ENTRY_TYPE.logStart, encodeLogStart({ ...log.control.logStart, offset: 15 }));
+      await rig.commit();
+      await log.retention.startAt(log.control.logStart);
+      await log.retention.reclaim.run();
+    }
+    return archive.read(...request);
+  };
+  connect(log, Object.assign(Object.create(archive) as ColdSource, { read }));
+  const { isGivenUp } = await log.tiering.giveUp(() => Promise.resolve((merges = true)));
+  assert.deepEqual([isGivenUp, log.tiering.isCold(58, 66)], [true, false]);
+});
+
 test("the intact rest of a damaged pack is not given up", async () => {
   const { disk, rig, archive } = await coldLog();
   const log = await reopen(rig, disk);

@@ -1,5 +1,6 @@
 import { assert, DEFAULT_TOPIC, DEFAULT_TOPIC_ID, hasCode, SPARSE_LEVEL } from "#base";
 import * as limits from "../limits.ts";
+import { changedMeanwhile } from "../recovery/repair-lock.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { LiveRange } from "../sparse/coverage.ts";
 import { originOf } from "./kept-file.ts";
@@ -33,7 +34,7 @@ export type LossDecision = (loss: ColdLoss) => Promise<boolean>;
 interface SalvagerDeps extends SalvageDeps {
   readonly lost: Pick<LostSegments, "segments">;
   readonly allowsSparse: () => boolean;
-  /** Puts the result of a survey on the disk. */
+  /** Puts the result of a survey on the disk. It changes nothing if the segments before it are merged meanwhile. */
   readonly install: (salvage: Salvage) => Promise<unknown>;
 }
 
@@ -96,7 +97,7 @@ export class Salvager {
 
   /** Surveys all segments with lost entries, and salvages them if `decide` agrees. */
   async giveUp(decide: LossDecision): Promise<ColdLoss> {
-    const { options, appender, lost, install } = this.#deps;
+    const { options, appender, lost } = this.#deps;
     const salvages: Salvage[] = [];
     for (const segment of lost.segments) {
       if (salvages.at(-1)?.inputs.includes(segment) !== true)
@@ -112,13 +113,26 @@ export class Salvager {
     if (salvages.length === 0 || !(await decide(loss))) return loss;
     assert(appender.control.featureLevel >= SPARSE_LEVEL, "the caller has raised the level");
     for (const salvage of salvages) {
-      await install(salvage);
+      await this.#installNow(salvage);
       for (const { topic, partition, from, to } of this.#named(salvage.lost)) {
         const fields = { topic, partition, fromOffset: from, toOffset: to };
         options.observer.log("warn", "log.records-given-up", fields);
       }
     }
     return { ...loss, isGivenUp: true };
+  }
+
+  /** Such a merge is likely, because the former salvage has just made a small local segment there. */
+  async #installNow(salvage: Salvage): Promise<void> {
+    for (let attempts = 0; attempts < limits.mergedReadsMax; attempts++) {
+      await this.#deps.install(salvage);
+      if (!salvage.inputs.some((each) => this.#isStillCold(each))) return;
+    }
+    throw changedMeanwhile();
+  }
+
+  #isStillCold(segment: Segment): boolean {
+    return segment.isCold && this.#deps.segments.forIndex(segment.firstIndex) === segment;
   }
 
   #isRemoved(range: LiveRange): boolean {
