@@ -6,7 +6,7 @@ import { noArchive, readIntactPart } from "../catalog/view.ts";
 import type { ArchiveView } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
 import { stateAfter } from "../packs/cleanup.ts";
-import { keyOf, objectBytes } from "../packs/row.ts";
+import { hidesStateAfter, keyOf, objectBytes } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { isMissingObject } from "../packs/stored.ts";
 import type { ObjectStore } from "../stores/object-store.ts";
@@ -58,7 +58,9 @@ export class Reading {
   /** The state of the log after an entry. Its objects stay in memory for the restore. */
   stateAfter(index: number): Promise<ReplayedState> {
     const rows = this.#chain.links.filter((link) => link.firstIndex <= index).map(({ row }) => row);
-    if (this.#chain.with(index) === undefined) throw overtaken(this.store);
+    const link = this.#chain.with(index);
+    // The writer may have deleted or merged its pack since the entry was chosen.
+    if (link === undefined || hidesStateAfter(link.row, index)) throw overtaken(this.store);
     this.store.keep(rows.findLast(({ kind }) => kind === "pack") as Row, this.signal);
     return stateAfter(this, rows, index);
   }

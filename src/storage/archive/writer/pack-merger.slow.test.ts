@@ -542,3 +542,14 @@ test("a restore and a check that a merge overtakes go on", async (t) => {
   });
   await overtaking(t, (store) => verifyArchive({ store }));
 });
+
+test("a restore whose target a merge has taken since its plan says so", async () => {
+  const { store, program, server } = await backedUp(traffic(10));
+  const plan = await planRestore({ store, target: { kind: "index", index: 10 } });
+  await backUp(store, program, server, 1);
+  const { log } = await Server.open();
+  await assert.rejects(restoreLog({ store: store.copy(), plan, log }), {
+    code: "UNAVAILABLE",
+    message: /replaced or deleted entries while they were read/,
+  });
+});
