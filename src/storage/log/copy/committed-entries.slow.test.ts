@@ -29,6 +29,19 @@ function mostlyRemoved(): Program {
 }
 
 describe("the committed entries of a log", () => {
+  test("a copy that a replica cuts short by giving up its damaged log fails as unavailable", async () => {
+    const program = mostlyRemoved();
+    const server = await (await Server.open()).follow(program);
+    const [first = 0, second = 0] = server.log.entries.committed.segmentEnds(1);
+    const { log, disk } = await server.reopen();
+    log.setCommitIndex(log.lastIndex);
+    disk.medium.flipBit(segmentPath(DIRECTORY, first + 1, "log"), 1_000 * 8);
+    await assert.rejects(entriesOf(log), { code: "DATA_LOSS" });
+    await log.truncation.giveUpFrom(first + 1);
+    assert.ok(log.entries.committed.lastIndex < second);
+    await assert.rejects(log.entries.committed.read(1, second), { code: "UNAVAILABLE" });
+  });
+
   test("the state at an index does not depend on segment boundaries", async () => {
     const program = new Program().grow(seededRandom(1), 120);
     const small = await (await Server.open({ segmentBytesMax: 1 })).follow(program);

@@ -166,7 +166,12 @@ export class CommittedEntries {
   }
 
   async #read(from: number, toIndex: number, maxBytes = limits.copyStepBytes): Promise<Entry[]> {
-    assert(from <= toIndex && toIndex <= this.lastIndex, "only committed entries are copied");
+    assert(from <= toIndex, "a copy reads at least one entry");
+    // A damaged follower can truncate committed entries during a copy (`LogTruncation.giveUpFrom`).
+    if (toIndex > this.lastIndex) {
+      const message = `this server is catching up, and lacks the committed entry ${toIndex}: try again, or use another server`;
+      throw new ProglogError("UNAVAILABLE", message);
+    }
     this.#refuseDeleted(from);
     let entries: Entry[];
     try {
