@@ -13,7 +13,8 @@ import {
 } from "#storage/log";
 import type { KnownErasure, Log } from "#storage/log";
 import { erasureTable } from "../packs/cleanup.ts";
-import { readErasures, readSide } from "../packs/stored.ts";
+import { isSparse } from "../packs/row.ts";
+import { readErasures, readSide, readSideAfter } from "../packs/stored.ts";
 import type { Link } from "./chain.ts";
 import type { RestorePlan } from "./plan.ts";
 import { Reading } from "./reading.ts";
@@ -83,10 +84,16 @@ async function erasuresAfter(
   const { index, view } = options.plan;
   const reading = new Reading(options, view);
   const found = [view.erasures];
+  let isWarned = false;
   for (let next = index + 1; next < view.nextIndex;) {
     const readNext = async (): Promise<void> => {
       const link = reading.chain.from(next);
-      if (link !== undefined) found.push(await erasuresUpTo(reading, link, next));
+      if (link === undefined) return;
+      found.push(await erasuresUpTo(reading, link, next));
+      if (isWarned || !(await lacksErasures(reading, link, next))) return;
+      isWarned = true;
+      const message = "erasures after the target are forgotten, and their entries were merged";
+      warn(new ProglogError("DATA_LOSS", message));
     };
     // Damage after the target does not prevent a restore.
     await reading.run(readNext).catch((error: unknown) => {
@@ -96,6 +103,11 @@ async function erasuresAfter(
     next = reading.chain.from(next)?.row.after.index ?? view.nextIndex;
   }
   return [...found, reading.view.erasures].flat().filter((erasure) => erasure.index > index);
+}
+
+/** A sparse pack has the erasures of its skipped entries only in the state after it, which lacks the forgotten ones. */
+async function lacksErasures(reading: Reading, { row }: Link, fromIndex: number): Promise<boolean> {
+  return isSparse(row) && forgottenIndexIn((await readSideAfter(reading, row)).state) >= fromIndex;
 }
 
 /** The erasures in a pack, and those of a gap between `fromIndex` and the pack. */

@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { Server, valueAt } from "../../../../test/archive/log-program.ts";
 import type { Program } from "../../../../test/archive/log-program.ts";
 import { keysWith, ORDERS, orders, serverOf, viewOf } from "../../../../test/archive/writer-rig.ts";
-import { SPARSE_LEVEL } from "#base";
+import { silentObserver, SPARSE_LEVEL } from "#base";
+import type { Observer } from "#base";
 import { DEFAULT_PARTITION, REMOVALS_MAX } from "#storage/log";
 import { rebuildHead } from "../catalog/rebuild.ts";
 import { headErasuresMax } from "../limits.ts";
@@ -66,6 +67,25 @@ test("a backup that gets the entry of a forgotten erasure applies it, also to an
   await appendLaterErasures({ store, plan, log, nowMs: 0 });
   const all = { from: 0, to: Infinity };
   assert.deepEqual(log.topics.erasures.within(DEFAULT_PARTITION, all), [{ from: 1, to: 2 }]);
+});
+
+test("a restore warns if a sparse pack after its target lacks a forgotten erasure", async () => {
+  const program = withSecret();
+  const [server, store] = [await serverOf(program), new MemoryStore()];
+  await backUp(store, server);
+  const target = { kind: "index", index: program.lastIndex } as const;
+  await (await server.follow(eraseAndForget(program))).clean();
+  await backUp(store, server);
+  const [plan, { log }] = [await planRestore({ store, target }), await Server.open()];
+  await restoreLog({ store, plan, log });
+  const reasons: unknown[] = [];
+  const observer: Observer = {
+    ...silentObserver,
+    log: (_level, _event, fields) => void reasons.push(fields?.["reason"]),
+  };
+  await appendLaterErasures({ store, plan, log, nowMs: 0, observer });
+  assert.equal(reasons.length, 1);
+  assert.match(String(reasons[0]), /forgotten/);
 });
 
 test("one segment can have more erasures than `head` has room for", async () => {
