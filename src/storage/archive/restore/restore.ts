@@ -71,10 +71,9 @@ interface LeftOut {
 }
 
 /**
- * Fills a log as a leader fills a follower: with the state before a pack, and then the entries. Those of
- * sparse packs become pieces. They
- * are durable when this resolves, and the log has the configuration of the archived cluster. Records
- * that were erased later are erased too, and records that are removed at the target are left out.
+ * Fills a log as a leader fills a follower: with the state before a pack, and then the entries. Those of sparse packs
+ * become pieces. When this resolves, all are durable, and the log has the configuration of the archived cluster.
+ * Records that were erased later are erased too, and records that are removed at the target are left out.
  */
 export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint> {
   const { log, plan, leavesCold, continuesArchive = true } = options;

@@ -734,7 +734,7 @@ export class Session {
     if (hasMore) return 0;
     const waitMs = this.#nextMaintenanceAtMs - clock.monotonic();
     if (!this.#merges(this.#catalog.head.featureLevel)) return waitMs;
-    // Otherwise a short retention would be only a small part of what the archive keeps.
+    // Removed records wait for the next maintenance too. With a short retention, that wait must be short as well.
     const mergeMs = this.#options.retentionMs / mergePassesPerRetentionMin;
     return Math.min(waitMs, Math.max(limits.packIntervalMs, mergeMs));
   }
