@@ -39,7 +39,6 @@ export {
   takeOverArchive,
   type TakenOver,
 } from "./archive/restore.ts";
-export { newLogState } from "./archive/pack-source.ts";
 export { completeConfig, type ConfigSources, loadConfig } from "./config/config.ts";
 export type { DataLogOptions, DataLogSettings } from "./data-log.ts";
 export type { KafkaListener } from "./listeners.ts";

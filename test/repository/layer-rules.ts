@@ -81,6 +81,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "storage/log",
     "clients/embedded",
     "storage/archive",
+    "cluster/replica",
   ],
 };
 

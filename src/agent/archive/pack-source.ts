@@ -1,15 +1,9 @@
 import { logSource } from "#storage/archive";
 import type { PackSource } from "#storage/archive";
-import type { SideState } from "#storage/log";
 import { ProducerTable } from "#cluster/replica";
 import type { Replica } from "#cluster/replica";
 import type { BackupControl } from "#server/service";
 import type { DataLog } from "../data-log.ts";
-
-/** An empty state of the kind that a server keeps beside its log. A replay of its entries needs one. */
-export function newLogState(): SideState {
-  return new ProducerTable();
-}
 
 /** The log of a data directory as the source of an archive. `barrier` is a read barrier of its cluster. */
 export function packSourceOf(
@@ -21,7 +15,7 @@ export function packSourceOf(
 ): PackSource {
   return logSource(log, {
     clusterId: () => directory.meta.clusterId,
-    newState: newLogState,
+    newState: () => new ProducerTable(),
     barrier,
   });
 }

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { newLogState } from "#agent";
+import { ProducerTable } from "#cluster/replica";
 import {
   checkPacksListed,
   pointText,
@@ -131,7 +131,7 @@ async function reachSource(client: ClusterClient, first: AbortSignal): Promise<B
     cursorAt: (index, signal) => reader.cursorAt(index, signal).catch(passing),
     pack: (from, last, options) =>
       receivePack(reader.stream(from, last, options?.signal), from, options).catch(passing),
-    newState: newLogState,
+    newState: () => new ProducerTable(),
   };
 }
 

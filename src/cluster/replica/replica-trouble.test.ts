@@ -211,7 +211,7 @@ test("an abort rejects the caller, but the append continues", async () => {
   disk.resume();
   assert.equal((await other).baseOffset, 2);
   clock.advance(limits.abandonedSweepIntervalMs);
-  assert.equal(clock.timerCount, 1, "only the retention timer remains");
+  assert.equal(clock.timerCount, 2, "only the timers of retention and forgetting remain");
 });
 
 test("close answers accepted appends, refuses others, and leaves no timers", async () => {
