@@ -148,20 +148,25 @@ async function live({ cluster }: Site, seconds: number, times: number): Promise<
   const [slow, table, busy] = [client.topic("slow"), client.topic("table"), client.topic("busy")];
   const consumer = slow.consumer("group");
   const consuming = consumer.run(() => undefined);
+  // Producers repeat their appends, so an election changes nothing in what the cluster gets.
+  await using toBusy = busy.producer();
+  await using toSlow = slow.producer();
+  await using toTable = table.producer();
   const appends: Promise<unknown>[] = [];
   const expiring = randomBytes(EXPIRING_BYTES);
   await Promise.all([
     paced(
       times * EXPIRING_PER_SECOND,
       seconds,
-      () => void appends.push(busy.produce({ value: expiring })),
+      () => void appends.push(toBusy.send({ value: expiring })),
     ),
     paced(PERMANENT_PER_SECOND, seconds, (n) => {
-      appends.push(slow.produce({ value: randomBytes(PERMANENT_BYTES) }));
-      appends.push(table.produce({ key: `key-${n % KEYS}`, value: `${n}` }));
+      appends.push(toSlow.send({ value: randomBytes(PERMANENT_BYTES) }));
+      appends.push(toTable.send({ key: `key-${n % KEYS}`, value: `${n}` }));
     }),
   ]);
   await Promise.all(appends);
+  await Promise.all([toBusy.flush(), toSlow.flush(), toTable.flush()]);
   await Promise.all([consumer.close(), consuming]);
   for (
     let offsets = await busy.offsets();

@@ -121,7 +121,7 @@ import type { ResolvedLogOptions } from "../options.ts";
 import type { LogParts } from "../parts.ts";
 import type { BatchFinder } from "../read/batch-finder.ts";
 import type { Reader } from "../read/reader.ts";
-import { changedMeanwhile, type RepairLock } from "../recovery/repair-lock.ts";
+import { changedMeanwhile, isChangedMeanwhile, type RepairLock } from "../recovery/repair-lock.ts";
 import { lossesIn } from "../segment/damage.ts";
 import { SegmentReplaced } from "../segment/replaced.ts";
 import type { Segment } from "../segment/segment.ts";
@@ -727,6 +727,8 @@ export class Tiering {
       return;
     }
     if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;
+    // A merge or a truncation came first. An operator has nothing to do about that.
+    if (isChangedMeanwhile(error) || error instanceof SegmentReplaced) return;
     if (options.clock.monotonic() - this.#reportedAtMs >= limits.tieringReportMs) {
       this.#reportedAtMs = options.clock.monotonic();
       options.observer.log("warn", "log.tiering-failed", { reason: errorText(error) });

@@ -51,8 +51,14 @@ export class RepairLock {
   }
 }
 
+const CHANGED_MEANWHILE =
+  "the end of the log, or this segment, was changed while its copy was written";
+
 /** The error if a segment was changed while its new file was written. */
 export function changedMeanwhile(): ProglogError {
-  const message = "the end of the log, or this segment, was changed while its copy was written";
-  return new ProglogError("UNAVAILABLE", message);
+  return new ProglogError("UNAVAILABLE", CHANGED_MEANWHILE);
+}
+
+export function isChangedMeanwhile(error: unknown): boolean {
+  return error instanceof ProglogError && error.message === CHANGED_MEANWHILE;
 }
