@@ -67,6 +67,7 @@ import {
   truncatedParts,
   uncommittedTopics,
 } from "./replica/topics.ts";
+import { unknownOutcome } from "./replica/unknown-outcome.ts";
 import { clockIn1970, clockMonthAhead, clockYearsAhead } from "./replica/wrong-clocks.ts";
 
 type Scenario = () => readonly Violation[] | Promise<readonly Violation[]>;
@@ -104,6 +105,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "deletion-and-power": deletionAndPower,
   "hanging-disk": hangingDisk,
   "disk-from-before": diskFromBefore,
+  "unknown-outcome": unknownOutcome,
   "led-again": ledAgain,
   "shared-producer": sharedProducer,
   "removed-successor": removedSuccessor,
@@ -128,7 +130,8 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "topic-keeps-segments": topicKeepsSegments,
   "appends-together": appendsTogether,
   "first-record-after-failover": firstRecordAfterFailover,
-  "newcomer-after-rewrites": newcomerAfterRewrites,
+  "newcomer-after-rewrites": () => newcomerAfterRewrites(true),
+  "newcomer-after-merges": () => newcomerAfterRewrites(false),
   "uncommitted-removal": uncommittedRemoval,
   "power-while-rewriting": powerWhileRewriting,
   "removed-and-repaired": removedAndRepaired,

@@ -7,8 +7,8 @@ import { QUIET, World } from "../../world/index.ts";
 
 /** Whole replicas in a scenario: the only faults are those of the script. */
 export class ReplicaLab extends Play<ReplicaCluster> {
-  constructor(replicas: number) {
-    super(new ReplicaCluster(new World(1), replicas, QUIET));
+  constructor(replicas: number, holdsLevel = false) {
+    super(new ReplicaCluster(new World(1), replicas, { ...QUIET, holdsLevel }));
   }
 
   replica({ name, replica }: ReplicaMachine): Replica {
