@@ -1,6 +1,6 @@
 /**
  * The subject `years`: the clients and checkers of `compaction`, with a busy expiring topic beside permanent records.
- * Its servers merge segments all the time, and catch up by pieces. Y1 and Y2 hold in all subjects with replicas.
+ * Its servers merge segments all the time, and catch up by pieces. Y1 and Y2 hold for each `ReplicaCluster`.
  *
  * - Y1: a skip stands for committed entries, with their term and offsets. All their records were removed by the
  *   entry that it needs (`sim/replica/full-log.ts`).
