@@ -157,7 +157,7 @@ export class Lab {
     const flags = ["--data-dir", dataDir, "--node-name", name, ...FLAGS, ...LOG_FORMAT];
     flags.push(...COMPACTION, "--archive", this.archive, "--kafka-port", String(host.kafkaPort));
     // So short that the archive merges its packs too.
-    flags.push("--archive-retention", "20s");
+    flags.push("--archive-retention", "5s");
     flags.push("--rpc-port", String(host.rpcPort), "--advertise-rpc-addr", host.rpcAddress);
     flags.push("--bind-addr", `${host.address}:${host.gossipPort}`);
     flags.push("--start-join-addrs", seeds.join(","));

@@ -20,6 +20,7 @@ const LOOK_MS = 2_000;
 const COUNTED = {
   "log.segments-merged": "merges",
   "replica.piece-installed": "pieces installed",
+  "archive.packs-merged": "merges of packs",
 } as const;
 
 export async function merges(scene: Scene): Promise<Part> {
@@ -66,7 +67,7 @@ export async function merges(scene: Scene): Promise<Part> {
     run: () => Promise.all([expire(), untilCounted()]),
     judge() {
       count();
-      for (const line of linesWith("log.merge-proof-failed"))
+      for (const line of ["log", "archive"].flatMap((of) => linesWith(`${of}.merge-proof-failed`)))
         journal.violate("merge-unproven", line);
       return Promise.resolve();
     },
