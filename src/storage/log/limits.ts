@@ -111,6 +111,8 @@ export const mergeInputsMax = 64;
 /** Neighbours are merged if the result is below this size, or has this multiple of its largest input. */
 export const mergeSmallBytes: number = 1 * MiB;
 export const mergeGrowthMin = 4;
+/** The multiple that is enough if the next neighbour does not fit into the result. */
+export const mergeFullGrowthMin = 1.5;
 /** With tiering, a result with records spans at most this fraction of its age, or this time if that is more. */
 export const mergeSpanFractionMax = 0.1;
 export const mergeSpanMsMin: number = 10 * 60 * 1000;

@@ -45,6 +45,16 @@ test("the result fits into a segment", () => {
   assert.deepEqual(plan([third, third, third]), [[0, 1], [2]]);
 });
 
+test("segments that are a third full become full ones, except those that can still grow", () => {
+  const third = { liveBytes: 21 * MiB, isCold: true };
+  assert.deepEqual(plan(Array(8).fill(third)), [
+    [0, 1, 2],
+    [3, 4, 5],
+  ]);
+  const large = { liveBytes: 50 * MiB, isCold: true };
+  assert.deepEqual(plan([large, { liveBytes: MiB, isCold: true }, large]), []);
+});
+
 test("a result spans at most a year, so that the segments before it get their full age", () => {
   const MONTH_MS = 730 * HOUR_MS;
   const startMs = Date.UTC(2030, 0);

@@ -71,9 +71,13 @@ export function planMerges<T extends MergeCandidate>(
  * A segment that is not worth a merge of its own is copied only into a result with `mergeGrowthMin` times its
  * bytes. A byte is then copied only a few times in its life, however many small neighbours arrive. Below
  * `mergeSmallBytes`, a copy costs less than another set of files, unless it needs a download.
+ *
+ * If the next candidate does not fit, waiting cannot make the result larger, and `mergeFullGrowthMin` is enough.
+ * Otherwise segments that are a quarter full would stay so for ever.
  */
 function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: MergeRule): T[] {
   let count = 0;
+  let countIfFull = 0;
   let totalBytes = 0;
   const largest = { anyBytes: 0, coldBytes: 0 };
   let fromMs: number | undefined;
@@ -82,14 +86,16 @@ function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: M
     if (at > 0 && candidates[at - 1]?.endIndex !== each.firstIndex) break;
     totalBytes += liveBytes;
     if (liveBytes > 0) fromMs ??= each.fromMs;
-    if (at > 0 && (totalBytes > rule.segmentBytesMax || spansTooLong(fromMs, each, rule))) break;
+    if (at > 0 && totalBytes > rule.segmentBytesMax) return candidates.slice(0, countIfFull);
+    if (at > 0 && spansTooLong(fromMs, each, rule)) break;
     // Retention takes a longer time between the ends of two segments for an error of the clock, and does not count it.
     if (at > 0 && each.toMs - (candidates[0] as T).fromMs > limits.clockErrorMsMin) break;
     if (!isWorthAlone) largest.anyBytes = Math.max(largest.anyBytes, liveBytes);
     if (!isWorthAlone && isCold) largest.coldBytes = Math.max(largest.coldBytes, liveBytes);
     const copiedBytes = totalBytes < limits.mergeSmallBytes ? largest.coldBytes : largest.anyBytes;
-    const pays = totalBytes >= limits.mergeGrowthMin * copiedBytes;
-    if (pays && (at > 0 || isWorthAlone)) count = at + 1;
+    if (at === 0 && !isWorthAlone) continue;
+    if (totalBytes >= limits.mergeGrowthMin * copiedBytes) count = at + 1;
+    if (totalBytes >= limits.mergeFullGrowthMin * copiedBytes) countIfFull = at + 1;
   }
   return candidates.slice(0, count);
 }
