@@ -188,11 +188,11 @@ function layerFile(layer) {
 }
 
 function libraryFile(name) {
-  return `libraries/${name.replace("@", "").replaceAll("/", "-")}/index`;
+  return `libraries/${name.replace("@", "").replaceAll("/", "-")}`;
 }
 
 function deferredFile(name) {
-  return `deferred/${name.replace(/^libraries\/|\/index$/g, "")}`;
+  return `deferred/${path.posix.basename(name)}`;
 }
 
 /**
@@ -346,7 +346,7 @@ const results = await Promise.all([
     ...asCommonJs,
     entryPoints: LIBRARIES.map((name) => ({ in: name, out: libraryFile(name) })),
     outdir: out,
-    plugins: [linking("../..")],
+    plugins: [linking("..")],
     // Libraries use it only for the paths of `PROTO_FILES`, and an ES module has none.
     define: { __dirname: '"/"' },
   }),

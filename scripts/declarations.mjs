@@ -154,8 +154,18 @@ function neededPart(file) {
       ? ""
       : text.replace(`{${list}}`, () => `{ ${specifiers.join(", ")} }`);
   });
+  return texts.join("").trim();
+}
+
+/** `export *` reaches files of which nothing is needed. They are not shipped, because each would take a block of the disk. */
+function withoutEmptyStars(file, text) {
+  const isEmpty = (from) => declarations.get(path.resolve(path.dirname(file), from)) === "";
+  const lines = text.split("\n").filter((line) => {
+    const star = STAR.exec(line);
+    return star === null || !isEmpty(star[1]);
+  });
   // Without an import or export, the file would not be a module.
-  return `${texts.join("").trim() || "export {};"}\n`;
+  return `${lines.join("\n") || "export {};"}\n`;
 }
 
 /** Without its extension. All but the entry points share a folder, because each folder takes a block of the disk. */
@@ -184,7 +194,8 @@ while (changed.size > 0) {
 const used = {};
 for (const [file, text] of declarations) {
   used[keyOf(file)] = cache[keyOf(file)];
-  const shipped = text
+  if (text === "") continue;
+  const shipped = withoutEmptyStars(file, text)
     .replace(PACKAGE_IMPORT, `${OPTIONAL}\n$&`)
     .replace(RELATIVE_IMPORT, (_, start, from) => `${start}"${shippedImport(file, from)}"`);
   write(path.join(dist, "bundle", `${shippedPath(file)}.d.ts`), shipped);

@@ -90,7 +90,7 @@ stub.waitForReady(Date.now() + 60_000, (error) => {
 const AFTER_FAILED_LOAD = `
 const bundle = path.resolve("node_modules/proglog/dist/bundle");
 const { inflateInPieces } = require(bundle + "/storage-compression.js");
-const library = bundle + "/libraries/zstddec/index.js";
+const library = bundle + "/libraries/zstddec.js";
 const options = { bytesMax: 100, codec: 4, take: ({ length }) => console.log(length) };
 const inflate = () => inflateInPieces(fs.readFileSync("small.zst"), options);
 fs.renameSync(library, library + ".away");
