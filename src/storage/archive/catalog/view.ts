@@ -10,7 +10,7 @@ import { PROBE_PREFIX } from "../stores/conditions.ts";
 import type { CallOptions, ObjectStore } from "../stores/object-store.ts";
 import { HEAD_KEY, readHead } from "./head.ts";
 import type { Head, StoredHead } from "./head.ts";
-import { asTail, nameInKey, pageKey } from "./keys.ts";
+import { asTail, firstIndexOfPack, nameInKey, pageKey } from "./keys.ts";
 import type { ListedTail } from "./keys.ts";
 import { readPage } from "./pages.ts";
 import type { Page } from "./pages.ts";
@@ -200,8 +200,14 @@ async function requireEmpty(store: ListableStore, { signal }: CallOptions): Prom
     const { key } = object;
     if (key.startsWith(PROBE_PREFIX)) continue;
     const isOwn = (nameInKey(key) ?? asTail(object)) !== undefined;
-    if (key === HEAD_KEY || (isOwn && key.startsWith(PACK_PREFIX)))
-      throw headless(`To write it again, ${rebuildSteps(store, { hasHead: false })}`);
+    if (key === HEAD_KEY || (isOwn && key.startsWith(PACK_PREFIX))) {
+      // Retention deletes the first packs too, so only the operator knows whether they are lost.
+      const ifLost =
+        key !== HEAD_KEY && firstIndexOfPack(key) > 1
+          ? `. Its oldest pack is ${key}. A rebuild brings no older pack back: if its servers need one that is lost, see proglog archive give-up --help`
+          : "";
+      throw headless(`To write it again, ${rebuildSteps(store, { hasHead: false })}${ifLost}`);
+    }
     if (!isOwn) {
       const message = `${location} is neither an archive nor empty: it has "${printable(key)}". Use another location`;
       throw misconfigured(message);

@@ -257,6 +257,20 @@ describe("an archive that is the only copy", () => {
     assert.deepEqual(await detailsOf(), { code: "UNAVAILABLE" });
   });
 
+  test("counts as absent despite packs that begin after all cold entries", async (t) => {
+    const { store, writer, reliance, packs, evictAll, read, coldOf } = await tiered(t);
+    evictAll();
+    await writer.close();
+    const [, , late] = packs;
+    for (const key of store.objects.keys()) if (key !== keyOf(late)) store.objects.delete(key);
+    reliance.coldEnd = late.before.index + 1;
+    const message = new RegExp(`such as ${keyOf(late)}. Delete nothing there, and .*--rebuild`);
+    await assert.rejects(read(2, 5, coldOf()), { message, details: {} });
+    reliance.coldEnd = late.before.index;
+    const details = { absent: "true", from_index: "2", to_index: "5" };
+    await assert.rejects(read(2, 5, coldOf()), { details });
+  });
+
   test("replaces a former archive if it has all cold entries, and is of this log", async (t) => {
     const { reliance, packs, head, read, coldOf } = await tiered(t);
     Object.assign(reliance, { archiveId: "1", coldEnd: head().packsEnd + 1 });

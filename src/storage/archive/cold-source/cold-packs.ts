@@ -2,13 +2,21 @@
  * The archive's side of tiering: it answers a log's questions about packs, and reads entries from
  * them. `storage/log/cold/tiering.ts` explains tiering, and does the evictions.
  */
-import { assert, hasCode, ProglogError, systemClock, unlessAborted } from "#base";
+import {
+  assert,
+  hasCode,
+  misconfigured,
+  printable,
+  ProglogError,
+  systemClock,
+  unlessAborted,
+} from "#base";
 import type { Clock, Entry } from "#base";
 import { indexAfter } from "#storage/log";
 import type { ColdSource, Cursor, IndexRange, KnownErasure, PrefixMarker } from "#storage/log";
 import { commandPorts } from "../catalog/catalog.ts";
 import type { CatalogPorts, CommandOptions } from "../catalog/catalog.ts";
-import { readHead, readHeadSummary } from "../catalog/head.ts";
+import { HEAD_KEY, readHead, readHeadSummary } from "../catalog/head.ts";
 import { firstIndexOfPack, pageKey } from "../catalog/keys.ts";
 import { wrongArchive } from "../catalog/only-copy.ts";
 import type { Reliance } from "../catalog/only-copy.ts";
@@ -20,6 +28,7 @@ import { isSameCursor, isSparse, keyOf, objectOf, PACK_PREFIX } from "../packs/r
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
 import { entriesAt, isMissingObject, readRow, readSide } from "../packs/stored.ts";
+import { rebuildSteps } from "../stores/advice.ts";
 import { isFrozen } from "../stores/object-store.ts";
 import { ListedPacks } from "./listed-packs.ts";
 import { PackIndexes } from "./pack-indexes.ts";
@@ -238,7 +247,7 @@ export class ColdPacks implements ColdSource {
       return former;
     const head = (await readHead(store, { signal }))?.head;
     const wrong = wrongArchive(store, head, reliance.archiveId);
-    if (head === undefined) throw await this.#absentFrom(0, wrong ?? noArchive(store));
+    if (head === undefined) throw await this.#withoutHead(wrong);
     if (wrong !== undefined && head.owner !== this.#options.log.clusterId) throw absent(wrong);
     const known = former?.head.archiveId === head.archiveId ? former.pages : [];
     const pages = await inParallel(head.pages, async (link) => {
@@ -268,14 +277,40 @@ export class ColdPacks implements ColdSource {
 
   /** Marks the error unless the store has a pack from this index on, which a rebuild of `head` would list. */
   async #absentFrom(index: number, error: ProglogError): Promise<ProglogError> {
-    const { store, signal } = this.#ports;
     try {
-      for await (const { key } of store.list(PACK_PREFIX, { signal }))
-        if (firstIndexOfPack(key) >= index) return error;
+      return (await this.#findPack((first) => first >= index)) === undefined
+        ? absent(error)
+        : error;
     } catch (failure) {
       return worldsError(failure);
     }
-    return absent(error);
+  }
+
+  /**
+   * The error for a location without `head`. `wrong` is undefined if no segment is cold.
+   *
+   * A leader whose archive is deleted while it runs can store further packs. They begin after all cold entries,
+   * because only entries of listed packs are evicted. A rebuild would get no cold entry from them, so the archive is
+   * absent despite them. A location that has lost only its `head` has packs that begin earlier.
+   */
+  async #withoutHead(wrong: ProglogError | undefined): Promise<ProglogError> {
+    const { store } = this.#ports;
+    if (wrong === undefined) return this.#absentFrom(0, noArchive(store));
+    const key = await this.#findPack((first) => this.#options.reliance.isCold(first, Infinity));
+    if (key === undefined) return absent(wrong);
+    return misconfigured(
+      `${store.location} has no ${HEAD_KEY}, but it has packs that may be the only copy of cold records, such as ${printable(key)}. ` +
+        `Delete nothing there, and ${rebuildSteps(store, { hasHead: false })}. ` +
+        'If other packs are lost too, then run "proglog archive give-up"',
+    );
+  }
+
+  /** The key of a pack in the store, listed or not, whose first index is accepted. */
+  async #findPack(accepts: (firstIndex: number) => boolean): Promise<string | undefined> {
+    const { store, signal } = this.#ports;
+    for await (const { key } of store.list(PACK_PREFIX, { signal }))
+      if (accepts(firstIndexOfPack(key))) return key;
+    return undefined;
   }
 }
 
