@@ -1,12 +1,15 @@
 /** The way on after the archive has lost cold records, with real servers. */
 import assert from "node:assert/strict";
-import { cpSync, readdirSync, rmSync } from "node:fs";
+import { cpSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import type { Agent } from "../../src/agent/index.ts";
 import { hasCode } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
-import { ArchivedServers, untilArchived } from "../support/archived-server.ts";
+import { readHead } from "../../src/storage/archive/catalog/head.ts";
+import { keyNumber, PACK_PREFIX } from "../../src/storage/archive/packs/row.ts";
+import { bodyOf } from "../../src/storage/archive/stores/body.ts";
+import { append, ArchivedServers, untilArchived } from "../support/archived-server.ts";
 import { startCluster, type TestCluster } from "../support/cluster.ts";
 import { makeFolder } from "../support/program.ts";
 import { runCli, succeeds } from "../support/server.ts";
@@ -110,7 +113,7 @@ test("a cluster gives up one lost pack, and is healthy again", async (t) => {
   assert.ok(records > 1 && records < 10 && lost[0] !== 0);
 
   const refused = await giveUp(follower, "--confirm", `${records - 1}`);
-  assert.match(refused.stderr, /only \d+ were confirmed. Nothing was given up/);
+  assert.match(refused.stderr, /more than the confirmed \d+. Nothing was given up/);
   assert.match((await giveUp(follower, "--confirm", `${records}`)).stdout, /given up: \d+ records/);
   await until(
     () => leader.archiveStatus()?.problem === null,
@@ -131,7 +134,7 @@ test("a cluster gives up one lost pack, and is healthy again", async (t) => {
     const dataDir = servers.path(`from-${name}`);
     const { code, stdout, stderr } = await runCli(["restore", from, "--data-dir", dataDir]);
     assert.equal(code, 0, stderr);
-    assert.match(stdout + stderr, /gave up/);
+    assert.equal((stdout + stderr).match(/gave up/g)?.length, 1);
     await using restored = await servers.start(`from-${name}`, { archive: "" });
     assert.deepEqual(await lostAt(restored), lost);
     assert.match(await schemaAt(restored), /string/);
@@ -169,6 +172,32 @@ test("a cluster gives up its emptied archive, and a server that was away follows
     assert.match(await schemaAt(agent), /string/);
   }
   await untilEvicted(cluster.agents[2] ?? assert.fail(), 350_000);
+});
+
+test("a server gives up an archive that was deleted while it uploaded", async (t) => {
+  const servers = new ArchivedServers(t);
+  const agent = await servers.start("data", TIERED);
+  await fill(agent, "old");
+  await untilEvicted(agent, 160_000);
+  await untilArchived(agent);
+  const { head } = (await readHead(servers.store)) ?? assert.fail();
+  renameSync(servers.archive, servers.path("deleted"));
+  // An upload that is under way at that moment. Whether real appends cause one depends on timing.
+  const late = [head.packsEnd, head.epoch, 1_000].map(keyNumber).join("-");
+  await servers.store.put(PACK_PREFIX + late, bodyOf(new Uint8Array(1_000)));
+  await append(agent, "late");
+  assert.match((await runCli(["archive", "verify", servers.archive])).stderr, /oldest.*give-up/);
+
+  await until(
+    () => agent.replica.tiering.lostSegments > 0,
+    () => JSON.stringify(agent.archiveStatus()),
+  );
+  const { offsets, records } = await shownBy(agent);
+  const given = await giveUp(agent, "--confirm", `${records}`, "--archive-is-gone");
+  assert.equal(given.code, 0, given.stderr);
+  await untilArchived(agent);
+  await succeeds(["archive", "verify", servers.archive]);
+  assert.deepEqual(await lostAt(agent), offsets);
 });
 
 test("a server whose live records are all on its disk begins a new archive without a command", async (t) => {

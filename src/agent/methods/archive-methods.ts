@@ -16,7 +16,7 @@ export function archiveMethods(replica: Replica, log: Log): SomeHandlers {
     if (recordsMax === 0) return false;
     if (records > recordsMax) {
       throw invalid(
-        `${records} records are lost, and only ${recordsMax} were confirmed. Nothing was given up: look at them again`,
+        `${records} records are lost, which is more than the confirmed ${recordsMax}. Nothing was given up: look at them again`,
       );
     }
     if (isArchiveAbsent && !archiveIsGone) {

@@ -15,6 +15,9 @@ interface GiveUpOptions extends ClientOptions {
   readonly archiveIsGone?: boolean;
 }
 
+const NOT_NOTICED =
+  "if a pack is missing or damaged, the leader may not have noticed it yet: read one of its records, and run this command again";
+
 export function defineGiveUp(parent: Command, run: Run): void {
   const command = subcommandsOf<GiveUpOptions>(parent, run)(
     "give-up",
@@ -42,6 +45,9 @@ async function giveUp(context: OperatorContext, options: GiveUpOptions): Promise
   const { confirm: recordsMax = 0, archiveIsGone = false } = options;
   const loss = await context.ask("GiveUpRecords", { recordsMax, archiveIsGone });
   context.print({ ...loss }, [...linesOf(loss)].join("\n"));
+  // The list is buffered, and the lines about it are not.
+  await context.out.flush();
+  if (loss.records === 0 && !context.json) context.terminal.say(NOT_NOTICED);
   for (const warning of warningsOf(loss)) context.terminal.warn(warning);
   if (loss.givenUp || loss.records === 0 || context.json) return;
   const flags = `--confirm ${loss.records}${loss.archiveIsAbsent ? " --archive-is-gone" : ""}`;

@@ -136,7 +136,8 @@ export class DirectorySource implements ExportSource {
       .filter((each) => each.topic === topic && each.partition === partition)
       .find(({ fromOffset, toOffset }) => fromOffset <= offset && offset < toOffset);
     if (gap === undefined) return caught;
-    const message = `offsets ${offset} to ${gap.toOffset - 1} of the topic ${topic} are damaged, in partition ${partition}`;
+    const what = gap.isGivenUp ? "were given up" : "are damaged";
+    const message = `offsets ${offset} to ${gap.toOffset - 1} of the topic ${topic} ${what}, in partition ${partition}`;
     const details = { from_offset: String(offset), to_offset: String(gap.toOffset) };
     return new ProglogError("DATA_LOSS", message, { details });
   }

@@ -54,7 +54,7 @@ export async function verify(context: Context, directory: string): Promise<numbe
     for (const { topic, partition, reason } of unreadable) {
       out.line(`topic ${topic}, partition ${partition}: ${reason}`);
     }
-    const extent = `${segmentCount} segments, ${sizeBytes} bytes, ${nextOffset - lowestOffset} offsets`;
+    const extent = `${counted(segmentCount, "segment")}, ${sizeBytes} bytes, ${nextOffset - lowestOffset} offsets`;
     const where = nextOffset > lowestOffset ? ` (${lowestOffset} to ${nextOffset - 1})` : "";
     const { entries, lastIndex, lastTerm, topics, partitions, records } = content;
     const of = topics > 1 ? "; the offsets below are those of default" : "";

@@ -66,7 +66,7 @@ test("verify reports an undamaged log as whole, and does not change it", async (
   const before = await exported(dataDir);
   const plain = await runCli(["log", "verify", dataDir]);
   assert.equal(plain.code, 0, plain.stderr);
-  assert.match(plain.stdout, /\nwhole: \d+ segments, \d+ bytes, 30 offsets \(0 to 29\)\n$/);
+  assert.match(plain.stdout, /\nwhole: \d+ segments?, \d+ bytes, 30 offsets \(0 to 29\)\n$/);
   const [json] = linesOf((await runCli(["log", "verify", dataDir, "--json"])).stdout);
   assert.ok(Number(json?.["segment_count"]) > 1);
   assert.deepEqual(json?.["damage"], []);

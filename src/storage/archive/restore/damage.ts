@@ -17,6 +17,8 @@ export interface ArchivePoint {
 const FLAG = "--allow-lost-erasures";
 const RISK = "The lost entries may have erased records, which a restore brings back";
 const REPAIR = "If its cluster still has its data, restart the leader, which repairs what it can";
+const GIVE_UP =
+  'If its cluster runs, and neither a server nor a copy has the records, give them up with "proglog archive give-up"';
 const NEEDS_NEW_ARCHIVE = "The restored server then needs another --archive";
 
 export function timeText(timeMs: number): string {
@@ -65,7 +67,9 @@ function adviceToPass(reading: Reading, error: unknown): string {
   const { key } = error.details;
   const packs = reading.view.packs.slice(0, isFrozen(error) ? -1 : undefined);
   const isNeeded = packs.some((row) => keyOf(row) === key) && !isEndSpared(reading, key);
-  return isNeeded ? passingAdvice(reading) : "";
+  if (!isNeeded) return "";
+  const canGiveUp = reading.view.head.isOnlyCopy && !isFrozen(error);
+  return `${canGiveUp ? `${GIVE_UP}. ` : ""}${passingAdvice(reading)}`;
 }
 
 /** Runs work on a reading. Its `DATA_LOSS` then names the last target before the damage, and the way behind it. */

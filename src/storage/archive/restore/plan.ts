@@ -146,7 +146,13 @@ export async function givenUpIn(options: ReadOptions, plan: RestorePlan): Promis
   const links = reading.chain.links.filter(
     ({ row, lastIndex }) => row.hasLost && lastIndex >= plan.logStart && lastIndex <= plan.index,
   );
-  return (await reading.run(() => inParallel(links, rangesOf))).flat();
+  const joined: Gap[] = [];
+  for (const gap of (await reading.run(() => inParallel(links, rangesOf))).flat()) {
+    const last = joined.at(-1);
+    if (last === undefined || gap.fromIndex > last.toIndex + 1) joined.push(gap);
+    else joined[joined.length - 1] = { ...last, toIndex: Math.max(last.toIndex, gap.toIndex) };
+  }
+  return joined;
 }
 
 /** The reason for `isIncomplete`, and what to do. */

@@ -109,8 +109,6 @@ export function lostInArchive(from: number, to: number): ProglogError {
 
 /** The same after an operator has given them up. */
 export function givenUp(from: number, to: number, more?: object): ProglogError {
-  return recordsLost(from, to, "were lost in the archive, and an operator has given them up", {
-    cold: "true",
-    ...more,
-  });
+  const what = `were lost in the archive, and an operator has given them up: continue at offset ${to}`;
+  return recordsLost(from, to, what, { cold: "true", ...more });
 }
