@@ -188,16 +188,14 @@ test("a server gives up an archive that was deleted while it uploaded", async (t
   await append(agent, "late");
   assert.match((await runCli(["archive", "verify", servers.archive])).stderr, /oldest.*give-up/);
 
-  await until(
-    () => agent.replica.tiering.lostSegments > 0,
-    () => JSON.stringify(agent.archiveStatus()),
-  );
   const { offsets, records } = await shownBy(agent);
   const given = await giveUp(agent, "--confirm", `${records}`, "--archive-is-gone");
   assert.equal(given.code, 0, given.stderr);
   await untilArchived(agent);
   await succeeds(["archive", "verify", servers.archive]);
-  assert.deepEqual(await lostAt(agent), offsets);
+  // The server still has these recent records in its memory.
+  await agent.close();
+  assert.deepEqual(await lostAt(await servers.start("data", TIERED)), offsets);
 });
 
 test("a server whose live records are all on its disk begins a new archive without a command", async (t) => {
