@@ -41,6 +41,7 @@ export class EngineRun {
   readonly #seen: number[] = [];
   /** The acknowledged records of the topic `kept`. Each has the value of its offset. */
   #keptCount = 0;
+  #commits = false;
   readonly #output: string;
 
   /**
@@ -57,7 +58,8 @@ export class EngineRun {
     const { writers = 4, groups, segmentBytesMax = 8192, rewrites = false } = options;
     const { under = [], env } = options;
     const first = this.processes++ * SERIALS;
-    const settings = JSON.stringify({ first, writers, groups, segmentBytesMax, rewrites });
+    const commits = this.#commits;
+    const settings = JSON.stringify({ first, writers, groups, segmentBytesMax, rewrites, commits });
     const command = [...under, process.execPath, engineProgram(), this.directory, settings];
     return new EngineProcess(command, env ?? {}, this.#output, (line) => this.#take(line));
   }
@@ -95,6 +97,7 @@ export class EngineRun {
 
   /** Creates the log with the feature level that allows merges, as the leader of a server would raise it. */
   async allowMerges(): Promise<void> {
+    this.#commits = true;
     await (await openLog(this.directory, { freeBytesMin: 0 })).close();
     await using log = await Log.open({ directory: this.#segments, freeBytesMin: 0 });
     const { lastIndex, lastTerm, nextOffset: baseOffset, lastAppendedAt: appendedAt } = log;
@@ -161,7 +164,7 @@ export class EngineRun {
 }
 
 /** One process of a run. */
-export class EngineProcess {
+export class EngineProcess implements AsyncDisposable {
   /** The exit code or signal, after the output has been processed. */
   readonly ended: Promise<number | NodeJS.Signals>;
   readonly #child: ChildProcess;
@@ -199,6 +202,12 @@ export class EngineProcess {
 
   signal(signal: NodeJS.Signals): void {
     this.#child.kill(signal);
+  }
+
+  /** A process that a failed test leaves paused would keep its file system busy. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.signal("SIGKILL");
+    await this.ended.catch(() => undefined);
   }
 
   async #end(take: (line: string) => void): Promise<number | NodeJS.Signals> {

@@ -7,9 +7,9 @@
  *     kept <next offset of the topic `kept`>
  *
  * The arguments are the directory, and JSON with `first` (serial number), `writers` (number),
- * `groups` (appends of each writer; default: unlimited), `segmentBytesMax` and `rewrites` (whether
- * records of a topic are removed all the time, so that segments are rewritten). Exits with 74 if the disk
- * failed.
+ * `groups` (appends of each writer; default: unlimited), `segmentBytesMax`, `rewrites` (whether
+ * records of a topic are removed all the time, so that segments are rewritten) and `commits`. Exits
+ * with 74 if the disk failed.
  *
  * Uses the built package, and is compiled by `engine-program.ts`, because it is started thousands
  * of times.
@@ -26,6 +26,8 @@ interface Settings {
   readonly groups?: number;
   readonly segmentBytesMax: number;
   readonly rewrites: boolean;
+  /** Whether it commits its entries as a server does, so that they can be merged. */
+  readonly commits: boolean;
 }
 
 const [directory = "", settings = ""] = argv.slice(2);
@@ -35,6 +37,7 @@ const {
   groups = Infinity,
   segmentBytesMax,
   rewrites,
+  commits,
 } = JSON.parse(settings) as Settings;
 const encoder = new TextEncoder();
 let serial = first;
@@ -42,6 +45,11 @@ let serial = first;
 /** Written synchronously, so that no line is lost when the process is killed. */
 function say(...words: readonly (string | number)[]): void {
   writeSync(1, `${words.join(" ")}\n`);
+}
+
+/** After each append, because no merge begins while readers see an entry that is not committed. */
+function commit({ engine }: EmbeddedLog): void {
+  if (commits) engine.setCommitIndex(engine.syncedIndex);
 }
 
 async function write(log: EmbeddedLog): Promise<void> {
@@ -53,6 +61,7 @@ async function write(log: EmbeddedLog): Promise<void> {
       value: encoder.encode(valueOf(from + i)),
     }));
     const { baseOffset } = await log.append(records);
+    commit(log);
     say("ack", baseOffset, from, count);
   }
 }
@@ -65,6 +74,7 @@ async function pass(log: EmbeddedLog, signal: AbortSignal): Promise<void> {
     await kept.append([{ value: encoder.encode(valueOf(kept.nextOffset)) }]);
     say("kept", kept.nextOffset);
     await passing.truncateFront(passing.nextOffset);
+    commit(log);
     await log.engine.reclaim();
   }
 }

@@ -93,7 +93,7 @@ export async function cutPower(seed: number, cuts: number, duringMerges = false)
   const run = new EngineRun(join(image.point, "data"), join(image.outside, "said"));
   if (duringMerges) await run.allowMerges();
   for (let cut = 1; cut <= cuts; cut++) {
-    const child = run.start({ rewrites: true });
+    await using child = run.start({ rewrites: true });
     await child.opened();
     await sleep(50 + below(random, 250));
     child.signal("SIGSTOP");
