@@ -147,10 +147,7 @@ export class FullLog extends CommittedChain<Entry> {
   }
 }
 
-function batchesOf({
-  type,
-  payload,
-}: Pick<DiskEntry, "type" | "payload">): {
+function batchesOf({ type, payload }: Pick<DiskEntry, "type" | "payload">): {
   topicId: number;
   partition: number;
   batch: Uint8Array;
