@@ -8,8 +8,8 @@
  *
  * ## Invariants
  *
- * 1. Live records are given up only by an operator, who has seen the result of a survey. Their holes become lost
- *    skips. Without live records in them, holes become ordinary skips, and that needs no command.
+ * 1. Only an operator can give up live records, after a survey has listed them. A hole with such records is
+ *    replaced by a skip that is marked as lost. Any other hole is replaced by an ordinary skip, without a command.
  * 2. A hole needs the answers of the archive and of the other voters (`LostSegments.read`). Any other failure,
  *    such as a store that is down or a frozen pack, ends the survey.
  * 3. The result is proved like that of a merge. Each live offset that the new file lacks must lie at a lost skip,
