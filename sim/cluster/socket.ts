@@ -10,7 +10,8 @@ export interface Route {
   readonly to: number;
   /** The delay of a segment that is sent now. */
   delayMs(): number;
-  isOpen(): boolean;
+  /** Whether a segment of this size can arrive now. */
+  carries(bytes: number): boolean;
 }
 
 /** The size of a connection's kernel buffer; further bytes wait in the process. */
@@ -157,7 +158,7 @@ export class SimulatedSocket extends EventEmitter {
   #deliver(): void {
     for (; this.#due > 0; this.#due--) {
       if (this.destroyed && this.peer?.destroyed === true) return;
-      if (!this.route.isOpen()) {
+      if (!this.route.carries((this.#sent[0] as Segment).length)) {
         this.#retryMs = Math.min(RETRY_MS_MAX, Math.max(RETRY_MS, 2 * this.#retryMs));
         this.#world.after(this.#retryMs, () => this.#deliver());
         return;

@@ -6,6 +6,8 @@ import { SimulatedSocket } from "./socket.ts";
 /** A lost packet is sent again after this time. */
 const RETRY_MS = 200;
 const SYN_RETRY_MS = 1_000;
+/** The largest write that passes a link with a wrong MTU. */
+const PACKET_BYTES_MAX = 1_400;
 
 /**
  * Connections between machines with the guarantees of TCP: in order or not at all. Packet loss
@@ -13,6 +15,8 @@ const SYN_RETRY_MS = 1_000;
  * machine without power responds only after its restart, and then resets its old connections.
  */
 export class Wires extends Links {
+  /** The links with a wrong MTU. A connection on one hangs at its first large write, and a new one works until then. */
+  dropsLarge: (from: number, to: number) => boolean = () => false;
   readonly #hosts: readonly Host[];
   readonly #sockets: Map<number, Set<SimulatedSocket>> = new Map();
 
@@ -74,7 +78,8 @@ export class Wires extends Links {
     const socket = new SimulatedSocket(this.world, process, {
       to,
       delayMs: () => this.#arrivesInMs(number, to),
-      isOpen: () => this.#reaches(number, to),
+      carries: (bytes) =>
+        this.#reaches(number, to) && (bytes <= PACKET_BYTES_MAX || !this.dropsLarge(number, to)),
     });
     const all = this.#sockets.get(number) ?? new Set();
     this.#sockets.set(number, all.add(socket));

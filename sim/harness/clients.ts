@@ -112,6 +112,7 @@ export class Clients<M extends Machine = Machine> {
     machine: M,
     request: (log: NonNullable<M["served"]>, machine: M) => Promise<T>,
     answered: (outcome: Outcome<T>, log: ServedLog | undefined) => void,
+    timeoutMs: number = REQUEST_TIMEOUT_MS,
   ): void {
     let isOpen = true;
     const answer = (outcome: Outcome<T>, log?: ServedLog): void => {
@@ -120,7 +121,7 @@ export class Clients<M extends Machine = Machine> {
       cancel();
       answered(outcome, log);
     };
-    const cancel = this.world.after(REQUEST_TIMEOUT_MS, () => answer({ failed: "timeout" }));
+    const cancel = this.world.after(timeoutMs, () => answer({ failed: "timeout" }));
     machine.run(() => {
       const log: M["served"] = machine.served;
       if (log === undefined) return;

@@ -38,6 +38,7 @@ export abstract class Cluster<M extends Machine = Machine> implements Site {
   readonly logStart: LogStart;
   /** After the faults have ended, all members must agree within this time. */
   readonly settleMs: number = 30_000;
+  addedSyncMs: () => number = () => 0;
   protected readonly random: Random;
   /** The state of each machine at the last observation. */
   readonly #seen: Map<M, Seen> = new Map();

@@ -19,6 +19,8 @@ export interface Site {
   readonly report: Report;
   /** The duration of the next fsync. */
   syncMs(): number;
+  /** Added to every fsync and every durable write. */
+  addedSyncMs(): number;
   /** The process stopped by itself; the machine restarts it. */
   exited(machine: Machine, error?: ProglogError): void;
   /** A start failed. */

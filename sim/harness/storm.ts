@@ -24,19 +24,21 @@ export function worldOf({ seed, replicas }: RunOptions): World {
 
 /**
  * Runs a storm: clients work during faults; then the faults end until all members agree; finally
- * all records are read and compared with the responses to the clients.
+ * all records are read and compared with the responses to the clients. `storm` replaces the first
+ * part, in which time only passes.
  */
 export async function runStorm(
   { seed, minutes, isStrict = seed % STRICT_SEEDS === 0 }: RunOptions,
   cluster: Cluster,
   clients: Clients,
+  storm: (play: Play, nemesis: Nemesis) => Promise<void> = (play) => play.run(60_000 * minutes),
 ): Promise<RunResult> {
   const { world, violations, watch } = cluster;
   const nemesis = new Nemesis(cluster);
   const play = new Play(cluster, isStrict);
   const restore = collectRejections((error) => violations.push(violationOf(error)));
   try {
-    await play.run(60_000 * minutes);
+    await storm(play, nemesis);
     clients.stop();
     cluster.endFaults();
     nemesis.stop();

@@ -30,6 +30,7 @@ import { DurableEnd, durableVote, type LastEntry } from "./disk-log.ts";
 
 /** The directory of a replica's log. */
 export const DIRECTORY = "/data/logs/default";
+const WRITE_MS = 0.05;
 
 type ServedWithProducers = ServedLog & Pick<Replica["appends"], "append" | "createProducer">;
 type ServedReplica = ServedWithProducers & { readonly replica: Replica };
@@ -150,8 +151,10 @@ export abstract class DiskMachine extends Machine {
       clock: this.process.clock,
       callsMax: 0,
       delayMs: ({ kind }) => {
-        if (kind === "sync" || kind === "syncDirectory") return this.site.syncMs();
-        return kind === "write" || kind === "durableWrite" ? 0.05 : this.site.swarm.readMs;
+        const { site } = this;
+        if (kind === "sync" || kind === "syncDirectory") return site.syncMs() + site.addedSyncMs();
+        if (kind === "durableWrite") return WRITE_MS + site.addedSyncMs();
+        return kind === "write" ? WRITE_MS : site.swarm.readMs;
       },
     });
   }

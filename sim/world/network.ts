@@ -26,6 +26,8 @@ interface Link {
 /** The links between machines, one for each direction, with their current faults. */
 export abstract class Links {
   options: NetworkOptions;
+  /** Added to the delay of every message, in each direction. */
+  addedDelayMs = 0;
   protected readonly world: World;
   protected readonly random: Random;
   readonly #links: Map<number, Link> = new Map();
@@ -64,7 +66,7 @@ export abstract class Links {
   protected delayMs({ cloggedUntilMs }: Link): number {
     const { delayMsMin, delayMsMean } = this.options;
     const waitMs = Math.max(0, cloggedUntilMs - this.world.nowMs);
-    return waitMs + delayMsMin + exponential(this.random, delayMsMean);
+    return waitMs + this.addedDelayMs + delayMsMin + exponential(this.random, delayMsMean);
   }
 
   protected link(from: number, to: number): Link {
