@@ -37,6 +37,7 @@ export class Rival extends Archiver {
     const { world, mixture, report } = stage;
     const site = {
       ...{ world, report, swarm: mixture.swarm, syncMs: () => 1 },
+      addedSyncMs: () => 0,
       exited: () => this.restart(),
       startFailed: (_: unknown, error: unknown) => {
         const { code } = ProglogError.from(error);
