@@ -136,6 +136,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "power-while-rewriting": powerWhileRewriting,
   "removed-and-repaired": removedAndRepaired,
   "two-bootstraps": () => onServers((scripts) => scripts.twoBootstraps()),
+  "slow-bootstrap": () => onServers((scripts) => scripts.slowBootstrap()),
   "called-failed": () => onServers((scripts) => scripts.calledFailed()),
   "removed-comes-back": () => onServers((scripts) => scripts.removedComesBack()),
   "ex-leader-is-asked": () => onServers((scripts) => scripts.exLeaderIsAsked()),

@@ -1,6 +1,8 @@
 /** Waiting servers contact each other at this interval to form a cluster, with this timeout. */
 export const bootstrapPauseMs = 300;
 export const bootstrapCallTimeoutMs = 2_000;
+/** A server makes two fsyncs before it agrees to a cluster, and may first have to store the last outcome. */
+export const bootstrapGrantTimeoutMs = 20_000;
 /** The number of servers in a new cluster. More can be added later. */
 export const bootstrapExpectMax = 99;
 /** The interval of checks for servers to add or to promote. */

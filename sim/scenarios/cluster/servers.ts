@@ -169,3 +169,13 @@ function clusterIdOf({ data }: Host): string | undefined {
 function missing({ name }: Host): never {
   throw new Error(`${name} is not running`);
 }
+
+/** Each fsync takes two seconds from the first start on, and a server makes two before it agrees to a cluster. */
+export async function slowBootstrap(): Promise<readonly Violation[]> {
+  const lab = new FleetLab({ hosts: 3, expect: 3 });
+  const { machines } = lab.cluster;
+  lab.cluster.addedSyncMs = () => 2_000;
+  const belong = (): boolean => machines.every(({ clusterId }) => clusterId !== "");
+  await lab.until("all servers belong to a cluster", belong, 120_000);
+  return lab.violations;
+}

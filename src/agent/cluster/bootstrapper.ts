@@ -206,7 +206,9 @@ export class Bootstrapper {
     method: Parameters<PeerCalls["call"]>[1],
     payload: Uint8Array,
   ): Promise<Uint8Array | undefined> {
-    const options = { timeoutMs: limits.bootstrapCallTimeoutMs, signal: this.#ended.signal };
+    const timeoutMs =
+      method === "bootstrapGrant" ? limits.bootstrapGrantTimeoutMs : limits.bootstrapCallTimeoutMs;
+    const options = { timeoutMs, signal: this.#ended.signal };
     try {
       return await this.#deps.calls.call(to, method, payload, options);
     } catch (error) {
