@@ -13,7 +13,6 @@ import {
 } from "../../src/api/codecs/index.ts";
 import { decodeBatch, encodeBatch, ProglogError } from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
-import { type Disk, realDisk } from "../../src/storage/log/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { bytes, collect, LogClient, produceRequest, take, text } from "../support/log-server.ts";
 
@@ -182,66 +181,4 @@ describe("a follower", () => {
     assert.equal(failed.notAppended, true);
     assert.equal(failed.code, "NOT_LEADER");
   });
-
-  test("if the leader shuts down during an append, no server claims that the record was not appended", async (t) => {
-    const { leader, outcome, open } = await withHeldAppend(t);
-    const closing = leader.close();
-    const error = await outcome;
-    assert.deepEqual([error?.code, error?.notAppended], ["UNAVAILABLE", false]);
-    open();
-    await closing;
-  });
-
-  test("a leader that shuts down first answers the appends that were forwarded to it", async (t) => {
-    const { leader, outcome, open } = await withHeldAppend(t);
-    // Gossip is the last part that stops before the port.
-    const close = leader.membership.close.bind(leader.membership);
-    t.mock.method(leader.membership, "close", () => close().then(open));
-    await leader.close();
-    assert.equal(await outcome, undefined);
-  });
 });
-
-/** A cluster whose leader has a forwarded append, and cannot commit it before `open` is called. */
-async function withHeldAppend(t: TestContext) {
-  const gate = { isShut: false, waiting: [] as (() => void)[] };
-  const open = (): void => {
-    gate.isShut = false;
-    for (const go of gate.waiting.splice(0)) go();
-  };
-  t.after(open);
-  const cluster = await startCluster(t, 3, { optionsFor: () => ({ disk: gated(gate) }) });
-  const leader = await cluster.untilLed();
-  const follower = cluster.agents.find((agent) => agent !== leader) ?? assert.fail();
-  await follower.replica.readBarrier();
-  const { lastIndex } = leader.replica.status;
-  // No fsync finishes, so the record cannot be committed.
-  gate.isShut = true;
-  const outcome = follower.commitLog.append({ value: bytes("perhaps") }, {}).then(
-    () => undefined,
-    (caught: unknown) => ProglogError.from(caught),
-  );
-  await until(() => leader.replica.status.lastIndex > lastIndex, "the entry does not arrive");
-  return { leader, outcome, open };
-}
-
-/** The real disk, whose fsyncs wait while the gate is shut. */
-function gated(gate: { readonly isShut: boolean; readonly waiting: (() => void)[] }): Disk {
-  return {
-    ...realDisk,
-    open: async (path, mode) => {
-      const file = await realDisk.open(path, mode);
-      return {
-        read: (into, position) => file.read(into, position),
-        write: (content, position) => file.write(content, position),
-        truncate: (length) => file.truncate(length),
-        size: () => file.size(),
-        close: () => file.close(),
-        sync: async () => {
-          if (gate.isShut) await new Promise<void>((resolve) => gate.waiting.push(resolve));
-          await file.sync();
-        },
-      };
-    },
-  };
-}

@@ -1,5 +1,5 @@
 import { systemClock } from "#base";
-import type { Clock, ConfigurationMember, Observer, ProglogError } from "#base";
+import type { Clock, Observer, ProglogError } from "#base";
 import type { DataDirectory, EntrySource } from "#storage/log";
 import { initialConfiguration } from "#cluster/replica";
 import type {
@@ -14,7 +14,7 @@ import type { AgentPorts } from "../environment.ts";
 import { AppendDrain } from "./append-drain.ts";
 import { Bootstrapper } from "./bootstrapper.ts";
 import { KnownServers } from "./known-servers.ts";
-import { answeringFollowers, handOver } from "./leadership-transfer.ts";
+import { handOver } from "./leadership-transfer.ts";
 import { Links } from "./links.ts";
 import type { PeerSecurity } from "./links.ts";
 import { ClusterMetrics } from "./metrics.ts";
@@ -89,7 +89,6 @@ export class Cluster {
   readonly #metrics: ClusterParts["metrics"];
   readonly #clock: Clock;
   readonly #closingListeners: (() => Promise<void>)[] = [];
-  #formerFollowers: readonly ConfigurationMember[] = [];
 
   private constructor(parts: ClusterParts, clock: Clock) {
     this.replica = parts.replica;
@@ -176,16 +175,16 @@ export class Cluster {
   /** Hands the leadership over. Stop the changes of the members first. */
   async retire(): Promise<void> {
     this.readiness.close();
-    if (this.replica.isLeading) this.#formerFollowers = answeringFollowers(this.replica);
     await handOver(this.replica, this.replica.replicaId, this.#clock);
   }
 
   /**
-   * Completes the calls of the other servers before the port closes. A follower that has not yet heard of the new
-   * leader still forwards its appends to this server.
+   * Completes the calls of the other servers before the port closes. Each connected server may have some, whatever the
+   * role of this one was at `retire`: it can win an election while it stops, and a follower that has not yet heard of
+   * the new leader still forwards its appends to the old one.
    */
   drainPeers(): Promise<void> {
-    return this.links.calls.announceStop(this.#formerFollowers);
+    return this.links.calls.announceStop(this.links.callers);
   }
 
   /** Completes running appends, then closes all connections. */

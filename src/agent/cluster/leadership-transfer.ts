@@ -1,8 +1,7 @@
-import { membersOf, ProglogError, systemClock } from "#base";
+import { ProglogError, systemClock } from "#base";
 import type { Clock, ConfigurationMember } from "#base";
 import { changeOrTimeout } from "#cluster/replica";
 import type { Replica } from "#cluster/replica";
-import * as transportLimits from "../../cluster/transport/limits.ts";
 import * as limits from "../limits.ts";
 
 /**
@@ -61,18 +60,6 @@ export async function transferTo(
     await changeOrTimeout(replica, () => another() !== undefined, clock, waitMs);
   }
   return another();
-}
-
-/** The voters and learners that the leader has heard from recently. */
-export function answeringFollowers({
-  members,
-  status,
-  replicaId: ownId,
-}: Replica): readonly ConfigurationMember[] {
-  return membersOf(status.configuration).filter(
-    ({ replicaId }) =>
-      replicaId !== ownId && members.silentMs(replicaId) < transportLimits.peerStoppingMsMax,
-  );
 }
 
 /** The other voters that answer. Those that have caught up are first. */

@@ -109,7 +109,10 @@ export class Links {
       random,
       onUnreachable: ({ replicaId }) => this.#replica?.consensus.unreachable(replicaId),
       onAnswer: (member, answer) => {
-        if (answer.kind === "welcome") this.#noteRelease(answer.from);
+        if (answer.kind === "welcome") {
+          this.#noteRelease(answer.from);
+          this.calls.connected(member.replicaId);
+        }
         for (const listener of this.#answerListeners) listener(member, answer);
       },
     });
@@ -135,6 +138,13 @@ export class Links {
   /** The protocol for the RPC port. */
   get protocol(): Protocol {
     return this.#listener.protocol;
+  }
+
+  /** The servers that have a connection on which they can call this one. */
+  get callers(): readonly ConfigurationMember[] {
+    return this.#listener.hellos
+      .filter(({ channel }) => channel === "data")
+      .map(({ from }) => from);
   }
 
   /** Undefined if the server has not been connected to this one. */

@@ -81,8 +81,10 @@ export const peerPingsMissedMax = 5;
 /** Pending calls to other servers, and running calls of one method from one server. */
 export const peerCallsMax = 1_024;
 export const peerCallsServedMax = 64;
-/** The time that a stopping server waits until the others have the replies to their calls. */
-export const peerStoppingMsMax = 3_000;
+/** The time that a stopping server waits until the others have the replies to their calls: as long as for clients. */
+export const peerStoppingMsMax = 10_000;
+/** The time that the others send it no calls. It is longer, because a slow server closes its port late. */
+export const peerStoppedMsMax = 30_000;
 /**
  * The delay after a failed connection attempt. It doubles, with jitter, up to the second value,
  * which also applies after a refusal.

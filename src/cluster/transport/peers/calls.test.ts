@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { Deferred, ProglogError, silentObserver } from "#base";
 import * as limits from "../limits.ts";
 import { CLUSTER_ID, ManualClock, PeerServer, until } from "../testing/peer-server.ts";
@@ -123,8 +124,36 @@ describe("calls between servers", () => {
     const [a, b] = await pair(t, { calls: { clock } });
     b.calls.handle("control", (payload) => payload);
     await b.calls.announceStop([a.member]);
+    const ask = () => a.calls.call(b.member, "control", bytes("x"), PATIENT);
+    // It may still wait for a third server, and closes its port only then.
     clock.advance(limits.peerStoppingMsMax);
-    assert.equal(text(await a.calls.call(b.member, "control", bytes("x"), PATIENT)), "x");
+    await assert.rejects(ask(), { code: "UNAVAILABLE", notAppended: true });
+    clock.advance(limits.peerStoppedMsMax);
+    assert.equal(text(await ask()), "x");
+    await b.calls.announceStop([a.member]);
+    a.calls.connected(b.member.replicaId);
+    assert.equal(text(await ask()), "x");
+  });
+
+  test("a stopping server waits for a call that takes seconds", async (t) => {
+    const clock = new ManualClock();
+    const [a, b] = await pair(t, { calls: { clock } });
+    const answer = new Deferred<Uint8Array>();
+    b.calls.handle("forwardAppends", () => answer.promise);
+    const running = a.calls.call(b.member, "forwardAppends", bytes(""), PATIENT);
+    b.calls.handle("control", (payload) => payload);
+    await a.calls.call(b.member, "control", bytes(""), PATIENT);
+    const stopped = b.calls.announceStop([a.member]).then(() => b.server.close());
+    clock.advance(8_000);
+    await nextTurn();
+    answer.resolve(bytes("appended"));
+    assert.equal(text(await running), "appended");
+    await stopped;
+  });
+
+  test("two servers that stop together do not wait for each other", async (t) => {
+    const [a, b] = await pair(t, { calls: { clock: new ManualClock() } });
+    await Promise.all([a.calls.announceStop([b.member]), b.calls.announceStop([a.member])]);
   });
 
   test("concurrent calls get their own answers, in any order", async (t) => {

@@ -92,13 +92,14 @@ export interface PeerCallOptions {
 
 interface Pending {
   readonly to: ConfigurationMember;
+  readonly method: PeerMethod;
   readonly resolve: (payload: Uint8Array) => void;
   readonly reject: (error: ProglogError) => void;
 }
 
 /** A server that has announced its stop. */
 interface Stopping {
-  /** New calls to it are refused until this time, or until its connection ends. */
+  /** New calls to it are refused until this time, or until a connection to it ends or begins. */
   readonly untilMs: number;
   /** Resolves when no call to it is pending. */
   readonly idle: Deferred<Uint8Array>;
@@ -135,7 +136,7 @@ export class PeerCalls {
     this.#unsubscribe = options.links.onEnded((replicaId) => this.#ended(replicaId));
     this.handle("stopping", (_payload, { replicaId }) => {
       const idle = new Deferred<Uint8Array>();
-      const untilMs = this.#clock.monotonic() + limits.peerStoppingMsMax;
+      const untilMs = this.#clock.monotonic() + limits.peerStoppedMsMax;
       this.#stopping.set(replicaId, { untilMs, idle });
       this.#confirmStop(replicaId);
       return idle.promise;
@@ -187,6 +188,7 @@ export class PeerCalls {
       const release = onAbort(signal, cancelled);
       this.#pending.set(call, {
         to,
+        method,
         resolve: (answer) => {
           end();
           resolve(answer);
@@ -208,6 +210,11 @@ export class PeerCalls {
   async announceStop(peers: readonly ConfigurationMember[]): Promise<void> {
     const options = { timeoutMs: limits.peerStoppingMsMax };
     await Promise.allSettled(peers.map((peer) => this.call(peer, "stopping", EMPTY, options)));
+  }
+
+  /** A server has accepted a new connection. A stopping one has closed its port, so it has started again. */
+  connected(replicaId: ReplicaId): void {
+    this.#stopping.delete(replicaId);
   }
 
   /** Handles a received call or reply, without waiting. `hello` identifies the sender. */
@@ -268,7 +275,10 @@ export class PeerCalls {
   #confirmStop(replicaId: ReplicaId): void {
     const stopping = this.#stopping.get(replicaId);
     if (stopping === undefined) return;
-    const isIdle = [...this.#pending].every(([, { to }]) => to.replicaId !== replicaId);
+    // Two servers that stop together would each wait for the reply to their own announcement.
+    const isIdle = [...this.#pending].every(
+      ([, { to, method }]) => to.replicaId !== replicaId || method === "stopping",
+    );
     if (isIdle) stopping.idle.resolve(EMPTY);
   }
 

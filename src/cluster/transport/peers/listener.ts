@@ -71,6 +71,11 @@ export class PeerListener implements AsyncDisposable {
     return this.#connections.size;
   }
 
+  /** The accepted hellos of the open connections. */
+  get hellos(): readonly Hello[] {
+    return [...this.#connections.keys()].flatMap(({ hello }) => hello ?? []);
+  }
+
   /** Accepts a connection whose bytes are all unread. */
   accept(socket: Socket): void {
     // The socket may fail before `IncomingConnection` listens for errors.
