@@ -200,8 +200,8 @@ export const REPLICA_BUGS: readonly Mistake[] = [
     name: "late-answer-for-any-round",
     file: "src/cluster/replica/linearizable-reads.ts",
     find: "    const round = this.#rounds.take(readId);",
-    replace: "    const round = this.#rounds.take(readId) ?? [...this.#rounds].at(-1)?.[1];",
-    why: "the late answer to an abandoned round confirms newer reads",
+    replace: "    const round = [...this.#rounds].at(-1)?.[1];\n    this.#rounds.take(readId);",
+    why: "the late answer to an earlier round confirms newer reads",
   },
   {
     name: "barrier-before-applying",

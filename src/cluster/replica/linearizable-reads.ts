@@ -15,6 +15,8 @@ export interface ReadRoundsDeps {
 }
 
 interface Reader {
+  /** Counts the reads in the order of their arrival. */
+  readonly number: number;
   readonly since: number;
   readonly signal: AbortSignal | undefined;
   readonly onConfirmed: (() => void) | undefined;
@@ -23,18 +25,22 @@ interface Reader {
 }
 
 interface ReadRound {
-  readonly begunAt: number;
-  readonly readers: Reader[];
+  /** The round confirms the reads up to this one, which arrived before it began. */
+  readonly lastNumber: number;
 }
 
 /**
  * Linearizable reads (thesis 6.4). All reads that arrive before a turn share a round. A round
- * without an answer is repeated with a new id, so that a delayed answer to the first cannot confirm
- * the second.
+ * without an answer is followed by another one. Its answer still counts, because on a slow network
+ * every answer is late. It never confirms a read that arrived after the round began.
  */
 export class ReadRounds {
   readonly #deps: ReadRoundsDeps;
-  #arrived: Reader[] = [];
+  /** Reads without confirmation, the oldest first. */
+  #waiting: Reader[] = [];
+  #lastNumber = 0;
+  #wantsRound = false;
+  #lastRoundAt = 0;
   readonly #rounds = new PendingMap<ReadRound>();
   /** Confirmed reads that wait until this replica has applied their index. */
   #confirmed: { readonly index: number; readonly readers: Reader[] }[] = [];
@@ -51,7 +57,9 @@ export class ReadRounds {
   barrier(signal: AbortSignal | undefined, onConfirmed?: () => void): Promise<void> {
     return new Promise((resolve, reject) => {
       const since = this.#deps.clock.monotonic();
-      this.#arrived.push({ since, signal, onConfirmed, resolve, reject });
+      const number = ++this.#lastNumber;
+      this.#waiting.push({ number, since, signal, onConfirmed, resolve, reject });
+      this.#wantsRound = true;
       this.#sweepLater();
       this.#deps.wake();
     });
@@ -59,21 +67,21 @@ export class ReadRounds {
 
   /** Called once per turn: starts a round for the reads that have arrived. */
   start(): void {
-    if (this.#arrived.length === 0) return;
+    if (!this.#wantsRound) return;
     const result = this.#deps.begin();
     if (result.kind === "refused") return;
-    this.#rounds.set(result.readId, {
-      begunAt: this.#deps.clock.monotonic(),
-      readers: this.#arrived,
-    });
-    this.#arrived = [];
+    this.#rounds.set(result.readId, { lastNumber: this.#lastNumber });
+    this.#lastRoundAt = this.#deps.clock.monotonic();
+    this.#wantsRound = false;
   }
 
   answered({ readId, index }: ReadState): void {
     const round = this.#rounds.take(readId);
     if (round === undefined) return;
-    for (const { onConfirmed } of round.readers) onConfirmed?.();
-    this.#confirmed.push({ index, readers: round.readers });
+    const count = this.#waiting.findIndex(({ number }) => number > round.lastNumber);
+    const readers = this.#waiting.splice(0, count < 0 ? this.#waiting.length : count);
+    for (const { onConfirmed } of readers) onConfirmed?.();
+    this.#confirmed.push({ index, readers });
     this.applied();
   }
 
@@ -88,12 +96,10 @@ export class ReadRounds {
   }
 
   fail(error: ProglogError): void {
-    const readers = [
-      ...this.#arrived,
-      ...this.#rounds.takeAll().flatMap((round) => round.readers),
-      ...this.#confirmed.flatMap((confirmed) => confirmed.readers),
-    ];
-    this.#arrived = [];
+    const readers = [...this.#waiting, ...this.#confirmed.flatMap((each) => each.readers)];
+    this.#rounds.takeAll();
+    this.#waiting = [];
+    this.#wantsRound = false;
     this.#confirmed = [];
     this.#cancelSweep?.();
     this.#cancelSweep = undefined;
@@ -109,20 +115,20 @@ export class ReadRounds {
 
   #sweep(): void {
     const now = this.#deps.clock.monotonic();
+    this.#waiting = this.#waiting.filter((reader) => this.#stays(reader, now));
+    const oldest = this.#waiting[0]?.number ?? Infinity;
     for (const [readId, round] of this.#rounds) {
-      if (now - round.begunAt < this.#deps.roundMs) continue;
-      this.#rounds.take(readId);
-      this.#arrived.push(...round.readers);
+      if (round.lastNumber < oldest) this.#rounds.take(readId);
     }
-    this.#arrived = this.#arrived.filter((reader) => this.#stays(reader, now));
+    const isDue = this.#wantsRound || now - this.#lastRoundAt >= this.#deps.roundMs;
+    this.#wantsRound = isDue && this.#waiting.length > 0;
     for (const { readers } of this.#confirmed) {
       readers.splice(0, readers.length, ...readers.filter((reader) => this.#stays(reader, now)));
     }
     this.#confirmed = this.#confirmed.filter(({ readers }) => readers.length > 0);
-    const waiting = this.#arrived.length + this.#rounds.size + this.#confirmed.length;
-    if (waiting === 0) return;
+    if (this.#waiting.length + this.#confirmed.length === 0) return;
     this.#sweepLater();
-    if (this.#arrived.length > 0) this.#deps.wake();
+    if (this.#wantsRound) this.#deps.wake();
   }
 
   #stays({ since, signal, reject }: Reader, now: number): boolean {
