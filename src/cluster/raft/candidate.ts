@@ -5,6 +5,7 @@ import { accepted, preVote, refusedAs, vote } from "./handlers.ts";
 import type { Handlers } from "./handlers.ts";
 import { broadcastAppend } from "./replication.ts";
 import type { CandidateState, PreCandidateState, RoleState } from "./role.ts";
+import { noteAnswer } from "./timing.ts";
 import { becomeFollower, becomeLeader } from "./transitions.ts";
 
 /** Handlers shared by pre-candidates and candidates. Both follow any leader of the current term. */
@@ -41,6 +42,7 @@ export const CANDIDATE: Handlers<CandidateState> = {
   // A delayed pre-vote is not a vote.
   requestPreVoteResponse: accepted,
   requestVoteResponse: (core, role, message) => {
+    if (message.from !== core.id) noteAnswer(core, role.askedTicks);
     const result = poll(core, role.votes, message.from, !message.rejected);
     if (result === "won") broadcastAppend(core, becomeLeader(core));
     else if (result === "lost") becomeFollower(core, core.term, 0);
@@ -52,7 +54,13 @@ export const CANDIDATE: Handlers<CandidateState> = {
 
 export const PRE_CANDIDATE: Handlers<PreCandidateState> = {
   ...CHALLENGER,
-  requestVoteResponse: accepted,
+  // A late answer shows that the timeout was too short, so the campaign continues. This is safe,
+  // because a pre-vote changes neither term, nor vote, nor log.
+  requestVoteResponse: (core, { campaign: earlier }, message) => {
+    if (earlier === undefined || earlier.votes.has(message.from)) return ACCEPTED;
+    core.role = earlier;
+    return CANDIDATE.requestVoteResponse(core, earlier, message);
+  },
   requestPreVoteResponse: (core, role, message) => {
     // A grant carries the term of the planned campaign; any other term belongs to an earlier
     // request.

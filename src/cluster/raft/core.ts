@@ -41,10 +41,14 @@ export class Core {
   damage: Damage | undefined;
   /**
    * Ticks since the last message from the leader, the start of the campaign, or the last quorum
-   * check.
+   * check. Negative after a slow write of the vote (`timing.ts`).
    */
   electionElapsedTicks = 0;
   randomizedTimeoutTicks = 0;
+  /** How long the latest votes or commits took (`timing.ts`); 0 while a leader is heard. */
+  answerTicks = 0;
+  /** The term and the vote that storage has acknowledged. */
+  stored: Pick<HardState, "term" | "vote">;
   /** Ticks since the oldest unacknowledged storage task began; 0 if there is none. */
   storageElapsedTicks = 0;
   /** Sent at once, before anything is durable. */
@@ -62,6 +66,7 @@ export class Core {
     const { hardState } = initial;
     this.term = hardState.term;
     this.vote = hardState.vote;
+    this.stored = hardState;
     this.membership = new SortedConfiguration(initial.configuration);
     this.configurationIndex = initial.configurationIndex;
     if (settings.damaged) {

@@ -6,6 +6,7 @@ import { jointVote, type VoteResult } from "./members/quorum.ts";
 import type { RequestPreVote, RequestVote } from "./message.ts";
 import type { StepResult } from "./result.ts";
 import type { Votes } from "./role.ts";
+import { isStoringVote } from "./timing.ts";
 import { becomeCandidate, becomePreCandidate } from "./transitions.ts";
 
 export type CampaignKind = "preVote" | "vote" | "transfer";
@@ -131,10 +132,11 @@ function isElectable(core: Core, message: RequestVote | RequestPreVote): boolean
 /**
  * A replica that recently received a message from its leader ignores vote requests, so that a
  * removed or partitioned replica cannot disrupt the cluster (thesis 4.2.3). Requests caused by a
- * leadership transfer are exempt.
+ * leadership transfer are exempt. `timing.ts` explains why pre-votes are ignored while a vote is stored.
  */
 export function isLeaseHeld(core: Core, message: RequestVote | RequestPreVote): boolean {
   if (message.kind === "requestVote" && message.transfer) return false;
+  if (message.kind === "requestPreVote" && isStoringVote(core)) return true;
   return (
     core.settings.checkQuorum &&
     core.leader !== 0 &&

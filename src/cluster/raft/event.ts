@@ -44,6 +44,7 @@ export type RaftEvent =
   | { readonly kind: "leaderForgotten"; readonly term: number }
   | { readonly kind: "quorumLost"; readonly term: number }
   | { readonly kind: "storageStalled"; readonly term: number }
+  | { readonly kind: "commitStalled"; readonly term: number }
   | {
       readonly kind: "transferStarted" | "transferAborted" | "timeoutNowSent";
       readonly target: ReplicaId;

@@ -8,8 +8,10 @@ import { ACCEPTED, type Core } from "./core.ts";
 import { maybeCampaign } from "./election.ts";
 import type { NewEntry, ReplicaId } from "./entry.ts";
 import { accepted, type Handlers, refusedAs, vote, preVote } from "./handlers.ts";
+import * as limits from "./limits.ts";
 import type { ProposeResult, StepResult } from "./result.ts";
-import type { FollowerState } from "./role.ts";
+import { campaignOf, type FollowerState } from "./role.ts";
+import { isStoringVote, stretchOf } from "./timing.ts";
 
 export const FOLLOWER: Handlers<FollowerState> = {
   requestVote: vote,
@@ -49,6 +51,7 @@ export const FOLLOWER: Handlers<FollowerState> = {
 
 function hearLeader(core: Core, leader: ReplicaId): void {
   core.electionElapsedTicks = 0;
+  core.answerTicks = 0;
   core.leader = leader;
 }
 
@@ -91,8 +94,16 @@ export function forgetLeader(core: Core): StepResult {
 
 /** Election timer of followers, pre-candidates and candidates. */
 export function tickElection(core: Core): void {
+  if (core.leader === 0 && isStoringVote(core)) {
+    const ticksMin = -limits.storingCreditTimeoutsMax * core.settings.electionTimeoutTicks;
+    core.electionElapsedTicks = Math.max(core.electionElapsedTicks - 1, ticksMin);
+    return;
+  }
+  const campaign = campaignOf(core.role);
+  if (campaign !== undefined) campaign.askedTicks += 1;
   core.electionElapsedTicks += 1;
-  if (!core.promotable || core.electionElapsedTicks < core.randomizedTimeoutTicks) return;
+  const timeoutTicks = core.randomizedTimeoutTicks * stretchOf(core);
+  if (!core.promotable || core.electionElapsedTicks < timeoutTicks) return;
   core.electionElapsedTicks = 0;
   maybeCampaign(core, core.settings.preVote ? "preVote" : "vote");
 }

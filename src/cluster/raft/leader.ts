@@ -17,8 +17,10 @@ import {
   maybeCommit,
   sendAppend,
 } from "./replication.ts";
+import { isCommitStalled, isStorageBehind, watchCommits } from "./resign.ts";
 import type { StepResult } from "./result.ts";
 import type { LeaderState } from "./role.ts";
+import { noteAnswer, timeoutTicksOf } from "./timing.ts";
 import { becomeFollower } from "./transitions.ts";
 
 export const LEADER: Handlers<LeaderState> = {
@@ -64,6 +66,11 @@ function onAppendResponse(
   // A follower cannot hold entries that the leader lacks; the response is about another log.
   if (message.index > core.log.lastIndex) return core.refuse(message.kind, from, "brokenChain");
   noteCure(core, progress, message);
+  // A voter that catches up brings the next commit closer, however long that takes.
+  const isAwaited = progress.match <= core.log.committed && core.membership.isVoter(from);
+  if (isAwaited && message.index > progress.match && from !== core.id) {
+    role.commits.stalledTicks = role.commits.storingTicks = 0;
+  }
   // A repeated acknowledgement still shows that a probe matched.
   const fits = progress.match === message.index && progress.state === "probe";
   if (progress.maybeUpdate(message.index) || fits) {
@@ -151,14 +158,17 @@ function onHeartbeatResponse(
 export function tickLeader(core: Core, role: LeaderState): void {
   role.heartbeatElapsedTicks += 1;
   core.electionElapsedTicks += 1;
-  if (core.storageStalled) {
-    // Heartbeats would prevent the election of a leader with working storage.
-    core.emit({ kind: "storageStalled", term: core.term });
-    becomeFollower(core, core.term, 0);
+  watchCommits(core, role);
+  if (isStorageBehind(core, role)) {
+    resign(core, "storageStalled", core.storageElapsedTicks);
     return;
   }
-  if (core.electionElapsedTicks >= core.settings.electionTimeoutTicks) {
+  if (core.electionElapsedTicks >= timeoutTicksOf(core)) {
     core.electionElapsedTicks = 0;
+    if (isCommitStalled(core, role)) {
+      resign(core, "commitStalled", role.commits.stalledTicks);
+      return;
+    }
     if (core.settings.checkQuorum && !checkQuorum(core, role)) return;
     abortTransfer(core, role);
   }
@@ -166,6 +176,16 @@ export function tickLeader(core: Core, role: LeaderState): void {
     role.heartbeatElapsedTicks = 0;
     broadcastHeartbeat(core, role);
   }
+}
+
+/**
+ * This replica has the longest log, and could win the next election. Its wait counts as a slow
+ * answer, so that the other voters time out first.
+ */
+function resign(core: Core, kind: "storageStalled" | "commitStalled", waitedTicks: number): void {
+  core.emit({ kind, term: core.term });
+  noteAnswer(core, waitedTicks);
+  becomeFollower(core, core.term, 0);
 }
 
 /** Steps down and returns false if no quorum was active during an election timeout (thesis 6.2). */

@@ -135,10 +135,12 @@ export type Message =
 export type MessageKind = Message["kind"];
 
 /**
- * Confirms a storage task; never sent over a link. `term` is the term when the task was created.
+ * Confirms a storage task; never sent over a link. `term` and `vote` are those when the task was
+ * created.
  */
 export interface StorageAppendResponse extends Envelope {
   readonly kind: "storageAppendResponse";
+  readonly vote: ReplicaId;
   /** The last durable entry; 0 if the task confirms none. */
   readonly index: number;
   readonly indexTerm: number;

@@ -66,11 +66,18 @@ export interface RaftOptions {
   readonly inflightMessagesMax?: number;
   /** Bytes of entries in unacknowledged appends to one follower. */
   readonly inflightBytesMax?: number;
+  /** The election timeout adapts to slow disks and networks (`timing.ts`). Default: false. */
+  readonly adaptiveTimeout?: boolean;
   /**
-   * If a storage task takes longer, a leader steps down and a follower does not campaign. Default:
-   * 0, no timeout.
+   * If a storage task takes longer, a follower does not campaign, and a leader steps down if the
+   * other voters are faster. Default: 0, no timeout.
    */
   readonly storageTimeoutTicks?: number;
+  /**
+   * If a commit makes no progress for this long, a leader steps down if the other voters are a
+   * quorum. Needs `checkQuorum`. Default: 0, no timeout.
+   */
+  readonly commitTimeoutTicks?: number;
   /** This replica may have lost acknowledged entries. Default: false. */
   readonly damaged?: boolean;
   /**
@@ -104,7 +111,9 @@ export function settingsOf(options: RaftOptions): Settings {
     uncommittedBytesMax: options.uncommittedBytesMax ?? Number.MAX_SAFE_INTEGER,
     inflightMessagesMax: options.inflightMessagesMax ?? Number.MAX_SAFE_INTEGER,
     inflightBytesMax: options.inflightBytesMax ?? Number.MAX_SAFE_INTEGER,
+    adaptiveTimeout: options.adaptiveTimeout ?? false,
     storageTimeoutTicks: options.storageTimeoutTicks ?? 0,
+    commitTimeoutTicks: options.commitTimeoutTicks ?? 0,
     damaged: options.damaged ?? false,
     nextPosition: options.nextPosition ?? positionAfter,
     observe: options.observe ?? (() => undefined),

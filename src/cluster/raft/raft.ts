@@ -20,6 +20,7 @@ import type { Ready, RoleName } from "./ready.ts";
 import { sendAppend } from "./replication.ts";
 import type { ProposeResult, ReadIndexResult, StepResult } from "./result.ts";
 import { stepMessage } from "./step.ts";
+import { timeoutTicksOf } from "./timing.ts";
 import { reasonToRefuse } from "./validate.ts";
 
 /**
@@ -104,6 +105,17 @@ export class Raft {
     return role.name === "leader" ? role.transferTarget : 0;
   }
 
+  /** The election timeout, as it has adapted to slow answers, without its random part. */
+  get timeoutTicks(): number {
+    return timeoutTicksOf(this.#core);
+  }
+
+  /** For how long this leader's next commit has made no progress; 0 on other roles. */
+  get stalledTicks(): number {
+    const { role } = this.#core;
+    return role.name === "leader" ? role.commits.stalledTicks : 0;
+  }
+
   /** The leader's replication state per member, for inspection; empty on other roles. */
   get progress(): ReadonlyMap<ReplicaId, Progress> {
     const { role } = this.#core;
@@ -129,11 +141,12 @@ export class Raft {
     else stepMessage(this.#core, response);
   }
 
-  #stored({ term, index, indexTerm, snapshot }: StorageAppendResponse): void {
+  #stored({ term, vote, index, indexTerm, snapshot }: StorageAppendResponse): void {
     const core = this.#core;
     // Within one term, no pending storage task can overwrite these entries (see `ReadyQueue`).
     if (index > 0 && term === core.term) core.log.unstable.stableTo(index, indexTerm);
     if (snapshot !== undefined) appliedSnapshot(core, snapshot);
+    core.stored = { term, vote };
     core.storageElapsedTicks = 0;
   }
 

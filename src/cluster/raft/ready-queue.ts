@@ -4,6 +4,7 @@ import type { Entry } from "./entry.ts";
 import type { HardState, Snapshot } from "./log/storage.ts";
 import type { Message, StorageAppendResponse, StorageResponse } from "./message.ts";
 import type { Ready, SoftState, StorageApply } from "./ready.ts";
+import { isStoringVote } from "./timing.ts";
 
 /**
  * Returns each piece of work once, in the safe order: make durable, then send, then apply (thesis
@@ -136,15 +137,16 @@ export class ReadyQueue {
    * entries.
    */
   #acknowledgement(snapshot: Snapshot | undefined): StorageAppendResponse | undefined {
-    const { log, id, term } = this.#core;
+    const { log, id, term, vote } = this.#core;
     const waits = log.unstable.count > 0;
-    if (!waits && snapshot === undefined) return undefined;
+    if (!waits && snapshot === undefined && !isStoringVote(this.#core)) return undefined;
     const last = waits ? log.last() : { index: 0, term: 0 };
     return {
       kind: "storageAppendResponse",
       from: id,
       to: id,
       term,
+      vote,
       index: last.index,
       indexTerm: last.term,
       snapshot,

@@ -12,11 +12,28 @@ export type Votes = Map<ReplicaId, boolean>;
 export interface PreCandidateState {
   readonly name: "preCandidate";
   readonly votes: Votes;
+  /** This replica's campaign in the current term, which has timed out. */
+  readonly campaign: CandidateState | undefined;
 }
 
 export interface CandidateState {
   readonly name: "candidate";
   readonly votes: Votes;
+  /** Ticks since the requests for votes have left. */
+  askedTicks: number;
+}
+
+/** A leader's measurement of its commits (`resign.ts`). */
+export interface CommitWatch {
+  /** The end of the log is timed until it is committed, and then the new end. */
+  timedIndex: number;
+  timedTicks: number;
+  /** The last entry that was timed to its commit. */
+  measuredIndex: number;
+  /** Ticks for which entries have waited without progress of a voter that the commit needs. */
+  stalledTicks: number;
+  /** Those of them in which the leader's own storage was busy. */
+  storingTicks: number;
 }
 
 export interface LeaderState {
@@ -30,7 +47,14 @@ export interface LeaderState {
   pendingConfigurationIndex: number;
   uncommittedBytes: number;
   readonly reads: ReadIndexQueue;
+  readonly commits: CommitWatch;
 }
 
 /** The role of a replica with its state. */
 export type RoleState = FollowerState | PreCandidateState | CandidateState | LeaderState;
+
+/** The campaign for which votes may still arrive. */
+export function campaignOf(role: RoleState): CandidateState | undefined {
+  if (role.name === "candidate") return role;
+  return role.name === "preCandidate" ? role.campaign : undefined;
+}

@@ -4,7 +4,7 @@ import type { Core } from "./core.ts";
 import type { ReplicaId } from "./entry.ts";
 import { Progress } from "./progress.ts";
 import { ReadIndexQueue } from "./read-index.ts";
-import type { LeaderState } from "./role.ts";
+import { campaignOf, type LeaderState } from "./role.ts";
 
 /** The vote is cleared only when the term increases. */
 function enterTerm(core: Core, term: number): void {
@@ -28,7 +28,7 @@ export function becomeFollower(core: Core, term: number, leader: ReplicaId): voi
 export function becomePreCandidate(core: Core): void {
   assert(core.role.name !== "leader", "a leader does not campaign");
   core.leader = 0;
-  core.role = { name: "preCandidate", votes: new Map() };
+  core.role = { name: "preCandidate", votes: new Map(), campaign: campaignOf(core.role) };
   core.emit({ kind: "becamePreCandidate", term: core.term });
 }
 
@@ -36,7 +36,7 @@ export function becomeCandidate(core: Core): void {
   assert(core.role.name !== "leader", "a leader does not campaign");
   enterTerm(core, core.term + 1);
   core.vote = core.id;
-  core.role = { name: "candidate", votes: new Map() };
+  core.role = { name: "candidate", votes: new Map(), askedTicks: 0 };
   core.emit({ kind: "becameCandidate", term: core.term });
 }
 
@@ -60,6 +60,13 @@ export function becomeLeader(core: Core): LeaderState {
     pendingConfigurationIndex: lastIndex,
     uncommittedBytes: 0,
     reads: new ReadIndexQueue(),
+    commits: {
+      timedIndex: lastIndex + 1,
+      timedTicks: 0,
+      measuredIndex: 0,
+      stalledTicks: 0,
+      storingTicks: 0,
+    },
   };
   const own = role.progress.get(core.id);
   if (own !== undefined) {

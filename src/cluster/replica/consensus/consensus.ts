@@ -23,6 +23,7 @@ import type {
 } from "#cluster/raft";
 import type { ReplicaPorts } from "../dependencies.ts";
 import * as baseLimits from "../../../base/limits.ts";
+import * as raftLimits from "../../raft/limits.ts";
 import * as limits from "../limits.ts";
 import type { ReplicaTiming } from "../options.ts";
 import { Applier } from "./applier.ts";
@@ -205,6 +206,14 @@ export class Consensus {
   /** Offset and timestamp of the next entry, if this replica appends it now. */
   get nextPosition(): NextPosition {
     return this.#core.nextPosition;
+  }
+  /** The election timeout, as it has adapted to slow votes and commits. */
+  get timeoutMs(): number {
+    return this.#core.timeoutTicks * this.timing.tickMs;
+  }
+  /** For how long this leader's next commit has made no progress. */
+  get stalledMs(): number {
+    return this.#core.stalledTicks * this.timing.tickMs;
   }
   get isIdle(): boolean {
     return this.#persister.isIdle && this.#applier.isIdle;
@@ -689,8 +698,9 @@ function coreOptions(parts: {
     committedBytesMax: limits.raftApplyBytesMax,
     inflightMessagesMax: limits.raftInflightMessagesMax,
     inflightBytesMax: limits.raftInflightBytesMax,
-    // A leader with an unresponsive disk steps down; a follower with one does not campaign.
-    storageTimeoutTicks: 2 * electionTimeoutTicks,
+    adaptiveTimeout: true,
+    storageTimeoutTicks: raftLimits.resignAfterTimeouts * electionTimeoutTicks,
+    commitTimeoutTicks: Math.ceil(raftLimits.commitTimeoutMs / timing.tickMs),
   };
 }
 
@@ -700,6 +710,7 @@ const LOGGED_EVENTS: ReadonlyMap<RaftEvent["kind"], string> = new Map([
   ["becameFollower", "replica.became-follower"],
   ["quorumLost", "replica.quorum-lost"],
   ["storageStalled", "replica.storage-stalled"],
+  ["commitStalled", "replica.commit-stalled"],
   ["snapshotRestored", "replica.snapshot-restored"],
   ["damageCleared", "replica.damage-cleared"],
 ]);

@@ -1,0 +1,62 @@
+/**
+ * The heartbeats of a leader prevent elections, also while it cannot write or replicate. Such a
+ * leader resigns, but only if the other voters can do without it. If they are as slow, or too few,
+ * an election would add an outage to the delay.
+ */
+import type { Core } from "./core.ts";
+import * as limits from "./limits.ts";
+import { bytesOf } from "./log/raft-log.ts";
+import { isQuorumActive } from "./replication.ts";
+import type { LeaderState } from "./role.ts";
+import { noteAnswer, timeoutTicksOf } from "./timing.ts";
+
+/** Called on each tick, so that appends and acknowledgements pay nothing for the measurement. */
+export function watchCommits(core: Core, { commits }: LeaderState): void {
+  const { committed, lastIndex } = core.log;
+  if (committed < commits.timedIndex) {
+    commits.timedTicks += 1;
+  } else {
+    if (commits.timedIndex > commits.measuredIndex) noteAnswer(core, commits.timedTicks);
+    commits.measuredIndex = commits.timedIndex;
+    commits.timedIndex = lastIndex;
+    commits.timedTicks = 0;
+  }
+  if (committed === lastIndex) {
+    commits.stalledTicks = commits.storingTicks = 0;
+    return;
+  }
+  commits.stalledTicks += 1;
+  if (core.storageElapsedTicks > 0) commits.storingTicks += 1;
+}
+
+/**
+ * The other voters have committed what this leader's storage still works on, in a fraction of the
+ * time that it has had. The commit index alone would mislead: followers acknowledge a large group of
+ * entries in parts, and the leader's storage as a whole.
+ */
+export function isStorageBehind(core: Core, { commits }: LeaderState): boolean {
+  return (
+    core.storageStalled &&
+    commits.measuredIndex >= core.log.unstable.offset &&
+    core.storageElapsedTicks >= limits.resignAfterTimeouts * timeoutTicksOf(core)
+  );
+}
+
+/**
+ * A quorum of other voters answers heartbeats, but acknowledges no entries. Neither the latest
+ * commits, nor the leader's own disk, nor the size of the entry explain the wait. The own disk is
+ * the only warning when shared storage becomes slow for all voters at once.
+ */
+export function isCommitStalled(core: Core, role: LeaderState): boolean {
+  const { commitTimeoutTicks } = core.settings;
+  const { stalledTicks, storingTicks } = role.commits;
+  if (commitTimeoutTicks === 0 || stalledTicks < commitTimeoutTicks) return false;
+  const next = core.log.slice(core.log.committed + 1, core.log.committed + 2, 0);
+  const bytes = typeof next === "string" ? 0 : bytesOf(next);
+  const explainedTicks = Math.max(
+    limits.resignAfterTimeouts * timeoutTicksOf(core),
+    limits.timeoutPerAnswer * storingTicks,
+    commitTimeoutTicks * (bytes / limits.commitTimeoutBytes),
+  );
+  return stalledTicks >= explainedTicks && isQuorumActive(core, role, core.id);
+}
