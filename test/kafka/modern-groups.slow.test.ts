@@ -65,7 +65,22 @@ test("modern groups", async (t) => {
       await described(bob),
       await beat(alice, { memberEpoch: 2, subscribedTopicNames: ["news-secret"] }),
     ];
-    for (const { errorCode } of answers) assert.equal(errorCode, GROUP_ERROR.groupDenied);
+    const { topicDenied, groupDenied } = GROUP_ERROR;
+    assert.deepEqual(
+      answers.map(({ errorCode }) => errorCode),
+      [topicDenied, topicDenied, groupDenied, topicDenied],
+    );
+  });
+
+  await t.test("only a group without topics is denied as a group", async () => {
+    const joining = { ...JOIN, groupId: "idle", subscribedTopicNames: ["salaries"] };
+    for (const client of [alice, await as("stranger")])
+      assert.equal((await beat(client, joining)).errorCode, GROUP_ERROR.topicDenied);
+    assert.equal((await beat(alice, { ...joining, subscribedTopicNames: [] })).errorCode, 0);
+    const other = await beat(bob, { ...joining, memberId: "b" });
+    assert.equal(other.errorCode, GROUP_ERROR.groupDenied);
+    await beat(alice, { groupId: "idle", memberEpoch: -1 });
+    await root.control("DeleteGroup", { group: "idle" });
   });
 
   await t.test("a deleted topic stays in the assignment until the group revokes it", async () => {

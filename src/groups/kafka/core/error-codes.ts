@@ -14,6 +14,7 @@ export const GROUP_ERROR = {
   invalidSessionTimeout: 26,
   rebalanceInProgress: 27,
   invalidCommitSize: 28,
+  topicDenied: 29,
   groupDenied: 30,
   unsupportedVersion: 35,
   invalidRequest: 42,

@@ -188,9 +188,13 @@ export class Coordinator {
     // This answer has the subscriptions of members that have joined meanwhile.
     const isRevoked =
       reply?.kind === "join" && (reply as JoinReply).members.length > 0 && isDenied();
-    return reply === undefined || isRevoked
-      ? (refusalOf(request, GROUP_ERROR.groupDenied) as ReplyTo<Kind>)
-      : reply;
+    if (reply !== undefined && !isRevoked) return reply;
+    // After `groupDenied`, Java's consumer sends no further heartbeat, even if it gets the permission.
+    const lacksTopic =
+      request.kind === "consumerHeartbeat" &&
+      [this.#claimsOf(groupId), own].some((claims) => access.lacksTopicOf(claims));
+    const errorCode = lacksTopic ? GROUP_ERROR.topicDenied : GROUP_ERROR.groupDenied;
+    return refusalOf(request, errorCode) as ReplyTo<Kind>;
   }
 
   /** Like `handle`. It first matches the member's pattern, and raises the feature level for the first member. */

@@ -28,7 +28,7 @@ export async function consumerGroupHeartbeat(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof CONSUMER_GROUP_HEARTBEAT>> {
   const { groupId, memberId, memberEpoch, topicPartitions } = request;
-  if (!call.isAllowedSomewhere) return { errorCode: GROUP_ERROR.groupDenied };
+  if (!call.isAllowedSomewhere) return { errorCode: GROUP_ERROR.topicDenied };
   if (groupId === "") {
     return { errorCode: GROUP_ERROR.invalidRequest, errorMessage: "the group id is empty" };
   }

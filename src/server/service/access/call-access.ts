@@ -204,6 +204,11 @@ export class CallAccess {
     return error;
   }
 
+  /** Whether a group reads a topic that the caller may not consume. Logs nothing. */
+  lacksTopicOf(claims: GroupClaims | undefined): boolean {
+    return this.#obstacleIn(claims)?.topic !== undefined;
+  }
+
   /** Whether a list may have the group. Other clients can take a group that is not used, but do not see it. */
   allowsToSee(claims: GroupClaims | undefined): boolean {
     return this.#obstacleIn(claims && withFields(claims, { isTaken: true })) === undefined;
