@@ -3,6 +3,7 @@ import type { Clock, Isolation, Labels, Observer } from "#base";
 import { awaitsCopy, topicWithId } from "#storage/log";
 import type { Log, OffsetRange, PartitionRecords } from "#storage/log";
 import { checkOffset } from "./appends/checks.ts";
+import * as logLimits from "../../storage/log/limits.ts";
 import type { Repair } from "./repair.ts";
 
 const FROM_MEMORY: Labels = { from: "memory" };
@@ -138,7 +139,9 @@ export class ReplicaPartition {
     const { lowestOffset, highWatermark: limitOffset } = records;
     if (offset < lowestOffset || offset > limitOffset) throw offsetOutOfRange(offset, records);
     if (offset === limitOffset) return [];
-    const options = { maxBytes, limitOffset, isolation };
+    const { clock } = this.#deps;
+    const endMs = clock.monotonic() + logLimits.partitionReadMs;
+    const options = { maxBytes, limitOffset, isolation, isDue: () => clock.monotonic() >= endMs };
     try {
       return await records.readBatches(offset, options);
     } catch (error) {

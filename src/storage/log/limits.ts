@@ -38,6 +38,8 @@ export const zerosBytesMax: number = 1 * MiB;
 export const indexIntervalEntries = 1_000;
 /** The indexes of sealed segments in memory. */
 export const indexCacheBytesMax: number = 64 * MiB;
+/** After this time, a server's read of a partition begins no further disk call if it has a batch. */
+export const partitionReadMs = 250;
 /** Segment files that are open for reading. */
 export const openSegmentsMax = 64;
 /**

@@ -35,7 +35,7 @@ import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
 import type { TopicRow } from "../topics/topic-table.ts";
 import { AheadBudget, SegmentsAhead } from "./read-ahead.ts";
-import type { ReadBatchesOptions } from "./reader.ts";
+import type { TimedReadOptions } from "./reader.ts";
 import { SegmentStarts } from "./segment-starts.ts";
 import { TransactionFilter } from "./transaction-filter.ts";
 import type { PlacedBatch } from "./transaction-filter.ts";
@@ -67,7 +67,7 @@ export interface FoundBatch extends PlacedBatch {
   readonly origin?: PartitionId | undefined;
 }
 
-interface TopicReadOptions extends ReadBatchesOptions {
+interface TopicReadOptions extends TimedReadOptions {
   /** Gets the sizes of reads from the disk, which include batches of other partitions. */
   readonly onRead?: ((bytes: number) => void) | undefined;
 }
@@ -235,11 +235,7 @@ export class BatchFinder {
   }
 
   /** Reads a batch that was not found where it should be. Uses only verified data. */
-  async #search(
-    id: PartitionId,
-    offset: number,
-    options: ReadBatchesOptions,
-  ): Promise<FoundBatch[]> {
+  async #search(id: PartitionId, offset: number, options: TimedReadOptions): Promise<FoundBatch[]> {
     this.#starts.clear();
     const all = [...this.#segments.all];
     const removed = (await (all[0] as Segment).topicsBefore())?.find(id)?.nextOffset ?? 0;
@@ -333,6 +329,7 @@ class Found {
   readonly onRead: TopicReadOptions["onRead"];
   readonly #maxBytes: number;
   readonly #limitOffset: number;
+  readonly #isDue: TopicReadOptions["isDue"];
   #bytes = 0;
   #isFull = false;
   /** The offset of the next record to find. */
@@ -352,7 +349,8 @@ class Found {
   /** Whether a scan has seen a skip. */
   hasSkips = false;
 
-  constructor(offset: number, { maxBytes, limitOffset, onRead }: TopicReadOptions) {
+  constructor(offset: number, { maxBytes, limitOffset, onRead, isDue }: TopicReadOptions) {
+    this.#isDue = isDue;
     this.onRead = onRead;
     this.#maxBytes = maxBytes;
     this.#limitOffset = limitOffset;
@@ -370,9 +368,14 @@ class Found {
     return this.next + (this.roomBytes * (this.next - first.from)) / this.#bytes;
   }
 
-  /** Whether there is room, and the next batch can continue those that were found. */
+  /** Whether there is room and time, and the next batch can continue those that were found. */
   get wantsMore(): boolean {
-    return !this.#isFull && !this.hasGap;
+    return !this.#isFull && !this.hasGap && !this.isLate;
+  }
+
+  /** Whether no further read from the disk may begin. */
+  get isLate(): boolean {
+    return this.batches.length > 0 && this.#isDue?.() === true;
   }
 
   /** Returns false if no batch after this one is wanted. */
@@ -438,6 +441,7 @@ async function readSegment(segment: BatchFile, id: PartitionId, found: Found): P
         found.hasGap = true;
         return;
       }
+      if (found.isLate) return;
     }
     if (rows.length < ROWS_MAX || found.next === before) return;
   }

@@ -4,7 +4,7 @@ import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { withoutErased } from "../topics/erasures.ts";
 import type { Partition } from "../topics/topic-table.ts";
 import { readTwice } from "./reader.ts";
-import type { ReadBatchesOptions } from "./reader.ts";
+import type { ReadBatchesOptions, TimedReadOptions } from "./reader.ts";
 import type { TailCache } from "./tail-cache.ts";
 import { missingCopy, perhapsCompacted } from "./awaited.ts";
 import type { FoundBatch, BatchFinder } from "./batch-finder.ts";
@@ -18,7 +18,7 @@ export interface PartitionReads {
   /** The first readable offset. */
   readonly lowestOffset: number;
   readCached(offset: number, options: ReadBatchesOptions): Uint8Array[] | undefined;
-  readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]>;
+  readBatches(offset: number, options: TimedReadOptions): Promise<Uint8Array[]>;
   offsetAtTime(timestampMs: number): Promise<number | undefined>;
 }
 
@@ -93,7 +93,7 @@ export class CommittedPartition implements PartitionReads, PartitionId {
   }
 
   /** Throws an error for which `awaitsCopy` is true if only later entries can have the records. */
-  async readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
+  async readBatches(offset: number, options: TimedReadOptions): Promise<Uint8Array[]> {
     if (offset >= options.limitOffset) return [];
     const cached = this.readCached(offset, options);
     if (cached !== undefined) return cached;
@@ -122,11 +122,11 @@ export class CommittedPartition implements PartitionReads, PartitionId {
   }
 
   /** The options with a limit that is not above the first record of an open transaction. */
-  #belowOpen(options: ReadBatchesOptions): ReadBatchesOptions {
-    const { maxBytes, limitOffset, isolation } = options;
+  #belowOpen(options: TimedReadOptions): TimedReadOptions {
+    const { maxBytes, limitOffset, isolation, isDue } = options;
     if (isolation === "uncommitted") return options;
     const first = this.#topics.table.transactions.firstOpenOffset(this) ?? limitOffset;
-    return first >= limitOffset ? options : { maxBytes, limitOffset: first, isolation };
+    return first >= limitOffset ? options : { maxBytes, limitOffset: first, isolation, isDue };
   }
 
   /**
@@ -165,14 +165,14 @@ export class CommittedPartition implements PartitionReads, PartitionId {
    */
   async #routed<T>(
     offset: number,
-    options: ReadBatchesOptions,
+    options: TimedReadOptions,
     take: (found: readonly FoundBatch[], id: PartitionId) => T | Promise<T>,
   ): Promise<T> {
     for (let routes = 0; routes < ROUTES_MAX; routes++) {
       const copy = this.#copyWith(offset);
       const id = copy ?? this;
       const limitOffset = Math.min(options.limitOffset, copy?.nextOffset ?? Infinity);
-      const limited = { maxBytes: options.maxBytes, limitOffset };
+      const limited = { maxBytes: options.maxBytes, limitOffset, isDue: options.isDue };
       const read = async (): Promise<T> => take(await this.#finder.read(id, offset, limited), id);
       const hasMoved = (): boolean => this.#copyWith(offset)?.topicId !== copy?.topicId;
       try {
