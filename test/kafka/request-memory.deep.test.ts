@@ -104,8 +104,14 @@ test("only the first batch of a fetch exceeds the limits of the client", async (
   await using server = await startTestServer();
   using client = await withBatches(server, [[], [9e5, 1e5], [9e5], [1e5, 1e5, 1e5]]);
   assert.deepEqual(await fetched(client, fetchOf(4, 250_000)), [0, 9, 0, 2]);
-  assert.deepEqual(await fetched(client, fetchOf(4, MiB, { maxBytes: 1 })), [0, 9, 0, 0]);
-  assert.deepEqual(await fetched(client, fetchOf(4, MiB, { maxBytes: 15e5 })), [0, 10, 0, 0]);
+  for (const [maxBytes, expected] of [
+    [1, 9],
+    [15e5, 10],
+  ]) {
+    // A connection's later fetches begin with a partition that was left out.
+    using other = await KafkaClient.open(server.kafka);
+    assert.deepEqual(await fetched(other, fetchOf(4, MiB, { maxBytes })), [0, expected, 0, 0]);
+  }
   assert.deepEqual(await fetched(client, fetchOf(4, MiB)), [0, 10, 9, 3]);
 });
 

@@ -12,6 +12,7 @@ import type {
   Topics,
   Transactions,
 } from "#server/service";
+import type { AppendQueue } from "./append-queue.ts";
 import { brokersOf } from "./brokers.ts";
 import type { Brokers, HostPort } from "./brokers.ts";
 import { KAFKA_ERROR } from "./errors.ts";
@@ -60,9 +61,12 @@ export interface ConnectionState {
   readonly number: number;
   /** A small object, because transactional ids keep it after the connection has closed. */
   readonly client: { isConnected: boolean };
+  readonly appends: AppendQueue;
   readonly order: ProducerOrder;
   readonly timeouts: Timeouts;
   readonly ahead: ReadAhead;
+  /** Partitions that a fetch has left out. The next one that asks for such a partition begins with it. */
+  readonly fetchStarts: Set<PartitionReader>;
   /** Resolves when the group has got the latest OffsetCommit. */
   lastCommit: Promise<void> | undefined;
   /** The client sends nothing more. */

@@ -2,6 +2,7 @@ import type { Socket } from "node:net";
 import { assert, Deque, invalid, ProglogError, reportLimit } from "#base";
 import type { CallKind, CallObserver, ObservedCall } from "#base";
 import type { Account } from "#server/service";
+import { AppendQueue } from "./append-queue.ts";
 import { KafkaCall } from "./call.ts";
 import type { ConnectionState, KafkaServices } from "./call.ts";
 import { KAFKA_ERROR } from "./errors.ts";
@@ -9,6 +10,7 @@ import { Frames } from "./frames.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { KafkaLogin } from "./login.ts";
+import type { Pool } from "./memory-pool.ts";
 import {
   API_VERSIONS,
   SASL_AUTHENTICATE,
@@ -31,6 +33,8 @@ export interface ConnectionOptions {
   readonly services: KafkaServices;
   readonly calls: CallObserver;
   readonly memory: KafkaMemory;
+  /** See `appendingPool`. */
+  readonly appending: Pool;
   /** See `ConnectionState.number`. */
   readonly number: number;
   /** Called once when the server closes the connection because of the client. */
@@ -109,9 +113,11 @@ export class KafkaConnection {
       name: `${remoteAddress}:${remotePort}`,
       number: options.number,
       client: { isConnected: true },
+      appends: new AppendQueue(options.appending),
       order: new ProducerOrder(),
       timeouts: new Timeouts(),
       ahead: new ReadAhead(options.memory, this.#account, this.#ending.signal),
+      fetchStarts: new Set(),
       lastCommit: undefined,
       hasEnded: false,
     };
@@ -164,6 +170,7 @@ export class KafkaConnection {
   #receive(chunk: Buffer): void {
     if (this.#ending.signal.aborted) return;
     this.#account.hold(chunk.length);
+    if (this.#arriving?.mayArrive === true) this.#frames.gather();
     this.#frames.add(chunk);
     this.#proceed();
   }
@@ -250,6 +257,7 @@ export class KafkaConnection {
     if (frame === undefined) {
       const length = this.#frames.nextLength(requestBytesMax) ?? 0;
       if (this.#arriving !== undefined || length <= this.#aheadBytes) return false;
+      this.#checkFits(length);
       this.#arriving = new RequestMemory(this.#options.memory, this.#account);
       this.#arriving.expect(length, () => this.#proceed());
       return false;
@@ -271,6 +279,15 @@ export class KafkaConnection {
     this.#account.hold(-bytes - Frames.LENGTH_BYTES);
     memory.arrived(bytes);
     return true;
+  }
+
+  /** The meter would close the connection too, but only after the request had taken all memory from the others. */
+  #checkFits(length: number): void {
+    const { bytesMax } = this.#options.memory.meter;
+    if (length <= bytesMax) return;
+    throw invalid(
+      `a request has ${length} bytes, and this server has memory for ${Math.floor(bytesMax)}: give it more memory, or limit the size of the client's requests`,
+    );
   }
 
   #identify(frame: Buffer): Pick<KafkaExchange, "header" | "handler"> {
@@ -470,6 +487,7 @@ export class KafkaConnection {
   #releaseMemory(): void {
     this.#arriving?.end();
     this.#outbox.close();
+    this.#state.appends.close();
     this.#state.ahead.clear();
     for (const { memory, state } of this.#exchanges) {
       if (state === "waiting" || state === "done") memory.end();

@@ -2,12 +2,14 @@ import { invalid } from "#base";
 
 /**
  * Splits a stream into messages, each of which follows its length (int32). Memory is used only for
- * bytes that have arrived, whatever length a client declares.
+ * bytes that have arrived, whatever length a client declares, unless `gather` is called.
  */
 export class Frames {
   static readonly LENGTH_BYTES = 4;
   #chunks: Buffer[] = [];
   #received = 0;
+  /** The memory for the whole first message while it arrives. Its filled part is the only chunk. */
+  #whole: Buffer | undefined;
 
   /** Whether a message has begun and is not complete. */
   get isPartial(): boolean {
@@ -26,8 +28,29 @@ export class Frames {
   }
 
   add(chunk: Buffer): void {
-    this.#chunks.push(chunk);
+    const whole = this.#whole;
+    if (whole === undefined) {
+      this.#chunks.push(chunk);
+    } else {
+      const copied = chunk.copy(whole, this.#received);
+      const end = this.#received + copied;
+      this.#chunks = [whole.subarray(0, end)];
+      if (copied < chunk.length) this.#chunks.push(chunk.subarray(copied));
+      if (end === whole.length) this.#whole = undefined;
+    }
     this.#received += chunk.length;
+  }
+
+  /**
+   * Copies the first message into one buffer while it arrives. Joining its chunks at the end would take its
+   * memory twice, and be one long step. Call it only after `nextLength` has accepted the length.
+   */
+  gather(): void {
+    if (this.#whole !== undefined || this.hasMessage) return;
+    const chunks = this.#chunks;
+    this.#whole = Buffer.allocUnsafeSlow(Frames.LENGTH_BYTES + this.#declaredLength());
+    this.#received = 0;
+    for (const chunk of chunks) this.add(chunk);
   }
 
   /** Removes the first message; undefined if it is not complete. Throws as `nextLength`. */

@@ -27,7 +27,8 @@ export { KafkaServer } from "./kafka-server.ts";
 
 /** Whether a connection is of a Kafka client: it begins with the length of a request. */
 export function sniffKafka(bytes: Uint8Array): "yes" | "no" | "maybe" {
-  if (bytes.length < 4) return bytes.length === 0 || bytes[0] === 0 ? "maybe" : "no";
+  if (bytes.length < 4)
+    return (bytes[0] ?? 0) <= limits.kafkaRequestBytesMax >>> 24 ? "maybe" : "no";
   const length = new DataView(bytes.buffer, bytes.byteOffset).getInt32(0);
   return length >= 0 && length <= limits.kafkaRequestBytesMax ? "yes" : "no";
 }

@@ -1,5 +1,6 @@
 import type { Socket } from "node:net";
 import type { CallObserver } from "#base";
+import { appendingPool } from "./append-queue.ts";
 import type { KafkaServices } from "./call.ts";
 import { KafkaConnection } from "./connection.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -20,6 +21,7 @@ export class KafkaServer {
   readonly #options: KafkaServerOptions;
   readonly #connections = new Map<Socket, KafkaConnection>();
   readonly #refusals = new Set<string>();
+  readonly #appending = appendingPool();
   #accepted = 0;
   #isDraining = false;
 
@@ -47,7 +49,8 @@ export class KafkaServer {
     const services = this.#options;
     const onRefused = (reason: string, client: string): void => this.#refused(reason, client);
     const number = ++this.#accepted;
-    const connection = new KafkaConnection(socket, { services, calls, memory, number, onRefused });
+    const options = { services, calls, memory, appending: this.#appending, number, onRefused };
+    const connection = new KafkaConnection(socket, options);
     this.#connections.set(socket, connection);
     socket.on("close", () => this.#connections.delete(socket));
   }

@@ -1,8 +1,15 @@
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** A request of Kafka's protocol. Java's clients send up to 1 MiB, others more. */
-export const kafkaRequestBytesMax: number = 32 * MiB;
+/** A request of Kafka's protocol. It is Kafka's default, up to which franz-go and sarama fill their requests. */
+export const kafkaRequestBytesMax: number = 100 * MiB;
+/** Its texts and numbers. Unlike batches, they take a multiple of their size when they are decoded. */
+export const kafkaConvertedBytesMax: number = 32 * MiB;
+/**
+ * The batches of all connections that the log has accepted and not answered. It is enough for one write while
+ * the next one gathers, and half of what the log accepts of one subject, so that the other ports have room.
+ */
+export const kafkaAppendingBytesMax: number = 12 * MiB;
 /** Requests of a connection without an answer. Beyond it, or beyond the size of one request, the server reads no more. */
 export const kafkaRequestsAheadMax = 64;
 /** Time without any data after which a connection is closed. Java's clients close it after 9 minutes themselves. */
@@ -11,6 +18,13 @@ export const kafkaIdleMs = 660_000;
 export const kafkaRequestSilentMs = 30_000;
 /** The records in an answer, apart from its first batch. Clients ask for up to 50 MiB, and take less. */
 export const kafkaFetchBytesMax: number = 8 * MiB;
+/**
+ * A fetch that has records begins no further read from the disk after this time. kafkajs sends no heartbeat during
+ * a fetch, and the shortest session has 6 s.
+ */
+export const kafkaFetchReadsMs = 500;
+/** Partitions that the fetches of a connection are to begin with: one for each set of partitions that it asks for. */
+export const kafkaFetchStartsMax = 64;
 /** A read from the disk that finds aborted batches counts at least this much towards that limit. */
 export const kafkaAbortedReadBytesMin: number = 256 * KiB;
 /** Further reads of a partition that pass gaps in search of a record. */
@@ -48,6 +62,8 @@ export const kafkaTimeoutLateMsMax = 100;
 /** FindCoordinator waits this long for a leader, which is enough for two elections, and checks at this interval. */
 export const kafkaLeaderWaitMsMax = 1_000;
 export const kafkaLeaderCheckMs = 50;
+/** The same for changes of topics, which librdkafka does not repeat. Clients wait for 30 s or more. */
+export const kafkaChangeWaitMsMax = 10_000;
 /** The longest time that a request for new records waits. */
 export const kafkaWaitMsMax = 60_000;
 /** Different causes of closed connections that are logged; each is logged once. */

@@ -67,6 +67,16 @@ test("the next batches are read after two fetches in a row, and counted until th
   assert.deepEqual(log.reads, [2, 3]);
 });
 
+test("a fetch does not wait for the reads of other partitions", async () => {
+  const { fetched, take } = connect();
+  const logs = Array.from({ length: 5 }, () => new Partition());
+  const last = logs.at(-1) as Partition;
+  for (const log of logs) fetched(log, 0, 1);
+  assert.equal(await take(last, 2), undefined);
+  await settle(logs.length);
+  assert.deepEqual(last.reads, [], "the fetch has read it itself");
+});
+
 const CHANGES: Record<string, (log: Partition) => unknown> = {
   "an erasure": (log) => (log.erasures += 1),
   "a new log start": (log) => (log.lowest = 3),

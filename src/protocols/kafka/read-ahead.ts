@@ -17,7 +17,9 @@ interface Range {
   readonly lowestOffset: number;
   /** The checks that it has outlived. */
   checks: number;
-  /** Resolves when `batches` is set, or will not be. Undefined if nothing is read. */
+  /** A fetch has come for it. */
+  isAsked: boolean;
+  /** Resolves when `batches` is set, or will not be. Undefined until a read begins. */
   read: Promise<void> | undefined;
   batches: Batches | undefined;
   /** The memory that is counted for `batches`. */
@@ -68,6 +70,7 @@ export class ReadAhead {
       erasures: log.erasures,
       lowestOffset: log.lowestOffset,
       checks: 0,
+      isAsked: false,
       read: undefined,
       batches: undefined,
       bytes: 0,
@@ -75,7 +78,9 @@ export class ReadAhead {
     this.#ranges.set(log, range);
     this.#timer ??= setInterval(() => this.#check(), limits.kafkaAheadCheckMs).unref();
     if (!isContinued) return;
-    range.read = this.#lastRead = this.#lastRead.then(() => this.#read(range, bytesMax));
+    const begin = (): Promise<void> | undefined =>
+      range.isAsked ? undefined : (range.read = this.#read(range, bytesMax));
+    this.#lastRead = this.#lastRead.then(begin);
   }
 
   /** The batches from `offset` on, once; undefined if the caller must read them. Never rejects. */
@@ -86,6 +91,9 @@ export class ReadAhead {
   ): Promise<Batches | undefined> {
     const range = this.#ranges.get(log);
     if (range?.offset !== offset || range.isolation !== isolation) return undefined;
+    // A read that is next begins first. For a later one, the fetch would wait for those of all other partitions.
+    if (range.read === undefined) await nextTurn();
+    range.isAsked = true;
     await range.read;
     const { batches } = range;
     this.#release(range);

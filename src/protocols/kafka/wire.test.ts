@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import * as baseLimits from "../../base/limits.ts";
+import * as limits from "./limits.ts";
 import { WireReader, WireWriter } from "./wire.ts";
 
 const MALFORMED = { code: "INVALID_ARGUMENT" };
@@ -171,4 +172,19 @@ test("unknown tagged fields are skipped, and known ones can have a wrong size", 
   assert.throws(() => readFields(1, 5, 1), MALFORMED);
   assert.throws(() => readFields(1, 4, 9, 7), /9 bytes exceeds the 1 bytes left/);
   assert.throws(() => readFields(0xff, 0xff, 0xff, 0xff, 0x0f, 1, 0), MALFORMED);
+});
+
+test("only bytes may be longer than the limit for texts and numbers", () => {
+  const length = limits.kafkaConvertedBytesMax;
+  const message = Buffer.alloc(length + 8);
+  const readerOf = (start: readonly number[]): WireReader => {
+    message.set(start);
+    return new WireReader(message);
+  };
+  const writer = new WireWriter();
+  writer.varint(length + 1);
+  const compact = [...Buffer.concat(writer.finish())];
+  assert.equal(readerOf(compact).bytes(true).length, length);
+  assert.throws(() => readerOf(compact).string(true), /texts and numbers/);
+  assert.throws(() => readerOf(compact).arrayLength(true, 1), /texts and numbers/);
 });

@@ -6,6 +6,7 @@
  */
 import { invalid } from "#base";
 import * as baseLimits from "../../base/limits.ts";
+import * as limits from "./limits.ts";
 
 const TWO_TO_32 = 4_294_967_296;
 /**
@@ -110,6 +111,7 @@ export class WireReader {
     const length = compact ? this.varint() - 1 : this.int16();
     if (length < 0) return null;
     const at = this.#skip(length);
+    this.#checkConverted(0);
     return this.#bytes.toString("utf8", at, at + length);
   }
 
@@ -142,7 +144,13 @@ export class WireReader {
     if (length * elementBytesMin > this.remaining) {
       throw invalid(`an array of ${length} elements exceeds the ${this.remaining} bytes left`);
     }
+    this.#checkConverted(length * elementBytesMin);
     return length;
+  }
+
+  #checkConverted(moreBytes: number): void {
+    if (this.convertedBytes + moreBytes <= limits.kafkaConvertedBytesMax) return;
+    throw invalid(`its texts and numbers have more than ${limits.kafkaConvertedBytesMax} bytes`);
   }
 
   /** Counts array elements that need much more memory than bytes in the message. */

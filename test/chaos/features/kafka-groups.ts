@@ -16,8 +16,7 @@ import type { Part, Scene } from "./feature.ts";
 const GROUP = "audit";
 const READER = "a Kafka group";
 const TIMING = { sessionTimeout: 6_000, rebalanceTimeout: 6_000, heartbeatInterval: 500 };
-/** kafkajs sends no heartbeat during a fetch, and its default of 1 MiB would span hundreds of these small segments. */
-const FETCH = { maxWaitTimeInMs: 200, maxBytesPerPartition: 16 * 1024 };
+const FETCH = { maxWaitTimeInMs: 200 };
 const MEMBERSHIP_MS_MIN = 5_000;
 const MEMBERSHIP_MS_MAX = 30_000;
 const LEAVE_PATIENCE_MS = 2_000;

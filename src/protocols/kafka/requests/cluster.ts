@@ -8,6 +8,7 @@ import type {
   ELECT_LEADERS,
 } from "../messages/index.ts";
 import { clusterOperations } from "./authorized-operations.ts";
+import { controllerOf } from "./controller.ts";
 import { answerEach, answerPartitions } from "./elements.ts";
 
 const ENDPOINT = { brokers: 1, controllers: 2 } as const;
@@ -30,11 +31,11 @@ export function describeCluster(
   if (endpointType !== ENDPOINT.brokers) {
     return refuse(KAFKA_ERROR.unsupportedEndpointType, `there is no endpoint type ${endpointType}`);
   }
-  const { clusterId, leaderId, list } = call.brokers;
+  const { clusterId, list } = call.brokers;
   return {
     errorCode: KAFKA_ERROR.none,
     clusterId,
-    controllerId: leaderId,
+    controllerId: controllerOf(call),
     brokers: list.map(({ nodeId, ...address }) => ({ brokerId: nodeId, ...address })),
     clusterAuthorizedOperations: includeClusterAuthorizedOperations
       ? clusterOperations(call)

@@ -141,7 +141,10 @@ async function ask<T extends ApiTable>(
     version,
     clientId: "",
     clientHost: "",
-    connection: { ahead: new ReadAhead(memory, account, ending) } as KafkaCall["connection"],
+    connection: {
+      ahead: new ReadAhead(memory, account, ending),
+      fetchStarts: new Set(),
+    } as KafkaCall["connection"],
     ending,
   });
   const sent = new WireWriter();

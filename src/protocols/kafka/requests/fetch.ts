@@ -39,6 +39,10 @@ const TOPIC_IDS_SINCE = 13;
  * error, or `maxWaitMs` have passed, or for less time if other requests need its memory. Only the first
  * batch of the answer may exceed the limits of the request (KIP-74).
  *
+ * An answer ends when it is full, or when its reads have taken `kafkaFetchReadsMs`. The connection's next
+ * fetch then begins with the first partition that got nothing, and continues round the request. So each
+ * partition is served within one round, even if the client always asks in the same order.
+ *
  * With `read_committed`, aborted batches are left out, so the list of aborted transactions is empty.
  *
  * A partition with cold records counts as empty until they are fetched, so that it delays no other one.
@@ -78,7 +82,9 @@ interface TopicReads {
 
 class Reads {
   readonly #topics: readonly TopicReads[];
+  /** In the order in which they are served. */
   readonly #all: readonly Read[];
+  readonly #starts: Set<PartitionReader>;
   readonly #minBytes: number;
   readonly #maxBytes: number;
   readonly #ending: AbortSignal;
@@ -105,7 +111,11 @@ class Reads {
   ) {
     this.#access = call.access();
     this.#topics = topics;
-    this.#all = topics.flatMap(({ partitions }) => partitions);
+    this.#starts = call.connection.fetchStarts;
+    this.#all = rotated(
+      topics.flatMap(({ partitions }) => partitions),
+      this.#starts,
+    );
     this.#maxBytes = Math.min(maxBytes, limits.kafkaFetchBytesMax);
     this.#minBytes = Math.min(minBytes, this.#maxBytes);
     this.#ending = call.ending;
@@ -146,27 +156,29 @@ class Reads {
     return bytes >= this.#minBytes;
   }
 
-  /** Reads what has been committed since the last call, in the order of the request. */
+  /** Reads what has been committed since the last call. */
   async advance(): Promise<void> {
+    const endMs = performance.now() + limits.kafkaFetchReadsMs;
     let count = 0;
     for (const read of this.#all) {
       if (this.#isFull) return;
       if (!read.hasMore) continue;
       if (++count % limits.kafkaElementsPerTurn === 0) await ownTurn(this.#subject);
-      const missingBytes = await this.#advance(read);
+      const missingBytes = await this.#advance(read, this.#bytes === 0 ? Infinity : endMs);
       if (missingBytes === 0) continue;
       // The batch is read again, because a request holds no records while it waits for room.
       await this.#memory.waitToAnswer(missingBytes);
-      await this.#advance(read);
+      await this.#advance(read, Infinity);
     }
   }
 
   /** Adds the batches that fit. Returns the size of the answer's first batch if it has no room, or 0. */
-  async #advance(read: Read): Promise<number> {
+  async #advance(read: Read, diskEndMs: number): Promise<number> {
     const batches = await read.next(
       Math.min(this.#freeBytes, read.freeBytes),
       this.#memory,
       this.#ending,
+      diskEndMs,
     );
     this.#droppedBytes += read.skippedBytes;
     if (read.cold !== undefined) {
@@ -231,6 +243,7 @@ class Reads {
   }
 
   answer(): Response {
+    this.#noteStart();
     // For an error in one partition, kafkajs drops the records of all.
     if (this.#bytes === 0) for (const read of this.#all) read.errorCode ||= read.archiveErrorCode;
     for (const { topic, partitions } of this.#topics) {
@@ -247,6 +260,25 @@ class Reads {
       })),
     };
   }
+
+  #noteStart(): void {
+    const log = this.#all.find(({ isLeftOut }) => isLeftOut)?.log;
+    if (log === undefined) return;
+    const starts = this.#starts.add(log);
+    if (starts.size > limits.kafkaFetchStartsMax)
+      starts.delete(starts.values().next().value as PartitionReader);
+  }
+}
+
+/** The same cycle, from the partition that has been in `starts` longest. Removes that one from there. */
+function rotated(reads: readonly Read[], starts: Set<PartitionReader>): readonly Read[] {
+  if (starts.size === 0) return reads;
+  const asked = new Set(reads.map(({ log }) => log));
+  const start = [...starts].find((log) => asked.has(log));
+  if (start === undefined) return reads;
+  starts.delete(start);
+  const at = reads.findIndex(({ log }) => log === start);
+  return [...reads.slice(at), ...reads.slice(0, at)];
 }
 
 type Asked = Request["topics"][number]["partitions"][number];
@@ -299,6 +331,15 @@ class Read {
     this.#isOver = errorCode !== KAFKA_ERROR.none;
   }
 
+  get log(): PartitionReader | undefined {
+    return this.#log;
+  }
+
+  /** Whether it has records, and the answer has none of them. */
+  get isLeftOut(): boolean {
+    return this.#bytes === 0 && (this.#isAtLimit || this.hasMore);
+  }
+
   /** The offsets that the answer covers. */
   get records(): number {
     return this.#next - this.#from;
@@ -336,11 +377,12 @@ class Read {
     }
   }
 
-  /** The next batches: at most `bytesMax`, or one. None after an error. */
+  /** The next batches: at most `bytesMax`, or one. None after an error, and none from the disk after `diskEndMs`. */
   async next(
     bytesMax: number,
     memory: RequestMemory,
     signal: AbortSignal,
+    diskEndMs: number,
   ): Promise<readonly Uint8Array[]> {
     const log = this.#log as PartitionReader;
     const wanted = Math.max(1, bytesMax);
@@ -348,6 +390,7 @@ class Read {
     this.skippedBytes = 0;
     try {
       const cached = log.readCached(this.#next, wanted, isolation);
+      if (cached === undefined && performance.now() >= diskEndMs) return [];
       this.#isFromDisk = cached === undefined;
       const readAt = (offset: number): Promise<readonly Uint8Array[]> =>
         memory.reading(wanted, () => log.read(offset, wanted, signal, isolation));

@@ -1,5 +1,4 @@
 import { randomUUID } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
 import type { GroupOffsets } from "#groups/kafka/driver";
 import { GROUP_ERROR } from "#groups/kafka/core";
 import type { GroupPartition, ListedGroup } from "#groups/kafka/core";
@@ -22,6 +21,7 @@ import type {
   SYNC_GROUP,
 } from "../messages/index.ts";
 import { groupOperations } from "./authorized-operations.ts";
+import { untilLeaderReached } from "./controller.ts";
 import { answerEach, answerPartitions, checkElementCount } from "./elements.ts";
 import {
   byPermission,
@@ -53,7 +53,8 @@ export async function findCoordinator(
   { keyType, coordinatorKeys }: RequestOf<typeof FIND_COORDINATOR>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof FIND_COORDINATOR>> {
-  await untilLeaderReached(call);
+  // franz-go would keep a dead leader as its coordinator, and after an error it asks again without a pause.
+  await untilLeaderReached(call, limits.kafkaLeaderWaitMsMax);
   const found = coordinatorOf(keyType, call);
   if (call.version < SEVERAL_COORDINATORS_SINCE) return { ...found, coordinators: [] };
   return { coordinators: Array.from(new Set(coordinatorKeys), (key) => ({ key, ...found })) };
@@ -87,19 +88,6 @@ function coordinatorOf(keyType: number, call: KafkaCall): Found {
     return refuse(KAFKA_ERROR.coordinatorNotAvailable, "the cluster has no leader at the moment");
   }
   return { errorCode: KAFKA_ERROR.none, errorMessage: null, ...leader };
-}
-
-/**
- * A follower loses its connection to a dead leader before the election begins. franz-go would keep that leader as
- * its coordinator, and after an error it asks again without a pause. So the answer waits for the election.
- */
-async function untilLeaderReached({ topics, services, ending }: KafkaCall): Promise<void> {
-  const endMs = performance.now() + limits.kafkaLeaderWaitMsMax;
-  while (!ending.aborted && performance.now() < endMs) {
-    const leader = topics.servers().servers.find(({ isLeader }) => isLeader);
-    if (leader !== undefined && services.isDown?.(leader.id) !== true) return;
-    await sleep(limits.kafkaLeaderCheckMs);
-  }
 }
 
 export async function joinGroup(

@@ -9,6 +9,7 @@ import * as acls from "./acls.ts";
 import * as sizes from "./answer-sizes.ts";
 import * as cluster from "./cluster.ts";
 import * as configs from "./configs.ts";
+import { afterElection } from "./controller.ts";
 import { deleteTopics } from "./delete-topics.ts";
 import {
   describeProducers,
@@ -161,15 +162,17 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
       answerBytes: sizes.describeTransactions,
     }),
     handler(apis.LIST_TRANSACTIONS, listTransactions, { answerBytes: sizes.listTransactions }),
-    handler(apis.CREATE_TOPICS, topics.createTopics, { answerBytes: sizes.createTopics }),
-    handler(apis.DELETE_TOPICS, deleteTopics, { answerBytes: sizes.deleteTopics }),
-    handler(apis.CREATE_PARTITIONS, topics.createPartitions),
-    handler(apis.ALTER_PARTITION_REASSIGNMENTS, alterPartitionReassignments),
+    handler(apis.CREATE_TOPICS, afterElection(topics.createTopics), {
+      answerBytes: sizes.createTopics,
+    }),
+    handler(apis.DELETE_TOPICS, afterElection(deleteTopics), { answerBytes: sizes.deleteTopics }),
+    handler(apis.CREATE_PARTITIONS, afterElection(topics.createPartitions)),
+    handler(apis.ALTER_PARTITION_REASSIGNMENTS, afterElection(alterPartitionReassignments)),
     handler(apis.LIST_PARTITION_REASSIGNMENTS, listPartitionReassignments),
     handler(apis.DELETE_RECORDS, topics.deleteRecords),
     handler(apis.DESCRIBE_CONFIGS, configs.describeConfigs, { answerBytes: sizes.describeConfigs }),
-    handler(apis.ALTER_CONFIGS, configs.alterConfigs),
-    handler(apis.INCREMENTAL_ALTER_CONFIGS, configs.incrementalAlterConfigs),
+    handler(apis.ALTER_CONFIGS, afterElection(configs.alterConfigs)),
+    handler(apis.INCREMENTAL_ALTER_CONFIGS, afterElection(configs.incrementalAlterConfigs)),
     handler(apis.DESCRIBE_CLUSTER, cluster.describeCluster),
     handler(apis.DESCRIBE_LOG_DIRS, cluster.describeLogDirs, {
       answerBytes: sizes.describeLogDirs,

@@ -13,6 +13,7 @@ import { factorsOf, replicasOf } from "../replicas.ts";
 import type { Replicas } from "../replicas.ts";
 import { clusterOperations, topicOperations } from "./authorized-operations.ts";
 import { createMissing } from "./auto-create-topics.ts";
+import { controllerOf } from "./controller.ts";
 import { answerEach } from "./elements.ts";
 
 type Response = ResponseOf<typeof METADATA>;
@@ -46,7 +47,7 @@ export async function metadata(
   return {
     brokers: liveBrokers(call, brokers).filter(({ nodeId }) => own === undefined || nodeId === own),
     clusterId: brokers.clusterId,
-    controllerId: own ?? brokers.leaderId,
+    controllerId: own ?? controllerOf(call),
     topics: [...described, ...(asked?.refused ?? [])],
     clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
       ? clusterOperations(call)

@@ -60,15 +60,20 @@ export async function produce(
   const timeout = call.connection.timeouts.join(waitMs);
   const responses: Topics[number][] = [];
   try {
-    // All appends start now, and in the order of the request.
+    const { appends, client } = call.connection;
+    const { signal } = timeout;
+    // All appends are queued now, and in the order of the request.
     const answers = topicData.map(({ topicId, name, partitionData }) => {
-      const topic = call.version < TOPIC_IDS_SINCE ? name : call.topicWithId(topicId);
-      const partitions = partitionData.map(({ index, records }) => {
-        const log = refusal ?? partitionOf(call, topic, index, access);
-        const { signal } = timeout;
-        const sent = { topic: topic ?? topicId, index, records, transaction, timeout: signal };
-        return append(call, log, sent);
-      });
+      const partitions = partitionData.map(({ index, records }) =>
+        appends.run(records?.length ?? 0, call.subject, signal, () => {
+          const topic = call.version < TOPIC_IDS_SINCE ? name : call.topicWithId(topicId);
+          // The client sends these batches again on another connection, and they must not follow its later ones.
+          const lost = client.isConnected ? undefined : KAFKA_ERROR.requestTimedOut;
+          const log = refusal ?? lost ?? partitionOf(call, topic, index, access);
+          const sent = { topic: topic ?? topicId, index, records, transaction, timeout: signal };
+          return append(call, log, sent);
+        }),
+      );
       return { topicId, name, partitions };
     });
     for (const { topicId, name, partitions } of answers) {

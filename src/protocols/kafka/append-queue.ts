@@ -1,0 +1,84 @@
+import { Deque, onAbort } from "#base";
+import * as limits from "./limits.ts";
+import { Allocation, Pool } from "./memory-pool.ts";
+
+/** The room of all connections of a server for batches in the log. Their memory is counted with their requests. */
+export function appendingPool(): Pool {
+  return new Pool(limits.kafkaAppendingBytesMax, { free: Infinity }, () => undefined);
+}
+
+interface Waiting {
+  readonly bytes: number;
+  readonly subject: string;
+  readonly timeout: AbortSignal;
+  readonly begin: (allocation: Allocation) => void;
+}
+
+/**
+ * Passes the batches of a connection to the log in their order, as fast as it commits them. The log refuses
+ * appends beyond a limit that one request can exceed several times, and the client would send the rest again.
+ *
+ * Only the first batch of the queue waits in the pool, so connections are served round robin, and a small
+ * request does not wait for the whole of a large one. The memory of requests limits the queue.
+ */
+export class AppendQueue {
+  readonly #pool: Pool;
+  readonly #waiting = new Deque<Waiting>();
+  readonly #closing = new AbortController();
+
+  constructor(pool: Pool) {
+    this.#pool = pool;
+  }
+
+  /**
+   * Calls `append` after the earlier ones, when there is room. After `timeout` or `close`, it is called without
+   * room, and must refuse the batch. The queue refuses none itself, because `ProducerOrder` has to know of a
+   * refusal before the producer's next batch begins.
+   */
+  run<T>(
+    bytes: number,
+    subject: string,
+    timeout: AbortSignal,
+    append: () => Promise<T>,
+  ): Promise<T> {
+    // With a cost for each batch, the pool limits their number too.
+    const cost = bytes + limits.kafkaElementBytes;
+    if (this.#waiting.length === 0) {
+      const allocation = new Allocation();
+      if (this.#pool.tryTake(allocation, cost)) return this.#holding(allocation, append);
+    }
+    return new Promise((resolve) => {
+      const begin = (allocation: Allocation): void => resolve(this.#holding(allocation, append));
+      this.#waiting.push({ bytes: cost, subject, timeout, begin });
+      if (this.#waiting.length === 1) void this.#drain();
+    });
+  }
+
+  close(): void {
+    this.#closing.abort();
+  }
+
+  async #holding<T>(allocation: Allocation, append: () => Promise<T>): Promise<T> {
+    try {
+      return await append();
+    } finally {
+      this.#pool.release(allocation);
+    }
+  }
+
+  async #drain(): Promise<void> {
+    const pool = this.#pool;
+    for (let first = this.#waiting.peek(); first !== undefined; first = this.#waiting.peek()) {
+      const { bytes, subject, timeout, begin } = first;
+      const signals = [timeout, this.#closing.signal];
+      const allocation = new Allocation();
+      if (!signals.some(({ aborted }) => aborted) && !pool.tryTake(allocation, bytes)) {
+        const stops = signals.map((each) => onAbort(each, () => pool.release(allocation)));
+        await pool.wait(allocation, bytes, subject);
+        for (const stop of stops) stop();
+      }
+      begin(allocation);
+      this.#waiting.shift();
+    }
+  }
+}

@@ -1,0 +1,44 @@
+/** The server to which clients send changes of topics, and how requests wait for an election. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { brokerId } from "../brokers.ts";
+import type { KafkaCall } from "../call.ts";
+import * as limits from "../limits.ts";
+
+/**
+ * The leader, or this server while it reaches none: every server forwards changes. librdkafka does not ask
+ * again after −1 or after the id of a dead server, so its calls would time out long after the election.
+ */
+export function controllerOf(call: KafkaCall): number {
+  const { list, leaderId } = call.brokers;
+  if (leaderId !== -1 && reachesLeader(call)) return leaderId;
+  const ownId = brokerId(call.services.name);
+  // A server that joins, or is removed, is not in the list.
+  return (list.find(({ nodeId }) => nodeId === ownId) ?? list[0])?.nodeId ?? -1;
+}
+
+/** Lets a change wait for a leader, at most for the timeout of its request. */
+export function afterElection<Request extends object, Response>(
+  change: (request: Request, call: KafkaCall) => Promise<Response>,
+): (request: Request, call: KafkaCall) => Promise<Response> {
+  return async (request, call) => {
+    // With 0, the default of some clients, Kafka still makes the change.
+    const askedMs = "timeoutMs" in request ? Number(request.timeoutMs) : 0;
+    const waitMs = Math.min(askedMs > 0 ? askedMs : Infinity, limits.kafkaChangeWaitMsMax);
+    await untilLeaderReached(call, waitMs);
+    return change(request, call);
+  };
+}
+
+/** Resolves at the latest `ms` after the arrival of the request. */
+export async function untilLeaderReached(call: KafkaCall, ms: number): Promise<void> {
+  while (!reachesLeader(call) && !call.ending.aborted) {
+    if (performance.now() >= call.memory.arrivedAtMs + ms) return;
+    await sleep(limits.kafkaLeaderCheckMs);
+  }
+}
+
+/** A follower loses its connection to a dead leader before the election begins. */
+function reachesLeader({ topics, services }: KafkaCall): boolean {
+  const leader = topics.servers().servers.find(({ isLeader }) => isLeader);
+  return leader !== undefined && services.isDown?.(leader.id) !== true;
+}
