@@ -92,7 +92,10 @@ export class PeerChannel {
     await this.#running;
   }
 
-  /** Drops the oldest messages beyond the limits. Bytes in the socket's buffer count too. */
+  /**
+   * Drops the oldest messages beyond the limits. Bytes in the socket's buffer count too. Replies go
+   * last: nothing repeats one, so its caller would wait for the deadline. The newest message stays.
+   */
   #makeRoom(): void {
     const dropped: Frame[] = [];
     const inSocket = this.#connection?.waitingBytes ?? 0;
@@ -101,7 +104,8 @@ export class PeerChannel {
       this.#queue.length > factor * limits.peerQueueMessagesMax ||
       (this.#queue.length > 1 && this.#queueBytes + inSocket > factor * limits.peerQueueBytesMax)
     ) {
-      const oldest = this.#queue.shift();
+      const at = this.#queue.findIndex(({ isReply }) => isReply !== true);
+      const [oldest] = this.#queue.splice(at < 0 || at === this.#queue.length - 1 ? 0 : at, 1);
       if (oldest === undefined) break;
       this.#queueBytes -= oldest.bytes;
       dropped.push(oldest);

@@ -18,6 +18,8 @@ export interface Frame {
   readonly bytes: number;
   /** Called if the frame was dropped before any of its bytes were sent. */
   readonly onLost?: (() => void) | undefined;
+  /** A full queue drops it only after all other frames. */
+  readonly isReply?: boolean;
 }
 
 /**

@@ -193,6 +193,40 @@ describe("links between replicas", () => {
     await Promise.all([a.close(), b.close()]);
   });
 
+  test("Raft's messages do not displace a reply, and replies leave room for the newest message", async (t) => {
+    const dial = { resolve: (): void => undefined };
+    const waiting = new Promise<void>((resolve) => (dial.resolve = resolve));
+    const [a, b] = await servers(t, {
+      dial: async (address, options) => {
+        await waiting;
+        return dialPlain(address, options);
+      },
+    });
+    a.connect(b);
+    const lost: number[] = [];
+    const reply = (call: number): void => {
+      const message = {
+        log: "default",
+        from: 1,
+        to: 2,
+        call,
+        status: 0,
+        payload: new Uint8Array(),
+      };
+      a.links.send({ kind: "reply", ...message }, () => lost.push(call));
+    };
+    reply(1);
+    for (let index = 1; index <= 100; index++) a.append(b, [recordsEntry(index, 1)]);
+    for (let call = 2; call <= limits.peerQueueMessagesMax; call++) reply(call);
+    assert.deepEqual(lost, []);
+    a.append(b, [recordsEntry(101, 1)]);
+    assert.deepEqual(lost, [1]);
+    dial.resolve();
+    await until(() => b.received.length === limits.peerQueueMessagesMax);
+    assert.deepEqual(indexesOf(b), [101]);
+    await Promise.all([a.close(), b.close()]);
+  });
+
   test("a dead connection is closed when pongs are missing", async (t) => {
     const clock = new ManualClock();
     const [a, b] = await servers(t, { clock });

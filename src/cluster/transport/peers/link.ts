@@ -99,7 +99,9 @@ export class PeerLink implements AsyncDisposable {
   send(message: PeerMessage, onLost?: () => void): void {
     const frame = this.#codec.encode(message);
     assert(frame.bytes <= baseLimits.peerFrameBytesMax, "a message fits into a frame");
-    this.#channels[channelOf(message)].send({ parts: frame.parts, bytes: frame.bytes, onLost });
+    const { parts, bytes } = frame;
+    const isReply = message.kind === "reply";
+    this.#channels[channelOf(message)].send({ parts, bytes, onLost, isReply });
   }
 
   /**
