@@ -131,6 +131,10 @@ export class Links {
         this.links.heard(replicaId);
       },
       handle: (message, hello) => this.#receive(message, hello),
+      onHung: ({ from }) => {
+        this.calls.lost(from.replicaId);
+        this.#replica?.consensus.hung(from.replicaId);
+      },
       onFailure: (hello, error) => this.#receiveFailed(hello, error),
     });
   }

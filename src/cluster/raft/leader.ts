@@ -17,7 +17,7 @@ import {
   maybeCommit,
   sendAppend,
 } from "./replication.ts";
-import { isCommitStalled, isStorageBehind, watchCommits } from "./resign.ts";
+import { isCommitStalled, isCutOff, isStorageBehind, watchCommits } from "./resign.ts";
 import type { StepResult } from "./result.ts";
 import type { LeaderState } from "./role.ts";
 import { noteAnswer, timeoutTicksOf } from "./timing.ts";
@@ -165,8 +165,8 @@ export function tickLeader(core: Core, role: LeaderState): void {
   }
   if (core.electionElapsedTicks >= timeoutTicksOf(core)) {
     core.electionElapsedTicks = 0;
-    if (isCommitStalled(core, role)) {
-      resign(core, "commitStalled", role.commits.stalledTicks);
+    if (isCommitStalled(core, role) || isCutOff(core, role)) {
+      resign(core, "commitStalled", core.settings.commitTimeoutTicks);
       return;
     }
     if (core.settings.checkQuorum && !checkQuorum(core, role)) return;

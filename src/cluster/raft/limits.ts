@@ -17,6 +17,8 @@ export const storingCreditTimeoutsMax = 20;
 export const resignAfterTimeouts = 2;
 /** A leader resigns if it commits nothing for this time, while the other voters answer. */
 export const commitTimeoutMs = 5_000;
+/** A hung connection counts for so many commit timeouts. It is replaced and hangs again within two. */
+export const hungCommitTimeouts = 3;
 /** A larger entry has that time for each this many bytes. */
 export const commitTimeoutBytes: number = 4 * 1024 * 1024;
 

@@ -5,6 +5,7 @@ import { maybeCampaign } from "./election.ts";
 import type { ConfigurationChange, NewEntry, ReplicaId } from "./entry.ts";
 import * as follower from "./follower.ts";
 import * as leader from "./leader.ts";
+import * as limits from "./limits.ts";
 import { appliedEntries, appliedSnapshot } from "./log/applied.ts";
 import type { Slice } from "./log/storage.ts";
 import { encodeConfigurationEntry } from "./members/configuration-entry.ts";
@@ -20,7 +21,7 @@ import type { Ready, RoleName } from "./ready.ts";
 import { sendAppend } from "./replication.ts";
 import type { ProposeResult, ReadIndexResult, StepResult } from "./result.ts";
 import { stepMessage } from "./step.ts";
-import { timeoutTicksOf } from "./timing.ts";
+import { patienceTicksOf } from "./timing.ts";
 import { reasonToRefuse } from "./validate.ts";
 
 /**
@@ -105,9 +106,9 @@ export class Raft {
     return role.name === "leader" ? role.transferTarget : 0;
   }
 
-  /** The election timeout, as it has adapted to slow answers, without its random part. */
-  get timeoutTicks(): number {
-    return timeoutTicksOf(this.#core);
+  /** The election timeout, stretched for slow answers and for a slow own disk. For the waits of the driver. */
+  get patienceTicks(): number {
+    return patienceTicksOf(this.#core);
   }
 
   /** For how long this leader's next commit has made no progress; 0 on other roles. */
@@ -147,6 +148,7 @@ export class Raft {
     if (index > 0 && term === core.term) core.log.unstable.stableTo(index, indexTerm);
     if (snapshot !== undefined) appliedSnapshot(core, snapshot);
     core.stored = { term, vote };
+    if (core.storageElapsedTicks > 0) core.lastStorageTicks = core.storageElapsedTicks;
     core.storageElapsedTicks = 0;
   }
 
@@ -237,6 +239,13 @@ export class Raft {
   reportUnreachable(peer: ReplicaId): void {
     const { role } = this.#core;
     if (role.name === "leader") leader.reportUnreachable(role, peer);
+  }
+
+  /** Reports that large messages from a peer do not arrive, although small ones do. */
+  reportHung(peer: ReplicaId): void {
+    const { role, settings } = this.#core;
+    if (role.name !== "leader" || !role.progress.has(peer)) return;
+    role.commits.hungTicks.set(peer, limits.hungCommitTimeouts * settings.commitTimeoutTicks);
   }
 
   /** Reports whether a snapshot was delivered. */

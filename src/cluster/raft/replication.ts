@@ -111,11 +111,15 @@ export function maybeCommit(core: Core, role: LeaderState): boolean {
   return true;
 }
 
-/** Whether a quorum of voters, not counting `without`, was active since the last quorum check (thesis 6.2). */
-export function isQuorumActive(core: Core, role: LeaderState, without: ReplicaId = 0): boolean {
+/** Whether a quorum of voters, not counting the excluded ones, was active since the last quorum check (thesis 6.2). */
+export function isQuorumActive(
+  core: Core,
+  role: LeaderState,
+  isExcluded?: (id: ReplicaId) => boolean,
+): boolean {
   const { incoming, outgoing } = core.membership;
   const active = (id: ReplicaId): boolean => {
-    const progress = id === without ? undefined : role.progress.get(id);
+    const progress = isExcluded?.(id) === true ? undefined : role.progress.get(id);
     return progress !== undefined && progress.recentActive && progress.damageId === 0;
   };
   return jointVote(incoming, outgoing, active) === "won";

@@ -12,6 +12,10 @@ import { noteAnswer, timeoutTicksOf } from "./timing.ts";
 
 /** Called on each tick, so that appends and acknowledgements pay nothing for the measurement. */
 export function watchCommits(core: Core, { commits }: LeaderState): void {
+  for (const [id, ticks] of commits.hungTicks) {
+    if (ticks > 1) commits.hungTicks.set(id, ticks - 1);
+    else commits.hungTicks.delete(id);
+  }
   const { committed, lastIndex } = core.log;
   if (committed < commits.timedIndex) {
     commits.timedTicks += 1;
@@ -26,7 +30,7 @@ export function watchCommits(core: Core, { commits }: LeaderState): void {
     return;
   }
   commits.stalledTicks += 1;
-  if (core.storageElapsedTicks > 0) commits.storingTicks += 1;
+  commits.storingTicks = Math.max(commits.storingTicks, core.storageElapsedTicks);
 }
 
 /**
@@ -58,5 +62,20 @@ export function isCommitStalled(core: Core, role: LeaderState): boolean {
     limits.timeoutPerAnswer * storingTicks,
     commitTimeoutTicks * (bytes / limits.commitTimeoutBytes),
   );
-  return stalledTicks >= explainedTicks && isQuorumActive(core, role, core.id);
+  return stalledTicks >= explainedTicks && areOthersQuorum(core, role);
+}
+
+/**
+ * Large messages to this leader do not arrive, so its log has nothing that could stall. One hung
+ * connection may be the fault of its sender. If no quorum is left without such senders, the leader
+ * is what they have in common.
+ */
+export function isCutOff(core: Core, role: LeaderState): boolean {
+  const { hungTicks } = role.commits;
+  if (hungTicks.size === 0) return false;
+  return !isQuorumActive(core, role, (id) => hungTicks.has(id)) && areOthersQuorum(core, role);
+}
+
+function areOthersQuorum(core: Core, role: LeaderState): boolean {
+  return isQuorumActive(core, role, (id) => id === core.id);
 }

@@ -32,8 +32,10 @@ export interface CommitWatch {
   measuredIndex: number;
   /** Ticks for which entries have waited without progress of a voter that the commit needs. */
   stalledTicks: number;
-  /** Those of them in which the leader's own storage was busy. */
+  /** The longest task of the leader's own storage in that time. */
   storingTicks: number;
+  /** The members whose large messages do not arrive, with the ticks for which that report still counts. */
+  readonly hungTicks: Map<ReplicaId, number>;
 }
 
 export interface LeaderState {

@@ -40,6 +40,13 @@ export function timeoutTicksOf(core: Core): number {
   return Math.ceil(core.settings.electionTimeoutTicks * stretchOf(core));
 }
 
+/** Followers measure no answers, and have only their own disk to tell how long an election will take. */
+export function patienceTicksOf(core: Core): number {
+  const storageTicks = Math.max(core.storageElapsedTicks, core.lastStorageTicks);
+  const ticksMax = limits.leaderStretchMax * core.settings.electionTimeoutTicks;
+  return Math.max(timeoutTicksOf(core), Math.min(limits.timeoutPerAnswer * storageTicks, ticksMax));
+}
+
 export function isStoringVote({ settings, stored, term, vote }: Core): boolean {
   return settings.adaptiveTimeout && (stored.term !== term || stored.vote !== vote);
 }

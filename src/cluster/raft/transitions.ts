@@ -66,6 +66,7 @@ export function becomeLeader(core: Core): LeaderState {
       measuredIndex: 0,
       stalledTicks: 0,
       storingTicks: 0,
+      hungTicks: new Map(),
     },
   };
   const own = role.progress.get(core.id);

@@ -40,6 +40,10 @@ export const raftReadRetryMs = 1_000;
 export const raftApplyBytesMax: number = 8 * MiB;
 /** Queued messages from other replicas; further ones are dropped. */
 export const raftInboxMax = 4_096;
+/** A wait for a leader or a commit lasts at least two election timeouts, which grow with slow disks and networks. */
+export function adaptedMs(waitMs: number, electionTimeoutMs: number): number {
+  return Math.max(waitMs, 2 * electionTimeoutMs);
+}
 /** The timeout of a linearizable read without confirmation by a quorum. */
 export const readIndexTimeoutMs = 5_000;
 /** The silence after which a replica may be replaced by another with the same name. */

@@ -1,7 +1,6 @@
 import { abortError, PendingMap, ProglogError } from "#base";
 import type { Clock } from "#base";
 import type { ReadIndexResult, ReadState } from "#cluster/raft";
-import * as limits from "./limits.ts";
 
 export interface ReadRoundsDeps {
   readonly clock: Clock;
@@ -12,6 +11,8 @@ export interface ReadRoundsDeps {
   readonly wake: () => void;
   /** A round without an answer for this long is repeated. */
   readonly roundMs: number;
+  /** The time after which a read fails. */
+  readonly timeoutMs: () => number;
 }
 
 interface Reader {
@@ -133,7 +134,7 @@ export class ReadRounds {
 
   #stays({ since, signal, reject }: Reader, now: number): boolean {
     if (signal?.aborted === true) reject(abortError(signal));
-    else if (now - since >= limits.readIndexTimeoutMs) reject(notConfirmed());
+    else if (now - since >= this.#deps.timeoutMs()) reject(notConfirmed());
     else return true;
     return false;
   }

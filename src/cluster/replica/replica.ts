@@ -45,7 +45,15 @@ export class Replica implements AsyncDisposable {
   /** The input from other replicas and from operators, and the position of this replica. */
   readonly consensus: Pick<
     Consensus,
-    "begin" | "commitIndex" | "receive" | "term" | "transferLeadership" | "unreachable"
+    | "begin"
+    | "commitIndex"
+    | "hung"
+    | "receive"
+    | "stalledMs"
+    | "term"
+    | "timeoutMs"
+    | "transferLeadership"
+    | "unreachable"
   >;
   /** Finds the committed records of all partitions, including that of `default`. See `reader`. */
   readonly partitions: Partitions;
@@ -99,6 +107,7 @@ export class Replica implements AsyncDisposable {
       appliedIndex: () => (this.repair.lacksTopics ? -1 : consensus.commitIndex),
       wake: () => consensus.wake(),
       roundMs: consensus.timing.tickMs * consensus.timing.electionTimeoutTicks,
+      timeoutMs: () => limits.adaptedMs(limits.readIndexTimeoutMs, consensus.timeoutMs),
     });
     const readBarrier = (signal?: AbortSignal): Promise<void> => this.readBarrier(signal);
 

@@ -78,6 +78,8 @@ export const peerCopyBytesMax: number = 4 * KiB;
 /** The interval of pings, and the number of missing answers after which a connection is closed. */
 export const peerPingIntervalMs = 1_000;
 export const peerPingsMissedMax = 5;
+/** A data connection has hung if it was silent for this much longer than the control connection beside it. */
+export const peerHungMs = 3_000;
 /** Pending calls to other servers, and running calls of one method from one server. */
 export const peerCallsMax = 1_024;
 export const peerCallsServedMax = 64;

@@ -131,14 +131,14 @@ describe("elections", () => {
     const cluster = new TimedCluster(3);
     cluster.oneWayTicks = 25;
     cluster.untilLeader(20 * SECOND);
-    assert.ok(cluster.raft(cluster.leader).timeoutTicks > 4 * TIMEOUT);
+    assert.ok(cluster.raft(cluster.leader).patienceTicks > 4 * TIMEOUT);
     cluster.oneWayTicks = 0;
     cluster.isolate((cluster.leader % 3) + 1);
     cluster.wait(10 * SECOND);
     cluster.heal();
     for (let count = 0; count < 20; count++) cluster.untilCommitted("a", SECOND);
     cluster.wait(SECOND);
-    for (const id of [1, 2, 3]) assert.equal(cluster.raft(id).timeoutTicks, TIMEOUT);
+    for (const id of [1, 2, 3]) assert.equal(cluster.raft(id).patienceTicks, TIMEOUT);
   });
 
   test("a transfer waits for slow disks", () => {
@@ -209,6 +209,17 @@ describe("a leader whose entries do not arrive", () => {
     assert.equal(cluster.eventsOf(1, "commitStalled").length, 1);
   });
 
+  test("hands over, although its slow disk is always busy with new entries", () => {
+    const cluster = led(3);
+    cluster.fsyncTicks = () => 2 * SECOND;
+    cluster.lose = (message) => message.from === 1 && hasEntries(message);
+    for (let count = 0; count < 5; count++) {
+      cluster.raft(1).propose([newEntry("a")]);
+      cluster.wait(2 * SECOND);
+    }
+    assert.equal(cluster.eventsOf(1, "commitStalled").length, 1);
+  });
+
   test("stays if the others are no quorum, and reports the stall", () => {
     const cluster = led(3);
     cluster.crash(3);
@@ -217,6 +228,17 @@ describe("a leader whose entries do not arrive", () => {
     cluster.wait(3 * COMMIT_TIMEOUT);
     assert.equal(cluster.leader, 1);
     assert.ok(cluster.raft(1).stalledTicks >= 3 * COMMIT_TIMEOUT);
+  });
+
+  test("hands over if the large messages of so many voters do not arrive that no quorum is left", () => {
+    const cluster = led(3);
+    cluster.raft(1).reportHung(2);
+    cluster.wait(4 * COMMIT_TIMEOUT);
+    cluster.raft(1).reportHung(3);
+    cluster.wait(COMMIT_TIMEOUT);
+    assert.equal(cluster.leader, 1, "the first report has expired");
+    cluster.raft(1).reportHung(2);
+    assert.ok(cluster.untilLeader(2 * SECOND, 1) < Infinity);
   });
 
   test("gives a large entry more time", () => {

@@ -535,7 +535,8 @@ export class Appends {
   #hold(): void {
     this.#answers.hold(this.notLeader());
     if (this.#answers.heldCount === 0) return;
-    this.#cancelHold ??= this.#clock.after(limits.outcomeWaitMs, () => {
+    const waitMs = limits.adaptedMs(limits.outcomeWaitMs, this.#consensus.timeoutMs);
+    this.#cancelHold ??= this.#clock.after(waitMs, () => {
       this.#cancelHold = undefined;
       this.#answers.failHeld(leadershipLost());
       this.#resolveIdleWaiters();
@@ -599,7 +600,8 @@ export class Appends {
       await new Promise<void>((resolve) => {
         this.#idleWaiters.push(resolve);
         if (this.#consensus.isAlone) return;
-        const cancel = this.#clock.after(limits.leaderDrainTimeoutMs, () => {
+        const waitMs = limits.adaptedMs(limits.leaderDrainTimeoutMs, this.#consensus.timeoutMs);
+        const cancel = this.#clock.after(waitMs, () => {
           this.#abandon(leadershipLost());
           this.#refuseAll(notAppended(stopping()));
         });

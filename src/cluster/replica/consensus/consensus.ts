@@ -207,9 +207,9 @@ export class Consensus {
   get nextPosition(): NextPosition {
     return this.#core.nextPosition;
   }
-  /** The election timeout, as it has adapted to slow votes and commits. */
+  /** The election timeout, as it has adapted to slow votes, commits and writes. Waits for a leader follow it. */
   get timeoutMs(): number {
-    return this.#core.timeoutTicks * this.timing.tickMs;
+    return this.#core.patienceTicks * this.timing.tickMs;
   }
   /** For how long this leader's next commit has made no progress. */
   get stalledMs(): number {
@@ -265,6 +265,11 @@ export class Consensus {
     if (this.#isStopped) return;
     this.#core.reportUnreachable(peer);
     this.wake();
+  }
+
+  /** The entries or calls of a replica did not arrive, although its heartbeats did. */
+  hung(peer: ReplicaId): void {
+    if (!this.#isStopped) this.#core.reportHung(peer);
   }
 
   /** All damaged committed entries are restored. */

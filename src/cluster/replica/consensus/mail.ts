@@ -120,8 +120,7 @@ export class Mail {
   tick(): void {
     const core = this.#deps.core();
     core.tick();
-    const { tickMs, electionTimeoutTicks } = this.#deps.timing;
-    const electionMs = tickMs * electionTimeoutTicks;
+    const electionMs = this.#deps.timing.tickMs * core.patienceTicks;
     const now = this.#deps.clock.monotonic();
     this.#absences.tick();
     for (const [replicaId, sentAt] of this.#markersSentAt) {

@@ -11,6 +11,7 @@ const TWO = { name: "two", replicaId: 2 };
 const settled = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
 class View implements LeaderView {
+  readonly consensus = { timeoutMs: 250 };
   decides = false;
   leader: LeaderView["leader"] = ONE;
   readonly listeners = new Set<() => void>();
@@ -118,6 +119,16 @@ describe("an append during an election", () => {
     clock.pass(limits.leaderWaitMs);
     assert.equal(await late, "NOT_LEADER");
     assert.equal(clock.timers, 0);
+  });
+
+  test("waits longer while the election timeout is longer", async () => {
+    const { view, clock, wait } = begun();
+    view.consensus.timeoutMs = 8_000;
+    const answer = run(wait, new Attempts(notLeader(), 7).next, {});
+    await settled();
+    clock.pass(10_000);
+    view.become(TWO);
+    assert.equal(await answer, 7);
   });
 
   test("has one timeout in total, however often the leader changes", async () => {

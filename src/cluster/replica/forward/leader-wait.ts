@@ -6,6 +6,8 @@ import * as limits from "../limits.ts";
 export interface LeaderView {
   readonly decides: boolean;
   readonly leader: ConfigurationMember | undefined;
+  /** The current election timeout. Absent: the wait does not adapt. */
+  readonly consensus?: { readonly timeoutMs: number };
   /** Registers a listener that is called when the leader changes, and on other changes. */
   onChange(listener: () => void): () => void;
 }
@@ -68,7 +70,8 @@ export class LeaderWait {
     attempt: () => Promise<T>,
     { signal, stream }: AppendOptions,
   ): Promise<T> {
-    const endMs = this.#clock.monotonic() + limits.leaderWaitMs;
+    const waitMs = limits.adaptedMs(limits.leaderWaitMs, this.#view.consensus?.timeoutMs ?? 0);
+    const endMs = this.#clock.monotonic() + waitMs;
     let [error, seen] = [caught, seenFirst];
     for (;;) {
       if (!isElsewhere(error) || stream !== undefined) throw error;

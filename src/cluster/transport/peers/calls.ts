@@ -133,7 +133,7 @@ export class PeerCalls {
     this.#observer = options.observer ?? silentObserver;
     // Starts at a random number, so that replies to calls from before a restart do not match.
     this.#next = below(options.random ?? systemRandom, 2 ** 31) * 2 ** 16;
-    this.#unsubscribe = options.links.onEnded((replicaId) => this.#ended(replicaId));
+    this.#unsubscribe = options.links.onEnded((replicaId) => this.lost(replicaId));
     this.handle("stopping", (_payload, { replicaId }) => {
       const idle = new Deferred<Uint8Array>();
       const untilMs = this.#clock.monotonic() + limits.peerStoppedMsMax;
@@ -217,6 +217,16 @@ export class PeerCalls {
     this.#stopping.delete(replicaId);
   }
 
+  /**
+   * Rejects the calls on a lost connection. They may have arrived, and their replies may be lost.
+   */
+  lost(replicaId: ReplicaId): void {
+    for (const [call, { to }] of [...this.#pending]) {
+      if (to.replicaId === replicaId) this.#fail(call, "UNAVAILABLE", "the connection was lost");
+    }
+    this.#stopping.delete(replicaId);
+  }
+
   /** Handles a received call or reply, without waiting. `hello` identifies the sender. */
   receive(message: Call | Reply, hello: Hello): void {
     if (this.#isClosed) return;
@@ -259,16 +269,6 @@ export class PeerCalls {
     notAppended = false,
   ): void {
     this.#pending.take(call)?.reject(new ProglogError(code, text, { notAppended }));
-  }
-
-  /**
-   * Rejects the calls on a lost connection. They may have arrived, and their replies may be lost.
-   */
-  #ended(replicaId: ReplicaId): void {
-    for (const [call, { to }] of [...this.#pending]) {
-      if (to.replicaId === replicaId) this.#fail(call, "UNAVAILABLE", "the connection was lost");
-    }
-    this.#stopping.delete(replicaId);
   }
 
   /** Replies to the announcement of a stop, if there was one and no call to that server is pending. */

@@ -33,12 +33,14 @@ const SILENCE_CHECK_MS = limits.peerPingIntervalMs * limits.peerPingsMissedMax;
 
 /** A connection opened by a peer. It receives a hello, answers it, and then receives messages. */
 export class IncomingConnection {
+  readonly openedAt: number;
   readonly #deps: IncomingDeps;
   readonly #reader = new PeerFrameReader(baseLimits.peerHelloBytesMax);
   #hello: Hello | undefined;
   #ends: Ends | undefined;
   #isWaiting = false;
   #silentChecks = 0;
+  #heardAt: number;
   #shownLifeAt = Number.NEGATIVE_INFINITY;
   #reason: string | undefined;
   #error: ProglogError | undefined;
@@ -47,12 +49,14 @@ export class IncomingConnection {
   constructor(deps: IncomingDeps) {
     this.#deps = deps;
     const { socket, clock } = deps;
+    this.openedAt = this.#heardAt = clock.monotonic();
     this.#cancelTimer = clock.after(baseLimits.handshakeTimeoutMs, () =>
       this.cut("no hello within the time limit"),
     );
     socket.on("data", (chunk: Buffer) => {
       if (this.#reason !== undefined) return;
       this.#silentChecks = 0;
+      this.#heardAt = clock.monotonic();
       this.#drain(this.#reader.read(chunk));
       if (this.#reader.isGathering) this.#showLife();
     });
@@ -66,6 +70,11 @@ export class IncomingConnection {
 
   get hello(): Hello | undefined {
     return this.#hello;
+  }
+
+  /** When the last bytes arrived. */
+  get heardAt(): number {
+    return this.#heardAt;
   }
 
   cut(reason: string): void {

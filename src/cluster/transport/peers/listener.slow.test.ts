@@ -252,6 +252,25 @@ describe("handshakes", () => {
     await server.close();
   });
 
+  test("a silent data connection is reported only if the control connection was not silent", async (t) => {
+    const clock = new ManualClock();
+    const server = await listening(t, { clock });
+    const control = await greeted(server, { ...hello, channel: "control" });
+    const replaceAfterSilence = async (isControlAlive: boolean): Promise<number> => {
+      const data = await greeted(server, hello);
+      clock.advance(limits.peerHungMs);
+      if (isControlAlive) {
+        write(control, pingFrame("ping"));
+        await once(control, "readable");
+      }
+      data.destroy();
+      await until(() => server.listener.connections === 1);
+      return server.hung.length;
+    };
+    assert.equal(await replaceAfterSilence(false), 0);
+    assert.equal(await replaceAfterSilence(true), 1);
+  });
+
   test("a repeated refusal is logged once in ten minutes, with the server's name", async (t) => {
     const lines: unknown[][] = [];
     const observer = { ...silentObserver, log: (...line: unknown[]) => void lines.push(line) };

@@ -35,6 +35,8 @@ export interface PeerListenerOptions {
   readonly handle: (message: PeerMessage, hello: Hello) => void | Promise<void>;
   /** Called when a peer sent an unknown message (`UNSUPPORTED_FORMAT`) or a damaged one. */
   readonly onFailure?: ((hello: Hello | undefined, error: ProglogError) => void) | undefined;
+  /** Called when a data connection has ended that carried nothing more, although the peer's heartbeats passed. */
+  readonly onHung?: ((hello: Hello) => void) | undefined;
   readonly clock?: Clock | undefined;
   readonly observer?: Observer | undefined;
 }
@@ -142,6 +144,7 @@ export class PeerListener implements AsyncDisposable {
         this.#connections.delete(connection);
         ended.resolve();
         this.#ended(connection.hello, reason, error);
+        this.#reportIfHung(connection);
       },
     });
     this.#connections.set(connection, ended.promise);
@@ -178,6 +181,22 @@ export class PeerListener implements AsyncDisposable {
     this.#observer.count("peer_messages_refused_total");
     this.#complain("peer.not-understood", { peer: hello?.from.name, reason });
     this.#options.onFailure?.(hello, error);
+  }
+
+  /**
+   * With a wrong MTU, a connection hangs at its first large packet, and the control connection has none.
+   * Both carry a ping every second, so a partition or a pause silences both for the same time.
+   */
+  #reportIfHung({ hello, heardAt }: IncomingConnection): void {
+    if (hello?.channel !== "data" || this.#isClosed) return;
+    const hasOutlived = (other: IncomingConnection): boolean =>
+      other.hello?.from.replicaId === hello.from.replicaId &&
+      other.hello.channel === "control" &&
+      other.openedAt < heardAt + limits.peerHungMs &&
+      other.heardAt >= heardAt + limits.peerHungMs;
+    if (![...this.#connections.keys()].some(hasOutlived)) return;
+    this.#complain("peer.connection-hung", { peer: hello.from.name });
+    this.#options.onHung?.(hello);
   }
 
   #refused(fields: Fields): void {

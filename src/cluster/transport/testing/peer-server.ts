@@ -37,6 +37,7 @@ export class PeerServer implements AsyncDisposable {
   readonly answers: HelloAnswer[] = [];
   readonly hellos: Hello[] = [];
   readonly failures: string[] = [];
+  readonly hung: Hello[] = [];
   readonly dialled: Socket[] = [];
   readonly listener: PeerListener;
   readonly links: PeerLinks;
@@ -66,6 +67,7 @@ export class PeerServer implements AsyncDisposable {
         this.received.push(message);
         return options.handle?.(message, hello);
       },
+      onHung: (hello) => void this.hung.push(hello),
       onFailure: (_hello, error) => void this.failures.push(error.code),
     });
     this.links = new PeerLinks(this.linkOptions(common));
