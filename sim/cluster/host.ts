@@ -177,11 +177,12 @@ export class Host extends DiskMachine {
       ownName: name,
       appendDrain,
       ownRemoval,
+      transfers: cluster.transfers,
       gate: undefined,
       observer,
       clock,
     });
-    methods.register(new MemberMethods(cluster, clock).handlers);
+    methods.register(new MemberMethods(cluster).handlers);
     this.accept = (socket) => links.protocol.accept(socket as never);
     const membership = this.#site.gossip(this);
     cluster.servers.follow(membership, { rpcAddress: `${name}:${PORT}`, httpAddress: "" });

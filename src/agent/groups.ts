@@ -37,7 +37,7 @@ export function startGroups(
   >,
   { cluster, topics, gate, methods, observer }: GroupsDeps,
 ): AgentGroups {
-  const { replica, links, appendDrain } = cluster;
+  const { replica, links, appendDrain, transfers } = cluster;
   const clock = systemClock;
   const onLeaderChange = (listener: () => void): (() => void) => replica.onChange(listener);
   const consumers = new Consumers({
@@ -87,7 +87,12 @@ export function startGroups(
     replica,
     topics,
     calls: links.calls,
-    consumers,
+    consumers: {
+      // A worker repeats its call at the next leader, and a poll would hold a transfer up.
+      work: (request, caller) => consumers.work(request, caller),
+      schedule: (request, caller) =>
+        transfers.admit(() => consumers.schedule(request, caller), caller.signal),
+    },
     appendDrain,
     olderServers: (level) => links.below(level),
     clock,

@@ -21,10 +21,9 @@ export const leaderlessReadsAfterMs = 3_000;
 export const readLagMsMax = 1_000;
 /** The interval at which a follower measures that. The three times above are multiples of it. */
 export const readinessTickMs = 250;
-/** The voters to which a stopping leader tries to transfer leadership, and the timeout for each. */
-export const transferAttemptsMax = 2;
+/** The timeout of one attempt to transfer the leadership, unless the election timeout is longer. */
 export const transferTimeoutMs = 750;
-/** How long the transfer of an operator tries again. Below `controlTimeoutMs`, because a follower may forward it. */
+/** How long a transfer tries again. Below `controlTimeoutMs`, because a follower may forward it. */
 export const transferMsMax = 8_000;
 /** The interval at which it checks for a voter that can take over, while there is none. */
 export const transferPauseMs = 100;
@@ -37,8 +36,8 @@ export const policyWarningsMax = 20;
 /** The maximum duration of a graceful leave when the server stops. */
 export const leaveTimeoutMs = 5_000;
 
-/** Attempts to find the leader for an operator's command if the leader changes meanwhile. */
-export const controlAttemptsMax = 3;
+/** Attempts to find the leader for an operator's command. One change of the leader takes three. */
+export const controlAttemptsMax = 6;
 /** Commands that a follower has at the leader, and those that wait. The leader continues one that has timed out, and accepts 64. */
 export const forwardedCommandsMax = 32;
 export const forwardedCommandsWaitingMax = 1_024;

@@ -271,11 +271,12 @@ function startServices(
     ownName: data.directory.meta.name,
     appendDrain,
     ownRemoval,
+    transfers: cluster.transfers,
     gate,
     observer,
     clock,
   });
-  methods.register(new MemberMethods(cluster, clock).handlers);
+  methods.register(new MemberMethods(cluster).handlers);
   methods.register(topicMethods(replica));
   methods.register(archiveMethods(replica, data.log));
   methods.register(transactionMethods(replica, clock));

@@ -23,6 +23,11 @@ export class HeldSyncs {
     },
   };
 
+  /** Whether an fsync waits. */
+  get isHolding(): boolean {
+    return (this.#waiting?.length ?? 0) > 0;
+  }
+
   hold(): void {
     this.#waiting ??= [];
   }

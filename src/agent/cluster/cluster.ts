@@ -14,7 +14,7 @@ import type { AgentPorts } from "../environment.ts";
 import { AppendDrain } from "./append-drain.ts";
 import { Bootstrapper } from "./bootstrapper.ts";
 import { KnownServers } from "./known-servers.ts";
-import { handOver } from "./leadership-transfer.ts";
+import { LeadershipTransfers } from "./leadership-transfer.ts";
 import { Links } from "./links.ts";
 import type { PeerSecurity } from "./links.ts";
 import { ClusterMetrics } from "./metrics.ts";
@@ -85,9 +85,9 @@ export class Cluster {
   readonly appendDrain: AppendDrain;
   readonly ownRemoval: OwnRemoval;
   readonly bootstrapper: Bootstrapper;
+  readonly transfers: LeadershipTransfers;
   readonly #groups: ReplicaParts["groups"];
   readonly #metrics: ClusterParts["metrics"];
-  readonly #clock: Clock;
   readonly #closingListeners: (() => Promise<void>)[] = [];
 
   private constructor(parts: ClusterParts, clock: Clock) {
@@ -98,9 +98,9 @@ export class Cluster {
     this.appendDrain = parts.appendDrain;
     this.ownRemoval = parts.ownRemoval;
     this.bootstrapper = parts.bootstrapper;
+    this.transfers = new LeadershipTransfers(parts.replica, clock);
     this.#groups = parts.groups;
     this.#metrics = parts.metrics;
-    this.#clock = clock;
   }
 
   /** An only voter is the leader when this resolves. Other servers are connected as soon as gossip finds them. */
@@ -175,7 +175,7 @@ export class Cluster {
   /** Hands the leadership over. Stop the changes of the members first. */
   async retire(): Promise<void> {
     this.readiness.close();
-    await handOver(this.replica, this.replica.replicaId, this.#clock);
+    await this.transfers.handOver();
   }
 
   /**

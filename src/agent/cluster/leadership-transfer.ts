@@ -1,70 +1,135 @@
-import { ProglogError, systemClock } from "#base";
+import { Deferred, unlessAborted, within } from "#base";
 import type { Clock, ConfigurationMember } from "#base";
 import { changeOrTimeout } from "#cluster/replica";
 import type { Replica } from "#cluster/replica";
 import * as limits from "../limits.ts";
 
 /**
- * Transfers the leadership before this server ends, which is faster than an election. Voters that have caught up are
- * tried first. Resolves after a bounded time even if no voter takes over.
+ * Transfers the leadership between the calls that only the leader can answer.
+ *
+ * Raft holds back appends during a transfer, and each append learns its outcome from the next leader's log. A command or
+ * a call with delays takes several steps, and depends on the leader's memory. If the leadership ended between two steps,
+ * its outcome would be unknown. So each attempt first waits for the running calls. New ones wait for its end, and then
+ * find that another server leads before they have changed anything.
  */
-export async function handOver(
-  replica: Replica,
-  ownId: number,
-  clock: Clock = systemClock,
-): Promise<void> {
-  for (const { replicaId } of successors(replica, ownId).slice(0, limits.transferAttemptsMax)) {
-    if (!replica.isLeading) return;
-    try {
-      replica.consensus.transferLeadership(replicaId);
-    } catch (error) {
-      if (!(error instanceof ProglogError)) throw error;
-      return;
-    }
-    await changeOrTimeout(
-      replica,
-      () => replica.status.leader !== ownId,
-      clock,
-      limits.transferTimeoutMs,
-    );
-  }
-}
+export class LeadershipTransfers {
+  readonly #replica: Replica;
+  readonly #clock: Clock;
+  #runningCalls = 0;
+  #idle: Deferred<void> | undefined;
+  /** Each resolves at the end of an attempt. */
+  readonly #attempts = new Set<Promise<void>>();
 
-/**
- * Transfers the leadership to `target`, or without one to a voter that has caught up. Tries again until `signal` is
- * aborted, or for `limits.transferMsMax`. Resolves with the new leader, or undefined if no voter took over in time.
- */
-export async function transferTo(
-  replica: Replica,
-  target: number | undefined,
-  clock: Clock,
-  signal?: AbortSignal,
-): Promise<ConfigurationMember | undefined> {
-  const { replicaId: ownId, members } = replica;
-  if (target === ownId) return replica.leader;
-  const another = (): ConfigurationMember | undefined =>
-    replica.leader?.replicaId === ownId ? undefined : replica.leader;
-  const endMs = clock.monotonic() + limits.transferMsMax;
-  let attempts = 0;
-  while (another() === undefined && clock.monotonic() < endMs && signal?.aborted !== true) {
-    // Appends wait during an attempt. So a silent voter gets none, and one that is behind only the first.
-    const ready = successors(replica, ownId)
-      .filter(({ replicaId }) => replicaId === (target ?? replicaId))
-      .filter(({ replicaId }) => attempts === 0 || members.keepsPace(replicaId));
-    const next = replica.isLeading ? ready[attempts % ready.length] : undefined;
-    if (next !== undefined) {
-      attempts += 1;
-      replica.consensus.transferLeadership(next.replicaId);
-    }
-    const waitMs = next === undefined ? limits.transferPauseMs : limits.transferTimeoutMs;
-    await changeOrTimeout(replica, () => another() !== undefined, clock, waitMs);
+  constructor(replica: Replica, clock: Clock) {
+    this.#replica = replica;
+    this.#clock = clock;
   }
-  return another();
+
+  /** Runs a call outside of the attempts. It must check first that this server leads. */
+  async admit<T>(call: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+    // The iterator also visits the attempts that begin meanwhile.
+    for (const attempt of this.#attempts) await unlessAborted(attempt, signal);
+    this.#count(1);
+    try {
+      return await call();
+    } finally {
+      this.#count(-1);
+    }
+  }
+
+  /**
+   * Transfers the leadership before this server ends, which is faster than an election. Gives up when no voter can take
+   * over, or after `limits.transferMsMax`.
+   */
+  async handOver(): Promise<void> {
+    const endMs = this.#clock.monotonic() + limits.transferMsMax;
+    for (let count = 0; this.#clock.monotonic() < endMs; count++) {
+      if (this.#next(undefined, count) === undefined) return;
+      await this.#attempt(undefined, count, endMs);
+    }
+  }
+
+  /**
+   * For a call within `admit`: transfers the leadership to `target`, or without one to a voter that has caught up. Tries
+   * again until `signal` is aborted, or for `limits.transferMsMax`. Resolves with the new leader, or undefined if no voter
+   * took over in time.
+   */
+  async transferTo(
+    target: number | undefined,
+    signal?: AbortSignal,
+  ): Promise<ConfigurationMember | undefined> {
+    if (target === this.#replica.replicaId) return this.#replica.leader;
+    const endMs = this.#clock.monotonic() + limits.transferMsMax;
+    const isInTime = (): boolean => this.#clock.monotonic() < endMs && signal?.aborted !== true;
+    // An attempt must not wait for the call that makes it.
+    this.#count(-1);
+    try {
+      for (let count = 0; this.#otherLeader === undefined && isInTime();) {
+        if (this.#next(target, count) === undefined) await this.#succession(limits.transferPauseMs);
+        else await this.#attempt(target, count++, endMs);
+      }
+    } finally {
+      this.#count(1);
+    }
+    return this.#otherLeader;
+  }
+
+  get #otherLeader(): ConfigurationMember | undefined {
+    const { leader, replicaId } = this.#replica;
+    return leader?.replicaId === replicaId ? undefined : leader;
+  }
+
+  /** Appends wait during an attempt. So a silent voter gets none, and one that is behind only the first. */
+  #next(target: number | undefined, count: number): ConfigurationMember | undefined {
+    const replica = this.#replica;
+    if (!replica.isLeading) return undefined;
+    const ready = successors(replica)
+      .filter(({ replicaId }) => replicaId === (target ?? replicaId))
+      .filter(({ replicaId }) => count === 0 || replica.members.keepsPace(replicaId));
+    return ready[count % ready.length];
+  }
+
+  async #attempt(target: number | undefined, count: number, endMs: number): Promise<void> {
+    const ended = new Deferred<void>();
+    this.#attempts.add(ended.promise);
+    try {
+      if (this.#runningCalls > 0) {
+        // An erasure can take minutes, so it gets only half of the time. The next leader repeats it.
+        const waitMs = (endMs - this.#clock.monotonic()) / 2;
+        await within(this.#clock, waitMs, (this.#idle ??= new Deferred()).promise);
+      }
+      const next = this.#next(target, count);
+      if (next === undefined) return;
+      const { consensus } = this.#replica;
+      consensus.transferLeadership(next.replicaId);
+      // With slow disks, a second target would split the votes of the first one's election.
+      const electionMs = Math.min(consensus.timeoutMs, endMs - this.#clock.monotonic());
+      await this.#succession(Math.max(limits.transferTimeoutMs, electionMs));
+    } finally {
+      this.#attempts.delete(ended.promise);
+      ended.resolve();
+    }
+  }
+
+  #succession(waitMs: number): Promise<boolean> {
+    const isOver = (): boolean => this.#otherLeader !== undefined;
+    return changeOrTimeout(this.#replica, isOver, this.#clock, waitMs);
+  }
+
+  #count(change: number): void {
+    this.#runningCalls += change;
+    if (this.#runningCalls > 0) return;
+    this.#idle?.resolve();
+    this.#idle = undefined;
+  }
 }
 
 /** The other voters that answer. Those that have caught up are first. */
-function successors(replica: Replica, ownId: number): readonly ConfigurationMember[] {
-  const { members, status } = replica;
+function successors({
+  members,
+  status,
+  replicaId: ownId,
+}: Replica): readonly ConfigurationMember[] {
   const isBehind = ({ replicaId }: ConfigurationMember): number =>
     members.isCaughtUp(replicaId) ? 0 : 1;
   return status.configuration.voters

@@ -1,18 +1,28 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONTROL_METHODS } from "#api/codecs";
-import { ProglogError, silentObserver } from "#base";
+import { Deferred, ProglogError, silentObserver } from "#base";
 import { FakeClock, isPending } from "../../cluster/replica/testing/harness.ts";
 import type { CallAccess } from "#server/service";
 import type { Cluster } from "../cluster/cluster.ts";
+import { LeadershipTransfers } from "../cluster/leadership-transfer.ts";
 import { erasureMethods } from "./erasure-methods.ts";
+import { decodeForwardedCall } from "./forwarded-call.ts";
 import { LeaderMethods } from "./leader-methods.ts";
 import type { LeaderMethodsDeps } from "./leader-methods.ts";
 import { MemberMethods } from "./member-methods.ts";
 
+const LEADER = {
+  decides: true,
+  isLeading: true,
+  consensus: { timeoutMs: 250 },
+  onChange: () => () => undefined,
+};
+
 test("each method needs exactly one handler", async () => {
   const methods = new LeaderMethods({
-    replica: { decides: true, isLeading: true, onChange: () => () => undefined },
+    replica: LEADER,
+    transfers: { admit: (call: () => unknown) => call() },
     calls: { handle: () => undefined },
     observer: silentObserver,
     clock: new FakeClock(),
@@ -62,7 +72,8 @@ test("the leader knows which topics the client of a forwarded erasure may admini
     return Promise.resolve({ records: 0, deadLetters: 0, removedRecords: 0, incomplete: [] });
   };
   const leader = {
-    replica: { decides: true, isLeading: true, onChange: () => () => undefined },
+    replica: LEADER,
+    transfers: { admit: (call: () => unknown) => call() },
     calls: { handle: (_name: string, handler: typeof answer) => (answer = handler) },
     observer: { log: () => undefined },
     clock: new FakeClock(),
@@ -128,29 +139,37 @@ function transferring(
     onChange: () => () => undefined,
     appends: { notLeader: () => new ProglogError("NOT_LEADER", "another server leads") },
     consensus: {
+      timeoutMs: 250,
       transferLeadership: (to: number) => {
         replica.leader = voters[onAttempt(attempts.push(to)) - 1];
-        replica.decides = replica.leader === voters[0];
+        replica.decides = replica.isLeading = replica.leader === voters[0];
       },
     },
   };
-  const call = () =>
-    Promise.resolve(CONTROL_METHODS.TransferLeadership.encodeResponse({ leader: "b" }));
+  const forwarded: string[] = [];
+  const call = (_to: unknown, _method: string, payload: Uint8Array) => {
+    const { name } = decodeForwardedCall(payload);
+    forwarded.push(name);
+    const { encodeResponse } = CONTROL_METHODS.TransferLeadership;
+    return Promise.resolve(name === "DeleteTopic" ? Buffer.of() : encodeResponse({ leader: "b" }));
+  };
+  const transfers = new LeadershipTransfers(replica as unknown as Cluster["replica"], clock);
   const deps = {
     replica,
+    transfers,
     clock,
     observer: silentObserver,
     calls: { handle: () => undefined, call },
   };
   const control = new LeaderMethods(deps as unknown as LeaderMethodsDeps);
-  control.register(new MemberMethods({ replica } as unknown as Cluster, clock).handlers);
+  control.register(new MemberMethods({ replica, transfers } as unknown as Cluster).handlers);
   const transfer = async (to: string, signal?: AbortSignal): Promise<string> => {
     const answer = control.ask("TransferLeadership", { to }, undefined, signal);
     for (let step = 0; step < 1_000 && (await isPending(answer)); step++) clock.advance(50);
     assert.ok(!(await isPending(answer)), "the transfer does not end");
     return (await answer).leader;
   };
-  return { attempts, transfer };
+  return { attempts, transfer, control, transfers, forwarded };
 }
 
 test("a transfer tries again, and without a target tries one voter after another", async () => {
@@ -180,4 +199,38 @@ test("a transfer makes no attempt after the deadline of its caller", async () =>
   });
   await assert.rejects(transfer("b", deadline.signal), { code: "UNAVAILABLE" });
   assert.equal(attempts.length, 2);
+});
+
+test("a transfer and a stop wait for running commands, and later ones go to the next leader", async () => {
+  for (const isStop of [false, true]) {
+    const { attempts, control, transfers, forwarded } = transferring(() => 2);
+    const deletion = new Deferred<object>();
+    const begun: string[] = [];
+    control.register({ DeleteTopic: ({ name }) => (begun.push(name), deletion.promise) });
+    const running = control.ask("DeleteTopic", { name: "running" });
+    assert.ok(await isPending(running));
+    const transfer = isStop ? transfers.handOver() : control.ask("TransferLeadership", {});
+    assert.ok(await isPending(transfer));
+    const later = control.ask("DeleteTopic", { name: "later" });
+    assert.ok(await isPending(later));
+    assert.deepEqual(attempts, []);
+    deletion.resolve({});
+    await Promise.all([running, transfer, later]);
+    assert.deepEqual([attempts, begun, forwarded], [[2], ["running"], ["DeleteTopic"]]);
+  }
+});
+
+test("a command that does not end prevents no transfer", async () => {
+  const { control, transfer } = transferring(() => 2);
+  control.register({ DeleteTopic: () => new Deferred<object>().promise });
+  assert.ok(await isPending(control.ask("DeleteTopic", { name: "endless" })));
+  assert.equal(await transfer("b"), "b");
+});
+
+test("commands and a stop do not wait while no voter can take over", async () => {
+  const { control, transfers } = transferring(() => 1, { silentMs: 60_000, keepsPace: true });
+  control.register({ DeleteTopic: () => ({}) });
+  assert.ok(await isPending(control.ask("TransferLeadership", {})));
+  await control.ask("DeleteTopic", { name: "orders" });
+  await transfers.handOver();
 });

@@ -11,6 +11,7 @@ import type { CallAccess, ClusterControl, Gate, Handlers } from "#server/service
 import { erasureTimeoutMs } from "../../api/codecs/limits.ts";
 import * as baseLimits from "../../base/limits.ts";
 import type { AppendDrain } from "../cluster/append-drain.ts";
+import type { LeadershipTransfers } from "../cluster/leadership-transfer.ts";
 import type { OwnRemoval } from "../cluster/removals.ts";
 import * as limits from "../limits.ts";
 import { CommandSender } from "./command-sender.ts";
@@ -29,6 +30,7 @@ export interface LeaderMethodsDeps {
   /** Stops the appends of this server before it is removed. */
   readonly appendDrain: AppendDrain;
   readonly ownRemoval: OwnRemoval;
+  readonly transfers: Pick<LeadershipTransfers, "admit">;
   /** Undefined: every client has all permissions. */
   readonly gate: Gate | undefined;
   readonly observer: Observer;
@@ -84,6 +86,7 @@ export class LeaderMethods implements ClusterControl {
     const { replica } = this.#deps;
     for (let attempt = 1; ; attempt++) {
       const { leader } = replica;
+      const isOther = (): boolean => replica.leader?.replicaId !== leader?.replicaId;
       try {
         if (replica.decides || leader === undefined)
           return await this.#decide(name, request, access, signal);
@@ -91,13 +94,14 @@ export class LeaderMethods implements ClusterControl {
         if (!this.#isOwnRemoval(name, request)) return await answer;
         return await this.#deps.ownRemoval.asked(answer, {});
       } catch (error) {
-        const { code } = ProglogError.from(error);
+        const { code, notAppended } = ProglogError.from(error);
         // Without a leader, the status of this server is still useful.
         if (name === "GetStatus" && UNREACHABLE.has(code)) return this.#decide(name, request);
         // Nothing was changed. The leadership has moved, possibly because of this command.
-        if (code !== "NOT_LEADER" || attempt === limits.controlAttemptsMax) throw error;
+        const hasMoved =
+          code === "NOT_LEADER" || (code === "UNAVAILABLE" && notAppended && isOther());
+        if (!hasMoved || attempt === limits.controlAttemptsMax) throw error;
       }
-      const isOther = (): boolean => replica.leader?.replicaId !== leader?.replicaId;
       await this.#leadingOr(isOther);
     }
   }
@@ -106,7 +110,8 @@ export class LeaderMethods implements ClusterControl {
   #leadingOr(isSo: () => boolean): Promise<boolean> {
     const { replica } = this.#deps;
     const isOver = (): boolean => replica.isLeading || isSo();
-    return changeOrTimeout(replica, isOver, this.#deps.clock, limits.transferTimeoutMs);
+    const waitMs = Math.max(limits.transferTimeoutMs, replica.consensus.timeoutMs);
+    return changeOrTimeout(replica, isOver, this.#deps.clock, waitMs);
   }
 
   #isOwnRemoval(name: LeaderMethodName, request: CommonFields): boolean {
@@ -182,12 +187,15 @@ export class LeaderMethods implements ClusterControl {
     access?: CallAccess,
     signal?: AbortSignal,
   ): Promise<ControlResponse<Name>> {
-    const { replica, observer } = this.#deps;
+    const { replica, transfers, observer } = this.#deps;
     // A wrong partition of `default` is refused before the wait and the log line.
     partitionOf(request);
-    if (name !== "GetStatus") {
-      // A new leader can decide as soon as it has committed an entry.
-      await this.#leadingOr(() => !replica.decides);
+    const handler = this.#handlers[name];
+    assert(handler !== undefined, `a part has registered a handler for ${name}`);
+    if (name === "GetStatus") return handler(request, access, signal);
+    // A new leader can decide as soon as it has committed an entry.
+    await this.#leadingOr(() => !replica.decides);
+    return transfers.admit(async () => {
       if (!replica.isLeading) throw replica.appends.notLeader();
       if (METHODS[name].changes) {
         observer.log("info", "cluster.control", {
@@ -196,10 +204,8 @@ export class LeaderMethods implements ClusterControl {
           ...loggable(request),
         });
       }
-    }
-    const handler = this.#handlers[name];
-    assert(handler !== undefined, `a part has registered a handler for ${name}`);
-    return handler(request, access, signal);
+      return handler(request, access, signal);
+    }, signal);
   }
 }
 

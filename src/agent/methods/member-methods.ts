@@ -1,19 +1,17 @@
 /** The methods of operators that change the members of the cluster, or its leader. */
 import type { ControlRequest, ControlResponse } from "#api/methods";
 import { membersOf, ProglogError } from "#base";
-import type { Clock, ConfigurationMember } from "#base";
+import type { ConfigurationMember } from "#base";
 import type { Cluster } from "../cluster/cluster.ts";
-import { transferTo } from "../cluster/leadership-transfer.ts";
 import * as limits from "../limits.ts";
 import { clusterMemberOf } from "../report/cluster-status.ts";
 import { DEPART, encodeForwardedCall } from "./forwarded-call.ts";
 import type { SomeHandlers } from "./leader-methods.ts";
 
-type ChangedCluster = Pick<Cluster, "replica" | "servers" | "links">;
+type ChangedCluster = Pick<Cluster, "replica" | "servers" | "links" | "transfers">;
 
 export class MemberMethods {
   readonly #cluster: ChangedCluster;
-  readonly #clock: Clock;
 
   readonly handlers: SomeHandlers = {
     TransferLeadership: (request, _access, signal) => this.#transfer(request, signal),
@@ -21,9 +19,8 @@ export class MemberMethods {
     RemoveMember: (request, _access, signal) => this.#remove(request, signal),
   };
 
-  constructor(cluster: ChangedCluster, clock: Clock) {
+  constructor(cluster: ChangedCluster) {
     this.#cluster = cluster;
-    this.#clock = clock;
   }
 
   async #transfer(
@@ -35,7 +32,7 @@ export class MemberMethods {
     if (target === undefined && replica.status.configuration.voters.length === 1) {
       throw new ProglogError("UNAVAILABLE", "the cluster has no other voter that could lead");
     }
-    const leader = await transferTo(replica, target, this.#clock, signal);
+    const leader = await this.#cluster.transfers.transferTo(target, signal);
     if (leader !== undefined) {
       // If a third server has won the election, the command is repeated there.
       if (target !== undefined && leader.replicaId !== target) throw replica.appends.notLeader();
@@ -49,6 +46,9 @@ export class MemberMethods {
   /** Adds a learner. The reconciler makes it a voter when it has caught up. */
   async #add({ name }: ControlRequest<"AddMember">): Promise<ControlResponse<"AddMember">> {
     const { replica, servers, links } = this.#cluster;
+    // Like any other member, so that the answer does not depend on which server leads.
+    if (replica.leader?.name === name)
+      return { member: clusterMemberOf(this.#cluster, replica.leader) };
     const member = servers.alive().find((seen) => seen.name === name);
     if (member === undefined) {
       const text = `gossip knows no running server ${name}: start it with --start-join-addrs`;

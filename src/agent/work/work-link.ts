@@ -82,9 +82,12 @@ export class WorkSender {
     leaderNow: () => WorkLeader,
   ): Promise<ScheduleResult[]> {
     const message = encodeScheduleRequest(request, request.changes.map(encodeChange));
-    return this.#inSlot(message, subject, async (payload) =>
-      decodeScheduleResponse(await this.#call(leaderNow(), "schedule", payload)),
-    );
+    // It waits for a leader that was replaced too: only its answer tells the outcome, and the call cannot be repeated.
+    const options = { timeoutMs: baseLimits.forwardTimeoutMs };
+    return this.#inSlot(message, subject, async (payload) => {
+      const reply = await this.#calls.call(leaderNow().member, "schedule", payload, options);
+      return decodeScheduleResponse(asBuffer(reply));
+    });
   }
 
   #inSlot<T>(
@@ -126,11 +129,7 @@ export class WorkSender {
     }, subject);
   }
 
-  async #call(
-    leader: WorkLeader,
-    method: "work" | "workPiece" | "schedule",
-    payload: Buffer,
-  ): Promise<Buffer> {
+  async #call(leader: WorkLeader, method: "work" | "workPiece", payload: Buffer): Promise<Buffer> {
     const { member, replaced: signal } = leader;
     const options = { timeoutMs: baseLimits.forwardTimeoutMs, signal };
     try {

@@ -123,7 +123,7 @@ export class WorkRouter implements WorkControl {
   async schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]> {
     const { replica, appendDrain, clock } = this.#deps;
     const { subject, signal } = caller;
-    const failsAtMs = clock.monotonic() + limits.workLeaderWaitMs;
+    let failsAtMs: number | undefined;
     for (;;) {
       const refusal = appendDrain.enter();
       if (refusal !== undefined) throw refusal;
@@ -134,6 +134,7 @@ export class WorkRouter implements WorkControl {
         );
       } catch (caught) {
         const { code, notAppended } = ProglogError.from(caught);
+        failsAtMs ??= clock.monotonic() + limits.workLeaderWaitMs;
         if (code !== "NOT_LEADER" || !notAppended || clock.monotonic() >= failsAtMs) throw caught;
       } finally {
         appendDrain.leave();

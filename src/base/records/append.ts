@@ -76,7 +76,7 @@ export interface AppendOptions {
    * with `NOT_LEADER`.
    */
   readonly adoptsProducer?: boolean | undefined;
-  /** The leader has built the batches of this append to several topics, and has applied their limits of size. */
+  /** The leader has built the batches of this append to several topics, and has applied their limits of size. It is never forwarded. */
   readonly isOfServer?: boolean | undefined;
   /**
    * Only with this may a batch be transactional, or have the id of a transactional producer. Such an

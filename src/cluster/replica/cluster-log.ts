@@ -185,11 +185,16 @@ export class ClusterLog {
       return Promise.reject(refuseEarly(refusal, {}));
     }
     const startedAt = this.#clock.monotonic();
-    const appended = this.#withLeader(options, () =>
-      this.#forwarder.isNeeded(options)
-        ? this.#forwarder.appendAll(batches, options)
-        : this.#replica.appends.appendAll(batches, options),
-    );
+    // The server's own state was decided by this leader. At the next one, it would displace that
+    // leader's first entry, and fail the calls in it.
+    const appended =
+      options.isOfServer === true
+        ? this.#replica.appends.appendAll(batches, options)
+        : this.#withLeader(options, () =>
+            this.#forwarder.isNeeded(options)
+              ? this.#forwarder.appendAll(batches, options)
+              : this.#replica.appends.appendAll(batches, options),
+          );
     void appended.then(
       () => {
         this.#observer.measure("append_duration_seconds", secondsSince(this.#clock, startedAt));

@@ -51,7 +51,7 @@ export class Leadership {
   /** Calls and commands that wait for a commit or a barrier. */
   readonly #unconfirmed = new Set<readonly Pick<Call, "reject">[]>();
   /**
-   * An entry of a former leader can still arrive, because appends are forwarded. It is rejected only
+   * An entry of a former leader can still arrive, because servers of 0.4.0 forward it. It is rejected only
    * after this server has taken its offset.
    */
   #isFenced = false;
@@ -97,7 +97,7 @@ export class Leadership {
     return this.#rewriter.start();
   }
 
-  /** Rejects everything that is not answered. Its changes may be committed or not. */
+  /** Rejects the calls of workers and the commands that are not answered. Their changes may be committed or not. */
   close(error: ProglogError): void {
     if (this.#ended !== undefined) return;
     this.#ended = error;
@@ -119,7 +119,11 @@ export class Leadership {
     this.#options.deps.schedule(() => {
       this.#round().then(
         () => this.#planRound(),
-        (caught: unknown) => this.#options.session.fail(failureOf(caught)),
+        (caught: unknown) => {
+          const error = failureOf(caught);
+          this.#options.session.fail(error);
+          this.delays.failed(error);
+        },
       );
     });
   }
@@ -189,10 +193,10 @@ export class Leadership {
       const kept = errors.filter(({ source, offset }) => !isErasedIn(deps.topics, source, offset));
       await log.append(record, kept.map(recordOfError), round.attachments.batches(wallMs));
       this.#reporter.committed(reports);
+      this.delays.committed();
       if (this.#hasEnded()) return;
       this.#isFenced = true;
       this.#options.onCommit();
-      this.delays.committed();
       this.#rewriter.afterCommit();
       settle();
     } else if (command !== undefined || round.answers.some(statesLeases)) this.#confirm(settle);

@@ -153,12 +153,20 @@ export class Delays implements PlanContext {
       for (const [call, results] of this.#decided.splice(0)) call.resolve(results);
   }
 
+  /** The entry with the decided calls has failed with `cause`. Call it after `close`. */
+  failed(cause: ProglogError): void {
+    const { code, message, details } = this.topics.closed ?? cause;
+    const isRefused = code === "NOT_LEADER" && cause.notAppended;
+    // Otherwise their outcome is unknown, and clients take `NOT_LEADER` for a refusal.
+    const error = isRefused
+      ? new ProglogError(code, message, { details, notAppended: true })
+      : new ProglogError(code === "NOT_LEADER" ? "UNAVAILABLE" : code, message, { details });
+    for (const [call] of this.#decided.splice(0)) call.reject(error);
+  }
+
+  /** The calls of an entry in flight wait for its outcome, which a former leader learns from the next one. */
   close(error: ProglogError): void {
     for (const each of this.#queue) if ("changes" in each) each.reject(refusalOf(error));
-    // Their outcome is unknown, and clients take `NOT_LEADER` for a refusal.
-    const { message, details } = error;
-    const code = error.code === "NOT_LEADER" ? "UNAVAILABLE" : error.code;
-    for (const [call] of this.#decided) call.reject(new ProglogError(code, message, { details }));
     this.topics.close(error);
   }
 
