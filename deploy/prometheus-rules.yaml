@@ -24,6 +24,26 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} has no leader: nothing can be appended"
+      - alert: ProglogCommitStalled
+        expr: max by (job) (proglog_commit_stalled_seconds) > 3
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "The leader of {{ $labels.job }} has committed nothing for {{ $value | humanizeDuration }}"
+      - alert: ProglogEntriesStalled
+        expr: increase(proglog_commit_stalls_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has stopped leading, because entries did not pass its connections"
+      # A rolling restart of five servers needs at most five.
+      - alert: ProglogElectionsFrequent
+        expr: max by (job) (increase(proglog_elections_total[5m])) >= 6
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} has had {{ $value | humanize }} elections in five minutes"
       - alert: ProglogVoterUnheard
         expr: max by (job) (proglog_voters_unheard) > 0
         for: 5m
@@ -164,14 +184,25 @@ groups:
           severity: warning
         annotations:
           summary: "1 % of the appends on {{ $labels.instance }} take longer than {{ $value | humanizeDuration }}"
+      # Each block of the event loop can make one fsync look slow.
       - alert: ProglogFsyncSlow
         expr: >
           histogram_quantile(0.99, sum by (instance, le) (rate(proglog_log_fsync_duration_seconds_bucket[5m]))) > 0.25
+          unless
+          sum by (instance) (rate(proglog_event_loop_blocks_total[5m]))
+          >= sum by (instance) (rate(proglog_log_fsync_duration_seconds_count[5m]))
+          - sum by (instance) (rate(proglog_log_fsync_duration_seconds_bucket{le="0.25"}[5m]))
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "An fsync on {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
+      - alert: ProglogDiskHangs
+        expr: proglog_log_write_wait_seconds > 10
+        labels:
+          severity: warning
+        annotations:
+          summary: "A write on {{ $labels.instance }} has waited {{ $value | humanizeDuration }} for the disk"
       - alert: ProglogDiskFillsUp
         expr: >
           proglog_log_free_bytes < 2e9
@@ -229,6 +260,13 @@ groups:
           severity: warning
         annotations:
           summary: "The event loop of {{ $labels.instance }} is delayed by {{ $value | humanizeDuration }}"
+      - alert: ProglogEventLoopBlocked
+        expr: increase(proglog_event_loop_blocked_seconds_total[5m]) > 5
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The event loop of {{ $labels.instance }} was blocked for {{ $value | humanizeDuration }} in five minutes"
       - alert: ProglogFsyncRelaxed
         expr: proglog_fsync_relaxed == 1
         for: 10m

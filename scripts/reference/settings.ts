@@ -58,6 +58,7 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "autopilotRemoveAfter",
     "autopilotVotersMin",
     "catchUpBytesPerSecond",
+    "electionTimeout",
     "featureLevelMax",
     "serfRpcAddr",
     "serfRpcAuth",

@@ -5,6 +5,9 @@ export const bootstrapCallTimeoutMs = 2_000;
 export const bootstrapGrantTimeoutMs = 20_000;
 /** The number of servers in a new cluster. More can be added later. */
 export const bootstrapExpectMax = 99;
+/** The range of `election-timeout`. The least one is two heartbeats. */
+export const electionTimeoutMsMin = 100;
+export const electionTimeoutMsMax = 60_000;
 /** The interval of checks for servers to add or to promote. */
 export const reconcileIntervalMs = 200;
 /** The interval at which the leader checks for permanently lost servers. */
@@ -94,6 +97,11 @@ export const statusGroupsWaitMs = 100;
 /** Warnings about slow and rejected appends cover this time, in steps of this interval. */
 export const statusWindowMs = 300_000;
 export const statusSampleIntervalMs = 30_000;
+/** The interval of the timer whose delay shows a blocked event loop. */
+export const speedBeatMs = 100;
+/** A slow follower sends its figures at this interval, and the leader keeps them for this time. */
+export const speedReportMs = 1_000;
+export const speedReportKeptMs = 15_000;
 /** What a limit has dropped stays in the status for longer, because its client may notice it late. */
 export const statusDropsWindowMs = 3_600_000;
 /** `limit.reached` is logged once in this time for a limit and a subject, and for so many subjects. */
@@ -107,6 +115,10 @@ export const slowAppendMs = 500;
 export const slowFsyncMs = 250;
 export const slowRatio = 0.01;
 export const slowCountMin = 5;
+export const commitStalledMs = 3_000;
+export const writeHangsMs = 10_000;
+export const loopBlockedSumMs = 5_000;
+export const frequentElections = 6;
 export const certificateWarningMs: number = 14 * 86_400_000;
 export const archiveLateMs = 60_000;
 export const compactionLateMs = 3_600_000;

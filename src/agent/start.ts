@@ -6,6 +6,7 @@ import { SchemaRegistry } from "#schemas/registry";
 import { Tails } from "#server/service";
 import type { Gate } from "#server/service";
 import type { ObjectStore } from "#storage/archive";
+import * as raftLimits from "../cluster/raft/limits.ts";
 import type { Agent, AgentOptions } from "./agent.ts";
 import { Archiving, storeOf } from "./archive/archiving.ts";
 import { checkColdArchive } from "./archive/cold-source-setup.ts";
@@ -42,7 +43,9 @@ import type { Observation } from "./observation.ts";
 import { ReleasedReplica } from "./released/replica.ts";
 import { clusterStatusOf } from "./report/cluster-status.ts";
 import { logGauges } from "./report/gauges.ts";
+import { Readings } from "./report/readings.ts";
 import { ServerReport } from "./report/server-report.ts";
+import { SpeedWatch } from "./report/speed.ts";
 import { tieringCollector } from "./report/tiering.ts";
 import { Security } from "./security.ts";
 import { ServerState } from "./server-state.ts";
@@ -214,7 +217,10 @@ async function startCluster(
     heldLevel: config.featureLevelMax,
     compaction: compactionOptionsOf(config),
     lastSource: archiving?.entries,
-    timing: options.timing,
+    timing: {
+      electionTimeoutTicks: Math.ceil(config.electionTimeout / raftLimits.tickMs),
+      ...options.timing,
+    },
   });
   stops.started(() => cluster.close());
   await archiving?.follow(cluster.replica, options.signal);
@@ -324,22 +330,28 @@ function startEraser(
 
 /** The status and the warnings of this server. */
 function startReport(
-  { config, options, telemetry, state }: Startup,
+  { config, options, stops, telemetry, state }: Startup,
   { data, archiving }: Storage,
   cluster: Cluster,
   { methods }: Services,
   groups: AgentGroups,
 ): ServerReport {
   const { clusterName } = data.directory.meta;
+  const { replica, links } = cluster;
+  const readings = new Readings(telemetry.read, systemClock);
+  const { observer } = telemetry;
+  const speed = new SpeedWatch({ replica, calls: links.calls, readings, observer });
+  stops.started(() => speed.close());
   const report = new ServerReport({
     config,
     version: options.version ?? "",
     state,
     log: data.log,
-    replica: cluster.replica,
+    replica,
     methods,
     clusterStatus: () => clusterStatusOf(cluster, clusterName, archiving?.status),
-    read: telemetry.read,
+    readings,
+    speed,
     reached: () => telemetry.limitLog.recent(),
     updateGroups: groups.updateMetrics,
   });

@@ -104,6 +104,8 @@ export interface AgentConfig {
   readonly scrubBytesPerSecond: number;
   /** 0: no limit. */
   readonly catchUpBytesPerSecond: number;
+  /** In milliseconds. */
+  readonly electionTimeout: number;
   readonly featureLevelMax: number;
   /** In milliseconds. */
   readonly compactionInterval: number;
@@ -432,6 +434,15 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     "bytes per second that the leader reads for each server that is behind; 0: no limit",
     replicaLimits.catchUpBytesPerSecond,
   ),
+  electionTimeout: {
+    argument: "<duration>",
+    description:
+      "time without a heartbeat before a follower starts an election, plus a random time up to the same; " +
+      "elections adapt to slow disks and networks by themselves",
+    schema: values.durationBetween(limits.electionTimeoutMsMin, limits.electionTimeoutMsMax),
+    fallback: () => raftLimits.tickMs * raftLimits.electionTimeoutTicks,
+    fallbackText: "250ms",
+  },
   featureLevelMax: {
     argument: "<level>",
     description:

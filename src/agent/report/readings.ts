@@ -9,6 +9,12 @@ export interface Recent {
   readonly refusedAppends: number;
   readonly fsyncs: number;
   readonly slowFsyncs: number;
+  /** Of the event loop. */
+  readonly blocks: number;
+  readonly blockedMs: number;
+  readonly elections: number;
+  /** Resignations of this server for a stalled commit. */
+  readonly handOvers: number;
 }
 
 /** Reads the metrics of a server for its status. */
@@ -33,7 +39,7 @@ export class Readings {
     return { boundsMs: bounds.map((seconds) => seconds * 1_000), counts: Array.from(counts) };
   }
 
-  /** Without a timer, so it covers only the time since the first call within the window. */
+  /** Covers only the time since the first call within the window, so `SpeedWatch` calls it regularly. */
   recent(): Recent {
     const atMs = this.#clock.monotonic();
     const totals = this.#totals();
@@ -41,13 +47,9 @@ export class Readings {
     const lastMs = this.#samples.at(-1)?.atMs ?? -Infinity;
     if (atMs - lastMs >= limits.statusSampleIntervalMs) this.#samples.push({ atMs, totals });
     const before = this.#samples[0]?.totals ?? totals;
-    return {
-      appends: totals.appends - before.appends,
-      slowAppends: totals.slowAppends - before.slowAppends,
-      refusedAppends: totals.refusedAppends - before.refusedAppends,
-      fsyncs: totals.fsyncs - before.fsyncs,
-      slowFsyncs: totals.slowFsyncs - before.slowFsyncs,
-    };
+    const recent = { ...totals };
+    for (const name of Object.keys(totals) as (keyof Recent)[]) recent[name] -= before[name];
+    return recent;
   }
 
   #totals(): Recent {
@@ -61,6 +63,10 @@ export class Readings {
         failures.find(({ labels }) => labels["code"] === "RESOURCE_EXHAUSTED")?.value ?? 0,
       fsyncs: countAbove(fsyncs, -1),
       slowFsyncs: countAbove(fsyncs, limits.slowFsyncMs),
+      blocks: this.sum("event_loop_blocks_total"),
+      blockedMs: this.sum("event_loop_blocked_seconds_total") * 1_000,
+      elections: this.sum("elections_total"),
+      handOvers: this.sum("commit_stalls_total"),
     };
   }
 }

@@ -2,14 +2,14 @@ import { ProglogError, systemClock } from "#base";
 import type { Clock, ClusterStatus, MemberStatus, ServerStatus, StatusWarning } from "#base";
 import type { Replica } from "#cluster/replica";
 import type { ClusterControl } from "#server/service";
-import type { Telemetry } from "#server/telemetry";
 import type { AgentConfig } from "../config/settings.ts";
 import type { DataLog } from "../data-log.ts";
 import * as limits from "../limits.ts";
 import type { ServerState } from "../server-state.ts";
 import { LeaderStatus } from "./leader-status.ts";
 import type { ReachedLimit } from "./limit-log.ts";
-import { Readings } from "./readings.ts";
+import type { Readings } from "./readings.ts";
+import type { SpeedWatch } from "./speed.ts";
 import { differencesOf, warningsOf } from "./warnings.ts";
 
 export interface ServerReportDeps {
@@ -22,7 +22,8 @@ export interface ServerReportDeps {
   readonly methods: ClusterControl;
   /** The status of this server without warnings. */
   readonly clusterStatus: () => ClusterStatus;
-  readonly read: Telemetry["read"];
+  readonly readings: Readings;
+  readonly speed: Pick<SpeedWatch, "ofFollowers">;
   readonly reached: () => readonly ReachedLimit[];
   /** Updates the gauges of consumer groups. */
   readonly updateGroups: () => Promise<void>;
@@ -36,7 +37,6 @@ export interface ServerReportDeps {
 export class ServerReport {
   readonly #deps: ServerReportDeps;
   readonly #clock: Clock;
-  readonly #readings: Readings;
   readonly #leader: LeaderStatus;
   readonly #startedAtMs: number;
   readonly #recordsAtStart: number;
@@ -46,7 +46,6 @@ export class ServerReport {
   constructor(deps: ServerReportDeps) {
     this.#deps = deps;
     this.#clock = deps.clock ?? systemClock;
-    this.#readings = new Readings(deps.read, this.#clock);
     this.#leader = new LeaderStatus(() => deps.methods.ask("GetStatus", {}), this.#clock);
     this.#startedAtMs = this.#clock.monotonic();
     this.#recordsAtStart = this.#committedRecords;
@@ -61,7 +60,7 @@ export class ServerReport {
 
   /** The warnings of this server, for its answer to `GetStatus`. */
   async warnings(own: ClusterStatus): Promise<StatusWarning[]> {
-    const { config, state, log, replica } = this.#deps;
+    const { config, state, log, replica, readings, speed } = this.#deps;
     // An idle log does not read its free space by itself.
     log.space.admission();
     replica.appends.reportTables();
@@ -75,14 +74,15 @@ export class ServerReport {
       ofLeader: this.#leader.of(own),
       space: log.space,
       levelRefusal: replica.levels.refusal(replica.levels.wanted)?.message,
-      readings: this.#readings,
+      readings,
+      followers: speed.ofFollowers(),
       reached: this.#deps.reached(),
       nowMs,
     });
   }
 
   async status(): Promise<ServerStatus> {
-    const { replica, log, version } = this.#deps;
+    const { replica, log, version, readings } = this.#deps;
     const { leader, decides } = replica;
     const { term } = replica.consensus;
     if (leader !== undefined && !decides) await this.#leader.refresh({ leader: leader.name, term });
@@ -94,7 +94,6 @@ export class ServerReport {
     if (!isLeader && ofLeader !== undefined) {
       warnings.push(...(ofLeader.warnings ?? []), ...differencesOf(own, ofLeader));
     }
-    const readings = this.#readings;
     const tiering = own.storage?.tiering;
     return {
       clusterName: own.clusterName,

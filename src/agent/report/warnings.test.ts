@@ -2,8 +2,9 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
 import { hearing } from "../../../test/support/heard.ts";
-import { ProglogError, reportLimit } from "#base";
+import { NO_MEMBERS, ProglogError, reportLimit } from "#base";
 import type { ArchiveStatus, ClusterMember, ClusterStatus, Observer, Tiering } from "#base";
+import type { PeerHandler, PeerIdentity } from "#cluster/transport";
 import { completeConfig } from "../config/config.ts";
 import * as limits from "../limits.ts";
 import { startObservation } from "../observation.ts";
@@ -11,6 +12,8 @@ import { LeaderStatus } from "./leader-status.ts";
 import { Readings } from "./readings.ts";
 import { ServerReport } from "./server-report.ts";
 import type { ServerReportDeps } from "./server-report.ts";
+import { SpeedWatch } from "./speed.ts";
+import type { SpeedWatchDeps } from "./speed.ts";
 import { differencesOf, warningsOf } from "./warnings.ts";
 import type { ServerFacts } from "./warnings.ts";
 
@@ -275,6 +278,77 @@ describe("warnings", () => {
     assert.equal(said(), "");
   });
 
+  test("tell a blocked event loop from a slow disk", () => {
+    const { observer, said } = server();
+    measure(observer, "log_fsync_duration_seconds", 6, 0.3);
+    observer.count("event_loop_blocks_total", 6);
+    observer.count("event_loop_blocked_seconds_total", 1.5);
+    assert.match(
+      said(),
+      /^warning event-loop-blocked: .* of a was blocked 6 times .* 1500 ms in all\.$/,
+    );
+    measure(observer, "log_fsync_duration_seconds", 6, 0.3);
+    assert.match(said(), /^warning fsync-slow: .*$/);
+    observer.gauge("log_write_wait_seconds", 12);
+    assert.match(said(), /^warning disk-hangs: A write of a has waited 12 seconds for the disk\.$/);
+  });
+
+  test("of a stalled commit name the voters that it waits for", () => {
+    const { observer, said } = server();
+    const stalled = { lastIndex: 20_001, members: [member("a", 20_001), member("b"), member("c")] };
+    assert.equal(said(stalled), "");
+    observer.gauge("commit_stalled_seconds", 4);
+    assert.match(
+      said(stalled),
+      /^critical commit-stalled: .* for 4 seconds, and waits for b, c\.$/,
+    );
+    assert.equal(said(), "", "the gauge is older than the commit");
+  });
+
+  test("of frequent elections end after some minutes", () => {
+    const { observer, clock, said } = server();
+    observer.count("elections_total", limits.frequentElections - 1);
+    assert.equal(said(), "");
+    observer.count("elections_total");
+    assert.match(said(), /^warning elections-frequent: a has seen 6 elections/);
+    clock.advance(limits.statusWindowMs + 1);
+    assert.equal(said(), "");
+  });
+
+  test("of the leader name a slow follower, until its reports end", () => {
+    const [leader, follower] = [server(), server()];
+    let receive: PeerHandler = () => assert.fail();
+    const watch = ({ observer, facts, clock }: typeof leader, decides: boolean): SpeedWatch => {
+      const configuration = { ...NO_MEMBERS, voters: [{ name: "b", replicaId: 2 }] };
+      const consensus = { stalledMs: 0, timeoutMs: 250, writeWaitMs: 0 };
+      const replica = { decides, leader: {}, status: { term: 1, configuration }, consensus };
+      const calls = {
+        handle: (_method: string, handler: PeerHandler) => decides && (receive = handler),
+        call: (_to: unknown, _method: string, payload: Uint8Array) =>
+          Promise.resolve(receive(payload, { name: "b" } as PeerIdentity)),
+      };
+      const deps = { replica, calls, readings: facts.readings, observer, clock };
+      return new SpeedWatch(deps as unknown as SpeedWatchDeps);
+    };
+    const ofLeader = watch(leader, true);
+    watch(follower, false);
+    const said = (): string => leader.said({}, { followers: ofLeader.ofFollowers() });
+    const pass = ({ clock }: typeof leader, ms: number): void => {
+      for (let left = ms; left > 0; left -= limits.speedBeatMs) clock.advance(limits.speedBeatMs);
+    };
+    measure(follower.observer, "log_fsync_duration_seconds", 5, 0.3);
+    pass(follower, limits.speedReportMs);
+    assert.match(said(), /^warning member-fsync-slow: 5 of the last 5 fsyncs of b .*$/);
+    follower.observer.count("commit_stalls_total");
+    follower.clock.advance(limits.loopBlockedSumMs + limits.speedBeatMs);
+    assert.match(
+      said(),
+      /\nwarning member-event-loop-blocked: .*\nwarning member-entries-stalled: b .*$/,
+    );
+    pass(leader, limits.speedReportKeptMs);
+    assert.equal(said(), "");
+  });
+
   test("of pages that can use a browser's certificate", () => {
     const { said, facts } = server();
     const of = (serverTlsCaFile: string, origin: string): string =>
@@ -351,7 +425,7 @@ describe("the leader's status on a follower", () => {
 
 describe("the report of a server", () => {
   function report(own: ClusterStatus, updateGroups: (observer: Observer) => Promise<void>) {
-    const { observer, read, clock, facts } = server();
+    const { observer, clock, facts } = server();
     const replica = {
       leader: { name: "a" },
       consensus: { term: 1 },
@@ -371,7 +445,8 @@ describe("the report of a server", () => {
       methods: { ask: () => Promise.resolve(ofLeader) },
       clusterStatus: () => own,
       updateGroups: () => updateGroups(observer),
-      read,
+      readings: facts.readings,
+      speed: { ofFollowers: () => new Map() },
       reached: () => [],
       clock,
     };

@@ -11,6 +11,8 @@ import * as limits from "../limits.ts";
 import type { Readiness } from "../server-state.ts";
 import type { ReachedLimit } from "./limit-log.ts";
 import type { Readings } from "./readings.ts";
+import { isOften, slownessOf, speedOf } from "./speed.ts";
+import type { Slowness, Speed } from "./speed.ts";
 import { evictionAdvice, isAboveLimit, isTiered, roomAdvice } from "./tiering-advice.ts";
 import type { Views } from "./tiering-advice.ts";
 
@@ -27,6 +29,8 @@ export interface ServerFacts {
   /** Why the log cannot get the feature level that waiting work needs. */
   readonly levelRefusal?: string | undefined;
   readonly readings: Pick<Readings, "series" | "sum" | "recent">;
+  /** The figures that slow followers have sent, by their names. */
+  readonly followers?: ReadonlyMap<string, Speed> | undefined;
   readonly reached: readonly ReachedLimit[];
   /** Since 1970. */
   readonly nowMs: number;
@@ -55,7 +59,8 @@ export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWar
     ...ofDisk(status, facts, views),
     ...ofLevel(status, facts),
     ...ofTiering(status, views),
-    ...ofSpeed(name, facts),
+    ...ofProgress(status, facts),
+    ...ofSpeed(name, leads, facts),
     ...ofLimits(name, facts),
     ...ofFiles(name, facts),
     ...ofOrigins(name, facts),
@@ -204,10 +209,33 @@ function* ofTiering({ answeredBy: name, storage }: ClusterStatus, views: Views):
   }
 }
 
-function* ofSpeed(name: string, { readings }: ServerFacts): Warnings {
-  const { appends, slowAppends, refusedAppends, fsyncs, slowFsyncs } = readings.recent();
-  const isOften = (slow: number, all: number): boolean =>
-    slow >= limits.slowCountMin && slow > all * limits.slowRatio;
+function* ofProgress(status: ClusterStatus, { readings, ofLeader }: ServerFacts): Warnings {
+  const { answeredBy: name, leader, commitIndex, lastIndex, members } = status;
+  const stalledMs = readings.sum("commit_stalled_seconds") * 1_000;
+  if (leader === name && stalledMs >= limits.commitStalledMs && lastIndex > commitIndex) {
+    const awaited = members
+      .filter(({ role, matchedIndex = 0 }) => role === "voter" && matchedIndex <= commitIndex)
+      .map((member) => member.name);
+    yield critical(
+      "commit-stalled",
+      `The leader ${name} has committed nothing for ${duration(stalledMs)}, and waits for ${awaited.join(", ") || "its own disk"}.`,
+      "Unless another warning names a slow or silent server, check that large packets pass between the servers (MTU).",
+    );
+  }
+  const { elections } = readings.recent();
+  // A follower passes on the leader's warning instead.
+  const isTold = ofLeader?.warnings?.some(({ code }) => code === "elections-frequent") === true;
+  if (elections >= limits.frequentElections && !isTold) {
+    yield warning(
+      "elections-frequent",
+      `${name} has seen ${elections} elections in the last minutes, and appends wait during each.`,
+      "Unless servers were restarted, check their processors and the network. If these cannot be improved, raise --election-timeout.",
+    );
+  }
+}
+
+function* ofSpeed(name: string, leads: boolean, { readings, followers }: ServerFacts): Warnings {
+  const { appends, slowAppends, refusedAppends } = readings.recent();
   if (refusedAppends > 0) {
     yield warning(
       "appends-refused",
@@ -215,19 +243,40 @@ function* ofSpeed(name: string, { readings }: ServerFacts): Warnings {
       "Check the free space of all servers, or append more slowly. No acknowledged record is lost.",
     );
   }
-  if (isOften(slowFsyncs, fsyncs)) {
-    yield warning(
-      "fsync-slow",
-      `${slowFsyncs} of the last ${counted(fsyncs, "fsync")} of ${name} took longer than ${limits.slowFsyncMs} ms.`,
-      "Every append waits for an fsync: use a faster disk, or one that is not shared.",
-    );
-  } else if (isOften(slowAppends, appends)) {
+  const causes = [...ofSlowness(name, speedOf(readings), "")];
+  yield* causes;
+  if (causes.length === 0 && isOften(slowAppends, appends)) {
     yield warning(
       "appends-slow",
       `${slowAppends} of the last ${counted(appends, "append")} at ${name} took longer than ${limits.slowAppendMs} ms.`,
       "Check the disks and the processors of all servers, and the network between them.",
     );
   }
+  if (leads)
+    for (const [other, speed] of followers ?? []) yield* ofSlowness(other, speed, "member-");
+}
+
+function* ofSlowness(name: string, speed: Speed, prefix: string): Warnings {
+  const { fsyncs, slowFsyncs, blocks, blockedMs, writeWaitMs } = speed;
+  const texts: Record<Slowness, [message: string, advice: string]> = {
+    "disk-hangs": [
+      `A write of ${name} has waited ${duration(writeWaitMs)} for the disk.`,
+      "Check the disk and the kernel's log of that machine.",
+    ],
+    "fsync-slow": [
+      `${slowFsyncs} of the last ${counted(fsyncs, "fsync")} of ${name} took longer than ${limits.slowFsyncMs} ms.`,
+      "Every append waits for an fsync on a majority of the servers: use a faster disk, or one that is not shared.",
+    ],
+    "event-loop-blocked": [
+      `The event loop of ${name} was blocked ${counted(blocks, "time")} in the last minutes, for ${Math.round(blockedMs)} ms in all.`,
+      "This also makes fsyncs look slow. Check the CPU limit of the process, the load of its machine, and swapping.",
+    ],
+    "entries-stalled": [
+      `${name} has stopped leading in the last minutes, because its heartbeats were answered, but entries did not pass.`,
+      "Check that large packets pass between it and the other servers (MTU), and that their disks respond.",
+    ],
+  };
+  for (const code of slownessOf(speed)) yield warning(prefix + code, ...texts[code]);
 }
 
 function* ofLimits(name: string, { reached }: ServerFacts): Warnings {

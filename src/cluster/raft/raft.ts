@@ -111,6 +111,11 @@ export class Raft {
     return patienceTicksOf(this.#core);
   }
 
+  /** For how long entries have waited for storage without an acknowledgement. */
+  get storageElapsedTicks(): number {
+    return this.#core.storageElapsedTicks;
+  }
+
   /** For how long this leader's next commit has made no progress; 0 on other roles. */
   get stalledTicks(): number {
     const { role } = this.#core;

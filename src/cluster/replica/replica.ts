@@ -54,6 +54,7 @@ export class Replica implements AsyncDisposable {
     | "timeoutMs"
     | "transferLeadership"
     | "unreachable"
+    | "writeWaitMs"
   >;
   /** Finds the committed records of all partitions, including that of `default`. See `reader`. */
   readonly partitions: Partitions;

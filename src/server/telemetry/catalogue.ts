@@ -61,6 +61,10 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("log_segments", "Segments of the log."),
   gauge("log_free_bytes", "Free space of the log's file system, at the last check."),
   seconds("log_fsync_duration_seconds", "Duration of one fsync or O_DSYNC write of a segment."),
+  gauge(
+    "log_write_wait_seconds",
+    "In a cluster: time for which the current write has waited for the disk.",
+  ),
   counter("log_written_bytes_total", "Bytes written to segments, including fences."),
   {
     name: "log_group_entries",
@@ -89,6 +93,16 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("role", "1 for the current role of this replica, else 0.", ["role"]),
   gauge("has_leader", "1 while this server knows a leader, else 0."),
   counter("leader_changes_total", "Changes of the leader that this server observed."),
+  counter("elections_total", "Elections that this server observed, successful or not."),
+  gauge("election_timeout_seconds", "The setting, or more while disks or the network are slow."),
+  gauge(
+    "commit_stalled_seconds",
+    "On the leader: time for which entries have waited without any progress.",
+  ),
+  counter(
+    "commit_stalls_total",
+    "Times that this server stopped leading, because entries did not pass its connections.",
+  ),
   gauge("replicas", "Members of the cluster as this server knows them.", ["role"]),
   gauge("commit_index", "The last log entry that this server knows to be committed."),
   gauge("last_index", "The last log entry that this server has, durable or not."),
@@ -299,6 +313,8 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge("event_loop_delay_seconds", "Delay of the event loop since the last collection.", [
     "statistic",
   ]),
+  counter("event_loop_blocks_total", "Times that a timer ran more than 150 ms late."),
+  counter("event_loop_blocked_seconds_total", "The sum of those delays."),
   gauge(
     "event_loop_utilization_ratio",
     "Share of the time since the last collection in which the event loop was busy.",

@@ -215,6 +215,10 @@ export class Consensus {
   get stalledMs(): number {
     return this.#core.stalledTicks * this.timing.tickMs;
   }
+  /** For how long the current write has waited for the disk. Counted in ticks, so a blocked event loop adds nothing. */
+  get writeWaitMs(): number {
+    return this.#core.storageElapsedTicks * this.timing.tickMs;
+  }
   get isIdle(): boolean {
     return this.#persister.isIdle && this.#applier.isIdle;
   }
@@ -648,6 +652,7 @@ export class Consensus {
     if (event.kind === "damageCleared") {
       void this.#hard.save({ damaged: false }).catch((error: unknown) => this.#failed(error));
     }
+    if (event.kind === "commitStalled") observer.count("commit_stalls_total");
     logEvent(observer, event);
   }
 }

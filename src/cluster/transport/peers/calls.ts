@@ -43,6 +43,8 @@ export const PEER_METHODS = {
   stopping: 21,
   /** A call with delays, forwarded by a follower. */
   schedule: 22,
+  /** A slow follower tells the leader why, for the status. */
+  slowness: 23,
 } as const;
 export type PeerMethod = keyof typeof PEER_METHODS;
 

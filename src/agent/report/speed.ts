@@ -1,0 +1,149 @@
+import { getU32, membersOf, ProglogError, putU32, systemClock } from "#base";
+import type { Clock, Observer } from "#base";
+import type { Replica } from "#cluster/replica";
+import type { PeerCalls } from "#cluster/transport";
+import * as limits from "../limits.ts";
+import type { Readings } from "./readings.ts";
+
+/** The figures of a server that tell what slows it down, in the order in which they are sent. */
+const FIGURES = [
+  "fsyncs",
+  "slowFsyncs",
+  "blocks",
+  "blockedMs",
+  "writeWaitMs",
+  "handOvers",
+] as const;
+
+/** `writeWaitMs` is that of now; the others cover `limits.statusWindowMs`. */
+export type Speed = Readonly<Record<(typeof FIGURES)[number], number>>;
+
+export type Slowness = "disk-hangs" | "fsync-slow" | "event-loop-blocked" | "entries-stalled";
+
+export interface SpeedWatchDeps {
+  readonly replica: Pick<Replica, "decides" | "leader" | "status"> & {
+    readonly consensus: Pick<Replica["consensus"], "stalledMs" | "timeoutMs" | "writeWaitMs">;
+  };
+  readonly calls: Pick<PeerCalls, "call" | "handle">;
+  readonly readings: Pick<Readings, "recent" | "sum">;
+  readonly observer: Observer;
+  readonly clock?: Clock | undefined;
+}
+
+export function isOften(slow: number, all: number): boolean {
+  return slow >= limits.slowCountMin && slow > all * limits.slowRatio;
+}
+
+export function speedOf(readings: SpeedWatchDeps["readings"]): Speed {
+  return { ...readings.recent(), writeWaitMs: readings.sum("log_write_wait_seconds") * 1_000 };
+}
+
+/**
+ * An fsync ends for this process only when the event loop runs again, so a blocked loop looks like a
+ * slow disk. Each block can delay one fsync. The loop is the cause if that explains most slow ones.
+ */
+export function slownessOf(speed: Speed): Slowness[] {
+  const { fsyncs, slowFsyncs, blocks, blockedMs, writeWaitMs, handOvers } = speed;
+  const found: Slowness[] = [];
+  const seemsSlow = isOften(slowFsyncs, fsyncs);
+  const isLoop = blocks > slowFsyncs / 2;
+  if (writeWaitMs >= limits.writeHangsMs) found.push("disk-hangs");
+  else if (seemsSlow && !isLoop) found.push("fsync-slow");
+  if (blockedMs >= limits.loopBlockedSumMs || (seemsSlow && isLoop)) {
+    found.push("event-loop-blocked");
+  }
+  if (handOvers > 0) found.push("entries-stalled");
+  return found;
+}
+
+/**
+ * Measures what slows this server down. The leader cannot tell a follower's disk from its processor
+ * or its network, so a slow follower sends it its figures, and a healthy one sends nothing.
+ */
+export class SpeedWatch {
+  readonly #deps: SpeedWatchDeps;
+  readonly #clock: Clock;
+  readonly #reports = new Map<string, { readonly speed: Speed; readonly atMs: number }>();
+  #term: number;
+  #reportedAtMs = -Infinity;
+  #cancel: (() => void) | undefined;
+
+  constructor(deps: SpeedWatchDeps) {
+    this.#deps = deps;
+    this.#clock = deps.clock ?? systemClock;
+    const { replica, calls, observer } = deps;
+    this.#term = replica.status.term;
+    observer.count("elections_total", 0);
+    observer.count("event_loop_blocks_total", 0);
+    observer.count("event_loop_blocked_seconds_total", 0);
+    observer.count("commit_stalls_total", 0);
+    calls.handle("slowness", (payload, { name }) => {
+      const isMember = membersOf(replica.status.configuration).some((each) => each.name === name);
+      if (isMember) this.#reports.set(name, { speed: decode(payload), atMs: this.#nowMs });
+      return new Uint8Array(0);
+    });
+    this.#beat(this.#nowMs);
+  }
+
+  /** The recent figures of slow followers, by their names. */
+  ofFollowers(): ReadonlyMap<string, Speed> {
+    return new Map([...this.#reports].map(([name, { speed }]) => [name, speed]));
+  }
+
+  close(): void {
+    this.#cancel?.();
+  }
+
+  get #nowMs(): number {
+    return this.#clock.monotonic();
+  }
+
+  #beat(dueAtMs: number): void {
+    const { replica, observer } = this.#deps;
+    const nowMs = this.#nowMs;
+    // A block may have begun at any time since the last beat.
+    if (nowMs - dueAtMs >= limits.slowFsyncMs - limits.speedBeatMs) {
+      observer.count("event_loop_blocks_total");
+      observer.count("event_loop_blocked_seconds_total", (nowMs - dueAtMs) / 1_000);
+    }
+    const { term } = replica.status;
+    if (term > this.#term) observer.count("elections_total");
+    this.#term = term;
+    if (nowMs - this.#reportedAtMs >= limits.speedReportMs) this.#report(nowMs);
+    const nextAtMs = nowMs + limits.speedBeatMs;
+    this.#cancel = this.#clock.after(limits.speedBeatMs, () => this.#beat(nextAtMs));
+  }
+
+  #report(nowMs: number): void {
+    const { replica, calls, readings, observer } = this.#deps;
+    this.#reportedAtMs = nowMs;
+    const { consensus, leader, decides } = replica;
+    observer.gauge("election_timeout_seconds", consensus.timeoutMs / 1_000);
+    observer.gauge("commit_stalled_seconds", consensus.stalledMs / 1_000);
+    observer.gauge("log_write_wait_seconds", consensus.writeWaitMs / 1_000);
+    for (const [name, { atMs }] of this.#reports) {
+      if (nowMs - atMs >= limits.speedReportKeptMs) this.#reports.delete(name);
+    }
+    const speed = speedOf(readings);
+    if (decides || leader === undefined || slownessOf(speed).length === 0) return;
+    const options = { timeoutMs: limits.speedReportMs };
+    // The next report replaces a lost one. A leader of release 0.4.0 rejects them all.
+    calls.call(leader, "slowness", encode(speed), options).catch((error: unknown) => {
+      if (!(error instanceof ProglogError)) throw error;
+    });
+  }
+}
+
+function encode(speed: Speed): Uint8Array {
+  const bytes = new Uint8Array(4 * FIGURES.length);
+  for (const [at, name] of FIGURES.entries()) {
+    putU32(bytes, 4 * at, Math.min(Math.round(speed[name]), 2 ** 32 - 1));
+  }
+  return bytes;
+}
+
+/** Missing figures are 0, and further ones are ignored. */
+function decode(bytes: Uint8Array): Speed {
+  const figureAt = (at: number): number => (at + 4 <= bytes.length ? getU32(bytes, at) : 0);
+  return Object.fromEntries(FIGURES.map((name, at) => [name, figureAt(4 * at)])) as Speed;
+}
