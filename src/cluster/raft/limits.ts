@@ -22,6 +22,8 @@ export const hungCommitTimeouts = 3;
 /** A larger entry has that time for each this many bytes. */
 export const commitTimeoutBytes: number = 4 * 1024 * 1024;
 
+/** A probe is sent without its entries if they are larger. They then follow one round trip later. */
+export const probeBytesMax = 4096;
 /** Reads that wait for a quorum round; further ones are refused. */
 export const raftReadsMax = 10_000;
 /** A higher jump of the term cannot result from elections: one per second for 136 years. */

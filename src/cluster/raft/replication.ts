@@ -2,7 +2,7 @@
 import { assert } from "#base";
 import type { Core } from "./core.ts";
 import type { ReplicaId } from "./entry.ts";
-import * as baseLimits from "../../base/limits.ts";
+import * as limits from "./limits.ts";
 import { bytesOf } from "./log/raft-log.ts";
 import type { Snapshot } from "./log/storage.ts";
 import { jointCommitted, jointVote } from "./members/quorum.ts";
@@ -40,9 +40,9 @@ export function sendAppend(
     if (progress.match === previousIndex) return sendSnapshot(core, progress, to, piece);
     entries = [];
   }
-  // A probe is repeated after each heartbeat, and a large entry can take longer than that to arrive.
-  if (progress.state === "probe" && bytesOf(entries) > baseLimits.entryPayloadBytesMax)
-    entries = [];
+  // A probe is repeated after each heartbeat until it is answered, and the follower answers only when the entries
+  // are durable. A megabyte can take dozens of heartbeats, and would be sent as often.
+  if (progress.state === "probe" && bytesOf(entries) > limits.probeBytesMax) entries = [];
   if (entries.length === 0 && !evenEmpty) return false;
 
   core.send({

@@ -50,11 +50,11 @@ describe("flow control", () => {
     assert.equal(progress?.inflights.count, 0);
   });
 
-  test("a large entry is sent once, however often its follower is probed", () => {
+  test("an entry of 5 KB is sent once, however often its follower is probed", () => {
     const cluster = new RaftCluster([1, 2, 3]);
     cluster.elect(1);
     cluster.isolate(2);
-    cluster.raft(1).propose([bytes(4 * 2 ** 20)]);
+    cluster.raft(1).propose([bytes(5_000)]);
     cluster.run();
     cluster.heal();
     cluster.raft(1).reportUnreachable(2);
