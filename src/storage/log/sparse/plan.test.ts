@@ -36,6 +36,14 @@ test("a small segment takes its neighbours, unless that needs a download", () =>
   assert.deepEqual(plan([{ liveBytes: 1_000, isCold: true }, DEAD]), [[1]]);
 });
 
+test("a small cold segment between two empty ones takes both", () => {
+  const [empty, small] = [{ liveBytes: 0 }, { liveBytes: 40_000, isCold: true }];
+  const rule = { ...RULE, segmentBytesMax: 65_536 };
+  assert.deepEqual(plan([small, empty, small, empty, small], rule), [[1, 2, 3]]);
+  assert.deepEqual(plan([small, empty, small, small], rule), []);
+  assert.deepEqual(plan([empty, { liveBytes: MiB, isCold: true }, empty]), []);
+});
+
 test("a merge never crosses a segment that is no candidate", () => {
   assert.deepEqual(plan([DEAD, { ...DEAD, firstIndex: 5, endIndex: 6 }]), [[0], [5]]);
 });

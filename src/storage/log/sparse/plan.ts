@@ -74,6 +74,10 @@ export function planMerges<T extends MergeCandidate>(
  *
  * If the next candidate does not fit, waiting cannot make the result larger, and `mergeFullGrowthMin` is enough.
  * Otherwise segments that are a quarter full would stay so for ever.
+ *
+ * Small cold segments between two empty ones need no growth. Otherwise each could keep an empty neighbour, which
+ * doubles the files. An empty one on one side is not enough: retention makes a new one there each time that it
+ * passes a segment, and the download would be repeated as often.
  */
 function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: MergeRule): T[] {
   let count = 0;
@@ -94,8 +98,10 @@ function longestFrom<T extends MergeCandidate>(candidates: readonly T[], rule: M
     if (!isWorthAlone && isCold) largest.coldBytes = Math.max(largest.coldBytes, liveBytes);
     const copiedBytes = totalBytes < limits.mergeSmallBytes ? largest.coldBytes : largest.anyBytes;
     if (at === 0 && !isWorthAlone) continue;
-    if (totalBytes >= limits.mergeGrowthMin * copiedBytes) count = at + 1;
-    if (totalBytes >= limits.mergeFullGrowthMin * copiedBytes) countIfFull = at + 1;
+    const isEnclosed = candidates[0]?.liveBytes === 0 && liveBytes === 0;
+    const neededBytes = isEnclosed && totalBytes < limits.mergeSmallBytes ? 0 : copiedBytes;
+    if (totalBytes >= limits.mergeGrowthMin * neededBytes) count = at + 1;
+    if (totalBytes >= limits.mergeFullGrowthMin * neededBytes) countIfFull = at + 1;
   }
   return candidates.slice(0, count);
 }
