@@ -8,12 +8,13 @@ import type { NamedStore } from "../stores/advice.ts";
 import { bodyOf, bytesOf } from "../stores/body.ts";
 import { commandPorts } from "./catalog.ts";
 import type { Catalog, CommandOptions } from "./catalog.ts";
-import { readHeadSummary } from "./head.ts";
+import { NO_OWNER, readHeadSummary } from "./head.ts";
 import type { HeadSummary } from "./head.ts";
 
 /** A second copy of the archive's id. The servers would reject a rebuilt `head` with another one. */
 const ID_KEY = "tiering";
-const ID_BYTES_MAX = 16;
+/** Sixteen digits, and the end of a line if an operator has written it. */
+const ID_BYTES_MAX = 18;
 
 /** What a server with cold segments needs of its archive. */
 export interface Reliance {
@@ -51,14 +52,22 @@ export function peekHead(options: CommandOptions): Promise<HeadSummary | undefin
 
 /** Why this is not the archive with the id; undefined if it is, or if there is no id. */
 export function wrongArchive(
-  { location }: NamedStore,
+  store: NamedStore,
   head: HeadSummary | undefined,
   archiveId: string | undefined,
 ): ProglogError | undefined {
   if (archiveId === undefined || archiveId === String(head?.archiveId)) return undefined;
   const found = head === undefined ? "no archive" : `the archive ${head.archiveId}`;
+  const what = `the older records of this server are only in the archive ${archiveId}, and ${store.location} has ${found}. `;
+  if (head?.owner === NO_OWNER) {
+    return misconfigured(
+      `${what}Its head was rebuilt, and gets another id if the object "${ID_KEY}" is lost too. If its packs are of this cluster, ` +
+        `store an object "${ID_KEY}" with the text ${archiveId} there, then ${rebuildSteps(store, { hasHead: true })}. ` +
+        "Otherwise set --archive to the former location",
+    );
+  }
   return misconfigured(
-    `the older records of this server are only in the archive ${archiveId}, and ${location} has ${found}. ` +
+    what +
       "Set --archive to the former location, or copy all objects from there. " +
       "To begin a new archive, first run with the former one and --local-bytes 0, until the server has no cold bytes. " +
       'If the former one is lost for good, use an empty location, and run "proglog archive give-up"',

@@ -302,6 +302,20 @@ describe("an archive that is the only copy", () => {
     );
   });
 
+  test("is not absent after a rebuild without its id, and the error says how to put that back", async (t) => {
+    const { store, writer, reliance, read, coldOf, evictAll } = await tiered(t);
+    evictAll();
+    await writer.close();
+    for (const key of ["head", "tiering"]) store.objects.delete(key);
+    await rebuildHead({ store });
+    const message = new RegExp(`an object "tiering" with the text ${reliance.archiveId} there`);
+    await assert.rejects(read(2, 5, coldOf()), { message, details: {} });
+    store.objects.set("tiering", Buffer.from(`${reliance.archiveId}\n`));
+    store.objects.delete("head");
+    await rebuildHead({ store });
+    assert.deepEqual(await read(2, 5, coldOf()), range(2, 5));
+  });
+
   test("keeps a damaged pack that a rebuild has left out", async (t) => {
     const { store, packs, read, covers, lead, evictAll } = await tiered(t);
     evictAll();

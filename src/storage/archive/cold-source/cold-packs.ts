@@ -16,7 +16,7 @@ import { indexAfter } from "#storage/log";
 import type { ColdSource, Cursor, IndexRange, KnownErasure, PrefixMarker } from "#storage/log";
 import { commandPorts } from "../catalog/catalog.ts";
 import type { CatalogPorts, CommandOptions } from "../catalog/catalog.ts";
-import { HEAD_KEY, readHead, readHeadSummary } from "../catalog/head.ts";
+import { HEAD_KEY, NO_OWNER, readHead, readHeadSummary } from "../catalog/head.ts";
 import { firstIndexOfPack, pageKey } from "../catalog/keys.ts";
 import { wrongArchive } from "../catalog/only-copy.ts";
 import type { Reliance } from "../catalog/only-copy.ts";
@@ -248,6 +248,8 @@ export class ColdPacks implements ColdSource {
     const head = (await readHead(store, { signal }))?.head;
     const wrong = wrongArchive(store, head, reliance.archiveId);
     if (head === undefined) throw await this.#withoutHead(wrong);
+    // The packs under a rebuilt `head` can be this server's own, so their records must not be offered as lost.
+    if (wrong !== undefined && head.owner === NO_OWNER) throw wrong;
     if (wrong !== undefined && head.owner !== this.#options.log.clusterId) throw absent(wrong);
     const known = former?.head.archiveId === head.archiveId ? former.pages : [];
     const pages = await inParallel(head.pages, async (link) => {
