@@ -103,11 +103,13 @@ test("a cluster gives up one lost pack, and is healthy again", async (t) => {
   const { cluster, archive } = await coldCluster(t);
   const packs = join(archive, "packs");
   const leader = await restart(cluster, () =>
-    rmSync(join(packs, readdirSync(packs).sort()[3] ?? "")),
+    // How many of the first packs have no records depends on timing.
+    rmSync(join(packs, readdirSync(packs).sort()[7] ?? "")),
   );
   await until(() => leader.archiveStatus()?.problem?.includes("archive give-up") === true);
   const follower = cluster.agents.find((agent) => agent !== leader) ?? assert.fail();
   const lost = await lostAt(leader);
+  assert.notDeepEqual(lost, []);
   const { offsets, records } = await shownBy(follower);
   assert.deepEqual(offsets, lost);
   assert.ok(records > 1 && records < 10 && lost[0] !== 0);
@@ -178,8 +180,12 @@ test("a server gives up an archive that was deleted while it uploaded", async (t
   const servers = new ArchivedServers(t);
   const agent = await servers.start("data", TIERED);
   await fill(agent, "old");
-  await untilEvicted(agent, 160_000);
   await untilArchived(agent);
+  // An eviction that ends after the deletion would add to the records that the command has shown.
+  await until(() => {
+    const { localBytes, indexBytes, limitBytes } = agent.replica.tiering;
+    return localBytes + indexBytes <= limitBytes;
+  });
   const { head } = (await readHead(servers.store)) ?? assert.fail();
   renameSync(servers.archive, servers.path("deleted"));
   // An upload that is under way at that moment. Whether real appends cause one depends on timing.

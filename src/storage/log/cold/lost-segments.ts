@@ -117,6 +117,11 @@ export class LostSegments {
     return [...this.#find().keys()].sort((a, b) => a.firstIndex - b.firstIndex);
   }
 
+  /** Throws `UNAVAILABLE` if `segments` is empty only for lack of a leader. An operator would read that as "nothing is lost". */
+  checkKnown(): void {
+    if (this.others?.haveLeader() !== true && this.#find().size > 0) throw withoutLeader("entries");
+  }
+
   /** The segments for which the other replicas must be asked now, each with its lost entries. */
   due(): [Segment, IndexRange][] {
     if (this.others?.haveLeader() !== true) return [];
@@ -173,10 +178,7 @@ export class LostSegments {
   }
 
   async #ask(range: IndexRange): Promise<ReplicaEntries | undefined> {
-    if (this.others?.haveLeader() !== true) {
-      const message = `the archive has lost entry ${range.from}, and the other servers cannot be asked for it without a leader`;
-      throw new ProglogError("UNAVAILABLE", message);
-    }
+    if (this.others?.haveLeader() !== true) throw withoutLeader(`entry ${range.from}`);
     const found = await this.others.read(range);
     // A server with these entries may have come back.
     const index = found && Math.max(range.from, found.entries[0].index);
@@ -205,6 +207,11 @@ export class LostSegments {
     }
     return found;
   }
+}
+
+function withoutLeader(what: string): ProglogError {
+  const message = `the archive has lost ${what}, and the other servers cannot be asked without a leader`;
+  return new ProglogError("UNAVAILABLE", message);
 }
 
 function endingAt(loss: ProglogError, endIndex: number): ProglogError {

@@ -102,6 +102,14 @@ async function lostIn(log: Log, topic: string): Promise<number[]> {
 const offsetsIn = ({ from, to }: IndexRange): number[] =>
   Array.from({ length: to - from }, (_, at) => from + at);
 
+test("a server without a leader does not report that nothing is lost", async () => {
+  const { disk, rig, archive } = await coldLog();
+  const log = await reopen(rig, disk);
+  connect(log, emptied(archive), { ...ALONE, haveLeader: () => false });
+  await assert.rejects(log.tiering.giveUp(look), { code: "UNAVAILABLE", message: /a leader/ });
+  await log.close();
+});
+
 test("segments whose live records are all on the disk need neither the archive nor a command", async () => {
   const { disk, rig, archive } = await coldLog();
   const log = await reopen(rig, disk);

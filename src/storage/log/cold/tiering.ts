@@ -309,6 +309,7 @@ export class Tiering {
     const giveUp = async (): Promise<ColdLoss> => {
       const source = this.#source;
       if (source !== undefined && this.#deps.segments.hasCold) await this.#lost.refresh(source);
+      this.#lost.checkKnown();
       return this.#salvager.giveUp(decide);
     };
     return this.#loops.fetch.run(giveUp).catch((error: unknown) => {
