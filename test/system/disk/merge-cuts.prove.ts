@@ -2,13 +2,14 @@ import { total } from "../../prove/proof.ts";
 import type { Proof } from "../../prove/proof.ts";
 import { cutPower } from "./power-cuts.ts";
 
-const CUTS = 50;
+/** The log grows with each cut, and a moment inside a merge then takes ever longer to hit. */
+const CUTS = 10;
 
 export const proof: Proof = {
   name: "merge-cuts",
   title:
     "power cuts under a real ext4, each during a merge of segments (as root: it mounts images)",
-  parts: 10,
+  parts: 50,
   async run(part) {
     return { cuts: CUTS, acknowledged: await cutPower(200 + part, CUTS, true) };
   },
