@@ -1,14 +1,15 @@
 import type { Violation } from "./checkers/index.ts";
 
 /**
- * What is simulated: the Raft core on simulated disks, a replica with its log, whole servers, the
- * coordinator of Kafka's groups, consumers with their leases, replicas with their archive, with Kafka's
- * transactions, with compacted topics, with cold segments, or with merges.
+ * What is simulated: the Raft core on simulated disks, a replica with its log, whole servers, also
+ * on slow disks and links, the coordinator of Kafka's groups, consumers with their leases, replicas with their
+ * archive, with Kafka's transactions, with compacted topics, with cold segments, or with merges.
  */
 export type Subject =
   | "core"
   | "replica"
   | "cluster"
+  | "slow"
   | "groups"
   | "modern-groups"
   | "consumers"

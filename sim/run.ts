@@ -10,6 +10,7 @@ export const SUBJECTS: readonly Subject[] = [
   "core",
   "replica",
   "cluster",
+  "slow",
   "groups",
   "modern-groups",
   "consumers",
@@ -33,6 +34,10 @@ export async function run(options: RunOptions): Promise<RunResult> {
       // Loaded on demand: most runs do not need whole servers.
       const { runCluster } = await import("./cluster/index.ts");
       return runCluster(options);
+    }
+    case "slow": {
+      const { runSlow } = await import("./slow/run.ts");
+      return runSlow(options);
     }
     case "groups":
       return runGroups(options);

@@ -12,6 +12,7 @@ const SEEDS = {
   core: 3,
   replica: 2,
   cluster: 6,
+  slow: 1,
   groups: 3,
   "modern-groups": 3,
   consumers: 3,

@@ -10,6 +10,7 @@ const SEEDS = {
   core: 20,
   replica: 16,
   cluster: 8,
+  slow: 4,
   groups: 20,
   "modern-groups": 20,
   consumers: 10,

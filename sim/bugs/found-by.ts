@@ -161,6 +161,11 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
     replicas: 3,
     minutes: 0.4,
   },
+  "fixed-election-timeout": { by: "sim", subject: "slow", minutes: 0.1, seed: 1, replicas: 3 },
+  "resigns-among-slow-disks": { by: "sim", subject: "slow", minutes: 0.1, seed: 2, replicas: 5 },
+  "stalled-leader-stays": { by: "sim", subject: "slow", minutes: 0.1, seed: 3, replicas: 3 },
+  "cut-off-leader-stays": { by: "scenario", name: "cut-off-leader" },
+  "impatient-bootstrap": { by: "scenario", name: "slow-bootstrap" },
   "commit-answered-before-log": { by: "sim", subject: "groups", minutes: 1, seed: 1, replicas: 3 },
   "assignment-answered-before-log": {
     by: "sim",

@@ -18,6 +18,7 @@ import { FOUND_BY } from "./found-by.ts";
 import { GROUP_BUGS } from "./group-bugs.ts";
 import { REPLICA_BUGS } from "./replica-bugs.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
+import { SLOW_BUGS } from "./slow-bugs.ts";
 import { TIERING_BUGS } from "./tiering-bugs.ts";
 import { TOPIC_BUGS } from "./topic-bugs.ts";
 import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
@@ -33,6 +34,7 @@ export const MISTAKES: readonly Mistake[] = [
   ...REPLICA_BUGS,
   ...TOPIC_BUGS,
   ...SERVER_BUGS,
+  ...SLOW_BUGS,
   ...GROUP_BUGS,
   ...CONSUMER_BUGS,
   ...DELAY_BUGS,

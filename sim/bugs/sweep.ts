@@ -6,6 +6,7 @@ import { COMPACTION_BUGS } from "./compaction-bugs.ts";
 import { BATCH_BUGS, CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { DELAY_BUGS } from "./delay-bugs.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
+import { SLOW_BUGS } from "./slow-bugs.ts";
 import { TIERING_BUGS } from "./tiering-bugs.ts";
 import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
 import { YEARS_BUGS } from "./years-bugs.ts";
@@ -35,6 +36,7 @@ const SCRIPT_PREFIXES: Partial<Record<Subject, string>> = {
 function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: number } {
   // Servers cost several times as much as replicas, and reach more states in a short time.
   if (SERVER_BUGS.includes(bug)) return { subject: "cluster", minutes: 0.4 };
+  if (SLOW_BUGS.includes(bug)) return { subject: "slow", minutes: 0.1 };
   if (BATCH_BUGS.includes(bug)) return { subject: "batches", minutes: 0.2 };
   if (CONSUMER_BUGS.includes(bug)) return { subject: "consumers", minutes: 0.5 };
   if (DELAY_BUGS.includes(bug)) return { subject: "delays", minutes: 0.2 };

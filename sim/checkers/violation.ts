@@ -25,6 +25,7 @@
  * - B1: servers with one cluster name belong to one cluster.
  * - B2: a learner votes only after it has everything that was committed when it was added.
  * - B3: a name has at most one vote.
+ * - B4: appends succeed while disks or links are slow, or drop large messages; see `sim/slow/run.ts`.
  *
  * The history of the clients, after a run:
  *

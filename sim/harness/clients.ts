@@ -7,8 +7,6 @@ import type { Machine, ServedLog } from "./machine.ts";
 import type { Play } from "./play.ts";
 import { Recorder } from "./recorder.ts";
 
-/** A client abandons a request after this time without a response. */
-const REQUEST_TIMEOUT_MS = 2_000;
 const CONSUMERS = 2;
 const CONSUMER_PAUSE_MS = 400;
 const READ_BYTES = 4_096;
@@ -31,6 +29,8 @@ interface MutableSession extends Session {
 export class Clients<M extends Machine = Machine> {
   readonly recorder: Recorder = new Recorder();
   readonly sessions: MutableSession[] = [];
+  /** A client abandons a request after this time without a response. */
+  readonly timeoutMs: number = 2_000;
   /** Further clients of the same run. */
   guests: Guests | undefined;
   protected readonly world: World;
@@ -112,7 +112,7 @@ export class Clients<M extends Machine = Machine> {
     machine: M,
     request: (log: NonNullable<M["served"]>, machine: M) => Promise<T>,
     answered: (outcome: Outcome<T>, log: ServedLog | undefined) => void,
-    timeoutMs: number = REQUEST_TIMEOUT_MS,
+    timeoutMs: number = this.timeoutMs,
   ): void {
     let isOpen = true;
     const answer = (outcome: Outcome<T>, log?: ServedLog): void => {

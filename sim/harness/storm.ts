@@ -14,8 +14,8 @@ import { World } from "../world/index.ts";
 
 /** One of this many seeds lets the event loop run after every event. */
 const STRICT_SEEDS = 8;
-/** Requests that are open when the members agree complete or are abandoned within this time. */
-const LAST_REQUESTS_MS = 3_000;
+/** Requests that are open when the members agree complete or are abandoned within their timeout and this time. */
+const LAST_REQUESTS_MS = 1_000;
 const LINES_SHOWN = 60;
 
 export function worldOf({ seed, replicas }: RunOptions): World {
@@ -51,7 +51,7 @@ export async function runStorm(
       const message = `the members do not agree after the end of the faults (last append done: ${isFinished}); ${cluster.describe()}`;
       cluster.report("I11", message);
     }
-    await play.run(LAST_REQUESTS_MS);
+    await play.run(clients.timeoutMs + LAST_REQUESTS_MS);
     if (violations.length === 0 && hasSettled) await judge(play, clients);
   } catch (error) {
     violations.push(violationOf(error));

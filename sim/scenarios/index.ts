@@ -137,6 +137,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "removed-and-repaired": removedAndRepaired,
   "two-bootstraps": () => onServers((scripts) => scripts.twoBootstraps()),
   "slow-bootstrap": () => onServers((scripts) => scripts.slowBootstrap()),
+  "cut-off-leader": () => onServers((scripts) => scripts.cutOffLeader()),
   "called-failed": () => onServers((scripts) => scripts.calledFailed()),
   "removed-comes-back": () => onServers((scripts) => scripts.removedComesBack()),
   "ex-leader-is-asked": () => onServers((scripts) => scripts.exLeaderIsAsked()),

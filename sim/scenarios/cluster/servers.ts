@@ -179,3 +179,25 @@ export async function slowBootstrap(): Promise<readonly Violation[]> {
   await lab.until("all servers belong to a cluster", belong, 120_000);
   return lab.violations;
 }
+
+/**
+ * The links to the leader drop large messages, and all appends are large and forwarded. The leader's log
+ * therefore has no entry whose commit could stall.
+ */
+export async function cutOffLeader(): Promise<readonly Violation[]> {
+  const lab = new FleetLab({ hosts: 3, expect: 3 });
+  await lab.until("all servers agree", () => lab.cluster.hasConverged());
+  const leader = await lab.leader();
+  lab.cluster.network.dropsLarge = (_, to) => to === leader.number;
+  let isStored = false;
+  for (let round = 0; round < 4 && !isStored; round++) {
+    const appends = lab.cluster.machines
+      .filter((host) => host !== leader)
+      .map((host) => lab.services(host).log.append({ value: new Uint8Array(3_000) }));
+    const outcomes = await lab.answer(Promise.allSettled(appends));
+    isStored = outcomes?.every(({ status }) => status === "fulfilled") === true;
+    await lab.run(1_000);
+  }
+  lab.expect("B4", isStored, "no large append succeeds while the links to the leader drop them");
+  return lab.violations;
+}
