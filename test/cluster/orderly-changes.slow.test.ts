@@ -99,10 +99,7 @@ test("a stop of the leader fails no method of the table", async (t) => {
 
 test("a change of the leader fails no call with a delay, and stores each record once", async (t) => {
   const stage = await Stage.start(t);
-  const byProgram: Change = async ({ leader, next }) => {
-    leader.replica.transferLeadership(next.replica.replicaId);
-    await until(() => !leader.replica.isLeading, "the leadership does not move");
-  };
+  const byProgram: Change = ({ cluster, next }) => cluster.lead(next);
   let pending = 0;
   for (const change of [transfer, byProgram, stop]) {
     await stage.findLeader();

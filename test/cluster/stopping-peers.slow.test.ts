@@ -31,7 +31,7 @@ describe("a server that stops", { concurrency: true }, () => {
   });
 
   test("answers them also if it is elected only after its stop has begun", async (t) => {
-    const { leader, follower, syncs } = await led(t);
+    const { cluster, leader, follower, syncs } = await led(t);
     const [hasLeft, mayEnd] = [new Deferred<void>(), new Deferred<void>()];
     t.after(() => mayEnd.resolve());
     const close = follower.membership.close.bind(follower.membership);
@@ -43,8 +43,7 @@ describe("a server that stops", { concurrency: true }, () => {
     });
     const closing = follower.close();
     await hasLeft.promise;
-    leader.replica.transferLeadership(follower.replica.replicaId);
-    await until(() => follower.replica.isLeading, "the stopping server is not elected");
+    await cluster.lead(follower);
     const { outcome } = await heldAppend(leader, follower, syncs).finally(() => mayEnd.resolve());
     assert.equal(await outcome, undefined);
     await closing;
@@ -57,7 +56,7 @@ async function led(t: TestContext) {
   const cluster = await startCluster(t, 3, { optionsFor: () => ({ disk: syncs.disk }) });
   const leader = await cluster.untilLed();
   const follower = cluster.agents.find((agent) => agent !== leader) ?? assert.fail();
-  return { leader, follower, syncs };
+  return { cluster, leader, follower, syncs };
 }
 
 /** Resolves when the leader has a forwarded append, which it cannot commit before `syncs.release`. */

@@ -94,6 +94,15 @@ export class TestCluster {
     return this.leader as Agent;
   }
 
+  /** Transfers the leadership as a program does. On a busy machine, the leader may give an attempt up. */
+  async lead({ replica }: Agent): Promise<void> {
+    const isLeading = (): boolean => {
+      this.leader?.replica.transferLeadership(replica.replicaId);
+      return replica.isLeading;
+    };
+    await until(isLeading, () => `the leadership does not move: ${this.#tellAll()}`);
+  }
+
   /** Resolves when every server knows this number of voters and no membership change is running. */
   async untilVoters(count: number): Promise<void> {
     const isSo = ({ replica }: Agent): boolean => {

@@ -213,6 +213,7 @@ async function startLinkedReplica(data: DataLog, options: ClusterOptions): Promi
     version: options.version,
     heldLevel: options.heldLevel,
   });
+  servers.onAddress((name) => links.links.moved(name));
   const groups: ReplicaParts["groups"] = { rewrite: () => Promise.resolve(false) };
   try {
     const replica = await startReplica(data, {

@@ -1,7 +1,10 @@
+import { isIP } from "node:net";
 import type { ConfigurationMember } from "#base";
+import type { Member } from "#cluster/gossip";
 import { replicaOf } from "#cluster/membership";
 import type { Membership } from "#cluster/membership";
 import type { PeerDescription, ServerDescription } from "#cluster/replica";
+import { formatIp } from "#cluster/transport";
 import type { PeerAddress } from "#cluster/transport";
 import type { DataDirectory } from "#storage/log";
 import { parseAddress } from "../config/values.ts";
@@ -23,6 +26,9 @@ export type OwnAddresses = Pick<ServerDescription, "rpcAddress" | "httpAddress">
 export class KnownServers {
   readonly #directory: Pick<DataDirectory, "meta">;
   readonly #fsyncRelaxed: boolean;
+  /** What gossip has reported last of each member, and whether its IP address was another one before. */
+  readonly #seen = new Map<string, { ip: string; rpcAddress: string; hasMoved: boolean }>();
+  readonly #addressListeners: ((name: string) => void)[] = [];
   #membership: MembersSeen | undefined;
   #own: OwnAddresses = { rpcAddress: "", httpAddress: "" };
 
@@ -35,6 +41,16 @@ export class KnownServers {
   follow(membership: MembersSeen, own: OwnAddresses): void {
     this.#membership = membership;
     this.#own = own;
+    for (const member of membership.members()) this.#note(member);
+    membership.subscribe((event) => {
+      if (event.kind === "reap") this.#seen.delete(event.member.name);
+      else if ("member" in event) this.#note(event.member);
+    });
+  }
+
+  /** Calls back when gossip reports the first address of a server, or another one. */
+  onAddress(listener: (name: string) => void): void {
+    this.#addressListeners.push(listener);
   }
 
   describeOwn(): ServerDescription {
@@ -48,13 +64,23 @@ export class KnownServers {
     return this.#membership === undefined ? [] : replicasSeen(this.#membership);
   }
 
-  /** The address to connect to. Throws if it is unknown. */
-  addressOf(member: ConfigurationMember): PeerAddress {
-    const told = parseAddress(this.#tagsOf(member.name)?.[TAG.rpcAddress] ?? "");
-    const address = told ?? this.#guess(member.name);
+  /**
+   * The address to connect to. Throws if it is unknown.
+   *
+   * DNS can give the former address of a restarted server for minutes, so the IP address in gossip is a second way to
+   * a server that announces a host name. It comes first only after it has changed: the name may lead through another
+   * network on purpose. Neither proves which server answers; the certificate and the hello do that.
+   */
+  addressOf({ name }: ConfigurationMember): PeerAddress {
+    const seen = this.#seen.get(name);
+    const address = parseAddress(seen?.rpcAddress ?? "") ?? this.#guess(name);
     if (address === undefined)
-      throw new Error(`the address of ${member.name} is unknown: gossip has not reported it`);
-    return address;
+      throw new Error(`the address of ${name} is unknown: gossip has not reported it`);
+    const { host, port } = address;
+    if (seen === undefined || isIP(host) !== 0 || host === "localhost") return address;
+    return seen.hasMoved
+      ? { host: seen.ip, port, otherHost: host }
+      : { host, port, otherHost: seen.ip };
   }
 
   /** The description of a server in gossip. */
@@ -73,6 +99,15 @@ export class KnownServers {
 
   /** The address of the named server for Kafka's clients. */
   kafkaOf = (name: string): string | undefined => this.#tagsOf(name)?.[TAG.kafkaAddress];
+
+  #note({ name, address, tags }: Member): void {
+    const former = this.#seen.get(name);
+    const [ip, rpcAddress] = [formatIp(address.ip), tags[TAG.rpcAddress] ?? ""];
+    if (former?.ip === ip && former.rpcAddress === rpcAddress) return;
+    const hasMoved = former !== undefined && (former.hasMoved || former.ip !== ip);
+    this.#seen.set(name, { ip, rpcAddress, hasMoved });
+    for (const listener of this.#addressListeners) listener(name);
+  }
 
   #tagsOf(name: string): Readonly<Record<string, string>> | undefined {
     return this.#membership?.members().find((member) => member.name === name)?.tags;

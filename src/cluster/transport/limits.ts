@@ -93,6 +93,8 @@ export const peerStoppedMsMax = 30_000;
  */
 export const peerRetryMsMin = 50;
 export const peerRetryMsMax = 2_000;
+/** The time after which a connection to a silent address of a server is also tried at its other one. */
+export const peerNextHostMs = 250;
 /** The minimum interval of early connection attempts, made when the peer sends a hello. */
 export const peerWakePauseMs = 200;
 /** Connected replicas that are not in the configuration. The oldest is dropped first. */

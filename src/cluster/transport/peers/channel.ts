@@ -49,6 +49,8 @@ export class PeerChannel {
   #failures = 0;
   #openedAt: number | undefined;
   #wasRefused = false;
+  /** The current attempt was ended for one to a new address. */
+  #isOutdated = false;
 
   constructor(deps: ChannelDeps) {
     this.#deps = deps;
@@ -83,6 +85,18 @@ export class PeerChannel {
     const nowMs = this.#deps.clock.monotonic();
     this.#wokenAt = Math.max(nowMs, this.#wokenAt + limits.peerWakePauseMs);
     this.#hasten(this.#wokenAt - nowMs);
+  }
+
+  /**
+   * Ends the current attempt or pause for a new attempt. An open connection stays: it may lead to the new address
+   * already, and otherwise its pings end it.
+   */
+  redial(): void {
+    if (this.#state === "open") return;
+    this.#failures = 0;
+    this.#isOutdated = this.#hasten === undefined;
+    this.#interrupt.abort();
+    this.#connection?.cut("the peer has a new address");
   }
 
   async close(): Promise<void> {
@@ -139,6 +153,8 @@ export class PeerChannel {
       this.#wasRefused = false;
       const reason = await this.#connect();
       this.#connection = undefined;
+      // Nothing was sent, so the queue waits for the next attempt.
+      if (this.#takeOutdated()) continue;
       this.#state = "away";
       const lost = this.#queue;
       this.#queue = [];
@@ -155,6 +171,12 @@ export class PeerChannel {
   /** A method, because the value can change during each `await`. */
   #hasEnded(): boolean {
     return this.#isClosed;
+  }
+
+  #takeOutdated(): boolean {
+    const isOutdated = this.#isOutdated && !this.#isClosed && !this.#wasOpen();
+    this.#isOutdated = false;
+    return isOutdated;
   }
 
   #wasOpen(): boolean {

@@ -5,6 +5,7 @@ import { assert, silentObserver, systemClock, systemRandom } from "#base";
 import type { Clock, ConfigurationMember, Observer, Random } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { PeerComplaints } from "./complaints.ts";
+import { firstReached } from "./first-reached.ts";
 import { PEER_PROTOCOL } from "./hello.ts";
 import type { HelloAnswer, PeerIdentity } from "./hello.ts";
 import { PeerChannel } from "./channel.ts";
@@ -16,6 +17,8 @@ export interface PeerAddress {
   /** A host name or an IP address. Names are resolved for each connection. */
   readonly host: string;
   readonly port: number;
+  /** Another host at which the server may have this port, if it is not reached at `host`. */
+  readonly otherHost?: string | undefined;
 }
 
 /**
@@ -63,8 +66,20 @@ export class PeerLink implements AsyncDisposable {
     const { identity, log, resolve, dial = dialPlain, onUnreachable, onEnded, onAnswer } = options;
     const { clock = systemClock, random = systemRandom, observer = silentObserver } = options;
     const complaints = new PeerComplaints(observer);
-    const channelTo = (channel: Channel): PeerChannel =>
-      new PeerChannel({
+    const channelTo = (channel: Channel): PeerChannel => {
+      /** It has accepted a connection without a welcome, so another program may have that address. */
+      let doubtedHost: string | undefined;
+      const reach = async (signal: AbortSignal): Promise<Duplex> => {
+        const { host, port, otherHost } = await resolve(member);
+        const dialHost = (each: string, ended: AbortSignal): Promise<Duplex> =>
+          dial({ host: each, port }, { name: member.name, signal: ended });
+        if (otherHost === undefined) return dialHost(host, signal);
+        const hosts = host === doubtedHost ? [otherHost, host] : [host, otherHost];
+        const reached = await firstReached(hosts, dialHost, clock, signal);
+        doubtedHost = reached.host;
+        return reached.socket;
+      };
+      return new PeerChannel({
         hello: () => ({
           protocolMin: PEER_PROTOCOL.min,
           protocolMax: PEER_PROTOCOL.max,
@@ -73,8 +88,11 @@ export class PeerLink implements AsyncDisposable {
           to: member,
           log,
         }),
-        dial: async (signal) => dial(await resolve(member), { name: member.name, signal }),
-        onAnswer: (answer) => onAnswer?.(member, answer),
+        dial: reach,
+        onAnswer: (answer) => {
+          if (answer.kind === "welcome") doubtedHost = undefined;
+          onAnswer?.(member, answer);
+        },
         onUnreachable: () => onUnreachable?.(member),
         onEnded: () => {
           if (channel === "data") onEnded?.(member);
@@ -84,6 +102,7 @@ export class PeerLink implements AsyncDisposable {
         observer,
         complaints,
       });
+    };
     this.#channels = { control: channelTo("control"), data: channelTo("data") };
   }
 
@@ -110,6 +129,12 @@ export class PeerLink implements AsyncDisposable {
   wake(): void {
     this.#channels.control.wake();
     this.#channels.data.wake();
+  }
+
+  /** Begins the connections that are not open again, because the address of the peer has changed. */
+  redial(): void {
+    this.#channels.control.redial();
+    this.#channels.data.redial();
   }
 
   async close(): Promise<void> {

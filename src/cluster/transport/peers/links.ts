@@ -63,6 +63,13 @@ export class PeerLinks implements AsyncDisposable {
     (this.#members.get(replicaId) ?? this.#learned.get(replicaId))?.wake();
   }
 
+  /** Called when a server has a new address: its links do not wait for the old one. */
+  moved(name: string): void {
+    for (const link of [...this.#members.values(), ...this.#learned.values()]) {
+      if (link.member.name === name) link.redial();
+    }
+  }
+
   /**
    * Reconnects to all replicas, because this server's identity has changed. A log that was prepared from
    * an archive has members before its server has joined.

@@ -1,0 +1,67 @@
+import type { Duplex } from "node:stream";
+import { onAbort } from "#base";
+import type { Clock } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
+import * as limits from "../limits.ts";
+
+/**
+ * Connects to the first host that answers. Packets to a former address of a server often get no answer at all. So the
+ * next host is tried as soon as one has failed, or is silent for `limits.peerNextHostMs` (RFC 8305). A host that has
+ * failed is tried again while another one is silent, because its server may be starting.
+ *
+ * Rejects with the error of the first host when each has failed. Aborting `signal` ends all attempts.
+ */
+export function firstReached(
+  hosts: readonly string[],
+  dial: (host: string, signal: AbortSignal) => Promise<Duplex>,
+  clock: Clock,
+  signal: AbortSignal,
+): Promise<{ readonly host: string; readonly socket: Duplex }> {
+  return new Promise((resolve, reject) => {
+    const running = new Map<string, AbortController>();
+    const errors = new Map<string, Error>();
+    let cancelTimer = (): void => undefined;
+    let hasEnded = false;
+    const end = (): void => {
+      hasEnded = true;
+      cancelTimer();
+      for (const attempt of running.values()) attempt.abort(signal.reason);
+    };
+    const connected = (host: string, socket: Duplex): void => {
+      running.delete(host);
+      cancelTimer();
+      if (hasEnded) socket.on("error", () => undefined).destroy();
+      else resolve({ host, socket });
+      hasEnded = true;
+      // Both hosts may lead to the same server, which would warn of a TLS handshake that is cut short.
+      if (running.size > 0) cancelTimer = clock.after(baseLimits.handshakeTimeoutMs, end);
+    };
+    const failed = (host: string, error: Error): void => {
+      running.delete(host);
+      errors.set(host, error);
+      if (hasEnded) return;
+      if (errors.size === hosts.length) {
+        reject(errors.get(hosts[0] ?? host) ?? error);
+        end();
+      } else if (running.size === 0) next();
+    };
+    const next = (): void => {
+      cancelTimer();
+      cancelTimer = clock.after(limits.peerNextHostMs, next);
+      const idle = hosts.filter((each) => !running.has(each));
+      const host = idle.find((each) => !errors.has(each)) ?? idle[0];
+      if (host === undefined) return;
+      const attempt = new AbortController();
+      running.set(host, attempt);
+      dial(host, attempt.signal).then(
+        (socket) => connected(host, socket),
+        (error: unknown) => failed(host, error as Error),
+      );
+    };
+    next();
+    onAbort(signal, (error) => {
+      reject(error);
+      end();
+    });
+  });
+}
