@@ -177,3 +177,29 @@ test("a cancelled decompression frees its slot for the next", async () => {
   await Promise.all(ended);
   assert.equal((await inflateWhole(short, BYTES_MAX)).length, 6_000);
 });
+
+test("a short block of any codec does not wait for long ones", async () => {
+  const text = Buffer.from("short");
+  const blocks = [
+    [BATCH_CODEC.gzip, gzipSync(text)],
+    [BATCH_CODEC.snappy, asSnappy(text)],
+    [BATCH_CODEC.lz4, asLz4(text)],
+    [BATCH_CODEC.zstd, asZstd(text)],
+  ] as const;
+  // The first zstd block loads the decoder.
+  await inflateWhole(asZstd(text), BYTES_MAX, BATCH_CODEC.zstd);
+  const long = encodeLz4(Buffer.alloc(BYTES_MAX));
+  let longCount = 0;
+  const longOnes = Array.from({ length: limits.inflationsMax }, () =>
+    inflateInPieces(long, {
+      bytesMax: BYTES_MAX,
+      take: () => undefined,
+      codec: BATCH_CODEC.lz4,
+    }).then(() => longCount++),
+  );
+  for (const [codec, block] of blocks) {
+    assert.ok(text.equals(await inflateWhole(block, BYTES_MAX, codec)));
+    assert.equal(longCount, 0);
+  }
+  await Promise.all(longOnes);
+});

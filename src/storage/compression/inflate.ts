@@ -11,7 +11,7 @@ import { decodeSnappy } from "./snappy.ts";
 /** The limit applies to the whole process, because its thread pool does the work. */
 const slots: Semaphore = new Semaphore(limits.inflationsMax);
 
-/** For gzip up to these sizes, the detour through the thread pool takes longer than the work. */
+/** Up to these sizes, the wait for a slot or the detour through the thread pool takes longer than the work. */
 const SHORT_BLOCK_BYTES_MAX = 4 * 1024;
 const SHORT_RESULT_BYTES_MAX = 256 * 1024;
 
@@ -69,13 +69,15 @@ export async function inflateWhole(
   codec: number = BATCH_CODEC.gzip,
   subject?: string,
 ): Promise<Uint8Array> {
-  const isShort = codec === BATCH_CODEC.gzip && block.length <= SHORT_BLOCK_BYTES_MAX;
-  if (isShort && claimedInflatedBytes(block) <= SHORT_RESULT_BYTES_MAX) {
-    await nextTurn();
+  const claimedBytes = codec === BATCH_CODEC.gzip ? claimedInflatedBytes(block) : 0;
+  if (block.length <= SHORT_BLOCK_BYTES_MAX && claimedBytes <= SHORT_RESULT_BYTES_MAX) {
+    const shortMax = Math.min(bytesMax, SHORT_RESULT_BYTES_MAX);
     try {
-      return gunzipNow(block, Math.min(bytesMax, SHORT_RESULT_BYTES_MAX));
+      if (codec === BATCH_CODEC.zstd) return await decode(block, shortMax, codec);
+      await nextTurn();
+      return inflateBounded(block, shortMax, codec);
     } catch {
-      // The claimed size may be wrong. If the block is invalid, the error is thrown again.
+      // The result may be longer. If the block is invalid, the error is thrown again.
     }
   }
   return slots.run(() => decode(block, bytesMax, codec, subject), subject);

@@ -103,7 +103,7 @@ export class PartitionRecords implements SourceRecords {
   async #read(offset: number, bytes: number, purpose: Purpose): Promise<void> {
     const { cache, clock, subject } = this.#owner;
     try {
-      await cache.load(this.log, offset, bytes, subject);
+      await cache.load(this.log, offset, bytes, subject, this.#owner);
       this.#failures.delete(purpose);
     } catch (caught) {
       const error = failureOf(caught);

@@ -39,6 +39,8 @@ export class RecordCache {
   /** In the order of their use, with the number of the sweep in which that was. */
   readonly #uses = new Map<Chunk, { readonly shelf: Shelf; sweep: number }>();
   readonly #reads = new Semaphore(limits.consumerReadsMax);
+  /** Groups can have the same subject. With these slots first, one with many partitions cannot fill its queues. */
+  readonly #groupSlots = new WeakMap<object, Record<"reads" | "largeLock", Semaphore>>();
   readonly #largeLock = new Semaphore(1);
   #latest: Chunk | undefined;
   #bytes = 0;
@@ -71,30 +73,70 @@ export class RecordCache {
     return this.#keep(log, [...chunksOf(log, opened, offset)], offset);
   }
 
-  /** Reads the chunk with an offset, in the subject's queue. Rejects like `read` of the log and `inflateBatch`. */
-  load(log: PartitionReader, offset: number, readBytes: number, subject: string): Promise<void> {
-    return withFetches(() => this.#load(log, offset, readBytes, subject), subject);
+  /**
+   * Reads the chunk with an offset, in the subject's queue. Rejects like `read` of the log and `inflateBatch`. `group`
+   * is any object that is the same for all partitions of a group.
+   */
+  async load(
+    log: PartitionReader,
+    offset: number,
+    readBytes: number,
+    subject: string,
+    group: object = log,
+  ): Promise<void> {
+    const own = this.#groupSlots.get(group) ?? {
+      reads: new Semaphore(limits.consumerReadsMax),
+      largeLock: new Semaphore(1),
+    };
+    this.#groupSlots.set(group, own);
+    const small = (): Promise<"large" | "done"> =>
+      this.#reads.run(() => this.#loadSmall(log, offset, readBytes, subject), subject);
+    if ((await withFetches(() => own.reads.run(small), subject)) === "done") return;
+    const large = (): Promise<void> =>
+      this.#largeLock.run(() => this.#loadLarge(log, offset, subject), subject);
+    // A cold batch stays in memory only briefly, so it is fetched when it is the next one of its group.
+    await own.largeLock.run(() => withFetches(large, subject));
   }
 
-  #load(log: PartitionReader, offset: number, readBytes: number, subject: string): Promise<void> {
-    return this.#reads.run(async () => {
-      if (this.#isClosed || this.#known(log, offset) !== undefined) return;
-      const { erasures } = log;
-      // A damaged batch must not keep the ones before it from being read.
-      const batches = await log.read(offset, readBytes).catch((error: unknown) => {
-        if (error instanceof ColdRead) throw error;
-        return log.read(offset, 1);
-      });
-      const [first] = batches;
-      if (first === undefined || batchEndOffset(first) <= offset) {
-        throw new ProglogError("UNAVAILABLE", `the log returned no record for offset ${offset}`);
-      }
-      const opened = await this.#openSmall(batches, readBytes, subject);
-      const chunks = await (opened.length > 0
-        ? this.#parse(log, opened, offset)
-        : this.#largeLock.run(() => this.#parseLarge(log, first, offset, subject), subject));
-      if (!isOutdated(log, erasures, batches)) this.#keep(log, chunks, offset);
-    }, subject);
+  /** A large batch waits without a slot and without its bytes, so that it holds up no small one. */
+  async #loadSmall(
+    log: PartitionReader,
+    offset: number,
+    readBytes: number,
+    subject: string,
+  ): Promise<"large" | "done"> {
+    if (!this.#lacks(log, offset)) return "done";
+    const { erasures } = log;
+    const batches = await readFrom(log, offset, readBytes);
+    const opened = await this.#openSmall(batches, readBytes, subject);
+    if (opened.length === 0) return "large";
+    const chunks = await this.#parse(log, opened, offset);
+    if (!isOutdated(log, erasures, batches)) this.#keep(log, chunks, offset);
+    return "done";
+  }
+
+  async #loadLarge(log: PartitionReader, offset: number, subject: string): Promise<void> {
+    const { meter, clock, inflate } = this.#deps;
+    const bytes = meter.largeBatchBytes;
+    const untilMs = clock.monotonic() + serviceLimits.largeBatchPatienceMs;
+    while (meter.free < bytes && clock.monotonic() < untilMs && this.#lacks(log, offset)) {
+      await sleep(clock, serviceLimits.largeBatchCheckMs);
+    }
+    if (!this.#lacks(log, offset)) return;
+    const { erasures } = log;
+    const [batch] = await readFrom(log, offset, 1);
+    const chunks = await meter.during(bytes, async () => {
+      // Compaction or an erasure may have replaced the batch meanwhile.
+      const inflated = isCompressed(batch)
+        ? await inflate(batch, baseLimits.readableBatchBytesMax, subject)
+        : undefined;
+      return this.#parse(log, [{ batch, records: inflated?.records }], offset);
+    });
+    if (!isOutdated(log, erasures, [batch])) this.#keep(log, chunks, offset);
+  }
+
+  #lacks(log: PartitionReader, offset: number): boolean {
+    return !this.#isClosed && this.#known(log, offset) === undefined;
   }
 
   close(): void {
@@ -124,25 +166,6 @@ export class RecordCache {
       if (bytes >= readBytes) break;
     }
     return opened;
-  }
-
-  async #parseLarge(
-    log: PartitionReader,
-    batch: Uint8Array,
-    offset: number,
-    subject: string,
-  ): Promise<Chunk[]> {
-    const { meter, clock, inflate } = this.#deps;
-    const bytes = meter.largeBatchBytes;
-    const untilMs = clock.monotonic() + serviceLimits.largeBatchPatienceMs;
-    while (meter.free < bytes && clock.monotonic() < untilMs && !this.#isClosed) {
-      await sleep(clock, serviceLimits.largeBatchCheckMs);
-    }
-    if (this.#isClosed) return [];
-    return meter.during(bytes, async () => {
-      const { records } = await inflate(batch, baseLimits.readableBatchBytesMax, subject);
-      return this.#parse(log, [{ batch, records }], offset);
-    });
   }
 
   async #parse(
@@ -242,6 +265,22 @@ export class RecordCache {
     this.#cancelSweep?.();
     this.#latest = this.#account = this.#cancelSweep = undefined;
   }
+}
+
+async function readFrom(
+  log: PartitionReader,
+  offset: number,
+  readBytes: number,
+): Promise<[Uint8Array, ...Uint8Array[]]> {
+  // A damaged batch must not keep the ones before it from being read.
+  const [first, ...rest] = await log.read(offset, readBytes).catch((error: unknown) => {
+    if (error instanceof ColdRead) throw error;
+    return log.read(offset, 1);
+  });
+  if (first === undefined || batchEndOffset(first) <= offset) {
+    throw new ProglogError("UNAVAILABLE", `the log returned no record for offset ${offset}`);
+  }
+  return [first, ...rest];
 }
 
 /** The position of the first chunk that ends after an offset. */

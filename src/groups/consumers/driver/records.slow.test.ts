@@ -12,7 +12,9 @@ import {
   varintSize,
 } from "#base";
 import type { DecodedRecord } from "#base";
-import { encodeLz4 } from "#storage/compression";
+import { encodeLz4, inflateBatch } from "#storage/compression";
+import { consumerReadsMax } from "./limits.ts";
+import { RecordCache } from "./record-cache.ts";
 import {
   bytes,
   DEAD_TOPIC,
@@ -174,3 +176,43 @@ test("while a server is older, large outputs fail, and a large letter gets its v
     assert.deepEqual(await rig.report(resultOf(lease, "done", { outputs })), ["BATCH_TOO_LARGE"]);
     assert.equal(rig.replica.levels.current, CONSUMERS_LEVEL);
   }));
+
+for (const [kind, valueBytes] of [
+  ["large", 3_000_000],
+  ["many small", 100_000],
+] as const) {
+  test(`a small compressed record does not wait for another group's ${kind} batches`, (t) =>
+    withRig(async (rig) => {
+      const other = lz4Batch(1, encodeLz4(recordOf(0, valueBytes)));
+      const small = lz4Batch(1, encodeLz4(recordOf(0, 1)));
+      const waiting: (() => void)[] = [];
+      let [isHolding, otherCount] = [true, 0];
+      await rig.failOver({
+        inflate: async (batch, bytesMax, subject) => {
+          // Of a large batch, the attempt that finds out its size passes.
+          if (batch.length === other.length && valueBytes < bytesMax && isHolding) {
+            otherCount += 1;
+            await new Promise<void>((resolve) => waiting.push(resolve));
+          }
+          return inflateBatch(batch, bytesMax, subject);
+        },
+      });
+      await rig.createTopic("mails");
+      await rig.topics.appendBatch(small, { to: { topic: "mails", partition: 0 } });
+      for (let partition = 0; partition < 24; partition++)
+        await rig.topics.appendBatch(other.slice(), { to: { ...TO, partition } });
+      const ofOther = rig.lease({ maxLeases: 24, ...POLL });
+      await rig.until(() => otherCount >= (kind === "large" ? 1 : consumerReadsMax));
+      const load = t.mock.method(RecordCache.prototype, "load");
+      let leases: readonly unknown[] = [];
+      const mails = { topic: "mails", group: "mailer", ...POLL };
+      void rig.lease(mails).then((answer) => (leases = answer));
+      await rig.until(() => load.mock.calls.some(({ arguments: [log] }) => log.topic === "mails"));
+      // One read of the other group ends, and no large batch does.
+      if (kind !== "large") waiting.shift()?.();
+      await rig.until(() => leases.length === 1);
+      isHolding = false;
+      for (const resume of waiting) resume();
+      assert.ok((await ofOther).length > 0);
+    }, 24));
+}
