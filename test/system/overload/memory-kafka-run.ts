@@ -18,9 +18,9 @@ import type { KafkaLoad } from "./memory-kafka-loads.ts";
 
 const { Kafka, logLevel, Partitioners } = kafkajs;
 
-const MEMORY_MIB = 1_024;
+export const MEMORY_MIB = 1_024;
 /** The chart's `heapPercent` of its memory limit. */
-const HEAP_MIB = Math.floor(0.6 * MEMORY_MIB);
+export const HEAP_MIB = Math.floor(0.6 * MEMORY_MIB);
 const TOPIC = "regular";
 /** Between two rounds of the regular client, which would otherwise be a load of its own. */
 const PAUSE_MS = 100;
@@ -121,7 +121,7 @@ function kafkaAddress(cluster: ClusterProcesses, at: number): string {
 }
 
 /** The peak memory of a server since the last call, as the kernel measured it. */
-function takePeakMiB(cluster: ClusterProcesses, at: number): number {
+export function takePeakMiB(cluster: ClusterProcesses, at: number): number {
   const { pid } = cluster.server(at);
   const status = readFileSync(`/proc/${pid}/status`, "utf8");
   writeFileSync(`/proc/${pid}/clear_refs`, "5");

@@ -4,9 +4,11 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"os"
+	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -38,6 +40,7 @@ type request struct {
 	From       []int64  `json:"from"`
 	Reset      string   `json:"reset"`
 	Count      int      `json:"count"`
+	Bytes      int      `json:"bytes"`
 }
 
 func main() {
@@ -71,6 +74,8 @@ func answerTo(asked request) (any, error) {
 		return produce(ctx, asked)
 	case "read":
 		return read(ctx, asked)
+	case "burst":
+		return burst(asked)
 	}
 	return nil, fmt.Errorf("unknown request %q", asked.Do)
 }
@@ -145,6 +150,34 @@ func produce(ctx context.Context, asked request) (any, error) {
 		places = append(places, [2]int64{int64(one.Partition), one.Offset})
 	}
 	return map[string]any{"places": places}, nil
+}
+
+// Sends records that cannot be compressed, all at once and with the client's defaults.
+func burst(asked request) (any, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 4*patience)
+	defer cancel()
+	client, err := kgo.NewClient(kgo.SeedBrokers(asked.Servers))
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	sent := make([]*kgo.Record, asked.Count)
+	for at := range sent {
+		value := make([]byte, asked.Bytes)
+		rand.Read(value)
+		sent[at] = &kgo.Record{Topic: asked.Topic, Key: []byte(strconv.Itoa(at)), Value: value}
+	}
+	if err := client.ProduceSync(ctx, sent...).FirstErr(); err != nil {
+		return nil, err
+	}
+	next := map[int32]int64{}
+	for at, one := range sent {
+		if one.Offset < next[one.Partition] {
+			return nil, fmt.Errorf("record %d is stored before an earlier one", at)
+		}
+		next[one.Partition] = one.Offset + 1
+	}
+	return map[string]any{}, nil
 }
 
 func read(ctx context.Context, asked request) (any, error) {
