@@ -5,12 +5,7 @@ import { withoutErased } from "../topics/erasures.ts";
 import type { Partition } from "../topics/topic-table.ts";
 import type { BatchFinder } from "./batch-finder.ts";
 import { CommittedPartition, type PartitionReads } from "./committed-partition.ts";
-import {
-  type ReadBatchesOptions,
-  type Reader,
-  readTwice,
-  type TimedReadOptions,
-} from "./reader.ts";
+import { type ReadBatchesOptions, type Reader, readTwice } from "./reader.ts";
 import type { TailCache } from "./tail-cache.ts";
 import type { VisibleStart } from "./visible-start.ts";
 
@@ -59,7 +54,7 @@ export class LogRecords implements PartitionReads {
    * `offset`. Rejects with `OFFSET_OUT_OF_RANGE` below the lowest offset, and with `DATA_LOSS` for
    * damaged data. Like all reads of records, it throws `ColdRead` if they must be fetched first.
    */
-  async readBatches(offset: number, options: TimedReadOptions): Promise<Uint8Array[]> {
+  async readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
     const batches = await this.#retried(offset, () => this.#reader.batches(offset, options));
     const id = { ...DEFAULT_PARTITION, lowestOffset: this.lowestOffset };
     return withoutErased(id, batches, this.#committed.table.erasures);

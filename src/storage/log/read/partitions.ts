@@ -9,7 +9,7 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { Partition } from "../topics/topic-table.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
-import type { ReadBatchesOptions, TimedReadOptions } from "./reader.ts";
+import type { ReadBatchesOptions } from "./reader.ts";
 import type { PartitionReads } from "./committed-partition.ts";
 
 interface KnownTopic extends TopicState {
@@ -126,7 +126,7 @@ class DefaultRecords implements PartitionRecords {
     return this.#log.readCached(offset, options);
   }
 
-  readBatches(offset: number, options: TimedReadOptions): Promise<Uint8Array[]> {
+  readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
     return this.#log.readBatches(offset, options);
   }
 

@@ -30,8 +30,9 @@ export interface ReadBatchesOptions {
 
 export interface TimedReadOptions extends ReadBatchesOptions {
   /**
-   * Once it is true, a read ends as soon as it has a batch. `maxBytes` does not limit the time: between the
-   * records of a busy topic, each small batch takes a read from the disk.
+   * Once it is true, a read of a topic ends as soon as it has a batch. `maxBytes` does not limit the time: between
+   * the records of a busy topic, each small batch takes a read from the disk. Reads of `default` need no such limit,
+   * because they load no further chunk once they have a batch.
    */
   readonly isDue?: (() => boolean) | undefined;
 }
@@ -82,14 +83,14 @@ export class Reader {
   }
 
   /** Whole batches from the one with `offset`; empty if there is none below the limit. */
-  async batches(offset: number, options: TimedReadOptions): Promise<Uint8Array[]> {
-    if (offset >= options.limitOffset) return [];
+  async batches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
+    const { maxBytes, limitOffset } = options;
+    if (offset >= limitOffset) return [];
     const cached = this.cached(offset, options);
-    return cached ?? besideMerges(() => this.#batches(offset, options));
+    return cached ?? besideMerges(() => this.#batches(offset, maxBytes, limitOffset));
   }
 
-  async #batches(offset: number, options: TimedReadOptions): Promise<Uint8Array[]> {
-    const { maxBytes, limitOffset, isDue } = options;
+  async #batches(offset: number, maxBytes: number, limitOffset: number): Promise<Uint8Array[]> {
     const batches: Uint8Array[] = [];
     let bytes = 0;
     // A follower can have an entry without its records before it knows that they are removed.
@@ -107,8 +108,7 @@ export class Reader {
           if (batches.length > 0) return true;
           throw skippedRecords(entry, offset);
         }
-        if (entry.type !== ENTRY_TYPE.records)
-          return batches.length > 0 && removedTo === undefined && isDue?.() === true;
+        if (entry.type !== ENTRY_TYPE.records) return false;
         if (entry.baseOffset + entry.recordCount <= offset) return false;
         if (entry.baseOffset >= limitOffset) return true;
         if (isEmptiedBatch(entry.payload)) removedTo = entry.baseOffset + entry.recordCount;
