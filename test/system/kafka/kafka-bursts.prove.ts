@@ -37,11 +37,18 @@ const BURSTS: readonly Burst[] = [
 async function storeBurst(folder: string, burst: Burst): Promise<Figures> {
   const { servers, producers, count, isPaused } = burst;
   const env = { NODE_OPTIONS: `--max-old-space-size=${HEAP_MIB}` };
-  await using cluster = await ClusterProcesses.start({ folder, count: servers, hasKafka: true, env });
+  await using cluster = await ClusterProcesses.start({
+    folder,
+    count: servers,
+    hasKafka: true,
+    env,
+  });
   await using client = connect(cluster.addresses.join(","), { retry: { attemptsMax: 100 } });
   await client.createTopic(TOPIC, { partitions: PARTITIONS });
   const stored = async (): Promise<number> => {
-    const all = await client.topic(TOPIC, { partition: "all" }).offsets({ consistency: "linearizable" });
+    const all = await client
+      .topic(TOPIC, { partition: "all" })
+      .offsets({ consistency: "linearizable" });
     return all.reduce((sum, { next }) => sum + next, 0);
   };
   // After a failure, the producers would continue until their deadline.
