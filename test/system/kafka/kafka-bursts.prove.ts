@@ -43,7 +43,9 @@ async function storeBurst(folder: string, burst: Burst): Promise<Figures> {
     hasKafka: true,
     env,
   });
-  await using client = connect(cluster.addresses.join(","), { retry: { attemptsMax: 100 } });
+  await using client = connect(cluster.addresses.join(","), {
+    retry: { attemptsMax: 300, delayMsMin: 50, delayMsMax: 200 },
+  });
   await client.createTopic(TOPIC, { partitions: PARTITIONS });
   const stored = async (): Promise<number> => {
     const all = await client
