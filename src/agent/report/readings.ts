@@ -9,6 +9,8 @@ export interface Recent {
   readonly refusedAppends: number;
   readonly fsyncs: number;
   readonly slowFsyncs: number;
+  /** The least time that those have taken together. */
+  readonly slowFsyncsMs: number;
   /** Of the event loop. */
   readonly blocks: number;
   readonly blockedMs: number;
@@ -63,6 +65,7 @@ export class Readings {
         failures.find(({ labels }) => labels["code"] === "RESOURCE_EXHAUSTED")?.value ?? 0,
       fsyncs: countAbove(fsyncs, -1),
       slowFsyncs: countAbove(fsyncs, limits.slowFsyncMs),
+      slowFsyncsMs: leastMsAbove(fsyncs, limits.slowFsyncMs),
       blocks: this.sum("event_loop_blocks_total"),
       blockedMs: this.sum("event_loop_blocked_seconds_total") * 1_000,
       elections: this.sum("elections_total"),
@@ -75,6 +78,14 @@ export class Readings {
 function countAbove({ boundsMs, counts }: DurationCounts, ms: number): number {
   return counts.reduce(
     (sum, count, at) => ((boundsMs[at] ?? Infinity) > ms ? sum + count : sum),
+    0,
+  );
+}
+
+/** The sum of the durations above `ms`, each counted with the lower bound of its bucket. */
+function leastMsAbove({ boundsMs, counts }: DurationCounts, ms: number): number {
+  return boundsMs.reduce(
+    (sum, boundMs, at) => sum + (boundMs >= ms ? boundMs * (counts[at + 1] ?? 0) : 0),
     0,
   );
 }

@@ -293,6 +293,14 @@ describe("warnings", () => {
     assert.match(said(), /^warning disk-hangs: A write of a has waited 12 seconds for the disk\.$/);
   });
 
+  test("do not blame short blocks of the event loop for long fsyncs", () => {
+    const { observer, said } = server();
+    measure(observer, "log_fsync_duration_seconds", 5, 2);
+    observer.count("event_loop_blocks_total", 5);
+    observer.count("event_loop_blocked_seconds_total", 1);
+    assert.match(said(), /^warning fsync-slow: .*$/);
+  });
+
   test("of a stalled commit name the voters that it waits for", () => {
     const { observer, said } = server();
     const stalled = { lastIndex: 20_001, members: [member("a", 20_001), member("b"), member("c")] };

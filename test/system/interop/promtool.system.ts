@@ -122,6 +122,15 @@ function rulesTest(): unknown {
           series(`proglog_calls_total{${ill},code="INTERNAL"}`, "0+60x60"),
           series(`proglog_log_free_bytes{${well}}`, "100000000000x60"),
           series(`proglog_log_free_bytes{${ill}}`, "20000000000-500000000x60"),
+          // One fsync in ten is slow on both, but on the first only while its event loop is blocked.
+          ...[well, ill].flatMap((server) => [
+            series(`proglog_log_fsync_duration_seconds_bucket{${server},le="0.25"}`, "0+90x60"),
+            series(`proglog_log_fsync_duration_seconds_bucket{${server},le="0.5"}`, "0+100x60"),
+            series(`proglog_log_fsync_duration_seconds_bucket{${server},le="+Inf"}`, "0+100x60"),
+            series(`proglog_log_fsync_duration_seconds_count{${server}}`, "0+100x60"),
+          ]),
+          series(`proglog_event_loop_blocks_total{${well}}`, "0+12x60"),
+          series(`proglog_event_loop_blocks_total{${ill}}`, steady(0)),
           series(lagOf("stopped"), steady(7)),
           series(lagOf("slow"), "0+10x60"),
           series(lagOf("idle"), steady(0)),
@@ -167,6 +176,12 @@ function rulesTest(): unknown {
           ...[well, ill].map((of) => series(`proglog_tiering_local_bytes{${of}}`, steady(200))),
         ],
         alert_rule_test: [
+          alert("ProglogFsyncSlow", [
+            {
+              exp_labels: { severity: "warning", instance: "ill" },
+              exp_annotations: { summary: "An fsync on ill takes 475ms" },
+            },
+          ]),
           alert("ProglogColdRecordsLost", [
             ofIll("critical", "The archive has lost records of 2 cold segments of ill"),
           ]),
