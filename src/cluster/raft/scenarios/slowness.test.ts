@@ -127,6 +127,17 @@ describe("elections", () => {
     assert.deepEqual([cluster.leader, cluster.raft(1).term], [1, 1]);
   });
 
+  test("a fast voter does not start the next election while a slow one stores its vote", () => {
+    for (let seed = 1; seed <= 5; seed++) {
+      const cluster = new TimedCluster(5, seed);
+      cluster.fsyncTicks = (id) => (id > 2 ? 200 : 0);
+      cluster.crash(5);
+      cluster.raft(1).campaign();
+      cluster.wait(10 * SECOND);
+      assert.deepEqual([cluster.leader, cluster.raft(2).term], [1, 1]);
+    }
+  });
+
   test("neither slow times nor a partition leave a longer timeout behind", () => {
     const cluster = new TimedCluster(3);
     cluster.oneWayTicks = 25;
