@@ -129,7 +129,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
     minutes: 1,
   },
   "abort-of-what-was-decided": { by: "sim", subject: "cluster", seed: 1, replicas: 5, minutes: 1 },
-  "duplicate-after-failover": { by: "sim", subject: "cluster", seed: 8, replicas: 3, minutes: 0.4 },
+  "duplicate-after-failover": { by: "scenario", name: "shared-producer" },
   "answer-before-commit": { by: "sim", subject: "cluster", seed: 2, replicas: 5, minutes: 0.4 },
   "404-from-a-stale-follower": {
     by: "sim",
