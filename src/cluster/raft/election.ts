@@ -137,11 +137,10 @@ function isElectable(core: Core, message: RequestVote | RequestPreVote): boolean
 export function isLeaseHeld(core: Core, message: RequestVote | RequestPreVote): boolean {
   if (message.kind === "requestVote" && message.transfer) return false;
   if (message.kind === "requestPreVote" && isStoringVote(core)) return true;
-  return (
-    core.settings.checkQuorum &&
-    core.leader !== 0 &&
-    core.electionElapsedTicks < core.settings.electionTimeoutTicks
-  );
+  if (!core.settings.checkQuorum || core.leader === 0) return false;
+  // A leader's timer counts up to its next quorum check, which a stretched timeout puts off.
+  if (core.role.name === "leader") return true;
+  return core.electionElapsedTicks < core.settings.electionTimeoutTicks;
 }
 
 /** Only the first response of each voter counts. */

@@ -152,6 +152,17 @@ describe("elections", () => {
     for (const id of [1, 2, 3]) assert.equal(cluster.raft(id).patienceTicks, TIMEOUT);
   });
 
+  test("a leader with a stretched timeout is not replaced by one voter that does not hear it", () => {
+    const cluster = led(3);
+    cluster.fsyncTicks = () => 70;
+    cluster.untilCommitted("a", 5 * SECOND);
+    cluster.wait(SECOND);
+    cluster.lose = (message) => message.kind === "heartbeat" && message.to === 3;
+    cluster.wait(10 * SECOND);
+    assert.ok(cluster.eventsOf(3, "becamePreCandidate").length > 1);
+    assert.deepEqual([cluster.leader, cluster.raft(1).term], [1, 1]);
+  });
+
   test("a transfer waits for slow disks", () => {
     const cluster = led(3);
     cluster.fsyncTicks = () => 200;
