@@ -285,8 +285,9 @@ export class KafkaConnection {
   #checkFits(length: number): void {
     const { bytesMax } = this.#options.memory.meter;
     if (length <= bytesMax) return;
+    // Without the length, which differs in each attempt: the server logs only a limited number of different texts.
     throw invalid(
-      `a request has ${length} bytes, and this server has memory for ${Math.floor(bytesMax)}: give it more memory, or limit the size of the client's requests`,
+      `a request exceeds the ${Math.floor(bytesMax)} bytes that this server has for requests: give it more memory, or limit the size of the client's requests`,
     );
   }
 
