@@ -12,6 +12,9 @@
  * kinds of holders depend on their client, and give way while others wait: fetches that wait for records
  * are answered early, and connections that neither read nor send are closed.
  *
+ * The batches of a Produce request also wait for room in the log (`append-queue.ts`). Only appends hold that
+ * room, and they wait for none of these pools.
+ *
  * Batches that are read ahead (`read-ahead.ts`) belong to no request, and use memory that is spare.
  */
 import { ProglogError } from "#base";

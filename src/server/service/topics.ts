@@ -175,7 +175,8 @@ export interface PartitionReader extends TopicPartition {
 
   /**
    * Whole batches of committed records from `offset` on: about `maxBytes`, but at least one batch.
-   * A read that takes long returns fewer. The first may begin before `offset`. The arrays are shared and must not be modified. Rejects with
+   * A read that takes long returns fewer, so a short result does not mean the end of the partition.
+   * The first may begin before `offset`. The arrays are shared and must not be modified. Rejects with
    * `OFFSET_OUT_OF_RANGE` below the lowest offset and above the high watermark, and with `DATA_LOSS`
    * if the stored records are damaged. For records in the archive, it rejects at once: see `withFetches`.
    *

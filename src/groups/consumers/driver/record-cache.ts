@@ -39,7 +39,10 @@ export class RecordCache {
   /** In the order of their use, with the number of the sweep in which that was. */
   readonly #uses = new Map<Chunk, { readonly shelf: Shelf; sweep: number }>();
   readonly #reads = new Semaphore(limits.consumerReadsMax);
-  /** Groups can have the same subject. With these slots first, one with many partitions cannot fill its queues. */
+  /**
+   * `#reads` and `#largeLock` are fair between subjects, but groups can have the same subject. So a read takes a slot
+   * of its group first. Another group then waits behind a few reads of this one, and not behind all its partitions.
+   */
   readonly #groupSlots = new WeakMap<object, Record<"reads" | "largeLock", Semaphore>>();
   readonly #largeLock = new Semaphore(1);
   #latest: Chunk | undefined;
