@@ -63,7 +63,7 @@ export function wrongArchive(
     return misconfigured(
       `${what}Its head was rebuilt, and gets another id if the object "${ID_KEY}" is lost too. If its packs are of this cluster, ` +
         `store an object "${ID_KEY}" with the text ${archiveId} there, then ${rebuildSteps(store, { hasHead: true })}. ` +
-        "Otherwise set --archive to the former location",
+        'Otherwise set --archive to the former location. If that is lost for good, use an empty one, and run "proglog archive give-up"',
     );
   }
   return misconfigured(
