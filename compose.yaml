@@ -14,8 +14,8 @@ x-server: &server
   tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # A shutdown can take 30 s.
-  stop_grace_period: 40s
+  # A shutdown can take 50 s.
+  stop_grace_period: 60s
   mem_limit: 1g
   networks: [log]
 

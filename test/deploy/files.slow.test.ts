@@ -12,7 +12,11 @@ import { parse } from "yaml";
 import { serve, servicesOf } from "../../deploy/metacontroller/hook.ts";
 import type { StatefulSet } from "../../deploy/metacontroller/hook.ts";
 import { loadConfig } from "../../src/agent/index.ts";
+import * as agentLimits from "../../src/agent/limits.ts";
 import { EXIT } from "../../src/cli/exit-codes.ts";
+import * as replicaLimits from "../../src/cluster/replica/limits.ts";
+import * as transportLimits from "../../src/cluster/transport/limits.ts";
+import * as serviceLimits from "../../src/server/service/limits.ts";
 import { makeFolder } from "../support/program.ts";
 import { commandExists, skipUnless } from "../support/require.ts";
 import { root } from "../support/root.ts";
@@ -22,6 +26,25 @@ import { renderAll } from "./support/rendered.ts";
 function read(...path: readonly string[]): string {
   return readFileSync(join(root, ...path), "utf8");
 }
+
+/** A stop in which every step reaches its limit. */
+const STOP_SECONDS_MAX =
+  (agentLimits.archiveHandOverMsMax +
+    agentLimits.transferMsMax +
+    serviceLimits.drainTimeoutMs +
+    agentLimits.leaveTimeoutMs +
+    transportLimits.peerStoppingMsMax +
+    agentLimits.archiveFlushMsMax +
+    replicaLimits.leaderDrainTimeoutMsMax) /
+  1_000;
+
+test("the chart's default grace period covers the longest stop", () => {
+  const values = parse(read("deploy/helm/proglog/values.yaml")) as {
+    readonly terminationGracePeriodSeconds: number;
+    readonly preStopSleepSeconds: number;
+  };
+  assert.ok(values.terminationGracePeriodSeconds > values.preStopSleepSeconds + STOP_SECONDS_MAX);
+});
 
 const GOSSIP_KEY = Buffer.alloc(32, 7).toString("base64");
 
@@ -60,7 +83,7 @@ describe("compose.yaml", () => {
       assert.ok(name in compose.volumes);
       for (const port of service.ports)
         assert.match(port, /^127\.0\.0\.1:(84\d0:8403|9\d\d2:9092)$/);
-      assert.ok(parseInt(service.stop_grace_period) > 30);
+      assert.ok(parseInt(service.stop_grace_period) > STOP_SECONDS_MAX);
       assert.equal(service.read_only, true);
       assert.deepEqual(service.cap_drop, ["ALL"]);
     }
@@ -130,7 +153,7 @@ describe("the systemd unit", () => {
     // with `configuration`. A restart fixes that.
     assert.deepEqual(codes, [EXIT.usage, EXIT.removed]);
     assert.match(unit, /^StartLimitIntervalSec=0$/m);
-    assert.ok(Number(/^TimeoutStopSec=(\d+)$/m.exec(unit)?.[1]) > 30);
+    assert.ok(Number(/^TimeoutStopSec=(\d+)$/m.exec(unit)?.[1]) > STOP_SECONDS_MAX);
     assert.doesNotMatch(unit, /^MemoryDenyWriteExecute=yes/m);
   });
 

@@ -135,7 +135,7 @@ resources:
 # Share of the memory limit for Node's heap. Buffers and the page cache need the rest.
 heapPercent: 60
 
-# Must be longer than preStopSleepSeconds plus 30 s, which a shutdown can take.
+# Must be longer than preStopSleepSeconds plus 30 s. If every step of a shutdown reaches its limit, it takes 50 s.
 terminationGracePeriodSeconds: 60
 # Time to remove the pod from the Services before it stops (Kubernetes 1.30 or newer).
 preStopSleepSeconds: 3

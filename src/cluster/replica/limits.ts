@@ -54,8 +54,12 @@ export const absenceKeptMs = 30_000;
 export const absenceConfirmedMs = 1_000;
 /** A learner is promoted when it has everything that was committed this long ago. */
 export const promotedBehindMs = 1_000;
-/** The time that a closing leader waits for its accepted appends. */
+/**
+ * The time that a closing leader waits for its accepted appends. It adapts only up to the second
+ * value, because a supervisor kills a server that stops late.
+ */
 export const leaderDrainTimeoutMs = 1_000;
+export const leaderDrainTimeoutMsMax = 5_000;
 /**
  * The time that a replaced leader waits to learn the outcome of its uncommitted appends, about the
  * length of several elections. After that, the outcome is reported as unknown.

@@ -600,7 +600,8 @@ export class Appends {
       await new Promise<void>((resolve) => {
         this.#idleWaiters.push(resolve);
         if (this.#consensus.isAlone) return;
-        const waitMs = limits.adaptedMs(limits.leaderDrainTimeoutMs, this.#consensus.timeoutMs);
+        const wantedMs = limits.adaptedMs(limits.leaderDrainTimeoutMs, this.#consensus.timeoutMs);
+        const waitMs = Math.min(wantedMs, limits.leaderDrainTimeoutMsMax);
         const cancel = this.#clock.after(waitMs, () => {
           this.#abandon(leadershipLost());
           this.#refuseAll(notAppended(stopping()));
