@@ -10,7 +10,7 @@ import { LeaderStatus } from "./leader-status.ts";
 import type { ReachedLimit } from "./limit-log.ts";
 import type { Readings } from "./readings.ts";
 import type { SpeedWatch } from "./speed.ts";
-import { differencesOf, warningsOf } from "./warnings.ts";
+import { differencesOf, furtherOf, warningsOf } from "./warnings.ts";
 
 export interface ServerReportDeps {
   readonly config: AgentConfig;
@@ -92,7 +92,7 @@ export class ServerReport {
     const ofLeader = isLeader ? own : this.#leader.of(own);
     const warnings = [...(own.warnings ?? [])];
     if (!isLeader && ofLeader !== undefined) {
-      warnings.push(...(ofLeader.warnings ?? []), ...differencesOf(own, ofLeader));
+      warnings.push(...furtherOf(own, ofLeader), ...differencesOf(own, ofLeader));
     }
     const tiering = own.storage?.tiering;
     return {

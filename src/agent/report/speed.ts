@@ -42,13 +42,14 @@ export function speedOf(readings: SpeedWatchDeps["readings"]): Speed {
 /**
  * An fsync ends for this process only when the event loop runs again, so a blocked loop looks like a
  * slow disk. Each block can delay one fsync. The loop is the cause if its blocks explain
- * most of the slow fsyncs, and most of their time.
+ * most of the slow fsyncs and most of their time, and the rest are too few for a warning.
  */
 export function slownessOf(speed: Speed): Slowness[] {
   const { fsyncs, slowFsyncs, slowFsyncsMs, blocks, blockedMs, writeWaitMs, handOvers } = speed;
   const found: Slowness[] = [];
   const seemsSlow = isOften(slowFsyncs, fsyncs);
-  const isLoop = blocks > slowFsyncs / 2 && blockedMs > slowFsyncsMs / 2;
+  const explainsMost = blocks > slowFsyncs / 2 && blockedMs > slowFsyncsMs / 2;
+  const isLoop = explainsMost && !isOften(slowFsyncs - blocks, fsyncs);
   if (writeWaitMs >= limits.writeHangsMs) found.push("disk-hangs");
   else if (seemsSlow && !isLoop) found.push("fsync-slow");
   if (blockedMs >= limits.loopBlockedSumMs || (seemsSlow && isLoop)) {

@@ -14,7 +14,7 @@ import { ServerReport } from "./server-report.ts";
 import type { ServerReportDeps } from "./server-report.ts";
 import { SpeedWatch } from "./speed.ts";
 import type { SpeedWatchDeps } from "./speed.ts";
-import { differencesOf, warningsOf } from "./warnings.ts";
+import { differencesOf, furtherOf, warningsOf } from "./warnings.ts";
 import type { ServerFacts } from "./warnings.ts";
 
 const GiB = 2 ** 30;
@@ -299,6 +299,24 @@ describe("warnings", () => {
     observer.count("event_loop_blocks_total", 5);
     observer.count("event_loop_blocked_seconds_total", 1);
     assert.match(said(), /^warning fsync-slow: .*$/);
+  });
+
+  test("do not let an earlier pause hide a slow disk", () => {
+    const { observer, said } = server();
+    observer.count("event_loop_blocks_total", 8);
+    observer.count("event_loop_blocked_seconds_total", 12);
+    measure(observer, "log_fsync_duration_seconds", 14, 1.5);
+    assert.match(said(), /^warning fsync-slow: .*\nwarning event-loop-blocked: .*$/);
+  });
+
+  test("of the leader about a follower are left out where that has the same", () => {
+    const slow = (name: string, prefix: string) => ({
+      code: `${prefix}fsync-slow`,
+      message: `5 of the last 5 fsyncs of ${name} took longer`,
+    });
+    const own = { answeredBy: "b", warnings: [slow("b", "")] } as unknown as ClusterStatus;
+    const leader = { warnings: [slow("b", "member-"), slow("c", "member-")] };
+    assert.deepEqual(furtherOf(own, leader as unknown as ClusterStatus), [slow("c", "member-")]);
   });
 
   test("of a stalled commit name the voters that it waits for", () => {

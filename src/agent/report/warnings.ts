@@ -68,6 +68,14 @@ export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWar
   ];
 }
 
+/** The warnings of the leader, without those that repeat what this follower has reported to it. */
+export function furtherOf(own: ClusterStatus, leader: ClusterStatus): StatusWarning[] {
+  const reported = new Set(own.warnings?.map(({ code }) => `member-${code}`));
+  return (leader.warnings ?? []).filter(
+    ({ code, message }) => !(reported.has(code) && message.split(" ").includes(own.answeredBy)),
+  );
+}
+
 /** Settings of a follower that differ from those of the leader, and should not. */
 export function* differencesOf(own: ClusterStatus, leader: ClusterStatus): Warnings {
   const both = `${own.answeredBy} and the leader ${leader.answeredBy}`;
