@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -156,7 +157,7 @@ func produce(ctx context.Context, asked request) (any, error) {
 func burst(asked request) (any, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 4*patience)
 	defer cancel()
-	client, err := kgo.NewClient(kgo.SeedBrokers(asked.Servers))
+	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(asked.Servers, ",")...))
 	if err != nil {
 		return nil, err
 	}
