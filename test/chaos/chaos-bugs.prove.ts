@@ -16,6 +16,9 @@ const SEARCHES = [
     found: /^long-repair-wait:.*reader/,
   },
   { bug: "pause-restarts-absence", only: ["replace"], found: /^long-repair-wait:.*to be added/ },
+  { bug: "fixed-election-timeout", only: ["slow-disks"], found: /^no-progress:/ },
+  { bug: "resigns-among-slow-disks", only: ["slow-disks"], found: /^no-progress:/ },
+  { bug: "stalled-leader-stays", only: ["wrong-mtu"], found: /^no-progress:/ },
 ] as const;
 
 /** A run ends when it finds the bug. A busy machine can need several repairs for that. */
@@ -23,7 +26,8 @@ const MINUTES = 5;
 
 export const proof: Proof = {
   name: "chaos-bugs",
-  title: "the chaos run finds planted bugs that give wrong answers or long waits during repairs",
+  title:
+    "the chaos run finds planted bugs that give wrong answers or long waits during repairs and spells",
   parts: SEARCHES.length,
   async run(part) {
     const { bug, only, found } = SEARCHES[part] ?? assert.fail();

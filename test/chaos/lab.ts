@@ -1,4 +1,4 @@
-import { mkdirSync, readFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import type { Client } from "../../src/clients/node/index.ts";
@@ -47,8 +47,9 @@ const GUESTS = 3;
 /** `AAECAwQF…`: gossip outside of loopback is always encrypted. */
 const GOSSIP_KEY = Buffer.from(Array.from({ length: 32 }, (_, i) => i)).toString("base64");
 /** Segments are small, so that there are many to damage, delete and copy. */
+export const SEGMENT_BYTES: number = 16 * 1024;
 const FLAGS = [
-  ...["--insecure", "--log-level", "info", "--segment-bytes", "16KiB", "--kafka-group-delay", "0"],
+  ...["--insecure", "--log-level", "info", "--kafka-group-delay", "0"],
   ...["--catch-up-bytes-per-second", String(CATCH_UP_BYTES_PER_SECOND)],
 ];
 /** The table of keys is so small that rounds need several passes. */
@@ -58,8 +59,10 @@ const COMPACTION = [
   "--compaction-key-table-bytes",
   "1KiB",
 ] as const;
+const LOCAL_SEGMENTS = 8;
 const LOG_FORMAT = ["--log-format", "json", "--gossip-key", GOSSIP_KEY] as const;
 
+const SLOWNESS_MODULE = new URL("slowness.mjs", import.meta.url).href;
 const OPERATOR_TIMEOUT_MS = 5_000;
 
 /**
@@ -79,7 +82,12 @@ export class Lab {
   readonly archive: string;
   /** Servers of this version start with `--local-bytes`. */
   isTiered: boolean;
+  /** The current delay of each fsync. */
+  syncMs = 0;
+  /** For the next starts. */
+  segmentBytes: number = SEGMENT_BYTES;
   readonly #releaseMain: string | undefined;
+  readonly #slownessFile: string;
   #isClosing = false;
 
   private constructor(options: LabOptions, wires: Wires, disks: Disks) {
@@ -88,6 +96,8 @@ export class Lab {
     this.folder = options.folder;
     this.archive = join(options.folder, "archive");
     this.#releaseMain = options.releaseMain;
+    this.#slownessFile = join(options.folder, "slowness.json");
+    this.setSlowness({});
     this.isTiered = options.isTiered ?? false;
     this.wires = wires;
     this.disks = disks;
@@ -146,6 +156,12 @@ export class Lab {
     return new ClusterClient(this.addresses.join(","), { log, timeoutMs });
   }
 
+  /** Delays the fsyncs of all servers, and the messages between them. It also holds for later starts. */
+  setSlowness(slowness: { readonly syncMs?: number; readonly roundTripMs?: number }): void {
+    this.syncMs = slowness.syncMs ?? 0;
+    writeFileSync(this.#slownessFile, JSON.stringify({ syncMs: 0, roundTripMs: 0, ...slowness }));
+  }
+
   start(at: number): void {
     // A fault of a failed run may still end.
     if (this.#isClosing) return;
@@ -160,15 +176,19 @@ export class Lab {
     flags.push("--archive-retention", "5s");
     flags.push("--rpc-port", String(host.rpcPort), "--advertise-rpc-addr", host.rpcAddress);
     flags.push("--bind-addr", `${host.address}:${host.gossipPort}`);
+    flags.push("--segment-bytes", String(this.segmentBytes));
     flags.push("--start-join-addrs", seeds.join(","));
-    if (this.isTiered) flags.push("--local-bytes", "128KiB");
+    if (this.isTiered) flags.push("--local-bytes", String(LOCAL_SEGMENTS * this.segmentBytes));
     // The initial servers always start with the same flags, even without data.
     if (at < this.replicas) flags.push("--bootstrap-expect", String(this.replicas));
+    const env = clockEnvironment(clockFile);
+    env["NODE_OPTIONS"] = `${env["NODE_OPTIONS"] ?? ""} --import=${SLOWNESS_MODULE}`;
+    env["CHAOS_SLOWNESS_FILE"] = this.#slownessFile;
     const server = new Program({
       main: (place.isRelease ? this.#releaseMain : undefined) ?? this.main,
       args: ["agent", ...flags],
       under: host.under,
-      env: clockEnvironment(clockFile),
+      env,
       logFile: join(this.folder, `${name}.log`),
     });
     place.server = server;

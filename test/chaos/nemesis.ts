@@ -6,7 +6,8 @@ import { MEMBER_FAULTS } from "./faults/members.ts";
 import { NETWORK_FAULTS } from "./faults/network.ts";
 import { PROCESS_FAULTS } from "./faults/process.ts";
 import { REPAIRS, upgradeFault } from "./faults/repairs.ts";
-import { TRACKS, Stage } from "./faults/stage.ts";
+import { SPELLS } from "./faults/spells.ts";
+import { isAlone, TRACKS, Stage } from "./faults/stage.ts";
 import type { Fault, FaultEvent, Track, StageDeps } from "./faults/stage.ts";
 import { waitUnless } from "./wait.ts";
 
@@ -24,6 +25,8 @@ const HEALING_MS_TO = 45_000;
 const UPGRADE_SHARE = 1 / 8;
 const STORM_SHARE = 1 / 4;
 const STORM_MS_MAX = 45_000;
+/** The storm before a spell is shorter, so that a run of five minutes has time for all of them. */
+const SPELL_GAP_SHARE = 1 / 4;
 /** Without storms, the time between repairs. Readers need it to learn what all servers have. */
 const QUIET_MS_MAX = 12_000;
 const CALM_PATIENCE_MS = 180_000;
@@ -43,7 +46,7 @@ export interface NemesisOptions extends Omit<StageDeps, "random"> {
 
 /**
  * Causes faults in an order that depends on the seed, until the end of the run. _Storms_, in which the
- * tracks overlap, alternate with _calm periods_, which have one repair and nothing else.
+ * tracks overlap, alternate with _calm periods_, which have one repair or spell and nothing else.
  */
 export class Nemesis {
   readonly events: FaultEvent[] = [];
@@ -61,7 +64,7 @@ export class Nemesis {
     this.#atlas = new Atlas(lab, watch);
     const all = [
       ...[...NETWORK_FAULTS, ...PROCESS_FAULTS, ...diskFaults(this.#atlas), ...MEMBER_FAULTS],
-      ...[...REPAIRS, upgradeFault(runMs * UPGRADE_SHARE), ...more],
+      ...[...REPAIRS, ...SPELLS, upgradeFault(runMs * UPGRADE_SHARE), ...more],
     ];
     const unknown = only?.find((kind) => !all.some((fault) => fault.kind === kind));
     if (unknown !== undefined) throw new Error(`there is no fault "${unknown}"`);
@@ -74,16 +77,16 @@ export class Nemesis {
     this.possible = chosen.filter(({ kind }) => !(kind in this.missing));
   }
 
-  /** How often each repair was made. A run needs all of them, and a finished upgrade. */
+  /** How often each repair and each spell occurred. A run needs all of them, and a finished upgrade. */
   get needed(): Record<string, number> {
-    const repairs = this.possible
-      .filter(({ track }) => track === "repair")
+    const alone = this.possible
+      .filter(({ track }) => isAlone(track))
       .map(
-        ({ kind }) =>
-          [`repairs "${kind}"`, this.events.filter((each) => each.kind === kind).length] as const,
+        ({ kind, track }) =>
+          [`${track}s "${kind}"`, this.events.filter((each) => each.kind === kind).length] as const,
       );
     return {
-      ...Object.fromEntries(repairs),
+      ...Object.fromEntries(alone),
       "finished upgrades": Number(this.#options.lab.isUpgraded),
     };
   }
@@ -99,7 +102,10 @@ export class Nemesis {
 
   /** Causes all faults of a track in random order, repeatedly. */
   async #runTrack(track: Track, random: Random): Promise<void> {
-    const deck = this.possible.filter((fault) => fault.track === track);
+    // Spells take turns with the repairs, because neither may overlap the other.
+    const deck = this.possible.filter(
+      (fault) => (isAlone(fault.track) ? "repair" : fault.track) === track,
+    );
     while (deck.length > 0 && !this.#options.signal.aborted) {
       for (const fault of shuffled(deck, random)) {
         const stage = new Stage({ ...this.#options, random });
@@ -120,13 +126,13 @@ export class Nemesis {
     this.#playing--;
   }
 
-  /** Repairs measure the waits that this version causes, so they follow the upgrade. */
+  /** Repairs and spells measure the waits that this version causes, so they follow the upgrade. */
   async #playAlone(fault: Fault, stage: Stage): Promise<void> {
     const { lab, waits, histories, runMs } = this.#options;
     const { journal } = histories;
-    const hasStorms = this.possible.some(({ track }) => track !== "repair");
+    const hasStorms = this.possible.some(({ track }) => !isAlone(track));
     const gapMs = Math.min(runMs * STORM_SHARE, hasStorms ? STORM_MS_MAX : QUIET_MS_MAX);
-    await waitUnless(gapMs, stage.signal);
+    await waitUnless(fault.track === "spell" ? gapMs * SPELL_GAP_SHARE : gapMs, stage.signal);
     await stage.until(() => lab.isUpgraded, Infinity);
     this.#isStormOver = true;
     const isHealed = await stage.until(() => this.#isHealed(), CALM_PATIENCE_MS);
@@ -134,7 +140,8 @@ export class Nemesis {
     await waitUnless(RECOVERY_MS, stage.signal);
     const healedMs = journal.nowMs;
     if (isHealed && (await stage.until(() => !waits.hasOpenBefore(healedMs), CALM_PATIENCE_MS))) {
-      await waits.calmly(() => this.#play(fault, stage));
+      const play = (): Promise<void> => this.#play(fault, stage);
+      await (fault.track === "spell" ? waits.patiently(play) : waits.calmly(play));
     } else if (!stage.isOver) {
       journal.violate(
         "no-recovery",

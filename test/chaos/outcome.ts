@@ -1,4 +1,5 @@
 import type { Violation } from "../../sim/checkers/index.ts";
+import { isAlone } from "./faults/stage.ts";
 import type { FaultEvent } from "./faults/stage.ts";
 import type { Histories } from "./load/histories.ts";
 import type { Journal } from "./load/journal.ts";
@@ -6,7 +7,7 @@ import type { Leadership } from "./watch.ts";
 
 export interface Figures {
   readonly stormSeconds: number;
-  /** The part of it with a repair, and no other fault. */
+  /** The part of it with a repair or a spell, and no other fault. */
   readonly repairSeconds: number;
   readonly appends: number;
   readonly acknowledged: number;
@@ -97,7 +98,7 @@ export function figuresOf(histories: Histories, measured: Measured): Figures {
   const { journal, all, default: main, recreated, compacted } = histories;
   const latenciesMs = journal.seconds.flatMap((second) => second.latenciesMs);
   const repairsMs = events
-    .filter(({ track }) => track === "repair")
+    .filter(({ track }) => isAlone(track))
     .map(({ beganMs, endedMs = beganMs }) => endedMs - beganMs);
   const { idempotent, plain, conditional, atomic } = journal.tally;
   return {

@@ -18,6 +18,7 @@ const KIND_COLOURS: Readonly<Record<string, string>> = {
   clients: "#9f1853",
   upgrade: "#b28600",
   repair: "#198038",
+  spell: "#005d5d",
 };
 const SERVER_COLOURS = ["#198038", "#b28600", "#9f1853", "#005d5d", "#6929c4", "#1192e8"];
 

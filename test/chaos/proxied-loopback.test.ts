@@ -19,7 +19,7 @@ async function answer(socket: Socket): Promise<string> {
   return bytes.toString();
 }
 
-test("one pair of servers is cut in one direction; other servers and clients are not, and held bytes arrive afterwards", async () => {
+test("one pair of servers is cut in one direction, or only for large writes; other servers and clients are not, and held bytes arrive afterwards", async () => {
   const wires = await ProxiedLoopback.open(2);
   const echo = createServer((socket) => socket.on("error", () => undefined).pipe(socket));
   echo.listen(wires.hosts[1]?.rpcPort, "127.0.0.1");
@@ -41,6 +41,17 @@ test("one pair of servers is cut in one direction; other servers and clients are
     const healed = answer(peer);
     wires.heal();
     assert.equal(await healed, "from the peer");
+
+    wires.dropLarge(0, 1);
+    peer.write("small");
+    assert.equal(await answer(peer), "small");
+    heard = "";
+    peer.write("x".repeat(2_000));
+    for (const text of ["three", "four"]) {
+      client.write(text);
+      assert.equal(await answer(client), text);
+    }
+    assert.equal(heard, "", "the large write is held");
   } finally {
     peer.destroy();
     client.destroy();

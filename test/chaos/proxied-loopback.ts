@@ -2,6 +2,7 @@ import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import type { AddressInfo, Server, Socket } from "node:net";
 import { freePort } from "../system/support/ports.ts";
+import { PACKET_BYTES_MAX } from "../system/support/netns.ts";
 import type { Slowness } from "../system/support/netns.ts";
 import type { Host, Wires } from "./wires.ts";
 
@@ -34,6 +35,7 @@ export class ProxiedLoopback implements Wires {
   readonly #servers: readonly Server[];
   readonly #passing = new Set<Passing>();
   readonly #cuts = new Set<string>();
+  readonly #narrow = new Set<string>();
   readonly #slow = new Map<number, number>();
   readonly #pace: NodeJS.Timeout;
 
@@ -68,12 +70,17 @@ export class ProxiedLoopback implements Wires {
     this.#cuts.add(`${from}>${to}`);
   }
 
+  dropLarge(from: number, to: number): void {
+    this.#narrow.add(`${from}>${to}`);
+  }
+
   slow(at: number, { bytesPerSecond }: Slowness): void {
     this.#slow.set(at, bytesPerSecond);
   }
 
   heal(): void {
     this.#cuts.clear();
+    this.#narrow.clear();
     this.#slow.clear();
     this.#pump();
   }
@@ -110,7 +117,7 @@ export class ProxiedLoopback implements Wires {
     const [sender] = this.#ends(passing, side);
     const isSlow = sender !== undefined && this.#slow.has(sender);
     const held = passing.held[side];
-    if (held.length > 0 || isSlow || this.#isCut(passing, side)) held.push(bytes);
+    if (held.length > 0 || isSlow || this.#isCut(passing, side, bytes)) held.push(bytes);
     else passing.sides[side === 0 ? 1 : 0].write(bytes);
   }
 
@@ -119,23 +126,25 @@ export class ProxiedLoopback implements Wires {
     return side === 0 ? [from, to] : [to, from];
   }
 
-  #isCut(passing: Passing, side: 0 | 1): boolean {
+  /** Whether these bytes cannot pass now. */
+  #isCut(passing: Passing, side: 0 | 1, bytes: Buffer): boolean {
     const [sender, receiver] = this.#ends(passing, side);
-    return this.#cuts.has(`${sender ?? "client"}>${receiver ?? "client"}`);
+    const link = `${sender ?? "client"}>${receiver ?? "client"}`;
+    return this.#cuts.has(link) || (this.#narrow.has(link) && bytes.length > PACKET_BYTES_MAX);
   }
 
   /** Passes on held bytes whose direction is no longer cut. */
   #pump(): void {
     for (const passing of this.#passing) {
       for (const side of [0, 1] as const) {
-        if (this.#isCut(passing, side)) continue;
         const [sender] = this.#ends(passing, side);
         const rate = sender === undefined ? undefined : this.#slow.get(sender);
         let budget = rate === undefined ? Infinity : (rate * PACE_MS) / 1_000;
         const held = passing.held[side];
         while (budget > 0) {
-          const bytes = held.shift();
-          if (bytes === undefined) break;
+          const [bytes] = held;
+          if (bytes === undefined || this.#isCut(passing, side, bytes)) break;
+          held.shift();
           passing.sides[side === 0 ? 1 : 0].write(bytes.subarray(0, budget));
           if (bytes.length > budget) held.unshift(bytes.subarray(budget));
           budget -= bytes.length;

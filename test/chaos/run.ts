@@ -197,7 +197,7 @@ function sceneOf(shared: Omit<Scene, "random" | "rest" | "load">, seed: number):
   let count = 0;
   const random = (): Random => seededRandom(seed * 1_000 + count++);
   const client = shared.lab.client.bind(shared.lab);
-  const pace = new Pace();
+  const pace = new Pace(() => shared.lab.syncMs);
   void pace.regulate(shared.signal);
   const load: Scene["load"] = (history, signal = shared.signal) => {
     const own = random();

@@ -44,14 +44,15 @@ interface Open {
  */
 export class Waits {
   healthyMs = 0;
+  readonly limits: WaitLimits;
   readonly #journal: Journal;
-  readonly #limits: WaitLimits;
   readonly #open = new Set<Open>();
   #calm: symbol | undefined;
+  #isPatient = false;
 
   constructor(journal: Journal, limits: WaitLimits) {
     this.#journal = journal;
-    this.#limits = limits;
+    this.limits = limits;
   }
 
   /** `what` describes this wait in a violation. */
@@ -89,7 +90,7 @@ export class Waits {
 
   /** Call this every `TICK_MS`. A late tick shows a stall of this process, and does not count. */
   tick(elapsedMs: number, isHealthy: boolean): void {
-    if (isHealthy && elapsedMs <= 2 * TICK_MS) this.healthyMs += elapsedMs;
+    if (isHealthy && !this.#isPatient && elapsedMs <= 2 * TICK_MS) this.healthyMs += elapsedMs;
     for (const open of this.#open) this.#judge(open);
   }
 
@@ -105,7 +106,7 @@ export class Waits {
    * so they expire only if the faults leave one in place.
    */
   get needsLastingLeader(): boolean {
-    const beforeMs = this.healthyMs - this.#limits.stormMs / 2;
+    const beforeMs = this.healthyMs - this.limits.stormMs / 2;
     return [...this.#open].some(
       ({ kind, fromHealthyMs, isReported }) =>
         kind.timeoutsMs !== undefined && fromHealthyMs < beforeMs && !isReported,
@@ -121,6 +122,16 @@ export class Waits {
     }
   }
 
+  /** No healthy time passes during the work: servers with slow disks report their status promptly. */
+  async patiently<T>(work: () => Promise<T>): Promise<T> {
+    this.#isPatient = true;
+    try {
+      return await work();
+    } finally {
+      this.#isPatient = false;
+    }
+  }
+
   #judge(open: Open): void {
     const journal = this.#journal;
     const { name, timeoutsMs = 0 } = open.kind;
@@ -129,7 +140,7 @@ export class Waits {
     const figure = `longest wait for ${name} in ${isCalm ? "a repair" : "a storm"}`;
     journal.highest(`${figure}, healthy ms`, waitedMs);
     if (isCalm) journal.highest(`${figure}, ms`, Math.round(journal.nowMs - open.beganMs));
-    const limitMs = timeoutsMs + (isCalm ? this.#limits.calmMs : this.#limits.stormMs);
+    const limitMs = timeoutsMs + (isCalm ? this.limits.calmMs : this.limits.stormMs);
     if (waitedMs <= limitMs || open.isReported) return;
     open.isReported = true;
     const since = `since ${(open.beganMs / 1_000).toFixed(1)} s`;

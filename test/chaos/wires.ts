@@ -17,6 +17,8 @@ export interface Wires {
   readonly hosts: readonly Host[];
   /** Drops the packets that one host sends to another. */
   cut(from: number, to: number): void;
+  /** Drops only the large ones of these packets, as a wrong MTU does. */
+  dropLarge(from: number, to: number): void;
   slow(at: number, slowness: Slowness): void;
   heal(): void;
   close(): Promise<void>;
@@ -42,6 +44,7 @@ export async function makeWires(count: number, kind?: Wires["kind"]): Promise<Wi
     kind: "namespaces",
     hosts,
     cut: (from, to) => network.cut(from, to, "one"),
+    dropLarge: (from, to) => network.dropLarge(from, to),
     slow: (at, slowness) => network.slow(at, slowness),
     heal: () => network.heal(),
     close: () => {

@@ -8,10 +8,22 @@ import { waitUnless } from "../wait.ts";
 
 /**
  * Faults of one track are sequential; those of different tracks overlap. For example, a leader is
- * killed during a partition, while the disk of another server is restored. Only a `repair` is alone.
+ * killed during a partition, while the disk of another server is restored. A `repair` and a `spell` are alone.
  */
-export const TRACKS = ["network", "process", "disk", "clients", "upgrade", "repair"] as const;
+export const TRACKS = [
+  "network",
+  "process",
+  "disk",
+  "clients",
+  "upgrade",
+  "repair",
+  "spell",
+] as const;
 export type Track = (typeof TRACKS)[number];
+
+export function isAlone(track: Track): boolean {
+  return track === "repair" || track === "spell";
+}
 
 /** A fault, from its beginning to its end. */
 export interface Fault {

@@ -6,6 +6,7 @@ const LOOK_MS = 250;
 const UTILIZATION_MAX = 0.5;
 const STEP = 1.2;
 const FACTOR_MAX = 15;
+const SYNC_MS_PER_REST = 10;
 const REST_PER_SEARCH = 3;
 
 /**
@@ -13,7 +14,13 @@ const REST_PER_SEARCH = 3;
  * saturated, each call would take seconds, and the run would measure itself.
  */
 export class Pace {
+  readonly #syncMs: () => number;
   #factor = 1;
+
+  /** `syncMs`: the current delay of all disks. */
+  constructor(syncMs: () => number) {
+    this.#syncMs = syncMs;
+  }
 
   async regulate(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
@@ -25,9 +32,14 @@ export class Pace {
     }
   }
 
-  /** A random pause, which is below `msMax` on an idle machine. */
-  rest(random: Random, msMax: number, signal: AbortSignal): Promise<void> {
-    return waitUnless(below(random, msMax) * this.#factor, signal);
+  /**
+   * A random pause, which is below `msMax` on an idle machine. It is repeated while all disks are slow,
+   * because clients that give up and send again would otherwise build a backlog.
+   */
+  async rest(random: Random, msMax: number, signal: AbortSignal): Promise<void> {
+    for (let n = 0; n <= this.#syncMs() / SYNC_MS_PER_REST && !signal.aborted; n++) {
+      await waitUnless(below(random, msMax) * this.#factor, signal);
+    }
   }
 }
 

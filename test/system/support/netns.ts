@@ -19,6 +19,9 @@ export interface NetworkHost {
   readonly under: readonly string[];
 }
 
+/** The largest packet that passes a link with a wrong MTU. */
+export const PACKET_BYTES_MAX = 1_400;
+
 /** The address range for network tests (RFC 2544), which is not used otherwise. */
 const PREFIX = "198.18";
 const NETWORKS_MAX = 256;
@@ -69,6 +72,12 @@ export class Network implements Disposable {
   cut(from: number, to: number, ways: "one" | "both" = "both"): void {
     this.#filter(to, `add element inet links lost { ${this.#host(from).address} }`);
     if (ways === "both") this.cut(to, from, "one");
+  }
+
+  /** Drops the large packets that one host sends to the other, and tells neither. */
+  dropLarge(from: number, to: number): void {
+    const large = `ip saddr ${this.#host(from).address} meta length > ${PACKET_BYTES_MAX}`;
+    this.#filter(to, `add rule inet links chance ${large} drop`);
   }
 
   /** Slows down everything that this host sends. */
