@@ -18,7 +18,7 @@ import { figure8 } from "./core/figure-8.ts";
 import { jointLeaders } from "./core/joint-leaders.ts";
 import { lateAcknowledgement } from "./core/late-acknowledgement.ts";
 import { lateRound } from "./core/late-round.ts";
-import { lateVotes } from "./core/late-votes.ts";
+import { latePreVote, lateVotes } from "./core/late-votes.ts";
 import { longerLog } from "./core/longer-log.ts";
 import { lowProbe } from "./core/low-probe.ts";
 import { oldSnapshot } from "./core/old-snapshot.ts";
@@ -67,7 +67,7 @@ import {
   truncatedParts,
   uncommittedTopics,
 } from "./replica/topics.ts";
-import { unknownOutcome } from "./replica/unknown-outcome.ts";
+import { outcomeInSteps, unknownOutcome } from "./replica/unknown-outcome.ts";
 import { clockIn1970, clockMonthAhead, clockYearsAhead } from "./replica/wrong-clocks.ts";
 
 type Scenario = () => readonly Violation[] | Promise<readonly Violation[]>;
@@ -84,6 +84,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "vote-then-crash": voteThenCrash,
   "term-not-durable": termNotDurable,
   "late-votes": lateVotes,
+  "late-pre-vote": latePreVote,
   "two-changes": twoChanges,
   "slow-applier": slowApplier,
   "old-snapshot": oldSnapshot,
@@ -106,6 +107,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "hanging-disk": hangingDisk,
   "disk-from-before": diskFromBefore,
   "unknown-outcome": unknownOutcome,
+  "outcome-in-steps": outcomeInSteps,
   "led-again": ledAgain,
   "shared-producer": sharedProducer,
   "removed-successor": removedSuccessor,

@@ -36,3 +36,17 @@ export function lateVotes(): readonly Violation[] {
   }
   return lab.violations;
 }
+
+/** The grant of a pre-vote arrives when its receiver is a candidate. The sender then wins the same term. */
+export function latePreVote(): readonly Violation[] {
+  const lab = new Lab(3, { preVote: true });
+  lab.campaign(1);
+  lab.deliver(({ kind }) => kind === "requestPreVote");
+  const late = lab.take(({ from }) => from === 3);
+  lab.deliver(({ kind }) => kind === "requestPreVoteResponse");
+  for (const message of late) lab.hand(message);
+  lab.lose();
+  lab.campaign(3);
+  lab.deliver(among(2, 3));
+  return lab.violations;
+}
