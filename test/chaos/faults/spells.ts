@@ -20,8 +20,9 @@ const TOPIC = "progress";
 const RECORD = { value: Buffer.alloc(1_500) };
 /** One append could succeed between two elections of a cluster that does little else. */
 const IN_A_ROW = 3;
-/** The steps of an election and of the appends that each need an fsync or a round trip, with a margin. */
-const STEPS = 60;
+/** What an election and the appends may need. With more round trips, a fixed timeout would elect a leader by luck. */
+const SYNCS = 60;
+const ROUND_TRIPS = 10;
 /** A hung connection is noticed by five missing pings, and the next one may have to hang too. */
 const NOTICE_MS = 12_000;
 const RETRY_MS = 200;
@@ -41,13 +42,13 @@ export const SPELLS: readonly Fault[] = [
     const syncMs = SYNC_MS[below(stage.random, SYNC_MS.length)] ?? 0;
     stage.target = `all servers, ${syncMs} ms`;
     stage.lab.setSlowness({ syncMs });
-    return { allowedMs: STEPS * syncMs };
+    return { allowedMs: SYNCS * syncMs };
   }),
   spellOf("slow-network", "each message between servers is late", (stage) => {
     const roundTripMs = ROUND_TRIP_MS[below(stage.random, ROUND_TRIP_MS.length)] ?? 0;
     stage.target = `all servers, ${roundTripMs} ms a round trip`;
     stage.lab.setSlowness({ roundTripMs });
-    return { allowedMs: STEPS * roundTripMs };
+    return { allowedMs: ROUND_TRIPS * roundTripMs };
   }),
   spellOf("wrong-mtu", "the leader's links drop large packets", (stage, broken) => {
     const { wires, core } = stage.lab;
