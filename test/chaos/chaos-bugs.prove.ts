@@ -16,7 +16,7 @@ const SEARCHES = [
     found: /^long-repair-wait:.*reader/,
   },
   { bug: "pause-restarts-absence", only: ["replace"], found: /^long-repair-wait:.*to be added/ },
-  { bug: "fixed-election-timeout", only: ["slow-disks"], found: /^no-progress:/ },
+  { bug: "fixed-election-timeout", only: ["slow-network"], found: /^no-progress:/ },
   { bug: "resigns-among-slow-disks", only: ["slow-disks"], found: /^no-progress:/ },
   { bug: "stalled-leader-stays", only: ["wrong-mtu"], found: /^no-progress:/ },
 ] as const;
