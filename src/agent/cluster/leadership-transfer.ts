@@ -74,6 +74,18 @@ export class LeadershipTransfers {
     return this.#otherLeader;
   }
 
+  /**
+   * Waits shortly if this is the name of a learner. Each server applies a promotion after its own write of the
+   * configuration, so a learner can report that it votes before its leader does.
+   */
+  async untilPromoted(name: string): Promise<void> {
+    const replica = this.#replica;
+    const isOver = (): boolean =>
+      replica.status.configuration.learners.every((learner) => learner.name !== name);
+    const waitMs = Math.max(limits.transferTimeoutMs, replica.consensus.timeoutMs);
+    await changeOrTimeout(replica, isOver, this.#clock, waitMs);
+  }
+
   get #otherLeader(): ConfigurationMember | undefined {
     const { leader, replicaId } = this.#replica;
     return leader?.replicaId === replicaId ? undefined : leader;

@@ -28,6 +28,7 @@ export class MemberMethods {
     signal: AbortSignal | undefined,
   ): Promise<ControlResponse<"TransferLeadership">> {
     const { replica } = this.#cluster;
+    await this.#cluster.transfers.untilPromoted(to);
     const target = to === "" ? undefined : this.#voter(to).replicaId;
     if (target === undefined && replica.status.configuration.voters.length === 1) {
       throw new ProglogError("UNAVAILABLE", "the cluster has no other voter that could lead");
