@@ -85,16 +85,17 @@ test("a transfer fails no method of the table", async (t) => {
 });
 
 test("a stop of the leader fails no method of the table", async (t) => {
-  const stage = await Stage.start(t);
-  const calls: Call[] = [];
-  // A transfer would leave the stop nothing to hand over. The absent learner of a removal would
-  // prevent the first use of a feature, so it comes last.
-  const names = METHOD_NAMES.filter(
+  // A transfer would leave the stop nothing to hand over. A removal has a cluster of its own, because
+  // its absent learner prevents the first use of a feature by the other calls.
+  const others = METHOD_NAMES.filter(
     (name) => !["TransferLeadership", "RemoveMember"].includes(name),
   );
-  for (const name of [...names, "RemoveMember" as const])
-    calls.push(...(await stage.callsOf(name, [stage.next])));
-  await stage.during(stop, calls);
+  for (const names of [others, ["RemoveMember" as const]]) {
+    const stage = await Stage.start(t);
+    const calls: Call[] = [];
+    for (const name of names) calls.push(...(await stage.callsOf(name, [stage.next])));
+    await stage.during(stop, calls);
+  }
 });
 
 test("a change of the leader fails no call with a delay, and stores each record once", async (t) => {
