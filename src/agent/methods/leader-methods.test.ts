@@ -129,7 +129,7 @@ function transferring(
     decides: true,
     isLeading: true,
     leader: voters[0],
-    status: { configuration: { voters } },
+    status: { configuration: { voters, learners: [] } },
     levels: {},
     members: {
       isCaughtUp: () => true,
