@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
 import { hearing } from "../../../../test/support/heard.ts";
+import { Deferred } from "#base";
 import type { Observer } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -175,15 +176,7 @@ describe("links between replicas", () => {
   });
 
   test("the number of queued messages is limited, even if they are small", async (t) => {
-    const dial = { resolve: (): void => undefined };
-    const waiting = new Promise<void>((resolve) => (dial.resolve = resolve));
-    const [a, b] = await servers(t, {
-      dial: async (address, options) => {
-        await waiting;
-        return dialPlain(address, options);
-      },
-    });
-    a.connect(b);
+    const { a, b, dial } = await dialing(t);
     for (let round = 1; round <= 100; round++) a.heartbeat(b, round);
     assert.equal(a.unreachable, 100 - limits.peerQueueMessagesMax);
     dial.resolve();
@@ -194,15 +187,7 @@ describe("links between replicas", () => {
   });
 
   test("Raft's messages do not displace a reply, and replies leave room for the newest message", async (t) => {
-    const dial = { resolve: (): void => undefined };
-    const waiting = new Promise<void>((resolve) => (dial.resolve = resolve));
-    const [a, b] = await servers(t, {
-      dial: async (address, options) => {
-        await waiting;
-        return dialPlain(address, options);
-      },
-    });
-    a.connect(b);
+    const { a, b, dial } = await dialing(t);
     const lost: number[] = [];
     const reply = (call: number): void => {
       const message = {
@@ -339,3 +324,16 @@ const emptyCall = {
   method: 1,
   payload: new Uint8Array(0),
 } as const;
+
+/** Two servers, of which `a` dials `b` until `dial` is resolved. */
+async function dialing(t: TestContext) {
+  const dial = new Deferred<void>();
+  const [a, b] = await servers(t, {
+    dial: async (address, options) => {
+      await dial.promise;
+      return dialPlain(address, options);
+    },
+  });
+  a.connect(b);
+  return { a, b, dial };
+}
