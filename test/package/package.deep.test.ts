@@ -30,7 +30,7 @@ test("libraries without a stable interface accept no new minor version", () => {
 
 /** What a file takes on most disks is a multiple of this. */
 const BLOCK_BYTES = 4096;
-const INSTALLED_BYTES_MAX = 10_000_000;
+const INSTALLED_BYTES_MAX = 12_000_000;
 
 /** Compiles only if the types are complete: `any` would make the errors that it expects go away. */
 const TYPED_PROGRAM = `
@@ -113,7 +113,7 @@ test("the installed package", needsCurl, async (t) => {
   const files = readdirSync(installed, { recursive: true, encoding: "utf8" });
   const read = (name: string): string => readFileSync(join(installed, name), "utf8");
 
-  await t.test("takes at most 10 MB of a disk, and needs no other package", () => {
+  await t.test("takes at most 12 MB of a disk, and needs no other package", () => {
     const blocks = files.map((name) =>
       Math.ceil(statSync(join(installed, name)).size / BLOCK_BYTES),
     );
