@@ -123,6 +123,8 @@ export const certificateWarningMs: number = 14 * 86_400_000;
 export const archiveLateMs = 60_000;
 export const compactionLateMs = 3_600_000;
 export const consumerStuckMs = 900_000;
+/** With the default delays, a record has failed three times by then. A single retry is no reason to warn. */
+export const keysStuckMs = 5_000;
 /** Twice the default timeout of Kafka's producers. */
 export const transactionLongMs = 120_000;
 

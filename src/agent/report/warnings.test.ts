@@ -252,6 +252,13 @@ describe("warnings", () => {
       960,
       /stuck: .*16 minutes/,
     ],
+    [
+      "consumer_group_waits",
+      { group: "g", topic: "t", reason: "slow-handler" },
+      0,
+      1,
+      /handler-slow: .*group g /,
+    ],
   ];
   for (const [name, labels, good, bad, expected] of gauges) {
     test(`of ${name} at ${bad}, but not at ${good}`, () => {
@@ -262,6 +269,21 @@ describe("warnings", () => {
       assert.match(said(), expected);
     });
   }
+
+  test("of stuck keys leave out a first retry, postponed keys and a pause", () => {
+    const { observer, said } = server();
+    const labels = { group: "g", topic: "t" };
+    observer.gauge("consumer_group_waits", 1, { ...labels, reason: "paused" });
+    observer.gauge("consumer_group_waiting_lanes", 3, labels);
+    observer.gauge("consumer_group_oldest_age_seconds", 60, { ...labels, group: "other" });
+    observer.gauge("consumer_group_oldest_age_seconds", 1, labels);
+    assert.equal(said(), "");
+    observer.gauge("consumer_group_oldest_age_seconds", 60, labels);
+    observer.gauge("consumer_group_postponed_lanes", 3, labels);
+    assert.equal(said(), "");
+    observer.gauge("consumer_group_postponed_lanes", 1, labels);
+    assert.match(said(), /^warning keys-stuck: The group g has 2 stuck keys in t\.$/);
+  });
 
   test("of slow and rejected appends end after some minutes", () => {
     const { observer, clock, said } = server();

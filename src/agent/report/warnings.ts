@@ -418,11 +418,12 @@ function* ofClients({ readings }: ServerFacts, views: Views): Warnings {
       "The leader's log names each in compaction.deferred. Raise that setting, or --compaction-extra-bytes-per-hour.",
     );
   }
-  const stuck = worstGroup(
-    readings,
-    "consumer_group_oldest_age_seconds",
-    limits.consumerStuckMs / 1_000,
-  );
+  yield* ofGroups(readings);
+}
+
+function* ofGroups(readings: ServerFacts["readings"]): Warnings {
+  const ages = readings.series("consumer_group_oldest_age_seconds");
+  const stuck = worstGroup(ages, limits.consumerStuckMs / 1_000);
   if (stuck !== undefined) {
     yield warning(
       "consumer-stuck",
@@ -430,7 +431,35 @@ function* ofClients({ readings }: ServerFacts, views: Views): Warnings {
       "proglog group describe shows the error: correct the handler, or skip the record.",
     );
   }
-  const dead = worstGroup(readings, "consumer_group_dead_records", 0);
+  const [age, postponed] = [
+    byGroup(ages),
+    byGroup(readings.series("consumer_group_postponed_lanes")),
+  ];
+  const failing = readings
+    .series("consumer_group_waiting_lanes")
+    .filter(({ labels }) => age(labels) * 1_000 >= limits.keysStuckMs)
+    .map((each) => ({ ...each, value: each.value - postponed(each.labels) }));
+  const keys = worstGroup(failing, 0);
+  if (keys !== undefined) {
+    yield warning(
+      "keys-stuck",
+      `The group ${keys.group} has ${counted(keys.value, "stuck key")} in ${keys.topic}.${keys.others}`,
+      "Later records of these keys wait. proglog group describe shows the errors.",
+    );
+  }
+  const waits = readings.series("consumer_group_waits");
+  const slow = worstGroup(
+    waits.filter(({ labels }) => labels["reason"] === "slow-handler"),
+    0,
+  );
+  if (slow !== undefined) {
+    yield warning(
+      "handler-slow",
+      `A handler of the group ${slow.group} has not returned from a record of ${slow.topic} for a long time.${slow.others}`,
+      "proglog group describe shows the record. If the handler hangs, give it a time limit, or skip the record.",
+    );
+  }
+  const dead = worstGroup(readings.series("consumer_group_dead_records"), 0);
   if (dead !== undefined) {
     yield warning(
       "dead-letters",
@@ -440,9 +469,19 @@ function* ofClients({ readings }: ServerFacts, views: Views): Warnings {
   }
 }
 
+type Samples = ReturnType<ServerFacts["readings"]["series"]>;
+type Labels = Samples[number]["labels"];
+
+/** Looks up the value of a group in a topic; 0 if it has none. */
+function byGroup(samples: Samples): (labels: Labels) => number {
+  const keyOf = ({ topic, group }: Labels): string => `${topic}/${group}`;
+  const values = new Map(samples.map(({ labels, value }) => [keyOf(labels), value]));
+  return (labels) => values.get(keyOf(labels)) ?? 0;
+}
+
 /** The group with the largest value above a limit, and a sentence if it is not the only one. */
-function worstGroup(readings: ServerFacts["readings"], gauge: string, limit: number) {
-  const above = readings.series(gauge).filter(({ value }) => value > limit);
+function worstGroup(samples: Samples, limit: number) {
+  const above = samples.filter(({ value }) => value > limit);
   const [worst, next] = above.sort((a, b) => b.value - a.value);
   if (worst === undefined) return undefined;
   const { group = "", topic = "" } = worst.labels;
