@@ -7,6 +7,7 @@ import {
   isCompressed,
   ProglogError,
   readBatchHeader,
+  recordBytes,
   Semaphore,
   storedCrcOf,
 } from "#base";
@@ -31,6 +32,8 @@ interface Read extends Requester {
 
 /** Shows partitions with JSON in place of the keys and values that name a schema. */
 export class Decoding {
+  /** For each batch of a view, the sizes in the log of its replaced records, by their offsets. */
+  readonly #storedBytes = new WeakMap<Uint8Array, ReadonlyMap<number, number>>();
   readonly #formats: SchemaFormats;
   readonly #inflated = new Semaphore(limits.decodedInflationsMax, { perSubjectMax: 1 });
 
@@ -42,6 +45,7 @@ export class Decoding {
   viewOf(log: PartitionReader, find: FindSchema, client: string | undefined): PartitionReader {
     const own: Partial<PartitionReader> = {
       viewOf: (other) => this.viewOf(other, find, client),
+      storedBytesOf: (batch, offset) => this.#storedBytes.get(batch)?.get(offset),
       readCached: () => undefined,
       read: async (offset, leftBytes, signal, isolation) => {
         const { topic } = log;
@@ -83,14 +87,17 @@ export class Decoding {
       Math.min(read.leftBytes, baseLimits.batchBytesMax),
     );
     const builder = new BatchBuilder();
+    const sizes = new Map<number, number>();
     let isWhole = true;
     for (let position = 0, next = 0; isWhole && cursor.next(); position++) {
       const first = next;
       while (outcomes[next]?.position === position) next += 1;
-      isWhole = position < end && copy.add(replaced(cursor, outcomes.slice(first, next), builder));
+      const own = outcomes.slice(first, next);
+      isWhole = position < end && copy.add(replaced(cursor, own, builder, sizes));
     }
     const { leaderEpoch } = header;
     const batches = copy.count > 0 ? copy.finish(leaderEpoch, storedCrcOf(header)) : [];
+    for (const each of batches) this.#storedBytes.set(each, sizes);
     if (isWhole) batches.push(...gapBatches(copy.nextOffset, batchEndOffset(batch), leaderEpoch));
     push(read, batches);
   }
@@ -121,14 +128,20 @@ async function openerOf(
   }
 }
 
-/** A cursor at the record with its JSON, or with the reason why there is none. */
-function replaced(cursor: RecordCursor, outcomes: Outcome[], builder: BatchBuilder): RecordCursor {
+/** A cursor at the record with its JSON, or with the reason why there is none. `sizes` gets its stored size. */
+function replaced(
+  cursor: RecordCursor,
+  outcomes: Outcome[],
+  builder: BatchBuilder,
+  sizes: Map<number, number>,
+): RecordCursor {
   if (outcomes.length === 0) return cursor;
   if (cursor.headerCount > baseLimits.recordHeadersMax) {
     const message = `offset ${cursor.offset} has too many headers: read it without decoding`;
     throw new ProglogError("RECORD_TOO_LARGE", message);
   }
   const record = { key: cursor.key(), value: cursor.value(), headers: [...cursor.headers()] };
+  sizes.set(cursor.offset, recordBytes(record));
   for (const { part, name, json, message } of outcomes) {
     if (json !== undefined) record[part] = Buffer.from(json);
     const [kind, text] = json === undefined ? ["undecoded", message] : ["schema", String(name)];

@@ -229,6 +229,8 @@ export interface PartitionReader extends TopicPartition {
 
   /** If this is a result of `Tails.decoded`: the same view of another partition. */
   viewOf?(other: PartitionReader): PartitionReader;
+  /** In such a view: the size that a replaced record of a batch from `read` has in the log. */
+  storedBytesOf?(batch: Uint8Array, offset: number): number | undefined;
 }
 
 /** The call for which records are read. Subjects are served round robin in fetches from the archive. */

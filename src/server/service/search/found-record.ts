@@ -34,7 +34,8 @@ export function copyRecord(
   const value = copyStart(bytes, valueStart, valueEnd, bytesMax - usedBytes);
   const { headers } = all;
   const sizeBytes =
-    headers.length === cursor.headerCount ? keyAndValueBytes + all.bytes : cursor.contentBytes;
+    log.storedBytesOf?.(bytes, offset) ??
+    (headers.length === cursor.headerCount ? keyAndValueBytes + all.bytes : cursor.contentBytes);
   const isErased = sizeBytes === 0 && log.isErased(offset);
   const { partition } = log;
   const overheadBytes = RECORD_OVERHEAD_BYTES + headers.length * HEADER_OVERHEAD_BYTES;
