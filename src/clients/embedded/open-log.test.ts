@@ -53,6 +53,10 @@ test("a record is appended and read back", () =>
 test("an append without records is refused with `INVALID_ARGUMENT`", () =>
   withLog(async (log) => {
     await assert.rejects(log.append([]), { code: "INVALID_ARGUMENT" });
+    for (const each of [log, log.topic("orders")]) {
+      const expected = { code: "INVALID_ARGUMENT", message: /use append\(\[record\]\)/ };
+      await assert.rejects(each.append({ value: "a" } as never), expected);
+    }
   }));
 
 test("a reader that modifies returned bytes does not affect other readers", () =>

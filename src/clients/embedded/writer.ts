@@ -39,6 +39,13 @@ export class EmbeddedWriter {
     appendEntry: (batch: Uint8Array, nowMs: number) => T,
     recordBytesMax?: number,
   ): Promise<T> {
+    const given: unknown = records;
+    if (!Array.isArray(given)) {
+      throw new ProglogError(
+        "INVALID_ARGUMENT",
+        "append() takes a list of records: use append([record])",
+      );
+    }
     if (records.length === 0) {
       throw new ProglogError("INVALID_ARGUMENT", "an append needs at least one record");
     }
