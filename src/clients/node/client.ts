@@ -23,8 +23,11 @@ interface AnyTopicOptions extends Omit<TopicOptions, "partition"> {
   readonly partition?: number | typeof ALL_PARTITIONS | undefined;
 }
 
-/** A client that `connect` has made with `partition: "all"`. */
-export interface WholeTopicClient extends Omit<Client, "topic"> {
+/**
+ * A client that `connect` has made with `partition: "all"`. As with `PROGLOG_PARTITION=all`, code that
+ * takes it as a `Client` must name a partition for `read` and `batches`.
+ */
+export interface WholeTopicClient extends Client {
   /** One partition of a topic. */
   topic(name: string, options: TopicOptions & { readonly partition: number }): Topic;
   /** All partitions of a topic. The key of a record chooses its partition, as in Kafka. */
