@@ -9,9 +9,10 @@ import { Button, Empty, Icon, PageHeader, Toasts } from "./kit/index.ts";
 import { OverviewPage } from "./overview/overview-page.tsx";
 import { SignIn } from "./sign-in.tsx";
 import { hrefOf, type Route, useRoute } from "./state/router.ts";
-import { isReachable, isSignedIn, needsPassword, rpcAddress, signOut } from "./state/server.ts";
+import { isReachable, needsPassword, rpcAddress, signedInUser, signOut } from "./state/server.ts";
 import { SessionProvider, useSession } from "./state/session.ts";
 import { useStore } from "./state/store.ts";
+import { SubjectPage, SubjectsPage } from "./topics/subjects.tsx";
 import { isTopicPath, TopicPage } from "./topics/topic-page.tsx";
 import { TopicsPage } from "./topics/topics-page.tsx";
 
@@ -19,6 +20,7 @@ const SECTIONS = [
   { name: "overview", title: "Overview", path: "" },
   { name: "topics", title: "Topics", path: "/topics" },
   { name: "groups", title: "Groups", path: "/groups" },
+  { name: "schemas", title: "Subjects", path: "/subjects" },
 ] as const;
 
 interface Screen {
@@ -39,6 +41,11 @@ function screenOf({ path, query }: Route): Screen {
   if (path === "/group") {
     const name = query.get("group") ?? "";
     return { section: "groups", key: `group ${name}`, page: <GroupPage name={name} /> };
+  }
+  if (path === "/subjects") return { section: "schemas", key: path, page: <SubjectsPage /> };
+  if (path === "/subject") {
+    const name = query.get("subject") ?? "";
+    return { section: "schemas", key: `subject ${name}`, page: <SubjectPage name={name} /> };
   }
   return { key: path, page: <NotFound /> };
 }
@@ -122,7 +129,7 @@ function Sidebar(props: { readonly section: Screen["section"]; readonly isUp: bo
             <span class="truncated">{printable(subject)}</span>
           </p>
         )}
-        {isSignedIn() && (
+        {signedInUser() !== undefined && (
           <Button small onClick={signOut}>
             Sign out
           </Button>

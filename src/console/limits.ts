@@ -18,6 +18,8 @@ export const actionTimeoutMs = 30_000;
 
 /** The rows of one page of a list. */
 export const pageRows = 50;
+/** The requests for one page of topics, if the answers have mostly hidden ones. */
+export const topicPageRequestsMax = 10;
 /** The time that a chart shows at first, and at most. */
 export const chartSpanMsMin = 60_000;
 export const chartSpanMsMax = 300_000;

@@ -85,7 +85,12 @@ function Health({ status: { warnings } }: { readonly status: ServerStatus }): VN
   );
 }
 
-const OF_GROUPS: ReadonlySet<string> = new Set(["consumer-stuck", "dead-letters"]);
+const OF_GROUPS: ReadonlySet<string> = new Set([
+  "consumer-stuck",
+  "keys-stuck",
+  "handler-slow",
+  "dead-letters",
+]);
 
 const COMMAND = /(proglog (?:group|cluster|log) [a-z-]+(?: \S+(?=\.$))?)/;
 

@@ -4,6 +4,14 @@ import { exactText } from "./content.ts";
 
 export type Content = Pick<HttpRecord, "key" | "value" | "headers">;
 
+interface Destination {
+  readonly origin: string;
+  readonly topic: string;
+  readonly partition: number | "all";
+  /** The user who has signed in with a password. */
+  readonly user?: string | undefined;
+}
+
 const BASE64_CHUNK_BYTES = 8_192;
 
 /**
@@ -11,21 +19,21 @@ const BASE64_CHUNK_BYTES = 8_192;
  * interprets nothing in it, and it can be longer than an argument. Characters that a terminal would
  * interpret are escapes of JSON.
  */
-export function curlOf(
-  record: Content,
-  { origin, topic, partition }: { origin: string; topic: string; partition: number | "all" },
-): string {
+export function curlOf(record: Content, { origin, topic, partition, user }: Destination): string {
   const body = JSON.stringify(jsonOf(record));
-  const start = curlPost(`${origin}/v1/records?topic=${topic}&partition=${partition}`);
+  const start = curlPost(`${origin}/v1/records?topic=${topic}&partition=${partition}`, user);
   return `${start} --data-binary @- <<'JSON'\n${printableField(body)}\nJSON\n`;
 }
 
-/** A command that posts JSON, up to the option for its body. */
-export function curlPost(url: string): string {
-  const tls = ["--cacert ca.pem --cert client.pem --key client-key.pem"];
+/** A command that posts JSON, up to the option for its body. curl asks for the password, so that the clipboard does not get it. */
+export function curlPost(url: string, user: string | undefined): string {
+  const identity =
+    user === undefined
+      ? "--cert client.pem --key client-key.pem"
+      : `--user '${printableField(user).replaceAll("'", "'\\''")}'`;
   return [
     `curl '${url.replaceAll("'", "%27")}'`,
-    ...(url.startsWith("https:") ? tls : []),
+    ...(url.startsWith("https:") ? [`--cacert ca.pem ${identity}`] : []),
     "-H 'content-type: application/json'",
   ].join(" \\\n  ");
 }

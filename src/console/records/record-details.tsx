@@ -17,7 +17,7 @@ import {
 } from "../kit/index.ts";
 import * as limits from "../limits.ts";
 import { topicHref } from "../state/router.ts";
-import { log } from "../state/server.ts";
+import { log, signedInUser } from "../state/server.ts";
 import { decode, type Filter, hexOf, integerOf, isDecoded, matchesIn } from "./content.ts";
 import { curlOf } from "./curl.ts";
 import type { Original } from "./draft.ts";
@@ -116,7 +116,9 @@ export function RecordDetails({
             <CopyButton
               kind={undefined}
               icon="terminal"
-              text={() => curlOf(stored, { origin: location.origin, topic, partition })}
+              text={() =>
+                curlOf(stored, { origin: location.origin, topic, partition, user: signedInUser() })
+              }
             >
               Copy as curl
             </CopyButton>

@@ -1,6 +1,6 @@
 /** The code that empty pages offer. The name of a topic has no character that a shell or JavaScript interprets. */
 import { curlPost } from "../records/curl.ts";
-import { rpcAddress } from "./server.ts";
+import { rpcAddress, signedInUser } from "./server.ts";
 
 const DEFAULT_ADDRESS = "127.0.0.1:8400";
 
@@ -12,7 +12,9 @@ function command(words: string): string {
 }
 
 function program(...lines: readonly string[]): string {
-  const start = `const log = connect(${JSON.stringify(location.origin)});`;
+  const user = signedInUser();
+  const login = user === undefined ? "" : `, { username: ${JSON.stringify(user)}, password }`;
+  const start = `const log = connect(${JSON.stringify(location.origin)}${login});`;
   return ['import { connect } from "proglog/browser";', "", start, ...lines].join("\n");
 }
 
@@ -22,7 +24,7 @@ export function appendExamples(topic: string, create = false): Record<string, st
   const options = `{ partition: "all"${create ? ", create: true" : ""} }`;
   const creation = create ? `${command(`topic create ${topic}`)}\n` : "";
   return {
-    curl: `${curlPost(url)} \\\n  -d '{"key": "ada", "value": "a book"}'`,
+    curl: `${curlPost(url, signedInUser())} \\\n  -d '{"key": "ada", "value": "a book"}'`,
     JavaScript: program(
       `const topic = log.topic("${topic}", ${options});`,
       'await topic.produce({ key: "ada", value: "a book" });',

@@ -36,8 +36,13 @@ function tabStorage(): Storage | undefined {
 
 let authorization = tabStorage()?.getItem(AUTHORIZATION_ITEM) ?? "";
 
-export function isSignedIn(): boolean {
-  return authorization !== "";
+/** Undefined unless a person has signed in with a password. */
+export function signedInUser(): string | undefined {
+  if (authorization === "") return undefined;
+  const pair = atob(authorization.slice("Basic ".length));
+  return new TextDecoder()
+    .decode(Uint8Array.from(pair, (each) => each.charCodeAt(0)))
+    .split(":")[0];
 }
 
 /** Rejects if the server does not accept the password, or if the user may do nothing. */

@@ -25,23 +25,30 @@ const TYPES: Readonly<Record<string, string>> = {
 const ELEMENTS = { same: "span", removed: "del", added: "ins" } as const;
 
 interface Subject {
-  readonly part: string;
   readonly name: string;
   readonly versions: readonly number[];
   readonly compatibilityLevel: string;
 }
 
-async function subjectsOf(topic: string, signal: AbortSignal): Promise<Subject[]> {
-  const subjects: Subject[] = [];
+/** Null if the subject has no version. */
+export async function loadSubject(name: string, signal: AbortSignal): Promise<Subject | null> {
+  const versions = await askRegistry<number[]>(versionsPath(name), signal).catch(ifUnregistered);
+  if (versions === undefined) return null;
+  const { compatibilityLevel } = await askRegistry<Subject>(
+    `/config/${encodeURIComponent(name)}?defaultToGlobal=true`,
+    signal,
+  );
+  return { name, versions, compatibilityLevel };
+}
+
+async function subjectsOf(
+  topic: string,
+  signal: AbortSignal,
+): Promise<(Subject & { readonly part: string })[]> {
+  const subjects = [];
   for (const part of ["value", "key"]) {
-    const name = `${topic}-${part}`;
-    const versions = await askRegistry<number[]>(versionsPath(name), signal).catch(ifUnregistered);
-    if (versions === undefined) continue;
-    const { compatibilityLevel } = await askRegistry<Subject>(
-      `/config/${name}?defaultToGlobal=true`,
-      signal,
-    );
-    subjects.push({ part, name, versions, compatibilityLevel });
+    const subject = await loadSubject(`${topic}-${part}`, signal);
+    if (subject !== null) subjects.push({ ...subject, part });
   }
   return subjects;
 }
@@ -79,7 +86,10 @@ function useVersion(subject: string, version: number | undefined): Polled<Schema
   );
 }
 
-function Versions(props: Subject & { readonly isValidated: boolean }): VNode {
+/** `part` and `isValidated` are known only on the page of a topic. */
+export function Versions(
+  props: Subject & { readonly part?: string; readonly isValidated?: boolean },
+): VNode {
   const { part, name, versions } = props;
   const [chosen, choose] = useState(0);
   const [compared, compare] = useState(0);
@@ -89,10 +99,10 @@ function Versions(props: Subject & { readonly isValidated: boolean }): VNode {
   const before = useVersion(name, base);
   const newestFirst = versions.toReversed();
   const note = [
-    name,
+    part && name,
     data && `${TYPES[data.schemaType ?? "AVRO"]}, id ${data.id}`,
     `compatibility ${props.compatibilityLevel}`,
-    props.isValidated ? "invalid records are refused" : "records are not validated",
+    part && (props.isValidated ? "invalid records are refused" : "records are not validated"),
   ];
   const actions = (
     <>
@@ -121,7 +131,11 @@ function Versions(props: Subject & { readonly isValidated: boolean }): VNode {
     </>
   );
   return (
-    <Card title={`Schema of ${part}s`} note={note.filter(Boolean).join(" · ")} actions={actions}>
+    <Card
+      title={part ? `Schema of ${part}s` : "Schema"}
+      note={note.filter(Boolean).join(" · ")}
+      actions={actions}
+    >
       <Problem error={error ?? before.error} />
       {data && (
         <Lines key={`${data.id} ${before.data?.id}`} before={before.data ?? data} after={data} />

@@ -18,6 +18,7 @@ import {
   Printable,
   Problem,
   SearchBox,
+  Segmented,
   sizeColumn,
   Skeleton,
   Snippets,
@@ -29,6 +30,7 @@ import { type Polled, useLatest, usePoll } from "../state/poll.ts";
 import { groupHref, hrefOf, topicHref, usePaging } from "../state/router.ts";
 import { log } from "../state/server.ts";
 import { useSession } from "../state/session.ts";
+import { StateStore, useStore } from "../state/store.ts";
 import { CreateTopicDialog } from "./topic-dialogs.tsx";
 import { CompactionBadge } from "./topic-tabs.tsx";
 import { loadTotals, type RatedPage, type RatedTopic, retentionText } from "./totals.ts";
@@ -84,15 +86,20 @@ const COLUMNS: readonly Column<RatedTopic>[] = [
   },
 ];
 
+const SCOPES = { own: "Without internal", all: "All" } as const;
+/** It stays while other pages are open. */
+const chosenScope = new StateStore<keyof typeof SCOPES>("own");
+
 export function TopicsPage(): VNode {
   const { permissions, monitored } = useSession();
   const { page, key, filter, setFilter, sorting, previous, next } = usePaging(TOPIC_SORTS);
   const [isCreating, setCreating] = useState(false);
+  const scope = useStore(chosenScope);
   const count = monitored.data?.status.topics;
   const isCostly = isListSearch(page) && (count ?? 0) > limits.quickSearchTopicsMax;
   const polled = usePoll<RatedPage>(
-    key,
-    (signal, before) => loadTotals({ ...page, signal }, before),
+    `${scope} ${key}`,
+    (signal, before) => loadTotals({ ...page, signal }, before, scope === "own"),
     isCostly ? limits.searchPollMs : limits.pagePollMs,
   );
   const data = useLatest(polled.data);
@@ -110,7 +117,7 @@ export function TopicsPage(): VNode {
       cell: ({ name }) => <Readers topic={name} polled={readers} />,
     },
   ];
-  const last = data?.topics.at(-1);
+  const { last, hidden = 0 } = data ?? {};
   const rows =
     sorting.sort !== "name"
       ? data?.topics
@@ -134,6 +141,12 @@ export function TopicsPage(): VNode {
       </PageHeader>
       <div class="toolbar">
         <SearchBox label="Filter by any part of the name" value={filter} onChange={setFilter} />
+        <Segmented
+          label="Topics to show"
+          options={SCOPES}
+          value={scope}
+          onChange={(each) => chosenScope.set(each)}
+        />
       </div>
       <Problem error={polled.error ?? permissions.error} />
       {(data !== undefined || polled.error === undefined) && (
@@ -143,9 +156,11 @@ export function TopicsPage(): VNode {
               icon="search"
               title="No topics"
               text={
-                filter === ""
-                  ? "There is none that you may use."
-                  : `No name contains “${printable(filter)}”.`
+                hidden > 0
+                  ? `The list hides ${plural(hidden, "internal topic")}.`
+                  : filter === ""
+                    ? "There is none that you may use."
+                    : `No name contains “${printable(filter)}”.`
               }
             />
           ) : (
@@ -159,7 +174,8 @@ export function TopicsPage(): VNode {
           )}
           {(previous !== undefined || data?.more) && (
             <Pager onPrevious={previous} onNext={data?.more && last ? () => next(last) : undefined}>
-              {plural(names.length, "topic")} on this page
+              {plural(names.length, "topic")}
+              {hidden > 0 && ` and ${plural(hidden, "hidden one")}`} on this page
               {data?.matches !== undefined && `, of ${formatCount(data.matches)}`}
             </Pager>
           )}

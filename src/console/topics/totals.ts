@@ -1,7 +1,8 @@
 /** The totals of topics, with their rates. */
-import { retentionOf, type TopicSort } from "#base";
+import { retentionOf, TOPIC_SORTS, type TopicSort } from "#base";
 import type { SortedPageOptions, TopicInfo, TopicTotals, TopicTotalsPage } from "#clients/browser";
 import { formatBytes, formatPeriod } from "../kit/index.ts";
+import * as limits from "../limits.ts";
 import { rateOf, type Sample, withSample } from "../state/series.ts";
 import { log } from "../state/server.ts";
 
@@ -10,17 +11,49 @@ export interface RatedTopic extends TopicTotals {
   readonly recordsPerSecond: number | null;
 }
 
-export interface RatedPage extends TopicTotalsPage {
+interface ShownPage extends TopicTotalsPage {
+  /** The next page begins after this topic, which may be hidden. */
+  readonly last: TopicTotals | undefined;
+  /** The internal topics that are left out. */
+  readonly hidden: number;
+}
+
+export interface RatedPage extends ShownPage {
   readonly topics: readonly RatedTopic[];
   /** By id, because a topic that is created again counts from 0. */
   readonly samples: readonly Sample<ReadonlyMap<string, number>>[];
 }
 
+/** Each topic with delayed records has an internal one, so these can fill many of the server's pages. */
+async function shownPage(
+  options: SortedPageOptions<TopicSort>,
+  hidesInternal: boolean,
+): Promise<ShownPage> {
+  const { sort = "name", limit = limits.pageRows } = options;
+  const topics: TopicTotals[] = [];
+  let last: TopicTotals | undefined;
+  let hidden = 0;
+  for (let requests = 1, query = options; ; requests++) {
+    const page = await log.topicPage(query);
+    for (const topic of page.topics) {
+      if (topics.length === limit) return { ...page, more: true, topics, last, hidden };
+      last = topic;
+      if (hidesInternal && topic.isInternal) hidden += 1;
+      else topics.push(topic);
+    }
+    const isEnough = 2 * topics.length > limit || requests === limits.topicPageRequestsMax;
+    if (!page.more || isEnough || last === undefined) return { ...page, topics, last, hidden };
+    const afterValue = TOPIC_SORTS[sort](last) || undefined;
+    query = { ...options, after: last.name, afterValue, limit: undefined };
+  }
+}
+
 export async function loadTotals(
   options: SortedPageOptions<TopicSort>,
   before: RatedPage | undefined,
+  hidesInternal = false,
 ): Promise<RatedPage> {
-  const { topics, ...rest } = await log.topicPage(options);
+  const { topics, ...rest } = await shownPage(options, hidesInternal);
   const value = new Map(topics.map(({ id, appendedRecords }) => [id, appendedRecords]));
   const samples = withSample(before?.samples ?? [], { atMs: performance.now(), value });
   const rated = topics.map((topic) => ({

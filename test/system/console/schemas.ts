@@ -23,7 +23,9 @@ export function schemaTests(): void {
       CLIPBOARD,
     );
     const { page } = visitor;
-    await page.locator(".record-row").filter({ hasText: '{"cents":250}' }).press("Enter");
+    const row = page.locator(".record-row").filter({ hasText: '{"cents":250}' });
+    assert.equal(await row.locator(".record-size").textContent(), ` ${value.length} B`);
+    await row.press("Enter");
     assert.ok(
       (await copiedBy(page, "Copy as curl")).includes(
         `{"value_base64":"${value.toString("base64")}"}`,
@@ -36,5 +38,29 @@ export function schemaTests(): void {
     await page.locator("ins").getByText(MARKUP).waitFor();
     assert.equal(await page.locator("del").count(), 0);
     await expectAccessible(page);
+  });
+
+  test("a person finds a subject that belongs to no topic, and sees internal topics on request", async () => {
+    await using server = await startTestServer({ topics: ["orders"] });
+    const odd = `a/b? ${MARKUP}`;
+    for (const subject of ["orders-value", odd]) {
+      const url = `${server.schemaRegistry}/subjects/${encodeURIComponent(subject)}/versions`;
+      await fetch(url, { method: "POST", body: JSON.stringify({ schema: '"long"' }) });
+    }
+    await using visitor = await visit(`${server.httpUrl}/console/topics`);
+    const { page } = visitor;
+    const link = (name: string) => page.getByRole("link", { name, exact: true });
+    await link("orders").waitFor();
+    assert.equal(await link("__proglog_schemas").count(), 0);
+    await page.getByRole("radio", { name: "All" }).check();
+    await link("__proglog_schemas").waitFor();
+
+    await link("Subjects").click();
+    await link("orders-value").waitFor();
+    await expectAccessible(page);
+    await page.getByRole("searchbox").fill("A/B");
+    await link("orders-value").waitFor({ state: "hidden" });
+    await link(odd).click();
+    await page.getByText("Avro, id 1 · compatibility BACKWARD").waitFor();
   });
 }

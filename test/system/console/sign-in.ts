@@ -6,7 +6,7 @@ import { userLine } from "../../../src/server/auth/index.ts";
 import { credentials, writeServerFiles } from "../../support/credentials.ts";
 import { makeFolder } from "../../support/program.ts";
 import { startServer } from "../../support/server.ts";
-import { visit } from "./rig.ts";
+import { CLIPBOARD, copiedBy, visit } from "./rig.ts";
 
 export function signInTests(): void {
   test("a person signs in with a password, which the browser adds to no request itself", async (t) => {
@@ -16,7 +16,10 @@ export function signInTests(): void {
     const files = { ...writeServerFiles(folder, await credentials()), kafkaUsersFile };
     const agent = await startServer(t, { ...files, basicAuth: true, console: true, httpPort: 0 });
     await agent.replica.changeTopic({ kind: "create", name: "news", settings: {} });
-    await using visitor = await visit(`${agent.consoleUrl}topics`, { ignoreHTTPSErrors: true });
+    await using visitor = await visit(`${agent.consoleUrl}topics`, {
+      ...CLIPBOARD,
+      ignoreHTTPSErrors: true,
+    });
     const { page } = visitor;
     const password = page.getByLabel("Password");
     await page.getByLabel("User").fill("root");
@@ -29,6 +32,8 @@ export function signInTests(): void {
     assert.equal(await page.evaluate("fetch('/v1/topics').then((it) => it.status)"), 401);
     await page.reload();
     await page.getByRole("link", { name: "news" }).waitFor();
+    await page.goto(`${agent.consoleUrl}topic?topic=news`);
+    assert.match(await copiedBy(page, "Copy"), /--cacert ca\.pem --user 'root' \\\n/);
     await page.getByRole("button", { name: "Sign out" }).click();
     await password.waitFor();
     assert.equal(await page.evaluate("sessionStorage.length"), 0);

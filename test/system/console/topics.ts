@@ -173,6 +173,11 @@ export function topicTests(): void {
     const names = Array.from({ length: 60 }, (_, at) => `t${String(at).padStart(2, "0")}`);
     await using server = await startTestServer({ topics: names });
     const topic = server.client().topic("t57");
+    // Their internal topics fill more than the server's first page.
+    const client = server.client();
+    await Promise.all(
+      names.map((name) => client.topic(name).produce({ value: "" }, { delayMs: 3_600_000 })),
+    );
     for (const value of "abcde") await topic.produce({ value });
     await commitOffsets(server.kafka, MARKUP, { topic: "t57", committed: [2] });
     await using visitor = await visit(`${server.httpUrl}/console/topics`);

@@ -1,0 +1,99 @@
+/** The subjects of the schema registry, also those that belong to no topic. */
+import type { VNode } from "preact";
+import { printable } from "#base";
+import {
+  type Column,
+  Empty,
+  PageHeader,
+  Printable,
+  Problem,
+  SearchBox,
+  Snippets,
+  Table,
+} from "../kit/index.ts";
+import { schemaExamples } from "../state/examples.ts";
+import { usePoll } from "../state/poll.ts";
+import { hrefOf, navigate, useRoute } from "../state/router.ts";
+import { askRegistry } from "../state/server.ts";
+import { loadSubject, Versions } from "./schema-tab.tsx";
+
+const COLUMNS: readonly Column<string>[] = [
+  {
+    title: "Subject",
+    cell: (subject) => (
+      <Printable class="name" href={hrefOf("/subject", { subject })} text={subject} />
+    ),
+  },
+];
+
+export function SubjectsPage(): VNode {
+  const { path, query } = useRoute();
+  const filter = query.get("filter") ?? "";
+  const { data, error } = usePoll("subjects", (signal) =>
+    askRegistry<string[]>("/subjects", signal),
+  );
+  const rows = data?.filter((name) => name.toLowerCase().includes(filter.toLowerCase()));
+  return (
+    <>
+      <PageHeader title="Subjects" />
+      <div class="toolbar">
+        <SearchBox
+          label="Filter by any part of the name"
+          value={filter}
+          onChange={(typed) => navigate(hrefOf(path, { filter: typed }), { replace: true })}
+        />
+      </div>
+      <Problem error={error} />
+      {(data !== undefined || error === undefined) && (
+        <div class="card">
+          {rows?.length !== 0 ? (
+            <Table
+              key={filter}
+              label="Subjects"
+              columns={COLUMNS}
+              rows={rows}
+              keyOf={(name) => name}
+            />
+          ) : filter !== "" ? (
+            <Empty
+              icon="search"
+              title="No subjects"
+              text={`No name contains “${printable(filter)}”.`}
+            />
+          ) : (
+            <Empty
+              icon="schemas"
+              title="No schemas yet"
+              text="If a client registers one, its subject appears here."
+            >
+              <Snippets of={schemaExamples("orders")} />
+            </Empty>
+          )}
+        </div>
+      )}
+    </>
+  );
+}
+
+export function SubjectPage({ name }: { readonly name: string }): VNode {
+  const { data, error } = usePoll(name, (signal) => loadSubject(name, signal));
+  return (
+    <>
+      <PageHeader
+        title={printable(name) || "Subject"}
+        parent={{ title: "Subjects", href: hrefOf("/subjects") }}
+      />
+      <Problem error={error} />
+      {data && <Versions {...data} />}
+      {data === null && (
+        <div class="card">
+          <Empty
+            icon="search"
+            title="This subject does not exist"
+            text="If a client registers a schema for it, it appears here."
+          />
+        </div>
+      )}
+    </>
+  );
+}
