@@ -129,6 +129,7 @@ export type { AppendResult, TopicAppend } from "./produce/produce-all.ts";
 export { type PartitionOffsets, WholeTopic } from "./topics/whole-topic.ts";
 export type { TopicStream } from "./consume/topic-stream.ts";
 export type { RegisteredSchema } from "./typed/register-schema.ts";
+export type { JsonOptions } from "./typed/stored-form.ts";
 export type { TypedDelivery } from "./typed/typed-consumer.ts";
 export { bytes, type Codec, json, type JsonValue, text } from "./typed/codec.ts";
 export { ClusterClient } from "./cluster.ts";
@@ -161,16 +162,14 @@ export type {
   StandardSchema,
   Validation,
 } from "./typed/standard-schema.ts";
+export type { InvalidRecord, TypedRecord, ValidRecord } from "./typed/typed-reader.ts";
 export { Topic } from "./topic.ts";
 export {
   type BytesLog,
-  type InvalidRecord,
   type RecordMeta,
   TypedLog,
   TypedProducer,
-  type TypedRecord,
   type TypedTopic,
   type TypedTopicStream,
-  type ValidRecord,
   type ValuesOptions,
 } from "./typed/typed-log.ts";

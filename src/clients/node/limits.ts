@@ -154,3 +154,12 @@ export const scheduleCallBytes: number = 64 * 1024;
 
 /** The time that a server has to end the stream after the client has ended its side. */
 export const halfCloseTimeoutMs = 1_000;
+
+/** The fields of one value for which a schema is probed, and those of all values whose result is kept. */
+export const probedFieldsMax = 64;
+export const knownFieldsMax = 1_000;
+/** The corrections of what is stored for one value. Most libraries name all issues at once, so one is usual. */
+export const storedFormRoundsMax = 8;
+/** How long a registered codec relies on whether its topic validates records, and waits to learn it. */
+export const topicValidatesMs = 10_000;
+export const topicValidatesTimeoutMs = 2_000;

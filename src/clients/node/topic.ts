@@ -40,7 +40,7 @@ import type {
   TopicRecordsOptions,
 } from "./options.ts";
 import { Producer, type ProducerOptions } from "./produce/producer.ts";
-import { type Codec, json, type JsonValue } from "./typed/codec.ts";
+import { type Codec, codecOf, json, type JsonValue } from "./typed/codec.ts";
 import { TypedLog } from "./typed/typed-log.ts";
 import { warnings } from "./warnings.ts";
 import { sendParts } from "./produce/produce-all.ts";
@@ -242,7 +242,7 @@ export class Topic {
   /** The log with values of a codec: `json(schema)`, `text`, `bytes`, or your own. */
   typed<Input, Output>(codec: Codec<Input, Output>): TypedLog<Input, Output>;
   typed(codec: Codec<never, unknown> = json()): unknown {
-    return new TypedLog(this, codec);
+    return new TypedLog(this, codecOf(codec), this.#calls);
   }
 
   /**

@@ -13,6 +13,7 @@
  * After an erasure it reads everything again, because no record says which key has lost its value.
  */
 import {
+  backoffMs,
   compactedEndOf,
   keepAlive,
   limits,
@@ -20,12 +21,14 @@ import {
   ProglogError,
   readError,
   reading,
+  sleep,
   throwIfAborted,
   tombstoneMsOf,
   type TopicInfo,
   unknownOptions,
   unlessAborted,
 } from "#base";
+import { isTemporary, notDecoded } from "../temporary-failure.ts";
 import { describeError } from "../worker/error-text.ts";
 import { KeptRecord, nameOfKey, Rows } from "./rows.ts";
 import type {
@@ -339,7 +342,7 @@ class LiveTable<Value> implements Table<Value> {
     for await (const record of this.#source.records(range, this.#topicEpoch)) {
       const { partition, offset } = record;
       if (rows.covers(partition, offset)) continue;
-      const decoded = this.#decode(record);
+      const decoded = this.#decode(record, signal, 1);
       const value = decoded instanceof Promise ? await decoded : decoded;
       signal.throwIfAborted();
       if (rows.covers(partition, offset)) continue;
@@ -367,23 +370,37 @@ class LiveTable<Value> implements Table<Value> {
     if (rows.put(key, record, value) && rows === this.#rows) this.#changed(key, value, previous);
   }
 
-  /** An invalid value deletes its key: after compaction, a new table would not have the older one either. */
-  #decode(record: SourceRecord): Value | undefined | Promise<Value | undefined> {
+  /**
+   * An invalid value deletes its key: after compaction, a new table would not have the older one either.
+   * A temporary failure that outlasts the attempts ends the read, and the next check begins at its record.
+   */
+  #decode(
+    record: SourceRecord,
+    signal: AbortSignal,
+    attempt: number,
+  ): Value | undefined | Promise<Value | undefined> {
     if (record.key === null || record.value === null) return undefined;
     const kept = new KeptRecord(record, record.key, record.value);
     const { decode } = this.#options;
     if (decode === undefined) return kept as Value;
-    const reject = (cause: unknown): undefined => {
-      const problem = `is invalid, so its key is absent: ${describeError(cause)}`;
-      this.#report(unusable(record, problem, cause));
-      return undefined;
+    const failed = (cause: unknown): Promise<Value | undefined> | undefined => {
+      if (!isTemporary(cause)) {
+        const problem = `is invalid, so its key is absent: ${describeError(cause)}`;
+        this.#report(unusable(record, problem, cause));
+        return undefined;
+      }
+      if (attempt >= limits.retryAttemptsMax) throw notDecoded(record, cause);
+      const delayMs = backoffMs(attempt, limits.retryDelayMsMin, limits.retryDelayMsMax);
+      return sleep(this.#source.clock, delayMs, signal).then(() => {
+        signal.throwIfAborted();
+        return this.#decode(record, signal, attempt + 1);
+      });
     };
     try {
       const value = decode(kept);
-      return isThenable(value) ? Promise.resolve(value).catch(reject) : value;
+      return isThenable(value) ? Promise.resolve(value).catch(failed) : value;
     } catch (cause) {
-      reject(cause);
-      return undefined;
+      return failed(cause);
     }
   }
 

@@ -32,7 +32,8 @@ const DELAY_BYTES = 200;
 /** What a handler has asked for in place of `done`. */
 export type Verdict =
   | { readonly outcome: "release"; readonly delayMs: number }
-  | { readonly outcome: "reject"; readonly reason: unknown };
+  | { readonly outcome: "reject"; readonly reason: unknown }
+  | { readonly outcome: "fail"; readonly reason: unknown };
 
 /** The worker's side of one call of a handler. */
 export class Handling {
@@ -128,6 +129,10 @@ class DeliveredRecord implements Delivery {
     this.#handling = handling;
   }
 
+  static fail(record: DeliveredRecord, reason: unknown): void {
+    record.#handling.verdict = { outcome: "fail", reason };
+  }
+
   get signal(): AbortSignal {
     return this.#handling.signal;
   }
@@ -197,6 +202,11 @@ class DeliveredRecord implements Delivery {
 }
 
 readable(DeliveredRecord.prototype);
+
+/** Has the effect of a handler that throws, for a loop, which an exception would end. */
+export function failDelivery(record: Delivery, reason: unknown): void {
+  DeliveredRecord.fail(record as DeliveredRecord, reason);
+}
 
 function checkOutputTopic(topic: string, method = "produce"): void {
   if (typeof topic !== "string")

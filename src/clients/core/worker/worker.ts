@@ -356,6 +356,8 @@ export class Worker {
       );
       const text = (): string => `${describeRecord(record)} ${this.#goesToDeadLetters}: ${error}`;
       if (isError(reason)) this.#problems.ofRecord(reason, record, text);
+    } else if (verdict?.outcome === "fail") {
+      this.#failed(held, handling, verdict.reason);
     } else if (verdict !== undefined) {
       this.#leave(held, handling, undefined);
       this.#giveUp(held, "release", verdict.delayMs);

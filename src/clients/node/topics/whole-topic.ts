@@ -37,7 +37,7 @@ import type {
 import type { TopicAck } from "../produce/pending-batch.ts";
 import { Producer, type ProducerOptions } from "../produce/producer.ts";
 import { CALL_OPTIONS, OFFSETS_OPTIONS, Topic, TOPIC_RECORDS_OPTIONS } from "../topic.ts";
-import { type Codec, json, type JsonValue } from "../typed/codec.ts";
+import { type Codec, codecOf, json, type JsonValue } from "../typed/codec.ts";
 import { TypedTopic } from "../typed/typed-log.ts";
 import { warnings } from "../warnings.ts";
 
@@ -149,6 +149,6 @@ export class WholeTopic {
   /** The topic with values of a codec: `json(schema)`, `text`, `bytes`, or your own. */
   typed<Input, Output>(codec: Codec<Input, Output>): TypedTopic<Input, Output>;
   typed(codec: Codec<never, unknown> = json()): unknown {
-    return new TypedTopic(this, codec);
+    return new TypedTopic(this, codecOf(codec), this.#calls);
   }
 }

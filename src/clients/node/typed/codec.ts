@@ -1,15 +1,20 @@
 import { invalid } from "#base";
+import { warnings } from "../warnings.ts";
+import { jsonText } from "./json-value.ts";
 import {
+  after,
   type InputOf,
-  issuesOf,
   type OutputOf,
   type StandardSchema,
-  type Validation,
+  validateJson,
+  valueOf,
 } from "./standard-schema.ts";
+import { type JsonOptions, StoredForm } from "./stored-form.ts";
 
 /**
  * Converts values of a type to the bytes of a record and back. Both functions may throw or reject
- * for an invalid value. `decode` must accept everything that `encode` returns.
+ * for an invalid value. `decode` must accept everything that `encode` returns. If the error or its cause is
+ * one of the network, or has `retryable: true`, the value is not invalid, and `decode` is retried.
  */
 export interface Codec<Input, Output = Input> {
   encode(value: Input): Uint8Array | Promise<Uint8Array>;
@@ -40,23 +45,48 @@ export function json<Value>(): Codec<Value>;
 /**
  * JSON that is validated with a schema of any library that implements Standard Schema (Zod,
  * Valibot, ArkType). Values are validated before they are sent and after they are read. The value
- * is stored as you pass it; transformations of the schema apply when it is read.
+ * is stored as you pass it, with the schema's defaults; transformations apply when it is read.
  */
 export function json<Schema extends StandardSchema>(
   schema: Schema,
+  options?: JsonOptions,
 ): Codec<InputOf<Schema>, OutputOf<Schema>>;
-export function json(schema?: StandardSchema): Codec<unknown> {
+export function json(schema?: StandardSchema, options: JsonOptions = {}): Codec<unknown> {
   if (schema === undefined) return { encode: stringify, decode: parse };
-  const validate = (value: unknown): Validation<unknown> | Promise<Validation<unknown>> =>
-    schema["~standard"].validate(value);
+  warnings.ofOptions("json()", options, JSON_OPTIONS);
+  const form = new StoredForm(schema, options);
   return {
-    encode: (value) =>
-      after(validate(value), (validation) => {
-        valueOf(validation);
-        return stringify(value);
-      }),
-    decode: (read) => after(validate(parse(read)), valueOf),
+    encode: (value) => after(form.of(value), (stored) => stringify(stored.value)),
+    decode: (read) => after(validateJson(schema, parse(read)), valueOf),
   };
+}
+
+export const JSON_OPTIONS: Readonly<Record<keyof JsonOptions, true>> = {
+  unknownFields: true,
+  lossy: true,
+};
+
+/**
+ * The codec for the argument of `typed`. In JavaScript, that can be a schema without `json()`, and those of
+ * zod and ArkType have an `encode` and a `decode` that know nothing of bytes.
+ */
+export function codecOf(given: Codec<never, unknown>): Codec<never, unknown> {
+  const vendor = (given as Partial<StandardSchema> | null)?.["~standard"]?.vendor;
+  if (vendor === undefined) return given;
+  const isCodec = vendor === "zod" ? takesBytes(given as ZodSchema) : vendor !== "arktype";
+  return isCodec && typeof given.decode === "function"
+    ? given
+    : json(given as unknown as StandardSchema);
+}
+
+interface ZodSchema {
+  readonly def?: { readonly type: string; readonly in?: ZodSchema };
+}
+
+/** Whether it can be a real codec, such as `z.codec(z.instanceof(Uint8Array), …)`. */
+function takesBytes({ def }: ZodSchema): boolean {
+  if (def?.in !== undefined) return takesBytes(def.in);
+  return ["custom", "any", "unknown", "transform"].includes(def?.type ?? "");
 }
 
 /** Whether the codec is JSON without a schema. */
@@ -64,20 +94,8 @@ export function acceptsAnyValue(codec: Codec<never, unknown>): boolean {
   return codec.encode === stringify;
 }
 
-/** Synchronous if the value is no promise: most schemas are synchronous. */
-function after<T, R>(value: T | Promise<T>, then: (value: T) => R): R | Promise<R> {
-  return value instanceof Promise ? value.then(then) : then(value);
-}
-
-function valueOf(validation: Validation<unknown>): unknown {
-  if (validation.issues === undefined) return validation.value;
-  throw invalid(issuesOf(validation.issues));
-}
-
-function stringify(value: unknown): Uint8Array {
-  const written = JSON.stringify(value) as string | undefined;
-  if (written !== undefined) return Buffer.from(written);
-  throw invalid(`JSON cannot represent a value of type ${typeof value}`);
+export function stringify(value: unknown): Uint8Array {
+  return Buffer.from(jsonText(value));
 }
 
 function parse(read: Uint8Array): JsonValue {

@@ -1,3 +1,6 @@
+import { invalid } from "#base";
+import { type Difference, isContainer, patched, type Path, valueAt } from "./json-value.ts";
+
 /**
  * The part of Standard Schema (https://standardschema.dev, version 1) that is used here: a common
  * interface of validation libraries.
@@ -37,10 +40,70 @@ const ISSUES_SHOWN_MAX = 5;
 
 /** One sentence with the problems and their paths. */
 export function issuesOf(issues: readonly Issue[]): string {
-  const shown = issues.slice(0, ISSUES_SHOWN_MAX).map(({ message, path = [] }) => {
-    const keys = path.map((part) => String(typeof part === "object" ? part.key : part));
-    return keys.length === 0 ? message : `${keys.join(".")}: ${message}`;
+  const shown = issues.slice(0, ISSUES_SHOWN_MAX).map((issue) => {
+    const path = pathOf(issue);
+    return path.length === 0 ? issue.message : `${path.join(".")}: ${issue.message}`;
   });
   const more = issues.length - shown.length;
   return shown.join("; ") + (more > 0 ? `; and ${more} more` : "");
+}
+
+export function pathOf({ path = [] }: Issue): Path {
+  return Array.from(path, (part) => {
+    const key = typeof part === "object" ? part.key : part;
+    return typeof key === "number" ? key : String(key);
+  });
+}
+
+export function valueOf(validation: Validation<unknown>): unknown {
+  if (validation.issues === undefined) return validation.value;
+  throw invalid(issuesOf(validation.issues));
+}
+
+/** Synchronous if the value is no promise: most schemas are synchronous. */
+export function after<T, R>(
+  value: T | Promise<T>,
+  then: (value: T) => R | Promise<R>,
+): R | Promise<R> {
+  return value instanceof Promise ? value.then(then) : then(value);
+}
+
+/**
+ * Validates parsed JSON, in which a `Date` has become a text. Where the schema refuses such a text, it gets
+ * the `Date`.
+ */
+export function validateJson(
+  schema: StandardSchema,
+  value: unknown,
+): Validation<unknown> | Promise<Validation<unknown>> {
+  const standard = schema["~standard"];
+  return after(standard.validate(value), (first) => {
+    if (first.issues === undefined) return first;
+    const dates: Difference[] = [];
+    for (const issue of first.issues) {
+      // A coercion would make a number of the `Date`.
+      const { expected } = issue as { expected?: unknown };
+      if (expected === "number" || expected === "bigint") continue;
+      const path = pathOf(issue);
+      addDates(valueAt(value, path), path, dates);
+    }
+    if (dates.length === 0) return first;
+    return after(standard.validate(patched(value, dates)), (second) =>
+      second.issues === undefined ? second : first,
+    );
+  });
+}
+
+const DATE_TEXT = /^(\d{4}|[+-]\d{6})-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/;
+/** An invalid record can have any depth. */
+const DATE_DEPTH_MAX = 32;
+
+/** The issue of a union names the union, and not the field within it. */
+function addDates(before: unknown, path: Path, dates: Difference[]): void {
+  if (typeof before === "string" && DATE_TEXT.test(before)) {
+    const date = new Date(before);
+    if (date.toJSON() === before) dates.push({ path, before, after: date });
+  } else if (isContainer(before) && path.length < DATE_DEPTH_MAX) {
+    for (const name in before) addDates(before[name], [...path, name], dates);
+  }
 }

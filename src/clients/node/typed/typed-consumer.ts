@@ -1,11 +1,14 @@
 import { type ProducerRecord, ProglogError, type RecordHeader } from "#base";
-import type {
-  Consumer,
-  ConsumerCloseOptions,
-  Delivery,
-  OutputOptions,
-  RunBatchOptions,
-  RunOptions,
+import {
+  type Consumer,
+  type ConsumerCloseOptions,
+  type Delivery,
+  failDelivery,
+  isTemporary,
+  notDecoded,
+  type OutputOptions,
+  type RunBatchOptions,
+  type RunOptions,
 } from "#clients/core";
 import type { Codec } from "./codec.ts";
 
@@ -14,7 +17,10 @@ export interface TypedDelivery<T> extends Omit<Delivery, "value" | "text" | "jso
   readonly value: T;
 }
 
-/** A consumer of values. An invalid record becomes a dead letter, and is reported like a failure. */
+/**
+ * A consumer of values. An invalid record becomes a dead letter, and is reported like a failure. A
+ * temporary failure of the codec uses an attempt, like one of the handler.
+ */
 export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
   readonly #consumer: Consumer;
   readonly #codec: Codec<never, T>;
@@ -53,7 +59,9 @@ export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
 
   async *[Symbol.asyncIterator](): AsyncGenerator<TypedDelivery<T>, void, undefined> {
     for await (const record of this.#consumer) {
-      const typed = await this.#decode(record);
+      const typed = await this.#decode(record).catch((error: unknown) => {
+        failDelivery(record, error);
+      });
       if (typed !== undefined) yield typed;
     }
   }
@@ -71,6 +79,7 @@ export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
       if (record.value === null) throw new Error("the record has no value");
       return new DeliveredValue(record, await this.#codec.decode(record.value));
     } catch (cause) {
+      if (isTemporary(cause)) throw notDecoded(record, cause);
       const message = `invalid value: ${ProglogError.from(cause).message}`;
       const details = { offset: String(record.offset) };
       record.reject(new ProglogError("INVALID_ARGUMENT", message, { cause, details }));

@@ -1,28 +1,25 @@
 import {
-  closable,
   type ClosableStream,
-  located,
   type ProducerRecord,
   ProglogError,
-  readError,
   type RecordInput,
   rejected,
-  type TopicPartition,
   unlessAborted,
   withFields,
 } from "#base";
-import type {
-  Consumer,
-  ConsumerOptions,
-  DecodingTableOptions,
-  ScheduleAnswer,
-  ScheduleOptions,
-  Table,
-  TableOptions,
+import {
+  type Consumer,
+  type ConsumerOptions,
+  type DecodingTableOptions,
+  isTemporary,
+  type ScheduleAnswer,
+  type ScheduleOptions,
+  type Table,
+  type TableOptions,
 } from "#clients/core";
 import { inBytes } from "../arguments.ts";
 import type { CallOptions } from "../connection/connection.ts";
-import type { LogRecord, ReadRecord } from "../consume/read-record.ts";
+import type { ReadRecord } from "../consume/read-record.ts";
 import type { RecordStream } from "../consume/record-stream.ts";
 import type { TopicStream } from "../consume/topic-stream.ts";
 import type {
@@ -35,10 +32,18 @@ import type {
 } from "../options.ts";
 import type { Ack, Sent, TopicAck } from "../produce/pending-batch.ts";
 import type { Producer, ProducerOptions } from "../produce/producer.ts";
+import { DEFAULT_RETRY, FOLLOW_RETRY } from "../retry.ts";
 import { warnings } from "../warnings.ts";
 import { acceptsAnyValue, type Codec } from "./codec.ts";
 import { headersOf } from "./register-schema.ts";
 import { TypedConsumer, type TypedDelivery } from "./typed-consumer.ts";
+import {
+  type OnlyValid,
+  type RetryPolicies,
+  TypedReader,
+  type TypedRecord,
+  type ValidRecord,
+} from "./typed-reader.ts";
 
 /** The log of bytes below a typed log. */
 export interface BytesLog {
@@ -69,28 +74,7 @@ export type RecordMeta<Bytes = Uint8Array> = Omit<ProducerRecord<Bytes>, "value"
 
 type Meta = RecordMeta<string | Uint8Array>;
 
-/** A record with a valid value. */
-export interface ValidRecord<T> extends Omit<LogRecord, "value">, TopicPartition {
-  readonly isValid: true;
-  readonly value: T;
-}
-
-/**
- * A record whose bytes are not a valid value. It is returned in its place, and reading continues.
- */
-export interface InvalidRecord extends Omit<LogRecord, "value">, TopicPartition {
-  readonly isValid: false;
-  readonly bytes: Uint8Array | null;
-  /** `INVALID_ARGUMENT`, with a sentence that says what is wrong. */
-  readonly error: ProglogError;
-}
-
-export type TypedRecord<T> = ValidRecord<T> | InvalidRecord;
-
-export interface ValuesOptions extends RecordsOptions {
-  /** Called with each invalid record, which is skipped. Throw to end the stream. */
-  readonly onInvalid: (record: InvalidRecord) => void;
-}
+export interface ValuesOptions extends RecordsOptions, OnlyValid {}
 
 /**
  * A log of values of one type. Invalid values are rejected before anything is sent. Records that
@@ -99,11 +83,17 @@ export interface ValuesOptions extends RecordsOptions {
 export class TypedLog<Input, Output = Input> {
   readonly #log: BytesLog & BytesMethods;
   readonly #codec: Codec<Input, Output>;
+  readonly #policies: RetryPolicies;
 
   /** @private Made by `Client.typed`. */
-  constructor(log: BytesLog & BytesMethods, codec: Codec<Input, Output>) {
+  constructor(
+    log: BytesLog & BytesMethods,
+    codec: Codec<Input, Output>,
+    policies: RetryPolicies = { retry: DEFAULT_RETRY, followRetry: FOLLOW_RETRY },
+  ) {
     this.#log = log;
     this.#codec = codec;
+    this.#policies = policies;
   }
 
   /** Appends a value later, by a schedule, or unless it is a duplicate. */
@@ -152,20 +142,21 @@ export class TypedLog<Input, Output = Input> {
 
   /** Like `Client.read`. An invalid record is returned, not thrown. */
   async read(offset: number, options: ReadOptions = {}): Promise<TypedRecord<Output>> {
-    return decode(this.#codec, await this.#log.read(offset, options));
+    const record = await this.#log.read(offset, options);
+    return new TypedReader(this.#codec, this.#policies, options).decode(record);
   }
 
   /** Like `Client.records`. Invalid records are returned, not thrown. */
   records(options: RecordsOptions = {}): ClosableStream<TypedRecord<Output>> {
     const records = this.#log.records(options);
-    return closable(decoded(this.#codec, records), () => records.return());
+    return new TypedReader(this.#codec, this.#policies, options).stream(records);
   }
 
   /** Only the valid records. */
   values(options: ValuesOptions): ClosableStream<ValidRecord<Output>> {
     const { onInvalid, ...range } = options;
-    const records = this.records(range);
-    return closable(validOnes(records, onInvalid), () => records.return());
+    const records = this.#log.records(range);
+    return new TypedReader(this.#codec, this.#policies, range).stream(records, { onInvalid });
   }
 }
 
@@ -177,42 +168,6 @@ function tombstone(key: unknown): ProducerRecord {
   throw rejected(`delete() needs a key as a string or bytes, not ${String(key)}`);
 }
 
-async function* decoded<Output>(
-  codec: Codec<never, Output>,
-  records: RecordStream,
-): AsyncGenerator<TypedRecord<Output>, void, undefined> {
-  for await (const record of records) yield await decode(codec, record);
-}
-
-async function decode<Output>(
-  codec: Codec<never, Output>,
-  record: ReadRecord,
-): Promise<TypedRecord<Output>> {
-  const { value: bytes, ...rest } = record;
-  try {
-    if (bytes === null) throw new ProglogError("INVALID_ARGUMENT", "the record has no value");
-    return located(
-      withFields(rest, { isValid: true as const, value: await codec.decode(bytes) }),
-      record,
-    );
-  } catch (cause) {
-    const { message } = ProglogError.from(cause);
-    const details = { offset: String(record.offset) };
-    const error = readError(new ProglogError("INVALID_ARGUMENT", message, { cause, details }));
-    return located(withFields(rest, { isValid: false as const, bytes, error }), record);
-  }
-}
-
-async function* validOnes<T>(
-  records: AsyncIterable<TypedRecord<T>>,
-  onInvalid: ValuesOptions["onInvalid"],
-): AsyncGenerator<ValidRecord<T>, void, undefined> {
-  for await (const record of records) {
-    if (record.isValid) yield record;
-    else onInvalid(record);
-  }
-}
-
 const META_OPTIONS = { key: true, headers: true, timestampMs: true } as const;
 const SEND_OPTIONS = { ...META_OPTIONS, signal: true } as const;
 
@@ -222,6 +177,9 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
   readonly #codec: Codec<Input, unknown>;
   /** Settles when the last call of `send` has passed its value to the producer. */
   #tail: Promise<unknown> = Promise.resolve();
+  /** The calls that `#tail` waits for. */
+  #unsettled = 0;
+  readonly #settled = (): void => void (this.#unsettled -= 1);
 
   /** @private Made by `TypedLog.producer`. */
   constructor(producer: Producer<A>, codec: Codec<Input, unknown>) {
@@ -240,14 +198,15 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
     warnings.ofOptions("send() of values", options, SEND_OPTIONS);
     const { key, headers, timestampMs, signal } = options;
     const bytes = encode(this.#codec, value, key);
+    const send = (encoded: Uint8Array): Promise<Sent<A>> =>
+      this.#producer.send(
+        { value: encoded, key, headers: headersOf(this.#codec, headers), timestampMs },
+        { signal },
+      );
+    if (!(bytes instanceof Promise)) return this.#inOrder(() => send(bytes));
     // `sent` reports the error. Without this handler, an early rejection would be unhandled.
     bytes.catch(() => undefined);
-    return this.#inOrder(async () =>
-      this.#producer.send(
-        { value: await bytes, key, headers: headersOf(this.#codec, headers), timestampMs },
-        { signal },
-      ),
-    );
+    return this.#inOrder(() => bytes.then(send));
   }
 
   /** Sends a tombstone for the key, in the order of the calls. */
@@ -256,8 +215,15 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
   }
 
   #inOrder(send: () => Promise<Sent<A>>): Promise<Sent<A>> {
-    const sent = this.#tail.then(send);
-    this.#tail = sent.catch(() => undefined);
+    let sent: Promise<Sent<A>>;
+    try {
+      // The promises of a turn in the queue cost as much as the validation of a small value.
+      sent = this.#unsettled === 0 ? send() : this.#tail.then(send);
+    } catch (error) {
+      return Promise.reject(ProglogError.from(error));
+    }
+    this.#unsettled += 1;
+    this.#tail = sent.then(this.#settled, this.#settled);
     return sent;
   }
 
@@ -290,11 +256,12 @@ async function recordOf<Input>(
   };
 }
 
-async function encode<Input>(
+/** Never throws. The bytes come without a promise if the codec is synchronous. */
+function encode<Input>(
   codec: Codec<Input, unknown>,
   value: Input,
   key: ProducerRecord["key"],
-): Promise<Uint8Array> {
+): Uint8Array | Promise<Uint8Array> {
   if (key === undefined && acceptsAnyValue(codec) && looksLikeRecord(value)) {
     warnings.once(
       "typed() stores { key, value } whole, as the value of a record without a key. " +
@@ -302,11 +269,18 @@ async function encode<Input>(
     );
   }
   try {
-    return await codec.encode(value);
+    const bytes = codec.encode(value);
+    if (ArrayBuffer.isView(bytes)) return bytes;
+    return Promise.resolve(bytes).catch((cause: unknown) => Promise.reject(notEncoded(cause)));
   } catch (cause) {
-    const message = `not sent: ${ProglogError.from(cause).message}`;
-    throw new ProglogError("INVALID_ARGUMENT", message, { cause, notAppended: true });
+    return Promise.reject(notEncoded(cause));
   }
+}
+
+function notEncoded(cause: unknown): ProglogError {
+  const message = `not sent: ${ProglogError.from(cause).message}`;
+  const code = isTemporary(cause) ? "UNAVAILABLE" : "INVALID_ARGUMENT";
+  return new ProglogError(code, message, { cause, notAppended: true });
 }
 
 const RECORD_FIELDS: readonly string[] = ["key", "value", "headers", "timestampMs"];
@@ -330,11 +304,13 @@ export type TypedTopicStream<T> = ClosableStream<T> & Pick<TopicStream, "positio
 export class TypedTopic<Input, Output = Input> {
   readonly #topic: BytesTopic;
   readonly #codec: Codec<Input, Output>;
+  readonly #policies: RetryPolicies;
 
   /** @private Made by `WholeTopic.typed`. */
-  constructor(topic: BytesTopic, codec: Codec<Input, Output>) {
+  constructor(topic: BytesTopic, codec: Codec<Input, Output>, policies: RetryPolicies) {
     this.#topic = topic;
     this.#codec = codec;
+    this.#policies = policies;
   }
 
   /** Appends a value later, by a schedule, or unless it is a duplicate. */
@@ -378,24 +354,19 @@ export class TypedTopic<Input, Output = Input> {
 
   records(options: TopicRecordsOptions = {}): TypedTopicStream<TypedRecord<Output>> {
     const records = this.#topic.records(options);
-    return withPosition(decoded(this.#codec, records), records);
+    const reader = new TypedReader(this.#codec, this.#policies, options);
+    return withPosition(reader.stream(records), () => reader.positionOf(records.position));
   }
 
-  values(
-    options: TopicRecordsOptions & Pick<ValuesOptions, "onInvalid">,
-  ): TypedTopicStream<ValidRecord<Output>> {
+  values(options: TopicRecordsOptions & OnlyValid): TypedTopicStream<ValidRecord<Output>> {
     const { onInvalid, ...range } = options;
     const records = this.#topic.records(range);
-    return withPosition(validOnes(decoded(this.#codec, records), onInvalid), records);
+    const reader = new TypedReader(this.#codec, this.#policies, range);
+    const values = reader.stream(records, { onInvalid });
+    return withPosition(values, () => reader.positionOf(records.position));
   }
 }
 
-function withPosition<T>(
-  generator: AsyncGenerator<T, void, undefined>,
-  records: TopicStream,
-): TypedTopicStream<T> {
-  const stream = closable(generator, () => records.return());
-  return Object.defineProperty(stream, "position", {
-    get: () => records.position,
-  }) as TypedTopicStream<T>;
+function withPosition<T>(stream: ClosableStream<T>, get: () => number[]): TypedTopicStream<T> {
+  return Object.defineProperty(stream, "position", { get }) as TypedTopicStream<T>;
 }

@@ -1,0 +1,44 @@
+/** Failures of a program's `decode` that say nothing about the record, such as an unreachable registry. */
+import { errorText, ProglogError, readError } from "#base";
+
+/** The codes of Node's sockets and resolver, of its `fetch`, and of axios. */
+const NETWORK_CODES =
+  /^(ECONN(REFUSED|RESET|ABORTED)|E(HOST|NET)(UNREACH|DOWN)|ENETRESET|ETIMEDOUT|EPIPE|EADDRNOTAVAIL|ENOTFOUND|EAI_AGAIN|UND_ERR_(SOCKET|\w+_TIMEOUT)|ERR_(NETWORK|SOCKET_CONNECTION_TIMEOUT))$/;
+/** `fetch` reports a network error as a `TypeError`: with these texts in Node, Chrome, Firefox and Safari. */
+const FETCH_MESSAGES: readonly unknown[] = [
+  "fetch failed",
+  "Failed to fetch",
+  "NetworkError when attempting to fetch resource.",
+  "Load failed",
+];
+/** Causes can form a cycle. */
+const CAUSES_MAX = 16;
+
+/**
+ * Whether the error or one of its causes is of the network, or has `retryable: true`. Any other throw
+ * means "invalid". Messages are not searched, because those of parsers quote the record.
+ */
+export function isTemporary(thrown: unknown): boolean {
+  const errors = [thrown];
+  for (let at = 0; at < errors.length && at < CAUSES_MAX; at++) {
+    const error = errors[at];
+    if (typeof error !== "object" || error === null) continue;
+    const { retryable, code, name, message, cause } = error as Record<string, unknown>;
+    if (retryable === true || name === "TimeoutError") return true;
+    if (typeof code === "string" && NETWORK_CODES.test(code)) return true;
+    if (name === "TypeError" && FETCH_MESSAGES.includes(message)) return true;
+    errors.push(cause);
+    if (name === "AggregateError") errors.push((error as Partial<AggregateError>).errors?.[0]);
+  }
+  return false;
+}
+
+/** What a reader reports for a temporary failure. */
+export function notDecoded(
+  { partition, offset }: { readonly partition: number; readonly offset: number },
+  cause: unknown,
+): ProglogError {
+  const message = `the record at offset ${offset} of partition ${partition} could not be decoded because of a temporary failure: ${errorText(cause)}`;
+  const details = { partition: String(partition), offset: String(offset) };
+  return readError(new ProglogError("UNAVAILABLE", message, { cause, details }));
+}

@@ -1,0 +1,194 @@
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { describe, test, type TestContext } from "node:test";
+import { type } from "arktype";
+import * as v from "valibot";
+import { z } from "zod";
+import { type Codec, codecOf, json } from "./codec.ts";
+import type { StandardSchema } from "./standard-schema.ts";
+import type { JsonOptions } from "./stored-form.ts";
+
+const DROP = { unknownFields: "drop" } as const;
+
+async function roundTrip(schema: StandardSchema, value: unknown, options?: JsonOptions) {
+  const codec = json(schema, options);
+  const bytes = await codec.encode(value);
+  const stored: unknown = JSON.parse(Buffer.from(bytes).toString());
+  assert.deepEqual(await codec.decode(bytes), await codec.decode(bytes), "all reads are equal");
+  return { stored, read: await codec.decode(bytes) };
+}
+
+const storedOf = async (...given: Parameters<typeof roundTrip>) =>
+  (await roundTrip(...given)).stored;
+
+function warningsOf(t: TestContext): () => string[] {
+  const { mock } = t.mock.method(process, "emitWarning", () => undefined);
+  return () => mock.calls.map((call) => String(call.arguments[0]));
+}
+
+describe("what JSON cannot represent", () => {
+  test("a Date is read back where the schema wants one, and only there", async () => {
+    const value = { at: new Date(5), text: new Date(6).toISOString() };
+    for (const schema of [
+      z.object({ at: z.date(), text: z.string() }),
+      z.object({ at: z.union([z.date(), z.null()]), text: z.string() }),
+      v.object({ at: v.date(), text: v.string() }),
+      type({ at: "Date", text: "string" }),
+    ]) {
+      assert.deepEqual((await roundTrip(schema, value)).read, value);
+    }
+    const bytes = Buffer.from(JSON.stringify(value.at));
+    assert.throws(() => json(z.coerce.number()).decode(bytes), /expected number/);
+  });
+
+  test("a value that would be invalid when it is read is refused", async () => {
+    for (const [schema, value] of [
+      [z.object({ a: z.set(z.string()) }), { a: new Set(["x"]) }],
+      [z.object({ a: z.instanceof(Uint8Array) }), { a: Uint8Array.of(1) }],
+      [z.object({ a: z.array(z.string().optional()) }), { a: [undefined] }],
+      [v.object({ a: v.number() }), { a: Infinity }],
+    ] as const) {
+      await assert.rejects(roundTrip(schema, value), /would be invalid when it is read: a/);
+    }
+  });
+
+  test("one that is read as another valid value causes one warning, or is refused", async (t) => {
+    const warnings = warningsOf(t);
+    const [schema, value] = [z.object({ meta: z.unknown() }), { meta: { seen: new Map() } }];
+    await roundTrip(schema, value, { lossy: "allow" });
+    await roundTrip(schema, { meta: { none: undefined, zero: -0 } }, { lossy: "refuse" });
+    assert.deepEqual(warnings(), []);
+    await assert.rejects(roundTrip(schema, value, { lossy: "refuse" }), /meta\.seen/);
+    for (const _ of [1, 2]) assert.deepEqual(await storedOf(schema, value), { meta: { seen: {} } });
+    assert.match(warnings().join("\n"), /^JSON changes the field meta\.seen[^\n]*$/);
+  });
+});
+
+describe("defaults", () => {
+  test("are stored, so each read gets the same, and the passed value is not changed", async () => {
+    const id = (): string => randomUUID();
+    for (const item of [
+      z.object({ id: z.uuid().default(id) }),
+      z.object({ id: z.coerce.string().default(id) }),
+      z.object({ id: z.string().catch(id) }),
+      z.object({ id: z.string().default(id) }).refine(() => Promise.resolve(true)),
+      z.strictObject({ id: z.string().default(id) }).transform((each) => ({ ...each, n: 1 })),
+      v.object({ id: v.optional(v.string(), id) }),
+      type({ id: ["string", "=", id] }),
+    ]) {
+      for (const _ of [1, 2]) {
+        const stored = await storedOf(item, Object.freeze({}));
+        assert.match(JSON.stringify(stored), /^\{"id":"[\w-]{36}"\}$/);
+      }
+    }
+    const list = z.array(z.object({ id: z.uuid().default(id) }));
+    const ids = (await storedOf(list, [{}, {}, {}])) as { id: string }[];
+    assert.equal(new Set(ids.map((each) => each.id)).size, 3);
+  });
+
+  test("are stored although a clock has not moved", async () => {
+    const at = () => new Date(5);
+    assert.deepEqual(await storedOf(z.object({ at: z.date().default(at) }), {}), {
+      at: at().toJSON(),
+    });
+    assert.deepEqual(await storedOf(v.object({ n: v.nullish(v.number(), () => 5) }), { n: null }), {
+      n: 5,
+    });
+  });
+
+  test("are left out if they would be read as something else, like computed fields", async () => {
+    const schema = z
+      .object({
+        cents: z
+          .number()
+          .transform((euros) => euros * 100)
+          .default(5),
+        mail: z.email().default(""),
+        big: z.coerce.bigint().default(1n),
+        n: z.number().default(1),
+      })
+      .transform((each) => ({ ...each, twice: each.n * 2 }));
+    const read = { cents: 5, mail: "", big: 1n, n: 1, twice: 2 };
+    assert.deepEqual(await roundTrip(schema, {}), { stored: { n: 1 }, read });
+  });
+
+  test("do not bring back what toJSON hides", async () => {
+    const schema = z.object({ hash: z.string().optional() });
+    const user = { hash: "secret", toJSON: () => ({}) };
+    assert.deepEqual(await storedOf(schema, user, { lossy: "allow" }), {});
+  });
+
+  test("one that a transformation hides causes a warning", async (t) => {
+    const warnings = warningsOf(t);
+    const schema = z
+      .object({ id: z.uuid().default(randomUUID) })
+      .transform(({ id }) => ({ key: id }));
+    await json(schema).encode({});
+    assert.match(warnings().join(), /gives the field key another value at each read/);
+  });
+});
+
+describe("fields that the schema strips", () => {
+  const user = { name: "a", hash: "x", cards: [{ last: 1, pin: 2 }] };
+
+  test("are stored, and named in one warning", async (t) => {
+    const warnings = warningsOf(t);
+    const schema = z.object({ name: z.string(), cards: z.array(z.object({ last: z.number() })) });
+    assert.deepEqual(await storedOf(schema, user, { unknownFields: "keep" }), user);
+    assert.deepEqual(warnings(), []);
+    for (const _ of [1, 2]) assert.deepEqual(await storedOf(schema, user), user);
+    assert.equal(warnings().length, 1);
+    assert.match(warnings().join(), /: hash, cards\[\]\.pin\. .*unknownFields: "drop"/);
+  });
+
+  test("are dropped with the option", async () => {
+    const card = z.object({ last: z.number() });
+    const plain = z.object({ name: z.string(), cards: z.array(card) });
+    for (const schema of [
+      plain,
+      plain.transform(({ name, cards }) => ({ who: name, count: cards.length })),
+      plain.refine(() => Promise.resolve(true)),
+      v.object({ name: v.string(), cards: v.array(v.object({ last: v.number() })) }),
+      type({ name: "string", cards: [{ last: "number", "+": "delete" }, "[]"], "+": "delete" }),
+    ]) {
+      assert.deepEqual(await storedOf(schema, user, DROP), { name: "a", cards: [{ last: 1 }] });
+    }
+    const inherited: unknown = JSON.parse('{"last":1,"constructor":2,"__proto__":{"a":3}}');
+    assert.deepEqual(await storedOf(card, inherited, DROP), { last: 1 });
+    const wide = Object.fromEntries(Array.from({ length: 2_000 }, (_, at) => [`f${at}`, at]));
+    assert.deepEqual(await storedOf(card, { ...wide, last: 1 }, DROP), { last: 1 });
+    assert.throws(() => json(card, { unknownFields: "strip" as "drop" }), /"drop" or "keep"/);
+  });
+
+  test("do not include those that a transformation uses", async (t) => {
+    const warnings = warningsOf(t);
+    const renamed = z.object({ old: z.unknown() }).transform(({ old }) => ({ renamed: old }));
+    await roundTrip(renamed, { old: { a: 1 } });
+    assert.deepEqual(warnings(), []);
+    const typed = z
+      .object({ a: z.any(), b: z.any() })
+      .transform(({ a, b }) => typeof a === typeof b);
+    assert.deepEqual(await storedOf(typed, { a: 1, b: "", hash: 2 }, DROP), { a: 1, b: "" });
+    const counted = z
+      .object({ a: z.any().optional() })
+      .transform(({ a }) => ({ n: String(a).length }));
+    assert.deepEqual(await storedOf(counted, { a: 1, hash: 2 }, DROP), { a: 1 });
+  });
+});
+
+test("a schema in place of a codec means its JSON, unless it is a codec of bytes", async () => {
+  const bytes = Buffer.from('{"a":1}');
+  for (const schema of [
+    z.object({ a: z.number() }),
+    v.object({ a: v.number() }),
+    type({ a: "number" }),
+  ]) {
+    const codec = codecOf(schema as never) as Codec<unknown>;
+    assert.deepEqual([await codec.encode({ a: 1 }), await codec.decode(bytes)], [bytes, { a: 1 }]);
+  }
+  const hex = z.codec(z.instanceof(Uint8Array), z.string(), {
+    decode: (read) => Buffer.from(read).toString("hex"),
+    encode: (text) => new Uint8Array(Buffer.from(text, "hex")),
+  });
+  assert.equal(codecOf(hex as never), hex);
+});

@@ -1,0 +1,356 @@
+/**
+ * Decides what is stored for a value of a schema, so that a read returns what the schema made of it.
+ *
+ * The schema's output cannot be stored, because a transformation would then apply twice. So the passed
+ * value is stored, with those parts of the output that a read could not repeat: the defaults. Standard
+ * Schema does not tell a default from a computed field, nor a stripped field from a renamed one. Both
+ * are found out by validating changed copies, once for each field. That only chooses the changes: unless
+ * the stored value is the passed one, it is read back and compared before it is sent.
+ */
+import { errorText, invalid, printable } from "#base";
+import { isTemporary } from "#clients/core";
+import * as limits from "../limits.ts";
+import { processWarnings } from "../warnings.ts";
+import {
+  asJson,
+  type Difference,
+  differences,
+  isContainer,
+  patched,
+  type Path,
+  touching,
+  valueAt,
+} from "./json-value.ts";
+import {
+  after,
+  issuesOf,
+  pathOf,
+  type StandardSchema,
+  validateJson,
+  type Validation,
+  valueOf,
+} from "./standard-schema.ts";
+
+export interface JsonOptions {
+  /**
+   * For fields that the schema strips, which typed reads do not show. `"drop"` leaves them out of the
+   * record, and `"keep"` stores them. Default: they are stored, with a warning.
+   */
+  readonly unknownFields?: "drop" | "keep" | undefined;
+  /**
+   * For a value that is read back as another valid one, such as a `Date` in a field of any type.
+   * Default: it is sent, with a warning.
+   */
+  readonly lossy?: "refuse" | "allow" | undefined;
+}
+
+/** A further demand on the stored value. Returns undefined if the value meets it. */
+export type Check = (
+  value: unknown,
+) => { readonly path: Path; readonly reason: string } | undefined;
+
+export interface Stored {
+  readonly value: unknown;
+  /** Why `value` fails the check. */
+  readonly problem?: string;
+  /** With a problem: a value that passes the check and is read as the same, if there is one. */
+  readonly fitting?: unknown;
+}
+
+/** Work that yields each validation, so that it is synchronous if the schema is. */
+type Steps<T> = Generator<ReturnType<typeof validateJson>, T, Validation<unknown>>;
+
+/** One value on its way to a record. */
+interface Encoding {
+  readonly given: unknown;
+  /** `given` as JSON has it. */
+  readonly passed: unknown;
+  readonly output: unknown;
+  /** From `passed` to `output`. */
+  readonly changes: Difference[];
+}
+
+/** `passed` with some of the changes, and how it is read. */
+interface Trial {
+  readonly applied: readonly Difference[];
+  readonly value: unknown;
+  readonly read: Validation<unknown>;
+  /** Where the read has issues, or differs from the output. */
+  readonly wrong: readonly Path[];
+}
+
+/** No schema of a type takes it, so a field that may have it is not checked. */
+const PROBE = Symbol("probe");
+/** By schema, because a program may make a codec for each call. By `fieldOf`: whether to apply its change. */
+const decisions = new WeakMap<StandardSchema, Map<string, boolean>>();
+/** Apart from the others, so that values with ever new fields do not use up their limit. */
+const fieldWarnings = processWarnings();
+
+export class StoredForm {
+  readonly #schema: StandardSchema;
+  readonly #options: JsonOptions;
+  readonly #decisions: Map<string, boolean>;
+  /** The last steps of the paths in warnings. The steps before them can be the ever new keys of a map. */
+  readonly #named = new Set<unknown>();
+
+  constructor(schema: StandardSchema, options: JsonOptions) {
+    checkChoice("unknownFields", options.unknownFields, ["drop", "keep"]);
+    checkChoice("lossy", options.lossy, ["refuse", "allow"]);
+    this.#schema = schema;
+    this.#options = options;
+    this.#decisions = decisions.get(schema) ?? new Map<string, boolean>();
+    decisions.set(schema, this.#decisions);
+  }
+
+  /** Throws or rejects if the value is invalid, or would be when it is read. */
+  of(given: unknown, check?: Check): Stored | Promise<Stored> {
+    return after(this.#schema["~standard"].validate(given), (validation) => {
+      const output = valueOf(validation);
+      const passed = asJson(given);
+      const changes = differences(passed, output);
+      const isUnchanged = passed === given && changes.length === 0;
+      if (isUnchanged && check?.(passed) === undefined) return { value: passed };
+      return run(this.#settle({ given, passed, output, changes }, check));
+    });
+  }
+
+  *#settle(encoding: Encoding, check: Check | undefined): Steps<Stored> {
+    const { given, passed, output } = encoding;
+    const applied = yield* this.#choose(encoding);
+    let trial: Trial = { applied, value: passed, read: { value: output }, wrong: [] };
+    if (applied.length > 0 || passed !== given) trial = yield* this.#try(encoding, applied);
+    if (trial.wrong.length > 0) trial = yield* this.#withoutHarm(encoding, trial);
+    if (trial.read.issues !== undefined) throw unreadable(issuesOf(trial.read.issues));
+    if (trial.wrong[0] !== undefined) this.#readsDifferently(encoding, trial.wrong[0]);
+    const failure = check?.(trial.value);
+    if (check === undefined || failure === undefined) return { value: trial.value };
+    const problem = issuesOf([{ path: failure.path, message: failure.reason }]);
+    return {
+      value: trial.value,
+      problem,
+      fitting: yield* this.#fit(encoding, trial, check, failure.path),
+    };
+  }
+
+  /** The defaults, and the stripped fields if they are dropped. */
+  *#choose(encoding: Encoding): Steps<Difference[]> {
+    const { unknownFields } = this.#options;
+    const chosen: Difference[] = [];
+    let baseline: Trial | undefined;
+    let probes = 0;
+    let stripped: Path[] | undefined;
+    // The list grows.
+    for (const change of encoding.changes) {
+      const isRemoval = change.after === undefined;
+      if (isRemoval ? unknownFields === "keep" : !isOfSchema(encoding, change)) continue;
+      const field = fieldOf(change);
+      let applies = this.#decisions.get(field);
+      const mayProbe =
+        probes < limits.probedFieldsMax && this.#decisions.size < limits.knownFieldsMax;
+      if (applies === undefined && mayProbe) {
+        probes += 1;
+        baseline ??= yield* this.#try(encoding, []);
+        if (baseline.read.issues !== undefined) throw unreadable(issuesOf(baseline.read.issues));
+        applies = yield* isRemoval
+          ? this.#isStripped(encoding, change)
+          : this.#isDefault(encoding, change, baseline.read.value);
+        this.#decisions.set(field, applies);
+      }
+      if (isRemoval && unknownFields === undefined && applies === true) {
+        if (!this.#named.has(change.path.at(-1))) (stripped ??= []).push(change.path);
+      } else if (applies ?? (isRemoval ? unknownFields === "drop" : change.before === undefined)) {
+        chosen.push(change);
+      } else if (unknownFields !== "keep") addFields(change.before, change.path, encoding.changes);
+    }
+    if (stripped !== undefined) this.#warnOfStripped(stripped);
+    return chosen;
+  }
+
+  /** Whether the schema neither checks the field nor passes it on. */
+  *#isStripped({ passed, output }: Encoding, { path }: Difference): Steps<boolean> {
+    if (typeof path.at(-1) !== "string") return false;
+    const read = yield* this.#probe(patched(passed, [{ path, after: PROBE }]));
+    if (read.issues !== undefined) return false;
+    return !differences(output, read.value).some((each) => each.after === PROBE);
+  }
+
+  /** A default that gives the time looks constant, so every default counts that is a valid input. */
+  *#isDefault(encoding: Encoding, change: Difference, readAgain: unknown): Steps<boolean> {
+    const { path, before } = change;
+    if (differences(change.after, valueAt(readAgain, path)).length > 0) return true;
+    // Valibot has defaults for null too.
+    const isMissing =
+      (this.#schema["~standard"].vendor === "valibot" ? (before ?? undefined) : before) ===
+      undefined;
+    if (!isMissing) return false;
+    const read = yield* this.#probe(patched(encoding.passed, [{ path, after: PROBE }]));
+    if (read.issues === undefined) return false;
+    return (yield* this.#try(encoding, [change])).read.issues === undefined;
+  }
+
+  /** A function of the schema may throw for a value that it does not expect. */
+  *#probe(value: unknown): Steps<Validation<unknown>> {
+    try {
+      return yield validateJson(this.#schema, value);
+    } catch (cause) {
+      if (isTemporary(cause)) throw cause;
+      return { issues: [{ message: errorText(cause) }] };
+    }
+  }
+
+  *#try({ passed, output }: Encoding, applied: readonly Difference[]): Steps<Trial> {
+    const value = applied.length === 0 ? passed : patched(passed, applied.map(inJson));
+    const read = yield* this.#probe(value);
+    const wrong =
+      read.issues === undefined
+        ? differences(output, read.value).map(({ path }) => path)
+        : Array.from(read.issues, pathOf);
+    return { applied, value, read, wrong };
+  }
+
+  /** Takes back the changes that alter what is read. */
+  *#withoutHarm(encoding: Encoding, first: Trial): Steps<Trial> {
+    let trial = first;
+    for (let round = 0; round < limits.storedFormRoundsMax && trial.wrong.length > 0; round++) {
+      const isWrong = touching(trial.wrong);
+      // An issue of a whole object must not bring back the fields that were dropped from it.
+      const rest = trial.applied.filter((each) => each.after === undefined || !isWrong(each.path));
+      if (rest.length === trial.applied.length) break;
+      trial = yield* this.#try(encoding, rest);
+    }
+    const drops = trial.applied.filter((each) => each.after === undefined);
+    if (trial.wrong.length === 0 || drops.length === 0) return trial;
+    // A transformation may use a field that is not checked, and put the result anywhere.
+    let best = yield* this.#try(
+      encoding,
+      trial.applied.filter((each) => each.after !== undefined),
+    );
+    if (!isWorse(trial, best)) return trial;
+    for (const field of [...new Set(drops.map(fieldOf))].slice(0, limits.probedFieldsMax)) {
+      const more = drops.filter((each) => fieldOf(each) === field);
+      const next = yield* this.#try(encoding, [...best.applied, ...more]);
+      if (!isWorse(next, best)) best = next;
+    }
+    return best;
+  }
+
+  /** Uses the output wherever it is read as itself: a trimmed text, a coerced number, a fallback. */
+  *#fit(encoding: Encoding, first: Trial, check: Check, firstPath: Path): Steps<unknown> {
+    const tried = new Set(first.applied);
+    let trial = first;
+    let failedPath = firstPath;
+    for (let round = 0; round < limits.storedFormRoundsMax; round++) {
+      // A check names only its first failure, so all replacements are tried at once.
+      const untried = encoding.changes.filter((each) => !tried.has(each));
+      const hasFailed = touching([failedPath]);
+      let failed: Set<string> | undefined;
+      const more = untried.filter((each) => {
+        if (each.after !== undefined && isOfSchema(encoding, each)) return true;
+        failed ??= new Set(untried.filter(({ path }) => hasFailed(path)).map(fieldOf));
+        return failed.has(fieldOf(each));
+      });
+      if (more.length === 0) break;
+      for (const each of more) tried.add(each);
+      trial = yield* this.#try(encoding, [...trial.applied, ...more]);
+      if (trial.wrong.length > 0) trial = yield* this.#withoutHarm(encoding, trial);
+      if (isWorse(trial, first)) break;
+      const failure = check(trial.value);
+      if (failure === undefined) return trial.value;
+      failedPath = failure.path;
+    }
+    return undefined;
+  }
+
+  #readsDifferently({ given, passed }: Encoding, wrong: Path): void {
+    const { lossy } = this.#options;
+    if (lossy === "allow") return;
+    const [lost] = differences(given, passed);
+    const path = lost?.path ?? wrong;
+    const part = path.length === 0 ? "the value" : `the field ${nameOf(path)}`;
+    const problem =
+      lost === undefined
+        ? `a transformation of the schema gives ${part} another value at each read`
+        : `JSON changes ${part}, so it is read back as something else`;
+    if (lossy === "refuse") throw invalid(problem);
+    fieldWarnings.once(
+      `${problem}. Pass { lossy: "refuse" } to json() or registerSchema() to refuse such values, or "allow" to send them without this warning.`,
+      `lossy ${String(path.findLast((step) => typeof step === "string"))}`,
+    );
+  }
+
+  #warnOfStripped(paths: readonly Path[]): void {
+    for (const path of paths) this.#named.add(path.at(-1));
+    fieldWarnings.once(
+      `fields that the schema strips are stored, although typed reads do not show them: ${[...new Set(paths.map(nameOf))].join(", ")}. ` +
+        'Pass { unknownFields: "drop" } to json() or registerSchema() to leave them out, or "keep" to store them without this warning.',
+    );
+  }
+}
+
+function checkChoice(name: string, given: unknown, choices: readonly unknown[]): void {
+  if (given === undefined || choices.includes(given)) return;
+  throw invalid(`${name} must be "${choices.join('" or "')}", not ${JSON.stringify(given)}`);
+}
+
+function run<T>(steps: Steps<T>, first = steps.next()): T | Promise<T> {
+  let step = first;
+  while (step.done !== true) {
+    if (step.value instanceof Promise) {
+      return step.value.then(
+        (read) => run(steps, steps.next(read)),
+        (error: unknown) => run(steps, steps.throw(error)),
+      );
+    }
+    step = steps.next(step.value);
+  }
+  return step.value;
+}
+
+/** Whether the schema has made the change. What a `toJSON` hides must not be stored from the output. */
+function isOfSchema({ given, passed }: Encoding, { path, before }: Difference): boolean {
+  return given === passed || differences(valueAt(given, path), before).length === 0;
+}
+
+/** Adds the fields within a part that a transformation has replaced, because some may be stripped. */
+function addFields(part: unknown, path: Path, changes: Difference[]): void {
+  if (Array.isArray(part)) part.forEach((item, at) => addFields(item, [...path, at], changes));
+  else if (isContainer(part)) {
+    for (const name in part)
+      changes.push({ path: [...path, name], before: part[name], after: undefined });
+  }
+}
+
+/** A part of the output that JSON cannot represent stays as it was passed. */
+function inJson(change: Difference): Difference {
+  if (change.after === undefined) return change;
+  try {
+    const json = asJson(change.after);
+    return json === change.after ? change : { ...change, after: json };
+  } catch {
+    return { ...change, after: change.before };
+  }
+}
+
+/** The same for this kind of change in all items of an array. */
+function fieldOf({ path, before, after: changed }: Difference): string {
+  let field =
+    changed === undefined ? "-" : before === undefined ? "+" : before === null ? "0" : "=";
+  for (const step of path) field += typeof step === "number" ? "[]" : `.${step}`;
+  return field;
+}
+
+function nameOf(path: Path): string {
+  const steps = path.map((step) => (typeof step === "number" ? "[]" : `.${step}`));
+  return printable(steps.join("").replace(/^\./, ""));
+}
+
+function isWorse(trial: Trial, other: Trial): boolean {
+  const [isValid, isOtherValid] = [trial, other].map(({ read }) => read.issues === undefined);
+  return isValid === isOtherValid ? trial.wrong.length > other.wrong.length : isOtherValid === true;
+}
+
+function unreadable(issues: string): Error {
+  return invalid(
+    `JSON cannot represent this value, so it would be invalid when it is read: ${issues}`,
+  );
+}
