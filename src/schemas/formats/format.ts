@@ -19,16 +19,31 @@ export interface Payload {
   readonly indexes?: Uint8Array | undefined;
 }
 
+/**
+ * What a comparison of JSON Schemas overlooks. "spelling" is the differences between the versions of a
+ * library that generates schemas. "all" is also a new property of an open object.
+ */
+export type Leniency = "none" | "spelling" | "all";
+
 /** Functions throw a `Refusal` for invalid input. */
 export interface Format<Parsed> {
   parse(schema: Schema): Parsed;
+  /** What may be read differently than its author means it. */
+  doubt?(parsed: Parsed): string | undefined;
   /** The canonical text. Sorted, it does not depend on any order that has no meaning. */
   print(parsed: Parsed, isSorted: boolean): string;
   /** Why the reader cannot read all that the writer can write. */
-  compare(reader: Parsed, writer: Parsed, isLenient: boolean): string[];
+  compare(reader: Parsed, writer: Parsed, leniency: Leniency): string[];
   check(parsed: Parsed, payload: Payload): void;
   /** Returns JSON text. */
   decode(parsed: Parsed, payload: Payload): string;
+}
+
+export interface ParsedTexts {
+  readonly canonical: string;
+  readonly normalized: string;
+  /** Why no new version may have the schema, although it can be used. */
+  readonly doubt?: string;
 }
 
 /** The names of fields, and the positions in lists. */

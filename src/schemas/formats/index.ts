@@ -5,7 +5,7 @@
  * becomes code, none is fetched, and all work with them runs in threads with a deadline. The folders
  * `avro`, `json` and `protobuf` are loaded only there.
  */
-export type { Schema, SchemaType } from "./format.ts";
+export type { Leniency, Schema, SchemaType } from "./format.ts";
 export { namesSchema, type RecordPart } from "./payloads.ts";
 export { SchemaFormats } from "./schema-formats.ts";
 export type { FindSchema, InvalidRecord, Outcome } from "./schema-formats.ts";

@@ -11,7 +11,7 @@ import {
 } from "#base";
 import type { Observer, RecordCursor, RecordInput } from "#base";
 import { cursorIn, inflateWhole } from "#storage/compression";
-import type { Schema } from "./format.ts";
+import type { Leniency, ParsedTexts, Schema } from "./format.ts";
 import * as limits from "./limits.ts";
 import { Payloads, SCHEMA_HEADERS } from "./payloads.ts";
 import type { RecordPart, SchemaName } from "./payloads.ts";
@@ -68,11 +68,8 @@ export class SchemaFormats implements AsyncDisposable {
     this.#threads = new Threads(observer);
   }
 
-  /** Both results are valid texts of the schema. Protobuf may be given as a descriptor in base64. */
-  async parse(
-    schema: Schema,
-    requester: Requester = {},
-  ): Promise<{ canonical: string; normalized: string }> {
+  /** Both texts are valid. Protobuf may be given as a descriptor in base64. */
+  async parse(schema: Schema, requester: Requester = {}): Promise<ParsedTexts> {
     checkedBytes(schema);
     const texts = await this.#threads.use(requester, (thread) => thread.run("parse", schema));
     checkedBytes({ ...schema, text: texts.canonical });
@@ -88,12 +85,16 @@ export class SchemaFormats implements AsyncDisposable {
   async compare(
     reader: Schema,
     writer: Schema,
-    options: Requester & { readonly isLenient?: boolean | undefined } = {},
+    options: Requester & { readonly leniency?: Leniency; readonly isLenient?: boolean } = {},
   ): Promise<string[]> {
     if (reader.type !== writer.type) return [`${writer.type} cannot be read as ${reader.type}`];
     const reasons = await this.#threads.use(options, async (thread) => {
       const keys = [await thread.keyOf(reader), await thread.keyOf(writer)] as const;
-      return thread.run("compare", ...keys, options.isLenient === true);
+      return thread.run(
+        "compare",
+        ...keys,
+        options.leniency ?? (options.isLenient ? "all" : "none"),
+      );
     });
     return reasons.map(printable);
   }

@@ -4,39 +4,48 @@
  * and the branches of `oneOf` are taken to exclude each other.
  */
 import { Pairs, reasonAt } from "../format.ts";
-import type { Path } from "../format.ts";
+import type { Leniency, Path } from "../format.ts";
 import * as limits from "../limits.ts";
-import { ANYTHING, patternOf, TYPES } from "./schema.ts";
+import { isRespelled, namesOf, withImpliedLimits } from "./generated.ts";
+import { Pattern } from "./pattern.ts";
+import { ANYTHING, TYPES } from "./schema.ts";
 import type { Bound, JsonSchema, Rules } from "./schema.ts";
+import { outlineOf, Union } from "./unions.ts";
 import { BOUNDS, checkOf, isMultiple } from "./validate.ts";
 
 /** Keywords that a reader may drop, but not add or change, after the type to which they apply. */
 const FIXED: readonly (readonly [string | undefined, keyof Rules, ...(keyof Rules)[]])[] = [
   [undefined, "if", "then", "else"],
-  ["string", "pattern"],
   ["array", "uniqueItems"],
   ["array", "contains", "minContains", "maxContains"],
 ];
 
-export function compareJson(reader: JsonSchema, writer: JsonSchema, isLenient: boolean): string[] {
+export function compareJson(reader: JsonSchema, writer: JsonSchema, leniency: Leniency): string[] {
   const withDefault = new Set([...reader.withDefault, ...writer.withDefault]);
-  return new Comparison(withDefault, isLenient).of(reader.root, writer.root, []);
+  return new Comparison(withDefault, leniency).of(reader.root, writer.root, []);
 }
 
 class Comparison {
   readonly #results = new Pairs<string[]>();
   readonly #withDefault: ReadonlySet<Rules>;
-  readonly #isLenient: boolean;
+  readonly #leniency: Leniency;
+  readonly #differences: Differences = new Map();
+  /** For each union of the reader, the branch that has fitted last. */
+  readonly #lastFits = new Map<readonly Rules[], Rules>();
 
-  constructor(withDefault: ReadonlySet<Rules>, isLenient: boolean) {
+  constructor(withDefault: ReadonlySet<Rules>, leniency: Leniency) {
     this.#withDefault = withDefault;
-    this.#isLenient = isLenient;
+    this.#leniency = leniency;
   }
 
   of(reader: Rules = ANYTHING, writer: Rules = ANYTHING, path: Path = []): string[] {
     if (isEmpty(reader)) return [];
+    // Each branch of a recursive union has its own reference, and all of them share this result.
+    if (reader.$ref && Object.keys(reader).length === 1) return this.of(reader.$ref, writer, path);
     return this.#results.once(reader, writer, [], () => {
-      const reasons = isSame(reader, writer) ? [] : this.#ofWriter(reader, writer, path);
+      const reasons = isSame(reader, writer, this.#differences)
+        ? []
+        : this.#ofWriter(reader, writer, path);
       return [...new Set(reasons)].slice(0, limits.reasonsMax);
     });
   }
@@ -48,7 +57,6 @@ class Comparison {
     if (parts.length > 0) return this.of(reader, parts.reduce(both, own), path);
     const values = writer.const ?? writer.enum;
     if (values !== undefined) {
-      const takes = (rules: Rules, text: string): boolean => !checkOf(rules)(JSON.parse(text));
       const lost = values.filter((text) => takes(writer, text) && !takes(reader, text));
       return lost.map((text) => reasonAt(path, `the reader does not accept ${text}`));
     }
@@ -72,20 +80,22 @@ class Comparison {
     }
     for (const part of [reader.$ref, ...(reader.allOf ?? [])]) yield* this.of(part, writer, path);
     for (const branches of [reader.anyOf, reader.oneOf]) {
-      const fitting = branches?.filter(
-        (branch) => branch.type?.some((each) => each === type || each === kind) ?? true,
-      );
-      const results = (fitting?.length ? fitting : branches)?.map((branch) =>
-        this.of(branch, writer, path),
-      );
-      yield* results?.sort((a, b) => a.length - b.length)[0] ?? [];
+      if (branches !== undefined) yield* this.#ofUnion(branches, writer, kind, path);
     }
+    const isStrict = this.#leniency === "none";
+    if (!isStrict) writer = withImpliedLimits(writer, reader);
+    const isKept = (pattern: Pattern): boolean =>
+      (writer.patterns ?? []).some(
+        (own) => own.source === pattern.source || (!isStrict && isRespelled(own, pattern)),
+      );
+    if (type === "string" && reader.patterns?.every(isKept) === false)
+      yield reasonAt(path, `the reader's "pattern" may refuse values of the writer`);
     for (const key of narrowedKeys(reader, writer, type)) {
       yield reasonAt(path, `the reader's "${key}" may refuse values of the writer`);
     }
     if (
       reader.not &&
-      (!writer.not || new Comparison(new Set(), false).of(writer.not, reader.not).length > 0)
+      (!writer.not || new Comparison(new Set(), "none").of(writer.not, reader.not).length > 0)
     ) {
       yield reasonAt(path, `the reader's "not" may refuse values of the writer`);
     }
@@ -96,6 +106,38 @@ class Comparison {
       const read = reader.prefixItems?.[at] ?? reader.items;
       yield* this.of(read, writer.prefixItems?.[at] ?? writer.items, [...path, at]);
     }
+  }
+
+  /** The reasons of the branch that fits best. */
+  #ofUnion(branches: readonly Rules[], writer: Rules, kind: string, path: Path): string[] {
+    const union = Union.of(branches);
+    // A branch must accept all constants of the writer, so any one of them selects the candidates.
+    const constants = new Map<string, string | undefined>();
+    for (const [name, rules] of kind === "object" ? (writer.properties ?? []) : []) {
+      const isWritten = (text: string): boolean =>
+        rulesFor(writer, name).every((each) => takes(each, text));
+      constants.set(name, [...(outlineOf(rules).values ?? [])].find(isWritten));
+    }
+    let candidates: readonly Rules[] = union.candidates(kind, (name) => constants.get(name));
+    if (candidates.length === 0) {
+      const { tag } = union;
+      if (tag !== undefined && union.lacks(constants.get(tag)))
+        return [reasonAt([...path, tag], `the reader does not accept ${constants.get(tag)}`)];
+      const ofKind = union.candidates(kind);
+      candidates = ofKind.length > 0 ? ofKind : branches;
+    }
+    // Versions mostly keep the order of their branches. So where no constants tell the branches apart,
+    // the one after the last fit is the most likely.
+    const first = candidates.indexOf(this.#lastFits.get(branches) ?? ANYTHING) + 1;
+    let best: string[] | undefined;
+    for (const branch of [...candidates.slice(first), ...candidates.slice(0, first)]) {
+      const reasons = this.of(branch, writer, path);
+      if (reasons.length < (best?.length ?? Infinity)) best = reasons;
+      if (reasons.length > 0) continue;
+      this.#lastFits.set(branches, branch);
+      break;
+    }
+    return best ?? [];
   }
 
   *#ofObjects(reader: Rules, writer: Rules, path: Path): Generator<string> {
@@ -111,7 +153,7 @@ class Comparison {
       const [own, at] = [rulesFor(writer, name).reduce(both), [...path, name]];
       const reasons = rulesFor(reader, name).flatMap((rules) => this.of(rules, own, at));
       if (writer.properties?.has(name) === true || !isEmpty(own)) yield* reasons;
-      else if (reasons.length > 0 && !this.#isLenient) {
+      else if (reasons.length > 0 && this.#leniency !== "all") {
         const reason =
           'only the reader declares it, and the writer allows any value there; use "additionalProperties": false, or the compatibilityPolicy LENIENT';
         yield reasonAt(at, reason);
@@ -124,11 +166,10 @@ class Comparison {
       yield* this.of(read, own, [...path, pattern]);
     }
     yield* this.of(othersOf(reader), othersOf(writer), [...path, "*"]);
-    yield* this.of(
-      reader.propertyNames,
-      both({ type: ["string"] }, writer.propertyNames ?? ANYTHING),
-      [...path, "*"],
+    const [readNames, ownNames = ANYTHING] = [reader, writer].map((rules) =>
+      this.#leniency === "none" ? rules.propertyNames : namesOf(rules),
     );
+    yield* this.of(readNames, both({ type: ["string"] }, ownNames), [...path, "*"]);
     for (const [name, rules] of reader.dependentSchemas ?? []) {
       yield* this.of(rules, both(writer.dependentSchemas?.get(name) ?? ANYTHING, writer), path);
     }
@@ -162,6 +203,10 @@ function* narrowedKeys(reader: Rules, writer: Rules, type: string): Generator<st
     yield "multipleOf";
 }
 
+function takes(rules: Rules, text: string): boolean {
+  return checkOf(rules)(JSON.parse(text)) === undefined;
+}
+
 function isEmpty(rules: Rules): boolean {
   return Object.keys(rules).length === 0;
 }
@@ -173,7 +218,7 @@ function othersOf(rules: Rules): Rules {
 /** All rules that apply to a property. */
 function rulesFor(rules: Rules, name: string): Rules[] {
   const matching = [...(rules.patternProperties ?? [])].filter(([source]) =>
-    patternOf(source).test(name),
+    new Pattern(source).test(name),
   );
   const found = [rules.properties?.get(name) ?? [], matching.map(([, each]) => each)].flat();
   return found.length > 0 ? found : [othersOf(rules)];
@@ -196,6 +241,7 @@ function both(a: Rules, b: Rules): Rules {
   delete joined.unevaluatedItems;
   delete joined.unevaluatedProperties;
   if (a.required && b.required) joined.required = [...new Set(a.required.concat(b.required))];
+  if (a.patterns && b.patterns) joined.patterns = [...a.patterns, ...b.patterns];
   if (a.type && b.type && b.type.length < a.type.length) joined.type = b.type;
   if (a.$ref ?? a.allOf)
     joined.allOf = [a.allOf ?? [], b.allOf ?? [], (a.$ref && b.$ref) ?? []].flat();
@@ -208,15 +254,29 @@ function both(a: Rules, b: Rules): Rules {
   return joined;
 }
 
-function isSame(a: unknown, b: unknown, pairs = new Pairs<boolean>()): boolean {
+/**
+ * Pairs that differ. They are kept for a whole comparison, because each branch of a recursive union leads
+ * to all others. Equality is not kept: within a cycle, it rests on an assumption that can fail later.
+ */
+type Differences = Map<object, Set<object>>;
+
+function isSame(
+  a: unknown,
+  b: unknown,
+  differences: Differences = new Map(),
+  pairs = new Pairs<boolean>(),
+): boolean {
   if (typeof a !== "object" || typeof b !== "object" || !a || !b) return a === b;
-  return pairs.once(a, b, true, () => {
+  if (differences.get(a)?.has(b)) return false;
+  const result = pairs.once(a, b, true, () => {
     const entriesOf = (of: object): Map<unknown, unknown> =>
       of instanceof Map ? of : new Map(Object.entries(of));
     const [first, second] = [entriesOf(a), entriesOf(b)];
     return (
       first.size === second.size &&
-      [...first].every(([key, value]) => isSame(value, second.get(key), pairs))
+      [...first].every(([key, value]) => isSame(value, second.get(key), differences, pairs))
     );
   });
+  if (!result) differences.set(a, (differences.get(a) ?? new Set<object>()).add(b));
+  return result;
 }

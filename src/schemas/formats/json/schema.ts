@@ -3,6 +3,7 @@ import { checkDepth, refuse, within } from "../format.ts";
 import type { Schema } from "../format.ts";
 import { isList, isObject, isStrings, parseJson, printJson, withSortedKeys } from "../json-text.ts";
 import type { JsonObject } from "../json-text.ts";
+import { Pattern } from "./pattern.ts";
 
 export type Bound =
   `${"min" | "max"}${"imum" | "Length" | "Items" | "Properties"}` | `exclusive${"Min" | "Max"}imum`;
@@ -27,12 +28,18 @@ export type Rules = Partial<
   [Key in "allOf" | "anyOf" | "oneOf" | "prefixItems"]?: readonly Rules[];
 } & {
   [Key in "properties" | "patternProperties" | "dependentSchemas"]?: ReadonlyMap<string, Rules>;
-} & { pattern?: string; uniqueItems?: boolean };
+} & {
+  /** A schema has one `pattern`, but the comparison joins schemas. */
+  patterns?: readonly Pattern[];
+  uniqueItems?: boolean;
+};
 
 export interface JsonSchema {
   readonly text: string;
   readonly root: Rules;
   readonly withDefault: ReadonlySet<Rules>;
+  /** That of the first pattern that has one. */
+  readonly doubt: string | undefined;
 }
 
 export const ANYTHING: Rules = {};
@@ -50,15 +57,6 @@ export const TYPES: readonly string[] = [
 /** Equal for equal values. */
 export function identityOf(value: unknown): string {
   return JSON.stringify(withSortedKeys(value));
-}
-
-/** Patterns from other languages often have escapes such as `\_`, which the flag `u` forbids. */
-export function patternOf(source: string): RegExp {
-  try {
-    return new RegExp(source, "u");
-  } catch {
-    return new RegExp(source);
-  }
 }
 
 interface Scope {
@@ -87,7 +85,13 @@ export function parseJsonSchema(schema: Schema): JsonSchema {
   const parser = new JsonSchemaParser();
   const { json, scope } = parser.load(schema, ROOT_URL);
   parser.resolveReferences();
-  return { text: schema.text, root: parser.parse(json, scope), withDefault: parser.withDefault };
+  const root = parser.parse(json, scope);
+  return {
+    text: schema.text,
+    root,
+    withDefault: parser.withDefault,
+    doubt: parser.doubts.get(schema),
+  };
 }
 
 interface Located {
@@ -97,6 +101,7 @@ interface Located {
 
 class JsonSchemaParser {
   readonly withDefault = new Set<Rules>();
+  readonly doubts = new Map<Schema, string>();
   readonly #documents = new Map<Schema, Located>();
   readonly #byUrl = new Map<string, Located>();
   readonly #parsed = new Map<unknown, { rules: Rules; scope: Scope }>();
@@ -172,6 +177,7 @@ class JsonSchemaParser {
       try {
         const result = this.#readKeyword(key, value, scope);
         if (result !== undefined) read[key] = result;
+        if (key === "pattern") read["patterns"] = [this.#pattern(value, json["format"], scope)];
       } catch (caught) {
         throw within(key, caught);
       }
@@ -181,6 +187,12 @@ class JsonSchemaParser {
     if (typeof $ref === "string") this.#references.push({ rules, target: $ref, scope });
     if (json["default"] !== undefined) this.withDefault.add(rules);
     return rules;
+  }
+
+  #pattern(text: unknown, format: unknown, { owner }: Scope): Pattern {
+    const pattern = new Pattern(text as string, format);
+    if (pattern.doubt && !this.doubts.has(owner)) this.doubts.set(owner, pattern.doubt);
+    return pattern;
   }
 
   /** Registers the URLs of a schema, and sets the base for those within it. */
@@ -201,7 +213,7 @@ class JsonSchemaParser {
     const child = (json: unknown, step: string | number): Rules => {
       try {
         const isNames = isStrings(json) && /^dependen(cies|tRequired)$/.test(key);
-        if (key === "patternProperties") patternOf(step as string);
+        if (key === "patternProperties") this.#pattern(step, undefined, scope);
         return isNames ? { required: json } : this.parse(json, scope);
       } catch (caught) {
         throw within(step, caught);
@@ -235,8 +247,6 @@ class JsonSchemaParser {
         );
         return types;
       }
-      case "pattern":
-        return patternOf(value as string).source;
       case "multipleOf":
         return must(Number.isFinite(value) && (value as number) > 0, "a number above 0");
       case "required":

@@ -3,9 +3,12 @@ import { skipText } from "../binary.ts";
 import { Refusal, refuse } from "../format.ts";
 import type { Path, Payload } from "../format.ts";
 import { checkJsonSize, isList, isObject } from "../json-text.ts";
+import type { JsonObject } from "../json-text.ts";
 import * as limits from "../limits.ts";
-import { identityOf, patternOf } from "./schema.ts";
+import { Pattern } from "./pattern.ts";
+import { identityOf } from "./schema.ts";
 import type { Bound, JsonSchema, Rules } from "./schema.ts";
+import { Union } from "./unions.ts";
 
 /** Not thrown, because the branches of valid records fail too. */
 interface Failure {
@@ -122,7 +125,7 @@ export function isMultiple(value: number, divisor: number): boolean {
 }
 
 function* valueChecks(rules: Rules): Generator<Check> {
-  const { type, multipleOf, pattern } = rules;
+  const { type, multipleOf, patterns = [] } = rules;
   if (type !== undefined) {
     const takesIntegers = type.includes("integer");
     yield (value) => {
@@ -154,10 +157,9 @@ function* valueChecks(rules: Rules): Generator<Check> {
     yield (value) =>
       typeof value !== "number" || isMultiple(value, multipleOf) ? undefined : fail(reason);
   }
-  if (pattern !== undefined) {
-    const [expression, reason] = [patternOf(pattern), `must match ${pattern}`];
-    yield (value) =>
-      typeof value !== "string" || expression.test(value) ? undefined : fail(reason);
+  for (const pattern of patterns) {
+    const reason = pattern.doubt ?? `must match ${pattern.text}`;
+    yield (value) => (typeof value !== "string" || pattern.test(value) ? undefined : fail(reason));
   }
 }
 
@@ -170,7 +172,7 @@ function* objectChecks(rules: Rules): Generator<Check> {
   }
   const named = new Map([...properties].map(([name, each]) => [name, checkOf(each)]));
   const patterns = [...patternProperties].map(
-    ([source, each]) => [patternOf(source), checkOf(each)] as const,
+    ([source, each]) => [new Pattern(source), checkOf(each)] as const,
   );
   const [others, names] = [rules.additionalProperties, rules.propertyNames].map(
     (each) => each && checkOf(each),
@@ -237,22 +239,8 @@ function* combinedChecks(rules: Rules): Generator<Check> {
   if ($ref !== undefined) yield (value, seen) => (target ??= checkOf($ref))(value, seen);
   yield* allOf.map(checkOf);
   for (const key of ["anyOf", "oneOf"] as const) {
-    const branches = rules[key]?.map(checkOf);
-    if (branches === undefined) continue;
-    yield (value, seen) => {
-      let matches = 0;
-      let deepest: Failure | undefined;
-      for (const branch of branches) {
-        const failure = attempt(branch, value, seen);
-        if (failure === undefined) matches += 1;
-        else if (failure.path.length > (deepest?.path.length ?? 0)) deepest = failure;
-        if (matches > 0 && key === "anyOf" && seen === undefined) break;
-      }
-      if (matches === 0) return deepest ?? fail(`matches no schema of "${key}"`);
-      return matches > 1 && key === "oneOf"
-        ? fail('matches several schemas of "oneOf"')
-        : undefined;
-    };
+    const branches = rules[key];
+    if (branches !== undefined) yield unionCheck(key, branches);
   }
   const [not, condition, then, otherwise] = [rules.not, rules.if, rules.then, rules.else].map(
     (each) => each && checkOf(each),
@@ -260,6 +248,49 @@ function* combinedChecks(rules: Rules): Generator<Check> {
   if (not) yield (value) => (not(value) ? undefined : fail('matches the schema of "not"'));
   if (condition)
     yield (value, seen) => (attempt(condition, value, seen) ? otherwise : then)?.(value, seen);
+}
+
+function unionCheck(key: "anyOf" | "oneOf", branches: readonly Rules[]): Check {
+  const union = Union.of(branches);
+  const checksOf = new Map(branches.map((branch) => [branch, checkOf(branch)]));
+  const reason = `matches no schema of "${key}"`;
+  const among = (candidates: Rules[], value: unknown, seen: Seen): Failure | undefined => {
+    let matches = 0;
+    let deepest: Failure | undefined;
+    for (const branch of candidates) {
+      const failure = attempt(checksOf.get(branch) as Check, value, seen);
+      if (failure === undefined) matches += 1;
+      else if (failure.path.length > (deepest?.path.length ?? 0)) deepest = failure;
+      if (matches > 0 && key === "anyOf" && seen === undefined) break;
+    }
+    if (matches === 0) return deepest ?? fail(reason);
+    return matches > 1 && key === "oneOf" ? fail('matches several schemas of "oneOf"') : undefined;
+  };
+  // If constants leave several branches, each may check the same children. Without the results of
+  // these, the time would grow exponentially with the depth of the record.
+  const results = new WeakMap<object, { failure: Failure | undefined; steps: Seen }>();
+  return (value, seen) => {
+    const constantOf = isObject(value) ? (name: string) => constantIn(value, name) : undefined;
+    const candidates = union.candidates(typeOf(value), constantOf);
+    if (candidates.length === 0 && union.tag !== undefined && union.lacks(constantOf?.(union.tag)))
+      return fail(reason, union.tag);
+    if (candidates.length < 2 || typeof value !== "object" || value === null)
+      return among(candidates, value, seen);
+    let result = results.get(value);
+    if (result === undefined || (seen && !result.steps)) {
+      const steps: Seen = seen && new Set();
+      results.set(value, (result = { failure: among(candidates, value, steps), steps }));
+    }
+    result.steps?.forEach((step) => seen?.add(step));
+    // Callers add to the path.
+    return result.failure && fail(result.failure.reason, ...result.failure.path);
+  };
+}
+
+/** The identity of an object or a list would cost its size at each level, so the branches check those. */
+function constantIn(object: JsonObject, name: string): string | undefined {
+  const value = Object.hasOwn(object, name) ? object[name] : undefined;
+  return value === null || typeof value !== "object" ? JSON.stringify(value) : undefined;
 }
 
 function withUnevaluated(rules: Rules, check: Check): Check {

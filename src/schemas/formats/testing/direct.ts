@@ -1,5 +1,5 @@
 /** The formats without a thread. */
-import type { Schema, SchemaType } from "../format.ts";
+import type { Leniency, Schema, SchemaType } from "../format.ts";
 import { FORMATS, Jobs, problemOf } from "../thread/jobs.ts";
 
 export const jobs: Jobs = new Jobs(new Int32Array(1));
@@ -13,9 +13,9 @@ export function schemaOf(
   return { type, text: typeof source === "string" ? source : JSON.stringify(source), references };
 }
 
-export function reasons(reader: Schema, writer: Schema, isLenient = false): string {
+export function reasons(reader: Schema, writer: Schema, leniency: Leniency = "none"): string {
   const own = new Jobs(new Int32Array(1));
-  return own.compare(own.load(reader), own.load(writer), isLenient).join("\n");
+  return own.compare(own.load(reader), own.load(writer), leniency).join("\n");
 }
 
 type Bytes = Uint8Array | readonly number[] | string;

@@ -3,10 +3,10 @@ import { compareAvro } from "../avro/compare.ts";
 import { checkAvro, decodeAvro } from "../avro/read.ts";
 import { parseAvro, printAvro } from "../avro/schema.ts";
 import { checkDecodedLength, pathText, Refusal, refuse } from "../format.ts";
-import type { Format, Payload, Schema, SchemaType } from "../format.ts";
+import type { Format, Leniency, ParsedTexts, Payload, Schema, SchemaType } from "../format.ts";
 import { parseExactly, printJson, withSortedKeys } from "../json-text.ts";
 import { compareJson } from "../json/compare.ts";
-import { parseJsonSchema } from "../json/schema.ts";
+import { type JsonSchema, parseJsonSchema } from "../json/schema.ts";
 import { checkJson, readJson } from "../json/validate.ts";
 import * as limits from "../limits.ts";
 import { compareProtobuf } from "../protobuf/compare.ts";
@@ -24,6 +24,7 @@ export const FORMATS: Readonly<Record<SchemaType, Format<unknown>>> = {
   },
   JSON: {
     parse: parseJsonSchema,
+    doubt: ({ doubt }: JsonSchema) => doubt,
     print: ({ text }: { text: string }, isSorted) =>
       printJson(isSorted ? withSortedKeys(parseExactly(text)) : parseExactly(text)),
     compare: compareJson,
@@ -92,21 +93,26 @@ export class Jobs {
     return this.#loaded.push({ format, parsed: format.parse(schema) }) - 1;
   }
 
-  parse(schema: Schema): { canonical: string; normalized: string } {
+  parse(schema: Schema): ParsedTexts {
     const format = FORMATS[schema.type];
     const text = format.print(format.parse(schema), false);
     // The canonical text is stored, so it must be valid itself. A descriptor can say what text cannot.
     const parsed = format.parse({ ...schema, text });
-    return { canonical: format.print(parsed, false), normalized: format.print(parsed, true) };
+    const texts = {
+      canonical: format.print(parsed, false),
+      normalized: format.print(parsed, true),
+    };
+    const doubt = format.doubt?.(parsed);
+    return doubt === undefined ? texts : { ...texts, doubt: shortened(doubt) };
   }
 
   serialize(schema: Schema): string {
     return serializeProtobuf(parseProtobuf(schema));
   }
 
-  compare(readerKey: number, writerKey: number, isLenient: boolean): string[] {
+  compare(readerKey: number, writerKey: number, leniency: Leniency): string[] {
     const { format, parsed } = this.#loaded[readerKey] as Loaded;
-    const reasons = format.compare(parsed, this.#loaded[writerKey]?.parsed, isLenient);
+    const reasons = format.compare(parsed, this.#loaded[writerKey]?.parsed, leniency);
     return reasons.slice(0, limits.reasonsMax).map(shortened);
   }
 

@@ -1,0 +1,166 @@
+/**
+ * Reads the regular expressions of JSON Schema. The standard prescribes JavaScript's with the flag `u`,
+ * but generators copy those of Python, Rust, Java and Go, for which that flag is too strict. Without it,
+ * JavaScript takes all that it does not know as literal text: `\p{L}` matches "p{L}", and `\A` matches "A".
+ * So such a pattern is translated for the flag.
+ */
+export class Pattern {
+  /** As it is compiled. Other members are private, because the comparison of schemas reads all public ones. */
+  readonly source: string;
+  readonly #text: string;
+  readonly #expression: RegExp;
+  readonly #format: unknown;
+  readonly #doubt: string | undefined;
+
+  /** Throws a `SyntaxError` if the text has no reading at all. */
+  constructor(text: string, format?: unknown) {
+    try {
+      this.#expression = compiled(text, "u") ?? foreign(text);
+    } catch (caught) {
+      // A registry can hold such a pattern, and its records must stay readable.
+      this.#expression = new RegExp(text);
+      const reason = (caught as Error).message.split(": ").at(-1);
+      this.#doubt = `a pattern has no certain meaning (${reason}); write it for JavaScript with the flag "u": ${text}`;
+    }
+    this.source = this.#expression.source;
+    this.#text = text;
+    this.#format = format;
+  }
+
+  /** As the schema has it. */
+  get text(): string {
+    return this.#text;
+  }
+
+  /** The keyword `format` beside the pattern. */
+  get format(): unknown {
+    return this.#format;
+  }
+
+  /** Why the pattern may mean something else to its author than to `test`. */
+  get doubt(): string | undefined {
+    return this.#doubt;
+  }
+
+  test(text: string): boolean {
+    return this.#expression.test(text);
+  }
+}
+
+function compiled(source: string, flags: string): RegExp | undefined {
+  try {
+    return new RegExp(source, flags);
+  } catch {
+    return undefined;
+  }
+}
+
+const ESCAPE = String.raw`\\(?:Q[^]*?(?:\\E|$)|[pPxu]\{[^{}]*\}|k<[^<>]*>|[pPc][A-Za-z]|x\w\w|u\w{4}|U\w{8}|0[0-7]{0,2}|[1-3][0-7]{2}|[^])`;
+const POSIX_CLASS = String.raw`\[:\^?[a-z]+:\]`;
+/** Other languages take a `]` at the start of a class as a member. In JavaScript, it ends an empty class. */
+const CLASS_START = String.raw`\[\^?(?:\](?=(?:\\[^]|[^\\[\]])*\]))?`;
+const TOKEN = new RegExp(
+  String.raw`${ESCAPE}|${CLASS_START}(?:${POSIX_CLASS}|\\[^]|[^\\\]])*\]|\{(?:\d+,?\d*|,\d+)\}|[^]`,
+  "gu",
+);
+const MEMBER = new RegExp(`${ESCAPE}|${POSIX_CLASS}|[^]`, "gu");
+/** A member of a class that stands for many characters. */
+const SET = /^(\\[dDsSwWpP]|\[:)/;
+const SURROGATE_RANGE = /\\ud[89a-f][\da-f]{2}-\\ud[89a-f]/i;
+
+/** `\Z` is Python's. In Java it also matches before a final line break, but so does `$`. */
+const ANCHORS: Readonly<Record<string, string>> = { "\\A": "^", "\\z": "$", "\\Z": "$" };
+const CONTROLS: Readonly<Record<string, string>> = { "\\a": "\\x07", "\\e": "\\x1b" };
+const POSIX_MEMBERS: ReadonlyMap<string, string> = new Map([
+  ["alnum", "0-9A-Za-z"],
+  ["alpha", "A-Za-z"],
+  ["ascii", "\\x00-\\x7f"],
+  ["blank", " \\t"],
+  ["cntrl", "\\x00-\\x1f\\x7f"],
+  ["digit", "0-9"],
+  ["graph", "\\x21-\\x7e"],
+  ["lower", "a-z"],
+  ["print", "\\x20-\\x7e"],
+  ["punct", "\\x21-\\x2f\\x3a-\\x40\\x5b-\\x60\\x7b-\\x7e"],
+  ["space", " \\t-\\r"],
+  ["upper", "A-Z"],
+  ["word", "\\w"],
+  ["xdigit", "0-9A-Fa-f"],
+]);
+
+/** What is left as it is, but is not JavaScript, makes the constructor throw. */
+function foreign(text: string): RegExp {
+  const tokens = text.match(TOKEN) ?? [];
+  const hasInnerBracket = (token: string): boolean => /^\[(\\[^]|[^\\])*\[/.test(token);
+  // Java and Rust nest classes. For other languages, the first `]` ends the class.
+  const count = (token: string): number => tokens.filter((each) => each === token).length;
+  if (count("]") > count("\\[") && tokens.some(hasInnerBracket)) unknown("a class within a class");
+  const source = tokens.map(translated).join("");
+  // Ranges of surrogates are written for UTF-16. With the flag, they would match no half of a pair.
+  const isUtf16 = SURROGATE_RANGE.test(source) && !/\\[pPu]\{/.test(source);
+  const expression = new RegExp(source, "u");
+  return isUtf16 ? new RegExp(source) : expression;
+}
+
+function unknown(what: string): never {
+  throw new SyntaxError(what);
+}
+
+function translated(token: string): string {
+  if (token.startsWith("\\")) return ANCHORS[token] ?? translatedEscape(token, false);
+  if (token.length === 1) return "{}]".includes(token) ? `\\${token}` : token;
+  if (token.startsWith("[")) return translatedClass(token);
+  return token.replace("{,", "{0,");
+}
+
+function translatedClass(token: string): string {
+  const start = token.startsWith("[^") ? "[^" : "[";
+  const members = token.slice(start.length, -1).match(MEMBER) ?? [];
+  const one = (member: string): string => {
+    if (member.startsWith("\\")) return translatedEscape(member, true);
+    if (member.startsWith("[:")) return POSIX_MEMBERS.get(member.slice(2, -2)) ?? unknown(member);
+    return "]-".includes(member) ? `\\${member}` : member;
+  };
+  let source = start;
+  for (let at = 0; at < members.length; at++) {
+    const [first = "", next, last] = members.slice(at, at + 3);
+    source += one(first);
+    if (next !== "-" || last === undefined) continue;
+    // A set cannot be the end of a range, so the hyphen of `[\w-.]` is a member.
+    source += `${SET.test(first) || SET.test(last) ? "\\-" : "-"}${one(last)}`;
+    at += 2;
+  }
+  return `${source}]`;
+}
+
+function translatedEscape(escape: string, isInClass: boolean): string {
+  const [letter = "", rest] = [escape[1], escape.slice(2)];
+  const argument = rest.replace(/^\{|\}$/g, "");
+  if (letter === "Q") return Array.from(rest.replace(/\\E$/, ""), literal).join("");
+  if (letter === "p" || letter === "P") return property(letter, argument, isInClass);
+  if (/^\\(x\{|U\w)/.test(escape)) return `\\u{${argument}}`;
+  if (/^\\(0|\d{3})/.test(escape))
+    return literal(String.fromCharCode(parseInt(escape.slice(1), 8)));
+  if (/[bBcdDfknrsStuvwWx\d]/.test(letter)) return escape;
+  // Most other letters have a meaning that differs between languages: `\h` is a space in Java, and a hex digit in Ruby.
+  return (
+    CONTROLS[escape] ??
+    (/(?![jJqT])[A-Za-z]/.test(letter) ? unknown(escape) : literal(escape.slice(1)))
+  );
+}
+
+function literal(char: string): string {
+  const code = char.codePointAt(0) as number;
+  return code > 0xff ? char : `\\x${code.toString(16).padStart(2, "0")}`;
+}
+
+/** Other languages write `\p{Script=Greek}` as `\p{Greek}` or `\p{IsGreek}`, and Java has `\p{Alnum}`. */
+function property(letter: string, name: string, isInClass: boolean): string {
+  const bare = name.replace(/^Is/, "");
+  for (const spelling of [bare, `Script=${bare}`]) {
+    if (compiled(`\\p{${spelling}}`, "u")) return `\\${letter}{${spelling}}`;
+  }
+  const members = POSIX_MEMBERS.get(name.toLowerCase());
+  if (members === undefined || (isInClass && letter === "P")) unknown(`\\${letter}{${name}}`);
+  return isInClass ? members : `[${letter === "P" ? "^" : ""}${members}]`;
+}

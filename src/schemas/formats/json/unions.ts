@@ -1,0 +1,154 @@
+/**
+ * Finds the branches of `anyOf` or `oneOf` that a value can match, by its type and its constants, such as
+ * `"kind": "refund"`. Trying each branch would cost their number for each level of a recursive union.
+ */
+import type { Rules } from "./schema.ts";
+
+/** What all values of some rules have in common. Values are results of `identityOf`. */
+interface Outline {
+  /** Without "integer", which counts as "number". */
+  readonly types: ReadonlySet<string> | undefined;
+  readonly values: ReadonlySet<string> | undefined;
+}
+
+/** The values that properties can have, if an object has them. */
+type Constants = ReadonlyMap<string, ReadonlySet<string>>;
+
+interface Branch extends Outline {
+  readonly rules: Rules;
+  readonly constants: Constants;
+}
+
+/** The constant that an object has for a property; undefined if it has none, or if that is not known. */
+export type ConstantOf = (name: string) => string | undefined;
+
+export class Union {
+  static readonly #known = new WeakMap<readonly Rules[], Union>();
+
+  /** The property for which the branches have the most constants. */
+  readonly tag: string | undefined;
+  readonly #branches: readonly Branch[];
+  readonly #byTag = new Map<string, Branch[]>();
+  readonly #untagged: Branch[] = [];
+
+  static of(branches: readonly Rules[]): Union {
+    return remembered(Union.#known, branches, () => new Union(branches));
+  }
+
+  private constructor(branches: readonly Rules[]) {
+    this.#branches = branches.map((rules) => ({
+      ...outlineOf(rules),
+      rules,
+      constants: constantsOf(rules),
+    }));
+    this.tag = tagOf(this.#branches);
+    for (const branch of this.#branches) {
+      const values = this.tag === undefined ? undefined : branch.constants.get(this.tag);
+      if (values === undefined) this.#untagged.push(branch);
+      for (const value of values ?? []) remembered(this.#byTag, value, () => []).push(branch);
+    }
+  }
+
+  /** All other branches certainly refuse the value. Only an object has constants. */
+  candidates(type: string, constantOf?: ConstantOf): Rules[] {
+    const tag = this.tag === undefined ? undefined : constantOf?.(this.tag);
+    const found: Rules[] = [];
+    const lists = tag === undefined ? [this.#branches] : [this.#byTag.get(tag), this.#untagged];
+    for (const branches of lists) {
+      for (const { rules, types, constants } of branches ?? []) {
+        if (types?.has(type) === false) continue;
+        if (constantOf === undefined || agrees(constants, constantOf)) found.push(rules);
+      }
+    }
+    return found;
+  }
+
+  /** Whether branches have constants for the tag, but none has this one. */
+  lacks(tag: string | undefined): boolean {
+    return tag !== undefined && !this.#byTag.has(tag);
+  }
+}
+
+function agrees(constants: Constants, constantOf: ConstantOf): boolean {
+  for (const [name, values] of constants) {
+    const value = constantOf(name);
+    if (value !== undefined && !values.has(value)) return false;
+  }
+  return true;
+}
+
+function tagOf(branches: readonly Branch[]): string | undefined {
+  // Equal lists count once: an enum that all branches share tells none of them from another.
+  const lists = new Map<string, Set<string>>();
+  let [tag, most]: [string | undefined, number] = [undefined, 0];
+  for (const { constants } of branches) {
+    for (const [name, values] of constants) {
+      const { size } = remembered(lists, name, () => new Set<string>()).add([...values].join());
+      if (size > most) [tag, most] = [name, size];
+    }
+  }
+  return tag;
+}
+
+const outlines = new WeakMap<Rules, Outline>();
+const constants = new WeakMap<Rules, Constants>();
+
+/** It ends, because the parser refuses a `$ref` that leads back to itself for the same value. */
+export function outlineOf(rules: Rules): Outline {
+  return remembered(outlines, rules, () => {
+    const types = rules.type?.map((type) => (type === "integer" ? "number" : type));
+    const common = (key: keyof Outline, own: readonly string[] | undefined) =>
+      intersection([
+        own && new Set(own),
+        ...partsOf(rules).map((part) => outlineOf(part)[key]),
+        ...unionsOf(rules).map((branches) => union(branches.map((each) => outlineOf(each)[key]))),
+      ]);
+    return { types: common("types", types), values: common("values", rules.const ?? rules.enum) };
+  });
+}
+
+function constantsOf(rules: Rules): Constants {
+  return remembered(constants, rules, () => {
+    const found = new Map<string, ReadonlySet<string>>();
+    const add = (name: string, values: Values): void => {
+      if (values !== undefined) found.set(name, intersection([values, found.get(name)]) ?? values);
+    };
+    for (const [name, property] of rules.properties ?? []) add(name, outlineOf(property).values);
+    for (const part of partsOf(rules))
+      constantsOf(part).forEach((values, name) => add(name, values));
+    for (const branches of unionsOf(rules)) {
+      const all = branches.map(constantsOf);
+      for (const name of all[0]?.keys() ?? []) add(name, union(all.map((each) => each.get(name))));
+    }
+    return found;
+  });
+}
+
+function partsOf({ $ref, allOf = [] }: Rules): readonly Rules[] {
+  return $ref === undefined ? allOf : [$ref, ...allOf];
+}
+
+function unionsOf({ anyOf, oneOf }: Rules): (readonly Rules[])[] {
+  return [anyOf, oneOf].filter((branches) => branches !== undefined);
+}
+
+/** Undefined stands for all values. */
+type Values = ReadonlySet<string> | undefined;
+
+function intersection(sets: readonly Values[]): Values {
+  return sets.reduce((a, b) => (a && b ? new Set([...a].filter((each) => b.has(each))) : (a ?? b)));
+}
+
+function union(sets: readonly Values[]): Values {
+  return sets.includes(undefined) ? undefined : new Set(sets.flatMap((each) => [...(each ?? [])]));
+}
+
+function remembered<Key, Value>(
+  known: { get(key: Key): Value | undefined; set(key: Key, value: Value): unknown },
+  key: Key,
+  compute: () => Value,
+): Value {
+  let value = known.get(key);
+  if (value === undefined) known.set(key, (value = compute()));
+  return value;
+}
