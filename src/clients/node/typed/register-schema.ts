@@ -1,17 +1,9 @@
-import {
-  checkTopicName,
-  headerList,
-  invalid,
-  type ProducerRecord,
-  ProglogError,
-  registryJson,
-  type SchemaVersion,
-  versionsPath,
-} from "#base";
-import { CONTROL_METHODS } from "#api/codecs";
+import { checkTopicName, headerList, invalid, type ProducerRecord, ProglogError } from "#base";
 import type { Calls } from "../calls.ts";
 import { type Codec, json } from "./codec.ts";
+import { versionFor } from "./find-version.ts";
 import type { InputOf, OutputOf, StandardJsonSchema } from "./standard-schema.ts";
+import { textsOfZodVersions } from "./zod-versions.ts";
 
 /** A codec whose records name a version of the subject `<topic>-value`. */
 export interface RegisteredSchema<Input, Output = Input> extends Codec<Input, Output> {
@@ -32,19 +24,8 @@ export async function registerSchema<Schema extends StandardJsonSchema>(
   signal: AbortSignal | undefined,
 ): Promise<RegisteredSchema<InputOf<Schema>, OutputOf<Schema>>> {
   checkTopicName(topic);
-  // The objects of these libraries are open, and the strict rules allow no new property in such an object.
-  const body = JSON.stringify({
-    schemaType: "JSON",
-    schema: jsonSchemaOf(schema),
-    compatibilityPolicy: "LENIENT",
-  });
-  const { encodeRequest, decodeResponse } = CONTROL_METHODS.CallSchemaRegistry;
-  const request = encodeRequest({ method: "POST", path: versionsPath(`${topic}-value`), body });
-  // It is retried like a read, because a repeated registration finds its version.
-  const answer = await calls.reading(signal, (timeoutMs) =>
-    calls.connection.unary("CallSchemaRegistry", request, decodeResponse, { signal, timeoutMs }),
-  );
-  const { id, version, guid } = registryJson(answer) as Required<SchemaVersion>;
+  const texts = [jsonSchemaOf(schema), ...textsOfZodVersions(schema)] as const;
+  const { id, version, guid } = await versionFor(calls, `${topic}-value`, texts, signal);
   const plain = json(schema);
   const codec: RegisteredSchema<InputOf<Schema>, OutputOf<Schema>> = {
     id,

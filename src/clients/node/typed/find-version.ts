@@ -1,0 +1,70 @@
+/** Finds or adds the version of a subject that the records of a program name. */
+import { isDeepStrictEqual } from "node:util";
+import { ProglogError, registryJson, type SchemaVersion, versionsPath } from "#base";
+import { CONTROL_METHODS } from "#api/codecs";
+import type { Calls } from "../calls.ts";
+
+type Version = Required<SchemaVersion>;
+
+/** Not permitted, not found, incompatible, invalid, or in a mode without new versions. */
+const REFUSED = /^(403\d*|4040[13]|409|4220[15])$/;
+
+/**
+ * The first of the JSON Schemas describes the program. The others are what other versions of its
+ * libraries make of the same source. An unchanged program must start even if it cannot add a version:
+ * it may lack the permission, or the subject may have newer versions whose records it cannot read.
+ */
+export async function versionFor(
+  calls: Calls,
+  subject: string,
+  given: readonly [string, ...string[]],
+  signal: AbortSignal | undefined,
+): Promise<Version> {
+  const path = versionsPath(subject);
+  const call = async (method: string, path: string, schema?: string): Promise<Version> => {
+    const { encodeRequest, decodeResponse } = CONTROL_METHODS.CallSchemaRegistry;
+    // The objects of these libraries are open, and the strict rules allow no new property in such an object.
+    const fields = { schemaType: "JSON", schema, compatibilityPolicy: "LENIENT" };
+    const request = encodeRequest({ method, path, body: schema ? JSON.stringify(fields) : "" });
+    // A registration is retried like a read, because a repeated one finds its version.
+    const answer = await calls.reading(signal, (timeoutMs) =>
+      calls.connection.unary("CallSchemaRegistry", request, decodeResponse, { signal, timeoutMs }),
+    );
+    return registryJson(answer) as Version;
+  };
+  const texts = new Set(given);
+  let found: Version | undefined;
+  for (const text of texts) {
+    found ??= await call("POST", path.replace(/\/versions$/, "?equivalent=true"), text).catch(
+      (caught: unknown) => void refusalOf(caught),
+    );
+  }
+  if (found !== undefined) {
+    if (isDeepStrictEqual(withoutDefaults(found.schema), withoutDefaults(given[0]))) return found;
+    // A new spelling of an old version would become the latest, and so undo the changes after it.
+    if ((await call("GET", `${path}/latest`)).version !== found.version) return found;
+  }
+  let refusal: ProglogError | undefined;
+  for (const text of texts) {
+    try {
+      return await call("POST", path, text);
+    } catch (caught) {
+      const error = refusalOf(caught);
+      if (found !== undefined) return found;
+      refusal ??= error;
+    }
+  }
+  throw refusal as ProglogError;
+}
+
+/** Throws all other errors, which say nothing about the schema. */
+function refusalOf(caught: unknown): ProglogError {
+  if (caught instanceof ProglogError && REFUSED.test(caught.details["error_code"] ?? ""))
+    return caught;
+  throw caught;
+}
+
+/** A default such as `() => Date.now()` differs at each start, and cannot be told from a constant. */
+function withoutDefaults(text: string): unknown {
+  return JSON.parse(text, (key, value: unknown) => (key === "default" ? undefined : value));
+}
