@@ -21,6 +21,18 @@ test("the canonical text of Avro drops spelling, and keeps attributes and digits
   });
 });
 
+test("comments of Avro are dropped, except in strings", () => {
+  const text = `/* A "licence".
+    */ { "type": /**/ "int", // The "unit.
+    "doc": "\\"http://a/*b*/" } // The end`;
+  assert.equal(
+    jobs.parse(schemaOf("AVRO", text)).canonical,
+    '{"type":"int","doc":"\\"http://a/*b*/"}',
+  );
+  for (const invalid of ['"int" /* open', '"int" /', "1/**/2"])
+    assert.throws(() => jobs.parse(schemaOf("AVRO", invalid)), /not JSON/);
+});
+
 test("invalid Avro schemas are refused", () => {
   const deep = Array.from({ length: 65 }).reduce((items) => ({ type: "array", items }), "int");
   for (const [type, reason] of [

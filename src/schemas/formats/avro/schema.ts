@@ -47,6 +47,8 @@ interface Scope {
 const PRIMITIVE = /^(null|boolean|int|long|float|double|bytes|string)$/;
 /** Java accepts all letters, and schemas from there must be importable. */
 const NAME = /^[\p{L}_][\p{L}\p{N}_]*$/u;
+/** Java's parser accepts both kinds of comments. What has no end is one token, which keeps the search linear. */
+const STRING_OR_COMMENT = /"[^"\\]*(?:\\[^][^"\\]*)*"?|(\/\/[^\n\r]*|\/\*[^]*?\*\/)|\/\*[^]*/g;
 
 export function parseAvro(source: Schema): AvroSchema {
   const named = new Map<string, AvroType>();
@@ -55,11 +57,23 @@ export function parseAvro(source: Schema): AvroSchema {
     const known = roots.get(owner.text);
     if (known !== undefined) return known;
     for (const { schema } of owner.references) load(schema);
-    const root = parseType(parseExactly(owner.text), { owner, named, namespace: "" }, 0);
+    const root = parseType(
+      parseExactly(withoutComments(owner.text)),
+      { owner, named, namespace: "" },
+      0,
+    );
     roots.set(owner.text, root);
     return root;
   };
   return { source, root: load(source) };
+}
+
+/** Spaces take their place, so that the position in an error is that in the file. */
+function withoutComments(text: string): string {
+  return text.replace(
+    STRING_OR_COMMENT,
+    (token, comment?: string) => comment?.replace(/./g, " ") ?? token,
+  );
 }
 
 function typeOf(kind: Kind, json: JsonObject, members: readonly AvroType[] = []): AvroType {

@@ -39,6 +39,15 @@ const META_OPTIONS = {
   EnumValue: "enum_value",
 };
 
+export const META_FILE = "confluent/meta.proto";
+
+/** Whether a name is that of an option in `META_FILE`. */
+export function isMetaOption(name: string): boolean {
+  return Object.values(META_OPTIONS).some(
+    (of) => name.replace(/^\./, "") === `confluent.${of}_meta`,
+  );
+}
+
 const DEFINITIONS = new Map(
   Object.entries({
     "confluent/meta":
@@ -49,6 +58,7 @@ const DEFINITIONS = new Map(
         .join(""),
     "confluent/type/decimal": DECIMAL,
     "confluent/types/decimal": DECIMAL,
+    "confluent/type/variant": message("Variant", "bytes: metadata value"),
     "google/type/calendar_period": enumOf(
       "CalendarPeriod",
       "CALENDAR_PERIOD_UNSPECIFIED DAY WEEK FORTNIGHT MONTH QUARTER HALF YEAR",

@@ -5,8 +5,8 @@ import { mergeFromText } from "@bufbuild/protobuf/txtpb";
 import * as pb from "@bufbuild/protobuf/wkt";
 import { checkUnique, refuse, within } from "../format.ts";
 import type { Schema } from "../format.ts";
-import { builtInFile } from "./built-in.ts";
-import { Names, scopesOf } from "./names.ts";
+import { builtInFile, isMetaOption, META_FILE } from "./built-in.ts";
+import { Names, refuseUndefined, scopesOf } from "./names.ts";
 import { FIELD_NUMBER_MAX, parseProto } from "./parse.ts";
 import type { ParsedFile, WrittenOption } from "./parse.ts";
 
@@ -31,9 +31,13 @@ export function parseProtobuf(root: Schema): ProtoSchema {
     const parsed = readFile(text);
     parsed.file.name = name;
     checkUnique("import", parsed.file.dependency);
-    const imports = parsed.file.dependency.map((path) =>
-      load(path, schema?.references.find((each) => each.name === path)?.schema),
-    );
+    const loadImport = (path: string): ProtoSchema =>
+      load(path, schema?.references.find((each) => each.name === path)?.schema);
+    const imports = parsed.file.dependency.map(loadImport);
+    if (lacksMetaImport(parsed, imports)) {
+      parsed.file.dependency.push(META_FILE);
+      imports.push(loadImport(META_FILE));
+    }
     const result = link(parsed, imports);
     linked.set(name, result);
     return result;
@@ -58,19 +62,40 @@ function readFile(text: string): ParsedFile {
   return { file, options: [] };
 }
 
-function link({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): ProtoSchema {
-  // Each file comes after its imports.
-  const files = new Map(
+/**
+ * Confluent's converter for Kafka Connect uses these options without their import, and its registry knows them anyway.
+ * With the import, the stored text is also valid for `protoc`.
+ */
+function lacksMetaImport({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): boolean {
+  const used = options.filter(({ names: [first = ""] }) => isMetaOption(first.slice(1, -1)));
+  if (used.length === 0 || file.dependency.includes(META_FILE)) return false;
+  const names = namesFor(file, imports);
+  return used.some(
+    (option) => findOption(option.names[0] as string, option, file, names) === undefined,
+  );
+}
+
+/** Each file comes after its imports. */
+function filesOf(imports: readonly ProtoSchema[]): Map<string, pb.FileDescriptorProto> {
+  return new Map(
     imports.flatMap(({ registry }) =>
       [...registry.files].map(({ proto }) => [proto.name, proto] as const),
     ),
   );
+}
+
+function namesFor(file: pb.FileDescriptorProto, imports: readonly ProtoSchema[]): Names {
+  const files = filesOf(imports);
   const visible = new Set(imports.map((each) => each.file.proto));
   for (const { dependency, publicDependency } of visible) {
     for (const at of publicDependency)
       visible.add(files.get(dependency[at] as string) as typeof file);
   }
-  const names = new Names([...visible, file]);
+  return new Names([...visible, file]);
+}
+
+function link({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): ProtoSchema {
+  const names = namesFor(file, imports);
   const top = file.package && `.${file.package}`;
   for (const [scope, of] of scopesOf(file)) {
     for (const field of [...of.extension, ...("field" in of ? of.field : [])]) {
@@ -88,7 +113,7 @@ function link({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): P
   // Standard options shape the types, and custom options need the types.
   const isCustom = (option: WrittenOption): boolean =>
     option.names.some((name) => name.startsWith("("));
-  for (const option of options) if (!isCustom(option)) setOption(option, top, names);
+  for (const option of options) if (!isCustom(option)) setOption(option, file, names);
   for (const [, of] of scopesOf(file)) {
     if ("field" in of) checkMembers(of, of.field, [...of.reservedRange, ...of.extensionRange], 1);
     for (const type of of.enumType) {
@@ -99,9 +124,9 @@ function link({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): P
     }
   }
   const registry = createFileRegistry(
-    create(pb.FileDescriptorSetSchema, { file: [...files.values(), file] }),
+    create(pb.FileDescriptorSetSchema, { file: [...filesOf(imports).values(), file] }),
   );
-  for (const option of options) if (isCustom(option)) setOption(option, top, names, registry);
+  for (const option of options) if (isCustom(option)) setOption(option, file, names, registry);
   return { file: registry.getFile(file.name) as DescFile, registry, names };
 }
 
@@ -140,19 +165,33 @@ function checkMembers(
   }
 }
 
+/** The full name of an extension that is `written` in parentheses. */
+function findOption(
+  written: string,
+  { scope }: WrittenOption,
+  file: pb.FileDescriptorProto,
+  names: Names,
+): string | undefined {
+  const name = written.slice(1, -1);
+  const found = names.find(name, [file.package && `.${file.package}`, ...scope].join("."), [
+    "extension",
+  ]);
+  // A package such as `io.confluent.shop` hides the package `confluent`, except in Confluent's parser.
+  return found ?? (isMetaOption(name) ? names.find(name, "", ["extension"]) : undefined);
+}
+
 /** `option (a).b = 1` means `[a] { b: 1 }` in the text format. */
 function setOption(
   option: WrittenOption,
-  top: string,
+  file: pb.FileDescriptorProto,
   names: Names,
   registry?: FileRegistry,
 ): void {
-  const scope = [top, ...option.scope].join(".");
-  const path = option.names.map((name) =>
-    name.startsWith("(")
-      ? `[${names.resolve(name.slice(1, -1), scope, ["extension"]).slice(1)}]`
-      : name,
-  );
+  const path = option.names.map((name) => {
+    if (!name.startsWith("(")) return name;
+    const full = findOption(name, option, file, names) ?? refuseUndefined(name.slice(1, -1));
+    return `[${full.slice(1)}]`;
+  });
   const text = `${path.join(" { ")}: ${option.value}${" }".repeat(path.length - 1)}`;
   mergeFromText(option.type, (option.owner.options ??= create(option.type)), text, { registry });
 }

@@ -68,6 +68,10 @@ export class Names {
   }
 
   resolve(name: string, from: string, kinds?: readonly Kind[]): string {
-    return this.find(name, from, kinds) ?? refuse(`"${name}" is not defined here or in an import`);
+    return this.find(name, from, kinds) ?? refuseUndefined(name);
   }
+}
+
+export function refuseUndefined(name: string): never {
+  refuse(`"${name}" is not defined here or in an import`);
 }

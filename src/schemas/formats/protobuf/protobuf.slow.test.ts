@@ -16,6 +16,39 @@ test("text and descriptor have one canonical text, which has the same descriptor
   assert.equal(normalized, 'syntax = "proto3";\n\nmessage M {\n  int32 a = 1;\n  M b = 2;\n}\n');
 });
 
+test("Confluent's options need no import, and get one", () => {
+  const body = `option (confluent.file_meta).doc = "a";
+    message M {
+      option (.confluent.message_meta) = { tags: ["b"] };
+      int32 a = 1 [(confluent.field_meta) = { params: [{ key: "connect.type", value: "int16" }] }];
+      enum E { option (confluent.enum_meta).doc = "c"; A = 0 [(confluent.enum_value_meta).doc = "d"]; }
+    }`;
+  for (const name of ["shop.public.items", "io.confluent.shop"]) {
+    const head = `syntax = "proto3"; package ${name};`;
+    const texts = jobs.parse(proto(head + body));
+    assert.match(texts.canonical, /import "confluent\/meta.proto";.*int16/s);
+    assert.deepEqual(jobs.parse(proto(`${head} import "confluent/meta.proto"; ${body}`)), texts);
+  }
+  const own = proto('syntax = "proto3"; import public "confluent/meta.proto";');
+  const text = `syntax = "proto3"; import "own"; ${body}`;
+  assert.doesNotMatch(jobs.parse(schemaOf("PROTOBUF", text, { own })).canonical, /meta.proto/);
+  assert.throws(() => jobs.parse(message("int32 a = 1 [(confluent.other) = 1];")), /not defined/);
+});
+
+test("Protobuf with unknown fields is invalid, and is decoded without them", () => {
+  const reader = readerOf(message("int32 a = 1; M m = 2; map<int32, int32> by = 3;"));
+  const unknown = [120, 1, 114, 1, 200, 109, 0, 0, 0, 0];
+  const bytes = [0, ...unknown, 8, 7, 18, unknown.length, ...unknown];
+  assert.equal(reader.decode(bytes), '{"a":7,"m":{"a":0,"by":{}},"by":{}}');
+  assert.match(reader.problem(bytes), /number 15/);
+  assert.throws(() => reader.decode([0, 0, 1]), /number 0/);
+  assert.throws(() => reader.decode([0, 26, 4, 120, 8, 16, 1]), /number 15/);
+  const old = readerOf(
+    proto("message M { enum E { A = 1; } optional E e = 1; optional int32 a = 2; }"),
+  );
+  assert.equal(old.decode([0, 8, 5, 16, 1]), '{"a":1}');
+});
+
 test("invalid .proto files are refused", () => {
   for (const [body, reason] of [
     ["int32 a = 1; int32 b = 1;", /twice/],

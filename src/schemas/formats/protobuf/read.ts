@@ -14,6 +14,7 @@ import {
 import type { Payload } from "../format.ts";
 import * as limits from "../limits.ts";
 import type { ProtoSchema } from "./link.ts";
+import { FIELD_NUMBER_MAX } from "./parse.ts";
 
 const [VARINT, FIXED64, DELIMITED, FIXED32] = [0, 1, 2, 5];
 const ANY = "google.protobuf.Any";
@@ -23,6 +24,8 @@ interface Layout {
   readonly fields: Map<number, Field>;
   readonly required: Field[];
   readonly extensions: readonly { start: number; end: number }[];
+  /** The library does not skip an unknown field in the entry of a map, and would misread what follows. */
+  readonly isEntry: boolean;
 }
 
 interface Field {
@@ -39,8 +42,11 @@ interface Field {
 const layouts = new WeakMap<DescMessage, Layout>();
 /** The values that were checked. Each byte of an extension or an `Any` may be one. */
 let valueCount = 0;
+/** A reader ignores the fields, and the values of enums, that its schema lacks. */
+let skipsUnknown = false;
 
 export function checkProtobuf(schema: ProtoSchema, payload: Payload): void {
+  skipsUnknown = false;
   checkMessage(layoutOf(messageOf(schema, payload)), payload, 1);
 }
 
@@ -48,6 +54,7 @@ export function decodeProtobuf(schema: ProtoSchema, payload: Payload): string {
   const type = messageOf(schema, payload);
   const bytes = payload.bytes.subarray(payload.at, payload.end);
   valueCount = 0;
+  skipsUnknown = true;
   checkMessage(layoutOf(type), payload, 1);
   // The limit of the heap cannot stop a single huge list or string.
   checkValueCount(valueCount);
@@ -93,7 +100,12 @@ function readIndexes({ file }: ProtoSchema, input: Payload): DescMessage | undef
 function layoutOf(type: DescMessage): Layout {
   let layout = layouts.get(type);
   if (layout !== undefined) return layout;
-  layout = { fields: new Map(), required: [], extensions: type.proto.extensionRange };
+  layout = {
+    fields: new Map(),
+    required: [],
+    extensions: type.proto.extensionRange,
+    isEntry: false,
+  };
   layouts.set(type, layout);
   for (const each of type.fields) {
     let field = fieldOf(each.name, each);
@@ -102,7 +114,7 @@ function layoutOf(type: DescMessage): Layout {
         [1, fieldOf("key", { scalar: each.mapKey })],
         [2, fieldOf("value", each)],
       ]);
-      field = fieldOf(each.name, {}, { fields, required: [], extensions: [] });
+      field = fieldOf(each.name, {}, { fields, required: [], extensions: [], isEntry: true });
     }
     layout.fields.set(each.number, field);
     if (each.proto.label === Label.REQUIRED) layout.required.push(field);
@@ -136,7 +148,7 @@ function wireTypeOf(scalar: string): number {
 }
 
 function checkMessage(
-  { fields, required, extensions }: Layout,
+  { fields, required, extensions, isEntry }: Layout,
   input: Payload,
   depth: number,
 ): void {
@@ -148,12 +160,13 @@ function checkMessage(
     const wireType = tag & 7;
     const field = fields.get(number);
     if (field === undefined) {
-      // A record names the schema with which it was written. Without this, almost any message would pass.
-      if (!isInRanges(extensions, number))
-        refuse(`the schema has no field with the number ${number}`);
+      const isExtension = isInRanges(extensions, number);
+      const isSkipped = skipsUnknown && !isEntry && number > 0 && number <= FIELD_NUMBER_MAX;
+      // A record names the schema with which it was written. Without this, almost any message would be valid.
+      if (!isExtension && !isSkipped) refuse(`the schema has no field with the number ${number}`);
       const start = input.at;
       skipValue(wireType, input);
-      valueCount += input.at - start;
+      valueCount += isExtension ? input.at - start : 1;
       continue;
     }
     missing?.delete(field);
@@ -183,7 +196,7 @@ function checkValue(
   else if (layout !== undefined) checkMessage(layout, delimited(input), depth + 1);
   else skipValue(wireType, input);
   valueCount += isAny ? input.at - start : 1;
-  if (values === undefined) return;
+  if (values === undefined || skipsUnknown) return;
   const int32 = input.bytes
     .subarray(start, input.at)
     .reduceRight((high, byte) => (high << 7) | (byte & 127), 0);
