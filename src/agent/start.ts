@@ -260,6 +260,7 @@ function startServices(
     observer,
     latestSettingsOf: (topic) => data.log.topics.named(topic)?.settings,
     levelRefusal: () => replica.levels.refusal(SCHEMAS_LEVEL),
+    clusterId: () => data.directory.meta.clusterId,
   });
   // The registry reads its schemas from the log whose appends it checks, so it starts after the replica. Until here,
   // topics with validation take no records.

@@ -46,6 +46,27 @@ describe("the schema registry", () => {
     assert.equal((await api.ask("GET /subjects/c/metadata?key=major&value=2")).id, id + 1);
   });
 
+  test("a lookup finds a version in another order, and prefers the same order", async () => {
+    const json = (schema: object) => ({ schemaType: "JSON", schema: JSON.stringify(schema) });
+    const [first, second] = [
+      json({ type: "string", title: "a", description: "b" }),
+      json({ title: "a", type: "string", description: "b" }),
+    ];
+    const { id } = await api.ask("POST /subjects/sorted/versions?normalize=true", first);
+    // Another registry has normalized this one.
+    const other = await api.register("unsorted", second);
+    for (const query of ["", "?normalize=true"]) {
+      assert.equal((await api.ask(`POST /subjects/sorted${query}`, first)).id, id);
+      assert.equal((await api.ask(`POST /subjects/unsorted${query}`, first)).id, other.id);
+    }
+    await api.register("unsorted", first);
+    assert.equal((await api.ask("POST /subjects/unsorted", second)).id, other.id);
+    await assertCodes(
+      [40403, "POST /subjects/sorted", json({ type: "string", title: "b", description: "a" })],
+      [40403, "POST /subjects/sorted", { ...first, metadata: { sensitive: ["a"] } }],
+    );
+  });
+
   test("each level compares in its directions, and a refusal names the field", async () => {
     await api.ask("PUT /config/levels", { compatibility: "NONE" });
     for (const cents of ["boolean", "long"]) await api.register("levels", avro("L", { cents }));
@@ -187,5 +208,8 @@ test("the registry is the same after a round of compaction and a restore", async
   const second = await servers.start("second", { archiveRestore: true });
   const restored = new RegistryApi(second.rpcAddress);
   assert.deepEqual(await restored.ask("GET /schemas?deleted=true"), schemas);
-  assert.equal((await restored.register("next", avro("Next"))).id, 4);
+  await restored.ask("PUT /mode/other", { mode: "IMPORT" });
+  const taken = { ...avro("Other"), id: 3 };
+  assert.equal(await restored.code("POST /subjects/other/versions", taken), 42205);
+  assert.ok((await restored.register("next", avro("Next"))).id > 3);
 });

@@ -49,7 +49,7 @@ import { defaultNodeName } from "../config/settings.ts";
 import { offlineSettings, openDataLog } from "../data-log.ts";
 import type { DataLog, DataLogOptions, DataLogSettings } from "../data-log.ts";
 import { packSourceOf } from "./pack-source.ts";
-import { skipSchemaIds } from "./schema-ids.ts";
+import { reserveLaterIds, reserveLostIds } from "./schema-ids.ts";
 import { relianceOf } from "./cold-source-setup.ts";
 
 const END = { kind: "end" } as const;
@@ -88,6 +88,8 @@ export interface RestoredDirectory {
   readonly losses?: LossReport;
   /** The entries that an operator of the former cluster has given up; absent if there are none. */
   readonly givenUp?: readonly { readonly fromIndex: number; readonly toIndex: number }[];
+  /** Absent unless the schema registry may have changed after the target. */
+  readonly lacksSchemas?: true;
 }
 
 /**
@@ -148,7 +150,7 @@ export async function restoreDataDirectory(
         losses: found,
         source: packSourceOf(data, () => Promise.resolve()),
         makeOnlyVoter: () => makeOnlyVoter(data),
-        skipSchemaIds: (lostEntries) => skipSchemaIds(data, access, lostEntries),
+        reserveSchemaIds: () => reserveLostIds({ ...access, plan, log: data.log }),
       });
       return { ...result(), losses };
     }
@@ -165,7 +167,8 @@ export async function restoreDataDirectory(
     await makeOnlyVoter(data);
     const nowMs = systemClock.now();
     await appendLaterErasures({ ...access, plan, log: data.log, nowMs, observer });
-    return result();
+    const lacksSchemas = await reserveLaterIds({ ...access, plan, log: data.log });
+    return { ...result(), ...(lacksSchemas && { lacksSchemas }) };
   });
 }
 

@@ -1,13 +1,20 @@
 /**
- * A lost last pack can have registered schemas, whose ids are still in records and in the caches of clients. If the
- * registry gave such an id again, readers would decode those records with the wrong schema.
+ * A restore can leave out entries that have registered schemas, whose ids are still in records and in the caches of
+ * clients. The registry skips ids in a new cluster by itself, but only from the highest one in its own rows. That is not
+ * enough if those entries have created the registry, or imported a higher id. So the restore reserves an id above all
+ * that the archive has.
  */
-import { appendTo, ArchivedBatches, isFrozen } from "#storage/archive";
-import type { CommandOptions } from "#storage/archive";
+import {
+  appendTo,
+  ArchivedBatches,
+  raiseLevel,
+  stateAtEnd,
+  undefinedIfUnreadable,
+} from "#storage/archive";
+import type { CommandOptions, RestorePlan } from "#storage/archive";
 import {
   encodeBatch,
   ENTRY_TYPE,
-  hasCode,
   isInternalName,
   SCHEMAS_LEVEL,
   SCHEMAS_TOPIC,
@@ -15,57 +22,88 @@ import {
   systemClock,
 } from "#base";
 import { encodeParts, encodeTopicChange, isErasable } from "#storage/log";
-import type { Partition, StoredBatch } from "#storage/log";
+import type { Log, Partition, StoredBatch, TopicTable } from "#storage/log";
 import { highestIdIn, recordReserving } from "#schemas/registry";
-import type { DataLog } from "../data-log.ts";
 
-/** Lets the registry skip one id for each lost entry. The log must have a term of its own, and own the archive. */
-export async function skipSchemaIds(
-  data: DataLog,
-  access: CommandOptions,
-  lostEntries: number,
-): Promise<void> {
-  const { log } = data;
+export interface SchemaIdOptions extends CommandOptions {
+  readonly plan: RestorePlan;
+  /** The restored log, with a term of its own and no other voter. */
+  readonly log: Log;
+}
+
+/** For a target before the end. Resolves with whether it has reserved an id, which is durable then. */
+export async function reserveLaterIds(options: SchemaIdOptions): Promise<boolean> {
+  const { plan, log } = options;
+  const { view } = plan;
+  const isDamaged = view.damage !== undefined;
+  const isAtEnd = !isDamaged && plan.index === view.nextIndex - 1;
+  const last = view.tail.at(-1) ?? view.packs.at(-1);
+  if (isAtEnd || (last?.featureLevel ?? 0) < SCHEMAS_LEVEL) return false;
+  const end = await stateAtEnd({ ...options, view }).catch(undefinedIfUnreadable);
+  if (end === undefined) return reserve(options, log.topics);
+  const [own, later] = [registryIn(log.topics), registryIn(end.topics)];
+  const isSame = own?.topicId === later?.topicId && own?.nextOffset === later?.nextOffset;
+  return (isDamaged || !isSame) && reserve(options, end.topics);
+}
+
+/** For entries that cannot be read. Below the feature level of schemas, they are taken to have none. */
+export function reserveLostIds(options: SchemaIdOptions): Promise<boolean> {
+  const { control, topics } = options.log;
+  return control.featureLevel < SCHEMAS_LEVEL ? Promise.resolve(false) : reserve(options, topics);
+}
+
+/** `latest` is the newest known state of the archive's topics. */
+async function reserve(options: SchemaIdOptions, latest: TopicTable): Promise<boolean> {
+  const { log } = options;
   const { topics } = log;
-  if (log.control.featureLevel < SCHEMAS_LEVEL || !isInternalName(SCHEMAS_TOPIC, topics)) return;
+  if (!isInternalName(SCHEMAS_TOPIC, topics)) return false;
+  const record = recordReserving(await highestId(options, latest));
+  if (record === undefined) return false;
   const nowMs = systemClock.now();
-  if (topics.named(SCHEMAS_TOPIC) === undefined) {
+  raiseLevel(log, nowMs, SCHEMAS_LEVEL);
+  if (registryIn(topics) === undefined) {
     const topic = { name: SCHEMAS_TOPIC, partitions: 1, settings: SCHEMAS_TOPIC_SETTINGS };
     appendTo(log, nowMs, ENTRY_TYPE.topic, encodeTopicChange({ kind: "create", ...topic }));
   }
-  const rows = topics.named(SCHEMAS_TOPIC)?.partitions[0] as Partition;
-  const record = recordReserving((await highestId(data, access, rows)) + lostEntries);
-  if (record === undefined) return;
+  const rows = registryIn(topics) as Partition;
   const position = { baseOffset: rows.nextOffset, leaderEpoch: log.hardState.term };
   const batch = encodeBatch([record], { nowMs, ...position });
   const part = { topicId: rows.topicId, partition: 0, batch };
   appendTo(log, nowMs, ENTRY_TYPE.topicRecords, encodeParts([part]));
+  await log.sync();
+  return true;
 }
 
-/** The number of rows is no bound for it, because an import can state any id. */
-async function highestId(
-  { log, directory }: DataLog,
-  access: CommandOptions,
-  { topicId, nextOffset }: Partition,
-): Promise<number> {
+function registryIn(topics: TopicTable): Partition | undefined {
+  return isInternalName(SCHEMAS_TOPIC, topics)
+    ? topics.named(SCHEMAS_TOPIC)?.partitions[0]
+    : undefined;
+}
+
+/** Reads the rows: their number is no bound for the highest id, because an import can state any. */
+async function highestId(options: SchemaIdOptions, latest: TopicTable): Promise<number> {
+  const { plan, log, signal = new AbortController().signal } = options;
+  // These are two topics if the registry's was deleted after the target.
+  const registries = [log.topics, latest].flatMap((topics) => registryIn(topics) ?? []);
+  if (registries.length === 0) return 0;
+  const topicIds = [...new Set(registries.map(({ topicId }) => topicId))];
   let highest = 0;
-  const take = ({ topicId: id, batch }: StoredBatch): Promise<void> => {
-    if (id === topicId && isErasable(batch)) highest = Math.max(highest, highestIdIn(batch));
+  const take = ({ topicId, batch }: StoredBatch): Promise<void> => {
+    if (topicIds.includes(topicId) && isErasable(batch))
+      highest = Math.max(highest, highestIdIn(batch));
     return Promise.resolve();
   };
-  try {
-    await new ArchivedBatches(access).search(directory.meta.clusterId, {
-      ranges: [{ topicId, partition: 0, from: 0, to: nextOffset }],
-      wantsDeleted: undefined,
-      topics: log.topics,
-      fromIndex: topicId,
-      signal: access.signal ?? new AbortController().signal,
-      take,
-    });
-    return highest;
-  } catch (error) {
-    if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) throw error;
-    // The other packs are searched. Each row in this one can have taken a further id.
-    return highest + nextOffset;
-  }
+  const search = {
+    ranges: topicIds.map((topicId) => ({ topicId, partition: 0, from: 0, to: Infinity })),
+    wantsDeleted: undefined,
+    topics: latest,
+    fromIndex: Math.min(...topicIds),
+    signal,
+    take,
+  };
+  // If an object cannot be read, the others are still searched.
+  await new ArchivedBatches(options)
+    .search(plan.view.head.owner, search)
+    .catch(undefinedIfUnreadable);
+  return highest;
 }

@@ -114,7 +114,7 @@ async function restore(context: Context, location: string, options: RestoreOptio
       onProgress: ({ doneBytes, totalBytes }) => show(doneBytes / totalBytes, doneBytes),
     }),
   );
-  const { clusterId, losses, givenUp } = restored;
+  const { clusterId, losses, givenUp, lacksSchemas } = restored;
   if (json) {
     out.json({
       dataDir,
@@ -123,6 +123,7 @@ async function restore(context: Context, location: string, options: RestoreOptio
       tookOver: takeOver,
       ...losses,
       givenUp,
+      lacksSchemas,
     });
     return;
   }
@@ -131,6 +132,10 @@ async function restore(context: Context, location: string, options: RestoreOptio
   for (const { fromIndex, toIndex } of givenUp ?? [])
     out.line(
       `the former cluster gave up the entries ${fromIndex} to ${toIndex}; reads of their records fail with DATA_LOSS`,
+    );
+  if (lacksSchemas)
+    out.line(
+      "schemas that were registered after the target are left out; no other schema gets their ids",
     );
   out.line(
     `restored everything${(losses ?? givenUp) === undefined ? "" : " else"} up to ${pointText(restored)}; the id of the new cluster is ${clusterId}`,

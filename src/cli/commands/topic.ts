@@ -94,7 +94,7 @@ export function define(command: Command, run: Run): void {
         throw invalid(`${name} has all delayed records of a topic: delete them with --force`);
       const message =
         name === SCHEMAS_TOPIC
-          ? `${name} has all schemas, without which records cannot be decoded: delete it with --force`
+          ? `${name} has all schemas, without which records cannot be decoded, and other schemas would get their ids: delete it with --force`
           : `${name} has the offsets of all consumer groups: delete one with proglog group delete, or all with --force`;
       throw invalid(message);
     }

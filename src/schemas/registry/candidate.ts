@@ -1,13 +1,14 @@
 /** A schema from a request: parsed, looked up, and compared with the versions of its subject. */
+import { isDeepStrictEqual } from "node:util";
 import { hasCode, ProglogError } from "#base";
 import type { Schema } from "#schemas/formats";
 import { invalidSchema, noSchema, noSubject } from "./errors.ts";
 import * as limits from "./limits.ts";
 import { tableFor, versionAnswer } from "./reads.ts";
-import { fieldsOf, flag, givenSchema, versionNumber } from "./request.ts";
+import { fieldsOf, flag, givenPolicy, givenSchema, versionNumber } from "./request.ts";
 import type { Call, GivenSchema } from "./request.ts";
 import { hashOf } from "./rows.ts";
-import type { SchemaContent, Version } from "./rows.ts";
+import type { Config, SchemaContent, SchemaRow, Version } from "./rows.ts";
 import { LATEST } from "./table.ts";
 import type { RegistryTable } from "./table.ts";
 
@@ -17,7 +18,11 @@ export interface Candidate {
   readonly hash: string;
   /** Without normalization. A client that turns that on must still find its version. */
   readonly plainHash: string;
+  readonly normalizedText: string;
 }
+
+/** Of stored schemas, so that a lookup parses each of them at most once. */
+const normalizedTexts = new WeakMap<SchemaRow, string>();
 
 /** Throws unless the referenced versions exist, and the client may read them. */
 export function resolveReferences(
@@ -48,13 +53,19 @@ export async function candidateOf(
   const schema = table.resolved(sent);
   const { canonical, normalized } = await call.formats.parse(schema, call).catch(blameSchema);
   const plain = { ...sent, text: canonical };
-  const sorted = references.toSorted((a, b) => (a.name < b.name ? -1 : 1));
+  const sorted = byName(references);
   const normalizes = flag(call, "normalize") || table.configOf(subject).normalize === true;
   const content = normalizes ? { ...sent, text: normalized } : plain;
   const hashOfId = (id: number): string => hashes.get(id) as string;
   // The order of references is no part of the identity.
   const identity = (of: SchemaContent): string => hashOf({ ...of, references: sorted }, hashOfId);
-  return { content, schema, hash: identity(content), plainHash: identity(plain) };
+  return {
+    content,
+    schema,
+    hash: identity(content),
+    plainHash: identity(plain),
+    normalizedText: normalized,
+  };
 }
 
 function blameSchema(error: unknown): never {
@@ -84,10 +95,11 @@ export async function incompatibilities(
   subject: string,
   schema: Schema,
   versions: readonly Version[],
+  policy?: Config["compatibilityPolicy"],
 ): Promise<string[]> {
   const { compatibilityLevel: level, compatibilityPolicy } = table.configOf(subject);
   if (level === "NONE") return [];
-  const options = { ...call, isLenient: compatibilityPolicy === "LENIENT" };
+  const options = { ...call, isLenient: (policy ?? compatibilityPolicy) === "LENIENT" };
   const compare = async (reader: Schema, writer: Schema, what: string): Promise<string[]> => {
     const reasons = await call.formats.compare(reader, writer, options).catch(blameSchema);
     return reasons.map((reason) => `${what}: ${reason}`);
@@ -119,14 +131,51 @@ export async function lookUp(call: Call, subject: string): Promise<object> {
   const withDeleted = flag(call, "deleted");
   if (table.versions(subject, withDeleted).length === 0) throw noSubject(subject);
   const candidate = await candidateOf(call, table, subject, given);
-  const found = table
-    .versions(subject, withDeleted)
-    .findLast(({ id }) => isSame(candidate, table.schema(id)));
-  if (found === undefined) throw noSchema();
+  const versions = table.versions(subject, withDeleted);
+  const found =
+    versions.findLast(({ id }) => isSame(candidate, table.schema(id))) ??
+    (await findReordered(call, table, candidate, versions));
+  // A permanent deletion can have come in between.
+  if (found === undefined || table.schemasNamed(found.id).length === 0) throw noSchema();
   return versionAnswer(call, table, subject, found);
 }
 
-/** Without a version, the answer is whether a registration would accept the schema. */
+/**
+ * The latest version that differs only in an order without meaning. A hash cannot find it: the registration may have
+ * normalized it although this request does not, and the source of an import normalizes by other rules.
+ */
+async function findReordered(
+  call: Call,
+  table: RegistryTable,
+  { content, normalizedText }: Candidate,
+  versions: readonly Version[],
+): Promise<Version | undefined> {
+  // Normalization keeps the length, so few versions are parsed.
+  const isAlike = ({ type, text, references, metadata }: SchemaRow): boolean =>
+    type === content.type &&
+    text.length === normalizedText.length &&
+    isDeepStrictEqual(byName(references), byName(content.references)) &&
+    isDeepStrictEqual(metadata, content.metadata);
+  const alike = versions.flatMap((version) => {
+    const row = table.schema(version.id);
+    return isAlike(row) ? { version, row, schema: table.resolved(row) } : [];
+  });
+  for (const { version, row, schema } of alike.reverse()) {
+    const text = normalizedTexts.get(row) ?? (await call.formats.parse(schema, call)).normalized;
+    normalizedTexts.set(row, text);
+    if (text === normalizedText) return version;
+  }
+  return undefined;
+}
+
+function byName(references: SchemaContent["references"]): SchemaContent["references"] {
+  return references.toSorted((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+/**
+ * Without a version, the answer is whether a registration would accept the schema. A policy in the request replaces
+ * that of the subject.
+ */
 export async function testCompatibility(
   call: Call,
   subject: string,
@@ -134,14 +183,16 @@ export async function testCompatibility(
 ): Promise<object> {
   const table = await tableFor(call, subject);
   const number = version === undefined ? undefined : versionNumber(version);
-  const candidate = await candidateOf(call, table, subject, givenSchema(fieldsOf(call)));
+  const fields = fieldsOf(call);
+  const policy = givenPolicy(fields);
+  const candidate = await candidateOf(call, table, subject, givenSchema(fields));
   const present = table.versions(subject);
   let versions: Version[];
   if (number === LATEST) versions = present.slice(-1);
   else if (number !== undefined) versions = [table.version(subject, number)];
   else if (present.some(({ id }) => isSame(candidate, table.schema(id)))) versions = [];
   else versions = versionsToCompare(table, subject);
-  const reasons = await incompatibilities(call, table, subject, candidate.schema, versions);
+  const reasons = await incompatibilities(call, table, subject, candidate.schema, versions, policy);
   return {
     is_compatible: reasons.length === 0,
     messages: flag(call, "verbose") ? reasons : undefined,

@@ -9,11 +9,12 @@
  *
  * - A change is one batch, appended at the offset up to which its writer has read. So changes have one
  *   order, and each was decided with all earlier ones.
- * - An id never has two schemas: no row is removed, and that of a deleted schema keeps its hash.
+ * - An id never has two schemas: no row is removed, and that of a deleted schema keeps its hash. Ids whose rows
+ *   may be lost are skipped (`ids.ts`).
  * - The references of a stored schema are stored too.
  * - Only a schema that this server already knows is answered without a read barrier.
  *
  * Not in this folder: parsing, comparing and checking, which `formats` does in its thread.
  */
 export { SchemaRegistry } from "./registry.ts";
-export { highestIdIn, recordReserving } from "./reserved-ids.ts";
+export { highestIdIn, recordReserving } from "./ids.ts";

@@ -4,6 +4,8 @@ const MiB = 1024 * 1024;
 export const rowsBytesMax: number = 32 * MiB;
 /** What a row counts besides its key and value, for its objects and index entries. */
 export const rowOverheadBytes = 128;
+/** No registry can give more ids, because each one keeps a row for good. */
+export const givenIdsMax: number = rowsBytesMax / rowOverheadBytes;
 /** The row of a subject lists all its versions, and their deletion must fit into one batch. */
 export const versionsMax = 5_000;
 export const referencesMax = 1_000;

@@ -8,11 +8,12 @@ import {
 } from "./candidate.ts";
 import type { Candidate } from "./candidate.ts";
 import { overtaken, refusal } from "./errors.ts";
+import { newId } from "./ids.ts";
 import * as limits from "./limits.ts";
 import { schemaAnswer } from "./reads.ts";
-import { checkSubjectName, choice, fieldsOf, givenNumber, givenSchema } from "./request.ts";
+import { checkSubjectName, fieldsOf, givenNumber, givenPolicy, givenSchema } from "./request.ts";
 import type { Call, Fields } from "./request.ts";
-import { guidOf, POLICIES } from "./rows.ts";
+import { guidOf } from "./rows.ts";
 import type { Config, SchemaRow, Version } from "./rows.ts";
 import type { Decision } from "./store.ts";
 import type { RegistryTable } from "./table.ts";
@@ -23,7 +24,7 @@ interface Wanted {
   readonly id: number | undefined;
   readonly version: number | undefined;
   readonly guid: string | undefined;
-  /** For a subject that is new. */
+  /** For a subject that is new, or was deleted. */
   readonly policy: Config["compatibilityPolicy"] | undefined;
 }
 
@@ -81,7 +82,7 @@ function wantedOf(subject: string, fields: Fields): Wanted {
     id: givenNumber(fields, "id"),
     version: givenNumber(fields, "version"),
     guid: isGuid ? guid.toLowerCase() : undefined,
-    policy: choice(fields["compatibilityPolicy"], POLICIES, "invalidLevel", "compatibility policy"),
+    policy: givenPolicy(fields),
   };
 }
 
@@ -116,12 +117,14 @@ function decide(
 
   const schema = isImport
     ? importedRow(table, candidate, wanted)
-    : rowFor(table, candidate, wanted);
+    : rowFor(table, candidate, wanted, call.store.clusterId);
   const added = { version: versionFor(table, wanted, isImport), id: schema.id };
   const former = table.subject(subject);
   const versions = [...former.versions, added].sort((a, b) => a.version - b.version);
+  // A deleted subject has lost its policy, and keeps its versions.
   const takesPolicy =
-    former.versions.length === 0 && table.configOf(subject).compatibilityPolicy === undefined;
+    table.versions(subject).length === 0 &&
+    table.configOf(subject).compatibilityPolicy === undefined;
   const config =
     takesPolicy && policy ? { ...former.config, compatibilityPolicy: policy } : former.config;
   const row = { ...former, versions, config };
@@ -133,7 +136,12 @@ function answerOf({ id, version }: Version, schema: SchemaRow): object {
   return { id, version, ...schemaAnswer(schema) };
 }
 
-function rowFor(table: RegistryTable, { hash, content }: Candidate, wanted: Wanted): SchemaRow {
+function rowFor(
+  table: RegistryTable,
+  { hash, content }: Candidate,
+  wanted: Wanted,
+  cluster: string,
+): SchemaRow {
   const known = table.schemasNamed(hash).find(({ id }) => id === (wanted.id ?? id));
   if (known !== undefined) return known;
   if (wanted.id !== undefined) {
@@ -142,10 +150,8 @@ function rowFor(table: RegistryTable, { hash, content }: Candidate, wanted: Want
       `Subject '${wanted.subject}' is not in import mode, so a schema cannot state its id`,
     );
   }
-  // An import can have taken the highest id.
-  let id = table.nextId > limits.idMax ? 1 : table.nextId;
-  while (table.ids.has(id)) id += 1;
-  return checkGuid(table, { kind: "schema", id, hash, guid: guidOf(hash), ...content });
+  const id = newId(table, cluster);
+  return checkGuid(table, { kind: "schema", id, cluster, hash, guid: guidOf(hash), ...content });
 }
 
 function importedRow(
@@ -161,7 +167,7 @@ function importedRow(
   }
   const { hash, content } = candidate;
   const former = table.ids.get(id);
-  if (former !== undefined && !isSame(candidate, former)) {
+  if (former !== undefined && former.hash !== "" && !isSame(candidate, former)) {
     throw refusal(
       "notPermitted",
       `The id ${id} belongs to another schema, even if that was deleted`,

@@ -3,7 +3,8 @@ import type { SchemaFormats, SchemaType } from "#schemas/formats";
 import { invalidSchema, refusal } from "./errors.ts";
 import * as limits from "./limits.ts";
 import type { SubjectAccess } from "./permissions.ts";
-import type { Reference } from "./rows.ts";
+import { POLICIES } from "./rows.ts";
+import type { Config, Reference } from "./rows.ts";
 import type { RegistryStore, Writer } from "./store.ts";
 import { LATEST } from "./table.ts";
 
@@ -87,8 +88,12 @@ export function choice<Value extends string>(
   throw refusal(kind, `Invalid ${what}. Valid values are ${values.join(", ")}`);
 }
 
+export function givenPolicy(fields: Fields): Config["compatibilityPolicy"] {
+  return choice(fields["compatibilityPolicy"], POLICIES, "invalidLevel", "compatibility policy");
+}
+
 /** An id or a version. Clients send 0 or −1 for none. */
-export function givenNumber(fields: Fields, name: "id" | "version"): number | undefined {
+export function givenNumber(fields: Fields, name: "id" | "maxId" | "version"): number | undefined {
   const value = fields[name] ?? 0;
   if (value === 0 || value === -1) return undefined;
   if (isId(value)) return value;

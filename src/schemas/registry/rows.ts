@@ -44,18 +44,26 @@ export interface SchemaContent {
   readonly metadata?: object | undefined;
 }
 
-export interface SchemaRow extends SchemaContent {
-  readonly kind: "schema";
+interface IdRow {
   readonly id: number;
+  /**
+   * The id of the cluster that gave the ids when the row was written; empty for an unknown one. Rows of release 0.4.0
+   * have none.
+   */
+  readonly cluster?: string;
+}
+
+export interface SchemaRow extends SchemaContent, IdRow {
+  readonly kind: "schema";
   readonly hash: string;
   /** From the hash, unless an import has given it. */
   readonly guid: string;
 }
 
 /** Replaces the row of a schema that no subject has any more. */
-export interface StubRow {
+export interface StubRow extends IdRow {
   readonly kind: "stub";
-  readonly id: number;
+  /** Empty if the id is only reserved. */
   readonly hash: string;
 }
 

@@ -1,10 +1,19 @@
 /** The routes `/config` and `/mode`. Without a subject, they are about the whole registry. */
 import { isDeepStrictEqual } from "node:util";
 import { noSubject, refusal } from "./errors.ts";
+import { reservation } from "./ids.ts";
 import { tableFor } from "./reads.ts";
-import { checkSubjectName, choice, fieldsOf, flag, refuseUnsupported } from "./request.ts";
+import {
+  checkSubjectName,
+  choice,
+  fieldsOf,
+  flag,
+  givenNumber,
+  givenPolicy,
+  refuseUnsupported,
+} from "./request.ts";
 import type { Call, Fields } from "./request.ts";
-import { LEVELS, MODES, POLICIES } from "./rows.ts";
+import { LEVELS, MODES } from "./rows.ts";
 import type { Config, GlobalRow, Row, Settings, SubjectRow } from "./rows.ts";
 import type { RegistryTable } from "./table.ts";
 
@@ -53,14 +62,14 @@ export async function getConfig(call: Call, subject?: string): Promise<Config> {
 
 function givenConfig(fields: Fields): Config {
   refuseUnsupported(fields, UNSUPPORTED);
-  const { compatibility, compatibilityLevel, compatibilityPolicy, normalize } = fields;
+  const { compatibility, compatibilityLevel, normalize } = fields;
   const level = choice(
     compatibility ?? compatibilityLevel,
     LEVELS,
     "invalidLevel",
     "compatibility level",
   );
-  const policy = choice(compatibilityPolicy, POLICIES, "invalidLevel", "compatibility policy");
+  const policy = givenPolicy(fields);
   const config = {
     ...(level && { compatibilityLevel: level }),
     ...(policy && { compatibilityPolicy: policy }),
@@ -107,8 +116,11 @@ export async function getMode(call: Call, subject?: string): Promise<object> {
   throw refusal("noMode", `Subject '${subject}' does not have subject-level mode configured`);
 }
 
+/** `maxId` is the highest id of an import. No new schema gets one up to it, whether or not the import succeeds. */
 export function setMode(call: Call, subject?: string): Promise<object> {
-  const mode = choice(fieldsOf(call)["mode"], MODES, "invalidMode", "mode");
+  const fields = fieldsOf(call);
+  const mode = choice(fields["mode"], MODES, "invalidMode", "mode");
+  const maxId = (mode === "IMPORT" && givenNumber(fields, "maxId")) || 0;
   if (mode === undefined) throw refusal("invalidMode", 'The body needs "mode"');
   return call.store.change(call, (table) => {
     call.access.check("administer", subject);
@@ -122,7 +134,8 @@ export function setMode(call: Call, subject?: string): Promise<object> {
         );
       }
     }
-    return { answer: { mode }, rows: rowsWith(table, subject, "mode", mode) };
+    const reserved = maxId >= table.nextId ? [reservation(maxId)] : [];
+    return { answer: { mode }, rows: [...reserved, ...rowsWith(table, subject, "mode", mode)] };
   });
 }
 

@@ -27,6 +27,8 @@ export interface StoreDeps {
   readonly observer: Observer;
   /** Why the topic cannot be created yet. An older leader would create it as an ordinary one. */
   readonly levelRefusal: () => ProglogError | undefined;
+  /** A server that joins learns it after its start. */
+  readonly clusterId: () => string;
 }
 
 export interface Writer {
@@ -54,6 +56,10 @@ export class RegistryStore {
 
   constructor(deps: StoreDeps) {
     this.#deps = deps;
+  }
+
+  get clusterId(): string {
+    return this.#deps.clusterId();
   }
 
   /** The table with all that this server knows to be committed. It can change at each later `await`. */
@@ -143,9 +149,12 @@ export class RegistryStore {
 
   #recordsOf(table: RegistryTable, rows: readonly Row[], client: string): RecordInput[] {
     let grownBytes = 0;
+    // An import or a deletion gives no id, so a skip that is due must remain due (`newId`).
+    const cluster = table.lastGiven?.cluster ?? this.clusterId;
     const records = rows.map((row) => {
       const former = table.rows.get(keyOf(row));
-      const record = recordOf({ ...row, owner: former?.row.owner ?? client });
+      const named = "id" in row ? { ...row, cluster: row.cluster ?? cluster } : row;
+      const record = recordOf({ ...named, owner: former?.row.owner ?? client });
       const bytes = bytesOf(record);
       if (bytes > baseLimits.recordBytesMax) {
         const message = `Schema is too large: it needs ${bytes} bytes as JSON, and at most ${baseLimits.recordBytesMax} are allowed`;

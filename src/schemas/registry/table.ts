@@ -42,8 +42,10 @@ export class RegistryTable {
   /** Undefined while the topic does not exist. */
   readonly topicId: number | undefined;
   nextOffset = 0;
-  /** Above all ids that were ever given. */
+  /** Above all ids of the rows. */
   nextId = 1;
+  /** From the highest id whose row names a cluster. */
+  lastGiven: { readonly id: number; readonly cluster: string } | undefined;
   global: GlobalRow = { kind: "global" };
   readonly rows: Map<string, SizedRow> = new Map();
   readonly subjects: Map<string, SubjectRow> = new Map();
@@ -70,8 +72,11 @@ export class RegistryTable {
     if (row.kind === "global") this.global = row;
     else if (row.kind === "subject") this.subjects.set(row.name, row);
     else {
-      this.ids.set(row.id, row);
-      this.nextId = Math.max(this.nextId, row.id + 1);
+      const { id, cluster } = row;
+      this.ids.set(id, row);
+      this.nextId = Math.max(this.nextId, id + 1);
+      if (cluster !== undefined && id >= (this.lastGiven?.id ?? 0))
+        this.lastGiven = { id, cluster };
     }
   }
 

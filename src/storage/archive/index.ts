@@ -12,6 +12,7 @@ export { openStore, storeKind } from "./stores/open-store.ts";
 export { retrying, type RetryOptions } from "./stores/retry.ts";
 export { tarFileOutput, type TarOutput, TarWriter } from "./stores/tar.ts";
 export { type BackupSource, logSource, type PackSource } from "./packs/source.ts";
+export { undefinedIfUnreadable } from "./packs/cleanup.ts";
 export { receivePack } from "./packs/stream.ts";
 export { firstUploadUnfinished, takeOver, takeOverForStart } from "./catalog/claim.ts";
 export type { CommandOptions } from "./catalog/catalog.ts";
@@ -41,9 +42,15 @@ export {
   planRestore,
   type RestorePlan,
   type RestoreTarget,
+  stateAtEnd,
 } from "./restore/plan.ts";
 export { type Progress, readView } from "./restore/reading.ts";
-export { abortOpenTransactions, appendLaterErasures, appendTo } from "./restore/later-erasures.ts";
+export {
+  abortOpenTransactions,
+  appendLaterErasures,
+  appendTo,
+  raiseLevel,
+} from "./restore/later-erasures.ts";
 export { checkPacksListed, verifyArchive } from "./restore/verify.ts";
 export { type LossReport, restoreBehindLosses } from "./restore/behind-losses.ts";
 export type { LostRange } from "./restore/lost-ranges.ts";

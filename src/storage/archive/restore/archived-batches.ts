@@ -1,4 +1,4 @@
-/** The batches of an archive, for an erasure that looks for records which the servers no longer have. */
+/** The batches of an archive, for an erasure or a restore that looks for records which its log does not have. */
 import { ENTRY_TYPE, hasCode, isDerivedName, misconfigured } from "#base";
 import type { Entry, ProglogError } from "#base";
 import {
@@ -13,7 +13,7 @@ import {
 import type { Erasure, Erasures, PartitionId, StoredBatch } from "#storage/log";
 import { commandPorts } from "../catalog/catalog.ts";
 import type { CommandOptions } from "../catalog/catalog.ts";
-import { inParallel, readArchive } from "../catalog/view.ts";
+import { inParallel, readIntactPart } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
 import { erasureTable, originalsIn, reliableTopicsBefore } from "../packs/cleanup.ts";
 import { IndexedPack } from "../packs/indexed-pack.ts";
@@ -84,13 +84,14 @@ export class ArchivedBatches {
     for (let views = 1; ; views++) {
       const doneBefore = done.size;
       try {
-        const view = await readArchive(store, { signal });
+        const view = await readIntactPart(store, { signal });
         if (view === undefined) return;
         if (view.head.owner !== owner)
           throw misconfigured(`${store.location} belongs to another cluster`);
         const rows = [...view.packs, ...view.tail];
         this.#forgetAllBut(rows);
         await this.#pass({ ...search, access, wanted }, rows, done);
+        if (view.damage !== undefined) throw view.damage;
         return;
       } catch (error) {
         if (done.size > doneBefore) views = 1;

@@ -34,8 +34,8 @@ export interface BehindLossesOptions extends RestoreOptions {
   readonly source: PackSource;
   /** Called after the last entry. It gives the log a term of its own, and ends its open transactions. */
   readonly makeOnlyVoter: () => Promise<void>;
-  /** Called after that, if the state after this number of entries is a guess. */
-  readonly skipSchemaIds: (lostEntries: number) => Promise<void>;
+  /** Called after that, if the state after the last pack is a guess. */
+  readonly reserveSchemaIds: () => Promise<unknown>;
 }
 
 export interface LossReport {
@@ -87,8 +87,7 @@ export async function restoreBehindLosses(options: BehindLossesOptions): Promise
     appendTo(log, systemClock.now(), ENTRY_TYPE.topic, deletion);
   }
   const withdrawn = guess?.withdrawn;
-  if (withdrawn !== undefined)
-    await options.skipSchemaIds(withdrawn.nextIndex - withdrawn.firstIndex);
+  if (withdrawn !== undefined) await options.reserveSchemaIds();
   await log.sync();
   log.setCommitIndex(log.lastIndex);
   await listLosses(options, withdrawn);

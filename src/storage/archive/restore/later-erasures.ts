@@ -61,11 +61,7 @@ export async function appendLaterErasures(options: LaterErasuresOptions): Promis
     warn(new ProglogError("RESOURCE_EXHAUSTED", message));
   }
   if (erasures.length === 0) return;
-  if (log.control.featureLevel < TOPICS_LEVEL) {
-    const level = new Uint8Array(4);
-    putU32(level, 0, TOPICS_LEVEL);
-    appendTo(log, nowMs, ENTRY_TYPE.featureLevel, level);
-  }
+  raiseLevel(log, nowMs, TOPICS_LEVEL);
   for (let at = 0; at < erasures.length; at += REMOVALS_MAX)
     appendTo(
       log,
@@ -150,6 +146,13 @@ export async function abortOpenTransactions(log: Log, nowMs: number): Promise<vo
     appendTo(log, nowMs, ENTRY_TYPE.transaction, payload);
   }
   await log.sync();
+}
+
+export function raiseLevel(log: Log, nowMs: number, level: number): void {
+  if (log.control.featureLevel >= level) return;
+  const payload = new Uint8Array(4);
+  putU32(payload, 0, level);
+  appendTo(log, nowMs, ENTRY_TYPE.featureLevel, payload);
 }
 
 export function appendTo(log: Log, nowMs: number, type: EntryType, payload: Uint8Array): void {

@@ -1,6 +1,7 @@
 /** Chooses the index to restore, and tells which ones can be. */
 import { invalid } from "#base";
 import type { Configuration } from "#base";
+import type { ReplayedState } from "#storage/log";
 import { isIncomplete, isUnfinished } from "../catalog/head.ts";
 import { inParallel } from "../catalog/view.ts";
 import type { ArchiveView } from "../catalog/view.ts";
@@ -240,13 +241,18 @@ export function describe(reading: Reading): Promise<ArchiveDescription> {
 
 /** The members of the cluster after the last entry; undefined if there is no archive or no entry. */
 export async function configurationAtEnd(options: ReadOptions): Promise<Configuration | undefined> {
+  return (await stateAtEnd(options))?.control.configuration;
+}
+
+/** The state after the last entry before any damage of the tail; undefined if there is no archive or no entry. */
+export async function stateAtEnd(options: ReadOptions): Promise<ReplayedState | undefined> {
   const view = options.view ?? (await readView(options));
   if (view === undefined) return undefined;
   const reading = new Reading(options, view);
   return withAdvice(reading, () =>
     reading.run(async () => {
       const end = reading.chain.links.at(-1)?.lastIndex;
-      return end === undefined ? undefined : (await reading.stateAfter(end)).control.configuration;
+      return end === undefined ? undefined : reading.stateAfter(end);
     }),
   );
 }

@@ -1,0 +1,53 @@
+/**
+ * Keeps the registry from giving an id that another registry has given. Records and the caches of clients still have
+ * such an id, and readers would decode those records with the wrong schema.
+ */
+import { randomInt } from "node:crypto";
+import { decodeBatch } from "#base";
+import type { RecordInput } from "#base";
+import * as limits from "./limits.ts";
+import { decodeRow, recordOf } from "./rows.ts";
+import type { StubRow } from "./rows.ts";
+import type { RegistryTable } from "./table.ts";
+
+/**
+ * The id for a new schema. Every restore and recovery makes a new cluster, and the former one may have given ids after
+ * the rows that this one has. So may the source of an import. The first id of a cluster therefore skips those.
+ */
+export function newId(table: RegistryTable, clusterId: string): number {
+  const { nextId, lastGiven } = table;
+  const isFirst = lastGiven !== undefined && lastGiven.cluster !== clusterId;
+  // An import can have taken the highest id.
+  let id = nextId > limits.idMax ? 1 : isFirst ? skipFrom(nextId) : nextId;
+  while (table.ids.has(id)) id += 1;
+  return id;
+}
+
+/**
+ * Skips as many ids as a registry can give, if there are that many. It skips a random number more, because two clusters
+ * can continue the same rows, as after two restores of one backup.
+ */
+function skipFrom(id: number): number {
+  const next = id + randomInt(limits.givenIdsMax, 2 * limits.givenIdsMax);
+  return next <= limits.idMax ? next : id;
+}
+
+/** Says that another registry has given the ids up to this unused one. All of them stay free for imports. */
+export function reservation(id: number): StubRow {
+  return { kind: "stub", id, hash: "", cluster: "" };
+}
+
+/** The highest id in a batch of the registry's topic; 0 if it has none. */
+export function highestIdIn(batch: Uint8Array): number {
+  const rows = decodeBatch(batch).map(({ value, offset }) => decodeRow(value, offset));
+  return rows.reduce((highest, row) => Math.max(highest, "id" in row ? row.id : 0), 0);
+}
+
+/**
+ * The `reservation` of a restore; undefined if there are no higher ids. It must not replace a row that the restore could
+ * not read, so it skips ids too.
+ */
+export function recordReserving(highestId: number): RecordInput | undefined {
+  const id = skipFrom(highestId + 1);
+  return id < limits.idMax ? recordOf({ ...reservation(id), owner: "" }) : undefined;
+}
