@@ -18,6 +18,9 @@ export const mirrorVisitsMax = 16;
 export const mirrorPollMs = 500;
 /** How often `mirror` reads the end of the source, to show the lag. */
 export const mirrorLagMs = 1_000;
+/** How often `mirror` asks whether the source has got schemas, and how long it waits for the answer. */
+export const mirrorSchemasPollMs = 60_000;
+export const mirrorSchemasTimeoutMs = 10_000;
 
 /** How long the first request to an S3 server is repeated. Its address may be wrong. */
 export const firstContactMs = 5_000;

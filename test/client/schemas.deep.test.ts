@@ -1,11 +1,15 @@
 /** `registerSchema` and `proglog schema`. */
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { after, test } from "node:test";
 import { toStandardJsonSchema } from "@valibot/to-json-schema";
 import { type } from "arktype";
 import * as v from "valibot";
 import { z } from "zod";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
+import { avro as record, RegistryApi } from "../schemas/registry-api.ts";
+import { makeFolder } from "../support/program.ts";
 import { runCli } from "../support/server.ts";
 
 const server = await startTestServer();
@@ -128,4 +132,94 @@ test("an import keeps ids, references, deleted versions and levels, and can be r
   assert.match(await levelAt("/config"), /NONE/, "the subject `new` keeps its rules");
   assert.match(await levelAt("/config/z%2Fmoney"), /BACKWARD/);
   assert.match(await levelAt("/config/bill"), /FULL/);
+});
+
+test("a subject that was deleted takes optional fields as before", async () => {
+  await client.registerSchema("again", z.object({ cents: z.string() }));
+  await fetch(`${server.schemaRegistry}/subjects/again-value`, { method: "DELETE" });
+  for (const schema of LIBRARIES.zod) await client.registerSchema("again", schema);
+});
+
+test("the command line can choose the lenient rules, and reads endings in any case", async (t) => {
+  const open = (properties: object) => JSON.stringify({ type: "object", properties });
+  const [a, b, c] = [{ type: "string" }, { type: "number" }, { type: "boolean" }];
+  const file = join(makeFolder(t), "OPEN.JSON");
+  writeFileSync(file, open({ a }));
+  await output(`schema register open ${file}`);
+  await output(`schema register new-open ${file} --lenient`);
+  await output("schema register new-open - --type json", open({ a, b }));
+
+  const changed = await run("schema register open - --type json --lenient", open({ a: b }));
+  assert.equal(changed.code, 1);
+  await output("schema check open - --type json --lenient", open({ a, b }));
+  for (const command of ["check", "register"]) {
+    const words = `schema ${command} open - --type json`;
+    assert.match((await run(words, open({ a, b }))).stderr, /give --lenient/);
+    assert.doesNotMatch((await run(words, open({ a: b }))).stderr, /--lenient/);
+  }
+  await output("schema register open - --type json --lenient", open({ a, b }));
+  await output("schema register open - --type json", open({ a, b, c }));
+});
+
+const linesOf = (...lines: object[]): string =>
+  lines.map((each) => JSON.stringify(each)).join("\n");
+
+test("an import leaves out other contexts, and changes nothing if an id has two schemas", async () => {
+  await using other = await startTestServer();
+  const stock = { subject: ":.staging:stock", version: 1, id: 1, ...record("Stock") };
+  const lines = linesOf(stock, { subject: "payments", version: 1, id: 1, ...record("Payment") });
+  assert.match(
+    (await run("schema import --all-contexts", lines, other)).stderr,
+    /nothing was imported/,
+  );
+  assert.equal(await output("schema list", "", other), "there are no schemas\n");
+  const { code, stderr } = await run("schema import", lines, other);
+  assert.equal(code, 0);
+  assert.match(stderr, /other contexts \(.staging\)/);
+  await output("schema import --all-contexts", linesOf({ ...stock, id: 2 }), other);
+  assert.match(await output("schema list", "", other), /:.staging:stock +1 +2.*payments +1 +1/s);
+});
+
+test("an import finishes behind refused versions, and no new schema gets an id of its source", async () => {
+  await using other = await startTestServer();
+  const api = new RegistryApi(new URL(other.schemaRegistry).host);
+  await api.register("part", record("Part", { own: "int" }));
+  const references = [{ name: "Part", subject: "part", version: 1 }];
+  const broken = { subject: "broken", version: 1, id: 6, schema: "{" };
+  const lines = linesOf(
+    { subject: "part", version: 1, id: 2, deleted: true, ...record("Part") },
+    { subject: "part", config: { compatibilityLevel: "NONE" } },
+    { subject: "whole", version: 1, id: 3, references, ...record("Whole", { part: "Part" }) },
+    broken,
+    { subject: "last", version: 1, id: 4, ...record("Last") },
+    { subject: "last", config: { compatibilityLevel: "FULL" } },
+  );
+  const { code, stdout, stderr } = await run("schema import", lines, other);
+  assert.deepEqual([code, stdout], [1, "imported 1 version\n"]);
+  assert.deepEqual(stderr.match(/(?<=skipped version 1 of )\w+/g), ["part", "whole", "broken"]);
+  assert.deepEqual(await api.ask("GET /subjects"), ["last", "part"]);
+  assert.deepEqual(await api.ask("GET /config/last"), { compatibilityLevel: "FULL" });
+  assert.equal(await api.code("GET /config/part"), 40408);
+
+  // The source continues with 7.
+  assert.ok((await api.register("broken-too", record("New"))).id > 100_000);
+  await output("schema import", linesOf({ ...broken, ...record("Mended") }), other);
+  assert.match((await api.ask("GET /schemas/ids/6")).schema, /Mended/);
+});
+
+test("mirror warns if the source has schemas for the topic", async () => {
+  await using from = await startTestServer({ topics: ["typed", "plain"] });
+  await using to = await startTestServer();
+  await output("schema register typed-value - --type avro", '"int"', from);
+  const mirror = async (more: string): Promise<string> => {
+    const words = `mirror --from ${from.address} --to ${to.address} --until-end ${more}`;
+    const { code, stderr } = await runCli(words.split(" "));
+    assert.equal(code, 0, stderr);
+    return stderr;
+  };
+  for (const more of ["typed", "typed -p 0 --json"])
+    assert.match(await mirror(more), /copies no schemas.*typed-value/);
+  assert.doesNotMatch(await mirror("plain"), /schema/);
+  await output("schema register shop.Order - --type avro", '"int"', from);
+  assert.match(await mirror("plain"), /copies no schemas.*has shop.Order:/);
 });

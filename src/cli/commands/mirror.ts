@@ -15,7 +15,9 @@ import type { ConnectionOptions, PartitionsChoice } from "../client-options.ts";
 import * as limits from "../limits.ts";
 import { PartitionMirror, producerNameOf } from "../mirror/partition-mirror.ts";
 import { compactedIn, noticeOfRounds } from "../mirror/resume.ts";
+import { watchSchemas } from "../mirror/schema-notice.ts";
 import { TopicMirror } from "../mirror/topic-mirror.ts";
+import { clientOf } from "../operator.ts";
 import { counted, partitionsInWords } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 import {
@@ -79,7 +81,8 @@ export function define(command: Command, run: Run): void {
         "client appends to the mirror. If the log no longer begins at offset 0, use --shift. A record\n" +
         "without a time gets the time at which it is copied.\n\n" +
         "A missing topic is created with the partitions and settings of the original, and gets the partitions\n" +
-        "that are added there. With an access list, both need the permission administer for the topic.",
+        "that are added there. With an access list, both need the permission administer for the topic.\n\n" +
+        "Schemas are not copied: use proglog schema export and proglog schema import.",
     )
     .action((_topic: unknown, options: MirrorOptions) =>
       run(options, (context) => mirror(context, options)),
@@ -92,6 +95,8 @@ async function mirror(context: Context, options: MirrorOptions): Promise<void> {
   await using original = await connectToFollow(context, options, options.from);
   await using mirrored = await connectToFollow(context, atMirror, options.to);
   const clusters = { original, mirrored };
+  await using source = clientOf(context, { ...options, address: options.from });
+  await using _schemas = watchSchemas(context, source, topic);
   if (options.topic === undefined) {
     await noticeOfOtherTopics(context, original, "run one mirror for each topic");
   }

@@ -17,6 +17,7 @@ import { type ClientOptions, wholeNumber } from "../client-options.ts";
 import { type OperatorContext, subcommandsOf } from "../operator.ts";
 import { notice } from "../output/notice.ts";
 import { table } from "../output/table.ts";
+import { counted } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 import {
   about,
@@ -30,8 +31,10 @@ import {
   type ExportLine,
   exportOf,
   importLines,
+  inDefaultContext,
   nameOf,
   parseExport,
+  pathOf,
 } from "../schemas/transfer.ts";
 import { typedPath } from "../user-input.ts";
 
@@ -40,7 +43,17 @@ type References = NonNullable<SchemaVersion["references"]>;
 interface SchemaOptions extends ClientOptions {
   readonly type?: string;
   readonly reference?: References;
+  readonly lenient?: boolean;
   readonly from?: string;
+  readonly allContexts?: boolean;
+}
+
+/** The body of a registration. */
+interface GivenSchema {
+  readonly schemaType: string;
+  readonly schema: string;
+  readonly references: References | undefined;
+  readonly compatibilityPolicy?: "LENIENT";
 }
 
 const TYPES: Readonly<Record<string, string>> = {
@@ -48,6 +61,7 @@ const TYPES: Readonly<Record<string, string>> = {
   ".json": "json",
   ".proto": "protobuf",
 };
+const LENIENT = { compatibilityPolicy: "LENIENT" } as const;
 const SUBJECT = "name of the subject, such as orders-value for the values of the topic orders";
 
 export function define(command: Command, run: Run): void {
@@ -73,6 +87,10 @@ export function define(command: Command, run: Run): void {
         "--reference <name=subject:version>",
         "a schema that this one imports; can be repeated",
         withReference,
+      )
+      .option(
+        "--lenient",
+        "allow new optional properties in open objects of JSON Schema; register stores this for the subject",
       );
   }
   const from = `read the registry at this URL, as the user:password in ${USER_VARIABLE}`;
@@ -82,7 +100,11 @@ export function define(command: Command, run: Run): void {
   );
   add("import", "copy versions with their ids, and compatibility levels", importAll)
     .argument("[file]", "output of proglog schema export (default: standard input)")
-    .option("--from <url>", from);
+    .option("--from <url>", from)
+    .option(
+      "--all-contexts",
+      "include subjects such as :.staging:orders-value, whose context has its own ids",
+    );
 }
 
 function withReference(text: string, before: References = []): References {
@@ -127,11 +149,22 @@ async function register(
   subject: string,
   file: string,
 ): Promise<void> {
+  const registry = ownRegistry(context);
+  const path = versionsPath(subject);
   const body = await schemaIn(context, options, file);
-  const { id, version } = await ownRegistry(context)<SchemaVersion>(
-    versionsPath(subject),
-    "POST",
-    body,
+  // A registration sets the policy only with the first version. A schema that is refused must change nothing.
+  if (options.lenient === true && (await registry(path).catch(ifUnregistered)) !== undefined) {
+    await checkCompatible(registry, subject, file, body);
+    await registry(pathOf("config", subject), "PUT", LENIENT);
+  }
+  const { id, version } = await registry<SchemaVersion>(path, "POST", body).catch(
+    async (caught: unknown) => {
+      const { code, message, details } = ProglogError.from(caught);
+      if (details["error_code"] !== "409") throw caught;
+      throw new ProglogError(code, message + (await adviceFor(registry, subject, body)), {
+        details,
+      });
+    },
   );
   context.print(
     { subject, version, id },
@@ -147,13 +180,7 @@ async function check(
 ): Promise<void> {
   const registry = ownRegistry(context);
   const path = versionsPath(subject);
-  const body = await schemaIn(context, options, file);
-  const { is_compatible: compatible, messages } = await registry<{
-    is_compatible: boolean;
-    messages: string[];
-  }>(`/compatibility${path}?verbose=true`, "POST", body);
-  if (!compatible)
-    throw invalid(`${file} is not compatible with ${subject}: ${messages.join("; ")}`);
+  await checkCompatible(registry, subject, file, await schemaIn(context, options, file));
   // The name may be mistyped.
   if ((await registry(path).catch(ifUnregistered)) === undefined) {
     const meant = `${subject}-value`;
@@ -161,7 +188,34 @@ async function check(
       throw invalid(`${subject} has no versions. For the values of that topic, check ${meant}`);
     notice(context, `${subject} has no versions, so every valid schema is compatible`);
   }
-  context.print({ subject, compatible }, printable(`${file} is compatible with ${subject}`));
+  context.print({ subject, compatible: true }, printable(`${file} is compatible with ${subject}`));
+}
+
+function compare(
+  registry: Registry,
+  subject: string,
+  body: GivenSchema,
+): Promise<{ is_compatible: boolean; messages: string[] }> {
+  return registry(`/compatibility${versionsPath(subject)}?verbose=true`, "POST", body);
+}
+
+async function checkCompatible(
+  registry: Registry,
+  subject: string,
+  file: string,
+  body: GivenSchema,
+): Promise<void> {
+  const { is_compatible: isCompatible, messages } = await compare(registry, subject, body);
+  if (isCompatible) return;
+  const advice = await adviceFor(registry, subject, body);
+  throw invalid(`${file} is not compatible with ${subject}: ${messages.join("; ")}${advice}`);
+}
+
+/** The end of the message about an incompatible schema. */
+async function adviceFor(registry: Registry, subject: string, body: GivenSchema): Promise<string> {
+  if (body.schemaType !== "JSON" || body.compatibilityPolicy !== undefined) return "";
+  const { is_compatible: isCompatible } = await compare(registry, subject, { ...body, ...LENIENT });
+  return isCompatible ? ". To allow this, give --lenient" : "";
 }
 
 async function exportAll(context: OperatorContext, options: SchemaOptions): Promise<void> {
@@ -182,16 +236,25 @@ async function importAll(
   else if (file !== "-") throw invalid("both a file and --from are given: leave out one of them");
   else for await (const line of exportOf(sourceOf(context, options))) lines.push(line);
   if (lines.length === 0) throw invalid("the input is empty");
-  const versions = await importLines(context, lines);
-  context.print({ versions }, `imported ${versions} ${versions === 1 ? "version" : "versions"}`);
+  if (options.allContexts !== true) lines = inDefaultContext(context, lines);
+  const { versions, refused } = await importLines(context, lines);
+  context.print({ versions }, `imported ${counted(versions, "version")}`);
+  if (refused === 0) return;
+  throw invalid(
+    `the import has skipped ${counted(refused, "item")}. Records with the id of a skipped version cannot be decoded, or get the schema that has this id here: correct the causes, and repeat the import`,
+  );
 }
 
 function sourceOf(context: OperatorContext, { from, timeout }: SchemaOptions): Registry {
   return from === undefined ? ownRegistry(context) : otherRegistry(context, from, 1_000 * timeout);
 }
 
-async function schemaIn(context: Context, options: SchemaOptions, file: string): Promise<object> {
-  const { type = TYPES[extname(file)], reference: references } = options;
+async function schemaIn(
+  context: Context,
+  options: SchemaOptions,
+  file: string,
+): Promise<GivenSchema> {
+  const { type = TYPES[extname(file).toLowerCase()], reference: references } = options;
   if (type === undefined)
     throw invalid(`the name ${file} does not show the kind of schema: give --type`);
   const schema = await textOf(context, file);
@@ -201,7 +264,12 @@ async function schemaIn(context: Context, options: SchemaOptions, file: string):
       `${file} is read as JSON Schema, but looks like Avro: if it is, give --type avro`,
     );
   }
-  return { schemaType: type.toUpperCase(), schema, references };
+  return {
+    schemaType: type.toUpperCase(),
+    schema,
+    references,
+    ...(options.lenient === true && LENIENT),
+  };
 }
 
 async function textOf(context: Context, file: string): Promise<string> {

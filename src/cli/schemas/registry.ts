@@ -9,7 +9,7 @@ export type Registry = <Answer>(path: string, method?: string, body?: object) =>
 
 export const USER_VARIABLE = "PROGLOG_REGISTRY_USER_INFO";
 
-export function ownRegistry({ ask, signal }: OperatorContext): Registry {
+export function ownRegistry({ ask, signal }: Pick<OperatorContext, "ask" | "signal">): Registry {
   return async (path, method = "GET", body) => {
     const request = { method, path, body: body === undefined ? "" : JSON.stringify(body) };
     return registryJson(await ask("CallSchemaRegistry", request, { signal })) as never;

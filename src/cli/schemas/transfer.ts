@@ -3,6 +3,8 @@ import { isDeepStrictEqual } from "node:util";
 import { ifUnregistered, invalid, ProglogError, type SchemaVersion, versionsPath } from "#base";
 import type { OperatorContext } from "../operator.ts";
 import { notice } from "../output/notice.ts";
+import { namesInWords } from "../output/words.ts";
+import type { Context } from "../run.ts";
 import { about, ownRegistry, type Registry } from "./registry.ts";
 
 type VersionLine = SchemaVersion & { readonly deleted?: boolean };
@@ -41,7 +43,7 @@ export function parseExport(text: string): ExportLine[] {
       const isVersion =
         [subject, schema, ...references.map((each) => each.subject)].every(
           (each) => typeof each === "string",
-        ) && [id, version].every(Number.isInteger);
+        ) && [id, version].every(isId);
       if ("config" in line ? line.config instanceof Object : isVersion) return line as ExportLine;
     } catch {
       // The line is not a JSON object.
@@ -50,38 +52,90 @@ export function parseExport(text: string): ExportLine[] {
   });
 }
 
-/** Resolves with the number of versions. After a failure, the same import can be repeated. */
+/** Clients have signed 32-bit integers for ids and versions. */
+function isId(value: unknown): boolean {
+  return typeof value === "number" && value === (value | 0);
+}
+
+/**
+ * Leaves out the subjects of Confluent's other contexts, such as `:.staging:orders-value`. Each context counts its own
+ * ids, so their schemas would take the ids that the default context has or will give.
+ */
+export function inDefaultContext(context: Context, lines: readonly ExportLine[]): ExportLine[] {
+  const contextOf = ({ subject = "" }: ExportLine): string | undefined =>
+    /^:(\.[^:]+):/.exec(subject)?.[1];
+  const others = new Set(lines.flatMap((line) => contextOf(line) ?? []));
+  if (others.size > 0) {
+    const names = namesInWords([...others]);
+    notice(
+      context,
+      `the subjects of other contexts (${names}) are left out, because each context has its own ids: --all-contexts includes them`,
+    );
+  }
+  return lines.filter((line) => contextOf(line) === undefined);
+}
+
+export interface Imported {
+  readonly versions: number;
+  /** The number of versions, deletions and configurations that were skipped. Each has had its warning. */
+  readonly refused: number;
+}
+
+/** Skips what the registry refuses. After any other failure, the same import can be repeated. */
 export async function importLines(
   context: OperatorContext,
   lines: readonly ExportLine[],
-): Promise<number> {
+): Promise<Imported> {
   const registry = ownRegistry(context);
   const versions = referencedFirst(
     lines.filter((line): line is VersionLine => !("config" in line)),
   );
+  checkIds(versions);
+  const maxId = versions.reduce((max, { id }) => Math.max(max, id), 0);
   const modesBefore = new Map<string, { readonly mode: string } | undefined>();
+  const refused = new Set<string>();
+  const attempt = async (what: string, work: () => Promise<unknown>): Promise<void> => {
+    try {
+      await work();
+    } catch (caught) {
+      const error = about(what, caught);
+      if (error.code !== "INVALID_ARGUMENT") throw error;
+      refused.add(what);
+      notice(context, `skipped ${error.message}`);
+    }
+  };
+  const add = async (line: VersionLine): Promise<void> => {
+    // This registry can have another schema as that version.
+    const missing = line.references?.map(nameOf).find((name) => refused.has(name));
+    if (missing !== undefined) throw invalid(`it refers to ${missing}, which was skipped`);
+    const mode = pathOf("mode", line.subject);
+    if (!modesBefore.has(mode)) {
+      const before = await registry<{ mode: string }>(mode).catch(ifUnregistered);
+      // An import that was killed has left its mode behind.
+      modesBefore.set(mode, before?.mode === "IMPORT" ? undefined : before);
+      await registry(`${mode}?force=true`, "PUT", { mode: "IMPORT", maxId });
+    }
+    await registry(versionsPath(line.subject), "POST", line);
+  };
   try {
-    for (const line of versions) {
-      const mode = pathOf("mode", line.subject);
-      if (!modesBefore.has(mode)) {
-        const before = await registry<{ mode: string }>(mode).catch(ifUnregistered);
-        // An import that was killed has left its mode behind.
-        modesBefore.set(mode, before?.mode === "IMPORT" ? undefined : before);
-        await registry(`${mode}?force=true`, "PUT", { mode: "IMPORT" });
-      }
-      await registry(versionsPath(line.subject), "POST", line).catch((caught: unknown) => {
-        throw about(nameOf(line), caught);
-      });
+    for (const line of versions) await attempt(nameOf(line), () => add(line));
+    const imported = versions.filter((line) => !refused.has(nameOf(line)));
+    for (const line of imported.filter(({ deleted }) => deleted === true).reverse()) {
+      const path = `${versionsPath(line.subject)}/${line.version}`;
+      await attempt(`the deletion of ${nameOf(line)}`, () =>
+        registry(path, "DELETE").catch(unlessDeleted),
+      );
     }
-    for (const { subject, version, deleted } of versions.toReversed()) {
-      if (deleted === true)
-        await registry(`${versionsPath(subject)}/${version}`, "DELETE").catch(unlessDeleted);
+    // A subject of this registry that got no version keeps its rules.
+    const skipped = new Set<string | undefined>(versions.map(({ subject }) => subject));
+    for (const { subject } of imported) skipped.delete(subject);
+    const kept = lines.filter(({ subject }) => !skipped.has(subject));
+    for (const [subject, config] of await configsFor(context, kept)) {
+      await attempt(`the configuration of ${subject ?? "the registry"}`, () =>
+        registry(pathOf("config", subject), "PUT", config),
+      );
     }
-    for (const [subject, config] of await configsFor(context, lines)) {
-      await registry(pathOf("config", subject), "PUT", config).catch((caught: unknown) => {
-        throw about(`the configuration of ${subject ?? "the registry"}`, caught);
-      });
-    }
+    return { versions: imported.length, refused: refused.size };
   } finally {
     // Also after Ctrl-C: producers cannot register in this mode.
     const lasting = ownRegistry({ ...context, signal: new AbortController().signal });
@@ -89,7 +143,18 @@ export async function importLines(
       await lasting(path, before === undefined ? "DELETE" : "PUT", before).catch(ifUnregistered);
     }
   }
-  return versions.length;
+}
+
+/** The registry would keep the first schema of an id for good, and that can be the wrong one. */
+function checkIds(versions: readonly VersionLine[]): void {
+  const firstById = new Map<number, VersionLine>();
+  for (const line of versions) {
+    const first = firstById.get(line.id) ?? line;
+    firstById.set(line.id, first);
+    if (first.schema === line.schema) continue;
+    const problem = `${nameOf(first)} and ${nameOf(line)} have different schemas with the id ${line.id}`;
+    throw invalid(`nothing was imported, because ${problem}: import only one registry or context`);
+  }
 }
 
 /**
@@ -139,6 +204,6 @@ export function nameOf({ subject, version }: Pick<SchemaVersion, "subject" | "ve
   return `version ${version} of ${subject}`;
 }
 
-function pathOf(setting: "config" | "mode", subject: string | undefined): string {
+export function pathOf(setting: "config" | "mode", subject: string | undefined): string {
   return subject === undefined ? `/${setting}` : `/${setting}/${encodeURIComponent(subject)}`;
 }

@@ -1,0 +1,58 @@
+import { onAbort, pause } from "#base";
+import type { ClusterClient } from "#clients/node";
+import * as limits from "../limits.ts";
+import { notice } from "../output/notice.ts";
+import { namesInWords } from "../output/words.ts";
+import type { Context } from "../run.ts";
+import { ownRegistry } from "../schemas/registry.ts";
+
+/**
+ * Warns once if the source has or gets schemas that the records of a topic can name. It runs beside the copy, because
+ * the registry answers only with a leader, and a mirror must also read a cluster that has lost its majority.
+ */
+export function watchSchemas(
+  context: Context,
+  source: ClusterClient,
+  topic: string,
+): AsyncDisposable {
+  const stop = new AbortController();
+  const release = onAbort(context.signal, () => stop.abort());
+  const watch = async (): Promise<void> => {
+    for (;;) {
+      const subjects = await subjectsOf(context, source, topic);
+      if (subjects.length > 0) {
+        const risk = "so the target can read the records with a wrong schema";
+        const remedy =
+          "run proglog schema export at the source and proglog schema import at the target, and again after each new version";
+        notice(
+          context,
+          `mirror copies no schemas, ${risk}. The source has ${namesInWords(subjects)}: ${remedy}`,
+        );
+        return;
+      }
+      await pause(limits.mirrorSchemasPollMs, stop.signal);
+    }
+  };
+  // Only the pause rejects.
+  const watching = watch().catch(() => undefined);
+  return {
+    async [Symbol.asyncDispose]() {
+      stop.abort();
+      await watching;
+      release();
+    },
+  };
+}
+
+/** A subject that is not named after a topic can belong to any. None if the source does not say, as one of 0.3.0. */
+async function subjectsOf(
+  context: Context,
+  source: ClusterClient,
+  topic: string,
+): Promise<string[]> {
+  const timeout = AbortSignal.timeout(limits.mirrorSchemasTimeoutMs);
+  const signal = AbortSignal.any([context.signal, timeout]);
+  const registry = ownRegistry({ ask: source.ask.bind(source), signal });
+  const subjects = await registry<string[]>("/subjects?deleted=true").catch(() => []);
+  return subjects.filter((name) => (/^(.+)-(?:key|value)$/.exec(name)?.[1] ?? topic) === topic);
+}
