@@ -1,5 +1,5 @@
 /** What a program passes to `startAgent`, and what it gets. */
-import type { ArchiveStatus, ProglogError } from "#base";
+import type { ArchiveStatus, ProglogError, TEST_SEAM } from "#base";
 import type { Profile } from "#cluster/gossip";
 import type { Membership } from "#cluster/membership";
 import type { ReplicaTiming } from "#cluster/replica";
@@ -9,6 +9,7 @@ import type { KafkaListener } from "./listeners.ts";
 import type { ObservationOptions } from "./observation.ts";
 import type { ReleasedReplica } from "./released/replica.ts";
 import type { Readiness } from "./server-state.ts";
+import type { TestSeam } from "./test-seam.ts";
 
 export interface AgentOptions extends ObservationOptions {
   /**
@@ -32,6 +33,8 @@ export interface AgentOptions extends ObservationOptions {
   readonly registryListener?: KafkaListener | undefined;
   /** Cancels the start, and stops the parts that have started. Has no effect after the start. */
   readonly signal?: AbortSignal | undefined;
+  /** @private Only `startTestServer` has the key. */
+  readonly [TEST_SEAM]?: TestSeam | undefined;
 }
 
 /** A running server. */

@@ -5,11 +5,12 @@ import { Consumers } from "#groups/consumers/driver";
 import { Coordinator, GroupService } from "#groups/kafka/driver";
 import { GroupAdmin, GroupMetrics } from "#groups/admin";
 import { decodeAssignment } from "#protocols/kafka";
-import type { Gate, Topics, Transactions, WorkControl } from "#server/service";
+import type { Gate, Topics, Transactions } from "#server/service";
 import type { Cluster } from "./cluster/cluster.ts";
 import type { AgentConfig } from "./config/settings.ts";
 import { groupMethods } from "./methods/group-methods.ts";
 import type { LeaderMethods } from "./methods/leader-methods.ts";
+import type { TestSeam } from "./test-seam.ts";
 import { WorkRouter } from "./work/work-router.ts";
 
 export interface GroupsDeps {
@@ -18,13 +19,14 @@ export interface GroupsDeps {
   readonly gate: Gate | undefined;
   readonly methods: Pick<LeaderMethods, "register">;
   readonly observer: Observer;
+  readonly seam?: TestSeam | undefined;
 }
 
 export interface AgentGroups {
   readonly consumers: Consumers;
   readonly groups: GroupService;
   /** Answers the workers of this server, whichever server leads. */
-  readonly work: WorkControl;
+  readonly work: WorkRouter;
   readonly updateMetrics: () => Promise<void>;
   /** Call it after the ports are drained, so that the last results of workers are committed. */
   readonly close: () => void;
@@ -35,10 +37,10 @@ export function startGroups(
     AgentConfig,
     "kafkaGroupDelay" | "kafkaSessionTimeoutMin" | "kafkaSessionTimeoutMax"
   >,
-  { cluster, topics, gate, methods, observer }: GroupsDeps,
+  { cluster, topics, gate, methods, observer, seam }: GroupsDeps,
 ): AgentGroups {
   const { replica, links, appendDrain, transfers } = cluster;
-  const clock = systemClock;
+  const clock = seam?.clock ?? systemClock;
   const onLeaderChange = (listener: () => void): (() => void) => replica.onChange(listener);
   const consumers = new Consumers({
     topics,
@@ -49,6 +51,7 @@ export function startGroups(
     onLeaderChange,
     // Both kinds have one set of names, so each asks the other. Only a worker's call asks, and none arrives before the ports open.
     isKafkaGroup: (name) => groups.isKafkaGroup(name),
+    onRest: seam?.onRest,
     clock,
     observer,
   });

@@ -24,6 +24,7 @@ import { parseAddress } from "./config/values.ts";
 import { ConnectionShares } from "./connection-shares.ts";
 import * as baseLimits from "../base/limits.ts";
 import type { Security } from "./security.ts";
+import type { TestSeam } from "./test-seam.ts";
 
 /** The hosts of the port for Kafka's clients. */
 export interface KafkaListener {
@@ -72,6 +73,7 @@ interface ListenersOptions extends Required<
   readonly groups: GroupService;
   /** The protocol between servers, on the same port as gRPC. */
   readonly peers: Protocol;
+  readonly seam?: TestSeam | undefined;
 }
 
 /**
@@ -93,6 +95,7 @@ export class Listeners {
   readonly #gate: Gate | undefined;
   readonly #peers: Protocol;
   readonly #shares: ConnectionShares;
+  readonly #seam: TestSeam | undefined;
   #draining: Promise<unknown> | undefined;
   #mux: Mux | undefined;
   #httpMux: Mux | undefined;
@@ -112,6 +115,7 @@ export class Listeners {
     this.#gate = options.gate;
     this.#peers = options.peers;
     this.#groups = options.groups;
+    this.#seam = options.seam;
     const connectionsMax = Math.min(processSlots().max, baseLimits.connectionsMax);
     this.#shares = new ConnectionShares(connectionsMax, options.observer);
     const { tails, control, status, registry, work, gate, observer, calls } = options;
@@ -131,6 +135,7 @@ export class Listeners {
       ownHosts: ownHosts(config),
       hasTls: config.serverTlsCertFile !== "",
       console: config.console,
+      ...(options.seam && { clock: options.seam.clock }),
     });
     if (registryListener !== undefined) {
       const allowedHosts = registryHosts(registryListener.advertisedHost);
@@ -259,6 +264,7 @@ export class Listeners {
       protocols,
       observer: this.#observer,
       tls,
+      opener: this.#seam?.portOpener("registry"),
     });
     return this.#addressOf(this.#registryMux.address, advertisedHost);
   }
@@ -326,9 +332,10 @@ export class Listeners {
     const tls = setting === "kafkaPort" ? this.#security.kafkaTls : this.#security.tls;
     const own = setting === "kafkaPort" ? this.#kafkaListener : undefined;
     const at = { host: own?.host ?? this.#host, port: given === "auto" ? 0 : given };
+    const opener = this.#seam?.portOpener(setting);
     return explainTakenAddress(
       setting,
-      Mux.listen({ ...at, protocols, observer: this.#observer, tls }),
+      Mux.listen({ ...at, protocols, observer: this.#observer, tls, opener }),
     );
   }
 

@@ -4,14 +4,22 @@ import { keepAlive } from "#base";
 export class StopStack {
   readonly #stops: (() => Promise<void> | void)[] = [];
   #stopping: Promise<void> | undefined;
+  /** A test server imitates a crash: the parts release what they hold, and tell no other server. */
+  isCrash = false;
 
   /** Registers how to stop a part that has started. */
   started(stop: () => Promise<void> | void): void {
     this.#stops.push(stop);
   }
 
+  /** Registers a step that a crash leaves out. */
+  startedOrderly(stop: () => Promise<void> | void): void {
+    this.started(() => (this.isCrash ? undefined : stop()));
+  }
+
   /** Stops all parts, even if one of them fails. Rejects with the first failure. */
-  stop(): Promise<void> {
+  stop(how?: "crash"): Promise<void> {
+    this.isCrash ||= how === "crash";
     // The timers of the server do not keep the process alive. If a part waited only for such a timer, as a leader
     // with unreachable followers does, the process would end before the log is closed.
     this.#stopping ??= this.#stop().finally(keepAlive());

@@ -10,6 +10,11 @@ export interface Clock {
    * Calls back once after `ms`. Returns a function that cancels. Does not keep the process alive.
    */
   after(ms: number, callback: () => void): () => void;
+  /**
+   * Only a test server has this: the time that has passed for `now`, but not for `monotonic` and the timers.
+   * Unlike after a correction of the clock, waits and ages must count it. It decreases while `now` stands still.
+   */
+  skippedMs?(): number;
 }
 
 export const systemClock: Clock = {

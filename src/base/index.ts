@@ -64,6 +64,7 @@ export * from "./sorted.ts";
 export * from "./lists/group-states.ts";
 export * from "./lists/pages.ts";
 export { Firsts } from "./lists/top-n.ts";
+export * from "./test-link.ts";
 export * from "./topic.ts";
 export * from "./retention.ts";
 export * from "./transactions.ts";

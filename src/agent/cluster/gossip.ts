@@ -48,8 +48,8 @@ export interface AgentGossip {
   readonly address: string;
   /** Resolves when each seed has been tried once, with or without success. */
   readonly firstJoin: Promise<void>;
-  /** Leaves gossip, then closes the ports. */
-  close(): Promise<void>;
+  /** Leaves gossip, unless `leaves` is false, then closes the ports. */
+  close(leaves?: boolean): Promise<void>;
 }
 
 /** Rejects with `ADDRESS_IN_USE`, or `CONFIGURATION` if an address or a key cannot be used. */
@@ -92,8 +92,8 @@ export async function startGossip(
       membership,
       address: formatAddress(formatIp(ip), port),
       firstJoin,
-      async close() {
-        await leaveOthers(membership);
+      async close(leaves = true) {
+        if (leaves) await leaveOthers(membership);
         // One of Serf's tools may wait for the leave, so their port closes after it.
         left.resolve();
         await ipc?.close();

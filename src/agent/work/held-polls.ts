@@ -190,6 +190,13 @@ export class HeldPolls {
     }
   }
 
+  /** Lets one poll of each group ask again, after any question that is on its way. */
+  changed(): void {
+    for (const { groups } of this.#byTopic.values()) {
+      for (const group of groups.values()) group.changed();
+    }
+  }
+
   close(): void {
     this.#cancelTick?.();
     for (const topic of this.#byTopic.values()) topic.close();

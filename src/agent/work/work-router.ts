@@ -144,6 +144,11 @@ export class WorkRouter implements WorkControl {
     }
   }
 
+  /** The leader may have records for the polls that wait here, although their topics have not grown. */
+  repeatPolls(): void {
+    this.#polls.changed();
+  }
+
   close(): void {
     this.#unsubscribe();
     this.#polls.close();

@@ -32,9 +32,13 @@ export function openConsumer(
   options: ConsumerOptions,
 ): Consumer {
   const encoder = new TextEncoder();
+  // This client has the timers of the page, and with fake ones a test server would wait for its worker in vain.
+  const { server } = endpoint.testLink;
   const ports: WorkerPorts = {
     work: (request, signal) => work(endpoint, request, signal),
-    clock: systemClock,
+    clock: server?.clock ?? systemClock,
+    nextTurn: server?.nextTurn,
+    testServer: () => endpoint.testLink.server,
     random: systemRandom,
     // A page knows neither its host nor its process.
     workerName: () => nextWorkerName("browser"),

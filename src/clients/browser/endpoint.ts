@@ -6,6 +6,7 @@ import {
   type PasswordOptions,
   ProglogError,
   reading,
+  TestLink,
   type TopicPartition,
   Warnings,
 } from "#base";
@@ -52,15 +53,17 @@ export class Endpoint {
   readonly defaultPartition: typeof ALL_PARTITIONS | undefined;
   readonly warnings: Warnings = new Warnings(warn);
   readonly recordBytesMax: number;
+  readonly testLink: TestLink;
   readonly #base: string;
   readonly #fetch: typeof globalThis.fetch;
   readonly #credentials: BrowserOptions["credentials"];
   readonly #authorization: string | undefined;
   /** How far the page has written, by topic and partition. The server of a later request may be behind. */
-  readonly #ownEnds = new Map<string, Map<number, OwnEnd>>();
+  readonly #knownEnds = new Map<string, Map<number, OwnEnd>>();
 
   constructor(url: string, options: AnyBrowserOptions) {
     this.#base = checkedUrl(url);
+    this.testLink = new TestLink(this.#base);
     this.#fetch = options.fetch ?? ((input, init) => globalThis.fetch(input, init));
     this.#attemptsMax = options.attemptsMax ?? limits.retryAttemptsMax;
     this.defaultPartition = options.partition === ALL_PARTITIONS ? ALL_PARTITIONS : undefined;
@@ -70,6 +73,11 @@ export class Endpoint {
     if (this.#authorization !== undefined && protocolOf(url) !== "https:") {
       throw misconfigured(`a password is sent only over TLS, and "${url}" is not an https: URL`);
     }
+  }
+
+  get #ownEnds(): Map<string, Map<number, OwnEnd>> {
+    if (this.testLink.takeReset()) this.#knownEnds.clear();
+    return this.#knownEnds;
   }
 
   hasAppendedTo(topic: string): boolean {

@@ -4,7 +4,14 @@ import {
   partitionKey,
   type RequestedTopic,
 } from "#api/codecs";
-import { ALL_PARTITIONS, checkSignal, ProglogError, type RecordHeader, Semaphore } from "#base";
+import {
+  ALL_PARTITIONS,
+  checkSignal,
+  ProglogError,
+  type RecordHeader,
+  Semaphore,
+  TestLink,
+} from "#base";
 import { checkRecordBytesMax, laterEnd, type OwnEnd } from "#clients/core";
 import { type AttemptOptions, timedOutInQueue, withinLimit } from "./call-limit.ts";
 import { type CallOptions, Connection } from "./connection/connection.ts";
@@ -40,6 +47,8 @@ export class Calls {
   readonly appends: Semaphore = new Semaphore(limits.clientCallsMax);
   readonly reads: Semaphore = new Semaphore(limits.clientCallsMax);
   readonly budget: RetryBudget = new RetryBudget();
+  readonly address: string;
+  readonly #testLink: TestLink;
   readonly #writesTraces: boolean;
   /** The ends of the partitions that this client has written to. */
   readonly #ownEnds = new Map<string, OwnEnd>();
@@ -52,7 +61,14 @@ export class Calls {
     this.defaultPartition = options.partition === ALL_PARTITIONS ? ALL_PARTITIONS : undefined;
     this.connection = new Connection(address, options);
     this.#writesTraces = options.traceHeaders !== false;
-    this.consumers = new ClientConsumers(this.connection, this.#writesTraces, this.recordBytesMax);
+    this.address = address;
+    this.#testLink = new TestLink(address);
+    this.consumers = new ClientConsumers(
+      this.connection,
+      this.#writesTraces,
+      this.recordBytesMax,
+      this.#testLink,
+    );
     this.groups = new ProduceGroups(this);
     this.counts = new PartitionCounts(this);
     this.unnamed = new UnnamedPartitions(this.connection, this.counts);
@@ -110,6 +126,7 @@ export class Calls {
     answer: Pick<BatchAnswer, "baseOffset" | "recordCount" | "topicEpoch">,
   ): void {
     const { baseOffset, recordCount, topicEpoch } = answer;
+    this.#followReset();
     this.counts.sawEpoch(target.log, topicEpoch);
     const key = this.#use(target);
     const known = this.#ownEnds.get(key) ?? NOTHING_WRITTEN;
@@ -139,7 +156,15 @@ export class Calls {
   }
 
   ownEnd(target: RequestedTopic): OwnEnd {
+    this.#followReset();
     return this.#ownEnds.get(partitionKey(target)) ?? NOTHING_WRITTEN;
+  }
+
+  /** Otherwise reads would wait for records that the test server no longer has. */
+  #followReset(): void {
+    if (!this.#testLink.takeReset()) return;
+    this.#ownEnds.clear();
+    this.#newest = undefined;
   }
 }
 

@@ -74,6 +74,11 @@ export class Retention {
     this.#loop.stop();
   }
 
+  /** Applies the rules now, after a pass that is running. */
+  look(): Promise<void> {
+    return this.#loop.run(() => this.#pass());
+  }
+
   /** The current rule of `default`, as last decided. */
   get rule(): RetentionRule {
     const { retentionBytes, retentionMs } = this.#log.control.logStart;

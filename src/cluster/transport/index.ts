@@ -29,7 +29,7 @@ export { GossipSocket } from "./gossip/socket.ts";
 export { IpcClient, type IpcMember } from "./serf-rpc/client.ts";
 export { IpcLog } from "./serf-rpc/log.ts";
 export { IpcServer, type IpcServerOptions } from "./serf-rpc/server.ts";
-export { LOOPBACK_INCOMPLETE } from "./port/listen.ts";
+export { LOOPBACK_INCOMPLETE, type PortOpener } from "./port/listen.ts";
 export * from "./port/mux.ts";
 export { PeerCalls, type PeerHandler } from "./peers/calls.ts";
 export type { PeerRole, Refused } from "./peers/greeting.ts";

@@ -75,6 +75,7 @@ export class WorkExchange {
   #reserved = 0;
   #requests = 0;
   #isScheduled = false;
+  #isSuspended = false;
   #cancelPause: (() => void) | undefined;
   /** Callbacks of `afterResults`: for the running call, and for the queue. */
   #afterReport: (() => void)[] = [];
@@ -146,6 +147,7 @@ export class WorkExchange {
     this.#isScheduled = true;
     nextTurn(this.#ports, () => {
       this.#isScheduled = false;
+      if (this.#isSuspended) return;
       if (this.#report === undefined && this.#queue.length > 0) this.#sendResults();
       if (this.#poll === undefined && this.#cancelPause === undefined) this.#sendPoll();
     });
@@ -188,14 +190,33 @@ export class WorkExchange {
     };
   }
 
+  /** For the reset of a test server: ends the calls, and drops the results, whose leases no longer exist. */
+  suspend(): void {
+    this.#isSuspended = true;
+    this.#dropCalls();
+  }
+
+  /** Begins like a new worker, which waits for its topic and accepts any epoch of it. */
+  resume(): void {
+    this.#isSuspended = this.#hasAnswer = this.#isListed = this.#isTopicMissing = false;
+    this.#topicEpoch = undefined;
+    this.#settings = this.#identity.settings;
+    this.schedule();
+  }
+
   /** Ends the calls, and drops the unsent results. */
   stop(): void {
     this.#state = "stopped";
+    this.#dropCalls();
+  }
+
+  #dropCalls(): void {
     this.#cancelPause?.();
     this.#report?.cancel();
     this.#poll?.cancel();
-    this.#report = this.#poll = undefined;
+    this.#report = this.#poll = this.#cancelPause = undefined;
     this.#queue.clear();
+    this.#queuedBytes = this.#reserved = 0;
     this.#resultsCommitted();
   }
 

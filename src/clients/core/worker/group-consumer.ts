@@ -33,6 +33,15 @@ interface Started {
   readonly ended: Promise<ProglogError | undefined>;
 }
 
+/** Lets a test server wait for the worker, from before its first call. Returns the function that ends this. */
+function linkWorker(ports: WorkerPorts, worker: Worker): (() => void) | undefined {
+  const workers = ports.testServer?.()?.workers;
+  if (workers === undefined) return undefined;
+  const link = worker.link();
+  workers.add(link);
+  return () => void workers.delete(link);
+}
+
 /** The `Consumer` of all clients. `run` and the loop are one `Worker` with different defaults. */
 export class GroupConsumer implements Consumer {
   readonly #ports: WorkerPorts;
@@ -156,7 +165,9 @@ export class GroupConsumer implements Consumer {
     );
     const unsubscribe = onAbort(closeSignal, () => void this.close());
     const release = ports.started?.(this);
+    const unlink = linkWorker(ports, worker);
     const ended = worker.ended.then((failure) => {
+      unlink?.();
       unsubscribe();
       this.#started = undefined;
       release?.();

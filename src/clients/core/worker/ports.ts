@@ -2,6 +2,7 @@
 import type {
   Clock,
   HeldRange,
+  LinkedServer,
   ProducerRecord,
   Random,
   RecordInput,
@@ -32,6 +33,8 @@ export interface WorkerPorts {
   readonly recordBytesMax?: number | undefined;
   /** Called when a consumer starts. The returned function is called when it has ended. */
   readonly started?: ((consumer: RunningConsumer) => () => void) | undefined;
+  /** The test server in this process that the client calls, if any. */
+  readonly testServer?: (() => LinkedServer | undefined) | undefined;
   /** Starts the span of a handler; undefined if the program does not trace. */
   readonly trace?: ((record: Delivery, group: string) => HandlerSpan | undefined) | undefined;
 }

@@ -3,6 +3,7 @@ import {
   type HeldRange,
   isError,
   limits,
+  type LinkedWorker,
   ProglogError,
   textPrefix,
   type WorkOutcome,
@@ -122,6 +123,20 @@ export class Worker {
     this.#exchange.schedule();
   }
 
+  /** What a test server needs of this worker. */
+  link(): LinkedWorker {
+    const { topic, group, size, concurrency, settings } = this.#options;
+    const slots = size === undefined ? this.#held : this.#batches;
+    const slotsMax = Math.min(concurrency, settings.groupConcurrency ?? Infinity);
+    return {
+      topic,
+      group,
+      hasFreeSlot: () => this.#state === "running" && slots.size < slotsMax,
+      suspend: () => this.#suspend(),
+      resume: () => this.#exchange.resume(),
+    };
+  }
+
   /** Whether the running code was called by one of this worker's handlers. */
   get isInHandler(): boolean {
     return this.#held.size > 0 && isCalledWithin(this.#handle.name);
@@ -146,6 +161,18 @@ export class Worker {
   afterResults(callback: () => void): void {
     this.#reportProgress();
     this.#exchange.afterResults(callback);
+  }
+
+  #suspend(): void {
+    this.#exchange.suspend();
+    const reason = new ProglogError("LEASE_LOST", "the test server was reset");
+    for (const held of this.#held.values()) {
+      held.isLost = held.isVoid = true;
+      if (held.handling === undefined) this.#continue(held);
+      else held.handling.abort(reason);
+    }
+    this.#instructKeeper();
+    this.#advance();
   }
 
   #answered(answer: Answer): void {

@@ -6,6 +6,7 @@ import {
   keepAlive,
   systemClock,
   systemRandom,
+  type TestLink,
   type WorkRequest,
   type WorkResponse,
 } from "#base";
@@ -38,7 +39,12 @@ export class ClientConsumers {
   #isClosing = false;
   #afterLast: (() => void) | undefined;
 
-  constructor(connection: Connection, writesTraces: boolean, recordBytesMax: number) {
+  constructor(
+    connection: Connection,
+    writesTraces: boolean,
+    recordBytesMax: number,
+    testLink: TestLink,
+  ) {
     this.#connection = connection;
     this.#streams = new WorkStreams(connection);
     this.#ports = {
@@ -53,6 +59,7 @@ export class ClientConsumers {
       inBytes,
       recordBytesMax,
       started: (consumer) => this.#started(consumer),
+      testServer: () => testLink.server,
       trace: (record, group) => startHandlerSpan(record, group, writesTraces),
     };
   }

@@ -150,6 +150,15 @@ export class BatchQueue {
     this.#stamping = identity ?? "none";
   }
 
+  /** For a test server that was reset. The next batches wait for `stampWith`, and begin their sequences again. */
+  forgetIdentity(): void {
+    assert(this.isEmpty, "the stamp is part of a sealed batch");
+    this.#stamping = "unknown";
+    for (const byTopic of this.#destinations) {
+      for (const destination of byTopic?.values() ?? []) destination.sequence = 0;
+    }
+  }
+
   /** The whole topics that wait for `setPartitionsCount`. */
   get uncounted(): ReadonlyMap<string, SendTarget> {
     return this.#uncounted;

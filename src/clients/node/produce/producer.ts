@@ -9,6 +9,7 @@ import {
   type RecordInput,
   rejected,
   unlessAborted,
+  TestLink,
 } from "#base";
 import type { WholeTopicOptions } from "#clients/core";
 import { checkTarget, inBytes } from "../arguments.ts";
@@ -107,6 +108,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   readonly #target: SendTarget;
   readonly #queue: BatchQueue;
   readonly #delivery: Delivery;
+  readonly #testLink: TestLink;
   readonly #waiting: WaitingSend<A>[] = [];
   #turn: Promise<void> | undefined;
   #failure: ProglogError | undefined;
@@ -139,6 +141,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     };
     this.#calls = calls;
     this.#target = target;
+    this.#testLink = new TestLink(calls.address);
     this.#queue = new BatchQueue({
       target,
       batchBytesMax,
@@ -191,6 +194,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     warnings.ofOptions("send()", options, SEND_OPTIONS);
     const bytes = this.#recordOf(record);
     if (this.#waiting.length > 0) return undefined;
+    if (this.#queue.isEmpty && this.#testLink.takeReset()) this.#queue.forgetIdentity();
     try {
       return this.#put(bytes, this.#targetOf(options));
     } catch (error) {

@@ -98,6 +98,11 @@ export class ProducerTable implements SideState {
     producer: Pick<Producer, "owner" | "id">,
     limit: "producers" | "producer_batches",
   ) => void = () => undefined;
+  /**
+   * Added to the index that a new producer gets as its id. After the reset of a test server, producers of the
+   * former log are still running, and the batches of one must not pass for duplicates of a new one's.
+   */
+  idOffset = 0;
   readonly #producersMax: number;
   readonly #byId = new Map<number, MutableProducer>();
   readonly #idByName = new Map<string, number>();
@@ -354,11 +359,12 @@ export class ProducerTable implements SideState {
       name === "" ? undefined : (this.#named(storedName(name, "", index)) ?? this.#named(stored));
     if (known === undefined) {
       // A producer of another cluster may have this id (`adopted`), and is fenced.
-      const other = this.#byId.get(index);
+      const id = index + this.idOffset;
+      const other = this.#byId.get(id);
       if (other === undefined || other.epoch >= PRODUCER_EPOCH_MAX) {
-        return { id: 0, epoch: 0, name: stored };
+        return { id: id === index ? 0 : id, epoch: 0, name: stored };
       }
-      return { id: index, epoch: other.epoch + 1, name: stored };
+      return { id, epoch: other.epoch + 1, name: stored };
     }
     // All epochs are used, so the id cannot be reused. The equal stored name ends the old producer.
     if (known.epoch >= PRODUCER_EPOCH_MAX) return { id: 0, epoch: 0, name: known.name };

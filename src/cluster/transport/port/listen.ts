@@ -42,6 +42,9 @@ export interface OpenPort {
   stop(): void;
 }
 
+/** Stands between a port and its user. It calls `open` unless it has an open port already. */
+export type PortOpener = (options: ListenOptions, open: typeof openPort) => Promise<OpenPort>;
+
 /**
  * Listens on `host`, and on the same port of the other address of `localhost`. If only the latter
  * fails, the port opens with a warning. Throws `ADDRESS_IN_USE`, or `CONFIGURATION` if `host` is not

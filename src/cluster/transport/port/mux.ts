@@ -8,7 +8,7 @@ import * as limits from "../limits.ts";
 import { processSlots } from "./connection-slots.ts";
 import type { ConnectionSlots } from "./connection-slots.ts";
 import { openPort } from "./listen.ts";
-import type { OpenPort } from "./listen.ts";
+import type { OpenPort, PortOpener } from "./listen.ts";
 import { sniffHttp1, sniffHttp2, sniffTls } from "./sniff.ts";
 import type { Verdict } from "./sniff.ts";
 import { TlsListener } from "./tls-listener.ts";
@@ -63,6 +63,7 @@ export interface MuxOptions {
   readonly observer?: Observer;
   /** If undefined, the port does not use TLS. */
   readonly tls?: TlsListenerOptions | undefined;
+  readonly opener?: PortOpener | undefined;
 }
 
 /**
@@ -105,9 +106,10 @@ export class Mux implements AsyncDisposable {
   /** Throws `ADDRESS_IN_USE`, or `CONFIGURATION` if the address is not available. */
   static async listen(options: MuxOptions): Promise<Mux> {
     const mux = new Mux(options);
-    const { host, port } = options;
+    const { host, port, opener } = options;
     const accept = (socket: Socket): void => mux.#take(socket);
-    mux.#port = await openPort({ host, port, observer: mux.#observer, accept });
+    const listening = { host, port, observer: mux.#observer, accept };
+    mux.#port = await (opener?.(listening, openPort) ?? openPort(listening));
     mux.#leaveSlots = mux.#slots.onFull(() => mux.#closeIdle());
     return mux;
   }

@@ -1,7 +1,15 @@
 import { assert, limitError, type ProglogError, Quota } from "#base";
 import type { ConsumerOrder } from "#base";
 import { DELETED_BYTES_MAX, ERROR_APART, StateWriter } from "./codec.ts";
-import { countSkipped, dropLane, isOpen, keepOffset, openLane, requeue } from "./lanes.ts";
+import {
+  countSkipped,
+  dropLane,
+  isOpen,
+  keepOffset,
+  openLane,
+  requeue,
+  waitsForAttempt,
+} from "./lanes.ts";
 import { beginLease, endLease, grantFor } from "./leases.ts";
 import * as limits from "./limits.ts";
 import { resume } from "./offer.ts";
@@ -19,6 +27,8 @@ export interface Moment {
   readonly nowMs: number;
   readonly wallMs: number;
   readonly offset: number;
+  /** See `Clock.skippedMs`. */
+  readonly skippedMs?: number | undefined;
 }
 
 export interface StateRecord {
@@ -55,6 +65,7 @@ export class Dispatcher {
   /** The errors that this leader has stored. Each record of one takes a range if it is erased. */
   readonly #storedErrors = new WeakMap<Lane, { readonly from: number; readonly error: string }>();
   #lastId = 0;
+  #skippedMs = 0;
 
   constructor(laneLimits?: LaneLimits) {
     this.context = new Context(laneLimits);
@@ -85,12 +96,31 @@ export class Dispatcher {
     for (const byTopic of this.#groups.values()) yield* byTopic.values();
   }
 
-  begin({ nowMs, wallMs, offset }: Moment): void {
-    const stepMs = Math.round(wallMs - this.context.wallMs - (nowMs - this.context.nowMs));
+  begin({ nowMs, wallMs, offset, skippedMs = 0 }: Moment): void {
+    const skipMs = skippedMs - this.#skippedMs;
+    const passedMs = nowMs - this.context.nowMs + skipMs;
+    const stepMs = Math.round(wallMs - this.context.wallMs - passedMs);
     if (Math.abs(stepMs) > limits.clockStepMsMin) this.#followClock(stepMs);
     this.context.nowMs = nowMs;
     this.context.wallMs = Math.floor(wallMs);
     this.context.serial = offset + 1;
+    this.#skippedMs = skippedMs;
+    if (skipMs !== 0) this.#skip(skipMs);
+  }
+
+  /** The time that a test server skips counts for waits and rates. Leases keep theirs, because handlers get none of it. */
+  #skip(skipMs: number): void {
+    const { timers, nowMs, wallMs } = this.context;
+    for (const group of this.all()) {
+      group.rateUsedUntilMs -= skipMs;
+      group.rateAllowsAtMs -= skipMs;
+      if (skipMs > 0) group.wake();
+      for (const { lanes } of group.sources) {
+        for (const lane of lanes.values()) {
+          if (waitsForAttempt(lane)) timers.set(lane, nowMs + lane.notBeforeMs - wallMs);
+        }
+      }
+    }
   }
 
   /** Waits and ages keep their lengths when the clock is set. */

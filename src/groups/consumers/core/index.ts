@@ -30,6 +30,7 @@ export {
   requeue,
   retryNow,
   skipFront,
+  waitsForAttempt,
 } from "./lanes.ts";
 export { type Leased, leasesOfRequest, Offer, type Offered, type Poll } from "./offer.ts";
 export {

@@ -181,6 +181,11 @@ export function isPostponed({
   return notBeforeMs > 0 && !isDoomed && (wasPostponed || failures + expiredProbes === 0);
 }
 
+/** Whether only its timer keeps the lane from its next attempt. */
+export function waitsForAttempt({ lease, list, notBeforeMs }: Lane): boolean {
+  return lease === undefined && list === undefined && notBeforeMs > 0;
+}
+
 /** Ends the wait for the next attempt. Returns false if the lane has none. */
 export function retryNow(lane: Lane): boolean {
   const { wallMs, changes } = lane.source.group.context;

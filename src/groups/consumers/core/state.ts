@@ -184,6 +184,8 @@ export class Group implements GroupValue {
   wakeAtMs: number = Infinity;
   /** The leased records have used the rate up to this monotonic time. */
   rateUsedUntilMs: number = -Infinity;
+  /** The monotonic time for which the rate has last made a poll wait. */
+  rateAllowsAtMs: number = -Infinity;
 
   constructor(context: Context, value: GroupValue) {
     this.context = context;

@@ -26,7 +26,8 @@ export function recordsAllowed(group: Group, { maxRecords, ratePerSecond }: Thro
   const credit = Math.floor((nowMs - sinceMs) / recordMs);
   const least = Math.min(maxRecords ?? 1, Math.ceil(limits.rateBatchMs / recordMs));
   if (credit >= least) return Math.min(credit, maxRecords ?? Infinity);
-  group.wakeAt(Math.max(sinceMs + least * recordMs, nowMs + 1));
+  group.rateAllowsAtMs = Math.max(sinceMs + least * recordMs, nowMs + 1);
+  group.wakeAt(group.rateAllowsAtMs);
   return 0;
 }
 

@@ -28,6 +28,7 @@ import type {
   WorkCaller,
   WorkControl,
 } from "#server/service";
+import type { Activity, GroupName } from "./activity.ts";
 import { Leadership, notLeader } from "./leadership.ts";
 import * as limits from "./limits.ts";
 import type { ConsumersOptions, Dependencies } from "./options.ts";
@@ -57,6 +58,7 @@ export class Consumers implements ConsumerControl, WorkControl {
   constructor(options: ConsumersOptions) {
     this.#deps = {
       ...options,
+      onRest: options.onRest ?? (() => undefined),
       random: options.random ?? systemRandom,
       schedule: options.schedule ?? ((task) => void setImmediate(task)),
       inflate: options.inflate ?? inflateBatch,
@@ -186,6 +188,16 @@ export class Consumers implements ConsumerControl, WorkControl {
   async settle(): Promise<void> {
     const { leadership } = this.#current ?? (await this.#state.loaded());
     await leadership.command(() => leadership.groups.findGone());
+  }
+
+  /** Undefined unless this server leads and has read the state. */
+  activity(expected: readonly GroupName[]): Activity | undefined {
+    return this.#current?.leadership.activity(expected);
+  }
+
+  /** Looks for what is due at once, because a test server has moved its time. */
+  followClock(): void {
+    this.#current?.leadership.sweepSoon();
   }
 
   /** Rejects the calls that wait. Their workers continue with the next leader. */

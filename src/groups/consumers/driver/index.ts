@@ -17,6 +17,7 @@
  *
  * Begin with `leadership.ts` and `round.ts`. Permissions and forwarding are not in this folder.
  */
+export type { Activity } from "./activity.ts";
 export { Consumers } from "./consumers.ts";
 export { originOfLetter } from "./dead-letter.ts";
 export { keyOfPending } from "./delays/stored.ts";

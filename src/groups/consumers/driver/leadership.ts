@@ -5,6 +5,7 @@ import type { Dispatcher, Group, Leased } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { LeaderSession } from "#server/service";
 import { ActiveGroups } from "./active-groups.ts";
+import { type Activity, activityOf, type GroupName } from "./activity.ts";
 import type { Answer, Call } from "./call.ts";
 import { Delays } from "./delays/delays.ts";
 import { recordOfError } from "./error-records.ts";
@@ -97,6 +98,17 @@ export class Leadership {
     return this.#rewriter.start();
   }
 
+  activity(expected: readonly GroupName[]): Activity {
+    const isBusy = this.#isBusy || this.delays.hasWork;
+    const releaseAtMs = this.delays.topics.nextAtMs;
+    return { isBusy, releaseAtMs, ...activityOf(this.groups, expected) };
+  }
+
+  sweepSoon(): void {
+    this.#sweepAtMs = 0;
+    this.#requestRound();
+  }
+
   /** Rejects the calls of workers and the commands that are not answered. Their changes may be committed or not. */
   close(error: ProglogError): void {
     if (this.#ended !== undefined) return;
@@ -149,13 +161,15 @@ export class Leadership {
       });
       this.#timer = { atMs, cancel };
     }
+    if (waitMs > 0) deps.onRest();
   }
 
   async #round(): Promise<void> {
     const { core, log, deps, notBeforeMs } = this.#options;
     const nowMs = deps.clock.monotonic();
     if (this.#ended !== undefined || nowMs < notBeforeMs) return;
-    core.begin({ nowMs, wallMs: deps.clock.now(), offset: log.next });
+    const skippedMs = deps.clock.skippedMs?.();
+    core.begin({ nowMs, wallMs: deps.clock.now(), offset: log.next, skippedMs });
     const { changes, wallMs } = core.context;
     this.#rewriter.step();
     if (nowMs >= this.#sweepAtMs) this.#sweep(nowMs);

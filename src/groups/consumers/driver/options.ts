@@ -41,6 +41,8 @@ export interface ConsumersOptions {
   readonly isKafkaGroup: (name: string) => Promise<boolean>;
   readonly clock: Clock;
   readonly observer: Observer;
+  /** Called after a round that no other follows at once. */
+  readonly onRest?: (() => void) | undefined;
   /** Default: `systemRandom`. */
   readonly random?: Random | undefined;
   /** Runs a task in a later turn of the event loop. Default: `setImmediate`. */

@@ -155,7 +155,7 @@ export function topicOf({ group, partition }: Source): string {
   return partition === DEAD_LETTERS ? deadTopicOf(group) : group.topic;
 }
 
-function partitionsOf(topics: Topics, { topic, topicId }: Group): PartitionReader[] {
+export function partitionsOf(topics: Topics, { topic, topicId }: Group): PartitionReader[] {
   const length = topics.withId(topicId)?.partitionCount ?? 0;
   return Array.from({ length }, (_, partition) => findPartition(topics, { topic, partition }));
 }

@@ -54,7 +54,12 @@ export class StateLog {
     const steps = dispatcher.restore(stored, -this.#setBackUntil(Math.floor(clock.now())));
     for (;;) {
       signal.throwIfAborted();
-      dispatcher.begin({ nowMs: clock.monotonic(), wallMs: clock.now(), offset: this.next });
+      dispatcher.begin({
+        nowMs: clock.monotonic(),
+        wallMs: clock.now(),
+        offset: this.next,
+        skippedMs: clock.skippedMs?.(),
+      });
       if (steps.next().done === true) return dispatcher;
       await nextTurn(this.#deps);
     }

@@ -53,7 +53,7 @@ export class SegmentAges {
     const times = segments.map(({ end }) => end.appendedAt);
     const latestMs = times.reduce((a, b) => Math.max(a, b), 0);
     const ages = this.#trusts(latestMs, limitMs) ? agesByTimes(times, nowMs) : [];
-    const monotonicMs = this.#clock.monotonic();
+    const monotonicMs = elapsedMs(this.#clock);
     return segments.slice(0, -1).map((segment, at) => {
       const closedMs = this.#closedMs.get(segment.end) ?? monotonicMs;
       this.#closedMs.set(segment.end, closedMs);
@@ -66,9 +66,10 @@ export class SegmentAges {
    * while the wall clock is not trusted. `latestMs` is the timestamp of the last entry.
    */
   olderThan(latestMs: number, nowMs: number, limitMs: number): TimeRange {
-    const isPlausible = nowMs - latestMs <= limits.clockErrorMsMin;
+    const skippedMs = this.#clock.skippedMs?.() ?? 0;
+    const isPlausible = nowMs - latestMs <= limits.clockErrorMsMin + skippedMs;
     const isKnown = isPlausible && this.#trusts(latestMs, limitMs);
-    const yearAgoMs = latestMs - limits.clockErrorMsMin;
+    const yearAgoMs = latestMs - limits.clockErrorMsMin - skippedMs;
     // With a limit above half a year, records are kept for that long, so their times are plausible.
     const keptFromMs = latestMs - limitMs - limits.clockErrorMsMin / 2;
     const from = Math.min(yearAgoMs, Math.max(limits.clockMsMin, keptFromMs));
@@ -104,6 +105,11 @@ function agesByTimes(times: readonly number[], nowMs: number): number[] {
   return ages.reverse();
 }
 
+/** The monotonic time, with what a test server has skipped. */
+function elapsedMs(clock: Clock): number {
+  return clock.monotonic() + (clock.skippedMs?.() ?? 0);
+}
+
 /** Compares the wall clock with the monotonic clock and with the log, and reports errors. */
 class ClockJumps {
   readonly #clock: Clock;
@@ -118,7 +124,7 @@ class ClockJumps {
   constructor(clock: Clock, observer: Observer) {
     this.#clock = clock;
     this.#observer = observer;
-    this.#settledSinceMs = clock.monotonic();
+    this.#settledSinceMs = elapsedMs(clock);
     this.#differenceMs = clock.now() - this.#settledSinceMs;
   }
 
@@ -131,7 +137,7 @@ class ClockJumps {
    */
   settledMs(latestMs: number): number {
     const nowMs = this.#clock.now();
-    const monotonicMs = this.#clock.monotonic();
+    const monotonicMs = elapsedMs(this.#clock);
     const jumpMs = Math.round(nowMs - monotonicMs - this.#differenceMs);
     if (Math.abs(jumpMs) > limits.clockJumpMsMin) {
       this.#hasJumped = true;

@@ -45,6 +45,17 @@ export class DelayedTopics implements DelayHost {
     return this.#sourceIds.size === 0;
   }
 
+  /** No pending record is due before this time. It is in the past while that is unknown. */
+  get nextAtMs(): number {
+    let atMs = Infinity;
+    for (const id of this.#sourceIds) {
+      const records = this.#follow(id)?.records;
+      if (records !== undefined)
+        atMs = Math.min(atMs, records.isOpen ? records.table.floor.atMs : 0);
+    }
+    return atMs;
+  }
+
   /** Undefined if the topic is missing, or has never had a delay. */
   find(name: string): DelayedTopic | undefined {
     const source = this.deps.topics.named(name);

@@ -1,0 +1,27 @@
+/** What a test server changes in its agent, and how it controls it. Other programs cannot pass these. */
+import type { Clock } from "#base";
+import type { Replica } from "#cluster/replica";
+import type { PortOpener } from "#cluster/transport";
+import type { Consumers } from "#groups/consumers/driver";
+
+export interface TestSeam {
+  /** The time of records, delays, retries and retention. Deadlines of calls and certificates keep the real one. */
+  readonly clock: Clock;
+  /** Opens the port with this name, or takes over that of an earlier agent. */
+  readonly portOpener: (name: string) => PortOpener;
+  /** See `ProducerTable.idOffset`. */
+  readonly producerIdOffset: number;
+  /** Called when consumers have nothing left to decide. */
+  readonly onRest: () => void;
+  /** Called at the end of the start. */
+  readonly attach: (controls: TestControls) => void;
+}
+
+export interface TestControls {
+  readonly replica: Replica;
+  readonly consumers: Pick<Consumers, "activity" | "followClock">;
+  /** Lets the polls that wait on this follower ask the leader again. */
+  repeatPolls(): void;
+  /** Stops without a word to the other servers: no handover, and no leave in gossip. */
+  crash(): Promise<void>;
+}

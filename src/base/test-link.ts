@@ -1,0 +1,74 @@
+/**
+ * How a test server and the clients in its process find each other. A test must wait for a worker that has not
+ * reached the server yet, and a reset makes wrong what clients remember: no message on the wire can tell either.
+ *
+ * They meet in a global, because the client for web pages has its own copy of this file, and test runners load
+ * modules several times. Without a test server, the global does not exist.
+ */
+import type { Clock } from "./clock.ts";
+
+/** The key of the option by which a test server controls its agent. No entry point exports it. */
+export const TEST_SEAM: unique symbol = Symbol("the seam of a test server");
+
+const SERVERS = Symbol.for("proglog.testServers.1");
+
+/** A running worker, as a test server sees it. */
+export interface LinkedWorker {
+  readonly topic: string;
+  readonly group: string;
+  /** Whether it would take another lease. */
+  hasFreeSlot(): boolean;
+  /** Drops its calls and leases, and makes no call until `resume`. */
+  suspend(): void;
+  /** Continues with a server that has none of its earlier state. */
+  resume(): void;
+}
+
+/** A test server, as its clients see it. */
+export interface LinkedServer {
+  readonly resets: number;
+  readonly workers: Set<LinkedWorker>;
+  /** The real time, also if the test has installed fake timers. */
+  readonly clock: Clock;
+  readonly nextTurn: (callback: () => void) => void;
+}
+
+const globals = globalThis as { [SERVERS]?: Map<number, LinkedServer> };
+
+/** Returns the function that removes the server again. */
+export function linkTestServer(server: LinkedServer, addresses: readonly string[]): () => void {
+  const servers = (globals[SERVERS] ??= new Map<number, LinkedServer>());
+  const ports = addresses.map(portOf);
+  for (const port of ports) servers.set(port, server);
+  return () => {
+    for (const port of ports) if (servers.get(port) === server) servers.delete(port);
+  };
+}
+
+/** The test server of this process at a client's address or URL. It can start later than the client. */
+export class TestLink {
+  readonly #address: string;
+  #port: number | undefined;
+  #resets: number;
+
+  constructor(address: string) {
+    this.#address = address;
+    this.#resets = this.server?.resets ?? 0;
+  }
+
+  get server(): LinkedServer | undefined {
+    return globals[SERVERS]?.get((this.#port ??= portOf(this.#address)));
+  }
+
+  /** Whether the server was reset since the previous call. */
+  takeReset(): boolean {
+    const before = this.#resets;
+    this.#resets = this.server?.resets ?? before;
+    return this.#resets !== before;
+  }
+}
+
+/** The first port in an address. Hosts are not compared, because a server has many names. */
+function portOf(address: string): number {
+  return Number(/:(\d+)(?:$|[,/])/.exec(address)?.[1] ?? -1);
+}

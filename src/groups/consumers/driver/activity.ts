@@ -1,0 +1,112 @@
+/** What is left to do for the workers. Only a test server asks. */
+import { hasRoomForLane, isRedriveDue, waitsForAttempt } from "#groups/consumers/core";
+import type { Group, Source } from "#groups/consumers/core";
+import type { ActiveGroups } from "./active-groups.ts";
+import * as limits from "./limits.ts";
+import { partitionsOf, topicOf, workerProgressOf } from "./progress.ts";
+
+export interface GroupName {
+  readonly topic: string;
+  readonly group: string;
+}
+
+export interface RunningHandler {
+  /** The same for a lease on every leader. */
+  readonly id: string;
+  readonly text: string;
+}
+
+export interface GroupActivity extends GroupName {
+  readonly running: readonly RunningHandler[];
+  /** A worker with a free slot would get a record now, or at `throttledUntilMs`. */
+  readonly hasRecords: boolean;
+  readonly hasPolls: boolean;
+  /** When `ratePerSecond` allows the next record; undefined if it does now. */
+  readonly throttledUntilMs: number | undefined;
+  /** The earliest end of a wait for the next attempt; Infinity if there is none. */
+  readonly retryAtMs: number;
+  /** Why records are not delivered, if the leader knows. */
+  reasons(): string[];
+}
+
+/** Its times are since 1970. */
+export interface Activity {
+  /** A round is planned or running. Until its end, the groups may have changes that are not committed. */
+  readonly isBusy: boolean;
+  /** No delayed record is due before this time. */
+  readonly releaseAtMs: number;
+  /** The groups with workers. */
+  readonly groups: readonly GroupActivity[];
+  /** The expected groups whose topics exist, and that no worker has created yet. */
+  readonly starting: readonly GroupName[];
+}
+
+/** `expected` has the groups of workers that are known to run, also if they have not called this leader. */
+export function activityOf(
+  groups: ActiveGroups,
+  expected: readonly GroupName[],
+): Pick<Activity, "groups" | "starting"> {
+  const found = new Set<Group>();
+  const starting: GroupName[] = [];
+  for (const name of expected) {
+    const group = groups.find(name.group, name.topic);
+    if (group !== undefined) found.add(group);
+    else if (groups.deps.topics.named(name.topic) !== undefined) starting.push(name);
+  }
+  for (const group of groups.core.all()) {
+    if (groups.hasTopic(group) && hasWorkers(groups, group)) found.add(group);
+  }
+  return { groups: Array.from(found, (group) => groupActivityOf(groups, group)), starting };
+}
+
+/** A worker between two polls counts. One whose process has ended stays listed for much longer, and must not. */
+function hasWorkers(groups: ActiveGroups, group: Group): boolean {
+  if (group.leaseCount > 0 || groups.pollCountOf(group) > 0) return true;
+  const sinceMs = groups.deps.clock.monotonic() - limits.heldPollKnownMs;
+  return [...(groups.peek(group)?.workers.values() ?? [])].some((atMs) => atMs > sinceMs);
+}
+
+function groupActivityOf(groups: ActiveGroups, group: Group): GroupActivity {
+  const { nowMs, wallMs } = group.context;
+  const running: RunningHandler[] = [];
+  let retryAtMs = Infinity;
+  for (const source of group.sources) {
+    for (const lane of source.lanes.values()) {
+      const { lease } = lane;
+      if (waitsForAttempt(lane) && !group.isPaused)
+        retryAtMs = Math.min(retryAtMs, lane.notBeforeMs);
+      if (lease === undefined) continue;
+      const record = `offset ${lane.from} of partition ${Math.max(0, source.partition)} of "${topicOf(source)}"`;
+      running.push({
+        id: `${group.id} ${source.partition} ${lease.from} ${lease.serial}`,
+        text: `a handler of the group "${group.name}" runs with ${record}`,
+      });
+    }
+  }
+  const throttledMs = group.rateAllowsAtMs - nowMs;
+  return {
+    topic: group.topic,
+    group: group.name,
+    running,
+    hasRecords: group.doomed.first !== undefined || (!group.isPaused && hasRecords(groups, group)),
+    hasPolls: groups.pollCountOf(group) > 0,
+    throttledUntilMs: throttledMs > 0 ? wallMs + throttledMs : undefined,
+    retryAtMs,
+    reasons: () => (workerProgressOf(groups, group).waits ?? []).map(({ message }) => message),
+  };
+}
+
+/** The lag would not do: it includes the records behind one that waits for its next attempt. */
+function hasRecords(groups: ActiveGroups, group: Group): boolean {
+  const { ready, probes, pass, unread, starved, dead, partitions } = group;
+  if ([ready, probes, pass, unread, starved].some(({ first }) => first !== undefined)) return true;
+  if (group.lacksLane && !hasRoomForLane(group)) return false;
+  const canAdvance = (source: Source | undefined, end: number): boolean =>
+    (source?.cursor ?? 0) < end && (group.order !== "partition" || !source?.lanes.size);
+  return (
+    (canAdvance(dead, dead.redriveTo) && isRedriveDue(group)) ||
+    partitionsOf(groups.deps.topics, group).some(({ partition, stableOffset }) =>
+      canAdvance(partitions[partition], stableOffset),
+    )
+  );
+}
