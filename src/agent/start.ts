@@ -1,5 +1,5 @@
 /** The start of a server, step by step. Each step registers how its parts stop, and they stop in reverse order. */
-import { SCHEMAS_LEVEL, silentObserver, systemClock } from "#base";
+import { SCHEMAS_LEVEL, silentObserver, systemClock, TEST_SEAM } from "#base";
 import type { ProglogError } from "#base";
 import type { ClusterLog } from "#cluster/replica";
 import { SchemaRegistry } from "#schemas/registry";
@@ -50,6 +50,7 @@ import { tieringCollector } from "./report/tiering.ts";
 import { Security } from "./security.ts";
 import { ServerState } from "./server-state.ts";
 import { StopStack } from "./stop-stack.ts";
+import type { TestSeam } from "./test-seam.ts";
 
 /**
  * Starts a server, with defaults for missing settings. Rejects with `CONFIGURATION` (a setting is invalid), `LOCKED`
@@ -87,6 +88,14 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   const { whenReady, whenClosing } = beginServing(startup, listeners);
 
   const close = (): Promise<void> => stops.stop();
+  startup.seam?.attach({
+    replica: cluster.replica,
+    consumers: groups.consumers,
+    repeatPolls: () => groups.work.repeatPolls(),
+    crash: async () => {
+      await Promise.all([cluster.links.close(), gossip.membership.close(), stops.stop("crash")]);
+    },
+  });
   return {
     ...addresses,
     gossipAddress: gossip.address,
@@ -118,6 +127,7 @@ interface Startup {
   readonly state: ServerState;
   readonly onFailure: (error: ProglogError) => void;
   readonly health: HealthListener | undefined;
+  readonly seam: TestSeam | undefined;
 }
 
 /** Logs, metrics and the health port. They come first, because the recovery of a log can take minutes. */
@@ -141,7 +151,8 @@ async function startMonitoring(
   stops.started(() => health?.close());
   const onFailure = (error: ProglogError): void => state.failed(error);
   const [drains, spans] = [new StopStack(), new AppendSpans()];
-  return { config, options, stops, drains, telemetry, spans, state, onFailure, health };
+  const seam = options[TEST_SEAM];
+  return { config, options, stops, drains, telemetry, spans, state, onFailure, health, seam };
 }
 
 /** The data directory, its archive, and the certificates for the name in it. */
@@ -153,15 +164,22 @@ interface Storage {
 }
 
 async function openStorage(startup: Startup): Promise<Storage> {
-  const { config, stops, spans, onFailure } = startup;
+  const { config, stops, spans, onFailure, seam } = startup;
   const { signal, disk, env = process.env } = startup.options;
   const { observer } = startup.telemetry;
   await checkSecurity(config);
   const store = storeOf(config, env, observer);
   await prepareDirectory(config, store, startsAs(config).waitsIfNew, { observer, disk, signal });
   const heard = hearingSyncs(observer, (seconds) => spans.synced(seconds));
-  const data = await openDataLog(config, { observer: heard, disk, onFailure, ...startsAs(config) });
+  const data = await openDataLog(config, {
+    observer: heard,
+    disk,
+    onFailure,
+    ports: { clock: seam?.clock },
+    ...startsAs(config),
+  });
   stops.started(() => data.close());
+  data.producers.idOffset = seam?.producerIdOffset ?? 0;
   await checkColdArchive(data, store, observer);
   const archiving = store && new Archiving(config, { store, data, observer, onFailure });
   stops.started(() => archiving?.close());
@@ -196,7 +214,7 @@ function startsAs({ startJoinAddrs, bootstrapExpect, dataDir }: AgentConfig) {
 
 /** The replica of this server. It has no connections to other servers before `joinOthers`. */
 async function startCluster(
-  { config, options, stops, drains, telemetry: { observer }, state, onFailure }: Startup,
+  { config, options, stops, drains, telemetry: { observer }, state, onFailure, seam }: Startup,
   { data, archiving, security }: Storage,
 ): Promise<Cluster> {
   const cluster = await Cluster.start(data, {
@@ -217,6 +235,7 @@ async function startCluster(
     heldLevel: config.featureLevelMax,
     compaction: compactionOptionsOf(config),
     lastSource: archiving?.entries,
+    ports: { clock: seam?.clock },
     timing: {
       electionTimeoutTicks: Math.ceil(config.electionTimeout / raftLimits.tickMs),
       ...options.timing,
@@ -242,7 +261,7 @@ interface Services {
 }
 
 function startServices(
-  { stops, telemetry, spans }: Startup,
+  { stops, telemetry, spans, seam }: Startup,
   { data, security }: Storage,
   cluster: Cluster,
 ): Services {
@@ -286,12 +305,12 @@ function startServices(
   methods.register(new MemberMethods(cluster).handlers);
   methods.register(topicMethods(replica));
   methods.register(archiveMethods(replica, data.log));
-  methods.register(transactionMethods(replica, clock));
+  methods.register(transactionMethods(replica, seam?.clock ?? clock));
   return { topics, gate, registry, tails, methods };
 }
 
 function startBothKindsOfGroups(
-  { config, stops, telemetry }: Startup,
+  { config, stops, telemetry, seam }: Startup,
   cluster: Cluster,
   { topics, gate, methods }: Services,
 ): AgentGroups {
@@ -301,6 +320,7 @@ function startBothKindsOfGroups(
     gate,
     methods,
     observer: telemetry.observer,
+    seam,
   });
   stops.started(groups.close);
   telemetry.onScrape(groups.updateMetrics);
@@ -362,7 +382,7 @@ function startReport(
 
 /** The servers of all protocols. No request reaches them before `openPorts`. */
 function createListeners(
-  { config, options, stops, drains, telemetry, state }: Startup,
+  { config, options, stops, drains, telemetry, state, seam }: Startup,
   { data, security }: Storage,
   cluster: Cluster,
   { topics, gate, registry, tails, methods }: Services,
@@ -392,6 +412,7 @@ function createListeners(
     readiness: () => state.readiness,
     calls: observesCalls ? observer : undefined,
     metrics,
+    seam,
   });
   drains.started(() => listeners.drain());
   stops.started(() => listeners.close());
@@ -427,7 +448,7 @@ async function openPorts(
   cluster: Cluster,
   listeners: Listeners,
 ): Promise<ListenerAddresses> {
-  stops.started(() => cluster.drainPeers());
+  stops.startedOrderly(() => cluster.drainPeers());
   const addresses = await listeners.open();
   options.signal?.throwIfAborted();
   return addresses;
@@ -454,7 +475,7 @@ async function joinOthers(
     // A failure is reported by the promise of `close`.
     onLeaveAsked: () => void stops.stop().catch(() => undefined),
   });
-  stops.started(() => gossip.close());
+  stops.started(() => gossip.close(!stops.isCrash));
   options.signal?.throwIfAborted();
   const { membership, firstJoin } = gossip;
   cluster.servers.follow(membership, own);
@@ -466,9 +487,9 @@ async function joinOthers(
   // A stop begins with the last of these: flush the archive, end the changes of members, hand over the leadership, and
   // complete running calls.
   stops.started(() => listeners.drain());
-  stops.started(() => cluster.retire());
+  stops.startedOrderly(() => cluster.retire());
   stops.started(() => changes.close());
-  stops.started(() => archiving?.flushBeforeHandOver());
+  stops.startedOrderly(() => archiving?.flushBeforeHandOver());
   return gossip;
 }
 
