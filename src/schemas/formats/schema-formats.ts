@@ -85,16 +85,12 @@ export class SchemaFormats implements AsyncDisposable {
   async compare(
     reader: Schema,
     writer: Schema,
-    options: Requester & { readonly leniency?: Leniency; readonly isLenient?: boolean } = {},
+    options: Requester & { readonly leniency?: Leniency } = {},
   ): Promise<string[]> {
     if (reader.type !== writer.type) return [`${writer.type} cannot be read as ${reader.type}`];
     const reasons = await this.#threads.use(options, async (thread) => {
       const keys = [await thread.keyOf(reader), await thread.keyOf(writer)] as const;
-      return thread.run(
-        "compare",
-        ...keys,
-        options.leniency ?? (options.isLenient ? "all" : "none"),
-      );
+      return thread.run("compare", ...keys, options.leniency ?? "none");
     });
     return reasons.map(printable);
   }

@@ -18,6 +18,8 @@ export interface Candidate {
   readonly hash: string;
   /** Without normalization. A client that turns that on must still find its version. */
   readonly plainHash: string;
+  /** Why no new version may have the schema. */
+  readonly doubt: string | undefined;
   readonly normalizedText: string;
 }
 
@@ -51,7 +53,9 @@ export async function candidateOf(
   const hashes = new Map(references.map(({ id }) => [id, table.schema(id).hash]));
   const sent = { ...given, references };
   const schema = table.resolved(sent);
-  const { canonical, normalized } = await call.formats.parse(schema, call).catch(blameSchema);
+  const { canonical, normalized, doubt } = await call.formats
+    .parse(schema, call)
+    .catch(blameSchema);
   const plain = { ...sent, text: canonical };
   const sorted = byName(references);
   const normalizes = flag(call, "normalize") || table.configOf(subject).normalize === true;
@@ -64,6 +68,7 @@ export async function candidateOf(
     schema,
     hash: identity(content),
     plainHash: identity(plain),
+    doubt,
     normalizedText: normalized,
   };
 }
@@ -99,7 +104,8 @@ export async function incompatibilities(
 ): Promise<string[]> {
   const { compatibilityLevel: level, compatibilityPolicy } = table.configOf(subject);
   if (level === "NONE") return [];
-  const options = { ...call, isLenient: (policy ?? compatibilityPolicy) === "LENIENT" };
+  const isLenient = (policy ?? compatibilityPolicy) === "LENIENT";
+  const options = { ...call, leniency: isLenient ? "all" : "none" } as const;
   const compare = async (reader: Schema, writer: Schema, what: string): Promise<string[]> => {
     const reasons = await call.formats.compare(reader, writer, options).catch(blameSchema);
     return reasons.map((reason) => `${what}: ${reason}`);
@@ -134,7 +140,8 @@ export async function lookUp(call: Call, subject: string): Promise<object> {
   const versions = table.versions(subject, withDeleted);
   const found =
     versions.findLast(({ id }) => isSame(candidate, table.schema(id))) ??
-    (await findReordered(call, table, candidate, versions));
+    (await findReordered(call, table, candidate, versions)) ??
+    (flag(call, "equivalent") ? await findEquivalent(call, table, candidate, versions) : undefined);
   // A permanent deletion can have come in between.
   if (found === undefined || table.schemasNamed(found.id).length === 0) throw noSchema();
   return versionAnswer(call, table, subject, found);
@@ -165,6 +172,26 @@ async function findReordered(
     normalizedTexts.set(row, text);
     if (text === normalizedText) return version;
   }
+  return undefined;
+}
+
+/** The latest version that accepts the same values, apart from the spelling of a library's versions. */
+async function findEquivalent(
+  call: Call,
+  table: RegistryTable,
+  { schema }: Candidate,
+  versions: readonly Version[],
+): Promise<Version | undefined> {
+  // Two schemas of the other formats can read each other's records and still have different fields.
+  if (schema.type !== "JSON") return undefined;
+  const options = { ...call, leniency: "spelling" } as const;
+  const reads = async (reader: Schema, writer: Schema): Promise<boolean> =>
+    (await call.formats.compare(reader, writer, options).catch(blameSchema)).length === 0;
+  const latest = versions
+    .slice(-limits.equivalentVersionsMax)
+    .map((version) => ({ version, old: table.resolved(table.schema(version.id)) }));
+  for (const { version, old } of latest.reverse())
+    if ((await reads(schema, old)) && (await reads(old, schema))) return version;
   return undefined;
 }
 

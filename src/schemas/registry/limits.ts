@@ -8,6 +8,8 @@ export const rowOverheadBytes = 128;
 export const givenIdsMax: number = rowsBytesMax / rowOverheadBytes;
 /** The row of a subject lists all its versions, and their deletion must fit into one batch. */
 export const versionsMax = 5_000;
+/** The latest versions in which a lookup searches an equivalent schema. Each costs up to two comparisons. */
+export const equivalentVersionsMax = 100;
 export const referencesMax = 1_000;
 export const subjectCharsMax = 1_000;
 /** Clients have signed 32-bit integers for ids and versions. */

@@ -7,7 +7,7 @@ import {
   versionsToCompare,
 } from "./candidate.ts";
 import type { Candidate } from "./candidate.ts";
-import { overtaken, refusal } from "./errors.ts";
+import { invalidSchema, overtaken, refusal } from "./errors.ts";
 import { newId } from "./ids.ts";
 import * as limits from "./limits.ts";
 import { schemaAnswer } from "./reads.ts";
@@ -114,6 +114,8 @@ function decide(
   if (isImport) call.access.check("administer");
   call.access.checkNewVersion(subject);
   table.checkWritable(subject);
+  // The records of an imported schema exist already, and need it as it is.
+  if (candidate.doubt !== undefined && !isImport) throw invalidSchema(candidate.doubt);
 
   const schema = isImport
     ? importedRow(table, candidate, wanted)

@@ -6,8 +6,8 @@ import type { Calls } from "../calls.ts";
 
 type Version = Required<SchemaVersion>;
 
-/** Not permitted, not found, incompatible, invalid, or in a mode without new versions. */
-const REFUSED = /^(403\d*|4040[13]|409|4220[15])$/;
+/** Not found, incompatible, invalid, or in a mode without new versions. */
+const REFUSED = /^(4040[13]|409|4220[15])$/;
 
 /**
  * The first of the JSON Schemas describes the program. The others are what other versions of its
@@ -59,8 +59,9 @@ export async function versionFor(
 
 /** Throws all other errors, which say nothing about the schema. */
 function refusalOf(caught: unknown): ProglogError {
-  if (caught instanceof ProglogError && REFUSED.test(caught.details["error_code"] ?? ""))
-    return caught;
+  const error = ProglogError.from(caught);
+  if (error.code === "PERMISSION_DENIED" || REFUSED.test(error.details["error_code"] ?? ""))
+    return error;
   throw caught;
 }
 
