@@ -98,6 +98,7 @@ type Exceptions = Readonly<Record<string, Exception>>;
 const OF_CLUSTER: Exceptions = {
   "AbortTransactionRequest.first_index": { absent: "omitted" },
   "Archive.problem": { absent: "null" },
+  "DelayedRecord.overlap": { absent: "omitted" },
   "DeleteTopicRequest.topic_epoch": { absent: "omitted" },
   "DescribeGroupResponse.group_protocol": { absent: "omitted" },
   "DiskStatus.tiering": { absent: "omitted" },
@@ -133,6 +134,7 @@ const OF_CLUSTER: Exceptions = {
   "Member.rpc_addr": { name: "rpcAddress" },
   "Member.silent_ms": { absent: "undefined" },
   "MemberStatus.release": { absent: "omitted" },
+  "PendingMessage.overlap": { absent: "omitted" },
   "ResetGroupRequest.order": { absent: "undefined" },
   "ResetGroupRequest.partition": { wordForAbsent: "all" },
   "ResetGroupRequest.to": { convertedTo: 'GroupPosition | "none"' },
@@ -194,6 +196,7 @@ const OF_SCHEDULE: Exceptions = {
   "ScheduleChange.dedupe_ms": { max: "dedupeMsMax" },
   "ScheduleChange.delay_ms": { max: "recordDelayMsMax" },
   "ScheduleChange.id": { absent: "omitted" },
+  "ScheduleChange.overlap": { absent: "omitted" },
   // Read with 64 bits, so that a higher number is refused instead of cut.
   "ScheduleChange.partition": { type: "uint64", max: 2 ** 32 - 1 },
   "ScheduleChange.time_zone": { absent: "omitted" },

@@ -73,8 +73,9 @@ function declarationOf(field: ShapeField, { name: owner, isRequest, isControl }:
 /** The type that programs get for a value of the field, or for an item of its list. */
 export function valueTypeOf(field: ShapeField, isControl: boolean): string {
   if (field.convertedTo !== undefined) return field.convertedTo;
-  // A text stands for its bytes.
-  if (field.type === "bytes" && isControl) return "Uint8Array | string";
+  // In a request, a text stands for its bytes.
+  if (field.type === "bytes" && isControl && field.key.includes("Request."))
+    return "Uint8Array | string";
   if (field.type !== "enum") return wireTypeOf(field, isControl);
   const name = (field.member as DescField).enum?.name;
   return (name && exportedName(name, isControl)) ?? unionOf(field);

@@ -5,9 +5,9 @@ export const DELAY_BUGS: readonly Mistake[] = [
   {
     name: "tombstone-in-later-entry",
     file: "src/groups/consumers/driver/leadership.ts",
-    find: "await log.append(record, kept.map(recordOfError), round.attachments.batches(wallMs));",
+    find: "const appended = await log.append(record, kept.map(recordOfError), batches);",
     replace:
-      'const all = round.attachments.batches(wallMs); const own = all.filter(({ to }) => to.topic.startsWith("__") && to.partition === 0); await log.append(record, [], all.filter((each) => !own.includes(each))); await log.append(record, [], own);',
+      'const all = batches; const own = all.filter(({ to }) => to.topic.startsWith("__") && to.partition === 0); await log.append(record, [], all.filter((each) => !own.includes(each))); const appended = await log.append(record, [], own);',
     why: "the next leader releases a record again",
   },
   {
@@ -34,7 +34,7 @@ export const DELAY_BUGS: readonly Mistake[] = [
   {
     name: "scan-misses-entry-in-flight",
     file: "src/groups/consumers/driver/delays/pending-log.ts",
-    find: "for (const position of this.#uncommitted) table.scan(position);",
+    find: "for (const position of this.uncommitted) visit(position, isSchedule(position.record));",
     replace: "",
     why: "a scan ends without the latest changes",
   },
@@ -65,5 +65,19 @@ export const DELAY_BUGS: readonly Mistake[] = [
     find: "firsts.get(dedupeId)",
     replace: "undefined",
     why: "two records with one dedupeId share an entry",
+  },
+  {
+    name: "lookup-only-in-memory",
+    file: "src/groups/consumers/driver/delays/lookups.ts",
+    find: "else await unlessAborted(this.#scan(), signal);",
+    replace: "",
+    why: "`tryCancel` misses a record beyond the horizon",
+  },
+  {
+    name: "lookup-ignores-later-writes",
+    file: "src/groups/consumers/driver/delays/pending-log.ts",
+    find: "this.lookups.write(position);",
+    replace: "",
+    why: "`tryCancel` reports a record that was released during its read",
   },
 ];

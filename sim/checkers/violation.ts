@@ -56,7 +56,7 @@
  *
  * Consumers: W1 to W9, see `sim/consumers/checker.ts`.
  *
- * Delays: Q1 to Q3, see `sim/delays/checker.ts`.
+ * Delays: Q1 to Q4, see `sim/delays/checker.ts`.
  *
  * The archive: A1 to A10, see `sim/archive/auditor.ts`.
  *

@@ -1,4 +1,4 @@
-import { decodeBatch, delayedTopicOf, ProglogError } from "../../src/base/index.ts";
+import { assert, decodeBatch, delayedTopicOf, ProglogError } from "../../src/base/index.ts";
 import type { ScheduleChange } from "../../src/base/index.ts";
 import type { Violation } from "../checkers/index.ts";
 import { CommittedLog, type Partition } from "../consumers/log.ts";
@@ -31,7 +31,7 @@ interface Step {
   readonly former?: Sent | undefined;
 }
 
-/** Runs one seed: clients delay, replace and cancel records, at servers with room for four positions of a topic. */
+/** Runs one seed: clients delay, replace, look up, move and cancel records, at servers with room for four positions of a topic. */
 export async function runDelays(options: RunOptions): Promise<RunResult> {
   const run = new DelayRun(options);
   // The driver throws failed assertions outside of any promise, to end its process.
@@ -81,6 +81,7 @@ class DelayRun {
     const { world, random } = stage;
     const stops = [
       world.every(random, stage.pick(200, 600), () => this.#call()),
+      world.every(random, stage.pick(0, 200, 600), () => this.#callById()),
       world.every(random, stage.pick(5, 20), () => this.#servers.elect(stage.chance(0.5))),
       world.every(random, stage.pick(0, 0, 30), () => this.#compact()),
       world.every(random, stage.pick(0, 60), () => this.#erase()),
@@ -183,10 +184,60 @@ class DelayRun {
     const { id, sent: former } = named ?? {};
     if (former !== undefined) former.mayBeEnded = true;
     if (former !== undefined && stage.chance(0.4)) return { change: { id, cancel: true }, former };
-    // Whole seconds, so that many records have the same time. Some are in the past.
-    const atMs = 1_000 * (Math.floor(nowMs / 1_000) + stage.below(stage.pick(3, 8)));
+    const atMs = this.#anyTime(nowMs);
     const sent = this.#checker.add(atMs);
     return { change: { record: recordOf(sent), id, atMs }, sent, former };
+  }
+
+  /** Whole seconds, so that many records have the same time. Some are in the past. */
+  #anyTime(nowMs: number): number {
+    return 1_000 * (Math.floor(nowMs / 1_000) + this.#stage.below(this.#stage.pick(3, 8)));
+  }
+
+  /** At the leader that some server knows, which can be a former one. */
+  #callById(): void {
+    const stage = this.#stage;
+    const topic = stage.pick(TOPICS[0], ...TOPICS);
+    const all = this.#named.get(topic) ?? [];
+    const server = this.#servers.any().known;
+    const [named] = server === undefined ? [] : all.splice(-1 - stage.below(16), 1);
+    if (server === undefined || named === undefined) return;
+    const { id, sent } = named;
+    const { consumers, process } = server;
+    const { isReleased = false, atMs: formerMs } = sent;
+    const caller = { subject: topic };
+    const atMs = stage.chance(0.3) ? 0 : this.#anyTime(process.clock.now());
+    const calls = {
+      tryCancel: () => consumers.tryCancel(topic, id, caller),
+      reschedule: () =>
+        consumers.reschedule(topic, atMs === 0 ? { id, delayMs: 0 } : { id, atMs }, caller),
+      pending: async () => {
+        const found = await consumers.pending(topic, id, caller);
+        assert(found === null || numberIn(found.value) === sent.number, "the id has this record");
+        return found !== null;
+      },
+    };
+    const name = stage.pick("tryCancel", "tryCancel", "reschedule", "pending");
+    if (name === "tryCancel") sent.mayBeEnded = true;
+    if (name === "reschedule") sent.atMs = Math.min(formerMs, atMs);
+    stage.count("calls");
+    server.request(calls[name], (outcome) => {
+      const hasFailed = outcome instanceof ProglogError;
+      if (hasFailed && !outcome.notAppended) return;
+      if (!hasFailed) {
+        stage.count("answers");
+        stage.count(`${name} ${outcome}`);
+        stage.world.note(`${name} ${id} ${outcome}`);
+        this.#checker.answered(sent, name, outcome, isReleased);
+      }
+      if (name === "tryCancel" && outcome === true) {
+        this.#checker.cancelled(sent);
+        return;
+      }
+      sent.mayBeEnded = false;
+      sent.atMs = name === "reschedule" && outcome === true ? atMs : formerMs;
+      if (outcome !== false) all.push(named);
+    });
   }
 
   #anyStore(): readonly Partition[] {
@@ -201,7 +252,7 @@ class DelayRun {
     this.#servers.leader?.catchUp();
   }
 
-  /** Like the eraser, it then waits for the entry in flight. */
+  /** Like the eraser, it then waits for the entry in flight, and searches again, because `reschedule` writes copies. */
   #erase(): void {
     const { leader } = this.#servers;
     const [store] = this.#anyStore();
@@ -210,10 +261,18 @@ class DelayRun {
     if (leader === undefined || store === undefined || record === undefined) return;
     const sent = this.#checker.sent[numberIn(record.value)] as Sent;
     this.#stage.fault("erasure");
-    sent.mayBeEnded = true;
-    erase(store, record.offset);
-    leader.catchUp();
-    leader.consumers.settle().then(() => (sent.isEnded = true), failure);
+    sent.isErased = true;
+    const eraseCopies = (): void => {
+      const copies = recordsOf(store).filter(
+        ({ headers, value }) => headers.length > 0 && numberIn(value) === sent.number,
+      );
+      if (copies.length === 0) sent.isEnded = true;
+      if (copies.length === 0 || this.#servers.leader !== leader) return;
+      for (const { offset } of copies) erase(store, offset);
+      leader.catchUp();
+      leader.consumers.settle().then(eraseCopies, failure);
+    };
+    eraseCopies();
   }
 }
 

@@ -44,6 +44,9 @@ export const controlAttemptsMax = 6;
 /** Commands that a follower has at the leader, and those that wait. The leader continues one that has timed out, and accepts 64. */
 export const forwardedCommandsMax = 32;
 export const forwardedCommandsWaitingMax = 1_024;
+/** The same for calls about pending records. An answer of up to 1 MiB counts as several, because it shares a queue with Raft's entries. */
+export const forwardedProgramCallsMax = 24;
+export const largeAnswerSlots = 4;
 /** The time that a removed server waits to learn of its removal from the peers it contacts. */
 export const ownRemovalToldMsMax = 3_000;
 /** The time that the leader waits for a server to confirm its departure before removing it. */

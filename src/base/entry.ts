@@ -66,6 +66,9 @@ export const TIERING_LEVEL = 5;
 /** The level of a log whose servers may have sparse segments, and forget erasures. */
 export const SPARSE_LEVEL = 6;
 
+/** The level of a log that has had schedules with `overlap`. */
+export const OVERLAP_LEVEL = 6;
+
 /** The types of frames that exist only in a log's files. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);
 

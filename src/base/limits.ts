@@ -213,6 +213,8 @@ export const dedupeMsMax: number = 7 * 24 * 60 * 60_000;
 /** An entry has a scheduled record twice: released, and pending again with two more headers. */
 export const delayedRecordBytesMax: number = 960 * KiB;
 export const delayedHeadersMax: number = recordHeadersMax - 2;
+/** A page of pending records. With the longest texts, it has about 1 MiB. */
+export const pendingPageRecordsMax = 500;
 /**
  * `segment.bytes`, `segment.ms` and `delete.retention.ms` of the internal topics with delayed records. Each scan of such
  * a topic reads the released records and their tombstones too, so compaction must remove them soon.

@@ -89,6 +89,13 @@ export function delayedTopicSettings(owner: string): TopicSettings {
   };
 }
 
+/** Giving a topic of pending records these settings raises the log to `OVERLAP_LEVEL`. */
+export const OVERLAP_SETTINGS: TopicSettings = { [STATE_SETTING]: "delayed-with-overlap" };
+
+export function allowsOverlap(settings: TopicSettings): boolean {
+  return settings[STATE_SETTING] === OVERLAP_SETTINGS[STATE_SETTING];
+}
+
 /** The subject in whose shares the pending records and the markers count. */
 export function ownerOfDelayed(settings: TopicSettings): string {
   return settings[DELAYED_OWNER] ?? "";

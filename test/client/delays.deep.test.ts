@@ -19,6 +19,19 @@ const { rpcAddress } = cluster.agents.find((agent) => agent !== leader) ?? asser
 const node = connect(rpcAddress);
 after(() => node.close());
 
+test("a typed topic decodes a pending record, and returns an invalid one as such", async () => {
+  const topic = node.topic("typed", { create: true, partition: "all" });
+  await topic.produce({ value: "{" }, { id: "bad", delayMs: DAY_MS });
+  for (const typed of [topic.typed(), node.topic("typed").typed()]) {
+    const { at } = await typed.produce({ n: 1 }, { id: "a", delayMs: DAY_MS });
+    const found = await typed.pending("a");
+    assert.deepEqual(found?.isValid && [found.value, found.at], [{ n: 1 }, at]);
+    assert.equal((await typed.pending("bad"))?.isValid, false);
+    assert.equal(await typed.reschedule("a", { delayMs: DAY_MS }), true);
+    assert.deepEqual([await typed.tryCancel("a"), await typed.pending("a")], [true, undefined]);
+  }
+});
+
 async function valuesOf(topic: string): Promise<string[]> {
   const values: string[] = [];
   for await (const record of node
@@ -64,6 +77,58 @@ for (const [kind, client] of [
     });
   });
 
+  test(`${kind}: a pending record is found whole, moved, released and cancelled by its id`, async () => {
+    const name = `${kind}-by-id`;
+    for (const topic of [
+      client.topic(name, { create: true, partition: "all" }),
+      client.topic(name, { create: true }),
+    ]) {
+      const id = "a&b=€ +";
+      assert.deepEqual([await topic.pending(id), await topic.tryCancel(id)], [undefined, false]);
+      const value = new Uint8Array(900_000).fill(255);
+      const headers = { bom: "\uFEFFa", none: null, empty: "" };
+      const { at } = await topic.produce({ key: "k", value, headers }, { id, delayMs: DAY_MS });
+      const found = (await topic.pending(id)) ?? assert.fail();
+      assert.deepEqual([found.id, found.at, found.keyText(), found.cron], [id, at, "k", undefined]);
+      assert.ok(Buffer.from(value).equals(found.value ?? Buffer.alloc(0)));
+      assert.deepEqual(
+        found.headers.map((each) => each.value?.length),
+        [4, undefined, 0],
+      );
+      const later = new Date(at.getTime() + DAY_MS);
+      assert.equal(await topic.reschedule(id, { at: later }), true);
+      assert.deepEqual((await topic.pending(id))?.at, later);
+      assert.deepEqual([await topic.tryCancel(id), await topic.tryCancel(id)], [true, false]);
+      await topic.produce({ value: "now" }, { id, delayMs: DAY_MS });
+      assert.equal(await topic.reschedule(id, { delayMs: 0 }), true);
+      assert.equal((await valuesOf(name)).at(-1), "now");
+      assert.equal(await topic.reschedule(id, { delayMs: 0 }), false);
+      for (const bad of [{}, { delay: 5 }, { delayMs: 1, at: later }, { at: 1e14 }]) {
+        await assert.rejects(topic.reschedule(id, bad as never), { code: "INVALID_ARGUMENT" });
+      }
+    }
+    await assert.rejects(client.topic("absent").tryCancel("a"), { code: "UNKNOWN_LOG" });
+  });
+
+  test(`${kind}: all pending records are listed, and the schedules by themselves`, async () => {
+    const name = `${kind}-lists`;
+    const schedule = { id: "leap", cron: "0 0 29 2 *", overlap: "skip" } as const;
+    await client.topic(name, { create: true }).produce({ value: "report" }, schedule);
+    const ids = Array.from({ length: 600 }, (_, at) => `${at}`);
+    const at = Date.now() + DAY_MS;
+    await Promise.all(ids.map((id) => node.topic(name).produce({ value: id }, { id, at })));
+    const listed: string[] = [];
+    for await (const { id } of client.pendingRecords(name)) if (id !== "leap") listed.push(id);
+    assert.deepEqual(listed, ids);
+    const schedules: object[] = [];
+    for await (const { id, cron, overlap } of client.schedules(name))
+      schedules.push({ id, cron, overlap });
+    assert.deepEqual(schedules, [schedule]);
+    const { count, scheduleCount, records } = await client.pendingPage(name, { limit: 2 });
+    assert.deepEqual([count, scheduleCount, records.length], [601, 1, 2]);
+    await assert.rejects(client.pendingPage(name, { after: "x" }), { code: "INVALID_ARGUMENT" });
+  });
+
   test(`${kind}: a follower passes on the partition and dedupeMs`, async () => {
     const name = `${kind}-named`;
     await node.createTopic(name, { partitions: 3 });
@@ -107,6 +172,8 @@ for (const [kind, client] of [
       [{ at: Date.now() + 400 * DAY_MS }, /at is .* 366 days/],
       [{ at: 1, delayMs: 1 }, /exclude each other/],
       [{ cron: "* * * * *" }, /cron needs an id/],
+      [{ delayMs: 1, overlap: "skip" }, /overlap .* needs cron/],
+      [{ id: "a", cron: "@daily", overlap: "wait" }, /overlap can only/],
       [{ id: "a", cron: "61 * * * *" }, /cron "61/],
       [{ id: "a", cron: "* * * * *", timeZone: "Mars" }, /timeZone "Mars"/],
       [{ id: "a", cron: "* * * * *", timezone: "UTC" }, /timeZone/],

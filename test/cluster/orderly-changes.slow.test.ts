@@ -58,6 +58,10 @@ const REQUESTS: {
   EraseRecords: async (stage, id) => ({ log: await stage.topic(id), from: 0 }),
   EraseKey: async (stage, id) => ({ log: await stage.topic(id), key: "key" }),
   ListDelayed: () => ({ log: TOPIC }),
+  ListPending: () => ({ log: TOPIC }),
+  GetPending: (stage, id) => stage.pending(id),
+  Reschedule: async (stage, id) => ({ ...(await stage.pending(id)), delayMs: 0 }),
+  TryCancel: (stage, id) => stage.pending(id),
   ListGroups: () => ({}),
   ListReaders: () => ({ topics: [TOPIC] }),
   DescribeGroup: (stage, id) => stage.group(id),
@@ -179,6 +183,16 @@ class Stage {
     const record = { key: Buffer.from("key"), value: Buffer.from("value") };
     await this.leader.commitLog.append(record, { to: { topic, partition: 0, create: true } });
     return topic;
+  }
+
+  async pending(id: string): Promise<{ log: string; id: string }> {
+    const url = `http://${this.leader.rpcAddress}/v1/schedule?topic=${TOPIC}`;
+    const body = JSON.stringify({
+      changes: [{ id, record: { value: "mail" }, delay_ms: HOUR_MS }],
+    });
+    const answer = await fetch(url, { method: "POST", body });
+    assert.ok(answer.ok, await answer.text());
+    return { log: TOPIC, id };
   }
 
   async group(group: string, leases = 0): Promise<{ group: string }> {

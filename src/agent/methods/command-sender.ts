@@ -9,7 +9,9 @@ export class CommandSender {
   readonly #calls: Pick<PeerCalls, "call">;
   readonly #clock: Clock;
   readonly #observer: Observer;
-  readonly #slots = new Semaphore(limits.forwardedCommandsMax);
+  readonly #ofOperators = new Semaphore(limits.forwardedCommandsMax);
+  /** These can be many and slow, and must not keep the commands of operators out. */
+  readonly #ofPrograms = new Semaphore(limits.forwardedProgramCallsMax);
 
   constructor(calls: Pick<PeerCalls, "call">, clock: Clock, observer: Observer) {
     this.#calls = calls;
@@ -23,14 +25,16 @@ export class CommandSender {
     payload: Uint8Array,
     subject: string,
     timeoutMs: number,
+    ofPrograms?: "small" | "large",
   ): Promise<Uint8Array> {
+    const slots = ofPrograms === undefined ? this.#ofOperators : this.#ofPrograms;
     return new Promise((resolve, reject) => {
       let isRefused = false;
       const refuse = (): void => {
         isRefused = true;
         reject(reported(this.#observer, busy(), subject));
       };
-      if (!this.#slots.mayWait(subject, limits.forwardedCommandsWaitingMax)) {
+      if (!slots.mayWait(subject, limits.forwardedCommandsWaitingMax)) {
         refuse();
         return;
       }
@@ -39,7 +43,9 @@ export class CommandSender {
         cancelRefusal();
         if (!isRefused) resolve(await this.#calls.call(leader, "control", payload, { timeoutMs }));
       };
-      this.#slots.run(exchange, subject).catch(reject);
+      slots
+        .run(exchange, subject, ofPrograms === "large" ? limits.largeAnswerSlots : 1)
+        .catch(reject);
     });
   }
 }

@@ -1,16 +1,36 @@
 /** The methods of operators about both kinds of groups, and about delayed records. */
 import type { GroupAdmin } from "#groups/admin";
 import type { Consumers } from "#groups/consumers/driver";
+import type { CallAccess, WorkCaller } from "#server/service";
 import type { SomeHandlers } from "./leader-methods.ts";
 import { partitionOf } from "./request-fields.ts";
 
 export function groupMethods(
   admin: GroupAdmin,
-  consumers: Pick<Consumers, "delayed">,
+  consumers: Pick<Consumers, "delayed" | "pending" | "pendingPage" | "reschedule" | "tryCancel">,
 ): SomeHandlers {
   return {
     ListDelayed: (request, _access, signal) =>
       consumers.delayed(partitionOf(request).topic, signal),
+    ListPending: (request, _access, signal) =>
+      consumers.pendingPage(partitionOf(request).topic, request, signal),
+    GetPending: async (request, ...call) => ({
+      record: await consumers.pending(partitionOf(request).topic, request.id, callerOf(...call)),
+    }),
+    Reschedule: async (request, ...call) => ({
+      wasPending: await consumers.reschedule(
+        partitionOf(request).topic,
+        request,
+        callerOf(...call),
+      ),
+    }),
+    TryCancel: async (request, ...call) => ({
+      wasPending: await consumers.tryCancel(
+        partitionOf(request).topic,
+        request.id,
+        callerOf(...call),
+      ),
+    }),
     ListGroups: (request, access) => admin.list(request, access),
     ListReaders: (request, access) => admin.readers(request, access),
     DescribeGroup: (request, access) => admin.ask("describe", request, access),
@@ -20,4 +40,8 @@ export function groupMethods(
     SkipRecord: (request, access) => admin.ask("skip", request, access),
     ChangeGroup: (request, access) => admin.ask("change", request, access),
   };
+}
+
+function callerOf(access: CallAccess | undefined, signal?: AbortSignal): WorkCaller {
+  return { subject: access?.caller.subject ?? "", signal };
 }

@@ -127,7 +127,7 @@ export class LeaderMethods implements ClusterControl {
     // This throws for other partitions of `default`: a leader of 0.2.0 would use partition 0.
     partitionOf(request);
     const { topicsRefusal } = this.#deps.replica.levels;
-    const { scope, slow = false } = METHODS[name];
+    const { scope, slow = false, ofPrograms } = METHODS[name];
     const { encodeRequest, decodeResponse } = CONTROL_METHODS[name];
     const isOfTopics = scope === "topic" || topicOf(request) !== undefined;
     // A leader of an earlier version would ignore the topic, and for example delete records of `default`.
@@ -137,7 +137,11 @@ export class LeaderMethods implements ClusterControl {
     const named = creator === "" ? undefined : { subject: creator, peer: "" };
     // Only the leader finds out which topics these affect.
     const findsTopics = ["EraseRecords", "EraseKey", "GiveUpRecords"].includes(name);
-    const needsCaller = findsTopics || (scope === "groups" && access?.allowsAllGroups === false);
+    // The leader counts the calls of programs in the shares of their subjects.
+    const needsCaller =
+      findsTopics ||
+      ofPrograms !== undefined ||
+      (scope === "groups" && access?.allowsAllGroups === false);
     const caller = needsCaller ? access?.caller : named;
     const payload = encodeForwardedCall({
       name,
@@ -145,7 +149,13 @@ export class LeaderMethods implements ClusterControl {
       caller,
     });
     const timeoutMs = slow ? erasureTimeoutMs : baseLimits.controlTimeoutMs;
-    const answer = this.#sender.send(leader, payload, access?.caller.subject ?? creator, timeoutMs);
+    const answer = this.#sender.send(
+      leader,
+      payload,
+      access?.caller.subject ?? creator,
+      timeoutMs,
+      ofPrograms,
+    );
     return decodeResponse(
       await answer.catch((caught: unknown) => {
         const error = ProglogError.from(caught);
@@ -197,7 +207,7 @@ export class LeaderMethods implements ClusterControl {
     await this.#leadingOr(() => !replica.decides);
     return transfers.admit(async () => {
       if (!replica.isLeading) throw replica.appends.notLeader();
-      if (METHODS[name].changes) {
+      if (METHODS[name].changes && METHODS[name].ofPrograms === undefined) {
         observer.log("info", "cluster.control", {
           method: name,
           subject: access?.caller.subject,

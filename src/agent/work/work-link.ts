@@ -16,6 +16,7 @@ import {
   encodeScheduleResponse,
   encodeWorkRequest,
   encodeWorkResponse,
+  explainOverlap,
 } from "#api/codecs";
 import { limitError, ProglogError, reported, Semaphore } from "#base";
 import type {
@@ -85,7 +86,11 @@ export class WorkSender {
     // It waits for a leader that was replaced too: only its answer tells the outcome, and the call cannot be repeated.
     const options = { timeoutMs: baseLimits.forwardTimeoutMs };
     return this.#inSlot(message, subject, async (payload) => {
-      const reply = await this.#calls.call(leaderNow().member, "schedule", payload, options);
+      const reply = await this.#calls
+        .call(leaderNow().member, "schedule", payload, options)
+        .catch((caught: unknown) => {
+          throw caught instanceof ProglogError ? explainOverlap(caught) : caught;
+        });
       return decodeScheduleResponse(asBuffer(reply));
     });
   }

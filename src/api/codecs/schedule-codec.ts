@@ -1,9 +1,8 @@
 /** The codecs of `log.v1.Schedule`. */
-import { rejected } from "#base";
+import { ProglogError, rejected } from "#base";
 import type { ScheduleChange, ScheduleRequest, ScheduleResult } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import { codecOf } from "./messages/codec.ts";
-import type { Decoder, Encoder } from "./messages/codec.ts";
 
 const CHANGES = {
   max: baseLimits.scheduleChangesMax,
@@ -17,8 +16,28 @@ const REQUEST = codecOf("ScheduleRequest", {
 });
 const RESPONSE = codecOf("ScheduleResponse", { isLenient: true });
 
+const CHANGE = codecOf("ScheduleChange");
+
+/**
+ * A server of 0.4.0 drops the field `overlap`, whether it decides the call or forwards it. It keeps this end
+ * of `cron`, which a leader of 0.4.0 refuses, and a later one understands.
+ */
+const SKIP_SUFFIX = ";skip";
+
 /** A client encodes a change when it queues it, to know its size. */
-export const encodeChange: Encoder<"ScheduleChange"> = codecOf("ScheduleChange").encode;
+export function encodeChange(change: ScheduleChange): Buffer {
+  const { cron, overlap } = change;
+  if (cron === undefined || overlap !== "skip") return CHANGE.encode(change);
+  return CHANGE.encode({ ...change, cron: cron + SKIP_SUFFIX });
+}
+
+/** Explains that refusal. Other errors stay as they are. */
+export function explainOverlap(error: ProglogError): ProglogError {
+  if (error.code !== "INVALID_ARGUMENT" || !error.message.includes(`${SKIP_SUFFIX}" is invalid`))
+    return error;
+  const message = "overlap needs a version of proglog after 0.4.0: upgrade all servers first";
+  return new ProglogError(error.code, message, { cause: error, notAppended: true });
+}
 
 /** `changes` are results of `encodeChange`. */
 export function encodeScheduleRequest(
@@ -29,7 +48,15 @@ export function encodeScheduleRequest(
   return REQUEST.encode({ topic, create, changes: changes as readonly ScheduleChange[] });
 }
 
-export const decodeScheduleRequest: Decoder<"ScheduleRequest"> = REQUEST.decode;
+export function decodeScheduleRequest(bytes: Uint8Array): ScheduleRequest {
+  const request = REQUEST.decode(bytes);
+  const changes = request.changes.map((change) =>
+    change.cron?.endsWith(SKIP_SUFFIX) === true
+      ? { ...change, cron: change.cron.slice(0, -SKIP_SUFFIX.length), overlap: "skip" }
+      : change,
+  );
+  return { ...request, changes };
+}
 
 export function encodeScheduleResponse(results: readonly ScheduleResult[]): Buffer {
   return RESPONSE.encode({ results });

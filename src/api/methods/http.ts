@@ -1,5 +1,6 @@
 /** The methods over HTTP: what the server and the client for web pages must agree on. */
 import { assert, checkTopicName, DEFAULT_TOPIC } from "#base";
+import { fromBase64, toBase64 } from "./base64.ts";
 import { membersToJson, unreadable } from "./json.ts";
 import { fieldsOf, SIGNATURES } from "./messages.ts";
 import type { Field, Plain } from "./shape.ts";
@@ -56,10 +57,7 @@ export function httpRequestOf<Name extends ControlMethodName>(
 }
 
 function entryOf({ json }: Field, value: unknown): [string, unknown] {
-  if (ArrayBuffer.isView(value)) {
-    const characters = Array.from(value as Uint8Array, (byte) => String.fromCharCode(byte));
-    return [`${json}_base64`, btoa(characters.join(""))];
-  }
+  if (ArrayBuffer.isView(value)) return [`${json}_base64`, toBase64(value as Uint8Array)];
   // JSON would turn `NaN` and an invalid date into null, which means a missing field. As text, they are refused.
   const isInvalid =
     (typeof value === "number" || value instanceof Date) && !Number.isFinite(Number(value));
@@ -98,9 +96,15 @@ function renamed(json: Plain, message: string | undefined): Plain {
   for (const field of fieldsOf(message)) {
     const one = (inner: unknown): unknown =>
       field.type === "message" && inner !== null ? renamed(inner as Plain, field.message) : inner;
-    const inner = json[field.json];
+    const inner = field.type === "bytes" ? bytesIn(json, field.json) : json[field.json];
     if (inner !== undefined)
       result[field.name] = Array.isArray(inner) ? inner.map(one) : one(inner);
   }
   return result;
+}
+
+function bytesIn(json: Plain, name: string): Uint8Array | null {
+  const [text, base64] = [json[name], json[`${name}_base64`]];
+  if (typeof base64 === "string") return fromBase64(base64);
+  return typeof text === "string" ? new TextEncoder().encode(text) : null;
 }

@@ -19,6 +19,7 @@
  * Not in this folder: the messages of appends and reads, whose codecs are hand-written (`api/codecs`), and
  * the handlers (`agent/methods` on the leader, `service/methods.ts` on the called server).
  */
+export * from "./base64.ts";
 export type * from "./gen/types.ts";
 export * from "./http.ts";
 export * from "./json.ts";

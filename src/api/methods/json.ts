@@ -3,6 +3,7 @@
  * clients, so the server reads them with `protocols/http/body-reader.ts`.
  */
 import { ProglogError } from "#base";
+import { toBase64 } from "./base64.ts";
 import type { Messages, ValueOf } from "./gen/types.ts";
 import { fieldsOf, setWithoutValue } from "./messages.ts";
 import type { Field, Plain } from "./shape.ts";
@@ -69,10 +70,24 @@ export function membersToJson(message: string | undefined, value: object, writer
     if (inner === undefined) continue;
     const items = field.isList === true && Array.isArray(inner) ? inner : undefined;
     if (field.isSparse === true && (inner === false || items?.length === 0)) continue;
+    if (field.type === "bytes" && inner instanceof Uint8Array) {
+      text += (text === "" ? "" : ",") + bytesToJson(field.json, inner);
+      continue;
+    }
     text += text === "" ? label : labelWithComma;
     text += items ? listToJson(field, items, writers) : valueToJson(field, inner, writers);
   }
   return text;
+}
+
+/** As in records: text in the field itself, and other bytes as base64 in a second field. */
+function bytesToJson(name: string, bytes: Uint8Array): string {
+  try {
+    const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+    return `"${name}":${JSON.stringify(text)}`;
+  } catch {
+    return `"${name}_base64":"${toBase64(bytes)}"`;
+  }
 }
 
 /** `join` would copy the text of each item, once for each list that the item is in. */

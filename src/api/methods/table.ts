@@ -1,5 +1,5 @@
 /** One row for each method of `cluster.v1.Cluster`: what the proto file does not say. */
-import { checkTopicNames, invalid } from "#base";
+import { checkPendingCall, checkTopicNames, invalid } from "#base";
 import type { ControlMethods } from "#base";
 import { letterRangesMax } from "../../base/limits.ts";
 
@@ -33,6 +33,7 @@ export interface Method<Name extends ControlMethodName> {
   readonly permission:
     | "connect"
     | "list"
+    | "produce"
     | "consume"
     | "monitor"
     | "describeGroup"
@@ -43,6 +44,8 @@ export interface Method<Name extends ControlMethodName> {
   readonly changes: boolean;
   /** It can read a whole topic, so it gets a longer deadline. */
   readonly slow?: true;
+  /** Programs call it for single records, so it is not logged. The word is the size that its answer can have. */
+  readonly ofPrograms?: "small" | "large";
   /** It may change a topic in which the server stores its own state. */
   readonly allowsInternal?: true;
   /** Checks what the types of the fields cannot say, before any handler or other server gets the request. */
@@ -53,7 +56,7 @@ export interface Method<Name extends ControlMethodName> {
   readonly echo?: string;
   /** Its own statuses of errors, for the OpenAPI document. */
   readonly errors?: readonly (404 | 409 | 429)[];
-  /** The allowed origin `*` covers this change, as it did in release 0.3.0. Other changes need a named origin. */
+  /** The allowed origin `*` covers this change, as it did in release 0.3.0, or as it covers appends. Other changes need a named origin. */
   readonly anyOrigin?: true;
 }
 
@@ -62,6 +65,20 @@ const OF_TOPIC = { scope: "topic", permission: "administerTopic", changes: true 
 const OF_RECORDS = { scope: "records", permission: "administerTopic", changes: true } as const;
 const READS_GROUPS = { scope: "groups", permission: "describeGroup", changes: false } as const;
 const OF_GROUP = { scope: "groups", permission: "changeGroup", changes: true } as const;
+const OF_PENDING = { scope: "records", slow: true, errors: [404, 429] } as const;
+const READS_PENDING = {
+  ...OF_PENDING,
+  permission: "consume",
+  changes: false,
+  ofPrograms: "large",
+} as const;
+const CHANGES_PENDING = {
+  ...OF_PENDING,
+  permission: "produce",
+  changes: true,
+  ofPrograms: "small",
+  anyOrigin: true,
+} as const;
 const OF_SERVER = { scope: "server", changes: false } as const;
 
 export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
@@ -117,6 +134,18 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     http: "GET /v1/topics/delayed",
     errors: [404],
   },
+  // A method of its own, because an older leader would ignore `after` and `schedules` in `ListDelayed`.
+  ListPending: { ...READS_PENDING, http: "GET /v1/topics/pending/list" },
+  GetPending: { ...READS_PENDING, checked: withValidId, http: "GET /v1/topics/pending" },
+  Reschedule: {
+    ...CHANGES_PENDING,
+    checked: (request) => {
+      checkPendingCall(request.log, request.id, request);
+      return request;
+    },
+    http: "POST /v1/topics/pending/reschedule",
+  },
+  TryCancel: { ...CHANGES_PENDING, checked: withValidId, http: "POST /v1/topics/pending/cancel" },
 
   ListGroups: { ...READS_GROUPS, http: "GET /v1/groups" },
   ListReaders: { ...READS_GROUPS, checked: withTopicNames, http: "GET /v1/topics/readers" },
@@ -191,6 +220,11 @@ export function checkedRequest<Name extends ControlMethodName>(
 
 function withTopicNames(request: ControlRequest<"ListReaders">): ControlRequest<"ListReaders"> {
   checkTopicNames(request.topics ?? []);
+  return request;
+}
+
+function withValidId(request: ControlRequest<"TryCancel">): ControlRequest<"TryCancel"> {
+  checkPendingCall(request.log, request.id);
   return request;
 }
 

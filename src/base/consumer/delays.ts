@@ -25,6 +25,20 @@ export function checkSchedule({ topic, changes }: ScheduleRequest): void {
   for (const change of changes) checkChange(change);
 }
 
+/** For the calls that find a record by its id. `time` is the new one. Throws `INVALID_ARGUMENT`. */
+export function checkPendingCall(
+  topic: string | undefined,
+  id: string | undefined,
+  time?: Pick<ScheduleChange, "delayMs" | "atMs">,
+): void {
+  checkText("id", id ?? "");
+  const { delayMs, atMs } = time ?? { delayMs: 0 };
+  if ((delayMs === undefined) === (atMs === undefined))
+    throw rejected("a new time needs either delayMs or at");
+  const changes = [{ id, record: { value: null }, delayMs, atMs }];
+  checkSchedule({ topic: topic || DEFAULT_TOPIC, changes });
+}
+
 /** The change that the output of a handler asks for. */
 export function changeOfOutput(
   { record, partition }: Pick<ScheduleChange, "record" | "partition">,
@@ -44,6 +58,8 @@ export function checkChange(change: ScheduleChange): void {
   checkWhole("at, in milliseconds since 1970,", atMs, 1, limits.dateMsMax);
   checkWhole("dedupeMs", dedupeMs, 1, limits.dedupeMsMax);
   if (timeZone !== undefined && cron === undefined) throw rejected("timeZone needs cron");
+  if (change.overlap !== undefined && (change.overlap !== "skip" || cron === undefined))
+    throw rejected('overlap can only be "skip", and needs cron');
   if (dedupeMs !== undefined && dedupeId === undefined) throw rejected("dedupeMs needs dedupeId");
   const times = [delayMs, atMs, cron].filter((each) => each !== undefined).length;
   if (change.cancel === true) {

@@ -461,8 +461,10 @@ export interface DelayedRecord {
   /** Empty unless it is a schedule. */
   readonly cron: string;
   readonly timeZone: string;
-  /** Why the leader could not append it, and tries again at `at_ms`. Usually empty. */
+  /** Why the leader has not appended it when it was due, and tries again at `at_ms`. Usually empty. */
   readonly problem: string;
+  /** "skip" for a schedule that leaves out occurrences while the previous one is unfinished. */
+  readonly overlap?: string;
 }
 
 export interface DelayedRecords {
@@ -472,6 +474,80 @@ export interface DelayedRecords {
   readonly approximate: boolean;
   /** The earliest first. */
   readonly records: readonly DelayedRecord[];
+}
+
+export interface ListPendingRequest {
+  /** The `next` of the previous page. */
+  readonly after?: string | undefined;
+  /** Default: 100. At most 500 are returned. */
+  readonly limit?: number | undefined;
+  /** Only the schedules. */
+  readonly schedules?: boolean | undefined;
+}
+
+export interface PendingPage {
+  /** All pending records and schedules of the topic. */
+  readonly count: number;
+  readonly scheduleCount: number;
+  /** The counts may be estimates, because the leader does not have all of them in memory. */
+  readonly approximate: boolean;
+  /** The earliest first. */
+  readonly records: readonly DelayedRecord[];
+  /** Empty on the last page. */
+  readonly next: string;
+}
+
+export interface GetPendingRequest {
+  /** Required. */
+  readonly id: string;
+}
+
+export interface PendingHeader {
+  readonly key: string;
+  readonly value: Uint8Array | null;
+}
+
+export interface PendingMessage {
+  readonly id: string;
+  /** When it is due, in milliseconds since 1970. */
+  readonly atMs: number;
+  readonly key: Uint8Array | null;
+  readonly value: Uint8Array | null;
+  readonly headers: readonly PendingHeader[];
+  /** 0 if it gets the time of its release. */
+  readonly timestampMs: number;
+  /** It has no value if the key chooses the partition. */
+  readonly partition: number | null;
+  /** These four are as in the lists. */
+  readonly cron: string;
+  readonly timeZone: string;
+  readonly problem: string;
+  readonly overlap?: string;
+}
+
+export interface GetPendingResponse {
+  /** It has no value unless the record is pending. */
+  readonly record: PendingMessage | null;
+}
+
+/** It needs either `delay_ms` or `at_ms`. */
+export interface RescheduleRequest {
+  /** Required. */
+  readonly id: string;
+  /** From now on. With 0, the record is in the topic before the answer. */
+  readonly delayMs?: number | undefined;
+  /** In milliseconds since 1970. */
+  readonly atMs?: number | undefined;
+}
+
+export interface PendingChange {
+  /** If false, nothing was changed: the record was released or cancelled before, or has never existed. */
+  readonly wasPending: boolean;
+}
+
+export interface TryCancelRequest {
+  /** Required. */
+  readonly id: string;
 }
 
 export interface ListGroupsRequest {
@@ -886,6 +962,8 @@ export interface ScheduleChange {
   /** Further changes with this value are dropped for `dedupe_ms`; by default, for an hour. */
   readonly dedupeId?: string | undefined;
   readonly dedupeMs?: number | undefined;
+  /** For `cron`. With "skip", an occurrence is left out while a consumer group has not finished the previous one. Over gRPC, servers up to version 0.4.0 ignore it. They refuse the change if you also append ";skip" to `cron`. */
+  readonly overlap?: string | undefined;
   /** Default: the partition of the key when the record is due; for a record without a key, any. */
   readonly partition?: number | undefined;
 }
@@ -1044,6 +1122,14 @@ export interface ControlMethods {
   GiveUpRecords: { readonly request: GiveUpRecordsRequest; readonly response: GiveUpRecordsResponse };
   /** Returns the next 100 delayed records of a topic, and the number of all. It needs the permission `consume`. */
   ListDelayed: { readonly request: ListDelayedRequest; readonly response: DelayedRecords };
+  /** Lists the pending records or the schedules of a topic, in pages. It needs the permission `consume`. This and the next three methods can read all pending records of the topic, so allow for a long deadline. */
+  ListPending: { readonly request: ListPendingRequest; readonly response: PendingPage };
+  /** Returns the whole pending record or schedule with an id. It needs the permission `consume`. */
+  GetPending: { readonly request: GetPendingRequest; readonly response: GetPendingResponse };
+  /** Gives a pending record, or the next occurrence of a schedule, another time. It needs the permission `produce`. */
+  Reschedule: { readonly request: RescheduleRequest; readonly response: PendingChange };
+  /** Removes a pending record or a schedule, and says whether there was one. It needs the permission `produce`. */
+  TryCancel: { readonly request: TryCancelRequest; readonly response: PendingChange };
   /** Lists the groups of consumers and of Kafka clients, by name. */
   ListGroups: { readonly request: ListGroupsRequest; readonly response: GroupPage };
   /** Lists the groups that read some topics, with their lag in each. */

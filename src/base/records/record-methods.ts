@@ -5,7 +5,8 @@ import type { TopicPartition } from "../topic.ts";
 import { getUtf8 } from "../utf8.ts";
 
 interface Data {
-  readonly offset: number;
+  /** A pending record has none. */
+  readonly offset?: number;
   readonly value: Uint8Array | null;
 }
 
@@ -53,8 +54,9 @@ function readJson(this: Data): unknown {
     if (value === null) throw new Error("its value is null");
     return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(value));
   } catch (cause) {
-    const message = `the record at offset ${offset} is not JSON: ${ProglogError.from(cause).message}`;
-    const details = { offset: String(offset) };
+    const which = offset === undefined ? "the record" : `the record at offset ${offset}`;
+    const message = `${which} is not JSON: ${ProglogError.from(cause).message}`;
+    const details = offset === undefined ? {} : { offset: String(offset) };
     throw readError(new ProglogError("INVALID_ARGUMENT", message, { cause, details }));
   }
 }

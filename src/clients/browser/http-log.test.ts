@@ -6,7 +6,7 @@ import { HttpServer } from "../../../test/support/http-call.ts";
 import { ServedLog } from "../../../test/support/served-log.ts";
 import { limits, type ProglogError } from "#base";
 import { startTestServer, type TestServer } from "#clients/test-server";
-import { fromBase64, toBase64 } from "./base64.ts";
+import { fromBase64, toBase64 } from "#api/methods";
 import { readEvents, type ServerSentEvent } from "./event-stream.ts";
 import { type BrowserOptions, connect, type HttpLog, textOf } from "./index.ts";
 

@@ -28,6 +28,9 @@ import {
   planRead,
   type Position,
   type ReadPlan,
+  PendingCalls,
+  type PendingRecord,
+  type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
   type SignalOptions,
@@ -234,6 +237,21 @@ export class HttpLog extends Admin {
     await sendChange(this.#endpoint, target, { id, cancel: true }, signal);
   }
 
+  /** The pending record or the schedule with this id, or undefined. It needs the permission to consume. */
+  pending(id: string, options: SignalOptions = {}): Promise<PendingRecord | undefined> {
+    return this.#pending().get(id, options);
+  }
+
+  /** Gives a pending record another time; with `delayMs: 0`, releases it. Resolves with whether it was pending. */
+  reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
+    return this.#pending().reschedule(id, options);
+  }
+
+  /** Like `cancel`, and resolves with whether the record was pending. With very many pending records, it is slower. */
+  tryCancel(id: string, options: SignalOptions = {}): Promise<boolean> {
+    return this.#pending().tryCancel(id, options);
+  }
+
   /** Appends records as one batch: all of them or none. Returns their consecutive offsets. */
   produceAll(
     records: readonly HttpRecordInput[],
@@ -427,6 +445,10 @@ export class HttpLog extends Admin {
     const end = { next: Number(offsets.at(-1)) + 1, topicEpoch: Number(topicEpoch) };
     this.#endpoint.acknowledged(this.#partition, end);
     return offsets as readonly number[];
+  }
+
+  #pending(): PendingCalls {
+    return new PendingCalls(adminPorts(this.#endpoint), this.#partition.topic, this.#create);
   }
 }
 

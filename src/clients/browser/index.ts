@@ -76,6 +76,7 @@ export {
   type TruncatedTopic,
   type DelayedRecord,
   type DelayedRecords,
+  type PendingPage,
 } from "#base";
 export type {
   ChangeGroupOptions,
@@ -88,6 +89,9 @@ export type {
   DecodingTableOptions,
   Delivery,
   OutputOptions,
+  PendingPageOptions,
+  PendingRecord,
+  RescheduleOptions,
   ScheduleAnswer,
   ScheduleOptions,
   GroupTopicOptions,

@@ -9,8 +9,7 @@ import {
   type ValueReader,
   type Warnings,
 } from "#base";
-import { unreadable } from "#api/methods";
-import { fromBase64, toBase64 } from "./base64.ts";
+import { fromBase64, toBase64, unreadable } from "#api/methods";
 
 export { unreadable };
 

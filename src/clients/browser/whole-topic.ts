@@ -19,6 +19,9 @@ import {
   openTable,
   planRead,
   type Position,
+  PendingCalls,
+  type PendingRecord,
+  type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
   type SignalOptions,
@@ -30,7 +33,7 @@ import {
   type TopicEnds,
   topicEndsOf,
 } from "#clients/core";
-import { describeTopic } from "./administration.ts";
+import { adminPorts, describeTopic } from "./administration.ts";
 import { openConsumer } from "./consumer.ts";
 import { bodyOf, type Endpoint, epochParameter, warn } from "./endpoint.ts";
 import { endsFromJson, type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
@@ -116,6 +119,21 @@ export class HttpWholeTopic {
   async cancel(id: string, { signal }: SignalOptions = {}): Promise<void> {
     const target = { topic: this.#name, create: this.#create };
     await sendChange(this.#endpoint, target, { id, cancel: true }, signal);
+  }
+
+  /** The pending record or the schedule with this id, or undefined. It needs the permission to consume. */
+  pending(id: string, options: SignalOptions = {}): Promise<PendingRecord | undefined> {
+    return this.#pending().get(id, options);
+  }
+
+  /** Gives a pending record another time; with `delayMs: 0`, releases it. Resolves with whether it was pending. */
+  reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
+    return this.#pending().reschedule(id, options);
+  }
+
+  /** Like `cancel`, and resolves with whether the record was pending. With very many pending records, it is slower. */
+  tryCancel(id: string, options: SignalOptions = {}): Promise<boolean> {
+    return this.#pending().tryCancel(id, options);
   }
 
   /** Appends all records or none. The answers are in the order of the records. */
@@ -295,5 +313,9 @@ export class HttpWholeTopic {
       const { partitions, topic_epoch: topicEpoch = 0 } = await bodyOf(answer);
       return { partitions: asObjects(partitions), topicEpoch: Number(topicEpoch) };
     });
+  }
+
+  #pending(): PendingCalls {
+    return new PendingCalls(adminPorts(this.#endpoint), this.#name, this.#create);
   }
 }

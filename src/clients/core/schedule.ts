@@ -9,6 +9,8 @@ interface AnyScheduleOptions extends DelayOptions {
   readonly cron?: string | undefined;
   /** For `cron`, such as `Europe/Berlin`. Default: `UTC`. */
   readonly timeZone?: string | undefined;
+  /** For `cron`: leave out an occurrence while a consumer group of the topic has not finished the previous one. */
+  readonly overlap?: "skip" | undefined;
   /** Further records with this value are dropped for `dedupeMs`, so the client can repeat the call. */
   readonly dedupeId?: string | undefined;
   /** At most 7 days. Default: an hour. */
@@ -40,6 +42,7 @@ const OPTIONS: Readonly<Record<keyof AnyScheduleOptions, true>> = {
   ...SCHEDULING_OPTIONS,
   id: true,
   timeZone: true,
+  overlap: true,
   dedupeMs: true,
   signal: true,
 };
@@ -69,8 +72,8 @@ export function changeOf(
 ): ScheduleChange {
   checkNames("produce() with a delay or a dedupeId", options, OPTIONS);
   const { id, delayMs, atMs } = delayOf(options);
-  const { cron, timeZone, dedupeId, dedupeMs } = options;
-  return { record, partition, id, delayMs, atMs, cron, timeZone, dedupeId, dedupeMs };
+  const { cron, timeZone, overlap, dedupeId, dedupeMs } = options;
+  return { record, partition, id, delayMs, atMs, cron, timeZone, overlap, dedupeId, dedupeMs };
 }
 
 export function scheduleAnswerOf({ id, atMs, duplicate }: ScheduleResult): ScheduleAnswer {

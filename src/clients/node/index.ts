@@ -89,6 +89,7 @@ export type {
   TruncatedTopic,
   DelayedRecord,
   DelayedRecords,
+  PendingPage,
 } from "#base";
 export type {
   ChangeGroupOptions,
@@ -101,6 +102,9 @@ export type {
   DecodingTableOptions,
   Delivery,
   OutputOptions,
+  PendingPageOptions,
+  PendingRecord,
+  RescheduleOptions,
   ScheduleAnswer,
   ScheduleOptions,
   GroupTopicOptions,
@@ -162,6 +166,7 @@ export type {
   StandardSchema,
   Validation,
 } from "./typed/standard-schema.ts";
+export type { TypedPending } from "./typed/typed-pending.ts";
 export type { InvalidRecord, TypedRecord, ValidRecord } from "./typed/typed-reader.ts";
 export { Topic } from "./topic.ts";
 export {

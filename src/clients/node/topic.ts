@@ -15,6 +15,9 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   isScheduled,
+  PendingCalls,
+  type PendingRecord,
+  type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
   SCHEDULING_OPTIONS,
@@ -40,6 +43,7 @@ import type {
   TopicRecordsOptions,
 } from "./options.ts";
 import { Producer, type ProducerOptions } from "./produce/producer.ts";
+import { adminPorts } from "./topics/administration.ts";
 import { type Codec, codecOf, json, type JsonValue } from "./typed/codec.ts";
 import { TypedLog } from "./typed/typed-log.ts";
 import { warnings } from "./warnings.ts";
@@ -150,6 +154,21 @@ export class Topic {
   async cancel(id: string, options: CallOptions = {}): Promise<void> {
     warnings.ofOptions("cancel()", options, CALL_OPTIONS);
     await this.#calls.schedules.change(this.#target, { id, cancel: true }, options.signal);
+  }
+
+  /** The pending record or the schedule with this id, or undefined. It needs the permission to consume. */
+  pending(id: string, options: CallOptions = {}): Promise<PendingRecord | undefined> {
+    return this.#pending().get(id, options);
+  }
+
+  /** Gives a pending record another time; with `delayMs: 0`, releases it. Resolves with whether it was pending. */
+  reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
+    return this.#pending().reschedule(id, options);
+  }
+
+  /** Like `cancel`, and resolves with whether the record was pending. With very many pending records, it is slower. */
+  tryCancel(id: string, options: CallOptions = {}): Promise<boolean> {
+    return this.#pending().tryCancel(id, options);
   }
 
   /** @private For `proglog mirror`: appends RecordBatches to a topic, from this offset on or not at all. */
@@ -274,5 +293,9 @@ export class Topic {
   #reader(): PartitionReader {
     this.#calls.unnamed.used(this.#target);
     return new PartitionReader(this.#calls, this.#target);
+  }
+
+  #pending(): PendingCalls {
+    return new PendingCalls(adminPorts(this.#calls), this.name, this.#target.create);
   }
 }

@@ -50,8 +50,8 @@ export async function call<Name extends ControlMethodName>(
 }
 
 /** The topic is a parameter on all routes, so that the gateway checks the permission before the body is read. */
-export function topicNameIn({ search }: HttpExchange): string {
-  const name = readQuery(search, ["topic"]).get("topic");
+export function topicNameIn({ search }: HttpExchange, others: readonly string[] = []): string {
+  const name = readQuery(search, ["topic", ...others]).get("topic");
   if (name === undefined) throw invalid('the query parameter "topic" is missing: add ?topic=NAME');
   checkTopicName(name);
   return name;
@@ -77,9 +77,11 @@ async function readRequest(
 ): Promise<Plain> {
   const fields = httpFieldsOf(name);
   const topicField = topicFieldOf(name);
-  const request = topicField === undefined ? {} : { [topicField]: topicNameIn(exchange) };
+  const hasBody = exchange.request.method === "POST";
+  const inQuery = hasBody ? [] : fields.map(({ json }) => json);
+  const request = topicField === undefined ? {} : { [topicField]: topicNameIn(exchange, inQuery) };
   let given: JsonObject;
-  if (exchange.request.method === "POST") {
+  if (hasBody) {
     if (topicField === undefined) readQuery(exchange.search, []);
     given = await readFields(context, exchange, [...jsonNamesOf(fields)]);
   } else given = parametersOf(fields, exchange, topicField !== undefined);

@@ -2,6 +2,7 @@ import {
   type ChangeGroupResponse,
   type ClientPermissions,
   DEFAULT_TOPIC,
+  type DelayedRecord,
   type DelayedRecords,
   type ErasedKey,
   type GroupDetails,
@@ -13,6 +14,7 @@ import {
   limits,
   type ListQuery,
   type OpenTransactions,
+  type PendingPage,
   ProglogError,
   type RedriveGroupResponse,
   type ResetGroupResponse,
@@ -38,6 +40,7 @@ import {
   type GroupTopicOptions,
   type ListOptions,
   type SortedPageOptions,
+  type PendingPageOptions,
   type PermissionsOptions,
   type ResetGroupOptions,
   type SignalOptions,
@@ -146,6 +149,37 @@ export class Admin {
     checkOptions("delayed()", options, OF_CALL);
     checkName(topic);
     return this.#ports.call("ListDelayed", { log: topic }, options.signal);
+  }
+
+  /** All pending records and schedules of a topic, the earliest first. It needs the permission to consume. */
+  async *pendingRecords(
+    topic: string,
+    options: SignalOptions = {},
+  ): AsyncGenerator<DelayedRecord, void, undefined> {
+    checkOptions("pendingRecords()", options, OF_CALL);
+    yield* this.#allPending(topic, options);
+  }
+
+  /** Like `pendingRecords`, with only the schedules. */
+  async *schedules(
+    topic: string,
+    options: SignalOptions = {},
+  ): AsyncGenerator<DelayedRecord, void, undefined> {
+    checkOptions("schedules()", options, OF_CALL);
+    yield* this.#allPending(topic, { ...options, schedules: true });
+  }
+
+  /** One page of `pendingRecords()` or `schedules()`, and the numbers of both. */
+  async pendingPage(topic: string, options: PendingPageOptions = {}): Promise<PendingPage> {
+    checkOptions("pendingPage()", options, {
+      after: true,
+      limit: true,
+      schedules: true,
+      ...OF_CALL,
+    });
+    checkName(topic);
+    const { signal, ...query } = options;
+    return this.#ports.call("ListPending", { ...query, log: topic }, signal);
   }
 
   /** All topics that this client may use, except `default`, in the order of their names. */
@@ -286,6 +320,19 @@ export class Admin {
     const topics = [...first.topics];
     for (const other of others) topics.push(...(await ask(other)).topics);
     return { ...first, topics };
+  }
+
+  async *#allPending(
+    topic: string,
+    options: PendingPageOptions,
+  ): AsyncGenerator<DelayedRecord, void, undefined> {
+    const limit = limits.pendingPageRecordsMax;
+    let after = "";
+    do {
+      const { records, next } = await this.pendingPage(topic, { ...options, limit, after });
+      yield* records;
+      after = next;
+    } while (after !== "");
   }
 
   #warnOfSettings(topic: string, settings: TopicSettings): void {

@@ -89,6 +89,15 @@ export interface SkipRecordOptions extends GroupTopicOptions {
 
 export interface ChangeGroupOptions extends Omit<ChangeGroupRequest, "group">, SignalOptions {}
 
+export interface PendingPageOptions extends SignalOptions {
+  /** The `next` of the previous page. */
+  readonly after?: string | undefined;
+  /** Default: 100. At most 500 are returned. */
+  readonly limit?: number | undefined;
+  /** Only the schedules. */
+  readonly schedules?: boolean | undefined;
+}
+
 export interface PermissionsOptions extends SignalOptions {
   /** The topics to ask about. They need not exist. */
   readonly topics?: readonly string[] | undefined;

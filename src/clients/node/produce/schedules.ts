@@ -1,5 +1,10 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { decodeScheduleResponse, encodeChange, encodeScheduleRequest } from "#api/codecs";
+import {
+  decodeScheduleResponse,
+  encodeChange,
+  encodeScheduleRequest,
+  explainOverlap,
+} from "#api/codecs";
 import type { RequestedTarget } from "#api/codecs";
 import {
   checkSchedule,
@@ -126,7 +131,7 @@ export class Schedules {
       const results = await calls.attempts(options, attempt);
       open.forEach(({ result }, at) => result.resolve(results[at] as ScheduleResult));
     } catch (caught) {
-      const error = ProglogError.from(caught);
+      const error = explainOverlap(ProglogError.from(caught));
       if (open.length > 1 && mayBeOfOne(error)) {
         await this.#send(target, open.slice(0, open.length >> 1));
         await this.#send(target, open.slice(open.length >> 1));

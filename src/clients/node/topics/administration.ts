@@ -49,8 +49,13 @@ async function call<Name extends ControlMethodName>(
   const bytes = encodeRequest(request);
   const attempt = (timeoutMs: number): Promise<ControlResponse<Name>> =>
     calls.connection.unary(name, bytes, decodeResponse, { signal, timeoutMs });
-  if (!changes) return calls.reading(signal, attempt);
+  if (!changes && slow !== true) return calls.reading(signal, attempt);
   const timeoutMs = slow === true ? calls.slowTimeoutMs : calls.timeoutMs;
+  if (!changes) {
+    // Unlike `reading`, this lets one attempt take the whole time.
+    const isRepeatable = ({ retryable }: ProglogError): boolean => retryable;
+    return calls.attempts({ signal, isRepeatable, slots: calls.reads, timeoutMs }, attempt);
+  }
   const options = { signal, isRepeatable: isNotAppended, slots: calls.appends, timeoutMs };
   if (scope !== "topic") return calls.attempts(options, attempt);
 

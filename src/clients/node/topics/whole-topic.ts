@@ -12,6 +12,9 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   isScheduled,
+  PendingCalls,
+  type PendingRecord,
+  type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
   SCHEDULING_OPTIONS,
@@ -40,6 +43,7 @@ import { CALL_OPTIONS, OFFSETS_OPTIONS, Topic, TOPIC_RECORDS_OPTIONS } from "../
 import { type Codec, codecOf, json, type JsonValue } from "../typed/codec.ts";
 import { TypedTopic } from "../typed/typed-log.ts";
 import { warnings } from "../warnings.ts";
+import { adminPorts } from "./administration.ts";
 
 const PRODUCE_OPTIONS = { signal: true, ...SCHEDULING_OPTIONS } as const;
 
@@ -99,6 +103,21 @@ export class WholeTopic {
     await this.#calls.schedules.change(this.#target, { id, cancel: true }, options.signal);
   }
 
+  /** The pending record or the schedule with this id, or undefined. It needs the permission to consume. */
+  pending(id: string, options: CallOptions = {}): Promise<PendingRecord | undefined> {
+    return this.#pending().get(id, options);
+  }
+
+  /** Gives a pending record another time; with `delayMs: 0`, releases it. Resolves with whether it was pending. */
+  reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
+    return this.#pending().reschedule(id, options);
+  }
+
+  /** Like `cancel`, and resolves with whether the record was pending. With very many pending records, it is slower. */
+  tryCancel(id: string, options: CallOptions = {}): Promise<boolean> {
+    return this.#pending().tryCancel(id, options);
+  }
+
   /**
    * Like `Topic.producer`, with batches for each partition in one buffer. Records without a key change
    * their partition with each batch.
@@ -150,5 +169,9 @@ export class WholeTopic {
   typed<Input, Output>(codec: Codec<Input, Output>): TypedTopic<Input, Output>;
   typed(codec: Codec<never, unknown> = json()): unknown {
     return new TypedTopic(this, codecOf(codec), this.#calls);
+  }
+
+  #pending(): PendingCalls {
+    return new PendingCalls(adminPorts(this.#calls), this.name, this.#target.create);
   }
 }

@@ -12,6 +12,8 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   isTemporary,
+  type PendingRecord,
+  type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
   type Table,
@@ -37,6 +39,7 @@ import { warnings } from "../warnings.ts";
 import { acceptsAnyValue, type Codec } from "./codec.ts";
 import { headersOf } from "./register-schema.ts";
 import { TypedConsumer, type TypedDelivery } from "./typed-consumer.ts";
+import { type TypedPending, typedPending } from "./typed-pending.ts";
 import {
   type OnlyValid,
   type RetryPolicies,
@@ -56,6 +59,9 @@ export interface BytesLog {
 /** What a partition and a whole topic of bytes have in common. */
 interface BytesMethods {
   cancel(id: string, options: CallOptions): Promise<void>;
+  pending(id: string, options: CallOptions): Promise<PendingRecord | undefined>;
+  reschedule(id: string, options: RescheduleOptions): Promise<boolean>;
+  tryCancel(id: string, options: CallOptions): Promise<boolean>;
   consumer(group: string, options?: ConsumerOptions): Consumer;
   table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
 }
@@ -112,6 +118,21 @@ export class TypedLog<Input, Output = Input> {
   /** Removes the pending record or the schedule with this id. */
   cancel(id: string, options: CallOptions = {}): Promise<void> {
     return this.#log.cancel(id, options);
+  }
+
+  /** Like `Topic.pending`, with the decoded value. */
+  async pending(id: string, options: CallOptions = {}): Promise<TypedPending<Output> | undefined> {
+    return typedPending(this.#codec, await this.#log.pending(id, options));
+  }
+
+  /** The same as `Topic.reschedule`. */
+  reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
+    return this.#log.reschedule(id, options);
+  }
+
+  /** The same as `Topic.tryCancel`. */
+  tryCancel(id: string, options: CallOptions = {}): Promise<boolean> {
+    return this.#log.tryCancel(id, options);
   }
 
   /** Validates and encodes a value without sending it, for the output of a handler. */
@@ -328,6 +349,21 @@ export class TypedTopic<Input, Output = Input> {
   /** Removes the pending record or the schedule with this id. */
   cancel(id: string, options: CallOptions = {}): Promise<void> {
     return this.#topic.cancel(id, options);
+  }
+
+  /** Like `Topic.pending`, with the decoded value. */
+  async pending(id: string, options: CallOptions = {}): Promise<TypedPending<Output> | undefined> {
+    return typedPending(this.#codec, await this.#topic.pending(id, options));
+  }
+
+  /** The same as `Topic.reschedule`. */
+  reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
+    return this.#topic.reschedule(id, options);
+  }
+
+  /** The same as `Topic.tryCancel`. */
+  tryCancel(id: string, options: CallOptions = {}): Promise<boolean> {
+    return this.#topic.tryCancel(id, options);
   }
 
   /** Validates and encodes a value without sending it, for the output of a handler. */

@@ -1,12 +1,14 @@
 import {
   allowsControls,
   allowsModernGroups,
+  allowsOverlap,
   COMPACTION_LEVEL,
   CONSUMERS_LEVEL,
   CONSUMERS_TOPIC,
   CONSUMERS_TOPIC_SETTINGS,
   CONTROLS_LEVEL,
   DELAYS_LEVEL,
+  OVERLAP_LEVEL,
   GROUPS_TOPIC,
   MODERN_GROUPS_LEVEL,
   isInternalName,
@@ -267,6 +269,7 @@ export function levelOf(change: TopicChange, { topics }: TopicRulesDeps["log"]):
   const isOfGroups = change.kind === "change" && change.topicId === topics.named(GROUPS_TOPIC)?.id;
   if (isOfGroups && allowsModernGroups(change.settings)) return MODERN_GROUPS_LEVEL;
   if (change.kind === "create" && sourceIdOfDelayed(change.name) !== undefined) return DELAYS_LEVEL;
+  if (change.kind === "change" && allowsOverlap(change.settings)) return OVERLAP_LEVEL;
   const isOfConsumers = change.kind === "create" && change.name === CONSUMERS_TOPIC;
   return isOfConsumers ? CONSUMERS_LEVEL : TOPICS_LEVEL;
 }

@@ -23,6 +23,7 @@ export { Dispatcher, lowestOf, type StateRecord, type StoredError } from "./disp
 export {
   finish,
   forgetError,
+  hasFinished,
   hasRoomForLane,
   isOpen,
   isPostponed,
@@ -42,7 +43,7 @@ export {
   type Purpose,
   type SourceRecords,
 } from "./records.ts";
-export { type Due, KEY_BYTES, type Position } from "./delays/positions.ts";
+export { type Due, isBefore, KEY_BYTES, type Position } from "./delays/positions.ts";
 export { NEVER, Timetable } from "./delays/timetable.ts";
 export { within, without } from "./ranges.ts";
 export { chooseLetters, isRedriveDue, onlyChosen, settledOf, wantedBelow } from "./redrive.ts";

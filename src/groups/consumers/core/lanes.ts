@@ -14,6 +14,18 @@ export function laneKeyOf({ order }: Group, offset: number, hash: number): numbe
   return order === "none" || hash === NO_KEY ? -1 - offset : hash;
 }
 
+/** Whether the records of a range that have this hash of their key are finished. Without a source, none is. */
+export function hasFinished(
+  source: Source | undefined,
+  { from, to }: { readonly from: number; readonly to: number },
+  hash: number,
+): boolean {
+  if (source === undefined || source.cursor < to) return false;
+  const key = laneKeyOf(source.group, from, hash);
+  if (key >= 0 || to === from + 1) return (source.lanes.get(key)?.from ?? to) >= to;
+  return [...source.lanes.values()].every((lane) => lane.from < from || lane.from >= to);
+}
+
 export function hasRoomForLane({ laneCount, context, owner }: Group): boolean {
   if (laneCount < limits.groupLanesMin) return true;
   return laneCount < context.limits.groupLanesMax && context.lanes.admits(owner, 1);

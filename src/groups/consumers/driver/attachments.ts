@@ -14,7 +14,14 @@ import {
   unknownPartition,
   unknownTopic,
 } from "#base";
-import type { AppendTarget, Delay, RecordInput, TargetedBatch, WorkOutput } from "#base";
+import type {
+  AppendedBatch,
+  AppendTarget,
+  Delay,
+  RecordInput,
+  TargetedBatch,
+  WorkOutput,
+} from "#base";
 import type { Changes } from "#groups/consumers/core";
 import type { Topics } from "#server/service";
 import * as baseLimits from "../../../base/limits.ts";
@@ -24,6 +31,8 @@ import { checkRange, exceedsCall } from "./request.ts";
 export interface Attachment extends AppendTarget {
   readonly record: RecordInput;
   readonly index?: AttachmentIndex;
+  /** The record is an occurrence of the schedule with this key, which has to store its offset. */
+  readonly scheduleKey?: Uint8Array;
 }
 
 /** Follows a partition that only rounds write to. */
@@ -40,7 +49,12 @@ export class Attachments {
   readonly #topics: Topics;
   readonly #batches = new Map<
     unknown,
-    { to: AppendTarget; records: RecordInput[]; index: AttachmentIndex | undefined }
+    {
+      to: AppendTarget;
+      records: RecordInput[];
+      index: AttachmentIndex | undefined;
+      firstBatch: number;
+    }
   >();
 
   constructor(changes: Changes, topics: Topics) {
@@ -83,6 +97,7 @@ export class Attachments {
         to: { topic, partition, partitionCount },
         records: [record],
         index,
+        firstBatch: -1,
       });
       this.#changes.attachedBytes +=
         limits.attachedBatchBytes + (index ? limits.lastRecordBytes : 0);
@@ -94,7 +109,9 @@ export class Attachments {
     const batches: TargetedBatch[] = [];
     if (this.#batches.size === 0) return batches;
     const builder = new BatchBuilder();
-    for (const { to, records, index } of this.#batches.values()) {
+    for (const target of this.#batches.values()) {
+      const { to, records, index } = target;
+      target.firstBatch = batches.length;
       if (index !== undefined) records.push(index.lastRecord());
       // Unchecked, because with its origin a dead letter can exceed the limits of a record.
       for (const record of records) {
@@ -103,6 +120,13 @@ export class Attachments {
       batches.push({ to, batch: builder.finish() });
     }
     return batches;
+  }
+
+  /** `appended` has the results for `batches`. Those of one partition follow each other. */
+  offsetOf(attachment: Attachment, appended: readonly AppendedBatch[]): number | undefined {
+    const { records = [], firstBatch = -1 } = this.#batches.get(keyOf(attachment)) ?? {};
+    const first = appended[firstBatch];
+    return first && first.baseOffset + records.indexOf(attachment.record);
   }
 }
 

@@ -10,6 +10,10 @@ import {
 } from "#base";
 import type {
   DelayedRecords,
+  ListPendingRequest,
+  PendingPage,
+  PendingMessage,
+  RescheduleRequest,
   ScheduleRequest,
   ScheduleResult,
   TopicState,
@@ -29,6 +33,9 @@ import type {
   WorkControl,
 } from "#server/service";
 import type { Activity, GroupName } from "./activity.ts";
+import type { DelayedTopic } from "./delays/delayed-topic.ts";
+import type { Delays } from "./delays/delays.ts";
+import { queryOf } from "./delays/listing.ts";
 import { Leadership, notLeader } from "./leadership.ts";
 import * as limits from "./limits.ts";
 import type { ConsumersOptions, Dependencies } from "./options.ts";
@@ -63,6 +70,10 @@ export class Consumers implements ConsumerControl, WorkControl {
       schedule: options.schedule ?? ((task) => void setImmediate(task)),
       inflate: options.inflate ?? inflateBatch,
       meter: options.meter ?? processMeter(),
+      kafkaGroups: options.kafkaGroups ?? {
+        loaded: () => Promise.resolve(),
+        behind: () => undefined,
+      },
       laneLimits: options.laneLimits ?? LANE_LIMITS,
       delayLimits: options.delayLimits ?? limits.delays,
     };
@@ -151,21 +162,50 @@ export class Consumers implements ConsumerControl, WorkControl {
   }
 
   async schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]> {
-    const { leadership } = await this.#state.loaded(caller.signal).catch((caught: unknown) => {
-      throw refusalOf(caught);
-    });
-    return leadership.delays.schedule(request, caller);
+    return (await this.#delays(caller)).schedule(request, caller);
+  }
+
+  /** The whole pending record with an id; null if there is none. */
+  async pending(topic: string, id: string, caller: WorkCaller): Promise<PendingMessage | null> {
+    const found = await (await this.#delays(caller)).pending(topic, id, caller);
+    if (found === undefined) return null;
+    const { key = null, value, headers = [], timestampMs = 0 } = found.record;
+    const { partition = null, cron = "", timeZone = "", problem = "", overlap } = found.terms;
+    const content = { key, value, headers, timestampMs, partition };
+    const schedule = { cron, timeZone, problem, ...(overlap && { overlap }) };
+    return { id, atMs: found.position.atMs, ...content, ...schedule };
+  }
+
+  /** Resolves with whether the record was pending. After a failure without `notAppended`, it may be cancelled. */
+  async tryCancel(topic: string, id: string, caller: WorkCaller): Promise<boolean> {
+    return (await this.#delays(caller)).tryCancel(topic, id, caller);
+  }
+
+  /** Resolves and fails like `tryCancel`. */
+  async reschedule(
+    topic: string,
+    request: RescheduleRequest,
+    caller: WorkCaller,
+  ): Promise<boolean> {
+    return (await this.#delays(caller)).reschedule(topic, request, caller);
   }
 
   /** The next pending records of a topic. After an election, it waits for a scan. */
   async delayed(name: string, signal?: AbortSignal): Promise<DelayedRecords> {
-    const { topics } = this.#deps;
-    const topic = topics.named(name);
-    if (topic === undefined) throw unknownTopic(name, topics.listed.names);
-    const none = { count: 0, approximate: false, records: [] };
-    if (topics.named(delayedTopicOf(topic.id)) === undefined) return none;
-    const { leadership } = await this.#state.loaded(signal);
-    return leadership.delays.topics.find(name)?.list(signal) ?? none;
+    const topic = await this.#listed(name, signal);
+    return topic?.listing.first(signal) ?? { count: 0, approximate: false, records: [] };
+  }
+
+  /** Beyond what the leader has in memory, a page can need a scan of its own. */
+  async pendingPage(
+    name: string,
+    request: ListPendingRequest,
+    signal?: AbortSignal,
+  ): Promise<PendingPage> {
+    const query = queryOf(request);
+    const topic = await this.#listed(name, signal);
+    const none = { count: 0, scheduleCount: 0, approximate: false, next: "", records: [] };
+    return topic?.listing.page(query, signal) ?? none;
   }
 
   /**
@@ -207,6 +247,22 @@ export class Consumers implements ConsumerControl, WorkControl {
 
   get #current(): Loaded | undefined {
     return this.#deps.topics.isLeading ? this.#state.current : undefined;
+  }
+
+  async #delays({ signal }: WorkCaller): Promise<Delays> {
+    const { leadership } = await this.#state.loaded(signal).catch((caught: unknown) => {
+      throw refusalOf(caught);
+    });
+    return leadership.delays;
+  }
+
+  /** Undefined if the topic has never had a delay. */
+  async #listed(name: string, signal: AbortSignal | undefined): Promise<DelayedTopic | undefined> {
+    const { topics } = this.#deps;
+    const topic = topics.named(name);
+    if (topic === undefined) throw unknownTopic(name, topics.listed.names);
+    if (topics.named(delayedTopicOf(topic.id)) === undefined) return undefined;
+    return (await this.#state.loaded(signal)).leadership.delays.topics.find(name);
   }
 
   #topicOf({ topic: name, topicEpoch }: WorkRequest): TopicState {

@@ -67,7 +67,7 @@ export class Leadership {
     this.groups = new ActiveGroups(core, deps, () => this.#requestRound());
     this.#rewriter = new StateRewriter(core, log, deps);
     this.#reporter = new Reporter(deps.observer, core, this.groups.polls.quota);
-    this.delays = new Delays(deps, () => this.#requestRound());
+    this.delays = new Delays(deps, core, () => this.#requestRound());
     if (log.exists || !this.delays.topics.isEmpty) this.#requestRound();
   }
 
@@ -205,9 +205,10 @@ export class Leadership {
       const { errors, reports, ...record } = core.takeEntry();
       // A handler can fail after the erasure of its record.
       const kept = errors.filter(({ source, offset }) => !isErasedIn(deps.topics, source, offset));
-      await log.append(record, kept.map(recordOfError), round.attachments.batches(wallMs));
+      const batches = round.attachments.batches(wallMs);
+      const appended = await log.append(record, kept.map(recordOfError), batches);
       this.#reporter.committed(reports);
-      this.delays.committed();
+      this.delays.committed((attachment) => round.attachments.offsetOf(attachment, appended));
       if (this.#hasEnded()) return;
       this.#isFenced = true;
       this.#options.onCommit();

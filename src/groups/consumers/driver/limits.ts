@@ -105,6 +105,15 @@ export const lastRecordBytes = 80;
 /** The pause after pending records could not be read, and after a schedule could not be evaluated. */
 export const delayRetryMs = 1_000;
 export const cronRetryMs: number = 10 * 60_000;
+/** The pending records that are read to be written again, and the size that each counts for at least. */
+export const copiedPendingBytesMax: number = 16 * MiB;
+export const copiedPendingBytesMin: number = 8 * KiB;
+/** The positions for further pages of a list leave the memory after this time without use. */
+export const listWindowIdleMs = 60_000;
+/** The schedules that a review reads at a time. */
+export const reviewedSchedulesMax = 256;
+/** If the clock was ahead by more than this, an occurrence that has come early is repeated at its time. */
+export const smallClockStepMsMax: number = 3 * 3_600_000;
 /** The pending records in a list, and what it shows of a key or a value. */
 export const delayedListedMax = 100;
 export const delayedShownBytes = 256;

@@ -26,6 +26,17 @@ export type OwnTopicChange =
   | { readonly kind: "delete"; readonly name: string; readonly ifEmptyId: number }
   | { readonly kind: "delete"; readonly name: string; readonly topicId: number };
 
+/** The progress of Kafka's clients, for schedules with `overlap`. */
+export interface KafkaGroups {
+  /** Resolves when `behind` can answer, or cannot for now. */
+  loaded(): Promise<void>;
+  /** The name of a group that has committed a lower offset in the partition. */
+  behind(
+    of: { readonly topicId: number; readonly partition: number },
+    offset: number,
+  ): string | undefined;
+}
+
 export interface ConsumersOptions {
   /** The term is that of `topics.servers()`. */
   readonly topics: Topics;
@@ -39,6 +50,8 @@ export interface ConsumersOptions {
   readonly onLeaderChange: (listener: () => void) => () => void;
   /** Asked before the first group with a name is created. Meanwhile, `topicsOf` has the name. */
   readonly isKafkaGroup: (name: string) => Promise<boolean>;
+  /** Default: there are none. */
+  readonly kafkaGroups?: KafkaGroups | undefined;
   readonly clock: Clock;
   readonly observer: Observer;
   /** Called after a round that no other follows at once. */

@@ -6,7 +6,7 @@ import {
   isInternalName,
   ProglogError,
 } from "#base";
-import type { RecordInput, TargetedBatch } from "#base";
+import type { AppendedBatch, RecordInput, TargetedBatch } from "#base";
 import { Dispatcher, replay } from "#groups/consumers/core";
 import type { StateRecord, StoredGroups } from "#groups/consumers/core";
 import { scanTopic, StateGrowth } from "#server/service";
@@ -65,22 +65,26 @@ export class StateLog {
     }
   }
 
-  /** Commits a record and its errors together with other batches. After a failure, load the state again. */
+  /** Commits a record and its errors together with other batches, whose results it returns. After a failure, load the state again. */
   async append(
     record: StateRecord,
     errors: readonly RecordInput[],
     attached: readonly TargetedBatch[],
-  ): Promise<void> {
+  ): Promise<readonly AppendedBatch[]> {
     const { topics, clock } = this.#deps;
     // If the topic was deleted, a new one must not continue with a part of the state.
     const to = { topic: CONSUMERS_TOPIC, partition: 0, create: !this.exists };
     const batch = encodeBatch([recordOfState(record), ...errors], {
       nowMs: Math.floor(clock.now()),
     });
-    await topics.appendAll([{ to, batch, expectedOffset: this.next }, ...attached], CHECKED);
+    const appended = await topics.appendAll(
+      [{ to, batch, expectedOffset: this.next }, ...attached],
+      CHECKED,
+    );
     this.exists = true;
     this.next += 1 + errors.length;
     this.growth.add(batch.length);
+    return appended.slice(1);
   }
 
   async #read(signal: AbortSignal): Promise<StoredGroups> {

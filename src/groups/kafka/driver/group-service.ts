@@ -1,4 +1,5 @@
 import { assert, ProglogError } from "#base";
+import { failureOf } from "#server/service";
 import type { GroupTable } from "#groups/kafka/core";
 import type { Coordinator } from "./coordinator.ts";
 import { notCoordinating } from "./errors.ts";
@@ -61,6 +62,24 @@ export class GroupService {
       if (coordinator.table !== table) throw notCoordinating();
       return pending.size > 0 || coordinator.has(name);
     });
+  }
+
+  /** Resolves when the running coordinator has read the groups, or has failed to. */
+  async loaded(): Promise<void> {
+    if (this.#running !== undefined) await loaded(this.#running).catch(failureOf);
+  }
+
+  /** A group that has committed a lower offset in the partition. Without a Kafka port, no group can advance, so none counts. */
+  behind(
+    of: { readonly topicId: number; readonly partition: number },
+    offset: number,
+  ): string | undefined {
+    const table = this.#running?.table;
+    for (const name of table?.groupIdsIn(of.topicId) ?? []) {
+      const committed = table?.offset(name, of)?.offset ?? -1;
+      if (committed >= 0 && committed < offset) return name;
+    }
+    return undefined;
   }
 
   /** See `Coordinator.rewrite`. Resolves with false if this server cannot coordinate now. */

@@ -36,9 +36,6 @@ export function bodyOf(
   fields: readonly Field[] = jsonFieldsOf(message),
 ): Json {
   const properties = propertiesOf(fields, "body", refined);
-  for (const { json } of fields.filter(({ type }) => type === "bytes")) {
-    properties[`${json}_base64`] = { description: `As base64, instead of \`${json}\`.`, ...TEXT };
-  }
   const required = fields.filter(({ isRequired, type }) => isRequired === true && type !== "bytes");
   return {
     type: "object",
@@ -51,12 +48,13 @@ export function bodyOf(
 
 export function answerOf(message: string, refined: Refinements = {}, echo?: string): Json {
   const fields = jsonFieldsOf(message);
+  const required = fields.filter((field) => isAlwaysSent(field) && field.type !== "bytes");
   const echoed =
     echo === undefined ? {} : { [echo]: { description: "The name in the request.", ...TEXT } };
   return {
     type: "object",
     description: COMMENTS[message],
-    required: [...Object.keys(echoed), ...fields.filter(isAlwaysSent).map(({ json }) => json)],
+    required: [...Object.keys(echoed), ...required.map(({ json }) => json)],
     properties: { ...echoed, ...propertiesOf(fields, "answer", refined) },
   };
 }
@@ -73,6 +71,10 @@ function propertiesOf(
     const description = COMMENTS[field.key];
     return [field.json, { ...derived, ...(description && { description }), ...own }];
   });
+  for (const { json } of fields.filter(({ type }) => type === "bytes")) {
+    const description = `As base64, instead of \`${json}\`.`;
+    entries.push([`${json}_base64`, { description, ...TEXT }]);
+  }
   return Object.fromEntries(entries);
 }
 

@@ -13,6 +13,7 @@ const change = bodyOf("ScheduleChange", {
   ...OF_DELAY,
   cron: SHORT_TEXT,
   time_zone: SHORT_TEXT,
+  overlap: { enum: ["skip"] },
   dedupe_id: SHORT_TEXT,
   dedupe_ms: { minimum: 1, default: baseLimits.dedupeMsDefault },
 });

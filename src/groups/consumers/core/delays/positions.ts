@@ -108,6 +108,21 @@ export class Positions {
     return found;
   }
 
+  /** So many of the earliest positions that are not before `start`, in their order. It looks at each row once. */
+  from(start: Due, count: number): Position[] {
+    let rows: number[] = [];
+    let latest: number | undefined;
+    const kept = (): number[] =>
+      rows.sort((a, b) => (this.#precedes(a, b) ? -1 : 1)).slice(0, count);
+    for (let row = 0; row < this.size; row++) {
+      if (latest !== undefined && this.#precedes(latest, row)) continue;
+      if (isBefore(this.dueAt(row), start) || rows.push(row) < 2 * count) continue;
+      rows = kept();
+      latest = rows.at(-1);
+    }
+    return kept().map((row) => this.at(row));
+  }
+
   /** Removes the rows that fail the test, which may call `at` and `dueAt` for its row. */
   retain(stays: (row: number) => boolean): void {
     // The parent of a removed row can move into its position, and is then tested there.

@@ -37,6 +37,10 @@ export class Timetable {
     return this.#positions.size;
   }
 
+  get horizon(): Due {
+    return this.#horizon;
+  }
+
   get horizonMs(): number {
     return this.#horizon.atMs;
   }
@@ -68,10 +72,10 @@ export class Timetable {
   }
 
   /** The pending record with the key, if it is before the horizon. */
-  get(key: Uint8Array): Due | undefined {
+  get(key: Uint8Array): Position | undefined {
     const row = this.#positions.find(key);
-    const due = row < 0 ? NEVER : this.#positions.dueAt(row);
-    return this.#isTrusted(due) ? due : undefined;
+    const position = row < 0 ? undefined : this.#positions.at(row, key);
+    return this.#isTrusted(position ?? NEVER) ? position : undefined;
   }
 
   /** The earliest positions before the horizon, up to the first one that is not wanted. */
@@ -81,9 +85,14 @@ export class Timetable {
     );
   }
 
-  /** For each new record, when the leader decides it. */
-  write(position: Position): void {
-    if (this.#supersedes(position)) this.#add(position);
+  /** So many positions from `start` on, as far as they are before the horizon. */
+  from(start: Due, count: number): Position[] {
+    return this.#positions.from(start, count).filter((each) => this.#isTrusted(each));
+  }
+
+  /** For each new record, when the leader decides it. A record that is not wanted counts as a tombstone. */
+  write(position: Position, isWanted = true): void {
+    if (this.#supersedes(position) && isWanted) this.#add(position);
   }
 
   /** Discards what an unfinished scan has collected. */
@@ -96,8 +105,9 @@ export class Timetable {
   }
 
   /** A scan calls this for every record in the order of offsets, including the uncommitted ones. */
-  scan(position: Position): void {
-    if (this.#supersedes(position) && !isBefore(position, this.#horizon)) this.#add(position);
+  scan(position: Position, isWanted = true): void {
+    if (this.#supersedes(position) && isWanted && !isBefore(position, this.#horizon))
+      this.#add(position);
   }
 
   endScan(): void {

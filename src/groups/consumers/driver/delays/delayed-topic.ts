@@ -1,10 +1,12 @@
-import { Deque, ownerOfDelayed, ProglogError, recordBytes } from "#base";
-import type { DelayedRecord, DelayedRecords, Quota, Semaphore, TopicState } from "#base";
-import type { Position } from "#groups/consumers/core";
+import { Deque, ownerOfDelayed, ProglogError } from "#base";
+import type { Quota, Semaphore, TopicState } from "#base";
+import type { Due, Position } from "#groups/consumers/core";
 import { failureOf, findPartition } from "#server/service";
 import * as limits from "../limits.ts";
 import type { Dependencies } from "../options.ts";
 import { loadCron } from "./cron.ts";
+import { FIRST, Listing } from "./listing.ts";
+import { mayNeedRepair, repairOf } from "./occurrences.ts";
 import { PendingLog } from "./pending-log.ts";
 import { decodePending } from "./stored.ts";
 import type { Pending } from "./stored.ts";
@@ -19,7 +21,11 @@ export interface DelayHost {
   countPositions(change: number): void;
   /** The topic has work for a round. */
   wake(topic: DelayedTopic): void;
+  /** Applies `repairOf` to a schedule. */
+  repair(topic: DelayedTopic, key: Uint8Array): Promise<unknown>;
 }
+
+type Task = PendingLog | "fetch" | "review";
 
 /** A due record. It has no content if it was erased or compacted away. */
 export interface Fetched {
@@ -33,17 +39,20 @@ export class DelayedTopic {
   readonly owner: string;
   readonly records: PendingLog;
   readonly markers: PendingLog;
+  readonly listing: Listing;
   /** In the order of their release. Call `advance` when it is empty. */
   fetched: Deque<Fetched> = new Deque();
   readonly host: DelayHost;
   readonly #closing = new AbortController();
   readonly #logs: readonly PendingLog[];
-  readonly #running = new Set<PendingLog | "fetch">();
+  readonly #running = new Set<Task>();
   #hasSlot = false;
   #fetchCountMax: number = limits.fetchedRecordsFirst;
   #cancelTimer: (() => void) | undefined;
   #failure: { readonly message: string; readonly retryAtMs: number } | undefined;
-  #lastErasure: number | undefined;
+  /** The clock of a former leader may have been ahead, so each leader begins with a review. */
+  #needsReview = true;
+  #latestMs = 0;
 
   constructor(host: DelayHost, source: TopicState, { name: topic, settings }: TopicState) {
     const { deps, reads, markerQuota } = (this.host = host);
@@ -58,6 +67,7 @@ export class DelayedTopic {
     this.records = open(0, (change) => host.countPositions(change));
     this.markers = open(1, (change) => markerQuota.add(owner, change));
     this.#logs = [this.records, this.markers];
+    this.listing = new Listing(this.records);
   }
 
   get exists(): boolean {
@@ -77,8 +87,10 @@ export class DelayedTopic {
     this.#cancelTimer?.();
     if (!this.exists) return;
     for (const log of this.#logs) log.dropCommitted();
+    this.records.dropIdleWindow();
     if (deps.clock.monotonic() < (this.#failure?.retryAtMs ?? 0)) return;
     for (const log of this.#logs) if (log.needsLoad) this.#start(log, () => log.load());
+    if (this.#isReviewDue()) this.#start("review", () => this.#review());
     const { first } = this.records.table;
     if (isFetching || first === undefined || !this.#isCommitted(first.offset)) return;
     const waitMs = Math.ceil(first.atMs - deps.clock.now());
@@ -86,23 +98,6 @@ export class DelayedTopic {
     // Each sweep calls this again, so the timer follows a clock that jumps.
     else if (waitMs <= 2 * limits.consumerSweepMs)
       this.#cancelTimer = deps.clock.after(waitMs, () => this.advance());
-  }
-
-  async list(signal: AbortSignal | undefined): Promise<DelayedRecords> {
-    const { records } = this;
-    await records.until(() => records.hasScanned, signal);
-    const { table, reader } = records;
-    if (reader.lastErasure !== this.#lastErasure) table.dropErased((at) => reader.isErased(at));
-    this.#lastErasure = reader.lastErasure;
-    records.account();
-    const { count, isComplete } = table;
-    const next = table.earliest((_, listed) => listed < limits.delayedListedMax);
-    const found = await records.read(
-      next.filter(({ offset }) => this.#isCommitted(offset)),
-      (cursor) => shown(cursor.timestampMs, decodePending(cursor)),
-    );
-    const listed = next.flatMap(({ offset }) => found.get(offset) ?? []);
-    return { count, approximate: !isComplete, records: listed };
   }
 
   close(error: ProglogError): void {
@@ -126,7 +121,7 @@ export class DelayedTopic {
     return offset < this.records.reader.highWatermark;
   }
 
-  #start(task: PendingLog | "fetch", run: () => Promise<void>): void {
+  #start(task: Task, run: () => Promise<void>): void {
     if (this.#running.has(task)) return;
     this.#running.add(task);
     void run()
@@ -160,20 +155,53 @@ export class DelayedTopic {
     });
     this.#fetchCountMax = Math.max(limits.fetchedRecordsFirst, limits.fetchGrowth * due.length);
     const found = await this.records.read(due, decodePending);
-    if ([...found.values()].some(({ terms }) => terms.cron !== undefined)) await loadCron();
+    const schedules = [...found.values()].filter(({ terms }) => terms.cron !== undefined);
+    if (schedules.length > 0) await loadCron();
+    if (schedules.some(({ terms }) => terms.previous !== undefined))
+      await deps.kafkaGroups.loaded();
     if (!this.exists) return;
     for (const position of due)
       this.fetched.push({ position, pending: found.get(position.offset) });
     this.host.wake(this);
   }
-}
 
-function shown(atMs: number, { terms, record }: Pending): DelayedRecord {
-  const { id, cron = "", timeZone = "", problem = "" } = terms;
-  // As a stream, so that a character at the cut is left out.
-  const textOf = (bytes: Uint8Array | null = null): string | null =>
-    bytes &&
-    new TextDecoder().decode(bytes.subarray(0, limits.delayedShownBytes), { stream: true });
-  const [key, value] = [textOf(record.key), textOf(record.value)];
-  return { id, atMs, key, value, sizeBytes: recordBytes(record), cron, timeZone, problem };
+  #isReviewDue(): boolean {
+    const { hasScanned, schedules } = this.records;
+    const nowMs = this.host.deps.clock.now();
+    this.#needsReview ||= nowMs < this.#latestMs;
+    this.#latestMs = nowMs;
+    if (hasScanned && schedules.isComplete && schedules.size === 0) this.#needsReview = false;
+    return hasScanned && this.#needsReview;
+  }
+
+  /** Reads all schedules, and repairs those that need it. */
+  async #review(): Promise<void> {
+    this.#needsReview = false;
+    try {
+      for (let from: Due | undefined = FIRST; from !== undefined;) {
+        const query = { from, limit: limits.reviewedSchedulesMax, onlySchedules: true };
+        const { positions, next } = await this.listing.positions(query);
+        const keys = await this.#toRepair(positions);
+        await Promise.all(keys.map((key) => this.host.repair(this, key)));
+        from = next;
+      }
+    } catch (caught) {
+      this.#needsReview = true;
+      throw caught;
+    }
+  }
+
+  async #toRepair(positions: readonly Position[]): Promise<Uint8Array[]> {
+    const { clock } = this.host.deps;
+    const found = await this.records.read(positions, (cursor) => decodePending(cursor).terms);
+    const keys: Uint8Array[] = [];
+    for (const { key, atMs, offset } of positions) {
+      const terms = found.get(offset);
+      if (terms === undefined || !mayNeedRepair(terms, Math.ceil(clock.now()))) continue;
+      await loadCron();
+      await this.records.nextTurn();
+      if (this.exists && repairOf(this, atMs, terms, Math.ceil(clock.now()))) keys.push(key);
+    }
+    return keys;
+  }
 }

@@ -1,8 +1,10 @@
 import {
+  allowsOverlap,
   delayedTopicOf,
   delayedTopicSettings,
   isInternalTopic,
   limitError,
+  OVERLAP_SETTINGS,
   ProglogError,
   Quota,
   Semaphore,
@@ -24,6 +26,7 @@ export class DelayedTopics implements DelayHost {
   readonly checks: Semaphore = new Semaphore(1);
   readonly markerQuota: Quota;
   readonly wake: DelayHost["wake"];
+  readonly repair: DelayHost["repair"];
   readonly #quota = new Quota(limits.delayedTopicsMax);
   readonly #bySourceId = new Map<number, DelayedTopic>();
   /** The ids of the sources that may have such a topic. They can be deleted. */
@@ -31,9 +34,10 @@ export class DelayedTopics implements DelayHost {
   #positions = 0;
   closed: ProglogError | undefined;
 
-  constructor(deps: Dependencies, wake: DelayHost["wake"]) {
+  constructor(deps: Dependencies, { wake, repair }: Pick<DelayHost, "wake" | "repair">) {
     this.deps = deps;
     this.wake = wake;
+    this.repair = repair;
     this.markerQuota = new Quota(deps.delayLimits.markersMax);
     for (const { name } of deps.topics.listed.all) {
       const id = sourceIdOfDelayed(name);
@@ -80,16 +84,26 @@ export class DelayedTopics implements DelayHost {
     return topic;
   }
 
+  /** Raises the log to `OVERLAP_LEVEL`, so that no server leads which would ignore `overlap`. */
+  async allowOverlap({ source }: DelayedTopic): Promise<void> {
+    const stored = this.#storedFor(source.id);
+    if (stored === undefined || allowsOverlap(stored.settings)) return;
+    const { name, id: topicId } = stored;
+    await this.deps.changeTopic({ kind: "set", name, topicId, settings: OVERLAP_SETTINGS });
+  }
+
   /** The largest table gives way, so a topic with few records keeps all of them in memory. */
   countPositions(change: number): void {
     const { positionsMax, positionsMin } = this.deps.delayLimits;
     this.#positions += change;
     while (change > 0 && this.#positions > positionsMax + positionsMin * this.#bySourceId.size) {
-      const logs = Array.from(this.#bySourceId.values(), ({ records }) => records);
-      const largest = logs.reduce((a, b) => (b.table.size > a.table.size ? b : a));
+      const tables = [...this.#bySourceId.values()].flatMap(({ records: log }) =>
+        log.tables.map((table) => ({ log, table })),
+      );
+      const largest = tables.reduce((a, b) => (b.table.size > a.table.size ? b : a));
       if (largest.table.size <= positionsMin) return;
       largest.table.shrink();
-      largest.account();
+      largest.log.account();
     }
   }
 

@@ -1,48 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  delayedTopicOf,
-  DELAYS_LEVEL,
-  encodeBatch,
-  limits,
-  partitionOfKey,
-  ProglogError,
-  rejected,
-} from "#base";
-import type { ScheduleChange, ScheduleResult } from "#base";
-import { findPartition } from "#server/service";
-import type { PartitionReader } from "#server/service";
+import { DELAYS_LEVEL, encodeBatch, limits, partitionOfKey, ProglogError, rejected } from "#base";
+import type { ScheduleChange } from "#base";
 import { COMPACT_AT_ONCE, compactWhole } from "../../../../cluster/replica/testing/compacted.ts";
-import { bytes, resultOf, type Rig, textOf, withRig } from "../testing/rig.ts";
+import { later, released, send, SMALL, storeOf } from "../testing/delays.ts";
+import { bytes, resultOf, withRig } from "../testing/rig.ts";
 import { encodeFloor, encodePending, keyOf } from "./stored.ts";
 
 const HOUR_MS = 3_600_000;
-const SMALL = { delayLimits: { positionsMax: 0, positionsMin: 4, markersMax: 8 } };
-
-function later(value: string, fields: ScheduleChange): ScheduleChange {
-  return { record: { value: bytes(value) }, ...fields };
-}
-
-function send(
-  rig: Rig,
-  changes: ScheduleChange[],
-  topic = "orders",
-  subject = "",
-): Promise<ScheduleResult[]> {
-  return rig.consumers.schedule({ topic, changes, create: true }, { subject });
-}
-
-async function released(rig: Rig, count: number, topic = "orders", partition = 0): Promise<string> {
-  await rig.until(() => findPartition(rig.topics, { topic, partition }).highWatermark >= count);
-  return (await rig.read(topic, partition)).map(({ value }) => textOf(value)).join(" ");
-}
-
-function storeOf({ topics }: Rig): PartitionReader {
-  return findPartition(topics, {
-    topic: delayedTopicOf(topics.named("orders")?.id ?? 0),
-    partition: 0,
-  });
-}
 
 test("more records than fit into memory keep their order through compaction and an election", () =>
   withRig(async (rig) => {

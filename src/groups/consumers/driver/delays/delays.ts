@@ -5,6 +5,9 @@
  *     plans.ts            what a change or a release writes
  *     delayed-topic.ts    when to scan and to read
  *     pending-log.ts      how to scan and to read
+ *     lookups.ts          the record of an id
+ *     listing.ts          pages of records
+ *     occurrences.ts      `overlap`, and schedules after a wrong clock
  */
 import {
   changeOfOutput,
@@ -14,15 +17,19 @@ import {
   randomId,
   reported,
   RoundRobinQueue,
+  Semaphore,
+  unknownTopic,
 } from "#base";
 import type {
   Delay,
+  RescheduleRequest,
   ScheduleChange,
   ScheduleRequest,
   ScheduleResult,
   WorkOutput,
   WorkRequest,
 } from "#base";
+import type { Dispatcher } from "#groups/consumers/core";
 import { failureOf, refusalOf, topicDeleted } from "#server/service";
 import type { WorkCaller } from "#server/service";
 import { placeOutput } from "../attachments.ts";
@@ -33,16 +40,31 @@ import { checkScheduled } from "../output-validation.ts";
 import { loadCron } from "./cron.ts";
 import type { DelayedTopic } from "./delayed-topic.ts";
 import { DelayedTopics } from "./delayed-topics.ts";
-import { checkTimes, planChanges, planRelease } from "./plans.ts";
+import type { Found, Watch } from "./lookups.ts";
+import { checkTimes, planChanges, planMove, planOffset, planRelease, planRepair } from "./plans.ts";
 import type { Plan, PlanContext, PlannedResult } from "./plans.ts";
-import { decodeMarker } from "./stored.ts";
+import { decodeMarker, keyOf } from "./stored.ts";
 
-interface ScheduleCall {
+interface Decision {
   readonly topic: DelayedTopic;
-  readonly changes: readonly ScheduleChange[];
   readonly subject: string;
+  readonly steps: number;
+  /** Runs in a round, and again if the plan needs the next entry. Throws the reason to refuse the call. */
+  readonly plan: () => Plan;
+  /** Whether a refusal can have taken long. */
+  readonly hasCron?: boolean;
+}
+
+interface ScheduleCall extends Decision {
   readonly resolve: (results: readonly PlannedResult[]) => void;
   readonly reject: (error: ProglogError) => void;
+}
+
+/** An occurrence of a schedule with `overlap`, in the entry in flight. */
+interface Occurrence {
+  readonly topic: DelayedTopic;
+  readonly attachment: Attachment;
+  readonly watch: Watch;
 }
 
 /** The topics of a worker's delayed outputs, or why they cannot have any. */
@@ -50,6 +72,7 @@ export type OutputTopics = Map<string, DelayedTopic | ProglogError | undefined>;
 
 export class Delays implements PlanContext {
   readonly deps: Dependencies;
+  readonly groups: Dispatcher;
   readonly topics: DelayedTopics;
   keylessSerial = 0;
   readonly #requestRound: () => void;
@@ -59,13 +82,23 @@ export class Delays implements PlanContext {
   readonly #callQuota = new Quota(limits.queuedCallsMax);
   /** The calls of the entry in flight. */
   #decided: (readonly [ScheduleCall, readonly PlannedResult[]])[] = [];
+  readonly #occurrences: Occurrence[] = [];
+  /** For the records that are read to be written again. */
+  readonly #copies = new Semaphore(limits.copiedPendingBytesMax / limits.copiedPendingBytesMin);
   #idPrefix: string | undefined;
   #ids = 0;
 
-  constructor(deps: Dependencies, requestRound: () => void) {
+  constructor(deps: Dependencies, groups: Dispatcher, requestRound: () => void) {
     this.deps = deps;
+    this.groups = groups;
     this.#requestRound = requestRound;
-    this.topics = new DelayedTopics(deps, (topic) => this.#wake(topic));
+    this.topics = new DelayedTopics(deps, {
+      wake: (topic) => this.#wake(topic),
+      repair: (topic, key) =>
+        this.#amend(topic, key, { subject: topic.owner }, (found) =>
+          planRepair(this, topic, found),
+        ),
+    });
   }
 
   get hasWork(): boolean {
@@ -82,25 +115,74 @@ export class Delays implements PlanContext {
     return `${this.#idPrefix}-${(this.#ids++).toString(36)}`;
   }
 
-  async schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]> {
-    const { subject } = caller;
-    this.#callQuota.add(subject, 1);
-    try {
-      const topic = await this.#prepare(request, caller).catch((caught: unknown) => {
-        throw this.#refusal(caught, subject);
-      });
+  schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]> {
+    const { changes } = request;
+    const { subject, signal } = caller;
+    return this.#counted(subject, async () => {
+      const topic = await this.#before(subject, () => this.#prepare(request, caller));
       const atMs = Math.ceil(this.deps.clock.now());
       if (topic === undefined)
-        return request.changes.map(({ id = "" }) => ({ id, atMs, duplicate: false }));
-      const results = await new Promise<readonly PlannedResult[]>((resolve, reject) => {
-        if (this.topics.closed !== undefined) throw refusalOf(this.topics.closed);
-        this.#queue.push(subject, { topic, changes: request.changes, subject, resolve, reject });
-        this.#requestRound();
+        return changes.map(({ id = "" }) => ({ id, atMs, duplicate: false }));
+      const { lookups } = topic.records;
+      const formers = new Map<ScheduleChange, Watch>();
+      try {
+        for (const change of changes) {
+          if (change.overlap === undefined) continue;
+          const watch = lookups.begin(keyOf(change.id ?? ""));
+          formers.set(change, watch);
+          await this.#before(subject, () =>
+            lookups.locate(watch, "schedule", signal).then(() => watch.read("terms")),
+          );
+        }
+        const steps = changes.reduce((sum, { cron }) => sum + stepsOf(cron), 0);
+        const hasCron = changes.some(({ cron }) => cron !== undefined);
+        const plan = (): Plan => planChanges(this, topic, changes, formers);
+        const results = await this.#submit({ topic, subject, steps, hasCron, plan });
+        return await withFirstAnswers(topic, results);
+      } finally {
+        for (const watch of formers.values()) lookups.end(watch);
+      }
+    });
+  }
+
+  /** It writes no entry, and so works also while the disk is full. */
+  pending(name: string, id: string, { subject, signal }: WorkCaller): Promise<Found | undefined> {
+    return this.#counted(subject, async () => {
+      // A former leader has learned of its successor by then, and has closed the topic.
+      await this.deps.topics.readBarrier(signal);
+      const records = (await this.#existing(name))?.records;
+      if (records === undefined) return undefined;
+      const watch = records.lookups.begin(keyOf(id));
+      try {
+        await records.lookups.locate(watch, "any", signal);
+        await watch.read("whole");
+        const { found, last } = watch;
+        await records.untilCommitted(last?.offset ?? -1, signal);
+        return found;
+      } finally {
+        records.lookups.end(watch);
+      }
+    });
+  }
+
+  tryCancel(name: string, id: string, caller: WorkCaller): Promise<boolean> {
+    return this.#counted(caller.subject, async () => {
+      const topic = await this.#before(caller.subject, () => this.#existing(name));
+      return topic !== undefined && this.#amend(topic, keyOf(id), caller, "cancel");
+    });
+  }
+
+  reschedule(name: string, request: RescheduleRequest, caller: WorkCaller): Promise<boolean> {
+    const { id, delayMs, atMs } = request;
+    const time = { delayMs, atMs };
+    return this.#counted(caller.subject, async () => {
+      const topic = await this.#before(caller.subject, async () => {
+        await checkTimes(this.deps, [time]);
+        return this.#existing(name);
       });
-      return await withFirstAnswers(topic, results);
-    } finally {
-      this.#callQuota.add(subject, -1);
-    }
+      if (topic === undefined) return false;
+      return this.#amend(topic, keyOf(id), caller, (found) => planMove(this, topic, found, time));
+    });
   }
 
   /** Rejects if the worker should repeat its call, or servers need an upgrade. Other problems fail only the records with such outputs. */
@@ -136,7 +218,7 @@ export class Delays implements PlanContext {
     for (let steps = 0; steps < limits.delayRoundSteps && entry.bytes < endBytes;) {
       const next = this.#queue.peek();
       if (next === undefined) return;
-      const isCall = "changes" in next;
+      const isCall = "plan" in next;
       const used = isCall ? this.#decide(next, entry) : this.#release(next, entry, endBytes);
       if (used === undefined) return;
       steps += used;
@@ -148,7 +230,10 @@ export class Delays implements PlanContext {
     }
   }
 
-  committed(): void {
+  /** `offsetOf` tells where an attachment of the entry was appended. */
+  committed(offsetOf: (attachment: Attachment) => number | undefined): void {
+    for (const occurrence of this.#occurrences.splice(0))
+      this.#storeOffset(occurrence, offsetOf(occurrence.attachment));
     if (this.hasAnswers)
       for (const [call, results] of this.#decided.splice(0)) call.resolve(results);
   }
@@ -166,7 +251,7 @@ export class Delays implements PlanContext {
 
   /** The calls of an entry in flight wait for its outcome, which a former leader learns from the next one. */
   close(error: ProglogError): void {
-    for (const each of this.#queue) if ("changes" in each) each.reject(refusalOf(error));
+    for (const each of this.#queue) if ("plan" in each) each.reject(refusalOf(error));
     this.topics.close(error);
   }
 
@@ -174,9 +259,6 @@ export class Delays implements PlanContext {
     const { deps } = this;
     const { changes } = request;
     const { subject, signal } = caller;
-    if (!this.#callQuota.admits(subject, 0)) {
-      throw limitError("consumer_calls", "too many calls with delays wait: try again");
-    }
     await checkScheduled(deps.topics, request, subject);
     if (this.topics.find(request.topic) === undefined) {
       await this.topics.checks.run(() => checkTimes(deps, changes), subject);
@@ -186,6 +268,11 @@ export class Delays implements PlanContext {
     const topic = await this.topics.open(request, caller);
     if (topic === undefined) return topic;
     const { records, markers } = topic;
+    if (changes.some(({ overlap }) => overlap !== undefined)) {
+      // A refused call must not raise the level.
+      await this.topics.checks.run(() => checkTimes(deps, changes), subject);
+      await this.topics.allowOverlap(topic);
+    }
     if (changes.some(({ dedupeId }) => dedupeId !== undefined)) {
       await markers.until(() => markers.table.isComplete, signal);
     }
@@ -196,6 +283,105 @@ export class Delays implements PlanContext {
     return topic;
   }
 
+  /** Counts a call in the share of its subject. */
+  async #counted<T>(subject: string, call: () => Promise<T>): Promise<T> {
+    this.#callQuota.add(subject, 1);
+    try {
+      if (this.#callQuota.admits(subject, 0)) return await call();
+      const full = limitError("consumer_calls", "too many calls with delays wait: try again");
+      throw this.#refusal(full, subject);
+    } finally {
+      this.#callQuota.add(subject, -1);
+    }
+  }
+
+  /** For the steps before a decision, whose failure means that nothing was changed. */
+  async #before<T>(subject: string, steps: () => Promise<T>): Promise<T> {
+    try {
+      return await steps();
+    } catch (caught) {
+      throw this.#refusal(caught, subject);
+    }
+  }
+
+  /** Resolves when the entry with the decision is committed. */
+  #submit(decision: Decision): Promise<readonly PlannedResult[]> {
+    return new Promise((resolve, reject) => {
+      if (this.topics.closed !== undefined) throw refusalOf(this.topics.closed);
+      const { topic, subject, steps, plan, hasCron = false } = decision;
+      this.#queue.push(subject, { topic, subject, steps, plan, hasCron, resolve, reject });
+      this.#requestRound();
+    });
+  }
+
+  /** Undefined if the topic has never had a delay. That is answered without an entry, so it needs a barrier. */
+  async #existing(name: string): Promise<DelayedTopic | undefined> {
+    const { topics } = this.deps;
+    if (this.topics.find(name) === undefined) await topics.readBarrier();
+    if (topics.named(name) === undefined) throw unknownTopic(name, topics.listed.names);
+    return this.topics.find(name);
+  }
+
+  /** Changes the pending record with the key, as it is in the round. Resolves with whether there was one. */
+  async #amend(
+    topic: DelayedTopic,
+    key: Uint8Array,
+    { subject, signal }: WorkCaller,
+    change: ((found: Found) => Attachment[]) | "cancel",
+  ): Promise<boolean> {
+    const { records } = topic;
+    const watch = records.lookups.begin(key);
+    const decide = async (): Promise<boolean> => {
+      const isSchedule = await this.#before(subject, async () => {
+        await watch.read(change === "cancel" ? "terms" : "whole");
+        const { cron, previous } = watch.found?.terms ?? {};
+        if (cron !== undefined) await loadCron();
+        if (previous !== undefined) await this.deps.kafkaGroups.loaded();
+        signal?.throwIfAborted();
+        return cron !== undefined;
+      });
+      let wasPending = false;
+      const plan = (): Plan => {
+        const { found } = watch;
+        wasPending = found !== undefined;
+        const attachments =
+          found && (change === "cancel" ? [records.tombstone(key)] : change(found));
+        return { attachments: attachments ?? [], results: [] };
+      };
+      await this.#submit({ topic, subject, plan, steps: isSchedule ? limits.stepsPerCron : 1 });
+      return wasPending;
+    };
+    try {
+      await this.#before(subject, () => records.lookups.locate(watch, "any", signal));
+      const slots = Math.ceil((watch.last?.sizeBytes || 1) / limits.copiedPendingBytesMin);
+      return await (change === "cancel" ? decide() : this.#copies.run(decide, subject, slots));
+    } finally {
+      records.lookups.end(watch);
+    }
+  }
+
+  /** The watch of a schedule begins before the attachments that replace it, and so needs no read. */
+  #add(entry: Attachments, topic: DelayedTopic, attachments: readonly Attachment[]): void {
+    const [attachment] = attachments;
+    if (attachment?.scheduleKey !== undefined) {
+      const watch = topic.records.lookups.begin(attachment.scheduleKey);
+      this.#occurrences.push({ topic, attachment, watch });
+    }
+    entry.add(attachments);
+  }
+
+  /** If this fails, the review of the next leader stores a range instead. */
+  #storeOffset({ topic, attachment, watch }: Occurrence, offset: number | undefined): void {
+    const plan = (): Plan => {
+      const { found } = watch;
+      if (found === undefined || offset === undefined) return { attachments: [], results: [] };
+      return { attachments: planOffset(topic, found, attachment.partition, offset), results: [] };
+    };
+    void this.#submit({ topic, subject: topic.owner, steps: 1, plan })
+      .catch(failureOf)
+      .then(() => topic.records.lookups.end(watch));
+  }
+
   #wake(topic: DelayedTopic): void {
     if (!this.#awake.has(topic)) this.#queue.push(topic.owner, topic);
     this.#awake.add(topic);
@@ -204,19 +390,18 @@ export class Delays implements PlanContext {
 
   /** Returns its steps; undefined if the call needs the next entry. */
   #decide(call: ScheduleCall, entry: Attachments): number | undefined {
-    const { topic, changes } = call;
-    const steps = changes.reduce((sum, { cron }) => sum + stepsOf(cron), 0);
+    const { topic, steps, hasCron } = call;
     let plan: Plan;
     try {
       if (!topic.exists) throw topicDeleted(topic.source.name);
-      plan = planChanges(this, topic, changes);
+      plan = call.plan();
     } catch (caught) {
       call.reject(this.#refusal(caught, call.subject));
       // For a day such as 30 February, the library has searched 400 years.
-      return changes.some(({ cron }) => cron !== undefined) ? limits.delayRoundSteps : steps;
+      return hasCron === true ? limits.delayRoundSteps : steps;
     }
     if (!entry.fit(plan.attachments)) return undefined;
-    entry.add(plan.attachments);
+    this.#add(entry, topic, plan.attachments);
     this.#decided.push([call, plan.results]);
     return steps;
   }
@@ -235,7 +420,7 @@ export class Delays implements PlanContext {
     for (let next = fetched.peek(); next !== undefined; next = fetched.peek()) {
       const attachments = planRelease(this, topic, next);
       if (!entry.fit(attachments)) return undefined;
-      entry.add(attachments);
+      this.#add(entry, topic, attachments);
       fetched.shift();
       steps += stepsOf(next.pending?.terms.cron);
       if (steps >= limits.quantumSteps || entry.bytes >= endBytes) break;

@@ -9,14 +9,15 @@ import {
   withFetches,
 } from "#base";
 import type { RecordInput, Semaphore } from "#base";
-import { KEY_BYTES, NEVER, Timetable } from "#groups/consumers/core";
-import type { Position } from "#groups/consumers/core";
+import { isBefore, KEY_BYTES, NEVER, Timetable } from "#groups/consumers/core";
+import type { Due, Position } from "#groups/consumers/core";
 import type { PartitionReader } from "#server/service";
 import type { Attachment, AttachmentIndex } from "../attachments.ts";
 import * as limits from "../limits.ts";
 import { nextTurn } from "../options.ts";
 import type { Dependencies } from "../options.ts";
-import { decodeFloor, encodeFloor } from "./stored.ts";
+import { Lookups } from "./lookups.ts";
+import { decodeFloor, encodeFloor, isSchedule, isScheduleAt } from "./stored.ts";
 
 export interface PendingLogOptions {
   readonly deps: Dependencies;
@@ -31,23 +32,46 @@ export interface PendingLogOptions {
 
 type Extent = Pick<Position, "offset" | "sizeBytes">;
 
+export interface Written extends Position {
+  /** Only if this leader has just written it. */
+  readonly record?: RecordInput;
+}
+
+type Visit = (position: Written, isSchedule: boolean) => void;
+
+/** A table for the pages of a list that are beyond the horizon. */
+interface Window {
+  readonly table: Timetable;
+  readonly from: Due;
+  readonly onlySchedules: boolean;
+  usedAtMs: number;
+}
+
 /** A partition of pending records or of markers, and the leader's timetable of it. */
 export class PendingLog implements AttachmentIndex {
   readonly reader: PartitionReader;
   table: Timetable = new Timetable(NEVER, 0);
+  /** The same for the schedules alone. Only the first scan fills it. */
+  schedules: Timetable = new Timetable(NEVER, 0);
+  readonly lookups: Lookups = new Lookups(this);
+  /** Written records that a scan may not be able to read yet. */
+  uncommitted: Required<Written>[] = [];
   /** Whether the table knows the floor, so that records can be written. */
   isOpen = false;
   hasScanned = false;
   readonly #options: PendingLogOptions;
   #next = 0;
-  /** Written records that a scan may not be able to read yet. */
-  #uncommitted: Position[] = [];
+  #window: Window | undefined;
   #countedSize = 0;
   #loaded = new Deferred<void>();
 
   constructor(options: PendingLogOptions) {
     this.#options = options;
     this.reader = options.reader;
+  }
+
+  get tables(): Timetable[] {
+    return [this.table, this.schedules, ...(this.#window ? [this.#window.table] : [])];
   }
 
   attachment(record: RecordInput): Attachment {
@@ -61,9 +85,13 @@ export class PendingLog implements AttachmentIndex {
   add(record: RecordInput): void {
     const { key, value, timestampMs: atMs = 0 } = record;
     const sizeBytes = value === null ? 0 : recordSize(record);
-    const position = { atMs, offset: this.#next++, key: key as Uint8Array, sizeBytes };
-    this.#uncommitted.push(position);
+    const position = { atMs, offset: this.#next++, key: key as Uint8Array, sizeBytes, record };
+    const hasCron = isSchedule(record);
+    this.uncommitted.push(position);
     this.table.write(position);
+    this.schedules.write(position, hasCron);
+    this.#window?.table.write(position, isIn(this.#window, position, hasCron));
+    this.lookups.write(position);
     this.account();
   }
 
@@ -72,7 +100,7 @@ export class PendingLog implements AttachmentIndex {
     return encodeFloor(this.table.floor);
   }
 
-  account(size: number = this.table.size): void {
+  account(size: number = this.#size): void {
     const change = size - this.#countedSize;
     this.#countedSize = size;
     if (change !== 0) this.#options.onResize(change);
@@ -80,7 +108,51 @@ export class PendingLog implements AttachmentIndex {
 
   dropCommitted(): void {
     const { highWatermark } = this.reader;
-    this.#uncommitted = this.#uncommitted.filter(({ offset }) => offset >= highWatermark);
+    const { length } = this.uncommitted;
+    this.uncommitted = this.uncommitted.filter(({ offset }) => offset >= highWatermark);
+    if (this.uncommitted.length < length) this.notify();
+  }
+
+  /** After it, the record at this offset is the one that this leader has written. */
+  async untilCommitted(offset: number, signal: AbortSignal | undefined): Promise<void> {
+    await this.until(() => offset < this.reader.highWatermark, signal);
+    this.#options.signal.throwIfAborted();
+  }
+
+  /** The window, if it has the positions from there on. */
+  windowAt(from: Due, onlySchedules: boolean): Timetable | undefined {
+    const window = this.#window;
+    if (window?.onlySchedules !== onlySchedules) return undefined;
+    if (isBefore(from, window.from) || !isBefore(from, window.table.horizon)) return undefined;
+    window.usedAtMs = this.#options.deps.clock.monotonic();
+    return window.table;
+  }
+
+  /** Replaces the window. One call at a time. */
+  async scanWindow(from: Due, onlySchedules: boolean): Promise<Timetable> {
+    const { random, clock } = this.#options.deps;
+    const table = new Timetable(from, random.u32());
+    const window = (this.#window = { table, from, onlySchedules, usedAtMs: Infinity });
+    try {
+      table.beginScan();
+      await this.scan((position, hasCron) => table.scan(position, isIn(window, position, hasCron)));
+      table.endScan();
+      return table;
+    } finally {
+      window.usedAtMs = clock.monotonic();
+    }
+  }
+
+  dropIdleWindow(): void {
+    if (this.#window === undefined) return;
+    const idleMs = this.#options.deps.clock.monotonic() - this.#window.usedAtMs;
+    if (idleMs < limits.listWindowIdleMs) return;
+    this.#window = undefined;
+    this.account();
+  }
+
+  nextTurn(): Promise<void> {
+    return nextTurn(this.#options.deps);
   }
 
   get needsLoad(): boolean {
@@ -89,11 +161,11 @@ export class PendingLog implements AttachmentIndex {
 
   /** Reads the floor, or scans once. */
   async load(): Promise<void> {
-    await (this.isOpen ? this.#scan() : this.#open());
+    await (this.isOpen ? this.#refill() : this.#open());
     this.notify();
   }
 
-  /** Waits for a condition that `load` brings about. */
+  /** Waits for a condition that `load` or a commit brings about. */
   async until(isMet: () => boolean, signal: AbortSignal | undefined): Promise<void> {
     while (!this.isOpen || !isMet()) {
       this.#options.signal.throwIfAborted();
@@ -120,7 +192,7 @@ export class PendingLog implements AttachmentIndex {
     const offsetAt = (at: number): number => sorted[at]?.offset ?? Infinity;
     const cursor = new RecordCursor();
     for (let at = 0; at < sorted.length;) {
-      if (at > 0) await nextTurn(this.#options.deps);
+      if (at > 0) await this.nextTurn();
       for (const batch of await this.#batches(offsetAt(at), spanBytes(sorted, at))) {
         const end = batchEndOffset(batch);
         const hasRecords = !isEmptiedBatch(batch);
@@ -138,33 +210,55 @@ export class PendingLog implements AttachmentIndex {
     return found;
   }
 
+  /**
+   * Visits all records in the order of their offsets, including the uncommitted ones, while they are needed. The
+   * position is valid only during the visit. If compaction removes a tombstone meanwhile, its record is gone
+   * too, so a read of that position finds nothing.
+   */
+  async scan(visit: Visit, isNeeded: () => boolean = () => true): Promise<void> {
+    const { reader } = this;
+    for (let next = reader.lowestOffset; next < reader.highWatermark;) {
+      await this.nextTurn();
+      if (!isNeeded()) return;
+      for (const batch of await this.#batches(next, limits.delayReadBytes)) {
+        next = batchEndOffset(batch);
+        if (!isEmptiedBatch(batch)) scanBatch(batch, visit);
+        this.account();
+      }
+    }
+    this.dropCommitted();
+    for (const position of this.uncommitted) visit(position, isSchedule(position.record));
+    this.account();
+  }
+
+  get #size(): number {
+    return this.table.size + this.schedules.size + (this.#window?.table.size ?? 0);
+  }
+
   async #open(): Promise<void> {
     this.#next = this.reader.highWatermark;
     const offset = this.#next - 1;
     const last = await this.read(offset < 0 ? [] : [{ offset, sizeBytes: 1 }], decodeFloor);
     const floor = offset < 0 ? NEVER : (last.get(offset) ?? { atMs: 0, offset: 0 });
-    this.table = new Timetable(floor, this.#options.deps.random.u32());
+    const seed = this.#options.deps.random.u32();
+    this.table = new Timetable(floor, seed);
+    this.schedules = new Timetable(floor, seed);
     this.hasScanned = this.table.isComplete;
     this.isOpen = true;
   }
 
-  /** If compaction removes a tombstone meanwhile, its record is gone too, and the position releases nothing. */
-  async #scan(): Promise<void> {
-    const { reader, table } = this;
+  async #refill(): Promise<void> {
+    const { table } = this;
+    const schedules = this.hasScanned ? undefined : this.schedules;
     table.beginScan();
-    for (let next = reader.lowestOffset; next < reader.highWatermark;) {
-      await nextTurn(this.#options.deps);
-      for (const batch of await this.#batches(next, limits.delayReadBytes)) {
-        next = batchEndOffset(batch);
-        if (!isEmptiedBatch(batch)) scanBatch(table, batch);
-        this.account();
-      }
-    }
-    this.dropCommitted();
-    for (const position of this.#uncommitted) table.scan(position);
+    schedules?.beginScan();
+    await this.scan((position, hasCron) => {
+      table.scan(position);
+      schedules?.scan(position, hasCron);
+    });
     table.endScan();
+    schedules?.endScan();
     this.hasScanned = true;
-    this.account();
   }
 
   async #batches(offset: number, bytes: number): Promise<readonly Uint8Array[]> {
@@ -178,7 +272,7 @@ export class PendingLog implements AttachmentIndex {
 }
 
 /** Allocates nothing for a record: frequent collections would move the read buffers to the old generation. */
-function scanBatch(table: Timetable, batch: Uint8Array): void {
+function scanBatch(batch: Uint8Array, visit: Visit): void {
   const cursor = new RecordCursor();
   const position = { atMs: 0, offset: 0, key: new Uint8Array(KEY_BYTES), sizeBytes: 0 };
   for (cursor.open(batch); cursor.next();) {
@@ -188,8 +282,12 @@ function scanBatch(table: Timetable, batch: Uint8Array): void {
     position.atMs = cursor.timestampMs;
     position.offset = cursor.offset;
     position.sizeBytes = cursor.valueStart < 0 ? 0 : cursor.contentBytes;
-    table.scan(position);
+    visit(position, isScheduleAt(cursor));
   }
+}
+
+function isIn({ from, onlySchedules }: Window, position: Position, hasCron: boolean): boolean {
+  return (hasCron || !onlySchedules) && !isBefore(position, from);
 }
 
 /** About the size from one extent to the last that follows it closely. */

@@ -1,6 +1,7 @@
 /** The records that a change or a release needs. Nothing takes effect before they are added to an entry. */
 import { limitError, ProglogError, rejected } from "#base";
 import type { ScheduleChange, ScheduleResult } from "#base";
+import type { Dispatcher } from "#groups/consumers/core";
 import { entryBytesOf, placeOutput, placeRecord } from "../attachments.ts";
 import type { Attachment } from "../attachments.ts";
 import * as baseLimits from "../../../../base/limits.ts";
@@ -8,10 +9,14 @@ import * as limits from "../limits.ts";
 import { type Dependencies, nextTurn } from "../options.ts";
 import { loadCron, occurrenceAfter } from "./cron.ts";
 import type { DelayedTopic, Fetched } from "./delayed-topic.ts";
+import type { Found, Watch } from "./lookups.ts";
+import { bounded, groupBehind, previousOf, repairOf } from "./occurrences.ts";
 import { encodeMarker, encodePending, keyOf } from "./stored.ts";
+import type { Pending, Terms } from "./stored.ts";
 
 export interface PlanContext {
   readonly deps: Dependencies;
+  readonly groups: Dispatcher;
   /** Chooses the partition for records without a key. */
   readonly keylessSerial: number;
   newId(): string;
@@ -27,11 +32,15 @@ export interface Plan {
   readonly results: readonly PlannedResult[];
 }
 
+/** The present schedules with the ids of the changes that have `overlap`. */
+export type Formers = ReadonlyMap<ScheduleChange, Watch>;
+
 /** Throws the reason to refuse all of them. The markers must be loaded if one has a `dedupeId`. */
 export function planChanges(
   context: PlanContext,
   topic: DelayedTopic,
   changes: readonly ScheduleChange[],
+  formers?: Formers,
 ): Plan {
   const { markers, host } = topic;
   const nowMs = Math.ceil(context.deps.clock.now());
@@ -39,7 +48,9 @@ export function planChanges(
   const firsts = new Map<string, ScheduleResult>();
   const results = changes.map((change): PlannedResult => {
     const { id, dedupeId, dedupeMs = baseLimits.dedupeMsDefault } = change;
-    if (dedupeId === undefined) return planChange(context, topic, change, nowMs, attachments);
+    const watch = formers?.get(change);
+    if (dedupeId === undefined)
+      return planChange(context, topic, change, nowMs, attachments, watch);
     const first = firsts.get(dedupeId);
     if (first !== undefined) return { id: id ?? first.id, atMs: first.atMs, duplicate: true };
     const key = keyOf(dedupeId);
@@ -47,7 +58,7 @@ export function planChanges(
     if (marker !== undefined && marker.atMs >= nowMs) {
       return { id: id ?? "", atMs: nowMs, duplicate: true, markerOffset: marker.offset };
     }
-    const result = planChange(context, topic, change, nowMs, attachments);
+    const result = planChange(context, topic, change, nowMs, attachments, watch);
     firsts.set(dedupeId, result);
     // Erasures do not cover markers, so they have no text of the client.
     const answer = [result.atMs, id === undefined ? result.id : ""] as const;
@@ -86,9 +97,10 @@ function planChange(
   change: ScheduleChange,
   nowMs: number,
   into: Attachment[],
+  watch: Watch | undefined,
 ): ScheduleResult {
   const { records, source } = topic;
-  const { record, partition, delayMs, cron, timeZone } = change;
+  const { record, partition, delayMs, cron, timeZone, overlap } = change;
   const placed =
     record &&
     placeOutput(
@@ -109,7 +121,10 @@ function planChange(
   // A replacement needs a tombstone too: otherwise erasing it would revive the former record.
   if (change.id !== undefined) into.push(records.tombstone(key));
   if (record !== undefined) {
-    const terms = { id, partition, cron, timeZone };
+    const fromMs = cron === undefined ? undefined : nowMs;
+    // For the same reason, the new schedule waits for the last occurrence of the former one.
+    const previous = watch?.found?.terms.previous;
+    const terms = { id, partition, cron, timeZone, fromMs, overlap, previous };
     into.push(records.attachment(encodePending(key, atMs, { terms, record })));
   }
   return { id, atMs, duplicate: false };
@@ -120,34 +135,96 @@ function planChange(
  * like a record in the topic, an acknowledged one stays valid when they change.
  */
 export function planRelease(
-  { deps, keylessSerial }: PlanContext,
+  context: PlanContext,
   topic: DelayedTopic,
   { position, pending }: Fetched,
 ): Attachment[] {
-  const { records, source } = topic;
+  const { records } = topic;
   const { key, offset } = position;
   if (records.table.get(key)?.offset !== offset) return [];
-  const nowMs = Math.floor(deps.clock.now());
+  const nowMs = Math.floor(context.deps.clock.now());
   // The clock was set back.
   if (position.atMs > nowMs) return [];
-  const tombstone = records.tombstone(key);
-  if (pending === undefined || records.reader.isErased(offset)) return [tombstone];
-  const { record, terms } = pending;
-  const { partition, cron, timeZone } = terms;
-  const released = placeRecord(
-    deps.topics,
-    { topic: source.name, partition, record },
-    keylessSerial,
-  );
-  if (cron === undefined) return [released, tombstone];
-  const again = (atMs: number, problem?: string): Attachment =>
-    records.attachment(encodePending(key, atMs, { terms: { ...terms, problem }, record }));
+  if (pending === undefined || records.reader.isErased(offset)) return [records.tombstone(key)];
+  return releaseOf(context, topic, key, pending, nowMs);
+}
+
+function releaseOf(
+  context: PlanContext,
+  topic: DelayedTopic,
+  key: Uint8Array,
+  { record, terms }: Pending,
+  nowMs: number,
+): Attachment[] {
+  const { partition, cron, timeZone, overlap } = terms;
+  const output = { topic: topic.source.name, partition, record };
+  const released = placeRecord(context.deps.topics, output, context.keylessSerial);
+  if (cron === undefined) return [released, topic.records.tombstone(key)];
+  const again = (atMs: number, changed?: Partial<Terms>): Attachment[] => {
+    const next = { ...terms, fromMs: nowMs, problem: undefined, ...changed };
+    return replacement(topic, key, atMs, { terms: next, record });
+  };
+  let nextMs: number;
   try {
-    return [released, tombstone, again(occurrenceAfter(nowMs, cron, timeZone))];
+    nextMs = occurrenceAfter(nowMs, cron, timeZone);
   } catch (caught) {
     // The version of Node on this leader may not know the time zone.
     if (!(caught instanceof ProglogError)) throw caught;
     topic.report(caught);
-    return [tombstone, again(nowMs + limits.cronRetryMs, caught.message)];
+    return again(nowMs + limits.cronRetryMs, { problem: caught.message });
   }
+  if (overlap === undefined) return [released, ...again(nextMs)];
+  const previous = terms.previous && bounded(topic, terms.previous);
+  const group = previous && groupBehind(context, topic, previous);
+  if (group === undefined) {
+    const next = again(nextMs, { previous: previousOf(topic, released) });
+    return [{ ...released, scheduleKey: key }, ...next];
+  }
+  const name = JSON.stringify(group.slice(0, baseLimits.topicNameCharsMax));
+  const problem = `the last occurrence was skipped, because the group ${name} has not finished the one before`;
+  return again(nextMs, { previous, problem });
+}
+
+/** For `reschedule`. Throws the reason to refuse the time. */
+export function planMove(
+  context: PlanContext,
+  topic: DelayedTopic,
+  found: Found,
+  time: Pick<ScheduleChange, "delayMs" | "atMs">,
+): Attachment[] {
+  const { position, record, terms } = found;
+  const nowMs = context.deps.clock.now();
+  if (time.delayMs === 0) return releaseOf(context, topic, position.key, found, Math.floor(nowMs));
+  const moved = terms.cron === undefined ? terms : { ...terms, fromMs: 0 };
+  return replacement(topic, position.key, timeOf(time, Math.ceil(nowMs)), { terms: moved, record });
+}
+
+/** Stores the offset that the last occurrence has got, unless there is a later one. */
+export function planOffset(
+  topic: DelayedTopic,
+  { position, record, terms }: Found,
+  partition: number,
+  offset: number,
+): Attachment[] {
+  if (terms.previous?.partition !== partition || terms.previous.from > offset) return [];
+  const previous = { ...terms.previous, from: offset, to: offset + 1 };
+  return replacement(topic, position.key, position.atMs, { terms: { ...terms, previous }, record });
+}
+
+export function planRepair({ deps }: PlanContext, topic: DelayedTopic, found: Found): Attachment[] {
+  const { position, record, terms } = found;
+  // This entry has a new version, whose occurrence may be uncommitted.
+  if (position.offset >= topic.records.reader.highWatermark) return [];
+  const repair = repairOf(topic, position.atMs, terms, Math.ceil(deps.clock.now()));
+  if (repair === undefined) return [];
+  return replacement(topic, position.key, repair.atMs, { terms: repair.terms, record });
+}
+
+function replacement(
+  { records }: DelayedTopic,
+  key: Uint8Array,
+  atMs: number,
+  pending: Pending,
+): Attachment[] {
+  return [records.tombstone(key), records.attachment(encodePending(key, atMs, pending))];
 }

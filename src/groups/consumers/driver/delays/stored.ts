@@ -1,5 +1,6 @@
 /** The records of a topic of pending records. `docs/internals/delays.md` has their format. */
 import { hash } from "node:crypto";
+import { VarintReader } from "#base";
 import type { RecordCursor, RecordInput } from "#base";
 import { KEY_BYTES } from "#groups/consumers/core";
 import type { Due } from "#groups/consumers/core";
@@ -12,6 +13,21 @@ export interface Terms {
   readonly timeZone?: string | undefined;
   /** Why the leader could not release it when it was due. */
   readonly problem?: string | undefined;
+  /** The leader's time when it chose the next occurrence; 0 if a client has chosen it. */
+  readonly fromMs?: number | undefined;
+  /** This and `previous` need `OVERLAP_LEVEL`. */
+  readonly overlap?: string | undefined;
+  readonly previous?: Previous | undefined;
+}
+
+/** The offsets among which the last appended occurrence is. Usually it is the only one. */
+export interface Previous {
+  readonly partition: number;
+  readonly from: number;
+  /** Absent until the entry after that of the occurrence. */
+  readonly to?: number;
+  /** It selects the lane in groups. */
+  readonly keyHash: number;
 }
 
 export interface Pending {
@@ -23,6 +39,9 @@ type StoredTerms = readonly [Terms, timestampMs: number, isNull: boolean];
 
 const FLOOR_KEY = Uint8Array.of(0);
 const decoder = new TextDecoder();
+/** In a string of JSON, each quotation mark has a backslash before it, so no id can contain these bytes. */
+const CRON_MEMBER = Buffer.from(',"cron":');
+const headerReader = new VarintReader(FLOOR_KEY, 0, 0);
 
 export function keyOf(id: string): Uint8Array {
   // As text, because a digest in a buffer of its own costs more than the hash.
@@ -43,11 +62,45 @@ export function encodePending(key: Uint8Array, atMs: number, pending: Pending): 
 /** The result has copies, because a view would keep the whole buffer of a read in memory. */
 export function decodePending(cursor: RecordCursor): Pending {
   const copy = (bytes: Uint8Array | null): Uint8Array | null => bytes && Buffer.from(bytes);
-  const [first, second, ...others] = cursor.headers();
-  const headers = others.map(({ key, value }) => ({ key, value: copy(value) }));
+  const headers = cursor.headers().map(({ key, value }) => ({ key, value: copy(value) }));
+  return pendingOf({ headers, value: copy(cursor.value()) });
+}
+
+/** Reverses `encodePending`. */
+export function pendingOf(stored: RecordInput): Pending {
+  const [first, second, ...headers] = stored.headers ?? [];
   const [terms, timestampMs, isNull] = decodeJson(first?.value) as StoredTerms;
-  const value = isNull ? null : copy(cursor.value());
-  return { terms, record: { key: copy(second?.value ?? null), value, headers, timestampMs } };
+  const value = isNull ? null : stored.value;
+  return { terms, record: { key: second?.value ?? null, value, headers, timestampMs } };
+}
+
+export function isSchedule({ headers }: RecordInput): boolean {
+  const terms = headers?.[0]?.value;
+  return terms ? hasCron(terms, 0, terms.length) : false;
+}
+
+/** A scan asks this for every record, so it neither parses nor allocates. */
+export function isScheduleAt(cursor: RecordCursor): boolean {
+  if (cursor.headerCount === 0) return false;
+  headerReader.bytes = cursor.bytes;
+  headerReader.at = cursor.headersStart;
+  headerReader.end = cursor.contentEnd;
+  const nameBytes = headerReader.read();
+  headerReader.at += nameBytes;
+  const termsBytes = headerReader.read();
+  // Otherwise it would keep the buffer of a read in memory.
+  headerReader.bytes = FLOOR_KEY;
+  return hasCron(cursor.bytes, headerReader.at, headerReader.at + termsBytes);
+}
+
+function hasCron(bytes: Uint8Array, start: number, end: number): boolean {
+  const { length } = CRON_MEMBER;
+  for (let at = start; at + length <= end; at++) {
+    let same = 0;
+    while (same < length && bytes[at + same] === CRON_MEMBER[same]) same++;
+    if (same === length) return true;
+  }
+  return false;
 }
 
 /** The key that a pending record will have; null also for the other kinds of records. */

@@ -1,0 +1,123 @@
+/** Lists the pending records of a topic in pages, in the order of their release. */
+import { recordBytes, rejected, Semaphore } from "#base";
+import type { DelayedRecord, DelayedRecords, ListPendingRequest, PendingPage } from "#base";
+import { isBefore, NEVER } from "#groups/consumers/core";
+import type { Due, Position, Timetable } from "#groups/consumers/core";
+import * as baseLimits from "../../../../base/limits.ts";
+import * as limits from "../limits.ts";
+import type { PendingLog } from "./pending-log.ts";
+import { decodePending } from "./stored.ts";
+import type { Pending } from "./stored.ts";
+
+export const FIRST: Due = { atMs: 0, offset: 0 };
+
+export interface PageQuery {
+  readonly from: Due;
+  readonly limit: number;
+  readonly onlySchedules: boolean;
+}
+
+/** Throws `INVALID_ARGUMENT`. */
+export function queryOf({ after, limit, schedules = false }: ListPendingRequest): PageQuery {
+  const [, atMs, offset] = /^(\d{1,16})-(\d{1,16})$/.exec(after || "0-0") ?? [];
+  if (atMs === undefined) throw rejected('"after" must be the "next" of an earlier page');
+  return {
+    from: { atMs: Number(atMs), offset: Number(offset) },
+    limit: Math.min(limit || limits.delayedListedMax, baseLimits.pendingPageRecordsMax),
+    onlySchedules: schedules,
+  };
+}
+
+export class Listing {
+  readonly #log: PendingLog;
+  readonly #scans = new Semaphore(1);
+  #lastErasure: number | undefined;
+
+  constructor(log: PendingLog) {
+    this.#log = log;
+  }
+
+  /** Only from memory, so it never needs a scan of its own. */
+  async first(signal: AbortSignal | undefined): Promise<DelayedRecords> {
+    const log = this.#log;
+    await this.#prepare(signal);
+    const { count, isComplete } = log.table;
+    const positions = log.table.earliest((_, listed) => listed < limits.delayedListedMax);
+    const committed = positions.filter(({ offset }) => offset < log.reader.highWatermark);
+    return { count, approximate: !isComplete, records: await this.#shown(committed) };
+  }
+
+  async page(query: PageQuery, signal: AbortSignal | undefined): Promise<PendingPage> {
+    const { positions, next } = await this.positions(query, signal);
+    const { table, schedules } = this.#log;
+    return {
+      count: table.count,
+      scheduleCount: schedules.count,
+      approximate: !table.isComplete || !schedules.isComplete,
+      next: next === undefined ? "" : `${next.atMs}-${next.offset}`,
+      records: await this.#shown(positions),
+    };
+  }
+
+  /** Committed positions, and where the next page begins. */
+  async positions(
+    { from: start, limit, onlySchedules }: PageQuery,
+    signal?: AbortSignal,
+  ): Promise<{ positions: Position[]; next: Due | undefined }> {
+    await this.#prepare(signal);
+    const positions: Position[] = [];
+    const take = (from: Due, table: Timetable): Due => {
+      positions.push(...table.from(from, limit + 1 - positions.length));
+      return isBefore(from, table.horizon) ? table.horizon : from;
+    };
+    const scanAndTake = async (from: Due): Promise<Due> => {
+      signal?.throwIfAborted();
+      const table = this.#tableAt(from, onlySchedules);
+      return take(from, table ?? (await this.#log.scanWindow(from, onlySchedules)));
+    };
+    // Each step moves `from`, because a table that gives way keeps its earliest positions.
+    for (let from = start; positions.length <= limit && isBefore(from, NEVER);) {
+      const table = this.#tableAt(from, onlySchedules);
+      if (table !== undefined) from = take(from, table);
+      else from = await this.#scans.run(scanAndTake.bind(undefined, from));
+    }
+    const [next] = positions.splice(limit);
+    await this.#log.untilCommitted(Math.max(...positions.map(({ offset }) => offset)), signal);
+    return { positions, next };
+  }
+
+  /** A table in memory that has the positions from there on. */
+  #tableAt(from: Due, onlySchedules: boolean): Timetable | undefined {
+    const log = this.#log;
+    const table = onlySchedules ? log.schedules : log.table;
+    return isBefore(from, table.horizon) ? table : log.windowAt(from, onlySchedules);
+  }
+
+  async #prepare(signal: AbortSignal | undefined): Promise<void> {
+    const log = this.#log;
+    const { reader } = log;
+    await log.until(() => log.hasScanned, signal);
+    if (reader.lastErasure === this.#lastErasure) return;
+    this.#lastErasure = reader.lastErasure;
+    for (const table of log.tables) table.dropErased((at) => reader.isErased(at));
+    log.account();
+  }
+
+  async #shown(positions: readonly Position[]): Promise<DelayedRecord[]> {
+    const found = await this.#log.read(positions, (cursor) =>
+      shown(cursor.timestampMs, decodePending(cursor)),
+    );
+    return positions.flatMap(({ offset }) => found.get(offset) ?? []);
+  }
+}
+
+function shown(atMs: number, { terms, record }: Pending): DelayedRecord {
+  const { id, cron = "", timeZone = "", problem = "", overlap } = terms;
+  // As a stream, so that a character at the cut is left out.
+  const textOf = (bytes: Uint8Array | null = null): string | null =>
+    bytes &&
+    new TextDecoder().decode(bytes.subarray(0, limits.delayedShownBytes), { stream: true });
+  const [key, value] = [textOf(record.key), textOf(record.value)];
+  const sizeBytes = recordBytes(record);
+  return { id, atMs, key, value, sizeBytes, cron, timeZone, problem, ...(overlap && { overlap }) };
+}

@@ -1,0 +1,87 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { ListPendingRequest } from "#base";
+import { bytes, type Rig, textOf, withRig } from "../testing/rig.ts";
+import { later, released, send, SMALL, storeOf } from "../testing/delays.ts";
+
+const CALLER = { subject: "" };
+
+/** The ids are the times, and every fifth record is a schedule, which is later than the others. */
+async function fill(rig: Rig): Promise<void> {
+  rig.clock.advance(3_600_000 - rig.clock.now());
+  await rig.failOver(SMALL);
+  const ids = Array.from({ length: 40 }, (_, at) => 1 + ((at * 7) % 40));
+  const timeOf = (id: number) => (id % 5 === 0 ? { cron: `${id} * * * *` } : { delayMs: id });
+  await send(
+    rig,
+    ids.map((id) => later(`${id}`, { id: `${id}`, ...timeOf(id) })),
+  );
+}
+
+async function listed(rig: Rig, request: ListPendingRequest): Promise<string> {
+  const ids: string[] = [];
+  let after = "";
+  do {
+    const { records, next } = await rig.consumers.pendingPage("orders", { ...request, after });
+    ids.push(...records.map(({ id }) => id));
+    after = next;
+  } while (after !== "" && ids.length < 100);
+  return ids.join(" ");
+}
+
+test("records beyond the memory are found, moved and cancelled, and concurrent calls have one winner", () =>
+  withRig(async (rig) => {
+    await fill(rig);
+    await rig.failOver(SMALL);
+    const { consumers } = rig;
+    assert.equal(textOf((await consumers.pending("orders", "39", CALLER))?.value), "39");
+    assert.equal(await consumers.pending("orders", "absent", CALLER), null);
+    const answers = await Promise.all(
+      ["38", "38", "38", "absent"].map((id) => consumers.tryCancel("orders", id, CALLER)),
+    );
+    assert.deepEqual(answers, [true, false, false, false]);
+    const moves = await Promise.all(
+      [50, 0, 0].map((delayMs) => consumers.reschedule("orders", { id: "37", delayMs }, CALLER)),
+    );
+    assert.deepEqual(moves, [true, true, false]);
+    assert.equal(
+      await consumers.reschedule("orders", { id: "1", atMs: rig.clock.now() + 100 }, CALLER),
+      true,
+    );
+    rig.clock.advance(100);
+    assert.match(await released(rig, 31), /^37 2 3 4 6 .* 34 36 39 1$/);
+    assert.equal(await consumers.tryCancel("orders", "1", CALLER), false);
+  }));
+
+test("an erased record is not pending, and moving it does not bring it back", () =>
+  withRig(async (rig) => {
+    await send(rig, [{ record: { value: bytes("a") }, id: "a", delayMs: 5 }]);
+    await rig.replica.eraser.eraseRecords(storeOf(rig), { from: 1, to: 2 });
+    assert.equal(await rig.consumers.pending("orders", "a", CALLER), null);
+    assert.equal(await rig.consumers.reschedule("orders", { id: "a", delayMs: 0 }, CALLER), false);
+  }));
+
+test("pages have every record once and in order, also beyond the memory", () =>
+  withRig(async (rig) => {
+    await fill(rig);
+    await send(rig, [{ id: "33", cancel: true }, later("no schedule", { id: "35", delayMs: 35 })]);
+    const ids = Array.from({ length: 40 }, (_, at) => at + 1);
+    const others = ids.filter((id) => id === 35 || (id % 5 > 0 && id !== 33)).join(" ");
+    const schedules = "5 10 15 20 25 30 40";
+    for (const options of [undefined, SMALL, {}]) {
+      if (options !== undefined) await rig.failOver(options);
+      for (const limit of [1, 3, 100]) {
+        assert.equal(await listed(rig, { limit }), `${others} ${schedules}`);
+        assert.equal(await listed(rig, { limit, schedules: true }), schedules);
+      }
+      const { count, scheduleCount } = await rig.consumers.pendingPage("orders", {});
+      assert.deepEqual([count, scheduleCount], [39, 7]);
+    }
+  }));
+
+test("an id that looks like the terms of a schedule is none", () =>
+  withRig(async (rig) => {
+    await send(rig, [later(',"cron":', { id: '","cron":"', delayMs: 5 })]);
+    await rig.failOver();
+    assert.equal(await listed(rig, { schedules: true }), "");
+  }));

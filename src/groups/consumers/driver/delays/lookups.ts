@@ -1,0 +1,136 @@
+/** Finds the pending record of an id, also if it is beyond the horizon of the timetable. */
+import { getU32, Semaphore, unlessAborted } from "#base";
+import type { RecordInput } from "#base";
+import type { Position } from "#groups/consumers/core";
+import type { PendingLog, Written } from "./pending-log.ts";
+import { decodePending, pendingOf } from "./stored.ts";
+import type { Pending } from "./stored.ts";
+
+export interface Found extends Pending {
+  readonly position: Position;
+}
+
+const WITHOUT_CONTENT: RecordInput = { value: null };
+
+/**
+ * The last record of a key. It follows each write, with the content, so a round can decide at once whatever
+ * has happened during the scan and the read.
+ */
+export class Watch {
+  readonly key: Uint8Array;
+  /** Undefined if the partition has no record of the key. It can be a tombstone. */
+  last: Written | undefined;
+  /** Whether `last` is the last one, and not only the last that a scan has seen so far. */
+  isKnown = false;
+  readonly #log: PendingLog;
+  #read: Pending | undefined;
+
+  constructor(log: PendingLog, key: Uint8Array) {
+    this.#log = log;
+    this.key = key;
+  }
+
+  /** Undefined unless the record is pending. Call `read` first. */
+  get found(): Found | undefined {
+    const position = this.last;
+    if (position === undefined || position.sizeBytes === 0) return undefined;
+    if (this.#log.reader.isErased(position.offset)) return undefined;
+    const pending = position.record === undefined ? this.#read : pendingOf(position.record);
+    return pending && { ...pending, position };
+  }
+
+  /** Also shows whether compaction has removed the record together with a tombstone that the scan then missed. */
+  async read(part: "terms" | "whole"): Promise<void> {
+    const { last } = this;
+    if (last === undefined || last.sizeBytes === 0 || last.record !== undefined) return;
+    const pending = (await this.#log.read([last], decodePending)).get(last.offset);
+    this.#read = part === "whole" ? pending : pending && { ...pending, record: WITHOUT_CONTENT };
+  }
+}
+
+/** The watches of one partition. Those that need a scan share the next one. */
+export class Lookups {
+  readonly #log: PendingLog;
+  readonly #byHash = new Map<number, Set<Watch>>();
+  readonly #scans = new Semaphore(1);
+  #nextScan: Promise<void> | undefined;
+
+  constructor(log: PendingLog) {
+    this.#log = log;
+  }
+
+  /** Call `end` for it. */
+  begin(key: Uint8Array): Watch {
+    const watch = new Watch(this.#log, key);
+    this.#byHash.set(hashOf(key), (this.#byHash.get(hashOf(key)) ?? new Set<Watch>()).add(watch));
+    return watch;
+  }
+
+  end(watch: Watch): void {
+    const watches = this.#byHash.get(hashOf(watch.key));
+    watches?.delete(watch);
+    if (watches?.size === 0) this.#byHash.delete(hashOf(watch.key));
+  }
+
+  /** Makes `last` known. If only a schedule is sought, another record may be missed. */
+  async locate(watch: Watch, sought: "any" | "schedule", signal?: AbortSignal): Promise<void> {
+    const log = this.#log;
+    const { key } = watch;
+    await log.until(() => log.hasScanned, signal);
+    if (watch.isKnown) return;
+    const { table, schedules } = log;
+    const last =
+      log.uncommitted.findLast((each) => isSameKey(each.key, key)) ??
+      table.get(key) ??
+      schedules.get(key);
+    if (last !== undefined || table.isComplete || (sought === "schedule" && schedules.isComplete))
+      watch.last = last;
+    else await unlessAborted(this.#scan(), signal);
+    watch.isKnown = true;
+  }
+
+  /** For each new record, when the leader decides it. */
+  write(position: Written): void {
+    if (this.#byHash.size === 0) return;
+    for (const watch of this.#byHash.get(hashOf(position.key)) ?? []) {
+      if (!isSameKey(watch.key, position.key)) continue;
+      watch.last = position;
+      watch.isKnown = true;
+    }
+  }
+
+  /** A scan that begins after the call. */
+  #scan(): Promise<void> {
+    const scan = async (): Promise<void> => {
+      // Until here, further lookups join this scan.
+      await this.#log.nextTurn();
+      this.#nextScan = undefined;
+      await this.#log.scan(
+        (position) => this.#see(position),
+        () => this.#byHash.size > 0,
+      );
+    };
+    this.#nextScan ??= this.#scans.run(scan);
+    this.#nextScan.catch(() => undefined);
+    return this.#nextScan;
+  }
+
+  #see(position: Written): void {
+    const watches = this.#byHash.get(hashOf(position.key));
+    if (watches === undefined) return;
+    for (const watch of watches) {
+      const { key, isKnown, last } = watch;
+      if (!isKnown && position.offset > (last?.offset ?? -1) && isSameKey(key, position.key))
+        watch.last = { ...position, key };
+    }
+  }
+}
+
+/** Of 30 bits, so that it needs no allocation. */
+function hashOf(key: Uint8Array): number {
+  return getU32(key, 0) >>> 2;
+}
+
+function isSameKey(a: Uint8Array, b: Uint8Array): boolean {
+  return a[0] === b[0] && Buffer.compare(a, b) === 0;
+}

@@ -1,0 +1,90 @@
+/** The rules of schedules that look back: at the previous occurrence, and at a clock that was wrong. */
+import { hashBytes, ProglogError } from "#base";
+import { hasFinished, NO_KEY } from "#groups/consumers/core";
+import type { Dispatcher } from "#groups/consumers/core";
+import { findPartition } from "#server/service";
+import type { PartitionReader } from "#server/service";
+import type { Attachment } from "../attachments.ts";
+import * as limits from "../limits.ts";
+import type { Dependencies } from "../options.ts";
+import { occurrenceAfter } from "./cron.ts";
+import type { DelayedTopic } from "./delayed-topic.ts";
+import type { Previous, Terms } from "./stored.ts";
+
+/** For an occurrence in the entry of this round. Other appends may come first, so its offset is not known yet. */
+export function previousOf(topic: DelayedTopic, { partition, record }: Attachment): Previous {
+  const { key } = record;
+  const keyHash = key ? hashBytes(key, 0, key.length) : NO_KEY;
+  return { partition, from: readerOf(topic, partition).highWatermark, keyHash };
+}
+
+/** If its leader has not stored the offset, all records since then count as the occurrence. */
+export function bounded(topic: DelayedTopic, previous: Previous): Required<Previous> {
+  const { partition, from } = previous;
+  return { to: Math.max(from + 1, readerOf(topic, partition).highWatermark), ...previous };
+}
+
+/** The name of a group that has not finished the occurrence. One that retention has deleted is finished. */
+export function groupBehind(
+  { deps, groups }: { readonly deps: Dependencies; readonly groups: Dispatcher },
+  topic: DelayedTopic,
+  previous: Required<Previous>,
+): string | undefined {
+  const { id: topicId, name } = topic.source;
+  const { partition, to, keyHash } = previous;
+  if (to <= readerOf(topic, partition).lowestOffset) return undefined;
+  for (const group of groups.reading(name)) {
+    if (group.topicId === topicId && !hasFinished(group.partitions[partition], previous, keyHash))
+      return group.name;
+  }
+  return deps.kafkaGroups.behind({ topicId, partition }, to);
+}
+
+/** Whether `repairOf` has to evaluate `cron`, which is slow. */
+export function mayNeedRepair(
+  { cron, fromMs = Infinity, previous }: Terms,
+  nowMs: number,
+): boolean {
+  return cron !== undefined && (fromMs > nowMs || isUnbounded(previous));
+}
+
+/** The time and the terms that a schedule should have; undefined if it has them. */
+export function repairOf(
+  topic: DelayedTopic,
+  atMs: number,
+  terms: Terms,
+  nowMs: number,
+): { readonly atMs: number; readonly terms: Terms } | undefined {
+  const earlierMs = timeAfterSetBack(atMs, terms, nowMs);
+  if (earlierMs === undefined && !isUnbounded(terms.previous)) return undefined;
+  const previous = terms.previous && bounded(topic, terms.previous);
+  if (earlierMs === undefined) return { atMs, terms: { ...terms, previous } };
+  return { atMs: earlierMs, terms: { ...terms, previous, fromMs: nowMs } };
+}
+
+/**
+ * The next occurrence, if a clock that was ahead has chosen a later one. After a small step, a single occurrence
+ * in between has only come early, and is not repeated. Release 0.4.0 has not stored `fromMs`.
+ */
+function timeAfterSetBack(atMs: number, terms: Terms, nowMs: number): number | undefined {
+  const { cron, timeZone, fromMs } = terms;
+  if (cron === undefined || (fromMs ?? Infinity) <= nowMs) return undefined;
+  try {
+    const nextMs = occurrenceAfter(nowMs, cron, timeZone);
+    if (nextMs >= atMs) return undefined;
+    const isLargeStep = (fromMs ?? nowMs) - nowMs > limits.smallClockStepMsMax;
+    return isLargeStep || occurrenceAfter(nextMs, cron, timeZone) < atMs ? nextMs : undefined;
+  } catch (caught) {
+    // The release reports a zone that this leader does not know.
+    if (caught instanceof ProglogError) return undefined;
+    throw caught;
+  }
+}
+
+function isUnbounded(previous: Previous | undefined): boolean {
+  return previous !== undefined && previous.to === undefined;
+}
+
+function readerOf({ host, source }: DelayedTopic, partition: number): PartitionReader {
+  return findPartition(host.deps.topics, { topic: source.name, partition });
+}
