@@ -31,6 +31,11 @@ test("the default zone is UTC, also on a server in another one", (t) => {
   assert.equal(occurrenceAfter(1, "0 12 * * *"), 12 * 3_600_000);
 });
 
+test("a step can begin at a number", () => {
+  assert.equal(after("2027-01-01T00:01Z", "0/15 * * * *"), "01T00:15 01T00:30 01T00:45");
+  assert.equal(after("2027-01-01T00:01Z", "40/15 * * * *"), "01T00:40 01T00:55 01T01:40");
+});
+
 test("a bad expression or zone is refused by name", () => {
   for (const cron of ["61 * * * *", "* * * * * *", "2030-01-01T00:00:00", "0 0 30 2 *", " "]) {
     assert.throws(() => occurrenceAfter(1, cron), { code: "INVALID_ARGUMENT", message: /^cron "/ });

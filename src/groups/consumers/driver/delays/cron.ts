@@ -24,7 +24,9 @@ export function occurrenceAfter(nowMs: number, cron: string, timeZone = "UTC"): 
   try {
     // Named zones need `Intl`, which is slow.
     const zone = timeZone === "UTC" ? { utcOffset: 0 } : { timezone: timeZone };
-    const next = new Library(cron, { mode: "5-part", ...zone }).nextRun(new Date(nowMs));
+    // `sloppyRanges` accepts `0/15`, as Quartz and BullMQ do.
+    const options = { mode: "5-part", sloppyRanges: true, ...zone } as const;
+    const next = new Library(cron, options).nextRun(new Date(nowMs));
     if (next !== null && next.getTime() > nowMs) return next.getTime();
   } catch (caught) {
     checkZone(timeZone);
