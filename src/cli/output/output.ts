@@ -137,7 +137,7 @@ export function jsonOf(value: unknown): string {
 
 function namesInSnakeCase(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(namesInSnakeCase);
-  if (typeof value !== "object" || value === null) return value;
+  if (typeof value !== "object" || value === null || value instanceof Date) return value;
   return Object.fromEntries(
     Object.entries(value).map(([name, field]) => [
       inSnakeCase(name),
