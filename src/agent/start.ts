@@ -36,6 +36,7 @@ import { archiveMethods } from "./methods/archive-methods.ts";
 import { erasureMethods } from "./methods/erasure-methods.ts";
 import { LeaderMethods } from "./methods/leader-methods.ts";
 import { MemberMethods } from "./methods/member-methods.ts";
+import { deleteTopicMethod } from "./methods/delete-topic.ts";
 import { topicMethods } from "./methods/topic-methods.ts";
 import { transactionMethods } from "./methods/transaction-methods.ts";
 import { AppendSpans, hearingSyncs, startObservation } from "./observation.ts";
@@ -304,6 +305,7 @@ function startServices(
   });
   methods.register(new MemberMethods(cluster).handlers);
   methods.register(topicMethods(replica));
+  methods.register(deleteTopicMethod({ replica, methods, registry }));
   methods.register(archiveMethods(replica, data.log));
   methods.register(transactionMethods(replica, seam?.clock ?? clock));
   return { topics, gate, registry, tails, methods };

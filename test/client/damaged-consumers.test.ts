@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { replicaBehind } from "../../src/agent/released/replica.ts";
-import { CONSUMERS_TOPIC, encodeBatch } from "../../src/base/index.ts";
+import { CONSUMERS_TOPIC, encodeBatch, GROUPS_TOPIC } from "../../src/base/index.ts";
+import { connect } from "../../src/clients/node/index.ts";
 import { ClusterLog } from "../../src/cluster/replica/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { commitOffsets } from "../support/consumer-groups.ts";
@@ -37,7 +38,9 @@ test("unreadable state of consumers is named everywhere, and stops no group of K
   assert.ok((await run("group describe billing")).stderr.includes(REMEDY));
   assert.ok((await http("/v1/status")).includes(REMEDY));
 
-  assert.equal((await run(REMEDY)).code, 0);
+  await using client = connect(rpcAddress);
+  await assert.rejects(client.deleteTopic(GROUPS_TOPIC), /force: true/);
+  await client.deleteTopic(CONSUMERS_TOPIC);
   await until(async () => (await work("billing")).includes("first"), "the group is not new");
   assert.ok(!(await http("/v1/groups")).includes("problem"));
   assert.ok(!(await http("/v1/status")).includes(REMEDY));

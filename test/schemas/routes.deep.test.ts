@@ -175,7 +175,8 @@ describe("the schema registry", () => {
   test("clients cannot append to its topic, and the topic's deletion empties it", async () => {
     const client = server.client();
     await assert.rejects(client.topic(SCHEMAS_TOPIC).produce({ value: "a" }), /stores schemas/);
-    await client.deleteTopic(SCHEMAS_TOPIC);
+    await assert.rejects(client.deleteTopic(SCHEMAS_TOPIC), /force: true/);
+    await client.deleteTopic(SCHEMAS_TOPIC, { force: true });
     assert.equal(await api.code("GET /schemas/ids/1"), 40403);
     assert.equal((await api.register("a", avro("A"))).id, 1);
   });

@@ -70,6 +70,13 @@ export class LeaderMethods implements ClusterControl {
     Object.assign(this.#handlers, handlers);
   }
 
+  /** A handler that needs another's answer calls it directly, because a transfer waits for the first call. */
+  handlerOf<Name extends LeaderMethodName>(name: Name): NonNullable<SomeHandlers[Name]> {
+    const handler = this.#handlers[name];
+    assert(handler !== undefined, `a part has registered a handler for ${name}`);
+    return handler;
+  }
+
   /** Call it when all parts have started, so that a missing handler fails the start and not a command. */
   assertComplete(): void {
     for (const name of METHOD_NAMES.filter(isLeaderMethod)) {
@@ -200,8 +207,7 @@ export class LeaderMethods implements ClusterControl {
     const { replica, transfers, observer } = this.#deps;
     // A wrong partition of `default` is refused before the wait and the log line.
     partitionOf(request);
-    const handler = this.#handlers[name];
-    assert(handler !== undefined, `a part has registered a handler for ${name}`);
+    const handler = this.handlerOf(name);
     if (name === "GetStatus") return handler(request, access, signal);
     // A new leader can decide as soon as it has committed an entry.
     await this.#leadingOr(() => !replica.decides);

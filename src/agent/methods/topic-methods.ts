@@ -11,10 +11,6 @@ export function topicMethods(replica: Replica): SomeHandlers {
   return {
     CreateTopic: (request) => changeTopic(replica, "create", request),
     SetTopic: (request) => changeTopic(replica, "set", request),
-    DeleteTopic: async ({ name, topicEpoch }) => {
-      await replica.appends.changeTopic({ kind: "delete", name, topicId: topicEpoch });
-      return {};
-    },
     TruncateTopic: async ({ name }, _access, signal) => {
       const ends = await replica.retention.truncateTopic(name, signal);
       return { partitions: ends.map((lowest, partition) => ({ partition, lowest })) };

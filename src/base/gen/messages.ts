@@ -350,6 +350,8 @@ export interface DeleteTopicRequest {
   readonly name: string;
   /** If not 0, the call fails unless the topic has this epoch, so a later topic with the name stays. 0.2.0 ignores it. */
   readonly topicEpoch?: number | undefined;
+  /** Fail if the server stores its own state in the topic, unless that state is damaged. 0.4.0 ignores it. */
+  readonly spareInternal?: boolean | undefined;
 }
 
 export type DeleteTopicResponse = object;

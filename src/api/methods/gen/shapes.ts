@@ -246,6 +246,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
   "DeleteTopicRequest": [
     [1, "name", "string", { isRequired: true }],
     [2, "topic_epoch", "uint64", { absent: "omitted" }],
+    [3, "spare_internal", "bool", { isOptional: true, absent: "undefined" }],
     [10, "log", "string"],
   ],
   "DeleteTopicResponse": [

@@ -22,6 +22,7 @@ import {
   type SkipRecordResponse,
   type TopicInfo,
   type TopicReaders,
+  isInternalName,
   topicSettingNotices,
   type TopicSettings,
   type TopicSort,
@@ -37,6 +38,7 @@ import {
   checkName,
   checkOptions,
   type CreateTopicOptions,
+  type DeleteTopicOptions,
   type GroupTopicOptions,
   type ListOptions,
   type SortedPageOptions,
@@ -120,10 +122,12 @@ export class Admin {
   }
 
   /** Deletes a topic with its records. Rejects with `UNKNOWN_LOG` if it does not exist. */
-  async deleteTopic(name: string, options: SignalOptions = {}): Promise<void> {
-    this.#ports.warnings.ofOptions("deleteTopic()", options, OF_CALL);
+  async deleteTopic(name: string, options: DeleteTopicOptions = {}): Promise<void> {
+    this.#ports.warnings.ofOptions("deleteTopic()", options, { ...OF_CALL, force: true });
     checkName(name);
-    await this.#ports.call("DeleteTopic", { name }, options.signal);
+    // Only for such names, because the routes of release 0.4.0 refuse an unknown field.
+    const guard = isInternalName(name) && options.force !== true && { spareInternal: true };
+    await this.#ports.call("DeleteTopic", { name, ...guard }, options.signal);
   }
 
   /** Deletes all records of a topic. It keeps its settings and its groups, and offsets continue. */

@@ -20,6 +20,11 @@ export interface SignalOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+export interface DeleteTopicOptions extends SignalOptions {
+  /** Also delete an intact internal topic, and with it all delayed records of a topic, all groups or all schemas. */
+  readonly force?: boolean | undefined;
+}
+
 export interface ListOptions extends SignalOptions {
   /** Only names that begin with this. */
   readonly prefix?: string | undefined;

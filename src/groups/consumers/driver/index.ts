@@ -24,3 +24,4 @@ export { keyOfPending } from "./delays/stored.ts";
 export { positionOfError, type RecordPosition } from "./error-records.ts";
 export type { ConsumersOptions } from "./options.ts";
 export { checkWorkRequest } from "./request.ts";
+export { isDamage } from "./state-log.ts";

@@ -127,6 +127,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "SetTopicRequest.settings": "An empty value removes a setting. Others keep their values.",
   "DeleteTopicRequest.name": "Required.",
   "DeleteTopicRequest.topic_epoch": "If not 0, the call fails unless the topic has this epoch, so a later topic with the name stays. 0.2.0 ignores it.",
+  "DeleteTopicRequest.spare_internal": "Fail if the server stores its own state in the topic, unless that state is damaged. 0.4.0 ignores it.",
   "TruncateTopicRequest.name": "Required.",
   "TruncatedPartition.lowest": "Its end at the time of the truncation. All records below this offset are deleted.",
   "SetRetentionRequest.retention_bytes": "Absent fields keep their values.",

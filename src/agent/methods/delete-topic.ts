@@ -1,0 +1,61 @@
+/** The deletion of a topic, which can spare the server's own state. */
+import {
+  CONSUMERS_TOPIC,
+  internalContentOf,
+  isInternalTopic,
+  rejected,
+  SCHEMAS_TOPIC,
+  sourceIdOfDelayed,
+} from "#base";
+import type { Replica } from "#cluster/replica";
+import { isDamage } from "#groups/consumers/driver";
+import type { SchemaRegistry } from "#schemas/registry";
+import type { LeaderMethods, SomeHandlers } from "./leader-methods.ts";
+
+interface Parts {
+  readonly replica: Replica;
+  readonly methods: Pick<LeaderMethods, "handlerOf">;
+  readonly registry: Pick<SchemaRegistry, "call">;
+}
+
+export function deleteTopicMethod(parts: Parts): SomeHandlers {
+  const { replica } = parts;
+  return {
+    DeleteTopic: async ({ name, topicEpoch, spareInternal }, _access, signal) => {
+      const topic = spareInternal === true ? replica.topicTable.named(name) : undefined;
+      if (topic && isInternalTopic(topic) && (await isIntact(parts, name, signal))) {
+        throw rejected(
+          `"${name}" is internal, and the server stores all its ${internalContentOf(name).what} there: to delete them, pass { force: true }`,
+        );
+      }
+      await replica.appends.changeTopic({ kind: "delete", name, topicId: topicEpoch });
+      return {};
+    },
+  };
+}
+
+/** Asks the part that reads the topic, because only that part knows whether it can use the records. */
+async function isIntact(
+  { replica, methods, registry }: Parts,
+  name: string,
+  signal: AbortSignal | undefined,
+): Promise<boolean> {
+  const sourceId = sourceIdOfDelayed(name);
+  try {
+    if (name === SCHEMAS_TOPIC) {
+      await registry.call({ method: "GET", path: "/config" }, undefined, signal);
+    } else if (sourceId !== undefined) {
+      const source = replica.topicTable.withId(sourceId);
+      if (source === undefined) return false;
+      await methods.handlerOf("ListDelayed")({ log: source.name }, undefined, signal);
+    } else {
+      // The list fails without Kafka's groups, and has a `problem` without the consumers.
+      const { problem } = await methods.handlerOf("ListGroups")({ limit: 1 }, undefined, signal);
+      return name !== CONSUMERS_TOPIC || problem === undefined;
+    }
+    return true;
+  } catch (error) {
+    if (!isDamage(error)) throw error;
+    return name === CONSUMERS_TOPIC && error.details["topic"] !== name;
+  }
+}
