@@ -1,4 +1,5 @@
 import { warningsMax } from "../limits.ts";
+import { refuseDelayField, refuseDelayOption } from "./misplaced-delay.ts";
 import { nearest } from "./nearest.ts";
 import { unknownOptions } from "./unknown-options.ts";
 
@@ -45,7 +46,16 @@ export class Warnings {
     }
   }
 
-  /** `topicCall` is the call that selects a topic, for example `client.topic`. */
+  /** Like `ofOptions`, for a call that appends at once. Throws for a delay. */
+  ofAppendOptions(call: string, options: object, known: Readonly<Record<string, true>>): void {
+    for (const name in options) {
+      if (known[name] === true) continue;
+      refuseDelayOption(call, name, (options as Record<string, unknown>)[name]);
+    }
+    this.ofOptions(call, options, known);
+  }
+
+  /** `topicCall` is the call that selects a topic, for example `client.topic`. Throws for a delay. */
   ofFields(record: unknown, topicCall: string): void {
     if (typeof record !== "object" || Array.isArray(record) || ArrayBuffer.isView(record)) return;
     for (const name in record) {
@@ -56,6 +66,7 @@ export class Warnings {
   }
 
   #ofField(record: Record<string, unknown>, name: string, topicCall: string): void {
+    refuseDelayField(name, record[name]);
     const isRead = "offset" in record && "timestampMs" in record && FIELDS_OF_READ.includes(name);
     if (isRead || record[name] === undefined || !this.#isNew(`field ${name}`)) return;
     if (!Object.hasOwn(record, name)) return;

@@ -33,6 +33,8 @@ import {
   type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
+  SCHEDULING_OPTIONS,
+  withScheduleFields,
   type SignalOptions,
   streamOf,
   type StreamOptions,
@@ -70,6 +72,8 @@ import {
 import { produceScheduled, sendChange } from "./schedule.ts";
 import { search, type SearchPages } from "./search.ts";
 import { HttpWholeTopic } from "./whole-topic.ts";
+
+const PRODUCE_OPTIONS = { signal: true, expectedOffset: true, ...SCHEDULING_OPTIONS } as const;
 
 export interface ReadOptions extends SignalOptions {
   /**
@@ -220,15 +224,16 @@ export class HttpLog extends Admin {
     record: HttpRecordInput,
     options: SignalOptions & { readonly expectedOffset?: number | undefined } = {},
   ): Promise<ProduceAnswer | ScheduleAnswer> {
-    if (isScheduled(options)) {
+    if (isScheduled(options, this.#partition.topic)) {
       const target = { ...this.#partition, create: this.#create };
       return produceScheduled(this.#endpoint, target, record, options);
     }
+    this.#endpoint.warnings.ofAppendOptions("produce()", options, PRODUCE_OPTIONS);
     const { expectedOffset, signal } = options;
     const condition = expectedOffset === undefined ? {} : { expected_offset: expectedOffset };
     const body = JSON.stringify({ ...recordToJson(record, this.#endpoint.warnings), ...condition });
-    const [offset] = await this.#append(body, signal);
-    return { offset: offset as number };
+    const answer = this.#append(body, signal).then(([offset]) => ({ offset: offset as number }));
+    return withScheduleFields(options, answer);
   }
 
   /** Removes the pending record or the schedule with this id. Afterwards, it is in the topic already, or never will be. */
@@ -253,12 +258,13 @@ export class HttpLog extends Admin {
   }
 
   /** Appends records as one batch: all of them or none. Returns their consecutive offsets. */
-  produceAll(
+  async produceAll(
     records: readonly HttpRecordInput[],
-    { signal }: SignalOptions = {},
+    options: SignalOptions = {},
   ): Promise<readonly number[]> {
+    this.#endpoint.warnings.ofAppendOptions("produceAll()", options, { signal: true });
     const json = records.map((record) => recordToJson(record, this.#endpoint.warnings));
-    return this.#append(JSON.stringify({ records: json }), signal);
+    return this.#append(JSON.stringify({ records: json }), options.signal);
   }
 
   /** Reads the first record from an offset on. Rejects with `OFFSET_OUT_OF_RANGE` if there is none. */

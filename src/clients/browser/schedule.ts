@@ -21,7 +21,8 @@ export function produceScheduled(
 ): Promise<ScheduleAnswer> {
   endpoint.warnings.ofFields(input, "log.topic");
   const record = encodeTexts(input, (text) => new TextEncoder().encode(text));
-  return sendChange(endpoint, target, changeOf(record, target.partition, options), options.signal);
+  const change = changeOf(record, target.partition, options, endpoint.warnings);
+  return sendChange(endpoint, target, change, options.signal);
 }
 
 export async function sendChange(

@@ -24,6 +24,7 @@ import {
   type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
+  withScheduleFields,
   type SignalOptions,
   streamOf,
   type StreamOptions,
@@ -107,12 +108,12 @@ export class HttpWholeTopic {
     record: HttpRecordInput,
     options: SignalOptions = {},
   ): Promise<PartitionAnswer | ScheduleAnswer> {
-    if (isScheduled(options)) {
+    if (isScheduled(options, this.#name)) {
       const target = { topic: this.#name, create: this.#create };
       return produceScheduled(this.#endpoint, target, record, options);
     }
-    const [answer] = await this.produceAll([record], options);
-    return answer as PartitionAnswer;
+    const answer = this.produceAll([record], options).then(([first]) => first as PartitionAnswer);
+    return withScheduleFields(options, answer);
   }
 
   /** Removes the pending record or the schedule with this id. Afterwards, it is in the topic already, or never will be. */
@@ -145,6 +146,7 @@ export class HttpWholeTopic {
       throw rejected('expectedOffset applies to one partition: give its number instead of "all"');
     }
     const endpoint = this.#endpoint;
+    endpoint.warnings.ofAppendOptions("an append to a whole topic", options, { signal: true });
     const path = `/v1/records?${this.#query}${this.#create ? "&create=true" : ""}`;
     const body = JSON.stringify({
       records: records.map((one) => recordToJson(one, endpoint.warnings)),

@@ -1,6 +1,6 @@
 /** The options of `produce` for delays, schedules and deduplication. */
-import { rejected } from "#base";
-import type { Delay, RecordInput, ScheduleChange, ScheduleResult } from "#base";
+import { DEFAULT_TOPIC, rejected } from "#base";
+import type { Delay, RecordInput, ScheduleChange, ScheduleResult, Warnings } from "#base";
 import type { DelayOptions } from "./worker/consumer-types.ts";
 import { checkNames } from "./worker/options.ts";
 
@@ -20,8 +20,9 @@ interface AnyScheduleOptions extends DelayOptions {
 
 export type ScheduleOptions = AnyScheduleOptions &
   (
-    | { readonly delayMs: number }
-    | { readonly at: Date | number }
+    | { readonly delayMs: number | undefined }
+    | { readonly at: Date | number | undefined }
+    | { readonly id: string }
     | { readonly cron: string }
     | { readonly dedupeId: string }
   );
@@ -47,13 +48,26 @@ const OPTIONS: Readonly<Record<keyof AnyScheduleOptions, true>> = {
   signal: true,
 };
 
-export function isScheduled(options: object): options is ScheduleOptions {
-  const { delayMs, at, cron, dedupeId }: AnyScheduleOptions = options;
+/** An `id` alone replaces a pending record, which `default` cannot have. */
+export function isScheduled(options: object, topic: string): options is ScheduleOptions {
+  const { delayMs, at, cron, dedupeId, id }: AnyScheduleOptions = options;
+  if (id !== undefined && topic !== DEFAULT_TOPIC) return true;
   return delayMs !== undefined || at !== undefined || cron !== undefined || dedupeId !== undefined;
 }
 
+/** An optional delay that is undefined makes an ordinary append, but its caller expects a `ScheduleAnswer`. */
+export function withScheduleFields<Answer extends object>(
+  options: object,
+  appended: Promise<Answer>,
+): Promise<Answer> {
+  if (!("delayMs" in options || "at" in options)) return appended;
+  return appended.then((answer) => ({ id: "", at: new Date(), duplicate: false, ...answer }));
+}
+
 /** Fractions of a millisecond are rounded up. `checkChange` checks the result. */
-export function delayOf({ id, delayMs, at }: DelayOptions): Delay {
+export function delayOf({ id, at, cron, ...given }: AnyScheduleOptions): Delay {
+  const isNow = id !== undefined && at === undefined && cron === undefined;
+  const { delayMs = isNow ? 0 : undefined } = given;
   const isDate = typeof (at as Partial<Date> | null | undefined)?.getTime === "function";
   if (at !== undefined && ((!isDate && typeof at !== "number") || Number.isNaN(Number(at)))) {
     throw rejected("at must be a valid Date, or milliseconds since 1970");
@@ -69,11 +83,30 @@ export function changeOf(
   record: RecordInput,
   partition: number | undefined,
   options: ScheduleOptions,
+  warnings: Warnings,
 ): ScheduleChange {
   checkNames("produce() with a delay or a dedupeId", options, OPTIONS);
   const { id, delayMs, atMs } = delayOf(options);
   const { cron, timeZone, overlap, dedupeId, dedupeMs } = options;
+  warnOfAbbreviation(timeZone, warnings);
   return { record, partition, id, delayMs, atMs, cron, timeZone, overlap, dedupeId, dedupeMs };
+}
+
+/** These abbreviations are names of zones, and mean what they say. */
+const PLAIN_ZONES = /^(UTC|UCT|GMT|CET|EET|MET|WET)$/i;
+
+/** `Intl` accepts some abbreviations, each for one of its meanings: `BST` is Bangladesh, and `EST` has no summer time. */
+function warnOfAbbreviation(timeZone: unknown, warnings: Warnings): void {
+  if (typeof timeZone !== "string" || !/^[a-z]{3}$/i.test(timeZone)) return;
+  if (PLAIN_ZONES.test(timeZone)) return;
+  try {
+    const meant = Intl.DateTimeFormat("en", { timeZone }).resolvedOptions().timeZone;
+    warnings.once(
+      `timeZone "${timeZone}" is ambiguous, and means ${meant}: use a name such as Europe/London`,
+    );
+  } catch {
+    // The server refuses an unknown zone.
+  }
 }
 
 export function scheduleAnswerOf({ id, atMs, duplicate }: ScheduleResult): ScheduleAnswer {

@@ -41,6 +41,8 @@ export class Calls {
   readonly groups: ProduceGroups;
   readonly consumers: ClientConsumers;
   readonly schedules: Schedules = new Schedules(this);
+  /** The producers that have records which are not durable yet. */
+  readonly buffering: Set<{ close(): Promise<void> }> = new Set();
   readonly counts: PartitionCounts;
   readonly unnamed: UnnamedPartitions;
   /** Separate limits, so that unanswered appends do not delay reads. */

@@ -9,6 +9,7 @@ import { checkTarget, ownTopic } from "./arguments.ts";
 import { Calls } from "./calls.ts";
 import type { CallOptions } from "./connection/connection.ts";
 import type { AnyConnectOptions } from "./options.ts";
+import { storeBuffered } from "./produce/buffered-records.ts";
 import { type AppendResult, produceAll, type TopicAppend } from "./produce/produce-all.ts";
 import { CALL_OPTIONS, Topic } from "./topic.ts";
 import { adminPorts, describeTopic, topicPage } from "./topics/administration.ts";
@@ -127,7 +128,7 @@ export class Client extends Topic implements AsyncDisposable {
     appends: readonly TopicAppend[],
     options: CallOptions = {},
   ): Promise<readonly AppendResult[]> {
-    warnings.ofOptions("produceAll()", options, CALL_OPTIONS);
+    warnings.ofAppendOptions("produceAll()", options, CALL_OPTIONS);
     return produceAll(this.#calls, appends, options);
   }
 
@@ -141,8 +142,8 @@ export class Client extends Topic implements AsyncDisposable {
   }
 
   /**
-   * Closes the running consumers like their own `close`, and then the connections. Calls that are still
-   * running fail with `CLOSED`.
+   * Closes the running consumers like their own `close`, then the producers that have records, and then the
+   * connections. If those records are not durable within two seconds, it warns. Calls that are still running fail with `CLOSED`.
    */
   close(): Promise<void> {
     const { consumers } = this.#calls;
@@ -150,7 +151,8 @@ export class Client extends Topic implements AsyncDisposable {
   }
 
   async #disconnect(): Promise<void> {
-    const { connection, counts, unnamed } = this.#calls;
+    const { connection, counts, unnamed, buffering } = this.#calls;
+    if (buffering.size > 0) await storeBuffered(buffering);
     connection.endCalls();
     counts.close();
     const lookup = unnamed.close();

@@ -83,6 +83,8 @@ export const retriesBurstMax = 50;
 export const producerStallMsMin = 3_000;
 /** The total time without an answer after which a producer gives up. */
 export const deliveryTimeoutMs = 60_000;
+/** A closing client waits so long for the records of its producers: enough for an election, and short for a shutdown. */
+export const closeFlushMs = 2_000;
 /** The size at which the client's producer sends a batch. */
 export const producerBatchBytesMax: number = 256 * KiB;
 /** Accepted records that are not durable yet. Above this, `send` waits. */

@@ -24,6 +24,7 @@ import {
   streamOf,
   type Table,
   type TableOptions,
+  withScheduleFields,
 } from "#clients/core";
 import { checkAppend } from "./arguments.ts";
 import type { Calls } from "./calls.ts";
@@ -115,15 +116,15 @@ export class Topic {
     input: ProducerRecord,
     options: ProduceOptions = {},
   ): Promise<ProduceAnswer | ScheduleAnswer> {
-    return new Promise((resolve, reject) => {
-      if (isScheduled(options)) {
+    const answer = new Promise<ProduceAnswer | ScheduleAnswer>((resolve, reject) => {
+      if (isScheduled(options, this.name)) {
         this.#calls.unnamed.used(this.#target);
         resolve(
           this.#calls.schedules.produce(this.#target, this.#target.partition ?? 0, input, options),
         );
         return;
       }
-      warnings.ofOptions("produce()", options, PRODUCE_OPTIONS);
+      warnings.ofAppendOptions("produce()", options, PRODUCE_OPTIONS);
       const { expectedOffset, signal } = options;
       const record = withTrace(
         checkAppend(input, expectedOffset, this.#calls.recordBytesMax),
@@ -148,6 +149,7 @@ export class Topic {
       const deadlineMs = performance.now() + this.#calls.timeoutMs;
       this.#calls.groups.begin({ request, target, isUnary, deadlineMs, signal, resolve, reject });
     });
+    return withScheduleFields(options, answer);
   }
 
   /** Removes the pending record or the schedule with this id. Afterwards, it is in the topic already, or never will be. */
@@ -227,7 +229,7 @@ export class Topic {
     return search(this.#calls, { log, partition }, options);
   }
 
-  /** Opens a producer, which packs records into batches. Close it before the client. */
+  /** Opens a producer, which packs records into batches. Its `close` reports what could not be stored. */
   producer(options: ProducerOptions = {}): Producer {
     return new Producer(this.#calls, this.#target, options);
   }

@@ -87,7 +87,7 @@ export interface DelayOptions {
   readonly delayMs?: number | undefined;
   /** The record is appended at this time, by the leader's clock. A number is in milliseconds since 1970. */
   readonly at?: Date | number | undefined;
-  /** Replaces the topic's pending record with this id, and names the new one for `cancel`. Default: a new id. */
+  /** Replaces the topic's pending record with this id, and names the new one for `cancel`. Without a time, that is due now. */
   readonly id?: string | undefined;
 }
 

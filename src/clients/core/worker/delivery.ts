@@ -158,7 +158,7 @@ class DeliveredRecord implements Delivery {
     checkWhole("partition", partition, 0, limits.topicPartitionsMax - 1);
     const record = unshared(handling.ports.inBytes(input), input);
     checkRecord(record, handling.ports.recordBytesMax);
-    const isDelayed = options !== undefined && (isScheduled(options) || options.id !== undefined);
+    const isDelayed = options !== undefined && isScheduled(options, topic);
     this.#add(
       isDelayed
         ? { topic, partition, record, delay: delayOf(options) }

@@ -120,7 +120,7 @@ export async function sendParts(
 function partOf(calls: Calls, append: TopicAppend): Part {
   try {
     const { topic, partition = calls.defaultPartition, create, records, expectedOffset } = append;
-    warnings.ofOptions("an append of produceAll()", append, FIELDS);
+    warnings.ofAppendOptions("an append of produceAll()", append, FIELDS);
     const isWhole = partition === ALL_PARTITIONS;
     const target = checkTarget({ log: topic, partition: isWhole ? 0 : partition, create });
     if (topic === DEFAULT_TOPIC) {

@@ -394,7 +394,20 @@ test("close sends waiting records, rejects later ones, and can be aborted", () =
     await assert.rejects(sent.ack, refused("CANCELLED"));
   }));
 
-test("closing the client ends its producers, with a warning of lost records", (t) =>
+test("closing the client stores what its producers have buffered", (t) =>
+  withServer(async (server, client) => {
+    const emit = t.mock.method(process, "emitWarning", () => undefined);
+    for (const options of [{ lingerMs: 60_000 }, { idempotent: false }]) {
+      const producer = client.producer(options);
+      await producer.send({ value: null });
+      await producer.flush();
+      await producer.send({ value: null });
+    }
+    await client.close();
+    assert.deepEqual([server.next, emit.mock.callCount()], [4, 0]);
+  }));
+
+test("closing the client warns of records that the server does not answer in time", (t) =>
   withServer(async (server, client) => {
     const emit = t.mock.method(process, "emitWarning", () => undefined);
     await client.producer().close();
@@ -406,7 +419,7 @@ test("closing the client ends its producers, with a warning of lost records", (t
     await assert.rejects(sent.ack, refused("CLOSED"));
     const texts = emit.mock.calls.map(({ arguments: [text] }) => String(text));
     assert.deepEqual(texts, [
-      "A client was closed before its producer: records that were not durable yet are lost.",
+      "A client was closed before its producer, and records may be lost: no answer within 2000 ms",
     ]);
     await assert.rejects(producer.send({ value: null }), refused("CLOSED"));
     await assert.rejects(producer.close(), refused("CLOSED"));

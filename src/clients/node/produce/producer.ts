@@ -153,7 +153,10 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     });
     this.#delivery = new Delivery(calls.connection, this.#queue, delivery, {
       answered: (answer, to) => calls.acknowledged(to, answer),
-      onRoom: () => this.#admit(),
+      onRoom: () => {
+        this.#admit();
+        if (this.#queue.isEmpty) calls.buffering.delete(this);
+      },
       corrected: (topic, count) => calls.counts.set(topic, count),
       lost: (error) => {
         this.#unreported ??= error;
@@ -191,7 +194,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   trySend(record: ProducerRecord, options: Omit<SendOptions, "signal"> = {}): Sent<A> | undefined {
     if (this.#failure !== undefined) throw this.#failure;
     if (this.#closing !== undefined) throw notSent(closedError());
-    warnings.ofOptions("send()", options, SEND_OPTIONS);
+    warnings.ofAppendOptions("send()", options, SEND_OPTIONS);
     const bytes = this.#recordOf(record);
     if (this.#waiting.length > 0) return undefined;
     if (this.#queue.isEmpty && this.#testLink.takeReset()) this.#queue.forgetIdentity();
@@ -315,8 +318,9 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   }
 
   #put(record: RecordInput, target: SendTarget | undefined): Sent<A> | undefined {
-    const { steps } = this.#queue;
+    const { steps, isEmpty } = this.#queue;
     const sent = this.#queue.put(record, target) as Sent<A> | undefined;
+    if (isEmpty && sent !== undefined) this.#calls.buffering.add(this);
     if (this.#queue.steps !== steps) {
       // Must be scheduled before the new batch's own `setImmediate`, so that the sender continues
       // first.
@@ -383,6 +387,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   }
 
   #fail(error: ProglogError, hadRecords: boolean): void {
+    this.#calls.buffering.delete(this);
     for (const unwatch of this.#watches.values()) unwatch();
     if (error.code === "UNKNOWN_LOG") this.#calls.counts.forget(this.#target.log);
     if (error.code === "CLOSED" && this.#closing === undefined && hadRecords) {

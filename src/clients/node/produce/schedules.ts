@@ -30,6 +30,7 @@ import { type AttemptOptions, timedOutInQueue } from "../call-limit.ts";
 import type { Connection } from "../connection/connection.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
+import { warnings } from "../warnings.ts";
 import { withTrace } from "./trace-headers.ts";
 
 type Target = Omit<ScheduleRequest, "changes">;
@@ -69,7 +70,7 @@ export class Schedules {
     options: ScheduleOptions,
   ): Promise<ScheduleAnswer> {
     const record = withTrace(inBytes(input), this.#calls.traceHeaders());
-    const change = changeOf(record, partition, options);
+    const change = changeOf(record, partition, options, warnings);
     return scheduleAnswerOf(await this.change(target, change, options.signal));
   }
 

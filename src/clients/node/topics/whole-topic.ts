@@ -18,6 +18,7 @@ import {
   type ScheduleAnswer,
   type ScheduleOptions,
   SCHEDULING_OPTIONS,
+  withScheduleFields,
   type Table,
   type TableOptions,
   unshared,
@@ -79,22 +80,23 @@ export class WholeTopic {
     input: ProducerRecord,
     options: CallOptions = {},
   ): Promise<TopicProduceAnswer | ScheduleAnswer> {
-    if (isScheduled(options))
+    if (isScheduled(options, this.name))
       return this.#calls.schedules.produce(this.#target, undefined, input, options);
     if ((options as ProduceOptions).expectedOffset !== undefined) {
       throw rejected('"expectedOffset" needs one partition, not "all"');
     }
-    warnings.ofOptions("produce() of a whole topic", options, PRODUCE_OPTIONS);
+    warnings.ofAppendOptions("produce() of a whole topic", options, PRODUCE_OPTIONS);
     const record = unshared(checkAppend(input, undefined, this.#calls.recordBytesMax), input);
     const { signal } = options;
     const { log, create } = this.#target;
-    return this.#calls.counts.appendWith([this.#target], signal, async ([count = 1]) => {
+    const answer = this.#calls.counts.appendWith([this.#target], signal, async ([count = 1]) => {
       const { key } = record;
       const partition = key ? partitionOfKey(key, count) : this.#keylessCount++ % count;
       const topic = new Topic(this.#calls, { log, partition, create, partitionCount: count });
       const { offset, term, timestampMs, duplicate } = await topic.produce(record, { signal });
       return { partition, offset, term, timestampMs, duplicate };
     });
+    return withScheduleFields(options, answer);
   }
 
   /** Removes the pending record or the schedule with this id. Afterwards, it is in the topic already, or never will be. */

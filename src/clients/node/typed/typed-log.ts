@@ -136,8 +136,8 @@ export class TypedLog<Input, Output = Input> {
   }
 
   /** Validates and encodes a value without sending it, for the output of a handler. */
-  toRecord(value: Input, meta: Meta = {}): Promise<ProducerRecord> {
-    warnings.ofOptions("toRecord()", meta, META_OPTIONS);
+  async toRecord(value: Input, meta: Meta = {}): Promise<ProducerRecord> {
+    warnings.ofAppendOptions("toRecord()", meta, META_OPTIONS);
     return recordOf(this.#codec, value, meta);
   }
 
@@ -216,7 +216,11 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
     value: Input,
     options: RecordMeta<string | Uint8Array> & CallOptions = {},
   ): Promise<Sent<A>> {
-    warnings.ofOptions("send() of values", options, SEND_OPTIONS);
+    try {
+      warnings.ofAppendOptions("send() of values", options, SEND_OPTIONS);
+    } catch (error) {
+      return Promise.reject(ProglogError.from(error));
+    }
     const { key, headers, timestampMs, signal } = options;
     const bytes = encode(this.#codec, value, key);
     const send = (encoded: Uint8Array): Promise<Sent<A>> =>
@@ -367,8 +371,8 @@ export class TypedTopic<Input, Output = Input> {
   }
 
   /** Validates and encodes a value without sending it, for the output of a handler. */
-  toRecord(value: Input, meta: Meta = {}): Promise<ProducerRecord> {
-    warnings.ofOptions("toRecord()", meta, META_OPTIONS);
+  async toRecord(value: Input, meta: Meta = {}): Promise<ProducerRecord> {
+    warnings.ofAppendOptions("toRecord()", meta, META_OPTIONS);
     return recordOf(this.#codec, value, meta);
   }
 

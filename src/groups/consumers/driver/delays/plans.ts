@@ -78,6 +78,10 @@ export function planChanges(
 function timeOf(change: ScheduleChange, nowMs: number): number {
   const { cron, timeZone, delayMs = 0, atMs = nowMs + delayMs } = change;
   if (cron !== undefined) return occurrenceAfter(nowMs, cron, timeZone);
+  // A time near today, but in seconds, is a day in 1970, and so would be due at once.
+  if (change.atMs !== undefined && atMs > nowMs / 2_000 && atMs < nowMs / 500) {
+    throw rejected(`at is ${atMs}, which is a time in seconds: give milliseconds since 1970`);
+  }
   if (atMs <= nowMs + baseLimits.recordDelayMsMax) return atMs;
   throw rejected(`at is ${new Date(atMs).toISOString()}, which is more than 366 days from now`);
 }

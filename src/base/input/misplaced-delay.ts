@@ -1,0 +1,25 @@
+/**
+ * Unknown options and fields are ignored with a warning. A delay is the exception: if it were ignored, work that is
+ * meant for next month would run now, and that cannot be undone. A delay of 0 changes nothing, so it passes.
+ */
+import { rejected } from "../errors.ts";
+
+/** Ours, its misspellings, and those of BullMQ, pg-boss and Graphile Worker. */
+const OPTION = /^(delay.*|at|at_?ms|cron|repeat|start_?after|run_?at)$/i;
+/** Narrower, because programs spread their own objects into records. */
+const FIELD = /^(delay(_?ms)?|cron)$/i;
+const ADVICE = "produce(record, { delayMs }) delays a record, and so do the options at and cron";
+
+/** For an unknown option of a call that appends at once. Throws `INVALID_ARGUMENT`. */
+export function refuseDelayOption(call: string, name: string, value: unknown): void {
+  if (!value || !OPTION.test(name)) return;
+  throw rejected(`${call} would ignore the option "${name}", and append at once: ${ADVICE}`);
+}
+
+/** A field `at` in the past is the time of an event, and no delay. Throws `INVALID_ARGUMENT`. */
+export function refuseDelayField(name: string, value: unknown): void {
+  const isTime = typeof value === "number" || value instanceof Date;
+  const isDelay = name === "at" ? isTime && Number(value) > Date.now() : FIELD.test(name);
+  if (!value || !isDelay) return;
+  throw rejected(`the field "${name}" of a record would be ignored, and not delay it: ${ADVICE}`);
+}

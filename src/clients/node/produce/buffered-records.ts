@@ -1,0 +1,22 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { foregroundClock, ProglogError, within } from "#base";
+import * as limits from "../limits.ts";
+import { warn } from "../warnings.ts";
+
+/**
+ * Closes the producers that have records, when their client closes. If records are lost, the warning is out before
+ * this resolves, because a shutdown hook may end the process next.
+ */
+export async function storeBuffered(
+  producers: Iterable<{ close(): Promise<void> }>,
+): Promise<void> {
+  const closed = Promise.allSettled(Array.from(producers, (producer) => producer.close()));
+  const outcomes = await within(foregroundClock, limits.closeFlushMs, closed);
+  const failure = outcomes?.find((outcome) => outcome.status === "rejected");
+  if (outcomes !== undefined && failure === undefined) return;
+  const reason = failure
+    ? ProglogError.from(failure.reason).message
+    : `no answer within ${limits.closeFlushMs} ms`;
+  warn(`A client was closed before its producer, and records may be lost: ${reason}`);
+  await nextTurn();
+}
