@@ -118,7 +118,7 @@ class Comparison {
         rulesFor(writer, name).every((each) => takes(each, text));
       constants.set(name, [...(outlineOf(rules).values ?? [])].find(isWritten));
     }
-    let candidates: readonly Rules[] = union.candidates(kind, (name) => constants.get(name));
+    let candidates = union.candidates(kind, (name) => constants.get(name));
     if (candidates.length === 0) {
       const { tag } = union;
       if (tag !== undefined && union.lacks(constants.get(tag)))

@@ -28,6 +28,7 @@ export class Union {
   /** The property for which the branches have the most constants. */
   readonly tag: string | undefined;
   readonly #branches: readonly Branch[];
+  readonly #byType = new Map<string, readonly Rules[]>();
   readonly #byTag = new Map<string, Branch[]>();
   readonly #untagged: Branch[] = [];
 
@@ -50,7 +51,12 @@ export class Union {
   }
 
   /** All other branches certainly refuse the value. Only an object has constants. */
-  candidates(type: string, constantOf?: ConstantOf): Rules[] {
+  candidates(type: string, constantOf?: ConstantOf): readonly Rules[] {
+    if (constantOf !== undefined && this.tag !== undefined) return this.#select(type, constantOf);
+    return this.#byType.get(type) ?? remembered(this.#byType, type, () => this.#select(type));
+  }
+
+  #select(type: string, constantOf?: ConstantOf): Rules[] {
     const tag = this.tag === undefined ? undefined : constantOf?.(this.tag);
     const found: Rules[] = [];
     const lists = tag === undefined ? [this.#branches] : [this.#byTag.get(tag), this.#untagged];

@@ -254,7 +254,7 @@ function unionCheck(key: "anyOf" | "oneOf", branches: readonly Rules[]): Check {
   const union = Union.of(branches);
   const checksOf = new Map(branches.map((branch) => [branch, checkOf(branch)]));
   const reason = `matches no schema of "${key}"`;
-  const among = (candidates: Rules[], value: unknown, seen: Seen): Failure | undefined => {
+  const among = (candidates: readonly Rules[], value: unknown, seen: Seen): Failure | undefined => {
     let matches = 0;
     let deepest: Failure | undefined;
     for (const branch of candidates) {
