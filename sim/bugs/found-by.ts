@@ -337,7 +337,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
     seed: 1,
     replicas: 5,
   },
-  "tombstone-in-later-entry": { by: "sim", subject: "delays", minutes: 0.2, seed: 1, replicas: 5 },
+  "tombstone-in-later-entry": { by: "sim", subject: "delays", minutes: 0.2, seed: 3, replicas: 5 },
   "equal-times-lost-between-scans": {
     by: "sim",
     subject: "delays",
@@ -351,7 +351,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
     by: "sim",
     subject: "delays",
     minutes: 0.2,
-    seed: 20,
+    seed: 1,
     replicas: 5,
   },
   "replacement-during-read-ignored": {
@@ -365,7 +365,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
     by: "sim",
     subject: "delays",
     minutes: 0.2,
-    seed: 4,
+    seed: 5,
     replicas: 5,
   },
   "dedupe-before-markers-are-loaded": {
@@ -375,7 +375,15 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
     seed: 10,
     replicas: 3,
   },
-  "duplicate-within-one-call": { by: "sim", subject: "delays", minutes: 0.2, seed: 5, replicas: 5 },
+  "duplicate-within-one-call": { by: "sim", subject: "delays", minutes: 0.2, seed: 6, replicas: 5 },
+  "lookup-only-in-memory": { by: "sim", subject: "delays", minutes: 0.2, seed: 4, replicas: 5 },
+  "lookup-ignores-later-writes": {
+    by: "sim",
+    subject: "delays",
+    minutes: 0.2,
+    seed: 4,
+    replicas: 5,
+  },
   "uploads-uncommitted": { by: "sim", subject: "archive", minutes: 0.25, seed: 5, replicas: 3 },
   "head-without-condition": { by: "scenario", name: "archive-late-pack" },
   "head-before-pack": { by: "scenario", name: "archive-late-pack" },
