@@ -44,8 +44,8 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
   {
     name: "lease-answered-before-log",
     file: "src/groups/consumers/driver/leadership.ts",
-    find: "      await log.append(record,",
-    replace: "      settle();\n      await log.append(record,",
+    find: "      const appended = await log.append(record,",
+    replace: "      settle();\n      const appended = await log.append(record,",
     why: "the next leader does not know a lease or a result that was answered",
   },
   {
@@ -122,9 +122,9 @@ export const CONSUMER_BUGS: readonly Mistake[] = [
   {
     name: "copy-in-separate-entry",
     file: "src/groups/consumers/driver/state-log.ts",
-    find: "    await topics.appendAll([{ to, batch, expectedOffset: this.next }, ...attached], CHECKED);",
+    find: "[{ to, batch, expectedOffset: this.next }, ...attached],",
     replace:
-      "    if (attached.length > 0) await topics.appendAll(attached, {});\n    await topics.appendAll([{ to, batch, expectedOffset: this.next }], {});",
+      "(attached.length > 0 && (await topics.appendAll(attached, {})), [{ to, batch, expectedOffset: this.next }]),",
     why: "a failover between the entries repeats a dead letter or an output",
   },
   {

@@ -302,7 +302,7 @@ const FEATURES: Readonly<Record<number, string>> = {
   [TRANSACTIONS_LEVEL]: "transactions and gaps between offsets",
   [COMPACTION_LEVEL]: "rounds of compaction",
   [CONTROLS_LEVEL]: "the features of release 0.4.0",
-  [SPARSE_LEVEL]: "merges of old data",
+  [SPARSE_LEVEL]: "the features of release 0.5.0",
 };
 
 function featureOf(level: number): string {

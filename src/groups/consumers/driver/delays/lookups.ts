@@ -1,10 +1,28 @@
 /** Finds the pending record of an id, also if it is beyond the horizon of the timetable. */
 import { getU32, Semaphore, unlessAborted } from "#base";
-import type { RecordInput } from "#base";
-import type { Position } from "#groups/consumers/core";
-import type { PendingLog, Written } from "./pending-log.ts";
+import type { RecordCursor, RecordInput } from "#base";
+import type { Position, Timetable } from "#groups/consumers/core";
+import type { PartitionReader } from "#server/service";
 import { decodePending, pendingOf } from "./stored.ts";
 import type { Pending } from "./stored.ts";
+
+export interface Written extends Position {
+  /** Only if this leader has just written it. */
+  readonly record?: RecordInput;
+}
+
+/** What lookups need of a `PendingLog`. */
+interface Log {
+  readonly reader: PartitionReader;
+  readonly table: Timetable;
+  readonly schedules: Timetable;
+  readonly uncommitted: readonly Written[];
+  readonly hasScanned: boolean;
+  until(isMet: () => boolean, signal: AbortSignal | undefined): Promise<void>;
+  read<T>(positions: Position[], decode: (cursor: RecordCursor) => T): Promise<Map<number, T>>;
+  scan(visit: (position: Written) => void, isNeeded: () => boolean): Promise<void>;
+  nextTurn(): Promise<void>;
+}
 
 export interface Found extends Pending {
   readonly position: Position;
@@ -22,10 +40,10 @@ export class Watch {
   last: Written | undefined;
   /** Whether `last` is the last one, and not only the last that a scan has seen so far. */
   isKnown = false;
-  readonly #log: PendingLog;
+  readonly #log: Log;
   #read: Pending | undefined;
 
-  constructor(log: PendingLog, key: Uint8Array) {
+  constructor(log: Log, key: Uint8Array) {
     this.#log = log;
     this.key = key;
   }
@@ -50,12 +68,12 @@ export class Watch {
 
 /** The watches of one partition. Those that need a scan share the next one. */
 export class Lookups {
-  readonly #log: PendingLog;
+  readonly #log: Log;
   readonly #byHash = new Map<number, Set<Watch>>();
   readonly #scans = new Semaphore(1);
   #nextScan: Promise<void> | undefined;
 
-  constructor(log: PendingLog) {
+  constructor(log: Log) {
     this.#log = log;
   }
 

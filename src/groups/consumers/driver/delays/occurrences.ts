@@ -8,18 +8,23 @@ import type { Attachment } from "../attachments.ts";
 import * as limits from "../limits.ts";
 import type { Dependencies } from "../options.ts";
 import { occurrenceAfter } from "./cron.ts";
-import type { DelayedTopic } from "./delayed-topic.ts";
 import type { Previous, Terms } from "./stored.ts";
 
+/** What these rules need of a `DelayedTopic`. */
+interface Topic {
+  readonly host: { readonly deps: Dependencies };
+  readonly source: { readonly id: number; readonly name: string };
+}
+
 /** For an occurrence in the entry of this round. Other appends may come first, so its offset is not known yet. */
-export function previousOf(topic: DelayedTopic, { partition, record }: Attachment): Previous {
+export function previousOf(topic: Topic, { partition, record }: Attachment): Previous {
   const { key } = record;
   const keyHash = key ? hashBytes(key, 0, key.length) : NO_KEY;
   return { partition, from: readerOf(topic, partition).highWatermark, keyHash };
 }
 
 /** If its leader has not stored the offset, all records since then count as the occurrence. */
-export function bounded(topic: DelayedTopic, previous: Previous): Required<Previous> {
+export function bounded(topic: Topic, previous: Previous): Required<Previous> {
   const { partition, from } = previous;
   return { to: Math.max(from + 1, readerOf(topic, partition).highWatermark), ...previous };
 }
@@ -27,7 +32,7 @@ export function bounded(topic: DelayedTopic, previous: Previous): Required<Previ
 /** The name of a group that has not finished the occurrence. One that retention has deleted is finished. */
 export function groupBehind(
   { deps, groups }: { readonly deps: Dependencies; readonly groups: Dispatcher },
-  topic: DelayedTopic,
+  topic: Topic,
   previous: Required<Previous>,
 ): string | undefined {
   const { id: topicId, name } = topic.source;
@@ -50,7 +55,7 @@ export function mayNeedRepair(
 
 /** The time and the terms that a schedule should have; undefined if it has them. */
 export function repairOf(
-  topic: DelayedTopic,
+  topic: Topic,
   atMs: number,
   terms: Terms,
   nowMs: number,
@@ -85,6 +90,6 @@ function isUnbounded(previous: Previous | undefined): boolean {
   return previous !== undefined && previous.to === undefined;
 }
 
-function readerOf({ host, source }: DelayedTopic, partition: number): PartitionReader {
+function readerOf({ host, source }: Topic, partition: number): PartitionReader {
   return findPartition(host.deps.topics, { topic: source.name, partition });
 }

@@ -16,7 +16,7 @@ import type { Attachment, AttachmentIndex } from "../attachments.ts";
 import * as limits from "../limits.ts";
 import { nextTurn } from "../options.ts";
 import type { Dependencies } from "../options.ts";
-import { Lookups } from "./lookups.ts";
+import { Lookups, type Written } from "./lookups.ts";
 import { decodeFloor, encodeFloor, isSchedule, isScheduleAt } from "./stored.ts";
 
 export interface PendingLogOptions {
@@ -31,11 +31,6 @@ export interface PendingLogOptions {
 }
 
 type Extent = Pick<Position, "offset" | "sizeBytes">;
-
-export interface Written extends Position {
-  /** Only if this leader has just written it. */
-  readonly record?: RecordInput;
-}
 
 type Visit = (position: Written, isSchedule: boolean) => void;
 
