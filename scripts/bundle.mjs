@@ -97,7 +97,7 @@ const MODULES = new Map([
 const DEFERRED = [
   ...["@grpc/grpc-js", "@opentelemetry/core", "@opentelemetry/resources"].map(libraryFile),
   "schemas",
-  ...["server/auth", "clients/node", "storage/archive"].map(layerFile),
+  ...["server/auth", "schemas/formats", "clients/node", "storage/archive"].map(layerFile),
 ];
 
 const TIMERS = "setTimeout, setInterval, setImmediate, clearTimeout, clearInterval, clearImmediate";

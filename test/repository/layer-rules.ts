@@ -66,6 +66,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "api/methods",
     "api/codecs",
     "server/auth",
+    "schemas/formats",
     "clients/core",
   ],
   "clients/browser": ["base", "api/methods", "clients/core"],

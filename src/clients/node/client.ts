@@ -14,8 +14,11 @@ import { type AppendResult, produceAll, type TopicAppend } from "./produce/produ
 import { CALL_OPTIONS, Topic } from "./topic.ts";
 import { adminPorts, describeTopic, topicPage } from "./topics/administration.ts";
 import { WholeTopic } from "./topics/whole-topic.ts";
-import { type RegisteredSchema, registerSchema } from "./typed/register-schema.ts";
+import { JSON_OPTIONS } from "./typed/codec.ts";
+import { registerSchema } from "./typed/register-schema.ts";
+import type { RegisteredSchema } from "./typed/registered-codec.ts";
 import type { InputOf, OutputOf, StandardJsonSchema } from "./typed/standard-schema.ts";
+import type { JsonOptions } from "./typed/stored-form.ts";
 import { warnings } from "./warnings.ts";
 
 const TOPIC_OPTIONS: Readonly<Record<keyof TopicOptions, true>> = { partition: true, create: true };
@@ -104,10 +107,10 @@ export class Client extends Topic implements AsyncDisposable {
   registerSchema<Schema extends StandardJsonSchema>(
     topic: string,
     schema: Schema,
-    options: CallOptions = {},
+    options: CallOptions & JsonOptions = {},
   ): Promise<RegisteredSchema<InputOf<Schema>, OutputOf<Schema>>> {
-    warnings.ofOptions("registerSchema()", options, CALL_OPTIONS);
-    return registerSchema(this.#calls, topic, schema, options.signal);
+    warnings.ofOptions("registerSchema()", options, { ...CALL_OPTIONS, ...JSON_OPTIONS });
+    return registerSchema(this.#calls, topic, schema, options);
   }
 
   /** The removed records on the disk of the server that answers. */

@@ -132,7 +132,7 @@ export type { Compression } from "./produce/compressor.ts";
 export type { AppendResult, TopicAppend } from "./produce/produce-all.ts";
 export { type PartitionOffsets, WholeTopic } from "./topics/whole-topic.ts";
 export type { TopicStream } from "./consume/topic-stream.ts";
-export type { RegisteredSchema } from "./typed/register-schema.ts";
+export type { RegisteredSchema } from "./typed/registered-codec.ts";
 export type { JsonOptions } from "./typed/stored-form.ts";
 export type { TypedDelivery } from "./typed/typed-consumer.ts";
 export { bytes, type Codec, json, type JsonValue, text } from "./typed/codec.ts";

@@ -160,6 +160,8 @@ export const halfCloseTimeoutMs = 1_000;
 /** The fields of one value for which a schema is probed, and those of all values whose result is kept. */
 export const probedFieldsMax = 64;
 export const knownFieldsMax = 1_000;
+/** The parts of a schema that are searched for transformations. A larger one is taken to have some. */
+export const schemaPartsMax = 20_000;
 /** The corrections of what is stored for one value. Most libraries name all issues at once, so one is usual. */
 export const storedFormRoundsMax = 8;
 /** How long a registered codec relies on whether its topic validates records, and waits to learn it. */

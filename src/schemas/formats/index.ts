@@ -3,9 +3,10 @@
  *
  * Parses and compares schemas, and validates and decodes records. Clients supply the schemas, so none
  * becomes code, none is fetched, and all work with them runs in threads with a deadline. The folders
- * `avro`, `json` and `protobuf` are loaded only there.
+ * `avro`, `json` and `protobuf` run only there, except in a client that checks its own values.
  */
 export type { Leniency, Schema, SchemaType } from "./format.ts";
+export { jsonCheckOf } from "./json/own-check.ts";
 export { namesSchema, type RecordPart } from "./payloads.ts";
 export { SchemaFormats } from "./schema-formats.ts";
 export type { FindSchema, InvalidRecord, Outcome } from "./schema-formats.ts";

@@ -22,22 +22,30 @@ export function jsonText(value: unknown): string {
   throw invalid(`JSON cannot represent a value of type ${typeof value}`);
 }
 
-/** What a reader gets from the JSON of the value. It is the same object if JSON changes nothing. */
-export function asJson(value: unknown): unknown {
-  return isPlain(value, 0) ? value : JSON.parse(jsonText(value));
+/**
+ * What a reader gets from the JSON of the value. It is the same object if JSON changes nothing, or with
+ * `keepsUndefined`, if it only leaves out fields that are `undefined`.
+ */
+export function asJson(value: unknown, keepsUndefined = false): unknown {
+  return isPlain(value, 0, keepsUndefined) ? value : JSON.parse(jsonText(value));
 }
 
-function isPlain(value: unknown, depth: number): boolean {
+export function isPlain(value: unknown, depth = 0, keepsUndefined = false): boolean {
   if (typeof value === "string" || typeof value === "boolean" || value === null) return true;
   if (typeof value !== "object") return Number.isFinite(value);
   if (depth > PLAIN_DEPTH_MAX) return false;
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype === Array.prototype) {
-    for (const item of value as unknown[]) if (!isPlain(item, depth + 1)) return false;
+    for (const item of value as unknown[])
+      if (!isPlain(item, depth + 1, keepsUndefined)) return false;
     return true;
   }
   if (prototype !== Object.prototype) return false;
-  for (const name in value) if (!isPlain((value as Container)[name], depth + 1)) return false;
+  for (const name in value) {
+    const field = (value as Container)[name];
+    if (typeof field === "string" || (field === undefined && keepsUndefined)) continue;
+    if (!isPlain(field, depth + 1, keepsUndefined)) return false;
+  }
   return true;
 }
 

@@ -112,6 +112,23 @@ describe("defaults", () => {
     assert.deepEqual(await roundTrip(schema, {}), { stored: { n: 1 }, read });
   });
 
+  test("are left out from the moment that they are no valid input", async () => {
+    let next = 8;
+    const schema = z.object({
+      n: z
+        .number()
+        .max(9)
+        .default(() => next),
+    });
+    for (; next < 10; next++) assert.deepEqual(await storedOf(schema, {}), { n: next });
+    assert.deepEqual(await roundTrip(schema, {}), { stored: {}, read: { n: 10 } });
+  });
+
+  test("do not hide that JSON loses a required field", async () => {
+    const schema = z.object({ n: z.number().default(1), data: z.unknown() });
+    await assert.rejects(roundTrip(schema, { data: undefined }), /invalid when it is read: data/);
+  });
+
   test("do not bring back what toJSON hides", async () => {
     const schema = z.object({ hash: z.string().optional() });
     const user = { hash: "secret", toJSON: () => ({}) };

@@ -5,9 +5,9 @@
  * value is stored, with those parts of the output that a read could not repeat: the defaults. Standard
  * Schema does not tell a default from a computed field, nor a stripped field from a renamed one. Both
  * are found out by validating changed copies, once for each field. That only chooses the changes: unless
- * the stored value is the passed one, it is read back and compared before it is sent.
+ * it is certain how the stored value is read, it is read back and compared before it is sent.
  */
-import { errorText, invalid, printable } from "#base";
+import { errorText, invalid, printable, withFields } from "#base";
 import { isTemporary } from "#clients/core";
 import * as limits from "../limits.ts";
 import { processWarnings } from "../warnings.ts";
@@ -16,6 +16,7 @@ import {
   type Difference,
   differences,
   isContainer,
+  isPlain,
   patched,
   type Path,
   touching,
@@ -30,6 +31,7 @@ import {
   type Validation,
   valueOf,
 } from "./standard-schema.ts";
+import { partAt, type Traits, traitsOf } from "./zod-traits.ts";
 
 export interface JsonOptions {
   /**
@@ -51,6 +53,8 @@ export type Check = (
 
 export interface Stored {
   readonly value: unknown;
+  /** Whether the schema returns `value` as it is. */
+  readonly isOutput?: boolean;
   /** Why `value` fails the check. */
   readonly problem?: string;
   /** With a problem: a value that passes the check and is read as the same, if there is one. */
@@ -79,39 +83,76 @@ interface Trial {
   readonly wrong: readonly Path[];
 }
 
+interface Known {
+  traits?: Traits;
+  /** By `fieldOf`: whether to apply the change. */
+  readonly decisions: Map<string, boolean>;
+}
+
 /** No schema of a type takes it, so a field that may have it is not checked. */
 const PROBE = Symbol("probe");
-/** By schema, because a program may make a codec for each call. By `fieldOf`: whether to apply its change. */
-const decisions = new WeakMap<StandardSchema, Map<string, boolean>>();
+/** By schema, because a program may make a codec for each call. */
+const known = new WeakMap<StandardSchema, Known>();
 /** Apart from the others, so that values with ever new fields do not use up their limit. */
 const fieldWarnings = processWarnings();
 
 export class StoredForm {
-  readonly #schema: StandardSchema;
+  readonly schema: StandardSchema;
   readonly #options: JsonOptions;
-  readonly #decisions: Map<string, boolean>;
+  readonly #known: Known;
   /** The last steps of the paths in warnings. The steps before them can be the ever new keys of a map. */
   readonly #named = new Set<unknown>();
 
   constructor(schema: StandardSchema, options: JsonOptions) {
     checkChoice("unknownFields", options.unknownFields, ["drop", "keep"]);
     checkChoice("lossy", options.lossy, ["refuse", "allow"]);
-    this.#schema = schema;
+    this.schema = schema;
     this.#options = options;
-    this.#decisions = decisions.get(schema) ?? new Map<string, boolean>();
-    decisions.set(schema, this.#decisions);
+    this.#known = known.get(schema) ?? { decisions: new Map() };
+    known.set(schema, this.#known);
+  }
+
+  /** On demand, because a recursive schema can name one that is not defined yet. */
+  get traits(): Traits {
+    return (this.#known.traits ??= traitsOf(this.schema));
   }
 
   /** Throws or rejects if the value is invalid, or would be when it is read. */
   of(given: unknown, check?: Check): Stored | Promise<Stored> {
-    return after(this.#schema["~standard"].validate(given), (validation) => {
+    return after(this.schema["~standard"].validate(given), (validation) => {
       const output = valueOf(validation);
-      const passed = asJson(given);
-      const changes = differences(passed, output);
-      const isUnchanged = passed === given && changes.length === 0;
-      if (isUnchanged && check?.(passed) === undefined) return { value: passed };
-      return run(this.#settle({ given, passed, output, changes }, check));
+      const passed = asJson(given, check === undefined && this.traits.ignoresUndefined);
+      const encoding = { given, passed, output, changes: differences(passed, output) };
+      const isUsual = passed === given && check === undefined;
+      return (isUsual ? this.#certain(encoding) : undefined) ?? run(this.#settle(encoding, check));
     });
+  }
+
+  /** Undefined unless it is certain what to store, without reading it back. */
+  #certain({ passed, output, changes }: Encoding): Stored | undefined {
+    if (changes.length === 0) return { value: passed, isOutput: true };
+    if (!this.traits.keepsValues) return undefined;
+    const { unknownFields } = this.#options;
+    let kept = 0;
+    for (const change of changes) {
+      if (change.after !== undefined) {
+        if (change.before !== undefined || !this.#isReadAsItself(change)) return undefined;
+      } else if (change.path.length === 0 || typeof change.path.at(-1) === "number")
+        return undefined;
+      else if (unknownFields === "keep" || this.#named.has(change.path.at(-1))) kept += 1;
+      else if (unknownFields !== "drop") return undefined;
+    }
+    return kept === 0 ? { value: output } : kept === changes.length ? { value: passed } : undefined;
+  }
+
+  /** zod does not validate a default, but a read does. The schema of its field is enough to find out. */
+  #isReadAsItself({ path, after: value }: Difference): boolean {
+    if (!isPlain(value)) return false;
+    const read = partAt(this.schema, path)?.["~standard"].validate(value);
+    if (read instanceof Promise) read.catch(() => undefined);
+    else if (read !== undefined && read.issues === undefined)
+      return differences(value, read.value).length === 0;
+    return false;
   }
 
   *#settle(encoding: Encoding, check: Check | undefined): Steps<Stored> {
@@ -144,9 +185,9 @@ export class StoredForm {
       const isRemoval = change.after === undefined;
       if (isRemoval ? unknownFields === "keep" : !isOfSchema(encoding, change)) continue;
       const field = fieldOf(change);
-      let applies = this.#decisions.get(field);
+      let applies = this.#known.decisions.get(field);
       const mayProbe =
-        probes < limits.probedFieldsMax && this.#decisions.size < limits.knownFieldsMax;
+        probes < limits.probedFieldsMax && this.#known.decisions.size < limits.knownFieldsMax;
       if (applies === undefined && mayProbe) {
         probes += 1;
         baseline ??= yield* this.#try(encoding, []);
@@ -154,7 +195,7 @@ export class StoredForm {
         applies = yield* isRemoval
           ? this.#isStripped(encoding, change)
           : this.#isDefault(encoding, change, baseline.read.value);
-        this.#decisions.set(field, applies);
+        this.#known.decisions.set(field, applies);
       }
       if (isRemoval && unknownFields === undefined && applies === true) {
         if (!this.#named.has(change.path.at(-1))) (stripped ??= []).push(change.path);
@@ -180,7 +221,7 @@ export class StoredForm {
     if (differences(change.after, valueAt(readAgain, path)).length > 0) return true;
     // Valibot has defaults for null too.
     const isMissing =
-      (this.#schema["~standard"].vendor === "valibot" ? (before ?? undefined) : before) ===
+      (this.schema["~standard"].vendor === "valibot" ? (before ?? undefined) : before) ===
       undefined;
     if (!isMissing) return false;
     const read = yield* this.#probe(patched(encoding.passed, [{ path, after: PROBE }]));
@@ -191,15 +232,25 @@ export class StoredForm {
   /** A function of the schema may throw for a value that it does not expect. */
   *#probe(value: unknown): Steps<Validation<unknown>> {
     try {
-      return yield validateJson(this.#schema, value);
+      return yield validateJson(this.schema, value);
     } catch (cause) {
       if (isTemporary(cause)) throw cause;
       return { issues: [{ message: errorText(cause) }] };
     }
   }
 
-  *#try({ passed, output }: Encoding, applied: readonly Difference[]): Steps<Trial> {
-    const value = applied.length === 0 ? passed : patched(passed, applied.map(inJson));
+  *#try(
+    { given, passed, output, changes }: Encoding,
+    applied: readonly Difference[],
+  ): Steps<Trial> {
+    const parts = applied.map(inJson);
+    // The result of all changes exists already.
+    const isOutput =
+      this.traits.keepsValues &&
+      given === passed &&
+      parts.length === changes.length &&
+      parts.every((part, at) => part === changes[at]);
+    const value = applied.length === 0 ? passed : isOutput ? output : patched(passed, parts);
     const read = yield* this.#probe(value);
     const wrong =
       read.issues === undefined
@@ -325,9 +376,9 @@ function inJson(change: Difference): Difference {
   if (change.after === undefined) return change;
   try {
     const json = asJson(change.after);
-    return json === change.after ? change : { ...change, after: json };
+    return json === change.after ? change : withFields(change, { after: json });
   } catch {
-    return { ...change, after: change.before };
+    return withFields(change, { after: change.before });
   }
 }
 

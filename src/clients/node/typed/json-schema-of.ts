@@ -1,0 +1,53 @@
+import { invalid, ProglogError } from "#base";
+import { differences, patched } from "./json-value.ts";
+import type { StandardJsonSchema } from "./standard-schema.ts";
+
+/** A schema of zod or one of its checks. A format, such as `z.email()`, is both. */
+interface ZodPart {
+  readonly _zod?: { readonly def?: { readonly pattern?: RegExp; readonly checks?: ZodPart[] } };
+}
+
+/**
+ * The JSON Schema to register, and the library's own, which proglog 0.4.0 has registered. The first has no
+ * pattern whose flags were lost, because it would refuse valid values, and no default that was generated.
+ *
+ * They describe the input, because values are stored as they are passed. All of Confluent's clients know
+ * draft 7.
+ */
+export function jsonSchemasOf(schema: StandardJsonSchema): [corrected: string, verbatim: string] {
+  const standard = (
+    schema as { "~standard"?: Partial<StandardJsonSchema["~standard"]> } | undefined
+  )?.["~standard"];
+  if (standard?.jsonSchema === undefined) {
+    throw invalid(
+      "registerSchema() needs a schema that implements Standard JSON Schema, as those of zod and ArkType do. For Valibot, pass toStandardJsonSchema(schema) of @valibot/to-json-schema",
+    );
+  }
+  // ArkType leaves out a pattern with flags, and Valibot refuses it.
+  const flagged = new Set<unknown>();
+  const override = ({ zodSchema }: { readonly zodSchema: ZodPart }): void => {
+    for (const part of [zodSchema, ...(zodSchema._zod?.def?.checks ?? [])]) {
+      const pattern = part._zod?.def?.pattern;
+      if (pattern !== undefined && /[ims]/.test(pattern.flags)) flagged.add(pattern.source);
+    }
+  };
+  const options = { target: "draft-07" } as const;
+  const watching =
+    standard.vendor === "zod" ? { libraryOptions: { override }, ...options } : options;
+  try {
+    const verbatim = standard.jsonSchema.input(options);
+    const generated = differences(verbatim, standard.jsonSchema.input(watching))
+      .filter(({ path }) => path.includes("default"))
+      .map(({ path }) => ({
+        path: path.slice(0, path.lastIndexOf("default") + 1),
+        after: undefined,
+      }));
+    const corrected = JSON.stringify(patched(verbatim, generated), (key, value: unknown) =>
+      key === "pattern" && flagged.has(value) ? undefined : value,
+    );
+    return [corrected, JSON.stringify(verbatim)];
+  } catch (cause) {
+    const message = `JSON Schema cannot express this schema: ${ProglogError.from(cause).message}`;
+    throw new ProglogError("INVALID_ARGUMENT", message, { cause });
+  }
+}

@@ -1,0 +1,136 @@
+/**
+ * The codec of a registered schema. A library accepts more than its JSON Schema: it trims, coerces, and
+ * has fallbacks. So such values are checked as the server would check them. If one fails, and the topic validates
+ * its records, the codec stores what the library has made of it, or refuses it: a refusal by the server
+ * would end a whole producer. Other topics get the value as it was passed.
+ */
+import {
+  headerList,
+  invalid,
+  type ProducerRecord,
+  type SchemaVersion,
+  validatedParts,
+} from "#base";
+import { jsonCheckOf } from "#schemas/formats";
+import type { Calls } from "../calls.ts";
+import * as limits from "../limits.ts";
+import { listTopic } from "../topics/partition-counts.ts";
+import { type Codec, json, stringify } from "./codec.ts";
+import { asJson, differences, jsonText } from "./json-value.ts";
+import { after } from "./standard-schema.ts";
+import type { Stored, StoredForm } from "./stored-form.ts";
+
+/** A codec whose records name a version of the subject `<topic>-value`. */
+export interface RegisteredSchema<Input, Output = Input> extends Codec<Input, Output> {
+  readonly id: number;
+  readonly version: number;
+}
+
+const SCHEMA_HEADER = "__value_schema_id";
+/** Confluent's other way to name a schema: a zero, with which no JSON begins, and the id. */
+const PREFIX_BYTES = 5;
+
+/** JavaScript can count such a character as two, and JSON Schema counts it as one. */
+const SURROGATES = /[\ud800-\udfff]/;
+
+const headerValues = new WeakMap<object, Uint8Array>();
+
+export function registeredCodec(
+  calls: Calls,
+  topic: string,
+  form: StoredForm,
+  { id, version, guid, schema: text }: Required<SchemaVersion>,
+  ownText: string,
+): RegisteredSchema<unknown> {
+  const plain = json(form.schema);
+  const check = jsonCheckOf(text);
+  const validation = new TopicValidation(calls, topic);
+  const isOwn = differences(JSON.parse(text), JSON.parse(ownText)).every(({ path }) =>
+    path.includes("default"),
+  );
+  const fits = isOwn ? form.traits.fitsJsonSchema : "unknown";
+  const encode = (
+    given: unknown,
+    { value, isOutput }: Stored,
+  ): Uint8Array | Promise<Uint8Array> => {
+    const written = jsonText(value);
+    const isCertain =
+      (fits === "always" || (fits === "unchanged" && isOutput === true)) &&
+      !SURROGATES.test(written);
+    if (isCertain || validation.isKnownOff || check?.(asJson(value)) === undefined)
+      return Buffer.from(written);
+    return after(form.of(given, check), bytesOf);
+  };
+  const bytesOf = ({ value, problem, fitting }: Stored): Uint8Array | Promise<Uint8Array> => {
+    if (problem === undefined) return stringify(value);
+    // Before the wait, in which the program may change the value.
+    const [passed, fitted] = [
+      stringify(value),
+      fitting === undefined ? undefined : stringify(fitting),
+    ];
+    return after(validation.isOn(), (isOn) => {
+      if (isOn === false) return passed;
+      if (fitted !== undefined || isOn === undefined) return fitted ?? passed;
+      throw invalid(
+        `the topic "${topic}" validates its records, and the JSON Schema of version ${version} is stricter than the library: ${problem}`,
+      );
+    });
+  };
+  const codec: RegisteredSchema<unknown> = {
+    id,
+    version,
+    encode: (value) => after(form.of(value), (stored) => encode(value, stored)),
+    decode: (bytes) => plain.decode(bytes[0] === 0 ? bytes.subarray(PREFIX_BYTES) : bytes),
+  };
+  headerValues.set(codec, Buffer.from(`01${guid.replaceAll("-", "")}`, "hex"));
+  return codec;
+}
+
+/** The headers of a record of this codec. Those that were copied from another record may name another schema. */
+export function headersOf(
+  codec: object,
+  given: ProducerRecord["headers"],
+): ProducerRecord["headers"] {
+  const value = headerValues.get(codec);
+  if (value === undefined) return given;
+  const own = { key: SCHEMA_HEADER, value };
+  if (given === undefined) return [own];
+  return [...(headerList(given) ?? []).filter(({ key }) => key !== SCHEMA_HEADER), own];
+}
+
+/** Whether a topic validates its values. Most programs never need to know, so it asks on demand. */
+class TopicValidation {
+  readonly #calls: Calls;
+  readonly #topic: string;
+  #isOn: boolean | undefined;
+  #asking: Promise<boolean | undefined> | undefined;
+  #knownUntilMs = -Infinity;
+
+  constructor(calls: Calls, topic: string) {
+    this.#calls = calls;
+    this.#topic = topic;
+  }
+
+  get isKnownOff(): boolean {
+    return this.#isOn === false && performance.now() < this.#knownUntilMs;
+  }
+
+  /** Undefined if no server has listed the topic yet. */
+  isOn(): boolean | undefined | Promise<boolean | undefined> {
+    if (performance.now() < this.#knownUntilMs) return this.#isOn;
+    return (this.#asking ??= this.#ask());
+  }
+
+  async #ask(): Promise<boolean | undefined> {
+    const options = { timeoutMs: limits.topicValidatesTimeoutMs };
+    // The append that follows reports the trouble, with its own retries.
+    const listed = await listTopic(this.#calls.connection, this.#topic, options).catch(
+      () => undefined,
+    );
+    if (listed !== undefined)
+      this.#isOn = validatedParts(listed.settings)?.includes("value") ?? false;
+    this.#knownUntilMs = performance.now() + limits.topicValidatesMs;
+    this.#asking = undefined;
+    return this.#isOn;
+  }
+}

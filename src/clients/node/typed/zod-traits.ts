@@ -1,0 +1,85 @@
+/**
+ * What a schema of zod is made of. A second validation, or the check of its JSON Schema, costs as much as the
+ * rest of a `send`, and most schemas cannot fail them. Other libraries get all checks.
+ */
+import * as limits from "../limits.ts";
+import { isContainer, type Path } from "./json-value.ts";
+import type { StandardSchema } from "./standard-schema.ts";
+
+export interface Traits {
+  /** The output is the input without the unknown fields and with the defaults. */
+  readonly keepsValues: boolean;
+  /** A field that is `undefined` means the same as a missing one. */
+  readonly ignoresUndefined: boolean;
+  /** Its JSON Schema accepts a valid value: always, if the output equals it, or perhaps not. */
+  readonly fitsJsonSchema: "always" | "unchanged" | "unknown";
+}
+
+const UNKNOWN: Traits = { keepsValues: false, ignoresUndefined: false, fitsJsonSchema: "unknown" };
+
+const PLAIN =
+  /^(string|number|boolean|null|enum|literal|template_literal|object|array|tuple|record|union|intersection|optional|nullable|default|prefault|readonly|lazy|never|date)$/;
+
+export function traitsOf(schema: StandardSchema): Traits {
+  const kinds = schema["~standard"].vendor === "zod" ? kindsIn(schema) : undefined;
+  if (kinds === undefined) return UNKNOWN;
+  const has = (pattern: RegExp): boolean => kinds.some((kind) => pattern.test(kind));
+  const ignoresUndefined = kinds.every((kind) => PLAIN.test(kind) || kind === "multiple_of");
+  const keepsValues = kinds.every(
+    (kind) => PLAIN.test(kind) || /^(any|unknown|omissible|multiple_of)$/.test(kind),
+  );
+  // A fallback can equal the invalid value, and zod allows a multiple a rounding error.
+  if (has(/^(catch|multiple_of|xor|omissible)$/))
+    return { keepsValues, ignoresUndefined, fitsJsonSchema: "unknown" };
+  const fitsJsonSchema = has(/^(coerce|overwrite|preprocess)$/) ? "unchanged" : "always";
+  return { keepsValues, ignoresUndefined, fitsJsonSchema };
+}
+
+/** The schema of a field. Undefined within a union, or in another part that does not simply name it. */
+export function partAt(schema: StandardSchema, path: Path): StandardSchema | undefined {
+  let part: unknown = schema;
+  for (const step of path) {
+    let def = (part as Partial<ZodPart> | undefined)?._zod?.def;
+    while (def?.["innerType"] !== undefined) def = (def["innerType"] as ZodPart)._zod.def;
+    const shape = def?.["shape"];
+    part = isContainer(shape) ? shape[step] : (def?.["element"] ?? def?.["valueType"]);
+  }
+  return isContainer(part) && "~standard" in part ? (part as unknown as StandardSchema) : undefined;
+}
+
+/** The types of all parts, as zod's core documents them for libraries, and the checks that matter here. */
+function kindsIn(schema: object): string[] | undefined {
+  const kinds = new Set<string>();
+  const parts = new Set<unknown>([schema]);
+  // The set grows. A function that makes a recursive schema anew at each level lets it grow forever.
+  for (const part of parts) {
+    if (parts.size > limits.schemaPartsMax) return undefined;
+    const { _zod: internals } = part as Partial<ZodPart>;
+    if (internals === undefined) return undefined;
+    const { def } = internals;
+    const { type, check, coerce, inclusive, discriminator, values, shape } = def;
+    // Reading the default would call its function.
+    const rest = Object.keys(def).map((name) => (name === "defaultValue" ? undefined : def[name]));
+    if (typeof type === "string") kinds.add(type);
+    if (check === "overwrite" || check === "multiple_of") kinds.add(check);
+    // Earlier versions accept that such a field is missing, and describe it as required.
+    if ((type === "any" || type === "unknown") && (internals.version?.minor ?? 0) < 6)
+      kinds.add("omissible");
+    if (coerce === true) kinds.add("coerce");
+    if (type === "union" && inclusive === false && discriminator === undefined) kinds.add("xor");
+    if (Array.isArray(values) && values.includes(undefined)) kinds.add("undefined");
+    if ((def["in"] as ZodPart | undefined)?._zod.def["type"] === "transform")
+      kinds.add("preprocess");
+    const inner = [rest, Object.values(shape ?? {}), type === "lazy" ? [internals.innerType] : []];
+    for (const each of inner.flat(2)) if (isContainer(each) && "_zod" in each) parts.add(each);
+  }
+  return [...kinds];
+}
+
+interface ZodPart {
+  readonly _zod: {
+    readonly def: Readonly<Record<string, unknown>>;
+    readonly innerType?: unknown;
+    readonly version?: { readonly minor: number };
+  };
+}
