@@ -15,15 +15,18 @@
  *
  * Invariants:
  *
- * - Nothing is mocked: the server behaves like a cluster of one.
+ * - Nothing is mocked: the server behaves like a cluster of one, or of three.
  * - After `close` no connection is open and no file remains.
  * - In the package, fake timers of a test runner do not affect the server (`real-timers.ts`).
- * - Any number of servers can run at once.
+ * - Any number of servers can run at once, each with its own time.
+ * - `advance` moves only the time of day (`test-clock.ts`), so leases, sessions and elections notice nothing.
+ * - `reset` starts new agents behind the same ports (`held-ports.ts`), so no state can survive it.
  *
  * Data is not fsynced unless `settings` say so. To simulate a restart, close the server and start
  * another one with the same `dataDir`. TLS and access lists are set like those of an agent.
  */
 export {
+  type IdleOptions,
   startTestServer,
   type TestServer,
   type TestServerOptions,

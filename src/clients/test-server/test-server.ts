@@ -1,8 +1,13 @@
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { type Agent, type AgentConfig, startAgent } from "#agent";
-import { misconfigured, unknownOptions } from "#base";
+import type { Agent, AgentConfig } from "#agent";
+import {
+  invalid,
+  type LinkedWorker,
+  linkTestServer,
+  misconfigured,
+  ProglogError,
+  systemClock,
+  unknownOptions,
+} from "#base";
 import {
   type Client,
   connect,
@@ -11,7 +16,10 @@ import {
   type WholeTopicConnectOptions,
 } from "#clients/node";
 import { kafkaListenerOf } from "./kafka-listener.ts";
-import { checkTopics, createTopics, type TestTopic } from "./topics.ts";
+import * as limits from "./limits.ts";
+import { Replicas, type ReplicasOptions } from "./replicas.ts";
+import { checkTopics, type TestTopic } from "./topics.ts";
+import { Waits } from "./waits.ts";
 
 export type { TestTopic };
 
@@ -30,6 +38,13 @@ export interface TestServerOptions {
   readonly settings?: Partial<AgentConfig> | undefined;
   /** A data directory that is not deleted at the end, for tests of restarts. */
   readonly dataDir?: string | undefined;
+  /** With 3, a cluster runs in this process, for `failover`. Default: 1. */
+  readonly replicas?: 1 | 3 | undefined;
+}
+
+export interface IdleOptions {
+  /** How long to wait for workers; in `advance`, at each point of time. Default: 10 s. */
+  readonly timeoutMs?: number | undefined;
 }
 
 const OPTIONS: Readonly<Record<keyof TestServerOptions, true>> = {
@@ -38,11 +53,12 @@ const OPTIONS: Readonly<Record<keyof TestServerOptions, true>> = {
   host: true,
   settings: true,
   dataDir: true,
+  replicas: true,
 };
 
 /** A server in this process, closed by `await using` or `close`. */
 export interface TestServer extends AsyncDisposable {
-  /** The gRPC address, for `connect` of `proglog`. */
+  /** The gRPC address, for `connect` of `proglog`. With replicas, those of all, separated by commas. */
   readonly address: string;
   /** The HTTP address, for `connect` of `proglog/browser`. */
   readonly httpUrl: string;
@@ -52,11 +68,33 @@ export interface TestServer extends AsyncDisposable {
   readonly kafka: string;
   /** The URL for clients of Confluent's schema registry: `httpUrl`, or with `host` a port of its own. */
   readonly schemaRegistry: string;
+  /** With replicas, the agent that leads. `reset` and `failover` replace it. */
   readonly agent: Agent;
   /** Like `client()`, and `topic(name)` means all partitions of the topic. */
   client(options: WholeTopicConnectOptions): WholeTopicClient;
   /** Opens a client of this server. The server closes it. */
   client(options?: ConnectOptions): Client;
+  /**
+   * Moves the server's time forward. Resolves when all that became due has happened, in the order of its times:
+   * delays, schedules, retries, windows of `dedupeId` and retention. Connected workers finish what is due before
+   * the time moves on. Rejects like `idle`.
+   */
+  advance(ms: number, options?: IdleOptions): Promise<void>;
+  /**
+   * Resolves when the connected workers have finished all records that do not wait for a later time. After the
+   * time limit, it rejects with `DEADLINE_EXCEEDED`, and names what is still running.
+   */
+  idle(options?: IdleOptions): Promise<void>;
+  /**
+   * Gives the state and the time of a new server with the same options, on the same ports. The clients, producers
+   * and workers of this process keep working. Rejects with `CONFIGURATION` if there is a `dataDir` or an archive.
+   */
+  reset(): Promise<void>;
+  /**
+   * Ends the leader as a crash would. Resolves when another replica leads, and the former leader is back as a
+   * follower. Rejects with `CONFIGURATION` without `replicas: 3`.
+   */
+  failover(): Promise<void>;
   close(): Promise<void>;
 }
 
@@ -65,7 +103,7 @@ export interface TestServer extends AsyncDisposable {
  * `INVALID_ARGUMENT` for a topic, and then leaves nothing behind.
  */
 export async function startTestServer(options: TestServerOptions = {}): Promise<TestServer> {
-  const { settings, dataDir, kafkaPort, host } = options;
+  const { settings, dataDir, kafkaPort, host, replicas: count = 1 } = options;
   // Only a warning, because earlier releases ignored unknown options.
   const problem = unknownOptions("startTestServer()", options, OPTIONS);
   if (problem !== undefined) process.emitWarning(problem, "ProglogWarning");
@@ -75,64 +113,148 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
       '"topics" needs a server that creates its own cluster: remove "bootstrap" from the settings',
     );
   }
-  const kafkaListener = host === undefined ? undefined : kafkaListenerOf(host);
-  const directory = dataDir ?? (await mkdtemp(join(tmpdir(), "proglog-test-")));
-  const removeData = async (): Promise<void> => {
-    if (dataDir === undefined) await rm(directory, { recursive: true, force: true });
+  checkReplicas(count, settings);
+  const config: Partial<AgentConfig> = {
+    ...(dataDir !== undefined && { dataDir }),
+    bindAddr: "127.0.0.1:0",
+    rpcPort: 0,
+    httpPort: "auto",
+    console: true,
+    // To the agent 0 means no port, and to `listen` a free one.
+    kafkaPort: kafkaPort === undefined || kafkaPort === 0 ? "auto" : kafkaPort,
+    kafkaCreateTopics: true,
+    kafkaGroupDelay: 0,
+    kafkaSessionTimeoutMin: 100,
+    // Flink's sink asks for an hour.
+    kafkaTransactionTimeoutMax: 3_600_000,
+    // With the default of 10 s, a test that waits for a round exceeds the timeout of most runners.
+    compactionInterval: 250,
+    bootstrap: true,
+    fsync: "relaxed",
+    ...settings,
   };
-  let agent: Agent | undefined;
+  const listener = host === undefined ? undefined : kafkaListenerOf(host);
+  const planned = { count, config, listener, topics };
+  const replicas = new Replicas(planned);
   try {
-    const config: Partial<AgentConfig> = {
-      dataDir: directory,
-      bindAddr: "127.0.0.1:0",
-      rpcPort: 0,
-      httpPort: "auto",
-      console: true,
-      // To the agent 0 means no port, and to `listen` a free one.
-      kafkaPort: kafkaPort === undefined || kafkaPort === 0 ? "auto" : kafkaPort,
-      kafkaCreateTopics: true,
-      kafkaGroupDelay: 0,
-      kafkaSessionTimeoutMin: 100,
-      // Flink's sink asks for an hour.
-      kafkaTransactionTimeoutMax: 3_600_000,
-      // With the default of 10 s, a test that waits for a round exceeds the timeout of most runners.
-      compactionInterval: 250,
-      bootstrap: true,
-      fsync: "relaxed",
-      ...settings,
-    };
-    agent = await startAgent(config, { kafkaListener, registryListener: kafkaListener });
-    await createTopics(agent, topics);
-    return runningServer(agent, removeData);
+    await replicas.start();
   } catch (error) {
-    await agent?.close().catch(() => undefined);
-    await removeData();
+    await replicas.close().catch(() => undefined);
     throw error;
   }
+  return runningServer(replicas, planned);
 }
 
-function runningServer(agent: Agent, removeData: () => Promise<void>): TestServer {
+function checkReplicas(count: unknown, settings: Partial<AgentConfig> = {}): void {
+  if (count === 1) return;
+  if (count !== 3) throw invalid(`"replicas" must be 1 or 3, not ${JSON.stringify(count)}`);
+  const { bootstrap = true, bootstrapExpect = 0, startJoinAddrs = [] } = settings;
+  if (bootstrap && bootstrapExpect === 0 && startJoinAddrs.length === 0) return;
+  throw misconfigured(
+    '"replicas" creates its own cluster: remove "bootstrap", "bootstrapExpect" and "startJoinAddrs" from the settings',
+  );
+}
+
+function runningServer(replicas: Replicas, { count, config }: ReplicasOptions): TestServer {
+  const { agents } = replicas;
+  const first = agents[0] as Agent;
+  const address = agents.map(({ rpcAddress }) => rpcAddress).join(",");
+  const link = {
+    resets: 0,
+    workers: new Set<LinkedWorker>(),
+    clock: systemClock,
+    nextTurn: (callback: () => void) => void setImmediate(callback),
+  };
+  const unlink = linkTestServer(
+    link,
+    agents.flatMap((each) =>
+      [each.rpcAddress, each.httpAddress ?? [], each.externalAddress ?? []].flat(),
+    ),
+  );
+  const closed = new AbortController();
+  const waits = new Waits(replicas, link.workers, closed.signal);
   const clients = new Set<Client>();
   const client = (options: ConnectOptions = {}): Client => {
-    const opened = connect(agent.rpcAddress, options);
+    const opened = connect(address, options);
     clients.add(opened);
     return opened;
   };
+
+  /** Each of these changes needs the agents or the time for itself, so they run in the order of their calls. */
+  let last: Promise<unknown> = Promise.resolve();
+  const inOrder = (change: () => Promise<void>): Promise<void> => {
+    const result = last.then(() => closed.signal.throwIfAborted()).then(change);
+    last = result.catch(() => undefined);
+    return result;
+  };
+  const reset = async (): Promise<void> => {
+    if (config.dataDir !== undefined || config.archive) {
+      throw misconfigured(
+        'reset() deletes all data, so it refuses a server with "dataDir" or "archive": remove that option',
+      );
+    }
+    const workers = [...link.workers];
+    for (const worker of workers) worker.suspend();
+    try {
+      await replicas.reset();
+    } finally {
+      link.resets += 1;
+      waits.forgetHandlers();
+      for (const worker of workers) worker.resume();
+    }
+    // A group that begins at the end must exist before the test produces.
+    if (workers.length > 0) await waits.workersStarted();
+  };
+  const failover = async (): Promise<void> => {
+    if (count === 1) throw misconfigured("failover() needs startTestServer({ replicas: 3 })");
+    await replicas.failover();
+  };
   const closeAll = async (): Promise<void> => {
+    closed.abort(new ProglogError("CLOSED", "the test server is closed"));
+    await last;
     for (const each of clients) await each.close();
-    await agent.close().finally(removeData);
+    await replicas.close().finally(unlink);
   };
   let closing: Promise<void> | undefined;
   const close = (): Promise<void> => (closing ??= closeAll());
   return {
-    agent,
-    address: agent.rpcAddress,
-    httpUrl: `http://${agent.httpAddress ?? agent.rpcAddress}`,
-    schemaRegistry: `http://${agent.registryAddress ?? agent.httpAddress ?? agent.rpcAddress}`,
-    consoleUrl: agent.consoleUrl ?? "",
-    kafka: agent.kafkaAddress ?? "",
+    get agent() {
+      return replicas.leader?.agent ?? replicas.agents[0] ?? first;
+    },
+    address,
+    httpUrl: `http://${first.httpAddress ?? first.rpcAddress}`,
+    schemaRegistry: `http://${first.registryAddress ?? first.httpAddress ?? first.rpcAddress}`,
+    consoleUrl: first.consoleUrl ?? "",
+    kafka: first.kafkaAddress ?? "",
     client,
+    advance: async (ms, options) => {
+      checkMs("the time of advance()", ms, limits.advanceMsMax);
+      const timeoutMs = timeoutOf("advance()", options);
+      await inOrder(() => waits.advance(ms, timeoutMs));
+    },
+    idle: async (options) => {
+      const timeoutMs = timeoutOf("idle()", options);
+      await last;
+      await waits.idle(timeoutMs);
+    },
+    reset: () => inOrder(reset),
+    failover: () => inOrder(failover),
     close,
     [Symbol.asyncDispose]: close,
   };
+}
+
+function timeoutOf(call: string, options: IdleOptions = {}): number {
+  if (typeof options !== "object")
+    throw invalid(`the options of ${call} must be an object, such as { timeoutMs: 1000 }`);
+  const problem = unknownOptions(call, options, { timeoutMs: true });
+  if (problem !== undefined) throw invalid(problem);
+  const { timeoutMs = limits.idleTimeoutMs } = options;
+  checkMs("timeoutMs", timeoutMs, Infinity);
+  return timeoutMs;
+}
+
+function checkMs(name: string, ms: unknown, max: number): void {
+  if (typeof ms === "number" && ms >= 0 && ms <= max) return;
+  throw invalid(`${name} must be a number of milliseconds from 0 to ${max}, not ${String(ms)}`);
 }

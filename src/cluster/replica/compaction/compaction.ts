@@ -62,6 +62,11 @@ export class Compaction {
     return this.#loop.run(() => this.#look());
   }
 
+  /** Runs a task after the running rounds. No other round begins before its end. */
+  without<T>(task: () => Promise<T>): Promise<T> {
+    return this.#loop.run(task);
+  }
+
   /** Whether a round has begun to read the partition. A removal of its records would cancel it. */
   isRunningOn(id: PartitionId): boolean {
     const running = this.#compactor.running;

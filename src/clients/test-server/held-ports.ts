@@ -1,0 +1,71 @@
+import type { AddressInfo, Socket } from "node:net";
+import * as limits from "./limits.ts";
+
+interface Listening {
+  readonly accept: (socket: Socket) => void;
+}
+
+interface Port {
+  readonly address: AddressInfo;
+  stop(): void;
+}
+
+interface HeldPort {
+  /** Undefined between two agents. */
+  accept: Listening["accept"] | undefined;
+  readonly waiting: Socket[];
+}
+
+/**
+ * The ports of one replica, which stay open from one of its agents to the next. Otherwise another program could
+ * take a port in between, and clients that are refused would pause before they connect again.
+ */
+export class HeldPorts {
+  readonly #ports = new Map<string, { readonly port: Port; readonly held: HeldPort }>();
+  readonly #sockets = new Set<Socket>();
+  #newcomers: "wait" | "are closed" = "wait";
+
+  /** Gives the port with this name to an agent. It closes when that agent stops, unless `cut` has come first. */
+  async open<Options extends Listening>(
+    name: string,
+    options: Options,
+    open: (options: Options) => Promise<Port>,
+  ): Promise<Port> {
+    const known = this.#ports.get(name);
+    const held = known?.held ?? { accept: options.accept, waiting: [] };
+    const accept = (socket: Socket): void => this.#take(held, socket);
+    const port = known?.port ?? (await open({ ...options, accept }));
+    this.#ports.set(name, { port, held });
+    held.accept = options.accept;
+    for (const socket of held.waiting.splice(0)) if (!socket.destroyed) options.accept(socket);
+    const stop = (): void => {
+      if (held.accept === options.accept) port.stop();
+    };
+    return { address: port.address, stop };
+  }
+
+  /** Takes the ports from their agent, and breaks its connections. */
+  cut(newcomers: "wait" | "are closed"): void {
+    this.#newcomers = newcomers;
+    for (const { held } of this.#ports.values()) held.accept = undefined;
+    for (const socket of this.#sockets) socket.destroy();
+  }
+
+  close(): void {
+    this.cut("are closed");
+    for (const { port } of this.#ports.values()) port.stop();
+  }
+
+  #take(held: HeldPort, socket: Socket): void {
+    this.#sockets.add(socket);
+    socket.on("close", () => this.#sockets.delete(socket));
+    if (held.accept !== undefined) {
+      held.accept(socket);
+      return;
+    }
+    socket.on("error", () => undefined);
+    if (this.#newcomers === "wait" && held.waiting.length < limits.heldConnectionsMax) {
+      held.waiting.push(socket);
+    } else socket.destroy();
+  }
+}

@@ -1,0 +1,219 @@
+/** The agents of a test server: how they start, crash and start again. */
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type Agent, type AgentConfig, type AgentOptions, parseAddress, startAgent } from "#agent";
+import { assert, foregroundClock, ProglogError, sleep, TEST_SEAM } from "#base";
+import { HeldPorts } from "./held-ports.ts";
+import * as limits from "./limits.ts";
+import { scratchDisk } from "./scratch-disk.ts";
+import { TestClock } from "./test-clock.ts";
+import { createTopics, type TestTopic } from "./topics.ts";
+
+type Seam = NonNullable<AgentOptions[typeof TEST_SEAM]>;
+export type Controls = Parameters<Seam["attach"]>[0];
+
+export interface ReplicasOptions {
+  readonly count: number;
+  /** Its addresses and ports are those of the first replica. */
+  readonly config: Partial<AgentConfig>;
+  readonly listener: AgentOptions["kafkaListener"];
+  readonly topics: readonly TestTopic[];
+}
+
+export interface Running extends Controls {
+  readonly agent: Agent;
+}
+
+interface Replica {
+  readonly ports: HeldPorts;
+  /** Its latest agent, which may have stopped. */
+  running: Running | undefined;
+  isUp: boolean;
+}
+
+/** What the replicas after the first have instead of the settings, which can name a port only once. */
+const FREE_PORTS: Partial<AgentConfig> = {
+  rpcPort: 0,
+  httpPort: "auto",
+  kafkaPort: "auto",
+  healthPort: 0,
+  externalPort: 0,
+  serfRpcAddr: "",
+  advertiseRpcAddr: "",
+  advertiseHttpAddr: "",
+  advertiseGossipAddr: "",
+  advertiseExternalAddr: "",
+  advertiseKafkaAddr: "",
+};
+
+export class Replicas {
+  /** One for all replicas, so that a new leader has the time of the former one. */
+  clock: TestClock = new TestClock();
+  /** Each is called when the leader's consumers may have come to rest. */
+  readonly onRest: Set<() => void> = new Set();
+  readonly #options: ReplicasOptions;
+  readonly #replicas: readonly Replica[];
+  /** Without `dataDir` in the options, it is temporary. */
+  #directory = "";
+  #starts = 0;
+  #removing: Promise<unknown> = Promise.resolve();
+
+  constructor(options: ReplicasOptions) {
+    this.#options = options;
+    this.#replicas = Array.from({ length: options.count }, () => {
+      return { ports: new HeldPorts(), running: undefined, isUp: false };
+    });
+  }
+
+  /** The latest agent of each replica, in a fixed order. */
+  get agents(): Agent[] {
+    return this.#replicas.flatMap(({ running }) => running?.agent ?? []);
+  }
+
+  get up(): Running[] {
+    return this.#replicas.flatMap(({ running, isUp }) => (isUp && running) || []);
+  }
+
+  get leader(): Running | undefined {
+    const { up } = this;
+    const term = Math.max(...up.map(({ replica }) => replica.consensus.term));
+    return up.find(({ replica }) => replica.isLeading && replica.consensus.term === term);
+  }
+
+  async start(): Promise<void> {
+    const { config, topics, count } = this.#options;
+    this.#directory = config.dataDir ?? (await mkdtemp(join(tmpdir(), "proglog-test-")));
+    this.#starts += 1;
+    for (const replica of this.#replicas) await this.#startAgent(replica);
+    const { agent } = count === 1 ? (this.up[0] as Running) : await this.#whenComplete();
+    await createTopics(agent, topics);
+    if (count > 1) await this.caughtUp();
+  }
+
+  /** Replaces all agents by new ones, with new data and the real time. */
+  async reset(): Promise<void> {
+    await Promise.all(this.#replicas.map((replica) => this.#crash(replica, "wait")));
+    const former = this.#directory;
+    this.clock = new TestClock();
+    await this.start().finally(() => this.#remove(former));
+  }
+
+  async failover(): Promise<void> {
+    const leader = await this.#whenComplete();
+    const former = this.#replicas.find(({ running }) => running === leader) as Replica;
+    await this.#crash(former, "are closed");
+    await this.#until("no other replica has become the leader", () => this.leader);
+    // At another address, gossip would take it for a second server with the same name.
+    await this.#startAgent(former, { bindAddr: leader.agent.gossipAddress });
+    await this.#whenComplete();
+    await this.caughtUp();
+  }
+
+  /** Resolves when every replica can serve all that is committed now. */
+  async caughtUp(): Promise<void> {
+    await Promise.all(this.up.map(({ replica }) => replica.readBarrier()));
+  }
+
+  async close(): Promise<void> {
+    try {
+      // An orderly stop would wait to hand the leadership to replicas that are stopping too.
+      if (this.#replicas.length === 1) await this.up[0]?.agent.close();
+      else await Promise.all(this.#replicas.map((replica) => this.#crash(replica, "are closed")));
+    } finally {
+      for (const { ports } of this.#replicas) ports.close();
+      this.#remove(this.#directory);
+      await this.#removing;
+    }
+  }
+
+  async #startAgent(replica: Replica, more: Partial<AgentConfig> = {}): Promise<void> {
+    const { listener, config } = this.#options;
+    const isScratch = this.#starts > 1 && config.fsync === "relaxed";
+    let controls: Controls | undefined;
+    const agent = await startAgent(
+      { ...this.#configOf(replica), ...more },
+      {
+        kafkaListener: listener,
+        registryListener: listener,
+        disk: isScratch ? scratchDisk : undefined,
+        [TEST_SEAM]: {
+          clock: this.clock,
+          portOpener: (name) => (options, open) => replica.ports.open(name, options, open),
+          producerIdOffset: (this.#starts - 1) * limits.producerIdsPerReset,
+          onRest: () => {
+            for (const listener of this.onRest) listener();
+          },
+          attach: (attached) => (controls = attached),
+        },
+      },
+    );
+    assert(controls !== undefined, "an agent attaches its controls when it starts");
+    replica.running = { ...controls, agent };
+    replica.isUp = true;
+  }
+
+  #configOf(replica: Replica): Partial<AgentConfig> {
+    const { count, config } = this.#options;
+    const healthPort = parseAddress(replica.running?.agent.healthAddress ?? "")?.port;
+    const own = { ...config, dataDir: this.#directory, ...(healthPort && { healthPort }) };
+    if (count === 1) return own;
+    const number = this.#replicas.indexOf(replica) + 1;
+    const bindAddr = (config.bindAddr ?? "").replace(/\d+$/, "0");
+    const startJoinAddrs = this.up.map(({ agent }) => agent.gossipAddress);
+    return {
+      ...own,
+      ...(number > 1 && { ...FREE_PORTS, bindAddr }),
+      dataDir: join(this.#directory, String(number)),
+      nodeName: `${config.nodeName || "test"}-${number}`,
+      bootstrap: startJoinAddrs.length === 0,
+      startJoinAddrs,
+    };
+  }
+
+  async #crash(replica: Replica, newcomers: Parameters<HeldPorts["cut"]>[0]): Promise<void> {
+    if (!replica.isUp) return;
+    replica.isUp = false;
+    replica.ports.cut(newcomers);
+    await replica.running?.crash();
+  }
+
+  /** In the background, because a reset need not wait for it. */
+  #remove(directory: string): void {
+    if (this.#options.config.dataDir !== undefined || directory === "") return;
+    const removal = rm(directory, { recursive: true, force: true });
+    this.#removing = Promise.all([this.#removing, removal]);
+    // `close` reports it.
+    this.#removing.catch(() => undefined);
+  }
+
+  /** Resolves with the leader when the cluster could lose it. */
+  #whenComplete(): Promise<Running> {
+    const { count } = this.#options;
+    return this.#until("the replicas have not formed a cluster", () => {
+      const { leader, up } = this;
+      const isMember = ({ agent, replica }: Running): boolean => {
+        const { voters, votersOutgoing } = replica.status.configuration;
+        const alive = agent.membership.members().filter(({ status }) => status === "alive");
+        return (
+          agent.readiness.ready &&
+          replica.leader?.replicaId === leader?.replica.replicaId &&
+          voters.length === count &&
+          votersOutgoing.length === 0 &&
+          alive.length === count
+        );
+      };
+      return up.length === count && up.every(isMember) ? leader : undefined;
+    });
+  }
+
+  async #until<T>(problem: string, find: () => T | undefined): Promise<T> {
+    const endMs = foregroundClock.monotonic() + limits.clusterTimeoutMs;
+    while (foregroundClock.monotonic() < endMs) {
+      const found = find();
+      if (found !== undefined) return found;
+      await sleep(foregroundClock, limits.lookIntervalMs);
+    }
+    throw new ProglogError("UNAVAILABLE", `${problem} within ${limits.clusterTimeoutMs} ms`);
+  }
+}

@@ -1,0 +1,37 @@
+import { type Clock, systemClock } from "#base";
+
+/**
+ * The real time plus what a test has skipped. Only `now` moves: leases, sessions and elections follow the
+ * monotonic time and the timers, and so notice nothing.
+ */
+export class TestClock implements Clock {
+  #skippedMs = 0;
+  #heldAtMs: number | undefined;
+
+  now(): number {
+    return this.#heldAtMs ?? systemClock.now() + this.#skippedMs;
+  }
+
+  monotonic(): number {
+    return systemClock.monotonic();
+  }
+
+  after(ms: number, callback: () => void): () => void {
+    return systemClock.after(ms, callback);
+  }
+
+  skippedMs(): number {
+    return this.#heldAtMs === undefined ? this.#skippedMs : this.#heldAtMs - systemClock.now();
+  }
+
+  /** Stops `now` at this time or a later one, so that what becomes due does not depend on the speed of handlers. */
+  holdAt(atMs: number): void {
+    this.#heldAtMs = Math.max(atMs, this.now());
+  }
+
+  /** Continues from there. If the real time has passed faster meanwhile, it catches up. */
+  release(): void {
+    this.#skippedMs = Math.max(this.#skippedMs, this.skippedMs());
+    this.#heldAtMs = undefined;
+  }
+}
