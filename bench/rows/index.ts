@@ -23,6 +23,7 @@ export type RowName =
   | "consumers-batches"
   | "delays"
   | "delays-pending"
+  | "test-server"
   | "kafka"
   | "kafka-start"
   | "kafka-groups"
@@ -122,6 +123,11 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "failover with a million pending records, and memory with ten million",
     load: () => import("./consumers/delays-pending.ts"),
     minutesMax: 15,
+  },
+  "test-server": {
+    title: "a test server: 30 days of an hourly schedule, and reset() against a start",
+    load: () => import("./consumers/test-server.ts"),
+    minutesMax: 4,
   },
   kafka: {
     title: "Kafka's Java client and kcat, against Apache Kafka, where it was fetched",

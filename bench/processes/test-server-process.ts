@@ -1,0 +1,60 @@
+import { startTestServer, type TestServer } from "../../src/clients/test-server/index.ts";
+import { median } from "../support/statistics.ts";
+import { answerParent } from "./answer-parent.ts";
+
+/** Wall time, and processor time of all threads. */
+export interface Took {
+  readonly ms: number;
+  readonly cpuMs: number;
+}
+
+export type Resets = Readonly<Record<"firstStart" | "laterStart" | "reset", Took>>;
+
+const OPTIONS = { topics: ["jobs"] };
+const HOURS = 30 * 24;
+const RESETS = 9;
+
+async function timed(run: () => Promise<unknown>): Promise<Took> {
+  const [startMs, before] = [performance.now(), process.cpuUsage()];
+  await run();
+  const { user, system } = process.cpuUsage(before);
+  return { ms: performance.now() - startMs, cpuMs: (user + system) / 1_000 };
+}
+
+function medianOf(all: readonly Took[]): Took {
+  return { ms: median(all.map(({ ms }) => ms)), cpuMs: median(all.map(({ cpuMs }) => cpuMs)) };
+}
+
+async function month(): Promise<Took> {
+  await using server = await startTestServer(OPTIONS);
+  const jobs = server.client().topic("jobs");
+  let handled = 0;
+  void jobs.consumer("reports").run(() => handled++);
+  await jobs.produce({ value: "report" }, { id: "hourly", cron: "0 * * * *" });
+  const took = await timed(() => server.advance(HOURS * 3_600_000));
+  if (handled !== HOURS) throw new Error(`the worker got ${handled} records, not ${HOURS}`);
+  return took;
+}
+
+/** The tests of one file: a start, and a reset after each test. */
+async function resets(): Promise<Resets> {
+  let server!: TestServer;
+  const start = async (): Promise<unknown> => (server = await startTestServer(OPTIONS));
+  const firstStart = await timed(start);
+  const jobs = server.client().topic("jobs");
+  const [ofResets, ofStarts]: [Took[], Took[]] = [[], []];
+  for (let round = 0; round < RESETS; round++) {
+    await jobs.produce({ value: "now" });
+    await jobs.produce({ value: "later" }, { delayMs: 60_000 });
+    await jobs.consumer("reports", { follow: false }).run(() => undefined);
+    ofResets.push(await timed(() => server.reset()));
+  }
+  for (let round = 0; round < RESETS; round++) {
+    await server.close();
+    ofStarts.push(await timed(start));
+  }
+  await server.close();
+  return { firstStart, laterStart: medianOf(ofStarts), reset: medianOf(ofResets) };
+}
+
+answerParent({ month, resets }, () => Promise.resolve());
