@@ -30,7 +30,7 @@ test("the packed file works in test runners", async (t) => {
   cpSync(join(import.meta.dirname, "runners"), folder, { recursive: true });
   const install = ["install", "--ignore-scripts", "--no-audit", "--no-fund", pack(folder)];
   runProgram("npm", install, { cwd: folder });
-  for (const name of ["kafka.md", "schemas.md"]) {
+  for (const name of ["kafka.md", "schemas.md", "test-your-application.md"]) {
     const page = readFileSync(join(root, "docs", name), "utf8");
     for (const [path, text] of findFiles(page)) write(join(folder, path), text);
   }
@@ -54,12 +54,14 @@ test("the packed file works in test runners", async (t) => {
 
   const jest = [...JEST, "--testTimeout=60000"];
   const vitest = [...VITEST, "--testTimeout=60000", "--hookTimeout=60000"];
-  await t.test("Jest", () => passes("jest", jest, /Tests: +10 passed, 10 total/));
+  await t.test("Jest", () => passes("jest", jest, /Tests: +14 passed, 14 total/));
   await t.test("Jest, global setup", () => passes("jest-global", jest, /Tests: +1 passed/));
   await t.test("ts-jest, as in NestJS", () => passes("nest", jest, /Tests: +1 passed/));
-  await t.test("Vitest", () => passes("vitest", vitest, /Tests +5 passed/));
+  await t.test("Vitest", () => passes("vitest", vitest, /Tests +9 passed/));
   await t.test("Vitest, global setup", () => passes("vitest-global", vitest, /Tests +1 passed/));
   await t.test("Mocha and sinon", () => passes("mocha", [...MOCHA, "."], /4 passing/));
+  const guide = ["--test-reporter=tap", "application.test.mjs"];
+  await t.test("node:test, the guide", () => passes("node", guide, /# pass 4\n/));
   for (const when of ["before the import", "before the start", "after the start"]) {
     const args = ["--test-reporter=tap", "scenarios.test.mjs"];
     await t.test(`node:test, mock timers ${when}`, () => passes("node", args, /# pass 2\n/, when));

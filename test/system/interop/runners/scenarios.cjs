@@ -26,6 +26,22 @@ async function useClient(client) {
   assert.equal(texts.join(), "first,second");
 }
 
+/** Time, workers of both clients, and a reset. */
+async function useControls(server, page) {
+  const clicks = server.client().topic("clicks");
+  const consumers = [clicks.consumer("node"), page.topic("clicks").consumer("page")];
+  await server.reset();
+  let handled = 0;
+  for (const consumer of consumers) consumer.run(() => handled++);
+  await clicks.produce({ value: "now" });
+  await clicks.produce({ value: "later" }, { delayMs: 60_000 });
+  await server.idle();
+  assert.equal(handled, 2);
+  await server.advance(60_000);
+  assert.equal(handled, 4);
+  for (const consumer of consumers) await consumer.close();
+}
+
 /**
  * `fake.install()` installs fake timers, and `fake.count()` is the number of pending ones.
  * `when` is "before the import", "before the start" or "after the start".
@@ -44,6 +60,7 @@ exports.underFakeTimers = async (load, fake, when) => {
     const consumer = client.topic("clicks").consumer("counter", { backoff: { delayMsMin: 5 } });
     const handler = ({ attempt }) => (attempt === 1 ? assert.fail("once") : consumer.close());
     await consumer.run(handler, { onError() {} });
+    await useControls(server, (await load("proglog/browser")).connect(server.httpUrl));
     assert.equal(fake.count(), 0);
   } finally {
     await client.close();
