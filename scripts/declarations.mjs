@@ -74,6 +74,7 @@ function compileMissing(files, cache) {
     declaration: true,
     emitDeclarationOnly: true,
     isolatedDeclarations: true,
+    stripInternal: true,
     noCheck: true,
     noResolve: true,
     newLine: ts.NewLineKind.LineFeed,

@@ -33,7 +33,7 @@ export interface AgentOptions extends ObservationOptions {
   readonly registryListener?: KafkaListener | undefined;
   /** Cancels the start, and stops the parts that have started. Has no effect after the start. */
   readonly signal?: AbortSignal | undefined;
-  /** @private Only `startTestServer` has the key. */
+  /** @internal Only `startTestServer` has the key, and the package has no declaration of this. */
   readonly [TEST_SEAM]?: TestSeam | undefined;
 }
 
