@@ -104,15 +104,15 @@ export class Waits {
   }
 
   #moveTo(atMs: number, wait: Wait): Promise<Rest> {
-    const { clock, leader, up } = this.#replicas;
+    const { clock, leader } = this.#replicas;
     clock.holdAt(atMs);
     leader?.consumers.followClock();
-    for (const each of up) each.repeatPolls();
     return this.#rest(wait);
   }
 
   async #rest(wait: Wait): Promise<Rest> {
     const endMs = foregroundClock.monotonic() + wait.timeoutMs;
+    let hasRepeated = false;
     for (;;) {
       this.#closing.throwIfAborted();
       const { leader } = this.#replicas;
@@ -120,6 +120,11 @@ export class Waits {
       const unfinished = [...this.#unfinished(activity, wait)];
       if (unfinished.length === 0 && leader !== undefined && activity !== undefined) {
         return { leader, nextAtMs: nextAtMsOf(activity) };
+      }
+      // Otherwise polls on a follower find a due attempt only at their next interval. Once, because each is a round.
+      if (!hasRepeated && activity?.groups.some(({ hasRecords }) => hasRecords) === true) {
+        hasRepeated = true;
+        for (const each of this.#replicas.up) each.repeatPolls();
       }
       if (foregroundClock.monotonic() >= endMs) throw notIdle(wait, unfinished);
       await this.#change();
