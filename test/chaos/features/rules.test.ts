@@ -8,6 +8,7 @@ import { keyOf } from "../load/ledger.ts";
 import { checkRestored } from "./archive.ts";
 import { ask, checkTopics, Floor, PROBES, STORED_AFTER_MS } from "./answers.ts";
 import type { Readable } from "./answers.ts";
+import { mustArrive, type Reminder, violationsOf } from "./delays.ts";
 import { Commits } from "./kafka-groups.ts";
 import { checkLast } from "./transactions.ts";
 
@@ -97,6 +98,34 @@ test("readers get all of a transaction or nothing, each record at one place, and
     { right: "a/1", ahead: "a/2", empty: undefined },
   );
   assert.deepEqual(rules(), ["last-transaction", "last-transaction"]);
+});
+
+test("a delayed record arrives as the answers for it have said", () => {
+  const came = { offset: 4, timestampMs: 100 };
+  const rules = (answers: Omit<Reminder, "at">, arrivals = [came]): string =>
+    Array.from(violationsOf({ at: 100, ...answers }, arrivals), ([rule]) => rule).join();
+  assert.equal(rules({ cancelled: true, cancelledAt: 5 }), "Q4");
+  assert.equal(rules({ cancelled: true, cancelledAt: 5 }, []), "");
+  assert.equal(rules({ found: true, cancelled: false, cancelledAt: 5 }), "");
+  assert.equal(rules({ cancelled: false, cancelledAt: 4 }), "Q2");
+  assert.equal(rules({ cancelled: false }, [came, came]), "Q1");
+  assert.equal(rules({ found: false, cancelled: true }, []), "Q4");
+  assert.deepEqual(
+    ([undefined, false, "refused", true, "unknown"] as const).map((cancelled) =>
+      mustArrive({ at: 0, ...(cancelled !== undefined && { cancelled }) }),
+    ),
+    [true, true, true, false, false],
+  );
+  const answers = [true, "unknown", false, "refused"] as const;
+  const early = [{ offset: 4, timestampMs: 50 }];
+  assert.deepEqual(
+    answers.map((answer) => rules({ moved: { to: 200, answer } })),
+    ["Q1", "", "", ""],
+  );
+  assert.deepEqual(
+    answers.map((answer) => rules({ moved: { to: 0, answer } }, early)),
+    ["", "", "Q1", "Q1"],
+  );
 });
 
 test("the offset of a group is between its acknowledged and its requested commits", () => {
