@@ -1,22 +1,11 @@
-/** Delays, schedules and deduplication in `produce` and `topic describe`. */
+/** Delays, schedules and deduplication in `produce`. */
 import { type Command, Option } from "commander";
-import { invalid, isInternalTopic, printable, ProglogError, recordBytes } from "#base";
-import type {
-  Client,
-  DelayedRecords,
-  RecordInput,
-  ScheduleOptions,
-  Topic,
-  TopicInfo,
-  WholeTopic,
-} from "#clients/node";
+import { invalid, printable, ProglogError, recordBytes } from "#base";
+import type { RecordInput, ScheduleOptions, Topic, WholeTopic } from "#clients/node";
 import { moment } from "./client-options.ts";
 import * as baseLimits from "../base/limits.ts";
-import * as limits from "./limits.ts";
 import { withUnit } from "./operator.ts";
 import { notice } from "./output/notice.ts";
-import { table } from "./output/table.ts";
-import { counted } from "./output/words.ts";
 import type { Context } from "./run.ts";
 
 const DROPPED = "the record is a duplicate, and was dropped";
@@ -40,6 +29,10 @@ export function addDelayOptions(command: Command): void {
   );
   add("--cron <fields>", 'append the record at these times, like "0 9 * * MON"; needs --id');
   add("--time-zone <name>", "for --cron, like Europe/Berlin (default: UTC)");
+  add(
+    "--overlap <rule>",
+    "for --cron: skip an occurrence while a group has not finished the previous one",
+  ).choices(["skip"]);
   add("--id <text>", "replace the pending record with this id; proglog topic cancel removes it");
   add("--dedupe-id <text>", "drop the record if this id was used within the window");
   add("--dedupe-window <duration>", "for --dedupe-id (default: 1h)").argParser(withUnit);
@@ -51,10 +44,12 @@ export function scheduleOf(choice: DelayChoice): ScheduleOptions | undefined {
   const time = delayMs ?? at ?? cron;
   if (id !== undefined && time === undefined) throw invalid("--id needs --delay, --at or --cron");
   if (timeZone !== undefined && cron === undefined) throw invalid("--time-zone needs --cron");
+  const { overlap } = choice;
+  if (overlap !== undefined && cron === undefined) throw invalid("--overlap needs --cron");
   if (dedupeMs !== undefined && dedupeId === undefined)
     throw invalid("--dedupe-window needs --dedupe-id");
   if ((time ?? dedupeId) === undefined) return undefined;
-  return { delayMs, at, cron, timeZone, id, dedupeId, dedupeMs } as ScheduleOptions;
+  return { delayMs, at, cron, timeZone, overlap, id, dedupeId, dedupeMs } as ScheduleOptions;
 }
 
 /** Prints a line for each accepted record, with the id that cancels it. `failed` ends the input. */
@@ -108,42 +103,4 @@ async function atMostOne(records: AsyncIterable<RecordInput>): Promise<RecordInp
     throw invalid("--id and --dedupe-id name one record, but there are several: nothing was sent");
   }
   return all;
-}
-
-/** Undefined if there are none to show. A description must also work without a leader, and for 0.3.0. */
-export async function delayedIn(
-  context: Context,
-  client: Client,
-  topic: TopicInfo,
-): Promise<DelayedRecords | undefined> {
-  if (isInternalTopic(topic)) return undefined;
-  const timeout = AbortSignal.timeout(limits.describeDelayedTimeoutMs);
-  try {
-    const signal = AbortSignal.any([context.signal, timeout]);
-    const delayed = await client.delayed(topic.name, { signal });
-    return delayed.count === 0 ? undefined : delayed;
-  } catch (caught) {
-    context.signal.throwIfAborted();
-    const { code, message } = ProglogError.from(caught);
-    if (code === "PERMISSION_DENIED" || code === "UNKNOWN_METHOD") return undefined;
-    const reason = timeout.aborted ? "no leader has answered in time" : message;
-    notice(context, `delayed records are not shown: ${reason}`);
-    return undefined;
-  }
-}
-
-export function delayedText({ count, approximate, records }: DelayedRecords): string {
-  const rows = records.map(({ atMs, id, cron, timeZone, key, value }) => [
-    new Date(atMs).toISOString(),
-    id,
-    cron === "" ? "-" : `${cron} ${timeZone}`,
-    key ?? "-",
-    value ?? "-",
-  ]);
-  const problems = records.filter(({ problem }) => problem !== "");
-  return [
-    `${approximate ? "about " : ""}${counted(count, "delayed record")}${count > rows.length ? `; the next ${rows.length}` : ""}:`,
-    table([["due", "id", "schedule", "key", "value"], ...rows]),
-    ...problems.map(({ id, problem }) => printable(`${id} could not be appended: ${problem}`)),
-  ].join("\n");
 }

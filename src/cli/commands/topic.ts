@@ -8,7 +8,6 @@ import {
   hasCompactPolicy,
   invalid,
   isInternalName,
-  printable,
   retentionOf,
   SCHEMAS_TOPIC,
   sourceIdOfDelayed,
@@ -18,8 +17,6 @@ import {
 } from "#base";
 import type { TopicSettings } from "#clients/node";
 import { connectTo, topicName, wholeNumber } from "../client-options.ts";
-import type { ClientOptions } from "../client-options.ts";
-import { delayedIn, delayedText } from "../delays.ts";
 import { heldInTopic, printWithHeld } from "../open-transactions.ts";
 import { retentionBytesOption, retentionOption, subcommandsOf } from "../operator.ts";
 import type { OperatorContext, RetentionOptions } from "../operator.ts";
@@ -27,10 +24,17 @@ import { notice } from "../output/notice.ts";
 import { table } from "../output/table.ts";
 import { described, recordsOf, rowOf, TOPIC_HEADINGS } from "../output/topic-text.ts";
 import { counted } from "../output/words.ts";
+import {
+  addPendingCommands,
+  pendingIn,
+  pendingInWords,
+  type PendingOptions,
+  pendingText,
+} from "../pending.ts";
 import type { Run } from "../run.ts";
 import { currentTopic, findTopic } from "../topic-shape.ts";
 
-interface TopicOptions extends ClientOptions, RetentionOptions {
+interface TopicOptions extends PendingOptions, RetentionOptions {
   readonly partitions?: number;
   readonly compact?: boolean;
   readonly force?: boolean;
@@ -74,38 +78,51 @@ export function define(command: Command, run: Run): void {
 
   addNamed(
     "truncate",
-    "delete all records of a topic, and keep the topic",
-    async (context, _options, name) => {
+    "delete all records of a topic, and keep the topic, its delayed records and its schedules",
+    async (context, options, name) => {
       const { partitions } = await context.ask("TruncateTopic", { name });
       context.print(
         { topic: name, partitions },
         `all records of ${name} were deleted, in ${counted(partitions.length, "partition")}`,
       );
+      await using client = connectTo(context, options);
+      const pending = await pendingIn(context, client, { name, settings: {} });
+      if (pending === undefined) return;
+      notice(
+        context,
+        `${name} keeps ${pendingInWords(pending)}, to be appended when due: see proglog topic pending ${name}`,
+      );
     },
   );
 
-  addNamed("delete", "delete a topic with all its records", async (context, options, name) => {
-    await using client = connectTo(context, options);
-    const { signal, json, terminal } = context;
-    // The deletion reports the error, if it has one too. Its permission does not include the description.
-    const topic = await findTopic(client, name, signal).catch(() => undefined);
-    if (isInternalName(name, { named: () => topic }) && options.force !== true) {
-      if (sourceIdOfDelayed(name) !== undefined)
-        throw invalid(`${name} has all delayed records of a topic: delete them with --force`);
-      const message =
-        name === SCHEMAS_TOPIC
-          ? `${name} has all schemas, without which records cannot be decoded, and other schemas would get their ids: delete it with --force`
-          : `${name} has the offsets of all consumer groups: delete one with proglog group delete, or all with --force`;
-      throw invalid(message);
-    }
-    await context.ask("DeleteTopic", { name });
-    const had = topic && { partitions: topic.partitions.length, records: recordsOf(topic) };
-    context.print({ deleted: name, ...had }, `${name} was deleted`);
-    if (json || had === undefined) return;
-    terminal.say(
-      `it had ${counted(had.records, "record")} in ${counted(had.partitions, "partition")}`,
-    );
-  }).option("--force", "also if it has the state of consumer groups");
+  addNamed(
+    "delete",
+    "delete a topic with all its records, delayed records and schedules",
+    async (context, options, name) => {
+      await using client = connectTo(context, options);
+      const { signal, json, terminal } = context;
+      // The deletion reports the error, if it has one too. Its permission does not include the description.
+      const topic = await findTopic(client, name, signal).catch(() => undefined);
+      if (isInternalName(name, { named: () => topic }) && options.force !== true) {
+        if (sourceIdOfDelayed(name) !== undefined)
+          throw invalid(`${name} has all delayed records of a topic: delete them with --force`);
+        const message =
+          name === SCHEMAS_TOPIC
+            ? `${name} has all schemas, without which records cannot be decoded, and other schemas would get their ids: delete it with --force`
+            : `${name} has the offsets of all consumer groups: delete one with proglog group delete, or all with --force`;
+        throw invalid(message);
+      }
+      const pending = topic && (await pendingIn(context, client, topic));
+      await context.ask("DeleteTopic", { name });
+      const had = topic && { partitions: topic.partitions.length, records: recordsOf(topic) };
+      context.print({ deleted: name, ...had }, `${name} was deleted`);
+      if (pending !== undefined) notice(context, `deleted with it: ${pendingInWords(pending)}`);
+      if (json || had === undefined) return;
+      terminal.say(
+        `it had ${counted(had.records, "record")} in ${counted(had.partitions, "partition")}`,
+      );
+    },
+  ).option("--force", "also if it has the state of consumer groups");
 
   addNamed(
     "describe",
@@ -121,25 +138,14 @@ export function define(command: Command, run: Run): void {
       const topic = await client.describeTopic(name, { signal });
       const [held, delayed] = await Promise.all([
         heldInTopic(context, options, topic),
-        delayedIn(context, client, topic),
+        pendingIn(context, client, topic),
       ]);
-      const text = described(topic) + (delayed ? `\n\n${delayedText(delayed)}` : "");
+      const text = described(topic) + (delayed ? `\n\n${pendingText(name, delayed)}` : "");
       printWithHeld(context, { json: { ...topic, ...(delayed && { delayed }) }, text }, held);
     },
   );
 
-  addNamed(
-    "cancel",
-    "remove a delayed record or a schedule",
-    async (context, options, name, id) => {
-      await using client = connectTo(context, options);
-      await client.topic(name).cancel(id, { signal: context.signal });
-      context.print(
-        { topic: name, cancelled: id },
-        `${name} now has no pending record ${printable(id)}`,
-      );
-    },
-  ).argument("<id>", "its id, which proglog topic describe shows");
+  addPendingCommands(addNamed);
 
   addCommand("list", "list the topics, except default", async (context, options, prefix = "") => {
     const { signal, json, out } = context;

@@ -5,6 +5,7 @@ import {
   batchHasGaps,
   compactedEndOf,
   DEFAULT_TOPIC,
+  delayedTopicOf,
   hasErasedRecords,
   isTransactionalBatch,
   MAY_BE_INCOMPLETE,
@@ -23,6 +24,7 @@ import { splitAtGaps } from "../copied-record.ts";
 import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
 import { writeRecord } from "../output/record-printer.ts";
+import { pendingIn, pendingInWords } from "../pending.ts";
 import type { Context } from "../run.ts";
 import { currentTopic, shapeOf } from "../topic-shape.ts";
 import type { TopicShape } from "../topic-shape.ts";
@@ -44,6 +46,8 @@ export interface ExportSource extends AsyncDisposable {
   topics(): Promise<TopicShape[]>;
   /** Not for `default`. Throws `UNKNOWN_LOG`. */
   topic(name: string): Promise<TopicShape>;
+  /** The delayed records of a topic in words; undefined if it has none. */
+  pending(topic: TopicShape): Promise<string | undefined>;
   /** From a position to the present end. Throws `UNKNOWN_LOG`. */
   range(of: TopicPartition, from: Position): Promise<PartitionRange>;
   /** Writes the records to standard output; resolves to their number. */
@@ -79,6 +83,14 @@ export class DirectorySource implements ExportSource {
     const topic = topics.named(name);
     if (topic === undefined) return Promise.reject(unknownTopic(name, topics.names));
     return Promise.resolve(shapeInLog(topic));
+  }
+
+  /** Only a leader can count them: their topic also has the released and the cancelled ones. */
+  pending({ name }: TopicShape): Promise<string | undefined> {
+    const { topics } = this.#data.log;
+    const id = topics.named(name)?.id;
+    const hasAny = id !== undefined && topics.named(delayedTopicOf(id)) !== undefined;
+    return Promise.resolve(hasAny ? "any delayed records and schedules" : undefined);
   }
 
   async range({ topic, partition }: TopicPartition, position: Position): Promise<PartitionRange> {
@@ -216,6 +228,11 @@ export class ClusterSource implements ExportSource {
 
   async topic(name: string): Promise<TopicShape> {
     return this.#seen(await currentTopic(this.#client, name, this.#context.signal));
+  }
+
+  async pending(topic: TopicShape): Promise<string | undefined> {
+    const pending = await pendingIn(this.#context, this.#client, topic);
+    return pending && pendingInWords(pending);
   }
 
   async range({ topic, partition }: TopicPartition, position: Position): Promise<PartitionRange> {

@@ -86,10 +86,16 @@ async function wholeTopics(
   if (topic === undefined) {
     noticeOfDefault(context, await source.topics(), "use --topic or --all-topics");
   }
-  if (topic === undefined || topic === DEFAULT_TOPIC || typeof partition === "number") {
-    return undefined;
-  }
+  if (topic === undefined || topic === DEFAULT_TOPIC) return undefined;
   const shape = await source.topic(topic);
+  const pending = await source.pending(shape);
+  if (pending !== undefined) {
+    notice(
+      context,
+      `the export leaves out ${pending} of ${topic}: only backups and archives have them`,
+    );
+  }
+  if (typeof partition === "number") return undefined;
   if (shape.partitions > 1 || partition === ALL_PARTITIONS) return [shape];
   if (Object.keys(shape.settings).length > 0) {
     notice(context, `the settings of ${topic} are left out: --partition all includes them`);

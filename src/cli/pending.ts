@@ -1,0 +1,268 @@
+/** The subcommands of `topic` for delayed records and schedules, and what other commands say about them. */
+import { isUtf8 } from "node:buffer";
+import { type Command, Option } from "commander";
+import {
+  DEFAULT_TOPIC,
+  invalid,
+  isInternalTopic,
+  printable,
+  printableLines,
+  ProglogError,
+} from "#base";
+import type {
+  Client,
+  DelayedRecord,
+  DelayedRecords,
+  PendingRecord,
+  TopicInfo,
+} from "#clients/node";
+import { type ClientOptions, connectTo, moment, wholeNumber } from "./client-options.ts";
+import * as baseLimits from "../base/limits.ts";
+import * as limits from "./limits.ts";
+import { type AddCommand, withUnit } from "./operator.ts";
+import { notice } from "./output/notice.ts";
+import { table } from "./output/table.ts";
+import { counted } from "./output/words.ts";
+import type { Context } from "./run.ts";
+
+export interface PendingOptions extends ClientOptions {
+  readonly limit?: number;
+  readonly after?: string;
+  readonly delay?: number;
+  readonly at?: number;
+}
+
+/** A leader of release 0.4.0 does not count the schedules. */
+export type Pending = DelayedRecords & { readonly scheduleCount?: number };
+
+const ID = "its id, which proglog topic pending shows";
+
+/** `addNamed` adds a subcommand whose first argument is a topic. */
+export function addPendingCommands(addNamed: AddCommand<PendingOptions>): void {
+  const pending = addNamed(
+    "pending",
+    "list the delayed records and schedules of a topic, or show one",
+    (context, options, name, id?: string) =>
+      id === undefined ? list(context, options, name, false) : show(context, options, name, id),
+  );
+  addPaging(pending.argument("[id]", "show the whole record with this id"));
+  addPaging(
+    addNamed("schedules", "list the schedules of a topic", (context, options, name) =>
+      list(context, options, name, true),
+    ),
+  );
+  addNamed("reschedule", "move a delayed record, or the next occurrence of a schedule", reschedule)
+    .argument("<id>", ID)
+    .addOption(
+      new Option("--delay <duration>", "from now, like 90s or 7d")
+        .argParser(withUnit)
+        .conflicts("at"),
+    )
+    .option("--at <time>", "the new time (without a zone: UTC)", moment);
+  addNamed(
+    "release",
+    "append a delayed record, or the next occurrence of a schedule, now",
+    (context, options, name, id) => reschedule(context, { ...options, delay: 0 }, name, id),
+  ).argument("<id>", ID);
+  addNamed("cancel", "remove a delayed record or a schedule", cancel).argument("<id>", ID);
+}
+
+function addPaging(command: Command): void {
+  command
+    .option(
+      "--limit <number>",
+      "list only so many (default: all)",
+      wholeNumber(1, Number.MAX_SAFE_INTEGER),
+    )
+    .option("--after <position>", "continue a list where --limit has ended it");
+}
+
+/** Prints each page when it arrives, because a topic can have millions. */
+async function list(
+  context: Context,
+  options: PendingOptions,
+  name: string,
+  schedules: boolean,
+): Promise<void> {
+  const { signal, json, out } = context;
+  await using client = connectTo(context, options);
+  let { after = "", limit: left = Infinity } = options;
+  let isEmpty = true;
+  do {
+    const limit = Math.min(left, baseLimits.pendingPageRecordsMax);
+    const { records, next } = await client.pendingPage(name, { after, limit, schedules, signal });
+    if (json) for (const record of records) out.json(record);
+    else if (records.length > 0) out.line((isEmpty ? "" : "\n") + tableOf(records));
+    await out.flush();
+    isEmpty &&= records.length === 0;
+    left -= records.length;
+    after = next;
+  } while (after !== "" && left > 0);
+  if (after !== "") {
+    if (json) context.terminal.json({ next: after });
+    else context.terminal.say(`the list continues with --after ${after}`);
+  } else if (isEmpty && !json) {
+    out.line(
+      `${name} has no ${options.after ? "further " : ""}${schedules ? "schedules" : "pending records"}`,
+    );
+  }
+}
+
+async function show(
+  context: Context,
+  options: PendingOptions,
+  name: string,
+  id: string,
+): Promise<void> {
+  await using client = connectTo(context, options);
+  const record = await client.topic(name).pending(id, { signal: context.signal });
+  if (record === undefined) throw notPending(name, id);
+  const { at, partition, cron, timeZone, overlap, problem, timestampMs, key, value } = record;
+  const headers = record.headers.map((each) => ({
+    key: each.key,
+    ...fieldOf("value", each.value),
+  }));
+  const facts = { id, at, partition, cron, timeZone, overlap, problem, timestampMs };
+  context.print(
+    { ...facts, ...fieldOf("key", key), ...fieldOf("value", value), headers },
+    textOf(record),
+  );
+}
+
+/** As in `consume --format json`, bytes that are not UTF-8 have a field of their own. */
+function fieldOf(name: string, bytes: Uint8Array | null): Record<string, string | null> {
+  if (bytes === null) return { [name]: null };
+  const buffer = Buffer.from(bytes);
+  return isUtf8(buffer)
+    ? { [name]: buffer.toString() }
+    : { [`${name}_base64`]: buffer.toString("base64") };
+}
+
+function textOf(record: PendingRecord): string {
+  const { id, at, partition, problem, key, value, headers } = record;
+  const lines = [
+    `${id} is due at ${at.toISOString()}`,
+    ...(record.cron ? [`schedule: ${scheduleOf(record)}`] : []),
+    ...(problem ? [`problem: ${problem}`] : []),
+    ...(partition === undefined ? [] : [`partition: ${partition}`]),
+    ...(key === null ? [] : [`key: ${record.keyText()}`]),
+    ...headers.map((each) => `header ${each.key}: ${Buffer.from(each.value ?? []).toString()}`),
+  ];
+  return [
+    ...lines.map(printable),
+    value === null ? "the value is null" : `value: ${printableLines(record.text())}`,
+  ].join("\n");
+}
+
+async function reschedule(
+  context: Context,
+  options: PendingOptions,
+  name: string,
+  id: string,
+): Promise<void> {
+  const { delay: delayMs, at } = options;
+  const time = delayMs !== undefined ? { delayMs } : at !== undefined ? { at } : undefined;
+  if (time === undefined) throw invalid("the new time is missing: give --delay or --at");
+  await using client = connectTo(context, options);
+  if (!(await client.topic(name).reschedule(id, { ...time, signal: context.signal })))
+    throw notPending(name, id);
+  if (delayMs === 0) context.print({ topic: name, released: id }, `${printable(id)} was released`);
+  else context.print({ topic: name, rescheduled: id }, `${printable(id)} was rescheduled`);
+}
+
+/** It succeeds for any id, because scripts repeat it. */
+async function cancel(
+  context: Context,
+  options: PendingOptions,
+  name: string,
+  id: string,
+): Promise<void> {
+  const { signal } = context;
+  await using client = connectTo(context, options);
+  const topic = client.topic(name);
+  const wasPending = await topic.tryCancel(id, { signal }).catch(async (caught: unknown) => {
+    if (!isOfOlderServer(caught)) throw caught;
+    await topic.cancel(id, { signal });
+    return undefined;
+  });
+  const answer = wasPending
+    ? ": it was removed"
+    : ", and had none: it was appended or cancelled before, or the id is wrong";
+  context.print(
+    { topic: name, cancelled: id, wasPending },
+    `${name} now has no pending record ${printable(id)}${wasPending === undefined ? "" : answer}`,
+  );
+}
+
+function notPending(name: string, id: string): ProglogError {
+  return invalid(
+    `${name} has no pending record ${printable(id)}: it was appended or cancelled before, or the id is wrong`,
+  );
+}
+
+function isOfOlderServer(caught: unknown): boolean {
+  return ProglogError.from(caught).code === "UNKNOWN_METHOD";
+}
+
+/** Undefined if there are none to show. The commands that mention them must also work without a leader, and for 0.3.0. */
+export async function pendingIn(
+  context: Context,
+  client: Client,
+  topic: Pick<TopicInfo, "name" | "settings">,
+): Promise<Pending | undefined> {
+  const { name } = topic;
+  if (name === DEFAULT_TOPIC || isInternalTopic(topic)) return undefined;
+  const timeout = AbortSignal.timeout(limits.describeDelayedTimeoutMs);
+  try {
+    const signal = AbortSignal.any([context.signal, timeout]);
+    const pending = await client.pendingPage(name, { signal }).catch((caught: unknown) => {
+      if (!isOfOlderServer(caught)) throw caught;
+      return client.delayed(name, { signal });
+    });
+    return pending.count === 0 ? undefined : pending;
+  } catch (caught) {
+    context.signal.throwIfAborted();
+    const { code, message } = ProglogError.from(caught);
+    if (code === "PERMISSION_DENIED" || code === "UNKNOWN_METHOD") return undefined;
+    const reason = timeout.aborted ? "no leader has answered in time" : message;
+    notice(context, `delayed records are not shown: ${reason}`);
+    return undefined;
+  }
+}
+
+/** `3 delayed records (1 schedule among them)` */
+export function pendingInWords({ count, approximate, scheduleCount = 0 }: Pending): string {
+  const among = scheduleCount > 0 ? ` (${counted(scheduleCount, "schedule")} among them)` : "";
+  return `${approximate ? "about " : ""}${counted(count, "delayed record")}${among}`;
+}
+
+export function pendingText(name: string, pending: Pending): string {
+  const { count, records, scheduleCount = 0 } = pending;
+  if (count <= records.length) return `${pendingInWords(pending)}:\n${tableOf(records)}`;
+  const ofSchedules =
+    scheduleCount > 0 ? `, and proglog topic schedules ${name} the schedules` : "";
+  return [
+    `${pendingInWords(pending)}; the next ${records.length}:`,
+    tableOf(records),
+    `proglog topic pending ${name} lists all${ofSchedules}`,
+  ].join("\n");
+}
+
+function tableOf(records: readonly DelayedRecord[]): string {
+  const rows = records.map((record) => [
+    new Date(record.atMs).toISOString(),
+    record.id,
+    record.cron === "" ? "-" : scheduleOf(record),
+    record.key ?? "-",
+    record.value ?? "-",
+  ]);
+  const problems = records.filter(({ problem }) => problem !== "");
+  return [
+    table([["due", "id", "schedule", "key", "value"], ...rows]),
+    ...problems.map(({ id, problem }) => printable(`${id} could not be appended: ${problem}`)),
+  ].join("\n");
+}
+
+function scheduleOf({ cron, timeZone, overlap }: PendingRecord | DelayedRecord): string {
+  return `${cron} ${timeZone || "UTC"}${overlap === undefined ? "" : `, overlap ${overlap}`}`;
+}
