@@ -7,6 +7,8 @@ export const permissionsPollMs = 30_000;
 /** To filter or sort, the server looks at every topic. With more topics, such a list is polled less often. */
 export const quickSearchTopicsMax = 10_000;
 export const searchPollMs = 6_000;
+/** To find a pending record, the leader may have to read all of its topic. */
+export const pendingRecordPollMs = 10_000;
 /** A failed poll is repeated after at most this time. */
 export const retryPollMs = 1_000;
 /** After a slow answer, a poll waits this many times its duration, so that it spares the server. */

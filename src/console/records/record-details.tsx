@@ -141,7 +141,7 @@ export function millisecondsOf(timestampMs: number): string {
   return Number.isNaN(ms) ? "" : `.${String(ms).padStart(3, "0")}`;
 }
 
-function Headers({ headers, filter }: Pick<HttpRecord, "headers"> & Filtered): VNode {
+export function Headers({ headers, filter }: Pick<HttpRecord, "headers"> & Filtered): VNode {
   const { to, after } = usePart(headers.length, limits.pageRows, "header");
   const name = (text: string): VNode => (
     <LongText
@@ -165,7 +165,7 @@ function Headers({ headers, filter }: Pick<HttpRecord, "headers"> & Filtered): V
 }
 
 /** A key, or the value of a header. */
-function Bytes(
+export function Bytes(
   props: Filtered & { readonly bytes: Uint8Array | null; readonly field: SearchField },
 ): VNode {
   const { bytes, filter, field } = props;
@@ -185,7 +185,7 @@ function Bytes(
   );
 }
 
-function Value({
+export function Value({
   bytes,
   stored,
   filter,

@@ -1,96 +1,182 @@
-/** The delayed records and the schedules of one topic. */
+/** The delayed records and the schedules of one topic: a list in pages, or the one whose id is in the address. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { printable } from "#base";
-import type { DelayedRecord } from "#clients/browser";
+import { type DelayedRecord, type PendingPage, ProglogError } from "#clients/browser";
 import {
   Button,
   Card,
   type Column,
   Empty,
   formatTime,
-  FormDialog,
   None,
   Notice,
+  Pager,
   plural,
   Printable,
   Problem,
+  SearchBox,
+  Segmented,
   sentence,
   Table,
 } from "../kit/index.ts";
-import { usePoll } from "../state/poll.ts";
+import * as limits from "../limits.ts";
+import { useLatest, usePoll } from "../state/poll.ts";
+import { hrefOf, navigate, type Query, useRoute } from "../state/router.ts";
 import { log } from "../state/server.ts";
+import { CancelDialog, PendingDetails, scheduleText } from "./pending-record.tsx";
+
+const KINDS = { all: "All", schedules: "Schedules" } as const;
+
+interface DelayedProps {
+  readonly topic: string;
+  readonly mayChange: boolean;
+}
+
+export function Delayed({ topic, mayChange }: DelayedProps): VNode {
+  const { path, query } = useRoute();
+  const id = query.get("id") ?? "";
+  const kind = query.get("kind") === "schedules" ? "schedules" : "all";
+  const hrefWith = (changes: Query): string =>
+    hrefOf(path, { topic, kind: kind === "all" ? "" : kind, ...changes });
+  return (
+    <>
+      <div class="toolbar">
+        <SearchBox
+          label="Find by the whole id"
+          value={id}
+          onChange={(typed) => navigate(hrefWith({ id: typed }), { replace: id !== "" })}
+        />
+        <Segmented
+          label="Records to list"
+          options={KINDS}
+          value={kind}
+          onChange={(each) => navigate(hrefWith({ kind: each }), { replace: true })}
+        />
+      </div>
+      {id === "" ? (
+        <List
+          key={kind}
+          topic={topic}
+          mayChange={mayChange}
+          schedules={kind === "schedules"}
+          hrefWith={hrefWith}
+        />
+      ) : (
+        <PendingDetails
+          key={id}
+          topic={topic}
+          id={id}
+          mayChange={mayChange}
+          listHref={hrefWith({})}
+        />
+      )}
+    </>
+  );
+}
+
+async function loadPage(
+  topic: string,
+  schedules: boolean,
+  after: string | undefined,
+  signal: AbortSignal,
+): Promise<PendingPage> {
+  try {
+    return await log.pendingPage(topic, { schedules, after, limit: limits.pageRows, signal });
+  } catch (caught) {
+    if (schedules || ProglogError.from(caught).code !== "UNKNOWN_METHOD") throw caught;
+    // A leader of release 0.4.0 has only the first page.
+    return { ...(await log.delayed(topic, { signal })), next: "", scheduleCount: 0 };
+  }
+}
 
 const textCell = (text: string | null): VNode =>
   text ? <Printable class="mono" text={text} /> : <None />;
 
-const COLUMNS: readonly Column<DelayedRecord>[] = [
-  { title: "Due", cell: ({ atMs }) => formatTime(atMs) },
-  { title: "Id", cell: ({ id }) => <Printable class="name" text={id} /> },
-  {
-    title: "Schedule",
-    hiddenOn: "phone",
-    cell: ({ cron, timeZone }) => textCell(cron && `${cron} ${timeZone}`),
+function List(
+  props: DelayedProps & {
+    readonly schedules: boolean;
+    readonly hrefWith: (changes: Query) => string;
   },
-  { title: "Key", hiddenOn: "tablet", cell: ({ key }) => textCell(key) },
-  { title: "Value", hiddenOn: "phone", cell: ({ value }) => textCell(value) },
-];
-
-export function Delayed(props: { readonly topic: string; readonly mayCancel: boolean }): VNode {
-  const { topic, mayCancel } = props;
-  const { data, error } = usePoll(topic, (signal) => log.delayed(topic, { signal }));
-  const [chosen, choose] = useState<DelayedRecord>();
-  const cancel: Column<DelayedRecord> = {
+): VNode {
+  const { topic, mayChange, schedules, hrefWith } = props;
+  // Where each page after the first begins. The server can only go forward.
+  const [positions, setPositions] = useState<readonly string[]>([]);
+  const after = positions.at(-1);
+  const polled = usePoll(`${topic} ${after}`, (signal) =>
+    loadPage(topic, schedules, after, signal),
+  );
+  const data = useLatest(polled.data);
+  const [cancelled, cancel] = useState<DelayedRecord>();
+  const columns: Column<DelayedRecord>[] = [
+    { title: "Due", cell: ({ atMs }) => formatTime(atMs) },
+    { title: "Id", cell: ({ id }) => <Printable class="name" href={hrefWith({ id })} text={id} /> },
+    {
+      title: "Schedule",
+      hiddenOn: "phone",
+      cell: (row) => textCell(row.cron && scheduleText(row)),
+    },
+    { title: "Key", hiddenOn: "tablet", cell: ({ key }) => textCell(key) },
+    { title: "Value", hiddenOn: "phone", cell: ({ value }) => textCell(value) },
+  ];
+  const action: Column<DelayedRecord> = {
     title: "Action",
     width: "s",
     cell: (record) => (
-      <Button small label={`Cancel ${printable(record.id)}`} onClick={() => choose(record)}>
+      <Button small label={`Cancel ${printable(record.id)}`} onClick={() => cancel(record)}>
         Cancel
       </Button>
     ),
   };
   const failed = data?.records.find(({ problem }) => problem !== "");
-  const note = data
-    ? `${data.approximate ? "About " : ""}${plural(data.count, "pending record")}`
-    : "";
+  const next = polled.data?.next;
   return (
     <>
-      <Problem error={error} />
+      <Problem error={polled.error} />
       {failed && (
-        <Notice tone="warning" title={`${printable(failed.id)} could not be appended`}>
+        <Notice tone="warning" title={`${printable(failed.id)} was not appended`}>
           {sentence(failed.problem)}
         </Notice>
       )}
-      <Card title="Next due" note={note}>
-        {data?.count === 0 ? (
+      <Card title={schedules ? "Schedules" : "Next due"} note={data ? countsOf(data) : ""}>
+        {data?.records.length === 0 && after === undefined && !next ? (
           <Empty
             icon="clock"
-            title="No record is pending"
+            title={schedules ? "This topic has no schedule" : "No record is pending"}
             text="A record with a delay or a schedule waits here until it is due."
           />
         ) : (
           <Table
             label="Delayed records"
-            columns={mayCancel ? [...COLUMNS, cancel] : COLUMNS}
+            columns={mayChange ? [...columns, action] : columns}
             rows={data?.records}
             keyOf={({ id }) => id}
           />
         )}
+        {(after !== undefined || Boolean(data?.next)) && (
+          <Pager
+            onPrevious={
+              after === undefined ? undefined : () => setPositions(positions.slice(0, -1))
+            }
+            onNext={next ? () => setPositions([...positions, next]) : undefined}
+          >
+            Page {positions.length + 1}
+          </Pager>
+        )}
       </Card>
-      {chosen && (
-        <FormDialog
-          title={chosen.cron ? "Remove this schedule?" : "Remove this pending record?"}
-          action="Remove"
-          isDangerous
-          onSubmit={(signal) => log.topic(topic).cancel(chosen.id, { signal })}
-          onClose={() => choose(undefined)}
-        >
-          <p>
-            <code class="literal">{printable(chosen.id)}</code> is due at {formatTime(chosen.atMs)}.
-            A record that has been appended meanwhile stays in the topic.
-          </p>
-        </FormDialog>
+      {cancelled && (
+        <CancelDialog
+          topic={topic}
+          id={cancelled.id}
+          isSchedule={cancelled.cron !== ""}
+          onClose={() => cancel(undefined)}
+        />
       )}
     </>
   );
+}
+
+function countsOf({ count, scheduleCount, approximate }: PendingPage): string {
+  const among = scheduleCount > 0 ? `, with ${plural(scheduleCount, "schedule")}` : "";
+  return `${approximate ? "About " : ""}${plural(count, "pending record")}${among}`;
 }

@@ -148,7 +148,7 @@ export function TruncateTopicDialog({
       onClose={onClose}
     >
       All its records are deleted on all servers, also those that consumers have not handled yet.
-      This cannot be undone.
+      Delayed records and schedules stay pending. This cannot be undone.
     </ConfirmDialog>
   );
 }
@@ -167,7 +167,8 @@ export function DeleteTopicDialog({ name, onClose }: Closable & { readonly name:
       onSubmit={remove}
       onClose={onClose}
     >
-      All its records are deleted on all servers, and its readers stop. This cannot be undone.
+      All its records are deleted on all servers, also its delayed records and schedules, and its
+      readers stop. This cannot be undone.
     </ConfirmDialog>
   );
 }

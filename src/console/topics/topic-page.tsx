@@ -153,7 +153,7 @@ function TabContent(
   if (path === "/topic/schema") return <Schemas topic={topic} />;
   if (path === "/topic/settings") return <Settings topic={topic} mayChange={may.administer} />;
   if (may.consume && path === "/topic/delayed")
-    return <Delayed topic={topic.name} mayCancel={may.produce} />;
+    return <Delayed topic={topic.name} mayChange={may.produce} />;
   if (may.consume) return <Records topic={topic} may={may} />;
   return (
     <div class="card">

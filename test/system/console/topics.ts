@@ -26,6 +26,56 @@ export function topicTests(): void {
     await page.getByRole("cell", { name: "0 9 1 1 * Europe/Berlin" }).waitFor();
   });
 
+  test("a person finds a schedule behind 10,000 pending records, opens, releases and cancels it", async () => {
+    await using server = await startTestServer({ topics: ["jobs"] });
+    const jobs = server.client().topic("jobs");
+    const later = { delayMs: 3_600_000 };
+    await Promise.all(
+      Array.from({ length: 10_000 }, (_, at) =>
+        jobs.produce({ value: "reminder" }, { id: `r${at}`, ...later }),
+      ),
+    );
+    // In another half of the year, so that it is behind the reminders on any day.
+    const cron = `0 9 1 ${((new Date().getUTCMonth() + 6) % 12) + 1} *`;
+    const report = { key: "sales", value: '{"report":"totals"}', headers: { team: MARKUP } };
+    await jobs.produce(report, { id: "report", cron, overlap: "skip" });
+    await using visitor = await visit(`${server.httpUrl}/console/topic/delayed?topic=jobs`);
+    const { page } = visitor;
+    const link = (name: string) => page.getByRole("link", { name, exact: true });
+    const confirm = (name: string, message: string): Promise<void> =>
+      expectMessage(page, message, () =>
+        page.getByRole("dialog").getByRole("button", { name }).click(),
+      );
+    await page.getByText("10,001 pending records, with 1 schedule").waitFor();
+    await page.getByRole("button", { name: "Next page" }).click();
+    await link("r50").waitFor();
+
+    await page.getByRole("radio", { name: "Schedules" }).check();
+    await link("report").click();
+    await page.getByRole("group", { name: "Value" }).getByText("totals").waitFor();
+    await expectAccessible(page);
+    await page.getByRole("button", { name: "Release now" }).click();
+    await confirm("Release", "report was released.");
+    assert.equal((await jobs.read(0)).text(), report.value);
+    await page.getByRole("button", { name: "Cancel report" }).click();
+    await confirm("Remove", "report was removed.");
+    await page.getByText("No pending record has this id").waitFor();
+    assert.equal(await jobs.pending("report"), undefined);
+
+    await page.getByRole("searchbox").fill("r9999");
+    await page.getByRole("button", { name: "Reschedule" }).click();
+    const day = new Date(Date.now() + 7 * 86_400_000).toISOString().slice(0, 10);
+    await page.getByLabel("Time").fill(`${day}T12:00:30`);
+    await confirm("Reschedule", "r9999 was rescheduled.");
+    assert.deepEqual((await jobs.pending("r9999"))?.at, new Date(`${day}T12:00:30Z`));
+
+    // The record is released while the question is open.
+    await page.getByRole("button", { name: "Cancel r9999" }).click();
+    await jobs.reschedule("r9999", { delayMs: 0 });
+    await page.getByRole("button", { name: "Remove" }).click();
+    await page.getByText("It is no longer pending").waitFor();
+  });
+
   test("a person creates, changes, truncates and deletes a topic", async () => {
     await using server = await startTestServer();
     const client = server.client();

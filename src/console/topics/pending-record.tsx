@@ -1,0 +1,225 @@
+/** One delayed record or schedule, and the dialogs that release, move and cancel it. */
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import { invalid, printable } from "#base";
+import { type PendingRecord, ProglogError } from "#clients/browser";
+import {
+  Button,
+  Card,
+  Empty,
+  Fact,
+  formatTime,
+  FormDialog,
+  Notice,
+  Problem,
+  sentence,
+  Skeleton,
+  TextField,
+  toast,
+} from "../kit/index.ts";
+import * as limits from "../limits.ts";
+import { Bytes, Headers, Value } from "../records/record-details.tsx";
+import { usePoll } from "../state/poll.ts";
+import { log } from "../state/server.ts";
+
+const WAS_GONE = "it is no longer pending: it was appended or cancelled meanwhile";
+
+export function scheduleText({ cron, timeZone }: Pick<PendingRecord, "cron" | "timeZone">): string {
+  return `${cron} ${timeZone || "UTC"}`;
+}
+
+interface Named {
+  readonly topic: string;
+  readonly id: string;
+}
+
+export function PendingDetails(
+  props: Named & { readonly mayChange: boolean; readonly listHref: string },
+): VNode {
+  const { topic, id } = props;
+  const { data, error } = usePoll(
+    id,
+    async (signal) => (await log.topic(topic).pending(id, { signal })) ?? null,
+    limits.pendingRecordPollMs,
+  );
+  const [dialog, open] = useState<"release" | "move" | "cancel">();
+  const back = (
+    <a class="button" href={props.listHref}>
+      Back to the list
+    </a>
+  );
+  const actions = (
+    <>
+      {back}
+      {data && props.mayChange && (
+        <>
+          <Button icon="play" onClick={() => open("release")}>
+            Release now
+          </Button>
+          <Button icon="clock" onClick={() => open("move")}>
+            Reschedule
+          </Button>
+          <Button icon="trash" label={`Cancel ${printable(id)}`} onClick={() => open("cancel")}>
+            Cancel
+          </Button>
+        </>
+      )}
+    </>
+  );
+  const shared = { topic, id, isSchedule: Boolean(data?.cron), onClose: () => open(undefined) };
+  return (
+    <>
+      <Problem error={error} />
+      {data?.problem && (
+        <Notice tone="warning" title="It was not appended">
+          {sentence(data.problem)}
+        </Notice>
+      )}
+      {data === null ? (
+        <div class="card">
+          <Empty
+            icon="search"
+            title="No pending record has this id"
+            text="It was appended or cancelled, or the id is not complete."
+          >
+            {back}
+          </Empty>
+        </div>
+      ) : (
+        <div class="pending-record">
+          <Card title={printable(id)} actions={actions}>
+            {data ? (
+              <Content record={data} />
+            ) : (
+              error === undefined && (
+                <p class="record-none">
+                  <Skeleton />
+                </p>
+              )
+            )}
+          </Card>
+        </div>
+      )}
+      {dialog === "release" && <ReleaseDialog {...shared} />}
+      {dialog === "move" && <MoveDialog {...shared} at={data?.at ?? new Date()} />}
+      {dialog === "cancel" && <CancelDialog {...shared} />}
+    </>
+  );
+}
+
+function Content({ record }: { readonly record: PendingRecord }): VNode {
+  const { at, cron, overlap, partition, key, value, headers } = record;
+  return (
+    <div class="record-details">
+      <div class="record-value">
+        {value?.length ? (
+          <Value bytes={value} stored={value} filter={undefined} />
+        ) : (
+          <p class="record-none">The value is {value === null ? "null" : "empty"}.</p>
+        )}
+      </div>
+      <div class="record-about">
+        <dl class="record-facts">
+          <Fact name="Due">{formatTime(at.getTime())}</Fact>
+          {cron && (
+            <Fact name="Schedule">
+              <span class="mono">{printable(scheduleText(record))}</span>
+            </Fact>
+          )}
+          {cron && <Fact name="Overlap">{overlap === "skip" ? "Skipped" : "Allowed"}</Fact>}
+          <Fact name="Partition">{partition ?? "Chosen at the release"}</Fact>
+          <Fact name="Key">
+            <Bytes bytes={key} filter={undefined} field="key" />
+          </Fact>
+        </dl>
+        {headers.length > 0 && <Headers headers={headers} filter={undefined} />}
+      </div>
+    </div>
+  );
+}
+
+interface DialogProps extends Named {
+  readonly isSchedule: boolean;
+  readonly onClose: () => void;
+}
+
+function ReleaseDialog({ topic, id, isSchedule, onClose }: DialogProps): VNode {
+  const release = async (signal: AbortSignal): Promise<void> => {
+    if (!(await log.topic(topic).reschedule(id, { delayMs: 0, signal }))) throw invalid(WAS_GONE);
+    toast(`${printable(id)} was released.`);
+  };
+  return (
+    <FormDialog
+      title={isSchedule ? "Run this schedule now?" : "Release this record now?"}
+      action="Release"
+      onSubmit={release}
+      onClose={onClose}
+    >
+      <p>
+        The record of <code class="literal">{printable(id)}</code> is appended to {topic}.
+        {isSchedule &&
+          " A schedule that skips overlaps still does so, and then continues at its usual times."}
+      </p>
+    </FormDialog>
+  );
+}
+
+function MoveDialog({
+  topic,
+  id,
+  isSchedule,
+  at,
+  onClose,
+}: DialogProps & { readonly at: Date }): VNode {
+  const [time, setTime] = useState(formatTime(at.getTime()).replace(" ", "T"));
+  const chosen = new Date(time);
+  const move = async (signal: AbortSignal): Promise<void> => {
+    if (!(await log.topic(topic).reschedule(id, { at: chosen, signal }))) throw invalid(WAS_GONE);
+    toast(`${printable(id)} was rescheduled.`);
+  };
+  return (
+    <FormDialog
+      title={isSchedule ? "Move the next occurrence" : "Reschedule this record"}
+      action="Reschedule"
+      canSubmit={!Number.isNaN(chosen.getTime())}
+      onSubmit={move}
+      onClose={onClose}
+    >
+      <TextField
+        label="Time"
+        hint="In the time zone of this browser. A past time means now."
+        type="datetime-local"
+        step={1}
+        value={time}
+        onChange={setTime}
+      />
+    </FormDialog>
+  );
+}
+
+export function CancelDialog({ topic, id, isSchedule, onClose }: DialogProps): VNode {
+  const cancel = async (signal: AbortSignal): Promise<void> => {
+    try {
+      if (!(await log.topic(topic).tryCancel(id, { signal }))) throw invalid(WAS_GONE);
+      toast(`${printable(id)} was removed.`);
+    } catch (caught) {
+      if (ProglogError.from(caught).code !== "UNKNOWN_METHOD") throw caught;
+      // A leader of release 0.4.0 cannot tell whether it was pending.
+      await log.topic(topic).cancel(id, { signal });
+    }
+  };
+  return (
+    <FormDialog
+      title={isSchedule ? "Remove this schedule?" : "Remove this pending record?"}
+      action="Remove"
+      isDangerous
+      onSubmit={cancel}
+      onClose={onClose}
+    >
+      <p>
+        <code class="literal">{printable(id)}</code> is removed. A record that has been appended
+        already stays in the topic.
+      </p>
+    </FormDialog>
+  );
+}
