@@ -1,5 +1,6 @@
 import {
   type ClosableStream,
+  invalid,
   type ProducerRecord,
   ProglogError,
   type RecordInput,
@@ -56,8 +57,14 @@ export interface BytesLog {
   producer(options?: ProducerOptions): Producer;
 }
 
+type BytesProducer<A extends Ack> = Pick<Producer<A>, "send" | "flush" | "close">;
+
 /** What a partition and a whole topic of bytes have in common. */
-interface BytesMethods {
+interface BytesMethods extends Pick<BytesLog, "produce"> {
+  readonly name: string;
+  read?: BytesLog["read"];
+  records(options: Omit<RecordsOptions, "from">): RecordStream | TopicStream;
+  producer(options: ProducerOptions): BytesProducer<Ack>;
   cancel(id: string, options: CallOptions): Promise<void>;
   pending(id: string, options: CallOptions): Promise<PendingRecord | undefined>;
   reschedule(id: string, options: RescheduleOptions): Promise<boolean>;
@@ -87,19 +94,24 @@ export interface ValuesOptions extends RecordsOptions, OnlyValid {}
  * fail validation are returned as invalid, and reading continues.
  */
 export class TypedLog<Input, Output = Input> {
-  readonly #log: BytesLog & BytesMethods;
+  readonly #log: BytesMethods;
   readonly #codec: Codec<Input, Output>;
   readonly #policies: RetryPolicies;
 
   /** @private Made by `Client.typed`. */
   constructor(
-    log: BytesLog & BytesMethods,
+    log: BytesMethods,
     codec: Codec<Input, Output>,
     policies: RetryPolicies = { retry: DEFAULT_RETRY, followRetry: FOLLOW_RETRY },
   ) {
     this.#log = log;
     this.#codec = codec;
     this.#policies = policies;
+  }
+
+  /** The name of the topic. */
+  get name(): string {
+    return this.#log.name;
   }
 
   /** Appends a value later, by a schedule, or unless it is a duplicate. */
@@ -135,7 +147,7 @@ export class TypedLog<Input, Output = Input> {
     return this.#log.tryCancel(id, options);
   }
 
-  /** Validates and encodes a value without sending it, for the output of a handler. */
+  /** Validates and encodes a value without sending it, for `record.produce(topic.name, …)` in a handler. */
   async toRecord(value: Input, meta: Meta = {}): Promise<ProducerRecord> {
     warnings.ofAppendOptions("toRecord()", meta, META_OPTIONS);
     return recordOf(this.#codec, value, meta);
@@ -163,6 +175,7 @@ export class TypedLog<Input, Output = Input> {
 
   /** Like `Client.read`. An invalid record is returned, not thrown. */
   async read(offset: number, options: ReadOptions = {}): Promise<TypedRecord<Output>> {
+    if (this.#log.read === undefined) throw invalid('read() needs one partition, not "all"');
     const record = await this.#log.read(offset, options);
     return new TypedReader(this.#codec, this.#policies, options).decode(record);
   }
@@ -194,7 +207,7 @@ const SEND_OPTIONS = { ...META_OPTIONS, signal: true } as const;
 
 /** A producer of values, with the guarantees of `Producer`. */
 export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposable {
-  readonly #producer: Producer<A>;
+  readonly #producer: BytesProducer<A>;
   readonly #codec: Codec<Input, unknown>;
   /** Settles when the last call of `send` has passed its value to the producer. */
   #tail: Promise<unknown> = Promise.resolve();
@@ -203,7 +216,7 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
   readonly #settled = (): void => void (this.#unsettled -= 1);
 
   /** @private Made by `TypedLog.producer`. */
-  constructor(producer: Producer<A>, codec: Codec<Input, unknown>) {
+  constructor(producer: BytesProducer<A>, codec: Codec<Input, unknown>) {
     this.#producer = producer;
     this.#codec = codec;
   }
@@ -318,87 +331,49 @@ function looksLikeRecord(value: unknown): boolean {
 
 /** The `WholeTopic` below a typed one. */
 interface BytesTopic extends BytesMethods {
-  produce(record: ProducerRecord, options: CallOptions): Promise<TopicProduceAnswer>;
-  producer(options: ProducerOptions): Producer<TopicAck>;
   records(options: TopicRecordsOptions): TopicStream;
 }
 
 export type TypedTopicStream<T> = ClosableStream<T> & Pick<TopicStream, "position">;
 
-/** A whole topic with values of one type. Its methods are those of `TypedLog`. */
-export class TypedTopic<Input, Output = Input> {
+/** The methods of `TypedLog` pass on the answers of a whole topic, which name the partition. */
+// oxlint-disable-next-line typescript/no-unsafe-declaration-merging, no-unused-vars -- it narrows inherited methods, and needs the parameters of the class
+export interface TypedTopic<Input, Output> {
+  /** Appends a value later, by a schedule, or unless it is a duplicate. */
+  produce(value: Input, options: Meta & ScheduleOptions): Promise<ScheduleAnswer>;
+  produce(value: Input, options?: Meta & CallOptions): Promise<TopicProduceAnswer>;
+  delete(key: string | Uint8Array, options?: CallOptions): Promise<TopicProduceAnswer>;
+  producer(options?: ProducerOptions): TypedProducer<Input, TopicAck>;
+}
+
+/** A whole topic with values of one type. Offsets belong to a partition, so `read` and `expectedOffset` are rejected. */
+// oxlint-disable-next-line typescript/no-unsafe-declaration-merging -- see the interface
+export class TypedTopic<Input, Output = Input> extends TypedLog<Input, Output> {
   readonly #topic: BytesTopic;
   readonly #codec: Codec<Input, Output>;
   readonly #policies: RetryPolicies;
 
   /** @private Made by `WholeTopic.typed`. */
   constructor(topic: BytesTopic, codec: Codec<Input, Output>, policies: RetryPolicies) {
+    super(topic, codec, policies);
     this.#topic = topic;
     this.#codec = codec;
     this.#policies = policies;
   }
 
-  /** Appends a value later, by a schedule, or unless it is a duplicate. */
-  produce(value: Input, options: Meta & ScheduleOptions): Promise<ScheduleAnswer>;
-  produce(value: Input, options?: Meta & CallOptions): Promise<TopicProduceAnswer>;
-  async produce(
-    value: Input,
-    options: Meta & CallOptions = {},
-  ): Promise<TopicProduceAnswer | ScheduleAnswer> {
-    const { key, headers, timestampMs, ...rest } = options;
-    const record = await recordOf(this.#codec, value, { key, headers, timestampMs });
-    return this.#topic.produce(record, rest);
-  }
-
-  /** Removes the pending record or the schedule with this id. */
-  cancel(id: string, options: CallOptions = {}): Promise<void> {
-    return this.#topic.cancel(id, options);
-  }
-
-  /** Like `Topic.pending`, with the decoded value. */
-  async pending(id: string, options: CallOptions = {}): Promise<TypedPending<Output> | undefined> {
-    return typedPending(this.#codec, await this.#topic.pending(id, options));
-  }
-
-  /** The same as `Topic.reschedule`. */
-  reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
-    return this.#topic.reschedule(id, options);
-  }
-
-  /** The same as `Topic.tryCancel`. */
-  tryCancel(id: string, options: CallOptions = {}): Promise<boolean> {
-    return this.#topic.tryCancel(id, options);
-  }
-
-  /** Validates and encodes a value without sending it, for the output of a handler. */
-  async toRecord(value: Input, meta: Meta = {}): Promise<ProducerRecord> {
-    warnings.ofAppendOptions("toRecord()", meta, META_OPTIONS);
-    return recordOf(this.#codec, value, meta);
-  }
-
-  async delete(key: string | Uint8Array, options: CallOptions = {}): Promise<TopicProduceAnswer> {
-    return this.#topic.produce(tombstone(key), options);
-  }
-
-  table(options: TableOptions = {}): Promise<Table<Output>> {
-    return typedTable(this.#topic, this.#codec, options);
-  }
-
-  producer(options: ProducerOptions = {}): TypedProducer<Input, TopicAck> {
-    return new TypedProducer(this.#topic.producer(options), this.#codec);
-  }
-
-  consumer(group: string, options: ConsumerOptions = {}): Consumer<TypedDelivery<Output>> {
-    return new TypedConsumer(this.#topic.consumer(group, options), this.#codec);
-  }
-
-  records(options: TopicRecordsOptions = {}): TypedTopicStream<TypedRecord<Output>> {
+  /** @private It cannot be called. It lets a subclass have a list of offsets in place of one. */
+  override records(options: never): never;
+  override records(options?: TopicRecordsOptions): TypedTopicStream<TypedRecord<Output>>;
+  override records(options: TopicRecordsOptions = {}): TypedTopicStream<TypedRecord<Output>> {
     const records = this.#topic.records(options);
     const reader = new TypedReader(this.#codec, this.#policies, options);
     return withPosition(reader.stream(records), () => reader.positionOf(records.position));
   }
 
-  values(options: TopicRecordsOptions & OnlyValid): TypedTopicStream<ValidRecord<Output>> {
+  /** @private As for `records`. */
+  override values(options: never): never;
+  override values(options: TopicRecordsOptions & OnlyValid): TypedTopicStream<ValidRecord<Output>>;
+  override values(options: TopicRecordsOptions & OnlyValid): TypedTopicStream<ValidRecord<Output>> {
     const { onInvalid, ...range } = options;
     const records = this.#topic.records(range);
     const reader = new TypedReader(this.#codec, this.#policies, range);
