@@ -49,7 +49,7 @@ export function scheduleOf(choice: DelayChoice): ScheduleOptions | undefined {
   if (dedupeMs !== undefined && dedupeId === undefined)
     throw invalid("--dedupe-window needs --dedupe-id");
   if ((time ?? dedupeId) === undefined) return undefined;
-  return { delayMs, at, cron, timeZone, overlap, id, dedupeId, dedupeMs } as ScheduleOptions;
+  return { delayMs, at, cron, timeZone, overlap, id, dedupeId, dedupeMs };
 }
 
 /** Prints a line for each accepted record, with the id that cancels it. `failed` ends the input. */

@@ -36,7 +36,7 @@ export const describedTransactionsMax = 5;
 /** After this time, the description is printed without them. */
 export const describeTransactionsTimeoutMs = 10_000;
 
-/** `topic describe` waits so long for the delayed records, which only the leader knows. */
+/** A command that mentions them waits so long for the delayed records, which only the leader knows. */
 export const describeDelayedTimeoutMs = 10_000;
 /** A file of `schema`, or an answer of another registry. An export repeats a schema for each of its subjects. */
 export const schemaInputBytesMax: number = 256 * 1024 * 1024;

@@ -46,7 +46,7 @@ test("the commands find, move, release and cancel pending records, and say what 
     const { code, stderr } = await cli(`topic ${command}`);
     assert.deepEqual([code, stderr.includes("jobs has no pending record r7")], [1, true]);
   }
-  assert.match(await run("topic cancel jobs r7 --json"), /"wasPending":false/);
+  assert.match(await run("topic cancel jobs r7 --json"), /"was_pending":false/);
   assert.match(await run("topic cancel jobs r8"), /no pending record r8: it was removed/);
 
   const left = "520 delayed records \\(1 schedule among them\\)";
