@@ -10,4 +10,4 @@ export { jsonCheckOf } from "./json/own-check.ts";
 export { namesSchema, type RecordPart } from "./payloads.ts";
 export { SchemaFormats } from "./schema-formats.ts";
 export type { FindSchema, InvalidRecord, Outcome } from "./schema-formats.ts";
-export type { Requester } from "./thread/threads.ts";
+export { problemText, type Requester } from "./thread/threads.ts";

@@ -16,15 +16,19 @@ export const reasonCharsMax = 400;
 
 export const threadsMax = 3;
 export const threadHeapMiBMax = 256;
-/** A thread keeps its schemas parsed. With more of them, or more text, a new thread replaces it. */
-export const threadSchemasMax = 512;
-export const threadSchemaBytesMax: number = 4 * MiB;
+export const threadYoungHeapMiBMax = 24;
+/** A thread keeps its schemas parsed. If they take more memory than this, a new thread replaces it. */
+export const threadLiveBytesMax: number = 96 * MiB;
+/** With more garbage than this and than half of its live memory, a thread collects it between two jobs. */
+export const threadGarbageBytesMax: number = 32 * MiB;
 export const threadIdleMs = 60_000;
 export const waitingJobsMax = 4_096;
 /** Decompressed batches that wait for a thread. */
 export const inflatedBatchesMax = 4;
-/** For one schema, comparison or record. */
+/** The processor time for one schema, comparison or record. */
 export const deadlineMs = 2_000;
+/** To parse a schema again. It has met `deadlineMs` before, perhaps narrowly or on a faster machine. */
+export const loadDeadlineMs = 10_000;
 /** For all records of a batch. */
 export const batchDeadlineMs = 10_000;
 /** After this time, a thread begins no further record before other clients were served. */
@@ -32,4 +36,5 @@ export const sliceMs = 20;
 /** What a thread gets at once. It also stops when it has made this much JSON. */
 export const sliceBytesMax: number = 1 * MiB;
 export const sliceRecordsMax = 8_192;
-export const sliceSchemasMax = 16;
+/** Each is looked up on the event loop. With few, a batch that mixes more would need a slice for each few records. */
+export const sliceSchemasMax = 512;

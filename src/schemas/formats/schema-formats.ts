@@ -3,9 +3,9 @@ import {
   BATCH_OVERHEAD_BYTES,
   BatchBuilder,
   batchCodec,
+  hasCode,
   limits as baseLimits,
   printable,
-  ProglogError,
   Semaphore,
   silentObserver,
 } from "#base";
@@ -15,8 +15,8 @@ import type { Leniency, ParsedTexts, Schema } from "./format.ts";
 import * as limits from "./limits.ts";
 import { Payloads, SCHEMA_HEADERS } from "./payloads.ts";
 import type { RecordPart, SchemaName } from "./payloads.ts";
-import type { LoadedName, ReadJob, ReadResult } from "./thread/jobs.ts";
-import { checkedBytes, partyOf, problemText, Threads } from "./thread/threads.ts";
+import type { LoadedName, Problem, ReadJob, ReadResult } from "./thread/jobs.ts";
+import { checkedBytes, partyOf, problemText, Threads, TooCostly } from "./thread/threads.ts";
 import type { Thread, Requester } from "./thread/threads.ts";
 
 /**
@@ -35,16 +35,24 @@ export interface InvalidRecord {
   /** Empty if the whole key or value is invalid. */
   readonly field: string;
   readonly message: string;
+  readonly kind: Problem["kind"];
+  /** The message without the position, and without any content of the record. */
+  readonly summary: string;
 }
 
-/** What reading a key or value has found. A valid one that is only checked has no outcome. */
-export interface Outcome extends InvalidRecord, SchemaName {
-  /** If this is defined, `field` and `message` are empty. */
-  readonly json?: string;
+/** What reading a key or value has found: its JSON, or a problem. A valid one that is only checked has no outcome. */
+export interface Outcome extends SchemaName {
+  readonly position: number;
+  readonly result: string | Problem;
 }
 
-/** A text says why there is no schema. With null, that is no problem. */
-type Found = Schema | string | null;
+/** With null, there is no schema, and that is no problem. */
+type Found = Schema | Problem | null;
+
+const UNCHECKED = wholeProblem(
+  "unchecked",
+  `the records that were sent with it take more than ${limits.batchDeadlineMs} ms; send fewer at once`,
+);
 
 interface Reading extends Requester {
   readonly goal: ReadJob["goal"];
@@ -164,33 +172,38 @@ export class SchemaFormats implements AsyncDisposable {
   async *#read(cursor: RecordCursor, reading: Reading): AsyncGenerator<Slice> {
     const { goal, parts, find, count = Infinity } = reading;
     let spentMs = 0;
+    let sliceCount = 0;
+    const readSlice = async (thread: Thread, job: Job): Promise<ReadResult> => {
+      // Most batches have one slice, and the clock would double its cost.
+      if (sliceCount++ === 0) return readIn(thread, job);
+      const [beganAtMs, beganWithMs] = [performance.now(), thread.processorMs()];
+      const result = await readIn(thread, job);
+      spentMs += Math.min(performance.now() - beganAtMs, thread.processorMs() - beganWithMs);
+      return result;
+    };
     for (let first = 0; ;) {
       const payloads = new Payloads(cursor, parts, first, count);
       const { names, positions, end } = payloads;
       if (end === first) return;
       first = end;
       const found = await Promise.all(names.map((name) => schemaFor(name, find)));
-      // Other binary data can look as if it named a schema.
-      const schemas = found.map((each) =>
-        goal === "decode" && typeof each === "string" ? null : each,
-      );
+      const schemas = found.map((each): Found => {
+        if (typeof each !== "string") return each;
+        // Other binary data can look as if it named a schema.
+        return goal === "decode" ? null : wholeProblem("invalid", each);
+      });
       if (schemas.every((each) => each === null)) {
         yield { end, outcomes: [] };
         continue;
       }
-      const spans = new Int32Array(payloads.spans);
-      const job = { goal, bytes: payloads.copyBytes(), spans, from: 0 };
+      const job = { goal, payloads, schemas, spans: new Int32Array(payloads.spans), from: 0 };
       while (job.from < positions.length) {
         if (spentMs > limits.batchDeadlineMs)
-          schemas.fill("checking its batch takes too long; send fewer records at once");
-        const result = await this.#threads.use(reading, (thread) =>
-          readIn(thread, job, schemas, names).finally(() => (spentMs += thread.spentMs)),
-        );
-        job.from = result.next;
-        const outcomes = result.outcomes.map(([at, read]): Outcome => {
-          const where = { position: positions[at] as number, ...payloads.nameOf(at) };
-          if (typeof read === "string") return { json: read, field: "", message: "", ...where };
-          return { field: printable(read.field), message: problemText(read), ...where };
+          job.schemas = job.schemas.map((each) => (isSchema(each) ? UNCHECKED : each));
+        const read = await this.#threads.use(reading, (thread) => readSlice(thread, job));
+        job.from = read.next;
+        const outcomes = read.outcomes.map(([at, result]): Outcome => {
+          return { position: positions[at] as number, result, ...payloads.nameOf(at) };
         });
         yield { end: positions[job.from] ?? end, outcomes };
       }
@@ -209,36 +222,67 @@ async function schemaFor({ part, name }: SchemaName, find: FindSchema): Promise<
   return `it names no schema; write it with a registry's serializer for ${schema.type}`;
 }
 
+function isSchema(found: Found): found is Schema {
+  return found !== null && "text" in found;
+}
+
+function wholeProblem(kind: Problem["kind"], reason: string): Problem {
+  return { kind, field: "", maskedField: "", reason };
+}
+
+interface Job extends Pick<ReadJob, "goal" | "spans" | "from"> {
+  readonly payloads: Payloads;
+  readonly schemas: Found[];
+}
+
 /**
- * If a schema or a payload ends the thread, it gets the reason in place of its schema, and nothing
- * counts as read. The next slice then reads the others again.
+ * Reads the payloads whose schemas the thread has, or can parse within one slice. If a schema or a payload ends
+ * the thread, it gets the problem in place of its schema, and nothing counts as read. The next slice then reads
+ * the others again.
  */
-async function readIn(
-  thread: Thread,
-  job: Omit<ReadJob, "schemas">,
-  schemas: Found[],
-  names: readonly SchemaName[],
-): Promise<ReadResult> {
-  const loaded: (LoadedName | string | null)[] = [];
+async function readIn(thread: Thread, job: Job): Promise<ReadResult> {
+  const { goal, payloads, schemas, spans, from } = job;
+  const loaded = schemas.map((each): LoadedName | Problem | null => (isSchema(each) ? null : each));
+  const endsAtMs = performance.now() + limits.sliceMs;
+  let loading: number | undefined;
   try {
-    for (const [at, schema] of schemas.entries()) {
-      if (schema === null || typeof schema === "string") loaded.push(schema);
-      else loaded.push({ key: await thread.keyOf(schema), indexes: names[at]?.indexes });
+    let to = from;
+    for (; 3 * to < spans.length; to++) {
+      loading = spans[3 * to + 2] as number;
+      const schema = schemas[loading] as Found;
+      if (loaded[loading] !== null || !isSchema(schema)) continue;
+      if (to > from && performance.now() >= endsAtMs) break;
+      const key = await thread.keyOf(schema);
+      loaded[loading] = { key, indexes: payloads.names[loading]?.indexes };
     }
-    thread.progress[0] = job.from;
-    return await thread.run("read", { schemas: loaded, ...job });
+    loading = undefined;
+    thread.progress[0] = from;
+    const bytes = payloads.copyBytes();
+    return await thread.run("read", { goal, bytes, spans, from, to, schemas: loaded });
   } catch (caught) {
-    const isRefusal = caught instanceof ProglogError && caught.code === "INVALID_ARGUMENT";
-    if (!isRefusal || schemas.every((each) => typeof each === "string")) throw caught;
-    if (loaded.length < schemas.length)
-      schemas[loaded.length] = `its schema cannot be used: ${caught.message}`;
-    else job.spans[3 * Atomics.load(thread.progress, 0) + 2] = schemas.push(caught.message) - 1;
-    return { next: job.from, outcomes: [] };
+    if (!hasCode(caught, "INVALID_ARGUMENT") || !schemas.some(isSchema)) throw caught;
+    const { message } = caught;
+    const kind = caught instanceof TooCostly ? "costly" : "invalid";
+    if (loading !== undefined)
+      schemas[loading] = wholeProblem(kind, `its schema cannot be used: ${message}`);
+    else {
+      const payload = Atomics.load(thread.progress, 0);
+      spans[3 * payload + 2] = schemas.push(wholeProblem(kind, message)) - 1;
+    }
+    return { next: from, outcomes: [] };
   }
 }
 
 function invalidRecord(outcome: Outcome, first: number, ofRecord = ""): InvalidRecord {
-  const { position, part, field } = outcome;
-  const message = `the ${part}${ofRecord} does not fit the schema: ${outcome.message}`;
-  return { position: first + position, part, field, message };
+  const { position, part } = outcome;
+  const { kind, field, maskedField, reason } = outcome.result as Problem;
+  const verdict = kind === "invalid" ? "does not fit the schema" : "could not be checked";
+  return {
+    position: first + position,
+    part,
+    kind,
+    field: printable(field),
+    message: `the ${part}${ofRecord} ${verdict}: ${problemText({ field, reason })}`,
+    summary: `the ${part} ${verdict}: ${problemText({ field: maskedField, reason })}`,
+  };
 }

@@ -4,6 +4,7 @@ import {
   batchEndOffset,
   CopyBatchBuilder,
   gapBatches,
+  heldEntries,
   isCompressed,
   ProglogError,
   readBatchHeader,
@@ -12,7 +13,7 @@ import {
   storedCrcOf,
 } from "#base";
 import type { RecordCursor } from "#base";
-import { namesSchema } from "#schemas/formats";
+import { namesSchema, problemText } from "#schemas/formats";
 import type { FindSchema, Outcome, SchemaFormats, Requester } from "#schemas/formats";
 import type { PartitionReader } from "#server/service";
 import { cursorIn, inflateBatch, isUnreadable } from "#storage/compression";
@@ -21,6 +22,9 @@ import * as limits from "./limits.ts";
 
 /** A guess at the size of a decoded record, so that a small read decodes few. */
 const RECORD_BYTES = 256;
+
+/** A batch is copied for the thread, and its JSON on the way back and into the new batch. */
+const COPIES = 4;
 
 /** A read in progress. */
 interface Read extends Requester {
@@ -36,6 +40,7 @@ export class Decoding {
   readonly #storedBytes = new WeakMap<Uint8Array, ReadonlyMap<number, number>>();
   readonly #formats: SchemaFormats;
   readonly #inflated = new Semaphore(limits.decodedInflationsMax, { perSubjectMax: 1 });
+  readonly #large = new Semaphore(limits.decodedLargeBatchesMax);
 
   constructor(formats: SchemaFormats) {
     this.#formats = formats;
@@ -50,14 +55,7 @@ export class Decoding {
       read: async (offset, leftBytes, signal, isolation) => {
         const { topic } = log;
         const read: Read = { find, client, topic, signal, batches: [], offset, leftBytes };
-        const stored = await log.read(offset, leftBytes, signal, isolation);
-        const endsAtMs = performance.now() + limits.decodedReadMs;
-        for (const batch of stored) {
-          const add = (): Promise<void> => this.#add(batch, read);
-          await (isCompressed(batch) ? this.#inflated.run(add, client) : add());
-          const isFull = read.leftBytes <= 0 || read.offset < batchEndOffset(batch);
-          if (isFull || performance.now() >= endsAtMs) break;
-        }
+        await this.#fill(read, () => log.read(offset, leftBytes, signal, isolation));
         return read.batches;
       },
     };
@@ -68,13 +66,45 @@ export class Decoding {
     return new Proxy<PartitionReader>(log, { get });
   }
 
+  /** A read that waits with a large batch holds no memory: it reads the batch again when it is next. */
+  async #fill(read: Read, readStored: () => Promise<readonly Uint8Array[]>): Promise<void> {
+    let stored = await readStored();
+    if (stored.every(({ length }) => length <= baseLimits.batchBytesMax))
+      return this.#addAll(stored, read);
+    const wait = this.#large.acquire(read.client);
+    try {
+      if (wait !== undefined) {
+        stored = [];
+        await wait;
+        stored = await readStored();
+      }
+      await this.#addAll(stored, read);
+    } finally {
+      this.#large.release(read.client);
+    }
+  }
+
+  #addAll(stored: readonly Uint8Array[], read: Read): Promise<void> {
+    const endsAtMs = performance.now() + limits.decodedReadMs;
+    const storedBytes = stored.reduce((sum, { length }) => sum + length, 0);
+    return holding(storedBytes, async () => {
+      for (const batch of stored) {
+        const add = (): Promise<void> => this.#add(batch, read);
+        await (isCompressed(batch) ? this.#inflated.run(add, read.client) : add());
+        const isFull = read.leftBytes <= 0 || read.offset < batchEndOffset(batch);
+        if (isFull || performance.now() >= endsAtMs) break;
+      }
+    });
+  }
+
   /** Adds at least one offset, unless the read has batches already. */
   async #add(batch: Uint8Array, read: Read): Promise<void> {
     const open = await openerOf(batch, read.client);
-    if (open === undefined) {
-      push(read, [batch]);
-      return;
-    }
+    if (open === undefined) push(read, [batch]);
+    else await holding(COPIES * open().bytes.length, () => this.#addDecoded(batch, open, read));
+  }
+
+  async #addDecoded(batch: Uint8Array, open: () => RecordCursor, read: Read): Promise<void> {
     const [ahead, cursor] = [open(), open()];
     for (const each of [ahead, cursor]) each.skipTo(read.offset);
     const countMax = Math.max(1, Math.ceil(read.leftBytes / RECORD_BYTES));
@@ -100,6 +130,16 @@ export class Decoding {
     for (const each of batches) this.#storedBytes.set(each, sizes);
     if (isWhole) batches.push(...gapBatches(copy.nextOffset, batchEndOffset(batch), leaderEpoch));
     push(read, batches);
+  }
+}
+
+/** The meter lets other answers wait for this memory. */
+async function holding<T>(bytes: number, work: () => Promise<T>): Promise<T> {
+  heldEntries.bytes += bytes;
+  try {
+    return await work();
+  } finally {
+    heldEntries.bytes -= bytes;
   }
 }
 
@@ -142,9 +182,10 @@ function replaced(
   }
   const record = { key: cursor.key(), value: cursor.value(), headers: [...cursor.headers()] };
   sizes.set(cursor.offset, recordBytes(record));
-  for (const { part, name, json, message } of outcomes) {
-    if (json !== undefined) record[part] = Buffer.from(json);
-    const [kind, text] = json === undefined ? ["undecoded", message] : ["schema", String(name)];
+  for (const { part, name, result } of outcomes) {
+    const isJson = typeof result === "string";
+    if (isJson) record[part] = Buffer.from(result);
+    const [kind, text] = isJson ? ["schema", String(name)] : ["undecoded", problemText(result)];
     record.headers.push({ key: `proglog-${part}-${kind}`, value: Buffer.from(text) });
   }
   builder.addChecked(record, cursor.timestampMs);

@@ -25,5 +25,15 @@ export const attemptsMax = 200;
 
 /** Compressed batches that are being decoded. Each can take `readableBatchBytesMax`. */
 export const decodedInflationsMax = 2;
+/** The same for stored batches above `batchBytesMax`. Decoding takes ten times their size. */
+export const decodedLargeBatchesMax = 1;
 /** After this time, a read decodes no further batch. */
 export const decodedReadMs = 100;
+
+/** The different reasons for refused records that are kept for a topic, and the topics that have some. */
+export const keptRefusalsMax = 10;
+export const refusalTopicsMax = 500;
+/** In this time, `schemas.record-refused` is logged at most so often. */
+export const refusalLogIntervalMs = 60_000;
+export const loggedRefusalsMax = 100;
+export const loggedRefusalsPerTopicMax = 5;

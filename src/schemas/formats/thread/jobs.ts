@@ -2,7 +2,7 @@
 import { compareAvro } from "../avro/compare.ts";
 import { checkAvro, decodeAvro } from "../avro/read.ts";
 import { parseAvro, printAvro } from "../avro/schema.ts";
-import { checkDecodedLength, pathText, Refusal, refuse } from "../format.ts";
+import { checkDecodedLength, pathText, Refusal } from "../format.ts";
 import type { Format, Leniency, ParsedTexts, Payload, Schema, SchemaType } from "../format.ts";
 import { parseExactly, printJson, withSortedKeys } from "../json-text.ts";
 import { compareJson } from "../json/compare.ts";
@@ -41,7 +41,12 @@ export const FORMATS: Readonly<Record<SchemaType, Format<unknown>>> = {
 };
 
 export interface Problem {
+  /** A record is `costly` if its check exceeds a limit, and `unchecked` if earlier ones took the time of its batch. */
+  readonly kind: "invalid" | "costly" | "unchecked";
   readonly field: string;
+  /** With `*` for each name that is not in the schema: the keys of a map are content of the record. */
+  readonly maskedField: string;
+  /** It never quotes the record. */
   readonly reason: string;
 }
 
@@ -51,8 +56,9 @@ export interface ReadJob {
   /** For each payload: its start, its end, and its index in `schemas`. */
   readonly spans: Int32Array;
   readonly from: number;
-  /** A text is the problem of all payloads that name this schema. Those with null are skipped. */
-  readonly schemas: readonly (LoadedName | string | null)[];
+  readonly to: number;
+  /** A problem is that of all payloads that name this schema. Those with null are skipped. */
+  readonly schemas: readonly (LoadedName | Problem | null)[];
 }
 
 export type LoadedName = { readonly key: number } & Pick<Payload, "indexes">;
@@ -63,10 +69,37 @@ export interface ReadResult {
   readonly outcomes: readonly (readonly [payload: number, outcome: Problem | string])[];
 }
 
-/** Every failure counts as a refusal: libraries throw plain errors, and input can exhaust the stack. */
-export function problemOf(caught: unknown): Problem {
-  const field = caught instanceof Refusal ? pathText(caught.path) : "";
-  return { field: shortened(field), reason: shortened((caught as Error).message) };
+/**
+ * A failure counts as a refusal: libraries throw plain errors, and input can exhaust the stack. Only a lack of
+ * memory in the machine says nothing about the input. It is thrown again, and ends the thread.
+ */
+export function problemOf(caught: unknown, isNamed = (_name: string): boolean => true): Problem {
+  const { message } = caught as Error;
+  const isRefusal = caught instanceof Refusal;
+  if (!isRefusal && /^(Array buffer allocation failed|Failed to allocate memory)/.test(message))
+    throw caught;
+  const path = isRefusal ? caught.path : [];
+  const masked = path.map((step) => (typeof step === "number" || isNamed(step) ? step : "*"));
+  return {
+    kind: "invalid",
+    field: shortened(pathText(path)),
+    maskedField: shortened(pathText(masked)),
+    reason: shortened(message),
+  };
+}
+
+/** All keys and strings in a JSON Schema and in its references. */
+function namesIn(root: Schema): Set<unknown> {
+  const names = new Set<unknown>();
+  const schemas = new Set([root]);
+  for (const { text, references } of schemas) {
+    JSON.parse(text, (key, value: unknown) => {
+      names.add(key);
+      if (typeof value === "string") names.add(value);
+    });
+    for (const { schema } of references) schemas.add(schema);
+  }
+  return names;
 }
 
 function shortened(text: string): string {
@@ -76,11 +109,15 @@ function shortened(text: string): string {
 interface Loaded {
   readonly format: Format<unknown>;
   readonly parsed: unknown;
+  readonly isNamed: (name: string) => boolean;
 }
 
 export class Jobs {
   readonly #loaded: Loaded[] = [];
   readonly #progress: Int32Array;
+  /** A number for each text, and each list of references by its names and numbers. */
+  readonly #textIds = new Map<string, number>();
+  readonly #lists = new Map<string, Schema["references"]>();
 
   /** `progress` is shared with the server, and has the payload that is being read. */
   constructor(progress: Int32Array) {
@@ -90,7 +127,39 @@ export class Jobs {
   /** Returns the key by which other jobs name the schema. */
   load(schema: Schema): number {
     const format = FORMATS[schema.type];
-    return this.#loaded.push({ format, parsed: format.parse(schema) }) - 1;
+    const shared = { ...schema, references: this.#sharedReferences(schema) };
+    let names: Set<unknown> | undefined;
+    // The paths of the other formats have only the names of the schema.
+    const isNamed = (name: string): boolean =>
+      shared.type !== "JSON" || (names ??= namesIn(shared)).has(name);
+    return this.#loaded.push({ format, parsed: format.parse(shared), isNamed }) - 1;
+  }
+
+  /**
+   * Each message brings its own copy of the references, and many schemas can refer to a large one. Equal lists
+   * become one object, by which parsers recognize what they have read before.
+   */
+  #sharedReferences(root: Schema): Schema["references"] {
+    const positions = new Map([[root, 0]]);
+    const description: unknown[] = [root.type];
+    for (const schema of positions.keys()) {
+      for (const { schema: each } of schema.references)
+        if (!positions.has(each)) positions.set(each, positions.size);
+      description.push(
+        schema === root ? null : this.#idOf(schema.text),
+        schema.references.map((each) => [each.name, positions.get(each.schema)]),
+      );
+    }
+    const key = JSON.stringify(description);
+    const references = this.#lists.get(key) ?? root.references;
+    this.#lists.set(key, references);
+    return references;
+  }
+
+  #idOf(text: string): number {
+    const id = this.#textIds.get(text) ?? this.#textIds.size;
+    this.#textIds.set(text, id);
+    return id;
   }
 
   parse(schema: Schema): ParsedTexts {
@@ -116,18 +185,21 @@ export class Jobs {
     return reasons.slice(0, limits.reasonsMax).map(shortened);
   }
 
-  read({ goal, spans, from, schemas, bytes: { buffer } }: ReadJob): ReadResult {
+  read({ goal, spans, from, to, schemas, bytes: { buffer } }: ReadJob): ReadResult {
     const bytes = Buffer.from(buffer);
     const outcomes: [number, Problem | string][] = [];
     const endsAtMs = performance.now() + limits.sliceMs;
     let next = from;
-    for (let chars = 0; 3 * next < spans.length && chars < limits.sliceBytesMax;) {
+    for (let chars = 0; next < to && chars < limits.sliceBytesMax;) {
       const index = (this.#progress[0] = next++);
       const schema = schemas[spans[3 * index + 2] as number] as ReadJob["schemas"][number];
       if (schema === null) continue;
+      if ("reason" in schema) {
+        outcomes.push([index, schema]);
+        continue;
+      }
+      const { format, parsed, isNamed } = this.#loaded[schema.key] as Loaded;
       try {
-        if (typeof schema === "string") refuse(schema);
-        const { format, parsed } = this.#loaded[schema.key] as Loaded;
         const at = spans[3 * index] as number;
         const end = spans[3 * index + 1] as number;
         const payload = { bytes, at, end, indexes: schema.indexes };
@@ -140,7 +212,7 @@ export class Jobs {
           chars += json.length;
         }
       } catch (caught) {
-        outcomes.push([index, problemOf(caught)]);
+        outcomes.push([index, problemOf(caught, isNamed)]);
       }
       if (performance.now() >= endsAtMs) break;
     }

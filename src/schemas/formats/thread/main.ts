@@ -1,16 +1,64 @@
 /** The program of a thread. Its first message says that it is ready. */
+import { getHeapStatistics } from "node:v8";
 import { parentPort, workerData } from "node:worker_threads";
+import * as limits from "../limits.ts";
 import { Jobs, problemOf } from "./jobs.ts";
+import type { Problem } from "./jobs.ts";
+import { ownStatFile } from "./processor-time.ts";
+
+export interface Answer {
+  readonly result?: unknown;
+  readonly problem?: Problem;
+  /** Sent apart from the results, and only now and then. */
+  readonly memory?: Memory;
+}
+
+export interface Memory {
+  readonly bytes: number;
+  /** What the last collection has left: the program, and the parsed schemas. */
+  readonly liveBytes: number;
+}
+
+/** A thread cannot allocate much in this time, and the statistics take longer than a small job. */
+const MEMORY_INTERVAL_MS = 10;
+/** Smaller changes are not reported. */
+const MEMORY_STEP_BYTES = 2 ** 20;
 
 // A batch can have a refusal for each record, and their stacks are never shown.
 Error.stackTraceLimit = 0;
 const jobs = new Jobs(workerData as Int32Array);
+let liveBytes = 0;
+let reportedBytes = 0;
+let measuredAtMs = -Infinity;
 
-parentPort?.on("message", ([name, given]: [keyof Jobs, unknown[]]) => {
+function answerTo([name, given]: [keyof Jobs, unknown[]]): Answer {
   try {
-    parentPort?.postMessage({ result: (jobs[name] as (...given: unknown[]) => unknown)(...given) });
+    return { result: (jobs[name] as (...given: unknown[]) => unknown)(...given) };
   } catch (caught) {
-    parentPort?.postMessage({ problem: problemOf(caught) });
+    return { problem: problemOf(caught) };
   }
+}
+
+/** V8 would leave the garbage of a large record until the heap is nearly full, and does nothing in an idle thread. */
+function reportMemory(): void {
+  let heap = getHeapStatistics();
+  const usedBytes = (): number => heap.used_heap_size + heap.external_memory;
+  if (usedBytes() > liveBytes + Math.max(limits.threadGarbageBytesMax, liveBytes / 2)) {
+    globalThis.gc?.();
+    heap = getHeapStatistics();
+    liveBytes = heap.used_heap_size;
+  }
+  const bytes = heap.total_physical_size + heap.external_memory;
+  if (Math.abs(bytes - reportedBytes) < MEMORY_STEP_BYTES) return;
+  reportedBytes = bytes;
+  parentPort?.postMessage({ memory: { bytes, liveBytes } } satisfies Answer);
+}
+
+parentPort?.on("message", (job: [keyof Jobs, unknown[]]) => {
+  parentPort?.postMessage(answerTo(job));
+  if (performance.now() - measuredAtMs < MEMORY_INTERVAL_MS) return;
+  measuredAtMs = performance.now();
+  // After this call has returned, nothing refers to the bytes of the job.
+  setImmediate(reportMemory);
 });
-parentPort?.postMessage({});
+parentPort?.postMessage({ result: ownStatFile() } satisfies Answer);

@@ -1,5 +1,6 @@
 import { Worker } from "node:worker_threads";
 import {
+  heldEntries,
   invalid,
   limitError,
   printable,
@@ -12,7 +13,10 @@ import type { Observer } from "#base";
 import { reasonAt } from "../format.ts";
 import type { Schema } from "../format.ts";
 import * as limits from "../limits.ts";
+import { setThreadFlags } from "./flags.ts";
 import type { Jobs, Problem } from "./jobs.ts";
+import type { Answer } from "./main.ts";
+import { processorClock } from "./processor-time.ts";
 import { threadProgram } from "./program.ts";
 
 export interface Requester {
@@ -28,8 +32,15 @@ export function partyOf({ client, topic = "" }: Requester): string {
   return client ? `client ${client}` : `topic ${topic}`;
 }
 
-/** A deadline is counted in ticks, so that a pause of the whole process does not refuse valid input. */
+/** How often the processor time of a job is read. Most jobs end before the first time. */
 const TICK_MS = 100;
+
+/** A job has needed too much time or memory, and would do so again. */
+export class TooCostly extends ProglogError {
+  constructor(reason: string) {
+    super("INVALID_ARGUMENT", reason);
+  }
+}
 
 /** The threads of a server. They start at first use, and clients are served round robin. */
 export class Threads implements AsyncDisposable {
@@ -48,7 +59,14 @@ export class Threads implements AsyncDisposable {
     const { client = "", signal } = requester;
     const run = async (): Promise<T> => {
       throwIfAborted(signal);
-      return this.#idleThread(await threadProgram()).use(work);
+      const program = await threadProgram();
+      const thread = this.#idleThread() ?? this.#newThread(program);
+      try {
+        return await thread.use(work);
+      } catch (caught) {
+        if (!thread.wasCrowded) throw caught;
+        return this.#newThread(program).use(work);
+      }
     };
     const [queue, party] = [client === "" ? this.#unnamedSlots : this.#slots, partyOf(requester)];
     if (!queue.mayWait(party, limits.waitingJobsMax)) {
@@ -58,9 +76,13 @@ export class Threads implements AsyncDisposable {
     return queue.run(client === "" ? () => this.#slots.run(run) : run, party);
   }
 
-  #idleThread(program: string): Thread {
-    if (this.#isClosed) throw stopped();
+  #idleThread(): Thread | undefined {
     for (const thread of this.#all) if (thread.isIdle) return thread;
+    return undefined;
+  }
+
+  #newThread(program: string): Thread {
+    if (this.#isClosed) throw stopped();
     const thread: Thread = new Thread(program, () => this.#all.delete(thread));
     this.#all.add(thread);
     return thread;
@@ -78,36 +100,57 @@ function stopped(cause?: unknown): ProglogError {
   });
 }
 
-/** Runs one job at a time. It ends if a job needs too much time or memory. */
+/** Runs one job at a time. It ends if a job needs too much time or memory. The meter counts its memory. */
 export class Thread {
-  /** The time of the jobs of this use. */
-  spentMs = 0;
   /** See `Jobs`. */
   readonly progress: Int32Array = new Int32Array(new SharedArrayBuffer(4));
+  /** Its heap became full while it had the schemas of earlier uses, so the last job may not be the cause. */
+  wasCrowded = false;
+  /** The processor time so far. A call takes as long as a small job. */
+  processorMs: () => number = () => 0;
   readonly #worker: Worker;
   readonly #ready: Promise<unknown>;
   readonly #keys = new WeakMap<Schema, number>();
-  #loadedBytes = 0;
+  #isNew = true;
+  #heldBytes = 0;
+  #hasTooManySchemas = false;
   #idleTimer: NodeJS.Timeout | undefined;
   #caller: { resolve(result: unknown): void; reject(error: Error): void } | undefined;
   #failure: ProglogError | undefined;
 
   constructor(program: string, onExit: () => void) {
-    const resourceLimits = { maxOldGenerationSizeMb: limits.threadHeapMiBMax };
+    const resourceLimits = {
+      maxOldGenerationSizeMb: limits.threadHeapMiBMax,
+      maxYoungGenerationSizeMb: limits.threadYoungHeapMiBMax,
+    };
     // The options of the process, such as loaders and preloaded modules, are not for this thread.
     const options = { eval: true, execArgv: [], env: {}, resourceLimits };
-    this.#worker = new Worker(program, { workerData: this.progress, ...options })
-      .on("message", ({ result, problem }: { result: unknown; problem?: Problem }) => {
-        if (problem === undefined) this.#caller?.resolve(result);
-        else this.#caller?.reject(invalid(problemText(problem)));
-      })
+    const restoreFlags = setThreadFlags();
+    try {
+      this.#worker = new Worker(program, { workerData: this.progress, ...options });
+    } catch (caught) {
+      // The process may have too many threads at the moment.
+      restoreFlags();
+      throw stopped(caught);
+    }
+    this.#worker
+      .on("message", (answer: Answer) => this.#onAnswer(answer))
       .on("error", (error: NodeJS.ErrnoException) => {
         const isFull = error.code === "ERR_WORKER_OUT_OF_MEMORY";
         const reason = `checking it needs more than ${limits.threadHeapMiBMax} MiB`;
-        void this.end(isFull ? invalid(reason) : stopped(error));
+        this.wasCrowded = isFull && !this.#isNew;
+        void this.end(isFull && this.#isNew ? new TooCostly(reason) : stopped(error));
       })
-      .on("exit", () => void this.end().then(onExit));
-    this.#ready = this.#answer().then(() => this.#worker.unref());
+      .on("exit", () => {
+        this.#hold(0);
+        void this.end().then(onExit);
+      });
+    this.#ready = this.#answer()
+      .finally(restoreFlags)
+      .then((statFile) => {
+        this.processorMs = processorClock(statFile as string | undefined);
+        this.#worker.unref();
+      });
   }
 
   get isIdle(): boolean {
@@ -117,12 +160,12 @@ export class Thread {
   async use<T>(work: (thread: Thread) => Promise<T>): Promise<T> {
     clearTimeout(this.#idleTimer);
     this.#idleTimer = undefined;
-    this.spentMs = 0;
     try {
       await this.#ready;
       return await work(this);
     } finally {
-      if (this.#failure || this.#loadedBytes > limits.threadSchemaBytesMax) void this.end();
+      this.#isNew = false;
+      if (this.#failure || this.#hasTooManySchemas) void this.end();
       else this.#idleTimer = setTimeout(() => void this.end(), limits.threadIdleMs).unref();
     }
   }
@@ -130,33 +173,53 @@ export class Thread {
   async keyOf(schema: Schema): Promise<number> {
     let key = this.#keys.get(schema);
     if (key === undefined) {
-      const bytesMin = limits.threadSchemaBytesMax / limits.threadSchemasMax;
-      this.#loadedBytes += Math.max(checkedBytes(schema), bytesMin);
+      checkedBytes(schema);
       key = await this.run("load", schema);
       this.#keys.set(schema, key);
     }
     return key;
   }
 
-  /** Rejects with `INVALID_ARGUMENT` after the deadline too, because a retry would take as long. */
+  /**
+   * Rejects with `TooCostly` after the deadline. That counts processor time, so it says something about the job
+   * and nothing about the load of the machine. A thread waits for nothing else, so it needs no other deadline.
+   */
   async run<Name extends keyof Jobs>(
     name: Name,
     ...given: Parameters<Jobs[Name]>
   ): Promise<ReturnType<Jobs[Name]>> {
     if (this.#failure !== undefined) throw this.#failure;
     this.#worker.postMessage([name, given]);
-    const beganAtMs = performance.now();
-    let ticks = 0;
+    const deadlineMs = name === "load" ? limits.loadDeadlineMs : limits.deadlineMs;
+    let spentMs = 0;
+    let lastMs: number | undefined;
     const timer = setInterval(() => {
-      if (++ticks * TICK_MS < limits.deadlineMs) return;
-      void this.end(invalid(`checking it takes more than ${limits.deadlineMs} ms`));
+      const nowMs = this.processorMs();
+      // The time of a whole process can grow faster than that of any thread.
+      spentMs += Math.min(nowMs - (lastMs ?? nowMs), TICK_MS);
+      lastMs = nowMs;
+      if (spentMs < deadlineMs) return;
+      void this.end(new TooCostly(`checking it takes more than ${deadlineMs} ms`));
     }, TICK_MS);
     try {
       return (await this.#answer()) as ReturnType<Jobs[Name]>;
     } finally {
       clearInterval(timer);
-      this.spentMs += Math.min(performance.now() - beganAtMs, (ticks + 1) * TICK_MS);
     }
+  }
+
+  #onAnswer({ result, problem, memory }: Answer): void {
+    if (memory !== undefined) {
+      this.#hold(memory.bytes);
+      this.#hasTooManySchemas = memory.liveBytes > limits.threadLiveBytesMax;
+      if (this.#hasTooManySchemas && this.isIdle) void this.end();
+    } else if (problem === undefined) this.#caller?.resolve(result);
+    else this.#caller?.reject(invalid(problemText(problem)));
+  }
+
+  #hold(bytes: number): void {
+    heldEntries.bytes += bytes - this.#heldBytes;
+    this.#heldBytes = bytes;
   }
 
   #answer(): Promise<unknown> {
@@ -171,7 +234,7 @@ export class Thread {
   }
 }
 
-export function problemText({ field, reason }: Problem): string {
+export function problemText({ field, reason }: Pick<Problem, "field" | "reason">): string {
   return printable(reasonAt(field === "" ? [] : [field], reason));
 }
 

@@ -1,0 +1,41 @@
+import { readFileSync, readlinkSync } from "node:fs";
+
+/** Linux reports times in hundredths of a second, whatever the kernel's own tick is. */
+const STAT_UNIT_MS = 10;
+
+/** The file in which Linux reports the calling thread. Undefined on other systems. */
+export function ownStatFile(): string | undefined {
+  try {
+    return `/proc/${readlinkSync("/proc/thread-self")}/stat`;
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Returns a function that reads the processor time of a thread in milliseconds, also while the thread is busy.
+ * Without a readable `statFile`, it is the time of the whole process. That is an upper bound, and it too grows
+ * slowly while other processes have the processors.
+ */
+export function processorClock(statFile: string | undefined): () => number {
+  let lastMs = statFile === undefined ? undefined : threadMs(statFile);
+  if (statFile === undefined || lastMs === undefined) return processMs;
+  return () => (lastMs = threadMs(statFile) ?? (lastMs as number));
+}
+
+function processMs(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1_000;
+}
+
+/** Undefined if the thread has ended, or the process has no file descriptor left. */
+function threadMs(statFile: string): number | undefined {
+  try {
+    const stat = readFileSync(statFile, "latin1");
+    // `utime` and `stime` are the fields 14 and 15. The second is a name in parentheses, and can have spaces.
+    const [user, system] = stat.slice(stat.lastIndexOf(")")).split(" ").slice(12, 14);
+    return (Number(user) + Number(system)) * STAT_UNIT_MS;
+  } catch {
+    return undefined;
+  }
+}
