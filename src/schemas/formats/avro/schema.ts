@@ -50,9 +50,13 @@ const NAME = /^[\p{L}_][\p{L}\p{N}_]*$/u;
 /** Java's parser accepts both kinds of comments. What has no end is one token, which keeps the search linear. */
 const STRING_OR_COMMENT = /"[^"\\]*(?:\\[^][^"\\]*)*"?|(\/\/[^\n\r]*|\/\*[^]*?\*\/)|\/\*[^]*/g;
 
+/** The types of a list of references, by name and by text. Schemas with the same list share them. */
+const referenced = new WeakMap<object, Record<"named" | "roots", ReadonlyMap<string, AvroType>>>();
+
 export function parseAvro(source: Schema): AvroSchema {
-  const named = new Map<string, AvroType>();
-  const roots = new Map<string, AvroType>();
+  const before = referenced.get(source.references);
+  const named = new Map(before?.named);
+  const roots = new Map(before?.roots);
   const load = (owner: Schema): AvroType => {
     const known = roots.get(owner.text);
     if (known !== undefined) return known;
@@ -65,6 +69,10 @@ export function parseAvro(source: Schema): AvroSchema {
     roots.set(owner.text, root);
     return root;
   };
+  if (before === undefined) {
+    for (const { schema } of source.references) load(schema);
+    referenced.set(source.references, { named: new Map(named), roots: new Map(roots) });
+  }
   return { source, root: load(source) };
 }
 

@@ -19,8 +19,15 @@ export interface ProtoSchema {
 /** Text has no file name. Confluent's clients expect this one. */
 const ROOT_NAME = "default";
 
+type Linked = Map<string, ProtoSchema | undefined>;
+
+/** Schemas with the same list of references and the same imports share the imported files. */
+const imported = new WeakMap<object, Map<string, Linked>>();
+
 export function parseProtobuf(root: Schema): ProtoSchema {
-  const linked = new Map<string, ProtoSchema | undefined>();
+  let linked: Linked = new Map();
+  const byImports = imported.get(root.references) ?? new Map<string, Linked>();
+  imported.set(root.references, byImports);
   const load = (name: string, schema: Schema | undefined): ProtoSchema => {
     if (linked.has(name)) return linked.get(name) ?? refuse(`"${name}" imports itself`);
     linked.set(name, undefined);
@@ -33,7 +40,10 @@ export function parseProtobuf(root: Schema): ProtoSchema {
     checkUnique("import", parsed.file.dependency);
     const loadImport = (path: string): ProtoSchema =>
       load(path, schema?.references.find((each) => each.name === path)?.schema);
+    const key = JSON.stringify(parsed.file.dependency);
+    if (name === ROOT_NAME) linked = new Map(byImports.get(key) ?? linked);
     const imports = parsed.file.dependency.map(loadImport);
+    if (name === ROOT_NAME) byImports.set(key, new Map(linked));
     if (lacksMetaImport(parsed, imports)) {
       parsed.file.dependency.push(META_FILE);
       imports.push(loadImport(META_FILE));
@@ -75,7 +85,6 @@ function lacksMetaImport({ file, options }: ParsedFile, imports: readonly ProtoS
   );
 }
 
-/** Each file comes after its imports. */
 function filesOf(imports: readonly ProtoSchema[]): Map<string, pb.FileDescriptorProto> {
   return new Map(
     imports.flatMap(({ registry }) =>
@@ -123,11 +132,19 @@ function link({ file, options }: ParsedFile, imports: readonly ProtoSchema[]): P
       checkMembers(type, type.value, type.reservedRange, 0);
     }
   }
-  const registry = createFileRegistry(
-    create(pb.FileDescriptorSetSchema, { file: [...filesOf(imports).values(), file] }),
-  );
+  const registry = createFileRegistry(file, (name) => describedImport(imports, name));
   for (const option of options) if (isCustom(option)) setOption(option, file, names, registry);
   return { file: registry.getFile(file.name) as DescFile, registry, names };
+}
+
+/**
+ * The registry of a file shares the types of its imports. The library would visit a file once for each path of
+ * imports that leads to it, so it gets them as a flat list.
+ */
+function describedImport(imports: readonly ProtoSchema[], name: string): DescFile {
+  const { file, registry } = imports.find((each) => each.file.proto.name === name) as ProtoSchema;
+  const others = [...registry.files].filter(({ proto }) => proto.name !== name);
+  return { ...file, dependencies: others.map((each) => ({ ...each, dependencies: [] })) };
 }
 
 function linkField(field: pb.FieldDescriptorProto, scope: string, names: Names): void {
