@@ -37,6 +37,7 @@ import { erasureMethods } from "./methods/erasure-methods.ts";
 import { LeaderMethods } from "./methods/leader-methods.ts";
 import { MemberMethods } from "./methods/member-methods.ts";
 import { deleteTopicMethod } from "./methods/delete-topic.ts";
+import { partitionOf } from "./methods/request-fields.ts";
 import { topicMethods } from "./methods/topic-methods.ts";
 import { transactionMethods } from "./methods/transaction-methods.ts";
 import { AppendSpans, hearingSyncs, startObservation } from "./observation.ts";
@@ -308,6 +309,7 @@ function startServices(
   methods.register(deleteTopicMethod({ replica, methods, registry }));
   methods.register(archiveMethods(replica, data.log));
   methods.register(transactionMethods(replica, seam?.clock ?? clock));
+  methods.register({ ListRefusals: (request) => registry.refusalsOf(partitionOf(request).topic) });
   return { topics, gate, registry, tails, methods };
 }
 

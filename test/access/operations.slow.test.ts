@@ -304,6 +304,8 @@ const ROWS: Record<
       http("GET /v1/offsets?topic=orders"),
       http("GET /v1/offsets?topic=orders&partition=all"),
       http("GET /v1/topics/describe?topic=orders"),
+      control("ListRefusals", orders),
+      http("GET /v1/topics/refusals?topic=orders"),
       http("GET /v1/topics", undefined, "orders"),
       control("GetTopicTotals", {}, "orders"),
       asking(kafka.METADATA, 1, { topics: null }, "orders"),

@@ -62,6 +62,7 @@ const REQUESTS: {
   GetPending: (stage, id) => stage.pending(id),
   Reschedule: async (stage, id) => ({ ...(await stage.pending(id)), delayMs: 0 }),
   TryCancel: (stage, id) => stage.pending(id),
+  ListRefusals: () => ({ log: TOPIC }),
   ListGroups: () => ({}),
   ListReaders: () => ({ topics: [TOPIC] }),
   DescribeGroup: (stage, id) => stage.group(id),

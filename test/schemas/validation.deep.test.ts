@@ -13,6 +13,7 @@ import {
 import { openLog } from "../../src/clients/embedded/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { PRODUCE } from "../../src/protocols/kafka/messages/index.ts";
+import { Thread } from "../../src/schemas/formats/thread/threads.ts";
 import { RawProducer } from "../kafka/raw-producer.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { asLz4, asSnappy, asZstd, compressed } from "../support/compressed.ts";
@@ -114,7 +115,8 @@ test("schemas in a cluster", async (t) => {
         topicData,
       });
       const answer = responses[0]?.partitionResponses[0];
-      return `${answer?.errorCode} ${answer?.errorMessage}`;
+      const indexes = answer?.recordErrors.map(({ batchIndex }) => batchIndex).join();
+      return `${answer?.errorCode} [${indexes}] ${answer?.errorMessage}`;
     };
     const inAllCodecs = (batch: Uint8Array): Uint8Array[] => {
       const plain = batch.subarray(BATCH_OVERHEAD_BYTES);
@@ -127,7 +129,7 @@ test("schemas in a cluster", async (t) => {
       ];
     };
     for (const batch of inAllCodecs(batchOf(GOOD, BAD)))
-      assert.match(await send(batch), /^87 .*record 1 .*cents/);
+      assert.match(await send(batch), /^87 \[1\] .*record 1 .*cents/);
     for (const batch of inAllCodecs(batchOf(GOOD))) assert.match(await send(batch), /^0 /);
     // The first batch still waits in the log when the second is refused.
     const release = leader.replica.appends.hold({ topic: "orders", partition: 0, except: {} });
@@ -146,6 +148,54 @@ test("schemas in a cluster", async (t) => {
     assert.equal(await producer.end("commit"), 0);
     assert.deepEqual(await valuesIn(client, "orders"), Array<string>(7).fill(GOOD));
   });
+
+  await t.test("a follower lists the refusals of a topic, without their content", async () => {
+    const schema = { schemaType: "JSON", schema: '{"additionalProperties":{"required":["age"]}}' };
+    await create("people", schema);
+    for (const name of ["ann", "bob"])
+      await assert.rejects(distant.topic("people").produce({ value: `{"${name}":{}}` }));
+    const { refusals } = await distant.refusals("people");
+    assert.deepEqual(
+      refusals.map(({ reason, count }) => [reason, count]),
+      [['the value does not fit the schema: field "*.age": is required', 2]],
+    );
+    await client.deleteTopic("people");
+    await assert.rejects(distant.refusals("people"), { code: "UNKNOWN_LOG" });
+    await client.createTopic("people");
+    assert.deepEqual(await distant.refusals("people"), { refusals: [] });
+  });
+
+  await t.test(
+    "a valid record that is too costly is not called invalid, and not retried",
+    async (each) => {
+      // On a busy machine, the processor time of the check would take longer than the clients wait.
+      const { run } = Thread.prototype as { run: (...given: unknown[]) => unknown };
+      each.mock.method(Thread.prototype, "run", function (this: Thread, ...given: unknown[]) {
+        if (given[0] === "read") this.processorMs = () => performance.now();
+        return run.apply(this, given);
+      });
+      await create("costly", { schemaType: "JSON", schema: '{"pattern":"^(a+)+$|!"}' });
+      const value = `"${"a".repeat(60)}!"`;
+      const refused = { code: "RESOURCE_EXHAUSTED", retryable: false, notAppended: true };
+      await assert.rejects(distant.topic("costly").produce({ value }), refused);
+      using kafka = await KafkaClient.open(leader.kafkaAddress ?? "");
+      const inFlight = [value, '"a"'].map(async (text, sequence) => {
+        const records = encodeBatch(recordsOf(text), {
+          nowMs: 1,
+          stamp: { id: 1, epoch: 0, sequence },
+        });
+        const topicData = [{ name: "costly", partitionData: [{ index: 0, records }] }];
+        const { responses } = await kafka.ask(PRODUCE, 9, {
+          acks: -1,
+          timeoutMs: 60_000,
+          topicData,
+        });
+        return responses[0]?.partitionResponses[0]?.errorCode;
+      });
+      assert.deepEqual(await Promise.all(inFlight), [44, 45]);
+      assert.equal((await client.refusals("costly")).refusals[0]?.count, 2);
+    },
+  );
 
   await t.test("a record must name a present version of its own subject", async () => {
     const { id, guid } = await create("named", avro("Own", { n: "int" }));

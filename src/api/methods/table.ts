@@ -35,6 +35,7 @@ export interface Method<Name extends ControlMethodName> {
     | "list"
     | "produce"
     | "consume"
+    | "describeTopic"
     | "monitor"
     | "describeGroup"
     | "changeGroup"
@@ -146,6 +147,14 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     http: "POST /v1/topics/pending/reschedule",
   },
   TryCancel: { ...CHANGES_PENDING, checked: withValidId, http: "POST /v1/topics/pending/cancel" },
+  // It shows no more than the topic's schema, which needs the same permission.
+  ListRefusals: {
+    scope: "records",
+    permission: "describeTopic",
+    changes: false,
+    http: "GET /v1/topics/refusals",
+    errors: [404],
+  },
 
   ListGroups: { ...READS_GROUPS, http: "GET /v1/groups" },
   ListReaders: { ...READS_GROUPS, checked: withTopicNames, http: "GET /v1/topics/readers" },

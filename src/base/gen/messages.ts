@@ -552,6 +552,22 @@ export interface TryCancelRequest {
   readonly id: string;
 }
 
+export type ListRefusalsRequest = object;
+
+export interface Refusal {
+  /** It names the field. A name that is not in the schema, such as the key of a map, appears as `*`. */
+  readonly reason: string;
+  /** The appends that were refused for this reason. */
+  readonly count: number;
+  /** The time of the last one, in milliseconds since 1970. */
+  readonly lastAtMs: number;
+}
+
+export interface Refusals {
+  /** The newest first. */
+  readonly refusals: readonly Refusal[];
+}
+
 export interface ListGroupsRequest {
   /** Only groups whose names begin with this. */
   readonly prefix?: string | undefined;
@@ -1132,6 +1148,8 @@ export interface ControlMethods {
   Reschedule: { readonly request: RescheduleRequest; readonly response: PendingChange };
   /** Removes a pending record or a schedule, and says whether there was one. It needs the permission `produce`. */
   TryCancel: { readonly request: TryCancelRequest; readonly response: PendingChange };
+  /** Returns the last 10 reasons for which the leader has refused records of a topic that validates them. They have no content of the records. Each server keeps its own list, in memory. */
+  ListRefusals: { readonly request: ListRefusalsRequest; readonly response: Refusals };
   /** Lists the groups of consumers and of Kafka clients, by name. */
   ListGroups: { readonly request: ListGroupsRequest; readonly response: GroupPage };
   /** Lists the groups that read some topics, with their lag in each. */

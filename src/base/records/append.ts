@@ -102,9 +102,12 @@ export interface AppendOptions {
 
 /** Checks records against the schemas of a topic. Without `schema.validation`, all records pass. */
 export interface RecordValidator {
-  /** Rejects with `INVALID_ARGUMENT` for the first invalid record. The batch can have any codec. */
+  /**
+   * Rejects with `INVALID_ARGUMENT` for the first invalid record, or with `RESOURCE_EXHAUSTED` if its check is too
+   * costly. The batch can have any codec.
+   */
   checkBatch(topic: string, batch: Uint8Array, subject: string): Promise<void>;
-  /** The errors of all invalid records, by their positions. */
+  /** The errors of all such records, by their positions. */
   checkRecords(
     topic: string,
     records: readonly RecordInput[],

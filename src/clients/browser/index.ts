@@ -58,6 +58,8 @@ export {
   type OpenTransactions,
   ProglogError,
   type RedriveGroupResponse as GroupRedrive,
+  type Refusal,
+  type Refusals,
   type ResetGroupResponse as GroupReset,
   type ResetPartition,
   type SearchBound,

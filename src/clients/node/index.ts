@@ -90,6 +90,8 @@ export type {
   DelayedRecord,
   DelayedRecords,
   PendingPage,
+  Refusal,
+  Refusals,
 } from "#base";
 export type {
   ChangeGroupOptions,

@@ -1,4 +1,4 @@
-/** The schemas of a topic's values and keys, and what changed between two versions. */
+/** The schemas of a topic's values and keys, what changed between two versions, and why records were refused. */
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import {
@@ -8,13 +8,24 @@ import {
   type SchemaVersion,
   versionsPath,
 } from "#base";
-import type { TopicInfo } from "#clients/browser";
-import { Card, CopyButton, Empty, Problem, Snippets } from "../kit/index.ts";
+import type { Refusal, TopicInfo } from "#clients/browser";
+import {
+  Card,
+  type Column,
+  CopyButton,
+  Empty,
+  countColumn,
+  formatTime,
+  Problem,
+  sentence,
+  Snippets,
+  Table,
+} from "../kit/index.ts";
 import * as limits from "../limits.ts";
 import { usePart } from "../records/text.tsx";
 import { schemaExamples } from "../state/examples.ts";
 import { type Polled, usePoll } from "../state/poll.ts";
-import { askRegistry } from "../state/server.ts";
+import { askRegistry, log } from "../state/server.ts";
 import { lineChanges } from "./line-changes.ts";
 
 const TYPES: Readonly<Record<string, string>> = {
@@ -59,6 +70,7 @@ export function Schemas({ topic }: { readonly topic: TopicInfo }): VNode {
   return (
     <>
       <Problem error={error} />
+      <Refusals topic={topic.name} />
       {data?.map((each) => (
         <Versions key={each.name} {...each} isValidated={validated.includes(each.part)} />
       ))}
@@ -74,6 +86,34 @@ export function Schemas({ topic }: { readonly topic: TopicInfo }): VNode {
         </div>
       )}
     </>
+  );
+}
+
+const REFUSAL_COLUMNS: readonly Column<Refusal>[] = [
+  { title: "Reason", cell: ({ reason }) => <span class="refusal">{sentence(reason)}</span> },
+  countColumn("Count", ({ count }) => count, { width: "xs" }),
+  {
+    title: "Last time",
+    width: "xl",
+    hiddenOn: "phone",
+    cell: ({ lastAtMs }) => formatTime(lastAtMs),
+  },
+];
+
+function Refusals({ topic }: { readonly topic: string }): VNode | null {
+  const { data, error } = usePoll(topic, (signal) => log.refusals(topic, { signal }));
+  // A leader of an earlier release has no such list.
+  if (!data?.refusals.length)
+    return error?.code === "UNKNOWN_METHOD" ? null : <Problem error={error} />;
+  return (
+    <Card title="Refused records" note="The last reasons that the present leader has seen">
+      <Table
+        label="Refused records"
+        columns={REFUSAL_COLUMNS}
+        rows={data.refusals}
+        keyOf={({ reason }) => reason}
+      />
+    </Card>
   );
 }
 

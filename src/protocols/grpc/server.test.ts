@@ -304,6 +304,7 @@ const REQUESTS: { readonly [Name in LeaderMethodName]: ControlRequest<Name> } = 
   GetPending: { id: "a", log: "orders" },
   Reschedule: { id: "a", delayMs: 1, log: "orders" },
   TryCancel: { id: "a", log: "orders" },
+  ListRefusals: {},
   ListGroups: { prefix: "", limit: 0 },
   ListReaders: { topics: ["orders"] },
   DescribeGroup: { group: "readers" },

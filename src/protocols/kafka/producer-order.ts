@@ -66,7 +66,7 @@ export class ProducerOrder {
     if (error !== undefined) {
       row.refused ??= { sequence: header.baseSequence, error };
       // After an invalid record, the log refuses the later batches itself. Earlier ones may still wait in it.
-      if (!isInvalidRecord(error)) row.stream.failed ??= error;
+      if (!isRefusedRecord(error)) row.stream.failed ??= error;
       return;
     }
     if (row.refused !== undefined && isAfter(header.baseSequence, row.refused.sequence)) {
@@ -81,8 +81,9 @@ export class ProducerOrder {
   }
 }
 
-function isInvalidRecord({ code, details }: ProglogError): boolean {
-  return code === "INVALID_ARGUMENT" && details["position"] !== undefined;
+/** The check against a schema has refused the record at `details.position`: it does not fit, or is too costly. */
+export function isRefusedRecord({ retryable, details }: ProglogError): boolean {
+  return !retryable && details["part"] !== undefined;
 }
 
 const answeredInvalid = new WeakSet<ProglogError>();
@@ -92,7 +93,7 @@ const answeredInvalid = new WeakSet<ProglogError>();
  * them. Kafka reports a gap in their sequences, after which clients send them again.
  */
 export function blamedOnce(error: ProglogError): ProglogError {
-  if (!isInvalidRecord(error)) return error;
+  if (!isRefusedRecord(error)) return error;
   if (!answeredInvalid.has(error)) {
     answeredInvalid.add(error);
     return error;

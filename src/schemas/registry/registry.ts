@@ -1,5 +1,10 @@
-import { ProglogError } from "#base";
-import type { CallSchemaRegistryRequest, CallSchemaRegistryResponse, RecordValidator } from "#base";
+import { ProglogError, systemClock, unknownTopic } from "#base";
+import type {
+  CallSchemaRegistryRequest,
+  CallSchemaRegistryResponse,
+  RecordValidator,
+  Refusals,
+} from "#base";
 import { SchemaFormats } from "#schemas/formats";
 import type { FindSchema } from "#schemas/formats";
 import type { CallAccess, PartitionReader, RegistryControl, Topics } from "#server/service";
@@ -8,6 +13,7 @@ import { registryCodeOf } from "./errors.ts";
 import * as limits from "./limits.ts";
 import { SubjectAccess } from "./permissions.ts";
 import { readableSchemas } from "./reads.ts";
+import { RefusalLog } from "./refusals.ts";
 import type { Call } from "./request.ts";
 import { dispatch } from "./routes.ts";
 import { RegistryStore } from "./store.ts";
@@ -22,13 +28,15 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
   readonly #topics: Topics;
   readonly #store: RegistryStore;
   readonly #decoding: Decoding;
+  readonly #refusals: RefusalLog;
 
   constructor(deps: StoreDeps & ValidatorDeps) {
     this.#topics = deps.topics;
     this.#store = new RegistryStore(deps);
     this.#formats = new SchemaFormats(deps.observer);
     this.#decoding = new Decoding(this.#formats);
-    this.validator = new Validator(deps, this.#store, this.#formats);
+    this.#refusals = new RefusalLog(deps.observer, systemClock);
+    this.validator = new Validator(deps, this.#store, this.#formats, this.#refusals);
   }
 
   async call(
@@ -56,6 +64,13 @@ export class SchemaRegistry implements RegistryControl, AsyncDisposable {
       const answer = { error_code: Number(code), message: ProglogError.from(error).message };
       return { status: Number(code.slice(0, 3)), body: JSON.stringify(answer) };
     }
+  }
+
+  /** Why this server has refused records of a topic, while it was the leader. */
+  refusalsOf(topic: string): Refusals {
+    const found = this.#topics.named(topic);
+    if (found === undefined) throw unknownTopic(topic);
+    return { refusals: this.#refusals.of(found.id) };
   }
 
   /** A view that decodes records with every schema that the client may read, whatever its subject. */

@@ -1,7 +1,8 @@
-import { ProglogError, validatedParts } from "#base";
+import { NOT_RETRYABLE, ProglogError, validatedParts } from "#base";
 import type { RecordInput, RecordValidator, TopicSettings } from "#base";
 import type { FindSchema, InvalidRecord, RecordPart, SchemaFormats } from "#schemas/formats";
 import type { Topics } from "#server/service";
+import type { RefusalLog } from "./refusals.ts";
 import type { RegistryStore } from "./store.ts";
 import type { RegistryTable } from "./table.ts";
 
@@ -18,8 +19,15 @@ export class Validator implements RecordValidator {
   readonly #deps: ValidatorDeps;
   readonly #store: RegistryStore;
   readonly #formats: SchemaFormats;
+  readonly #refusals: RefusalLog;
 
-  constructor(deps: ValidatorDeps, store: RegistryStore, formats: SchemaFormats) {
+  constructor(
+    deps: ValidatorDeps,
+    store: RegistryStore,
+    formats: SchemaFormats,
+    refusals: RefusalLog,
+  ) {
+    this.#refusals = refusals;
     this.#deps = deps;
     this.#store = store;
     this.#formats = formats;
@@ -30,7 +38,10 @@ export class Validator implements RecordValidator {
       const first = await this.#formats.checkBatch(batch, parts, find, { client, topic });
       return first === undefined ? [] : [first];
     });
-    if (invalid !== undefined) throw errorOf(topic, invalid, invalid.position);
+    if (invalid === undefined) return;
+    // The same batch would take as long again.
+    const kind = invalid.kind === "unchecked" ? "costly" : invalid.kind;
+    throw this.#refuse(topic, client, { ...invalid, kind });
   }
 
   async checkRecords(
@@ -41,7 +52,15 @@ export class Validator implements RecordValidator {
     const invalid = await this.#check(topic, (parts, find) =>
       this.#formats.checkRecords(records, parts, find, { client, topic }),
     );
-    return new Map(invalid.map((each) => [each.position, errorOf(topic, each, 0)]));
+    return new Map(
+      invalid.map((each) => [each.position, this.#refuse(topic, client, { ...each, position: 0 })]),
+    );
+  }
+
+  #refuse(topic: string, client: string, record: InvalidRecord): ProglogError {
+    const topicId = this.#deps.topics.named(topic)?.id ?? -1;
+    this.#refusals.add({ topic, topicId, client, reason: record.summary });
+    return errorOf(topic, record);
   }
 
   /**
@@ -76,17 +95,15 @@ function finderIn(table: RegistryTable, topic: string): FindSchema {
   };
 }
 
+/** Only a record that does not fit is called invalid. An `unchecked` one can pass if it is sent again. */
 function errorOf(
   topic: string,
-  { message, part, field }: InvalidRecord,
-  position: number,
+  { kind, message, position, part, field }: InvalidRecord,
 ): ProglogError {
+  const details = { topic, position: String(position), part, field };
   return new ProglogError(
-    "INVALID_ARGUMENT",
+    kind === "invalid" ? "INVALID_ARGUMENT" : "RESOURCE_EXHAUSTED",
     `the topic "${topic}" validates its records: ${message}`,
-    {
-      details: { topic, position: String(position), part, field },
-      notAppended: true,
-    },
+    { details: kind === "costly" ? { ...details, ...NOT_RETRYABLE } : details, notAppended: true },
   );
 }

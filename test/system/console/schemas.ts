@@ -37,6 +37,15 @@ export function schemaTests(): void {
     await page.getByLabel("Compare with").selectOption("1");
     await page.locator("ins").getByText(MARKUP).waitFor();
     assert.equal(await page.locator("del").count(), 0);
+
+    await server.client().changeTopic("orders", { settings: { "schema.validation": "value" } });
+    await assert.rejects(
+      server
+        .client()
+        .topic("orders")
+        .produce({ value: value.subarray(0, -1) }),
+    );
+    await page.getByRole("table", { name: "Refused records" }).getByText('field "cents"').waitFor();
     await expectAccessible(page);
   });
 

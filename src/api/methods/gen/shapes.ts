@@ -27,6 +27,7 @@ export const SIGNATURES: Readonly<Record<keyof ControlMethods, Signature>> = {
   GetPending: {"request":"GetPendingRequest","response":"GetPendingResponse"},
   Reschedule: {"request":"RescheduleRequest","response":"PendingChange"},
   TryCancel: {"request":"TryCancelRequest","response":"PendingChange"},
+  ListRefusals: {"request":"ListRefusalsRequest","response":"Refusals"},
   ListGroups: {"request":"ListGroupsRequest","response":"ListGroupsResponse"},
   ListReaders: {"request":"ListReadersRequest","response":"ListReadersResponse"},
   DescribeGroup: {"request":"DescribeGroupRequest","response":"DescribeGroupResponse"},
@@ -383,6 +384,17 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
   "TryCancelRequest": [
     [1, "id", "string", { isRequired: true }],
     [10, "log", "string"],
+  ],
+  "ListRefusalsRequest": [
+    [10, "log", "string"],
+  ],
+  "Refusal": [
+    [1, "reason", "string"],
+    [2, "count", "uint64"],
+    [3, "last_at_ms", "uint64", { isMeasured: true }],
+  ],
+  "Refusals": [
+    [1, "refusals", "message", { message: "Refusal", isList: true }],
   ],
   "ListGroupsRequest": [
     [1, "prefix", "string"],

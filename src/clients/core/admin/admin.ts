@@ -4,6 +4,7 @@ import {
   DEFAULT_TOPIC,
   type DelayedRecord,
   type DelayedRecords,
+  type Refusals,
   type ErasedKey,
   type GroupDetails,
   type GroupPage,
@@ -184,6 +185,13 @@ export class Admin {
     checkName(topic);
     const { signal, ...query } = options;
     return this.#ports.call("ListPending", { ...query, log: topic }, signal);
+  }
+
+  /** The last reasons for which the leader has refused records of a topic with `schema.validation`. */
+  async refusals(topic: string, options: SignalOptions = {}): Promise<Refusals> {
+    checkOptions("refusals()", options, OF_CALL);
+    checkName(topic);
+    return this.#ports.call("ListRefusals", { log: topic }, options.signal);
   }
 
   /** All topics that this client may use, except `default`, in the order of their names. */

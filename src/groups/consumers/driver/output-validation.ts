@@ -1,12 +1,6 @@
 /** Outputs are checked against schemas before their round, because the log would refuse the entry of all groups. */
-import { rejected, validatedParts } from "#base";
-import type {
-  ProglogError,
-  RecordInput,
-  RecordValidator,
-  ScheduleRequest,
-  WorkResult,
-} from "#base";
+import { ProglogError, rejected, validatedParts } from "#base";
+import type { RecordInput, RecordValidator, ScheduleRequest, WorkResult } from "#base";
 import type { Topics } from "#server/service";
 
 export type InvalidOutputs = ReadonlyMap<WorkResult, ProglogError>;
@@ -60,8 +54,13 @@ async function invalidAmong(
   const validator = validatorOf(topics);
   const invalid = new Map<WorkResult, ProglogError>();
   for (const [topic, { results, records }] of byTopic) {
-    for (const [position, { message }] of await validator.checkRecords(topic, records, subject)) {
-      const error = rejected(`an output cannot be appended: ${message}`);
+    for (const [position, { code, message }] of await validator.checkRecords(
+      topic,
+      records,
+      subject,
+    )) {
+      const text = `an output cannot be appended: ${message}`;
+      const error = new ProglogError(code, text, { notAppended: true });
       invalid.set(results[position] as WorkResult, error);
     }
   }

@@ -20,7 +20,7 @@ import type { KafkaCall } from "../call.ts";
 import { batchErrorOf, KAFKA_ERROR } from "../errors.ts";
 import * as limits from "../limits.ts";
 import type { INIT_PRODUCER_ID, PRODUCE } from "../messages/index.ts";
-import { blamedOnce } from "../producer-order.ts";
+import { blamedOnce, isRefusedRecord } from "../producer-order.ts";
 import { initTransactions } from "./transactions.ts";
 
 type Topics = ResponseOf<typeof PRODUCE>["responses"];
@@ -160,10 +160,15 @@ async function append(
     // The refused batch is still missing, so the client must send both again.
     const error = blamedOnce(refusal !== undefined && IS_MISSING.has(own.code) ? refusal : own);
     const { message: errorMessage } = error;
+    // Java's client then gives the message to this record, and tells the others that they were only in its batch.
+    const recordErrors = isRefusedRecord(error)
+      ? [{ batchIndex: Number(error.details["position"]), batchIndexErrorMessage: errorMessage }]
+      : [];
     return {
       index,
       errorCode: produceErrorOf(error, batch, call.version),
       baseOffset: -1,
+      recordErrors,
       errorMessage,
     };
   }
@@ -191,6 +196,9 @@ function refusalWith(errorCode: number): ProglogError {
 function produceErrorOf(error: ProglogError, batch: Uint8Array, version: number): number {
   const { kafka } = error.details;
   if (kafka !== undefined) return Number(kafka);
+  // The record may be valid, but its check is too costly. Clients do not retry after this code.
+  if (isRefusedRecord(error) && error.code === "RESOURCE_EXHAUSTED")
+    return KAFKA_ERROR.policyViolation;
   // This batch was refused because of an earlier one. Clients take the code of that one for success.
   if (error.code === "DUPLICATE_SEQUENCE" && error.notAppended) return KAFKA_ERROR.requestTimedOut;
   const isOutside = transactionRefusalOf(error) === "invalid-state" && isTransactionalBatch(batch);

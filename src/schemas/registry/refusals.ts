@@ -1,0 +1,74 @@
+import type { Clock, Observer, Refusal } from "#base";
+import * as limits from "./limits.ts";
+
+export interface RefusedAppend {
+  readonly topic: string;
+  readonly topicId: number;
+  readonly client: string;
+  /** Without any content of the record. */
+  readonly reason: string;
+}
+
+/**
+ * Logs why records were refused, and keeps the last reasons of each topic in memory. Some Kafka clients drop the
+ * text of an error, so their users can find it only here.
+ */
+export class RefusalLog {
+  readonly #observer: Observer;
+  readonly #clock: Pick<Clock, "now" | "monotonic">;
+  /** By id, so that a new topic with the same name has none. Topics and refusals are in the order of their last use. */
+  readonly #byTopic = new Map<number, Refusal[]>();
+  /** The events of the interval that ends at `#endsAtMs`. */
+  #logged: RefusedAppend[] = [];
+  #endsAtMs = -Infinity;
+  #omitted = 0;
+
+  constructor(observer: Observer, clock: Pick<Clock, "now" | "monotonic">) {
+    this.#observer = observer;
+    this.#clock = clock;
+  }
+
+  add(refused: RefusedAppend): void {
+    this.#keep(refused);
+    this.#log(refused);
+  }
+
+  /** The newest first. */
+  of(topicId: number): Refusal[] {
+    return this.#byTopic.get(topicId)?.toReversed() ?? [];
+  }
+
+  #keep({ topicId, reason }: RefusedAppend): void {
+    const earlier = this.#byTopic.get(topicId) ?? [];
+    const count = 1 + (earlier.find((each) => each.reason === reason)?.count ?? 0);
+    const refusals = earlier.filter((each) => each.reason !== reason);
+    refusals.push({ reason, count, lastAtMs: Math.floor(this.#clock.now()) });
+    this.#byTopic.delete(topicId);
+    this.#byTopic.set(topicId, refusals.slice(-limits.keptRefusalsMax));
+    const [oldest = topicId] = this.#byTopic.keys();
+    if (this.#byTopic.size > limits.refusalTopicsMax) this.#byTopic.delete(oldest);
+  }
+
+  #log(refused: RefusedAppend): void {
+    const { topic, client, reason } = refused;
+    const nowMs = this.#clock.monotonic();
+    if (nowMs >= this.#endsAtMs) {
+      this.#endsAtMs = nowMs + limits.refusalLogIntervalMs;
+      this.#logged = [];
+    }
+    // A topic has a share, so that its flood does not hide the refusals of another.
+    const own = this.#logged.filter((each) => each.topic === topic);
+    if (
+      this.#logged.length >= limits.loggedRefusalsMax ||
+      own.length >= limits.loggedRefusalsPerTopicMax ||
+      own.some((each) => each.client === client && each.reason === reason)
+    ) {
+      this.#omitted += 1;
+      return;
+    }
+    this.#logged.push(refused);
+    const [subject, omitted] = [client || "anonymous", this.#omitted || undefined];
+    this.#omitted = 0;
+    this.#observer.log("warn", "schemas.record-refused", { topic, subject, reason, omitted });
+  }
+}
