@@ -8,8 +8,6 @@ import type { InputOf, OutputOf, StandardJsonSchema } from "./standard-schema.ts
 import { type JsonOptions, StoredForm } from "./stored-form.ts";
 import { textsOfZodVersions } from "./zod-versions.ts";
 
-export { headersOf } from "./registered-codec.ts";
-
 export async function registerSchema<Schema extends StandardJsonSchema>(
   calls: Calls,
   topic: string,

@@ -38,7 +38,7 @@ import type { Producer, ProducerOptions } from "../produce/producer.ts";
 import { DEFAULT_RETRY, FOLLOW_RETRY } from "../retry.ts";
 import { warnings } from "../warnings.ts";
 import { acceptsAnyValue, type Codec } from "./codec.ts";
-import { headersOf } from "./register-schema.ts";
+import { headersOf } from "./registered-codec.ts";
 import { TypedConsumer, type TypedDelivery } from "./typed-consumer.ts";
 import { type TypedPending, typedPending } from "./typed-pending.ts";
 import {
