@@ -108,7 +108,7 @@ describe("advance", () => {
     };
     void jobs.consumer("g").run(handler, { concurrency: 1 });
     const signal = await started.promise;
-    await server.advance(DAY_MS, { timeoutMs: 3_000 }).finally(() => gate.resolve());
+    await server.advance(DAY_MS).finally(() => gate.resolve());
     await server.idle();
     assert.deepEqual([seen, signal.aborted], [["slow", "later"], false]);
   });
