@@ -5,7 +5,7 @@ export const earlierHandlersWaitMs = 2_000;
 /** The interval at which a wait looks again, for the changes that no event reports. */
 export const lookIntervalMs = 10;
 /** The time for an election, or for a replica to join its cluster. */
-export const clusterTimeoutMs = 30_000;
+export const clusterTimeoutMs = 60_000;
 /** The passes of retention at one point of time. Each deletes at least a tenth of what is due. */
 export const retentionPassesMax = 100;
 /** The handlers and groups that an error names. */

@@ -60,13 +60,16 @@ exports.underFakeTimers = async (load, fake, when) => {
     const consumer = client.topic("clicks").consumer("counter", { backoff: { delayMsMin: 5 } });
     const handler = ({ attempt }) => (attempt === 1 ? assert.fail("once") : consumer.close());
     await consumer.run(handler, { onError() {} });
-    await useControls(server, (await load("proglog/browser")).connect(server.httpUrl));
     assert.equal(fake.count(), 0);
   } finally {
     await client.close();
     await server.close();
   }
   assert.equal(fake.count(), 0);
+  // After the counts, because `fetch` has timers of its own.
+  const { connect: connectPage } = await load("proglog/browser");
+  const other = await startTestServer({ topics: ["clicks"] });
+  await useControls(other, connectPage(other.httpUrl)).finally(() => other.close());
 };
 
 /** A zstd frame (RFC 8878) of blocks that are either one repeated byte, or not compressed. */
