@@ -49,7 +49,9 @@ const NEEDS: readonly (readonly [RegExp, Need])[] = [
   [/^\/grpc\.reflection\./, "administer"],
   [/^POST \/(v1\/records|v1\/schedule)?$/, "produce"],
   [/^POST \/v1\/(work|search)$/, "consume"],
-  [/^POST \/v1\/topics/, "administer"],
+  [/^POST \/v1\/topics\/pending\//, "produce"],
+  [/^(GET|HEAD) \/v1\/topics\/pending(\/list)?$/, "consume"],
+  [/^POST \/v1\/topics(?!\/pending\/)/, "administer"],
   [/^POST \/v1\/groups\//, "change groups"],
   [/^(GET|HEAD) (\/|\/v1\/records|\/v1\/topics\/delayed)$/, "consume"],
   [
