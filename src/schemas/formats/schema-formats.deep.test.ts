@@ -109,6 +109,8 @@ describe("SchemaFormats", () => {
     t.mock.method(globalThis, "setInterval", (tick: () => void) => {
       nowMs += 3_600_000;
       for (let count = 0; count < 200; count++) tick();
+      // The timer of a job keeps the process running.
+      return setTimeout(() => undefined, 600_000);
     });
     const records = Array.from({ length: 20_000 }, () => ({ value: framed(1, 1) }));
     assert.equal(
