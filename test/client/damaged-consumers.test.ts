@@ -1,7 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { replicaBehind } from "../../src/agent/released/replica.ts";
-import { CONSUMERS_TOPIC, encodeBatch, GROUPS_TOPIC } from "../../src/base/index.ts";
+import {
+  CONSUMERS_TOPIC,
+  delayedTopicOf,
+  encodeBatch,
+  GROUPS_TOPIC,
+} from "../../src/base/index.ts";
 import { connect } from "../../src/clients/node/index.ts";
 import { ClusterLog } from "../../src/cluster/replica/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
@@ -20,6 +25,8 @@ test("unreadable state of consumers is named everywhere, and stops no group of K
   };
   const work = (group: string) => http(`/v1/work?topic=orders&group=${group}`, { max_leases: 1 });
   await http("/v1/records?topic=orders&create=true", { value: "first" });
+  await using client = connect(rpcAddress);
+  await client.topic("orders").produce({ value: "later" }, { delayMs: 86_400_000 });
   await work("billing");
   const gate = { enter: () => undefined, leave: () => undefined };
   await new ClusterLog(replicaBehind(replica), { gate, ask: () => assert.fail() }).appendBatch(
@@ -38,8 +45,9 @@ test("unreadable state of consumers is named everywhere, and stops no group of K
   assert.ok((await run("group describe billing")).stderr.includes(REMEDY));
   assert.ok((await http("/v1/status")).includes(REMEDY));
 
-  await using client = connect(rpcAddress);
-  await assert.rejects(client.deleteTopic(GROUPS_TOPIC), /force: true/);
+  const ordersId = replicaBehind(replica).topicTable.named("orders")?.id ?? assert.fail();
+  for (const intact of [GROUPS_TOPIC, delayedTopicOf(ordersId)])
+    await assert.rejects(client.deleteTopic(intact), /force: true/);
   await client.deleteTopic(CONSUMERS_TOPIC);
   await until(async () => (await work("billing")).includes("first"), "the group is not new");
   assert.ok(!(await http("/v1/groups")).includes("problem"));

@@ -56,6 +56,8 @@ async function isIntact(
     return true;
   } catch (error) {
     if (!isDamage(error)) throw error;
-    return name === CONSUMERS_TOPIC && error.details["topic"] !== name;
+    // The damage can be that of another topic: delayed records need the consumers, and the list needs Kafka's groups.
+    const isOfConsumers = error.details["topic"] === CONSUMERS_TOPIC;
+    return name === CONSUMERS_TOPIC ? !isOfConsumers : isOfConsumers;
   }
 }
