@@ -32,6 +32,7 @@ export * from "./entry.ts";
 export * from "./errors.ts";
 export { FieldReader, FieldWriter, textFieldBytes } from "./fields.ts";
 export type * from "./gen/messages.ts";
+export { isDelayField } from "./input/misplaced-delay.ts";
 export { nearest } from "./input/nearest.ts";
 export * from "./observer.ts";
 export * from "./random.ts";

@@ -41,6 +41,8 @@ test("traps of the clients", async (t) => {
       { delay: 1 },
       { delay_ms: 1 },
       { delayMS: 1 },
+      { dealyMs: 1 },
+      { deley: 1 },
       { runAt: new Date() },
     ];
     const fields: object[] = [delay, { delay: 1 }, { at: Date.now() + DAY_MS }, { cron: "@daily" }];
@@ -81,6 +83,22 @@ test("traps of the clients", async (t) => {
     }
     assert.equal(await endOf("now"), 2 * topics.length);
     assert.ok("offset" in (await client.produce({ value }, { id: "default has none" })));
+  });
+
+  await t.test("a record may repeat the time of its options, which may inherit it", async () => {
+    const topics = await topicsOf("repeated");
+    const job = { value: Uint8Array.of(1), at: new Date(Date.now() + DAY_MS), delayMs: DAY_MS };
+    const inherited = Object.create({ delayMs: DAY_MS }) as { delayMs: number };
+    for (const topic of topics) {
+      assert.deepEqual((await topic.produce(job, { at: job.at })).at, job.at);
+      await assert.rejects(topic.produce(job, { id: "a" }), /would be ignored/);
+      assert.ok((await topic.produce({ value }, inherited)).at >= job.at);
+    }
+    await topics[0].produce({ value });
+    await topics[0]
+      .consumer("g", { follow: false, attempts: 1 })
+      .run((record) => record.produce("repeated", job, { delayMs: job.delayMs }));
+    assert.equal((await client.delayed("repeated")).count, 2 * topics.length + 1);
   });
 
   await t.test("an id without a delay replaces the pending record", async () => {

@@ -3,6 +3,7 @@
  * meant for next month would run now, and that cannot be undone. A delay of 0 changes nothing, so it passes.
  */
 import { rejected } from "../errors.ts";
+import { nearest } from "./nearest.ts";
 
 /** Ours, its misspellings, and those of BullMQ, pg-boss and Graphile Worker. */
 const OPTION = /^(delay.*|at|at_?ms|cron|repeat|start_?after|run_?at)$/i;
@@ -12,14 +13,23 @@ const ADVICE = "produce(record, { delayMs }) delays a record, and so do the opti
 
 /** For an unknown option of a call that appends at once. Throws `INVALID_ARGUMENT`. */
 export function refuseDelayOption(call: string, name: string, value: unknown): void {
-  if (!value || !OPTION.test(name)) return;
+  if (!value || !(OPTION.test(name) || (typeof value === "number" && isMistyped(name)))) return;
   throw rejected(`${call} would ignore the option "${name}", and append at once: ${ADVICE}`);
 }
 
-/** A field `at` in the past is the time of an event, and no delay. Throws `INVALID_ARGUMENT`. */
+/** Such as `dealyMs` or `deley`. */
+function isMistyped(name: string): boolean {
+  return nearest(name, ["delay", "delayMs"], 1) !== undefined;
+}
+
+/** A field `at` in the past is the time of an event, and no delay. */
+export function isDelayField(name: string, value: unknown): boolean {
+  if (name !== "at") return Boolean(value) && FIELD.test(name);
+  return (typeof value === "number" || value instanceof Date) && Number(value) > Date.now();
+}
+
+/** Throws `INVALID_ARGUMENT`. */
 export function refuseDelayField(name: string, value: unknown): void {
-  const isTime = typeof value === "number" || value instanceof Date;
-  const isDelay = name === "at" ? isTime && Number(value) > Date.now() : FIELD.test(name);
-  if (!value || !isDelay) return;
+  if (!isDelayField(name, value)) return;
   throw rejected(`the field "${name}" of a record would be ignored, and not delay it: ${ADVICE}`);
 }

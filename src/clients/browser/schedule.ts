@@ -3,7 +3,7 @@ import { checkSchedule, encodeTexts, ProglogError } from "#base";
 import type { ScheduleChange, ScheduleRequest } from "#base";
 import { fromJson, toJson, unreadable } from "#api/methods";
 import type { JsonWriters } from "#api/methods";
-import { changeOf, scheduleAnswerOf } from "#clients/core";
+import { changeOf, scheduleAnswerOf, withoutRepeatedDelay } from "#clients/core";
 import type { ScheduleAnswer, ScheduleOptions } from "#clients/core";
 import type { Endpoint } from "./endpoint.ts";
 import { recordToJson } from "./record-json.ts";
@@ -19,8 +19,9 @@ export function produceScheduled(
   input: HttpRecordInput,
   options: ScheduleOptions,
 ): Promise<ScheduleAnswer> {
-  endpoint.warnings.ofFields(input, "log.topic");
-  const record = encodeTexts(input, (text) => new TextEncoder().encode(text));
+  const given = withoutRepeatedDelay(input, options);
+  endpoint.warnings.ofFields(given, "log.topic");
+  const record = encodeTexts(given, (text) => new TextEncoder().encode(text));
   const change = changeOf(record, target.partition, options, endpoint.warnings);
   return sendChange(endpoint, target, change, options.signal);
 }

@@ -1,6 +1,13 @@
 /** The options of `produce` for delays, schedules and deduplication. */
-import { DEFAULT_TOPIC, rejected } from "#base";
-import type { Delay, RecordInput, ScheduleChange, ScheduleResult, Warnings } from "#base";
+import { DEFAULT_TOPIC, isDelayField, rejected } from "#base";
+import type {
+  Delay,
+  ProducerRecord,
+  RecordInput,
+  ScheduleChange,
+  ScheduleResult,
+  Warnings,
+} from "#base";
 import type { DelayOptions } from "./worker/consumer-types.ts";
 import { checkNames } from "./worker/options.ts";
 
@@ -64,10 +71,28 @@ export function withScheduleFields<Answer extends object>(
   return appended.then((answer) => ({ id: "", at: new Date(), duplicate: false, ...answer }));
 }
 
+/**
+ * A delay in a record is refused, because it would be ignored. If the options have a time too, as in
+ * `produce(job, { at: job.at })`, nothing runs early, so this leaves it out.
+ */
+export function withoutRepeatedDelay(
+  record: ProducerRecord,
+  { delayMs, at, cron }: AnyScheduleOptions = {},
+): ProducerRecord {
+  if ((delayMs ?? at ?? cron) === undefined) return record;
+  for (const name in record) {
+    if (!isDelayField(name, record[name as keyof ProducerRecord])) continue;
+    const { value, key, headers, timestampMs } = record;
+    return { value, key, headers, timestampMs };
+  }
+  return record;
+}
+
 /** Fractions of a millisecond are rounded up. `checkChange` checks the result. */
-export function delayOf({ id, at, cron, ...given }: AnyScheduleOptions): Delay {
+export function delayOf(options: AnyScheduleOptions): Delay {
+  const { id, at, cron } = options;
   const isNow = id !== undefined && at === undefined && cron === undefined;
-  const { delayMs = isNow ? 0 : undefined } = given;
+  const { delayMs = isNow ? 0 : undefined } = options;
   const isDate = typeof (at as Partial<Date> | null | undefined)?.getTime === "function";
   if (at !== undefined && ((!isDate && typeof at !== "number") || Number.isNaN(Number(at)))) {
     throw rejected("at must be a valid Date, or milliseconds since 1970");

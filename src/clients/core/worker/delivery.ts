@@ -19,7 +19,7 @@ import {
   utf8Length,
   type WorkOutput,
 } from "#base";
-import { delayOf, isScheduled } from "../schedule.ts";
+import { delayOf, isScheduled, withoutRepeatedDelay } from "../schedule.ts";
 import type { Delivery, OutputOptions } from "./consumer-types.ts";
 import { checkNames, checkWhole, mustBe } from "./options.ts";
 import type { HandlerSpan, WorkerPorts } from "./ports.ts";
@@ -156,7 +156,8 @@ class DeliveredRecord implements Delivery {
     if (options !== undefined) checkNames("produce()", options, PRODUCE_OPTIONS);
     const partition = options?.partition;
     checkWhole("partition", partition, 0, limits.topicPartitionsMax - 1);
-    const record = unshared(handling.ports.inBytes(input), input);
+    const given = withoutRepeatedDelay(input, options);
+    const record = unshared(handling.ports.inBytes(given), given);
     checkRecord(record, handling.ports.recordBytesMax);
     const isDelayed = options !== undefined && isScheduled(options, topic);
     this.#add(

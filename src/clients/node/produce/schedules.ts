@@ -23,7 +23,7 @@ import type {
   ScheduleResult,
   Semaphore,
 } from "#base";
-import { changeOf, scheduleAnswerOf } from "#clients/core";
+import { changeOf, scheduleAnswerOf, withoutRepeatedDelay } from "#clients/core";
 import type { ScheduleAnswer, ScheduleOptions } from "#clients/core";
 import { inBytes } from "../arguments.ts";
 import { type AttemptOptions, timedOutInQueue } from "../call-limit.ts";
@@ -69,7 +69,8 @@ export class Schedules {
     input: ProducerRecord,
     options: ScheduleOptions,
   ): Promise<ScheduleAnswer> {
-    const record = withTrace(inBytes(input), this.#calls.traceHeaders());
+    const bytes = inBytes(withoutRepeatedDelay(input, options));
+    const record = withTrace(bytes, this.#calls.traceHeaders());
     const change = changeOf(record, partition, options, warnings);
     return scheduleAnswerOf(await this.change(target, change, options.signal));
   }
