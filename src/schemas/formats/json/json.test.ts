@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Pairs } from "../format.ts";
 import { jobs, readerOf, reasons, schemaOf } from "../testing/direct.ts";
+import { jsonCheckOf } from "./own-check.ts";
 import { parseJsonSchema } from "./schema.ts";
 import { checkOf } from "./validate.ts";
 
@@ -231,4 +232,14 @@ test("the comparison of unions takes a step for each branch, not for each pair",
   assert.equal(reasons(few, more), 'field "type": the reader does not accept "kind2"');
   const nullable = open({ type: { ...text, enum: [null, "kind0"] }, ...children });
   assert.equal(reasons(few, union([nullable])), "", "null is not a constant that is written");
+});
+
+test("a client's check sees the changes of an object that it has checked before", () => {
+  const branches = ["a", "b"].map((name) => open({ [name]: text }, { required: [name] }));
+  const check = jsonCheckOf(JSON.stringify({ anyOf: branches }));
+  const value: { a?: unknown } = {};
+  for (const a of ["valid", 1, "valid again"]) {
+    value.a = a;
+    assert.equal(check?.(value) === undefined, typeof a === "string");
+  }
 });

@@ -1,6 +1,6 @@
 import { type Path, Refusal } from "../format.ts";
 import { parseJsonSchema } from "./schema.ts";
-import { checkOf } from "./validate.ts";
+import { checkOf, forgetResults } from "./validate.ts";
 
 /**
  * The check of a validating topic, for a client that wants to know before it sends. It needs no thread and
@@ -10,7 +10,12 @@ export function jsonCheckOf(
   text: string,
 ): ((value: unknown) => { readonly path: Path; readonly reason: string } | undefined) | undefined {
   try {
-    return checkOf(parseJsonSchema({ type: "JSON", text, references: [] }).root);
+    const check = checkOf(parseJsonSchema({ type: "JSON", text, references: [] }).root);
+    return (value) => {
+      // A program can change an object and send it again.
+      forgetResults();
+      return check(value);
+    };
   } catch (caught) {
     if (caught instanceof Refusal) return undefined;
     throw caught;

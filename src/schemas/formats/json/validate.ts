@@ -21,6 +21,13 @@ type Seen = Set<string | number> | undefined;
 type Check = (value: unknown, seen?: Seen) => Failure | undefined;
 
 const checks = new WeakMap<Rules, Check>();
+/** Unions remember their result for an object. It holds only within the round in which it was found. */
+let round = 0;
+
+/** Call it before the check of an object that may have changed since an earlier check. */
+export function forgetResults(): void {
+  round += 1;
+}
 
 export function readJson(payload: Payload): { text: string; value: unknown } {
   const { bytes, at, end } = payload;
@@ -268,7 +275,10 @@ function unionCheck(key: "anyOf" | "oneOf", branches: readonly Rules[]): Check {
   };
   // If constants leave several branches, each may check the same children. Without the results of
   // these, the time would grow exponentially with the depth of the record.
-  const results = new WeakMap<object, { failure: Failure | undefined; steps: Seen }>();
+  const results = new WeakMap<
+    object,
+    { failure: Failure | undefined; steps: Seen; round: number }
+  >();
   return (value, seen) => {
     const constantOf = isObject(value) ? (name: string) => constantIn(value, name) : undefined;
     const candidates = union.candidates(typeOf(value), constantOf);
@@ -277,9 +287,10 @@ function unionCheck(key: "anyOf" | "oneOf", branches: readonly Rules[]): Check {
     if (candidates.length < 2 || typeof value !== "object" || value === null)
       return among(candidates, value, seen);
     let result = results.get(value);
-    if (result === undefined || (seen && !result.steps)) {
+    if (result?.round !== round || (seen && !result.steps)) {
       const steps: Seen = seen && new Set();
-      results.set(value, (result = { failure: among(candidates, value, steps), steps }));
+      result = { failure: among(candidates, value, steps), steps, round };
+      results.set(value, result);
     }
     result.steps?.forEach((step) => seen?.add(step));
     // Callers add to the path.
