@@ -1,12 +1,16 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { describe, test, type TestContext } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { type } from "arktype";
 import * as v from "valibot";
 import { z } from "zod";
+import { jsonCheckOf } from "#schemas/formats";
 import { type Codec, codecOf, json } from "./codec.ts";
+import { jsonSchemasOf } from "./json-schema-of.ts";
 import type { StandardSchema } from "./standard-schema.ts";
 import type { JsonOptions } from "./stored-form.ts";
+import { traitsOf } from "./zod-traits.ts";
 
 const DROP = { unknownFields: "drop" } as const;
 
@@ -208,4 +212,29 @@ test("a schema in place of a codec means its JSON, unless it is a codec of bytes
     encode: (text) => new Uint8Array(Buffer.from(text, "hex")),
   });
   assert.equal(codecOf(hex as never), hex);
+});
+
+test("an asynchronous function of zod that fails for a changed copy leaves no unhandled rejection", async () => {
+  const schema = z.object({ user: z.coerce.string() }).transform(async ({ user }) => {
+    await Promise.resolve();
+    if (user !== "ann") throw new Error("no such user");
+    return { name: "Ann" };
+  });
+  assert.deepEqual(await storedOf(schema, { user: "ann" }), { user: "ann" });
+  // The runner fails the test for an unhandled rejection, which Node reports at the end of a turn.
+  await nextTurn();
+});
+
+test("a value that zod accepts and its JSON Schema refuses is checked before it is sent", () => {
+  for (const [schema, value] of [
+    [z.ipv6(), "::ffff:192.0.2.1"],
+    [z.cidrv6(), "::ffff:192.0.2.0/120"],
+    [z.url().startsWith("https:"), " https://example.com"],
+    [z.string().includes("x", { position: 2 }), "a\nax"],
+    [z.object({ a: z.int() }).and(z.record(z.string().regex(/^x/), z.int())), { a: 1, x: 2 }],
+  ] as const) {
+    assert.ok(schema.safeParse(value).success);
+    assert.ok(jsonCheckOf(jsonSchemasOf(schema)[0])?.(value));
+    assert.notEqual(traitsOf(schema).fitsJsonSchema, "always");
+  }
 });

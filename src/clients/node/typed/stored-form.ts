@@ -31,7 +31,7 @@ import {
   type Validation,
   valueOf,
 } from "./standard-schema.ts";
-import { partAt, type Traits, traitsOf } from "./zod-traits.ts";
+import { partAt, type Traits, traitsOf, withoutSynchronousTry } from "./zod-traits.ts";
 
 export interface JsonOptions {
   /**
@@ -85,6 +85,8 @@ interface Trial {
 
 interface Known {
   traits?: Traits;
+  /** Validates the changed copies, once the schema has answered with a promise. */
+  asynchronous?: StandardSchema;
   /** By `fieldOf`: whether to apply the change. */
   readonly decisions: Map<string, boolean>;
 }
@@ -119,7 +121,9 @@ export class StoredForm {
 
   /** Throws or rejects if the value is invalid, or would be when it is read. */
   of(given: unknown, check?: Check): Stored | Promise<Stored> {
-    return after(this.schema["~standard"].validate(given), (validation) => {
+    const first = this.schema["~standard"].validate(given);
+    if (first instanceof Promise) this.#known.asynchronous ??= withoutSynchronousTry(this.schema);
+    return after(first, (validation) => {
       const output = valueOf(validation);
       const passed = asJson(given, check === undefined && this.traits.ignoresUndefined);
       const encoding = { given, passed, output, changes: differences(passed, output) };
@@ -232,7 +236,7 @@ export class StoredForm {
   /** A function of the schema may throw for a value that it does not expect. */
   *#probe(value: unknown): Steps<Validation<unknown>> {
     try {
-      return yield validateJson(this.schema, value);
+      return yield validateJson(this.#known.asynchronous ?? this.schema, value);
     } catch (cause) {
       if (isTemporary(cause)) throw cause;
       return { issues: [{ message: errorText(cause) }] };

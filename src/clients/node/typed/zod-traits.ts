@@ -4,7 +4,7 @@
  */
 import * as limits from "../limits.ts";
 import { isContainer, type Path } from "./json-value.ts";
-import type { StandardSchema } from "./standard-schema.ts";
+import type { Issue, StandardSchema, Validation } from "./standard-schema.ts";
 
 export interface Traits {
   /** The output is the input without the unknown fields and with the defaults. */
@@ -18,20 +18,23 @@ export interface Traits {
 const UNKNOWN: Traits = { keepsValues: false, ignoresUndefined: false, fitsJsonSchema: "unknown" };
 
 const PLAIN =
-  /^(string|number|boolean|null|enum|literal|template_literal|object|array|tuple|record|union|intersection|optional|nullable|default|prefault|readonly|lazy|never|date)$/;
+  /^(string|number|boolean|null|enum|literal|template_literal|object|array|tuple|record|union|intersection|optional|nullable|default|prefault|readonly|lazy|never|date|url)$/;
+
+/** zod checks these formats with code, which accepts more than the pattern that it states. */
+const INEXACT_FORMAT = /^(ipv6|cidrv6|includes)$/;
 
 export function traitsOf(schema: StandardSchema): Traits {
   const kinds = schema["~standard"].vendor === "zod" ? kindsIn(schema) : undefined;
   if (kinds === undefined) return UNKNOWN;
   const has = (pattern: RegExp): boolean => kinds.some((kind) => pattern.test(kind));
-  const ignoresUndefined = kinds.every((kind) => PLAIN.test(kind) || kind === "multiple_of");
+  const ignoresUndefined = kinds.every((kind) => PLAIN.test(kind) || kind === "inexact");
   const keepsValues = kinds.every(
-    (kind) => PLAIN.test(kind) || /^(any|unknown|omissible|multiple_of)$/.test(kind),
+    (kind) => PLAIN.test(kind) || /^(any|unknown|omissible|inexact)$/.test(kind),
   );
-  // A fallback can equal the invalid value, and zod allows a multiple a rounding error.
-  if (has(/^(catch|multiple_of|xor|omissible)$/))
+  // A fallback can equal the invalid value, and one side of an intersection may refuse the keys of the other.
+  if (has(/^(catch|inexact|intersection|xor|omissible)$/))
     return { keepsValues, ignoresUndefined, fitsJsonSchema: "unknown" };
-  const fitsJsonSchema = has(/^(coerce|overwrite|preprocess)$/) ? "unchanged" : "always";
+  const fitsJsonSchema = has(/^(coerce|overwrite|preprocess|url)$/) ? "unchanged" : "always";
   return { keepsValues, ignoresUndefined, fitsJsonSchema };
 }
 
@@ -47,6 +50,24 @@ export function partAt(schema: StandardSchema, path: Path): StandardSchema | und
   return isContainer(part) && "~standard" in part ? (part as unknown as StandardSchema) : undefined;
 }
 
+/**
+ * For a schema that is known to be asynchronous. zod's `validate` first tries it synchronously, and abandons the
+ * first promise that it meets. If that one rejects, nothing handles it, and the process ends.
+ */
+export function withoutSynchronousTry(schema: StandardSchema): StandardSchema {
+  const standard = schema["~standard"];
+  if (standard.vendor !== "zod" || !("safeParseAsync" in schema)) return schema;
+  const validate = async (value: unknown): Promise<Validation<unknown>> => {
+    const { data, error } = await (schema as ZodParser).safeParseAsync(value);
+    return error === undefined ? { value: data } : { issues: error.issues };
+  };
+  return { "~standard": { version: 1, vendor: standard.vendor, validate } };
+}
+
+interface ZodParser {
+  safeParseAsync(value: unknown): Promise<{ data?: unknown; error?: { issues: Issue[] } }>;
+}
+
 /** The types of all parts, as zod's core documents them for libraries, and the checks that matter here. */
 function kindsIn(schema: object): string[] | undefined {
   const kinds = new Set<string>();
@@ -57,14 +78,18 @@ function kindsIn(schema: object): string[] | undefined {
     const { _zod: internals } = part as Partial<ZodPart>;
     if (internals === undefined) return undefined;
     const { def } = internals;
-    const { type, check, coerce, inclusive, discriminator, values, shape } = def;
+    const { type, check, format, coerce, inclusive, discriminator, values, shape } = def;
     // Reading the default would call its function.
     const rest = Object.keys(def).map((name) => (name === "defaultValue" ? undefined : def[name]));
     if (typeof type === "string") kinds.add(type);
-    if (check === "overwrite" || check === "multiple_of") kinds.add(check);
+    if (check === "overwrite") kinds.add(check);
+    // zod allows a multiple a rounding error.
+    if (check === "multiple_of" || INEXACT_FORMAT.test(String(format))) kinds.add("inexact");
     // Earlier versions accept that such a field is missing, and describe it as required.
     if ((type === "any" || type === "unknown") && (internals.version?.minor ?? 0) < 6)
       kinds.add("omissible");
+    // A URL is trimmed before the checks that follow it.
+    if (format === "url") kinds.add(format);
     if (coerce === true) kinds.add("coerce");
     if (type === "union" && inclusive === false && discriminator === undefined) kinds.add("xor");
     if (Array.isArray(values) && values.includes(undefined)) kinds.add("undefined");
