@@ -55,7 +55,7 @@ const NEEDS: readonly (readonly [RegExp, Need])[] = [
   [/^POST \/v1\/groups\//, "change groups"],
   [/^(GET|HEAD) (\/|\/v1\/records|\/v1\/topics\/delayed)$/, "consume"],
   [
-    /^(GET|HEAD) \/(v1\/servers|v1\/offsets|v1\/topics(\/describe|\/totals)?|openapi\.json)$/,
+    /^(GET|HEAD) \/(v1\/servers|v1\/offsets|v1\/topics(\/describe|\/totals|\/refusals)?|openapi\.json)$/,
     "use",
   ],
   [/^(GET|HEAD) \/v1\/(groups(\/describe)?|topics\/readers)$/, "see groups"],
