@@ -83,6 +83,7 @@ test("traps of the clients", async (t) => {
     }
     assert.equal(await endOf("now"), 2 * topics.length);
     assert.ok("offset" in (await client.produce({ value }, { id: "default has none" })));
+    assert.ok("offset" in (await topics[0].produce({ value }, { id: 42 } as object)));
   });
 
   await t.test("a record may repeat the time of its options, which may inherit it", async () => {
@@ -105,7 +106,8 @@ test("traps of the clients", async (t) => {
     const topics = await topicsOf("reminders");
     for (const [at, topic] of topics.entries()) {
       await topic.produce({ value }, { id: "bill", delayMs: DAY_MS });
-      await topic.produce({ value }, { id: "bill" });
+      await assert.rejects(topic.produce({ value }, { id: "bill", delay: 1 } as object), /delayMs/);
+      await topic.produce({ value }, { id: "bill", delay: 0 } as object);
       await until(async () => (await endOf("reminders")) === at + 1, "it is not released");
       assert.equal((await client.delayed("reminders")).count, 0);
     }

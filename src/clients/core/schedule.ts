@@ -55,10 +55,13 @@ const OPTIONS: Readonly<Record<keyof AnyScheduleOptions, true>> = {
   signal: true,
 };
 
-/** An `id` alone replaces a pending record, which `default` cannot have. */
+/** An `id` alone counts if a pending record could have it, and `default` has none. Otherwise it is an unknown option. */
 export function isScheduled(options: object, topic: string): options is ScheduleOptions {
-  const { delayMs, at, cron, dedupeId, id }: AnyScheduleOptions = options;
-  if (id !== undefined && topic !== DEFAULT_TOPIC) return true;
+  const { id }: AnyScheduleOptions = options;
+  return (typeof id === "string" && id !== "" && topic !== DEFAULT_TOPIC) || hasTerms(options);
+}
+
+function hasTerms({ delayMs, at, cron, dedupeId }: AnyScheduleOptions): boolean {
   return delayMs !== undefined || at !== undefined || cron !== undefined || dedupeId !== undefined;
 }
 
@@ -110,7 +113,10 @@ export function changeOf(
   options: ScheduleOptions,
   warnings: Warnings,
 ): ScheduleChange {
-  checkNames("produce() with a delay or a dedupeId", options, OPTIONS);
+  // Released programs can pass an `id` beside options that are ignored, but a condition must not be.
+  if (hasTerms(options) || "expectedOffset" in options)
+    checkNames("produce() with a delay, an id or a dedupeId", options, OPTIONS);
+  else warnings.ofAppendOptions("produce()", options, OPTIONS);
   const { id, delayMs, atMs } = delayOf(options);
   const { cron, timeZone, overlap, dedupeId, dedupeMs } = options;
   warnOfAbbreviation(timeZone, warnings);

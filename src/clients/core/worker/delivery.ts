@@ -159,7 +159,8 @@ class DeliveredRecord implements Delivery {
     const given = withoutRepeatedDelay(input, options);
     const record = unshared(handling.ports.inBytes(given), given);
     checkRecord(record, handling.ports.recordBytesMax);
-    const isDelayed = options !== undefined && isScheduled(options, topic);
+    const isDelayed =
+      options !== undefined && (isScheduled(options, topic) || options.id !== undefined);
     this.#add(
       isDelayed
         ? { topic, partition, record, delay: delayOf(options) }
