@@ -238,3 +238,17 @@ test("a value that zod accepts and its JSON Schema refuses is checked before it 
     assert.notEqual(traitsOf(schema).fitsJsonSchema, "always");
   }
 });
+
+test("a field that one branch of a union uses is dropped from the other", async () => {
+  const login = z.object({ kind: z.literal("login"), password: z.string() });
+  const schema = z.union([
+    login.transform(({ kind, password }) => ({ kind, length: password.length })),
+    z.object({ kind: z.literal("logout") }),
+  ]);
+  for (let round = 0; round < 2; round++) {
+    const used = { kind: "login", password: "x" };
+    assert.deepEqual(await storedOf(schema, used, DROP), used);
+    const stripped = { kind: "logout", password: "x" };
+    assert.deepEqual(await storedOf(schema, stripped, DROP), { kind: "logout" });
+  }
+});

@@ -182,24 +182,27 @@ export class StoredForm {
     const { unknownFields } = this.#options;
     const chosen: Difference[] = [];
     let baseline: Trial | undefined;
-    let probes = 0;
+    const probed = new Map<string, boolean>();
     let stripped: Path[] | undefined;
     // The list grows.
     for (const change of encoding.changes) {
       const isRemoval = change.after === undefined;
       if (isRemoval ? unknownFields === "keep" : !isOfSchema(encoding, change)) continue;
       const field = fieldOf(change);
-      let applies = this.#known.decisions.get(field);
+      const earlier = this.#known.decisions.get(field);
+      let applies = probed.get(field) ?? earlier;
+      // The earlier value may have had another branch of a union, which uses a field that this one strips.
+      const isDoubtful = isRemoval && unknownFields === "drop" && earlier === false;
       const mayProbe =
-        probes < limits.probedFieldsMax && this.#known.decisions.size < limits.knownFieldsMax;
-      if (applies === undefined && mayProbe) {
-        probes += 1;
+        probed.size < limits.probedFieldsMax && this.#known.decisions.size < limits.knownFieldsMax;
+      if ((earlier === undefined || isDoubtful) && !probed.has(field) && mayProbe) {
         baseline ??= yield* this.#try(encoding, []);
         if (baseline.read.issues !== undefined) throw unreadable(issuesOf(baseline.read.issues));
         applies = yield* isRemoval
           ? this.#isStripped(encoding, change)
           : this.#isDefault(encoding, change, baseline.read.value);
-        this.#known.decisions.set(field, applies);
+        probed.set(field, applies);
+        this.#known.decisions.set(field, earlier ?? applies);
       }
       if (isRemoval && unknownFields === undefined && applies === true) {
         if (!this.#named.has(change.path.at(-1))) (stripped ??= []).push(change.path);
