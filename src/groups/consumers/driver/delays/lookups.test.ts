@@ -65,17 +65,18 @@ test("pages have every record once and in order, also beyond the memory", () =>
   withRig(async (rig) => {
     await fill(rig);
     await send(rig, [{ id: "33", cancel: true }, later("no schedule", { id: "35", delayMs: 35 })]);
+    await send(rig, [later("last", { id: "last", delayMs: 86_400_000 })]);
     const ids = Array.from({ length: 40 }, (_, at) => at + 1);
     const others = ids.filter((id) => id === 35 || (id % 5 > 0 && id !== 33)).join(" ");
     const schedules = "5 10 15 20 25 30 40";
     for (const options of [undefined, SMALL, {}]) {
       if (options !== undefined) await rig.failOver(options);
       for (const limit of [1, 3, 100]) {
-        assert.equal(await listed(rig, { limit }), `${others} ${schedules}`);
+        assert.equal(await listed(rig, { limit }), `${others} ${schedules} last`);
         assert.equal(await listed(rig, { limit, schedules: true }), schedules);
       }
       const { count, scheduleCount } = await rig.consumers.pendingPage("orders", {});
-      assert.deepEqual([count, scheduleCount], [39, 7]);
+      assert.deepEqual([count, scheduleCount], [40, 7]);
     }
   }));
 
