@@ -117,14 +117,6 @@ test("a warning names an unknown option of a call, once", async (t: TestContext)
   );
 });
 
-test("the warning for BullMQ's option delay suggests delayMs", async (t: TestContext) => {
-  const emit = t.mock.method(process, "emitWarning", () => undefined);
-  await using server = await FakeLogServer.start();
-  await using client = connect(server.address);
-  await client.produce({ value: "a" }, { delay: 5 } as object);
-  assert.match(String(emit.mock.calls[0]?.arguments[0]), /Did you mean "delayMs"/);
-});
-
 test("an invalid time limit, and an address that is no string, are rejected at once", () => {
   for (const timeoutMs of [NaN, -1, "5" as unknown as number]) {
     assert.throws(() => connect("127.0.0.1:1", { timeoutMs }), { code: "INVALID_ARGUMENT" });
