@@ -129,7 +129,7 @@ export class Replicas {
 
   async #startAgent(replica: Replica, more: Partial<AgentConfig> = {}): Promise<void> {
     const { listener, config } = this.#options;
-    const isScratch = this.#starts > 1 && config.fsync === "relaxed";
+    const isScratch = config.dataDir === undefined && config.fsync === "relaxed";
     let controls: Controls | undefined;
     const agent = await startAgent(
       { ...this.#configOf(replica), ...more },

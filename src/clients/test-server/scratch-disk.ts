@@ -13,7 +13,7 @@ function attempt<T>(call: () => T): Promise<T> {
 
 /**
  * The disk for a temporary directory that no server opens again after this process: real files, without fsync and
- * without the thread pool. A start waits mostly for these two, so `reset` would otherwise take as long.
+ * without the thread pool. A `reset` and each step of `advance` would otherwise wait mostly for these two.
  */
 export const scratchDisk: Disk = {
   open: (path, mode) => attempt(() => fileOf(fs.openSync(path, FLAGS[mode]))),

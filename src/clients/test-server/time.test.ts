@@ -191,3 +191,19 @@ describe("idle", () => {
       .finally(() => gate.resolve());
   });
 });
+
+test("idle names a worker whose slots are held by handlers from before a reset", async () => {
+  await using server = await startTestServer({ topics: ["jobs"] });
+  const jobs = server.client().topic("jobs");
+  const [started, ended] = [new Deferred<void>(), new Deferred<void>()];
+  const handler = (): Promise<void> => {
+    started.resolve();
+    return ended.promise;
+  };
+  void jobs.consumer("workers").run(handler, { concurrency: 1 });
+  await jobs.produce({ value: "a" });
+  await started.promise;
+  await server.reset();
+  const idle = server.idle({ timeoutMs: 1 });
+  await assert.rejects(idle, /has no free slot/).finally(() => ended.resolve());
+});

@@ -150,14 +150,22 @@ export class Waits {
       }
     }
     for (const { group, topic } of activity.starting) {
-      yield () => `a worker of the group "${group}" of "${topic}" has not reached the server`;
+      const isFull = !this.#hasFreeSlot({ group, topic, hasPolls: true });
+      const reason = isFull
+        ? "has no free slot, because its earlier handlers have not returned"
+        : "has not reached the server";
+      yield () => `a worker of the group "${group}" of "${topic}" ${reason}`;
     }
     if (activity.releaseAtMs <= nowMs) yield () => "delayed records are due";
     if (activity.isBusy) yield () => "the leader is committing calls of workers";
   }
 
   /** A worker has no poll between two calls, so only for those of other processes must polls decide. */
-  #hasFreeSlot({ topic, group, hasPolls }: GroupActivity): boolean {
+  #hasFreeSlot({
+    topic,
+    group,
+    hasPolls,
+  }: Pick<GroupActivity, "topic" | "group" | "hasPolls">): boolean {
     const own = [...this.#workers].filter((each) => each.topic === topic && each.group === group);
     return own.length === 0 ? hasPolls : own.some((each) => each.hasFreeSlot());
   }
