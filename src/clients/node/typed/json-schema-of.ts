@@ -47,7 +47,11 @@ export function jsonSchemasOf(schema: StandardJsonSchema): [corrected: string, v
     );
     return [corrected, JSON.stringify(verbatim)];
   } catch (cause) {
-    const message = `JSON Schema cannot express this schema: ${ProglogError.from(cause).message}`;
+    const reason = ProglogError.from(cause).message;
+    const hint = /date/i.test(reason)
+      ? ". Pass times as text, with z.iso.datetime(), and add a transform to read them as a Date"
+      : "";
+    const message = `JSON Schema cannot express this schema: ${reason}${hint}`;
     throw new ProglogError("INVALID_ARGUMENT", message, { cause });
   }
 }
