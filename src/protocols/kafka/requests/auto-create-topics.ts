@@ -1,4 +1,5 @@
 /** Topics that are created because a client asks for them. */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { isTopicName, ProglogError } from "#base";
 import { createByAppend } from "#server/service";
 import type { KafkaCall } from "../call.ts";
@@ -8,8 +9,6 @@ import { answerEach } from "./elements.ts";
 /** Creates the topics that do not exist, if the server does that, and if the client may produce to them. */
 export async function createMissing(names: ReadonlySet<string>, call: KafkaCall): Promise<void> {
   if (!call.services.createsTopics) return;
-  // The request may have waited behind a fetch, while its client closed and then deleted the topic.
-  if (call.connection.hasEnded) return;
   const access = call.access("Produce");
   const isMissing = (name: string): boolean =>
     call.topics.named(name) === undefined &&
@@ -17,14 +16,25 @@ export async function createMissing(names: ReadonlySet<string>, call: KafkaCall)
     // Kafka's tools create these themselves, with settings that they depend on.
     !name.startsWith("_") &&
     access?.allows(name) !== false;
+  let ended: Promise<boolean> | undefined;
   const wereMissing = await answerEach(call, names, async (name) => {
-    if (!isMissing(name)) return false;
+    if (!isMissing(name) || (await (ended ??= hasEnded(call)))) return false;
     await create(name, call).catch((error: unknown) => report(ProglogError.from(error), call));
     return true;
   });
   if (!wereMissing.includes(true)) return;
   // Another server may have decided, and this one may not have the entry yet.
   await call.catchUp();
+}
+
+/**
+ * A client may have closed after its request, and then deleted the topic. Node reports the end of a socket one poll
+ * after its last data. The first turn completes the current poll, and the second one the next.
+ */
+async function hasEnded(call: KafkaCall): Promise<boolean> {
+  await nextTurn();
+  await nextTurn();
+  return call.connection.hasEnded;
 }
 
 async function create(name: string, call: KafkaCall): Promise<void> {
