@@ -59,7 +59,7 @@ test("the packed file works in test runners", async (t) => {
   await t.test("ts-jest, as in NestJS", () => passes("nest", jest, /Tests: +1 passed/));
   await t.test("Vitest", () => passes("vitest", vitest, /Tests +9 passed/));
   await t.test("Vitest, global setup", () => passes("vitest-global", vitest, /Tests +1 passed/));
-  await t.test("Mocha and sinon", () => passes("mocha", [...MOCHA, "."], /4 passing/));
+  await t.test("Mocha and sinon", () => passes("mocha", [...MOCHA, "."], /5 passing/));
   const guide = ["--test-reporter=tap", "application.test.mjs"];
   await t.test("node:test, the guide", () => passes("node", guide, /# pass 4\n/));
   for (const when of ["before the import", "before the start", "after the start"]) {

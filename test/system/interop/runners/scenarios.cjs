@@ -69,7 +69,8 @@ exports.underFakeTimers = async (load, fake, when) => {
   // After the counts, because `fetch` has timers of its own.
   const { connect: connectPage } = await load("proglog/browser");
   const other = await startTestServer({ topics: ["clicks"] });
-  await useControls(other, connectPage(other.httpUrl)).finally(() => other.close());
+  const page = fake.stopsFetch ? other.client() : connectPage(other.httpUrl);
+  await useControls(other, page).finally(() => other.close());
 };
 
 /** A zstd frame (RFC 8878) of blocks that are either one repeated byte, or not compressed. */
