@@ -27,11 +27,14 @@ const LATE_MS = 25_000;
 const [module = "", addresses = "", name = "", version = ""] = process.argv.slice(2);
 /** The newest call of the follower, as HTTP/2 has it. */
 let reading: { url: string; session: ClientHttp2Session; stream: ClientHttp2Stream } | undefined;
-let reader = new AbortController();
-let restarts = 0;
+/** Resolves when a reader of 0.1.0 is given up. */
+let giveUp: (value: "given up") => void;
+const givenUp = new Promise<"given up">((resolve) => (giveUp = resolve));
 watchStreams();
 const { connect } = (await import(pathToFileURL(module).href)) as { connect: typeof Connect };
 const client = connect(addresses);
+/** The client that reads after the first one has hung. */
+let second: typeof client | undefined;
 const over = new AbortController();
 const lastValue = `${name} ends`;
 /** The acknowledged values by their offsets. */
@@ -102,31 +105,34 @@ async function writeAll(): Promise<void> {
 }
 
 async function follow(): Promise<void> {
-  const { signal } = reader;
+  const first = new AbortController();
+  const outcome = await Promise.race([followWith(client, first.signal), givenUp]);
+  if (outcome !== "given up") return;
+  // Not awaited, and a new client: the former one may hang in its call, or in its choice of a server.
+  first.abort();
+  second = connect(addresses);
+  await followWith(second);
+}
+
+async function followWith(reader: typeof client, signal?: AbortSignal): Promise<void> {
   const from = followed.length === 0 ? "start" : followed.length;
-  try {
-    for await (const record of client.records({ from, follow: true, signal })) {
-      assert.equal(record.offset, followed.length, "the stream has each offset once");
-      followed.push(textOf(record));
-      advanced("follower");
-      if (followed.at(-1) === lastValue) return;
-    }
-  } catch (error) {
-    if (!signal.aborted) throw error;
-    reader = new AbortController();
-    await follow();
+  for await (const record of reader.records({ from, follow: true, signal })) {
+    assert.equal(record.offset, followed.length, "the stream has each offset once");
+    followed.push(textOf(record));
+    advanced("follower");
+    if (followed.at(-1) === lastValue) return;
   }
 }
 
-async function compare(): Promise<void> {
+async function compare(reader: typeof client): Promise<void> {
   for (const [offset, value] of acknowledged) assert.equal(followed[offset], value);
   assert.equal(new Set(followed).size, followed.length, "no record is in the log twice");
-  const { lowest, next } = await client.offsets({ consistency: "linearizable" });
+  const { lowest, next } = await reader.offsets({ consistency: "linearizable" });
   assert.ok(lowest === 0 && next >= followed.length, `the log has offsets ${lowest} to ${next}`);
   const again: string[] = [];
-  for await (const record of client.records({ limit: followed.length })) again.push(textOf(record));
+  for await (const record of reader.records({ limit: followed.length })) again.push(textOf(record));
   assert.deepEqual(again, followed);
-  assert.equal(textOf(await client.read(followed.length - 1)), lastValue);
+  assert.equal(textOf(await reader.read(followed.length - 1)), lastValue);
 }
 
 function watchStreams(): void {
@@ -165,7 +171,8 @@ async function onLate(): Promise<void> {
   };
   process.stderr.write(`the client is late: ${JSON.stringify(state)}\n`);
   const isAll010 = version === "0.1.0" && (open === undefined || server === "0.1.0");
-  if (isAll010 && awaited.has("follower") && ++restarts === 1) reader.abort();
+  if (isAll010 && awaited.has("follower")) giveUp("given up");
+  late.refresh();
 }
 
 process.once("message", () => over.abort());
@@ -174,9 +181,9 @@ process.once("disconnect", () => process.exit());
 
 await Promise.all([writeAll(), follow()]);
 phase = "comparing";
-await compare();
+await compare(second ?? client);
 phase = "closing";
-await client.close();
+await Promise.all([client.close(), second?.close()]);
 clearTimeout(late);
 // The test does not wait for the exit: Node can deadlock there on a busy machine (nodejs/node#54918).
 process.send?.("finished");
