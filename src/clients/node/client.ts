@@ -3,7 +3,7 @@ import {
   encodeGetServersRequest,
   type ServerListings,
 } from "#api/codecs";
-import { ALL_PARTITIONS, reading, type ReclaimStatus, type TopicInfo } from "#base";
+import { ALL_PARTITIONS, reading, type ReclaimStatus, type TopicInfo, withFields } from "#base";
 import { Admin, type TopicOptions, type WholeTopicOptions } from "#clients/core";
 import { checkTarget, ownTopic } from "./arguments.ts";
 import { Calls } from "./calls.ts";
@@ -109,7 +109,7 @@ export class Client extends Topic implements AsyncDisposable {
     schema: Schema,
     options: CallOptions & JsonOptions = {},
   ): Promise<RegisteredSchema<InputOf<Schema>, OutputOf<Schema>>> {
-    warnings.ofOptions("registerSchema()", options, { ...CALL_OPTIONS, ...JSON_OPTIONS });
+    warnings.ofOptions("registerSchema()", options, withFields(CALL_OPTIONS, JSON_OPTIONS));
     return registerSchema(this.#calls, topic, schema, options);
   }
 

@@ -17,7 +17,10 @@ test("large batches are decoded one at a time, and the meter counts that one", a
     new Promise((resolve) => ends.push(() => resolve({ end: 1, outcomes: [] })));
   const decoding = new Decoding({ decode } as SchemaFormats);
   const [first, second, small] = [0, 0, 1].map((at, client) => {
-    const log = { topic: "t", read: () => Promise.resolve([batches[at]]) } as unknown as PartitionReader;
+    const log = {
+      topic: "t",
+      read: () => Promise.resolve([batches[at]]),
+    } as unknown as PartitionReader;
     return decoding.viewOf(log, () => "", `${client}`).read(0, 1);
   });
   await until(() => ends.length >= 2);
