@@ -480,6 +480,9 @@ for (const lost of ["schemas", "delays", "consumers", "groups"] as const) {
       if (lost === "delays") assert.equal((await client.delayed("orders")).count, 4);
       else if (lost === "consumers") assert.equal(await use(first, "precious"), 0);
       else await use(first, "new");
+      // In several calls, round robin would reach the server without the pack.
+      for (const name of lost === "schemas" ? ["a", "b", "c"] : [])
+        await client.registerSchema(name, z.object({ [name]: z.number() }));
       if (lost !== "groups") return;
       using kafka = await KafkaClient.open(first.kafkaAddress ?? "");
       const { topics } = await kafka.ask(OFFSET_FETCH, 7, { groupId: "precious", topics: null });

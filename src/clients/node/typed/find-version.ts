@@ -27,9 +27,11 @@ export async function versionFor(
     const fields = { schemaType: "JSON", schema, compatibilityPolicy: "LENIENT" };
     const request = encodeRequest({ method, path, body: schema ? JSON.stringify(fields) : "" });
     // A registration is retried like a read, because a repeated one finds its version.
-    const answer = await calls.reading(signal, (timeoutMs) =>
-      calls.connection.unary("CallSchemaRegistry", request, decodeResponse, { signal, timeoutMs }),
-    );
+    const answer = await calls.reading(signal, (timeoutMs) => {
+      // Each server answers from its own log. If one has lost schemas, an operator can make another one the leader.
+      const options = { signal, timeoutMs, route: "leader" } as const;
+      return calls.connection.unary("CallSchemaRegistry", request, decodeResponse, options);
+    });
     return registryJson(answer) as Version;
   };
   const texts = new Set(given);
