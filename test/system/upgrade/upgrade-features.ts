@@ -17,6 +17,7 @@ import type { Version } from "./upgrade.ts";
 const DEAD_LETTERS = "jobs.workers.dead";
 /** The coordinator is loading, is not available, or is another server. */
 const RETRIABLE = [14, 15, 16];
+const NOT_LEADER_OR_FOLLOWER = 6;
 
 /** Call `step` between the replacements of servers. A transaction is open during each of them. */
 export class FeatureLoad implements AsyncDisposable {
@@ -112,8 +113,26 @@ export class FeatureLoad implements AsyncDisposable {
   async #transact(step: number): Promise<void> {
     using kafka = await this.#leaderConnection();
     await this.#endTransaction(kafka, step - 1);
+    // A leader of an earlier release resigns if the disk is busy. Like a real client, ask the next one.
+    const failure = await until("a leader takes the payment", () =>
+      this.#pay(step).then(
+        () => null,
+        (error: unknown) => {
+          const code = Number((error as Partial<assert.AssertionError>).actual);
+          return [NOT_LEADER_OR_FOLLOWER, ...RETRIABLE].includes(code) ? undefined : error;
+        },
+      ),
+    );
+    assert.ifError(failure);
+  }
+
+  /** Sends through a copy of the producer, so that a repetition has the same sequence. */
+  async #pay(step: number): Promise<void> {
+    using kafka = await this.#leaderConnection();
     this.#producer ??= await RawProducer.start(kafka, "cashier", "payments");
-    await this.#producer.send(`payment ${step}`);
+    const copy = this.#producer.on(kafka);
+    await copy.send(`payment ${step}`);
+    this.#producer = copy;
   }
 
   /** Commits every second transaction. */
