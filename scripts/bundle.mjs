@@ -78,7 +78,11 @@ const INSTALLED = [
 ];
 const SCHEMAS = path.join(source, "api", "codecs", "schemas.ts");
 const BUILT_CONSOLE = path.join(source, "protocols", "http", "console-built.ts");
-const SCHEMA_THREAD = path.join(source, "schemas", "formats", "thread");
+/** The folders with the `main.ts` of a thread, by the names of their scripts in `bundle/`. */
+const THREADS = new Map([
+  ["schema-thread", path.join(source, "schemas", "formats", "thread")],
+  ["pool-thread", path.join(source, "agent", "threads")],
+]);
 const REAL_TIMERS = path.join(source, "clients", "test-server", "real-timers.ts");
 
 /** The names of the files in `bundle/`, by their sources. Layers import each other only through these. */
@@ -141,10 +145,10 @@ const CONSOLE_FROM_MODULE = `export async function builtConsole() {
 /** Sources that read files of the checkout, and what the package has instead. */
 const REPLACED = new Map([
   [BUILT_CONSOLE, CONSOLE_FROM_MODULE],
-  [
-    path.join(SCHEMA_THREAD, "program.ts"),
-    'export async function threadProgram() { return require("schema-thread"); }',
-  ],
+  ...[...THREADS].map(([name, folder]) => [
+    path.join(folder, "program.ts"),
+    `export async function threadProgram() { return require("${name}"); }`,
+  ]),
 ]);
 
 /** A source has this line to load a library on use. Without it, esbuild follows the calls. */
@@ -228,7 +232,7 @@ function linking(up) {
   const resolvePackage = ({ path: name, importer, kind }) => {
     if (kind === "entry-point" && LIBRARIES.includes(name)) return undefined;
     if (INSTALLED.includes(importer)) return { external: true };
-    if (["real-timers", "console-files", "schema-thread"].includes(name)) return linked(name);
+    if (["real-timers", "console-files", ...THREADS.keys()].includes(name)) return linked(name);
     if (name === "@opentelemetry/api" && importer.startsWith(CLIENT)) {
       return linked("shared-opentelemetry-api");
     }
@@ -378,14 +382,11 @@ const results = await Promise.all([
     write(path.join(out, "console-files.js"), `module.exports = ${JSON.stringify(files)};\n`);
     return result;
   }),
-  build({
-    ...forNode,
-    entryPoints: [path.join(SCHEMA_THREAD, "main.ts")],
-    minify: true,
-    write: false,
-  }).then((result) => {
+  ...[...THREADS].map(async ([name, folder]) => {
+    const entryPoints = [path.join(folder, "main.ts")];
+    const result = await build({ ...forNode, entryPoints, minify: true, write: false });
     const text = JSON.stringify(result.outputFiles[0].text);
-    write(path.join(out, "schema-thread.js"), `module.exports = ${text};\n`);
+    write(path.join(out, `${name}.js`), `module.exports = ${text};\n`);
     return result;
   }),
   // esbuild has printed its errors.

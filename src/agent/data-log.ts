@@ -70,7 +70,7 @@ export async function openDataLog(
 ): Promise<DataLog> {
   const { observer, onFailure, disk, hasOthers = false, hadOthers } = options;
   const { mustExist = false, readOnly = false, waitsIfNew = false, offline, ports } = options;
-  const { clock, random } = ports ?? {};
+  const { clock, random, jobs } = ports ?? {};
   if (mustExist) await refuseEmpty(settings.dataDir);
   const directory = await openDataDirectory(settings.dataDir, {
     name: settings.nodeName || undefined,
@@ -104,6 +104,7 @@ export async function openDataLog(
       disk: directory.disk,
       ...(clock === undefined ? {} : { clock }),
       ...(random === undefined ? {} : { random }),
+      ...(jobs === undefined ? {} : { jobs }),
       ...(observer === undefined ? {} : { observer }),
       ...(onFailure === undefined ? {} : { onFailure }),
     });

@@ -1,4 +1,4 @@
-import type { Clock, Random } from "#base";
+import type { Clock, JobRunner, Random } from "#base";
 import type { PeerDial } from "#cluster/transport";
 
 /**
@@ -10,6 +10,8 @@ export interface AgentPorts {
   readonly random?: Random | undefined;
   /** Runs a task soon, after the input that has already arrived. */
   readonly schedule?: ((task: () => void) => void) | undefined;
+  /** Runs the heavy steps of background work. Default: on the event loop. */
+  readonly jobs?: JobRunner | undefined;
   /** Opens connections to other servers. Default: with TLS if certificates are configured. */
   readonly dial?: PeerDial | undefined;
 }

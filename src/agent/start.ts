@@ -1,6 +1,6 @@
 /** The start of a server, step by step. Each step registers how its parts stop, and they stop in reverse order. */
-import { SCHEMAS_LEVEL, silentObserver, systemClock, TEST_SEAM } from "#base";
-import type { ProglogError } from "#base";
+import { sameThread, SCHEMAS_LEVEL, silentObserver, systemClock, TEST_SEAM } from "#base";
+import type { JobRunner, ProglogError } from "#base";
 import type { ClusterLog } from "#cluster/replica";
 import { SchemaRegistry } from "#schemas/registry";
 import { Tails } from "#server/service";
@@ -53,6 +53,7 @@ import { Security } from "./security.ts";
 import { ServerState } from "./server-state.ts";
 import { StopStack } from "./stop-stack.ts";
 import type { TestSeam } from "./test-seam.ts";
+import { ThreadPool } from "./threads/pool.ts";
 
 /**
  * Starts a server, with defaults for missing settings. Rejects with `CONFIGURATION` (a setting is invalid), `LOCKED`
@@ -163,6 +164,7 @@ interface Storage {
   readonly store: ObjectStore | undefined;
   readonly archiving: Archiving | undefined;
   readonly security: Security;
+  readonly jobs: JobRunner;
 }
 
 async function openStorage(startup: Startup): Promise<Storage> {
@@ -170,6 +172,7 @@ async function openStorage(startup: Startup): Promise<Storage> {
   const { signal, disk, env = process.env } = startup.options;
   const { observer } = startup.telemetry;
   await checkSecurity(config);
+  const jobs = startJobs(startup);
   const store = storeOf(config, env, observer);
   await prepareDirectory(config, store, startsAs(config).waitsIfNew, { observer, disk, signal });
   const heard = hearingSyncs(observer, (seconds) => spans.synced(seconds));
@@ -177,7 +180,7 @@ async function openStorage(startup: Startup): Promise<Storage> {
     observer: heard,
     disk,
     onFailure,
-    ports: { clock: seam?.clock },
+    ports: { clock: seam?.clock, jobs },
     ...startsAs(config),
   });
   stops.started(() => data.close());
@@ -191,7 +194,15 @@ async function openStorage(startup: Startup): Promise<Storage> {
   const security = await Security.open(config, { clusterName, name, logName: LOG_NAME, observer });
   stops.started(() => security.close());
   startup.health?.acceptNamesOf(security);
-  return { data, store, archiving, security };
+  return { data, store, archiving, security, jobs };
+}
+
+/** A test server has no threads: its data is small, and each of a suite's servers would start its own. */
+function startJobs({ stops, telemetry: { observer }, seam }: Startup): JobRunner {
+  if (seam !== undefined) return sameThread;
+  const pool = new ThreadPool({ observer });
+  stops.started(() => pool.close());
+  return pool;
 }
 
 /** Reads the certificates before the data directory is created, so that an error in them leaves no files. */
@@ -217,7 +228,7 @@ function startsAs({ startJoinAddrs, bootstrapExpect, dataDir }: AgentConfig) {
 /** The replica of this server. It has no connections to other servers before `joinOthers`. */
 async function startCluster(
   { config, options, stops, drains, telemetry: { observer }, state, onFailure, seam }: Startup,
-  { data, archiving, security }: Storage,
+  { data, archiving, security, jobs }: Storage,
 ): Promise<Cluster> {
   const cluster = await Cluster.start(data, {
     security,
@@ -237,7 +248,7 @@ async function startCluster(
     heldLevel: config.featureLevelMax,
     compaction: compactionOptionsOf(config),
     lastSource: archiving?.entries,
-    ports: { clock: seam?.clock },
+    ports: { clock: seam?.clock, jobs },
     timing: {
       electionTimeoutTicks: Math.ceil(config.electionTimeout / raftLimits.tickMs),
       ...options.timing,

@@ -34,6 +34,7 @@ export { FieldReader, FieldWriter, textFieldBytes } from "./fields.ts";
 export type * from "./gen/messages.ts";
 export { isDelayField } from "./input/misplaced-delay.ts";
 export { nearest } from "./input/nearest.ts";
+export * from "./jobs.ts";
 export * from "./observer.ts";
 export * from "./random.ts";
 export { endByError, readError, reading } from "./read-error.ts";

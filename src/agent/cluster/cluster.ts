@@ -233,6 +233,7 @@ async function startLinkedReplica(data: DataLog, options: ClusterOptions): Promi
       clock: ports.clock,
       random: ports.random,
       schedule: ports.schedule,
+      jobs: ports.jobs,
     });
     return { servers, links, groups, replica };
   } catch (error) {

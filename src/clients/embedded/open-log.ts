@@ -24,7 +24,7 @@ import { EmbeddedWriter } from "./writer.ts";
 
 export interface OpenLogOptions extends Omit<
   LogOptions,
-  "directory" | "state" | "initial" | "ifMissing" | "replicaId" | "salvages"
+  "directory" | "state" | "initial" | "ifMissing" | "replicaId" | "salvages" | "jobs"
 > {
   /** Delete old segments as long as at least this many bytes remain; `"unlimited"` or 0 keeps everything. */
   readonly retentionBytes?: RetentionLimit;

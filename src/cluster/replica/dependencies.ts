@@ -1,4 +1,4 @@
-import type { Clock, ConfigurationMember, Observer, Random } from "#base";
+import type { Clock, ConfigurationMember, JobRunner, Observer, Random } from "#base";
 import type { PeerMessage } from "#cluster/raft";
 
 /**
@@ -21,6 +21,7 @@ export interface ReplicaPorts {
   readonly observer: Observer;
   /** Runs a task soon, after pending input was processed. */
   readonly schedule: (task: () => void) => void;
+  readonly jobs: JobRunner;
 }
 
 /** For a log on a single server. */

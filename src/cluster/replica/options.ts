@@ -4,6 +4,7 @@ import type {
   Configuration,
   ConfigurationMember,
   InflateInPieces,
+  JobRunner,
   Observer,
   Random,
   ServerInfo,
@@ -104,6 +105,8 @@ export interface ReplicaOptions {
    * decided together. Default: `setImmediate`.
    */
   readonly schedule?: ((task: () => void) => void) | undefined;
+  /** Runs the heavy steps of compaction. Default: on the event loop. */
+  readonly jobs?: JobRunner | undefined;
   /** The links to other replicas. Default: none. */
   readonly peers?: Peers | undefined;
   /** An archive. Damaged entries come from it if no other replica has them, or if there is none. */

@@ -4,6 +4,7 @@ import {
   DEFAULT_TOPIC,
   Deferred,
   ProglogError,
+  sameThread,
   silentObserver,
   systemClock,
   systemRandom,
@@ -93,7 +94,7 @@ export class Replica implements AsyncDisposable {
   private constructor(options: ReplicaOptions, ports: ReplicaPorts, consensus: Consensus) {
     const { log, producers, replicaId, inflate, lastSource } = options;
     const { name = DEFAULT_TOPIC, olderServers = () => [] } = options;
-    const { peers, clock, random, observer, schedule } = ports;
+    const { peers, clock, random, observer, schedule, jobs } = ports;
     this.replicaId = replicaId;
     this.log = log;
     this.consensus = this.#consensus = consensus;
@@ -135,7 +136,7 @@ export class Replica implements AsyncDisposable {
     });
     const levelRefusal = (): ProglogError | undefined => levels.refusal(COMPACTION_LEVEL);
     const compaction = (this.compaction = new Compaction(
-      { log, consensus, appends, levelRefusal, clock, random, observer, schedule },
+      { log, consensus, appends, levelRefusal, clock, random, observer, schedule, jobs },
       options.compaction,
     ));
     this.retention = new Retention({
@@ -469,6 +470,7 @@ function portsOf(options: ReplicaOptions): ReplicaPorts {
     random: options.random ?? systemRandom,
     observer: options.observer ?? silentObserver,
     schedule: options.schedule ?? ((task: () => void) => void setImmediate(task)),
+    jobs: options.jobs ?? sameThread,
   };
 }
 

@@ -1,12 +1,13 @@
 import {
   misconfigured,
   type ProglogError,
+  sameThread,
   silentObserver,
   soleVoter,
   systemClock,
   systemRandom,
 } from "#base";
-import type { Clock, Configuration, Observer, Random } from "#base";
+import type { Clock, Configuration, JobRunner, Observer, Random } from "#base";
 import type { Disk } from "./disk/disk.ts";
 import type { FilePool } from "./disk/file-pool.ts";
 import { realDisk } from "./disk/real-disk.ts";
@@ -23,6 +24,8 @@ export interface LogOptions {
   readonly clock?: Clock;
   readonly random?: Random;
   readonly observer?: Observer;
+  /** Runs the heavy steps of background work. Default: on the event loop. */
+  readonly jobs?: JobRunner;
   readonly state?: SideState;
   /** The initial state of a new log. */
   readonly initial?: { readonly configuration: Configuration; readonly vote: number };
@@ -80,6 +83,7 @@ export function resolveLogOptions(options: LogOptions): Required<LogOptions> {
     clock: systemClock,
     random: systemRandom,
     observer: silentObserver,
+    jobs: sameThread,
     state: noSideState,
     initial: { configuration: soleVoter({ replicaId: 1, name: "local" }), vote: 1 },
     ifMissing: "make",

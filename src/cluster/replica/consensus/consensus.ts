@@ -46,7 +46,7 @@ import type { RaftStorage } from "./raft-storage.ts";
 import { Ticks } from "./ticks.ts";
 import { Trimmer } from "./trimmer.ts";
 
-export interface ConsensusDeps extends ReplicaPorts {
+export interface ConsensusDeps extends Omit<ReplicaPorts, "jobs"> {
   readonly log: Log;
   readonly name: string;
   readonly replicaId: ReplicaId;

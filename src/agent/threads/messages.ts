@@ -1,0 +1,46 @@
+/** What the pool and its threads send to each other. */
+import { AssertionError, errorText, isError, ProglogError } from "#base";
+
+/** Without a name, it aborts the job with this id. */
+export interface Request {
+  readonly id: number;
+  readonly name?: string;
+  readonly input?: unknown;
+}
+
+export interface Answer {
+  readonly id: number;
+  readonly output?: unknown;
+  readonly failure?: Failure;
+}
+
+/** A structured clone of an error has lost its class and its fields, such as the `code` of a full disk. */
+export interface Failure {
+  readonly name: string;
+  readonly message: string;
+  readonly stack: string | undefined;
+  readonly fields: Readonly<Record<string, unknown>>;
+  readonly cause: Failure | undefined;
+}
+
+/** Callers look no deeper, and a chain of causes can be a cycle. */
+const CAUSES_MAX = 3;
+
+export function failureOf(caught: unknown, causesMax: number = CAUSES_MAX): Failure {
+  const error = isError(caught) ? caught : new Error(errorText(caught));
+  const { name, message, stack } = error;
+  const fields = Object.fromEntries(
+    Object.entries(error).filter(([key, value]) => key === "details" || Object(value) !== value),
+  );
+  const hasCause = error.cause !== undefined && causesMax > 0;
+  const cause = hasCause ? failureOf(error.cause, causesMax - 1) : undefined;
+  return { name, message, stack, fields, cause };
+}
+
+export function errorOf({ name, message, stack, fields, cause }: Failure): Error {
+  let error: Error;
+  if (name === "ProglogError") error = new ProglogError("INTERNAL", message);
+  else error = name === "AssertionError" ? new AssertionError(message) : new Error(message);
+  if (cause !== undefined) error.cause = errorOf(cause);
+  return Object.assign(error, fields, { name, stack });
+}

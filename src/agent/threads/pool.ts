@@ -1,0 +1,177 @@
+import { once } from "node:events";
+import { availableParallelism } from "node:os";
+import { Worker } from "node:worker_threads";
+import {
+  abortError,
+  errorText,
+  hasCode,
+  heldEntries,
+  onAbort,
+  ProglogError,
+  sameThread,
+  systemClock,
+  throwIfAborted,
+} from "#base";
+import type { Clock, Job, JobOptions, JobRunner, Observer } from "#base";
+import * as limits from "../limits.ts";
+import { errorOf } from "./messages.ts";
+import type { Answer, Request } from "./messages.ts";
+import { threadProgram } from "./program.ts";
+
+export interface ThreadPoolOptions {
+  readonly observer: Observer;
+  /** Default: one less than the processors, so that one stays free for the event loop. */
+  readonly threadsMax?: number;
+  /** The script of a thread. */
+  readonly program?: () => Promise<string>;
+  readonly clock?: Clock;
+}
+
+/**
+ * The threads for a server's background work. A thread starts when a job finds none idle, and ends when it has been
+ * idle for a while, so a server at rest has none.
+ *
+ * There is no queue: a job goes at once to the thread with the fewest jobs, which runs others while one waits for the
+ * network. Each caller limits the jobs that it has under way, because it also holds their memory.
+ *
+ * If no thread can start, as under a limit of processes, jobs run on the event loop. Appends are then slower, but
+ * retention and the archive go on.
+ */
+export class ThreadPool implements JobRunner {
+  readonly #observer: Observer;
+  readonly #threadsMax: number;
+  readonly #program: () => Promise<string>;
+  readonly #clock: Clock;
+  readonly #threads = new Set<Thread>();
+  #noStartBeforeMs = -Infinity;
+
+  constructor(options: ThreadPoolOptions) {
+    const spareProcessors = Math.max(1, availableParallelism() - 1);
+    this.#observer = options.observer;
+    this.#threadsMax = options.threadsMax ?? Math.min(spareProcessors, limits.poolThreadsMax);
+    this.#program = options.program ?? threadProgram;
+    this.#clock = options.clock ?? systemClock;
+  }
+
+  get threadCount(): number {
+    return this.#threads.size;
+  }
+
+  run<Input, Output>(job: Job<Input, Output>, input: Input, options?: JobOptions): Promise<Output> {
+    return (this.#choose() ?? sameThread).run(job, input, options);
+  }
+
+  /** Running jobs reject with `UNAVAILABLE`. Later ones run on the event loop, so that they leave no thread behind. */
+  async close(): Promise<void> {
+    this.#noStartBeforeMs = Infinity;
+    await Promise.all([...this.#threads].map((thread) => thread.end()));
+  }
+
+  #choose(): Thread | undefined {
+    let best: Thread | undefined;
+    for (const thread of this.#threads) {
+      if (best === undefined || thread.jobCount < best.jobCount) best = thread;
+    }
+    const mayStart = this.#clock.monotonic() >= this.#noStartBeforeMs;
+    if (best?.jobCount === 0 || this.#threads.size >= this.#threadsMax || !mayStart) return best;
+    const thread: Thread = new Thread(this.#program, this.#clock, (error) => {
+      this.#threads.delete(thread);
+      if (error !== undefined) this.#onFailure(error);
+    });
+    this.#threads.add(thread);
+    return thread;
+  }
+
+  #onFailure(error: unknown): void {
+    const retryAtMs = this.#clock.monotonic() + limits.poolRestartPauseMs;
+    this.#noStartBeforeMs = Math.max(this.#noStartBeforeMs, retryAtMs);
+    this.#observer.log("warn", "thread.failed", { reason: errorText(error) });
+  }
+}
+
+class Thread implements JobRunner {
+  jobCount = 0;
+  readonly #clock: Clock;
+  readonly #onEnd: (error: unknown) => void;
+  /** Undefined if it could not start. */
+  readonly #worker: Promise<Worker | undefined>;
+  readonly #callers = new Map<number, (answer: Answer | undefined) => void>();
+  #lastId = 0;
+  #cancelIdle: (() => void) | undefined;
+  #ended: Promise<void> | undefined;
+
+  /** `onEnd` is called once, when the thread takes no further jobs. */
+  constructor(program: () => Promise<string>, clock: Clock, onEnd: (error: unknown) => void) {
+    this.#clock = clock;
+    this.#onEnd = onEnd;
+    heldEntries.bytes += limits.poolThreadBytes;
+    this.#worker = this.#start(program).catch((error: unknown) => void this.end(error));
+  }
+
+  async #start(program: () => Promise<string>): Promise<Worker> {
+    const resourceLimits = { maxYoungGenerationSizeMb: limits.poolThreadYoungHeapMiBMax };
+    // The options of the process, such as loaders and preloaded modules, are not for this thread.
+    const worker = new Worker(await program(), { eval: true, execArgv: [], resourceLimits });
+    const exit = new AbortController();
+    worker.on("error", (error) => void this.end(error));
+    worker.on("exit", (code) => {
+      exit.abort();
+      void this.end(new Error(`the thread has exited with code ${code}`));
+    });
+    await once(worker, "message", { signal: exit.signal });
+    return worker.on("message", (answer: Answer) => this.#callers.get(answer.id)?.(answer));
+  }
+
+  async run<Input, Output>(
+    job: Job<Input, Output>,
+    input: Input,
+    options: JobOptions = {},
+  ): Promise<Output> {
+    this.#cancelIdle?.();
+    this.jobCount += 1;
+    const worker = await this.#worker;
+    try {
+      // The input has not been given away yet, so the job can still run here.
+      if (worker === undefined || this.#ended) return await sameThread.run(job, input, options);
+      return (await this.#send(worker, job.name, input, options)) as Output;
+    } finally {
+      this.jobCount -= 1;
+      if (this.jobCount === 0 && !this.#ended) {
+        worker?.unref();
+        this.#cancelIdle = this.#clock.after(limits.poolThreadIdleMs, () => void this.end());
+      }
+    }
+  }
+
+  async #send(worker: Worker, name: string, input: unknown, options: JobOptions): Promise<unknown> {
+    const { signal, transfer = [] } = options;
+    throwIfAborted(signal);
+    const id = ++this.#lastId;
+    worker.postMessage({ id, name, input } satisfies Request, transfer);
+    worker.ref();
+    const release = onAbort(signal, () => worker.postMessage({ id } satisfies Request));
+    const answer = await new Promise<Answer | undefined>((done) => this.#callers.set(id, done));
+    release();
+    this.#callers.delete(id);
+    if (answer === undefined) {
+      throw new ProglogError("UNAVAILABLE", `the thread that ran ${name} has ended`);
+    }
+    if (answer.failure === undefined) return answer.output;
+    const error = errorOf(answer.failure);
+    // The job knows only that it was aborted, and not why.
+    const isAbort = error.name === "AbortError" || hasCode(error, "CANCELLED");
+    throw isAbort && signal?.aborted === true ? abortError(signal) : error;
+  }
+
+  /** Callers learn of the end only when the thread has stopped, and can change nothing any more. */
+  end(error?: unknown): Promise<void> {
+    if (this.#ended !== undefined) return this.#ended;
+    this.#cancelIdle?.();
+    this.#onEnd(error);
+    return (this.#ended = this.#worker.then(async (worker) => {
+      await worker?.terminate();
+      heldEntries.bytes -= limits.poolThreadBytes;
+      for (const done of this.#callers.values()) done(undefined);
+    }));
+  }
+}

@@ -1,0 +1,48 @@
+import { parentPort } from "node:worker_threads";
+import { assert } from "#base";
+import type { Job } from "#base";
+import { failureOf } from "./messages.ts";
+import type { Answer, Request } from "./messages.ts";
+
+/** Runs the jobs that the pool sends to this thread. The first message says that the thread is ready. */
+export function serve(jobs: readonly Job<never, unknown>[]): void {
+  const port = parentPort;
+  assert(port !== null, "only a thread serves jobs");
+  const byName = new Map(jobs.map((job) => [job.name, job]));
+  assert(byName.size === jobs.length, "two jobs have the same name");
+  const running = new Map<number, AbortController>();
+
+  const answer = async (id: number, name: string, input: unknown): Promise<void> => {
+    const abort = new AbortController();
+    running.set(id, abort);
+    try {
+      const job = byName.get(name);
+      assert(job !== undefined, `the job ${name} is not in the list of jobs`);
+      const output = await job.run(input as never, abort.signal);
+      port.postMessage({ id, output } satisfies Answer, [...addBuffers(output, new Set())]);
+    } catch (caught) {
+      port.postMessage({ id, failure: failureOf(caught) } satisfies Answer);
+    } finally {
+      running.delete(id);
+    }
+  };
+  port.on("message", ({ id, name, input }: Request) => {
+    if (name === undefined) running.get(id)?.abort();
+    else void answer(id, name, input);
+  });
+  port.postMessage(undefined);
+}
+
+/** Finds the buffers to transfer. Small ones may be Node's pool, which other `Buffer`s use too, so they are copied. */
+function addBuffers(value: unknown, found: Set<ArrayBuffer>): Set<ArrayBuffer> {
+  const buffer = ArrayBuffer.isView(value) ? value.buffer : value;
+  if (buffer instanceof ArrayBuffer) {
+    if (buffer.byteLength > POOL_BYTES_MAX) found.add(buffer);
+  } else if (typeof buffer === "object" && buffer !== null) {
+    for (const each of Object.values(buffer)) addBuffers(each, found);
+  }
+  return found;
+}
+
+/** Newer versions of Node add a few bytes for alignment. */
+const POOL_BYTES_MAX = Buffer.poolSize + 64;

@@ -1,0 +1,38 @@
+/** The heavy steps of background work, in a form that can run in another thread. */
+import { throwIfAborted } from "./abort.ts";
+
+/**
+ * A function of plain data: input and output must survive a structured clone. It decides nothing and keeps nothing
+ * between calls, so a lost thread loses only one step, and the simulator can run the same function in its one thread.
+ */
+export interface Job<Input, Output> {
+  /** Unique in `src/agent/threads/jobs.ts`, by which a thread finds the job. */
+  readonly name: string;
+  run(input: Input, signal: AbortSignal | undefined): Output | Promise<Output>;
+}
+
+export interface JobOptions {
+  /**
+   * Buffers of the input that the caller gives away. Any other buffer is copied whole, also if the input has only a
+   * small view of it. The buffers of the output are always given to the caller.
+   */
+  readonly transfer?: readonly ArrayBuffer[] | undefined;
+  /** Is passed on to the job. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface JobRunner {
+  /**
+   * Settles like the job, and only when that has ended, even after an abort. So no job still writes to a file or to
+   * shared memory when its caller continues. Rejects with `UNAVAILABLE` if the job's thread has died.
+   */
+  run<Input, Output>(job: Job<Input, Output>, input: Input, options?: JobOptions): Promise<Output>;
+}
+
+/** Runs each job at once in the caller's thread. */
+export const sameThread: JobRunner = {
+  async run(job, input, options) {
+    throwIfAborted(options?.signal);
+    return job.run(input, options?.signal);
+  },
+};
