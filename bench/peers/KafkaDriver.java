@@ -15,14 +15,17 @@ import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
+import org.apache.kafka.clients.producer.Callback;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
@@ -35,6 +38,10 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 public final class KafkaDriver {
   private static final int VALUE_BYTES = 100;
   private static final int VALUES = 4_000;
+  private static final int KIB = 1_024;
+  private static final int KIB_BATCH_BYTES = 131_072;
+  /** The pause between two records of the permanent topic. */
+  private static final long KEPT_PAUSE_NANOS = 100_000_000L;
   /** Commits of offsets before the consumer waits; the default of max.poll.records. */
   private static final int COMMITS_AHEAD = 500;
   private static final Duration SILENT_MAX = Duration.ofSeconds(30);
@@ -43,13 +50,15 @@ public final class KafkaDriver {
 
   private static final byte[][] POOL = new byte[VALUES][];
   private static final byte[][] LINES = new byte[VALUES][];
+  private static final byte[][] KIB_POOL = new byte[VALUES][];
   private static final Map<String, KafkaProducer<byte[], byte[]>> producers = new HashMap<>();
   /** The folders with certificates, by the addresses that need them. */
   private static final Map<String, String> certificates = new HashMap<>();
   private static final ExecutorService threads = Executors.newCachedThreadPool();
 
   public static void main(String[] args) throws IOException {
-    for (int n = 0; n < VALUES; n++) POOL[n] = value(n);
+    for (int n = 0; n < VALUES; n++) POOL[n] = value(n, VALUE_BYTES);
+    for (int n = 0; n < VALUES; n++) KIB_POOL[n] = value(n, KIB);
     for (int n = 0; n < VALUES; n++) LINES[n] = asLine(POOL[n]);
     BufferedReader commands = new BufferedReader(new InputStreamReader(System.in));
     for (String line = commands.readLine(); line != null; line = commands.readLine()) {
@@ -77,7 +86,11 @@ public final class KafkaDriver {
       case "latency":
         return latency(address, topic, Integer.parseInt(words[3]), Integer.parseInt(words[4]));
       case "create":
-        return create(address, topic, Boolean.parseBoolean(words[3]), Integer.parseInt(words[4]));
+        return create(address, topic, Integer.parseInt(words[3]), Arrays.copyOfRange(words, 4, words.length));
+      case "fill":
+        return fill(address, topic, Integer.parseInt(words[3]));
+      case "flood":
+        return flood(address, topic, words[3], Integer.parseInt(words[4]), Integer.parseInt(words[5]));
       case "commit":
         return commit(address, topic, Integer.parseInt(words[3]), Integer.parseInt(words[4]));
       case "committed":
@@ -102,12 +115,14 @@ public final class KafkaDriver {
     }
   }
 
-  private static String create(String address, String topic, boolean isSynced, int partitions)
+  /** Each setting is "name=value". */
+  private static String create(String address, String topic, int partitions, String[] settings)
       throws Exception {
     try (Admin admin = Admin.create(settingsOf(address))) {
       NewTopic created = new NewTopic(topic, Optional.of(partitions), Optional.empty());
-      if (isSynced) created.configs(Map.of("flush.messages", "1"));
-      admin.createTopics(List.of(created)).all().get();
+      Map<String, String> configs = new HashMap<>();
+      for (String each : settings) configs.put(each.split("=")[0], each.split("=")[1]);
+      admin.createTopics(List.of(created.configs(configs))).all().get();
       return topic;
     }
   }
@@ -131,6 +146,61 @@ public final class KafkaDriver {
     double seconds = (System.nanoTime() - start) / 1e9;
     if (failure.get() != null) throw failure.get();
     return Double.toString(seconds);
+  }
+
+  /** Appends records of 1 KiB to all partitions. */
+  private static String fill(String address, String topic, int count) throws Exception {
+    Acknowledgements acknowledged = new Acknowledgements();
+    try (KafkaProducer<byte[], byte[]> producer = kibProducerOf(address)) {
+      for (int n = 0; n < count; n++) {
+        producer.send(new ProducerRecord<>(topic, KIB_POOL[n % VALUES]), acknowledged);
+      }
+    }
+    return Long.toString(acknowledged.count());
+  }
+
+  /**
+   * Appends records of 1 KiB to all partitions as fast as possible, and ten small ones a second to
+   * `kept`. Returns the acknowledgements per second after the warm-up, and the records of both topics.
+   */
+  private static String flood(String address, String topic, String kept, int warmUpMs, int forMs)
+      throws Exception {
+    Acknowledgements acknowledged = new Acknowledgements();
+    Acknowledgements keptAcknowledged = new Acknowledgements();
+    double perSecond = 0;
+    try (KafkaProducer<byte[], byte[]> producer = kibProducerOf(address)) {
+      int sent = 0;
+      long keptAt = System.nanoTime();
+      for (int ms : new int[] {warmUpMs, forMs}) {
+        long before = acknowledged.count();
+        long start = System.nanoTime();
+        for (long now = start; now - start < ms * 1_000_000L; now = System.nanoTime()) {
+          producer.send(new ProducerRecord<>(topic, KIB_POOL[sent++ % VALUES]), acknowledged);
+          if (now < keptAt) continue;
+          producer.send(new ProducerRecord<>(kept, POOL[0]), keptAcknowledged);
+          keptAt = now + KEPT_PAUSE_NANOS;
+        }
+        perSecond = (acknowledged.count() - before) * 1e9 / (System.nanoTime() - start);
+      }
+    }
+    return perSecond + " " + acknowledged.count() + " " + keptAcknowledged.count();
+  }
+
+  private static final class Acknowledgements implements Callback {
+    private final AtomicLong count = new AtomicLong();
+    private volatile Exception failure;
+
+    @Override
+    public void onCompletion(RecordMetadata metadata, Exception error) {
+      if (error == null) count.incrementAndGet();
+      else failure = error;
+    }
+
+    /** Throws if a record has failed. */
+    long count() throws Exception {
+      if (failure != null) throw failure;
+      return count.get();
+    }
   }
 
   /** Commits one offset after another for this time, without waiting for each. Returns the commits per second. */
@@ -205,9 +275,7 @@ public final class KafkaDriver {
     filtering.put("isolation.level", "read_committed");
     try (KafkaConsumer<byte[], byte[]> all = new KafkaConsumer<>(settings);
         KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(filtering)) {
-      List<TopicPartition> partitions = consumer.partitionsFor(topic).stream()
-          .map(each -> new TopicPartition(topic, each.partition()))
-          .toList();
+      List<TopicPartition> partitions = partitionsOf(consumer, topic);
       // The high watermarks, because Kafka writes the markers after it has acknowledged a commit.
       Map<TopicPartition, Long> ends = all.endOffsets(partitions);
       consumer.assign(partitions);
@@ -226,14 +294,14 @@ public final class KafkaDriver {
   }
 
   /**
-   * Reads from the start of the topic. Returns the seconds until `count` records are received.
+   * Reads all partitions from their start. Returns the seconds until `count` records are received.
    * Compares them with `values`, unless that is null.
    */
   private static String read(String address, String topic, int count, byte[][] values) {
     try (KafkaConsumer<byte[], byte[]> consumer = consumerOf(address)) {
-      TopicPartition partition = new TopicPartition(topic, 0);
-      consumer.assign(List.of(partition));
-      consumer.seekToBeginning(List.of(partition));
+      List<TopicPartition> partitions = partitionsOf(consumer, topic);
+      consumer.assign(partitions);
+      consumer.seekToBeginning(partitions);
       long start = System.nanoTime();
       int received = 0;
       while (received < count) {
@@ -246,6 +314,12 @@ public final class KafkaDriver {
       }
       return Double.toString((System.nanoTime() - start) / 1e9);
     }
+  }
+
+  private static List<TopicPartition> partitionsOf(KafkaConsumer<?, ?> consumer, String topic) {
+    return consumer.partitionsFor(topic).stream()
+        .map(each -> new TopicPartition(topic, each.partition()))
+        .toList();
   }
 
   private static void check(ConsumerRecord<byte[], byte[]> record, int expected, byte[][] values) {
@@ -328,6 +402,12 @@ public final class KafkaDriver {
     return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
   }
 
+  private static KafkaProducer<byte[], byte[]> kibProducerOf(String address) {
+    Map<String, Object> settings = settingsOf(address);
+    settings.putAll(Map.of("acks", "all", "batch.size", KIB_BATCH_BYTES));
+    return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
+  }
+
   private static KafkaConsumer<byte[], byte[]> consumerOf(String address) {
     Map<String, Object> settings = settingsOf(address);
     settings.put("enable.auto.commit", false);
@@ -364,11 +444,11 @@ public final class KafkaDriver {
     return line;
   }
 
-  /** The same bytes as `valueOf` in `values.ts`. */
-  private static byte[] value(int n) {
-    byte[] value = new byte[VALUE_BYTES];
+  /** Begins with the same bytes as `valueOf` in `values.ts`. */
+  private static byte[] value(int n, int bytes) {
+    byte[] value = new byte[bytes];
     int word = (int) ((n + 1) * 2_654_435_761L);
-    for (int at = 0; at < VALUE_BYTES; at += 4) {
+    for (int at = 0; at < bytes; at += 4) {
       word = word * 1_664_525 + 1_013_904_223;
       for (int part = 0; part < 4; part++) value[at + part] = (byte) (word >>> (8 * part));
     }

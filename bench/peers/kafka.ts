@@ -119,8 +119,34 @@ export class KafkaDriver implements AsyncDisposable {
   }
 
   /** Creates a topic. `isSynced`: Kafka fsyncs each append to it. */
-  async create(address: string, topic: string, isSynced: boolean, partitions = 1): Promise<void> {
-    await this.#program.call("create", address, topic, String(isSynced), partitions);
+  async create(
+    address: string,
+    topic: string,
+    isSynced: boolean,
+    partitions = 1,
+    settings: readonly `${string}=${string}`[] = [],
+  ): Promise<void> {
+    const all = isSynced ? ["flush.messages=1", ...settings] : settings;
+    await this.#program.call("create", address, topic, partitions, ...all);
+  }
+
+  /** Appends records of 1 KiB to all partitions, with `batch.size=131072`. */
+  async fill(address: string, topic: string, count: number): Promise<void> {
+    await this.#program.call("fill", address, topic, count);
+  }
+
+  /**
+   * The same as fast as possible for a time, beside ten small records a second to the topic `kept`. Returns the
+   * records per second after the warm-up, and the numbers of all records of both topics.
+   */
+  async flood(
+    address: string,
+    { topic, kept }: { readonly topic: string; readonly kept: string },
+    { warmUpMs, forMs }: { readonly warmUpMs: number; readonly forMs: number },
+  ): Promise<{ readonly perSecond: number; readonly count: number; readonly keptCount: number }> {
+    const answer = await this.#program.call("flood", address, topic, kept, warmUpMs, forMs);
+    const [perSecond = NaN, count = NaN, keptCount = NaN] = answer.split(" ").map(Number);
+    return { perSecond, count, keptCount };
   }
 
   /**
@@ -161,7 +187,7 @@ export class KafkaDriver implements AsyncDisposable {
     );
   }
 
-  /** Reads from the start of the topic. Returns the records per second. */
+  /** Reads all partitions from their start. Returns the records per second. */
   async read(address: string, topic: string, count: number): Promise<number> {
     return count / Number(await this.#program.call("read", address, topic, count));
   }

@@ -25,6 +25,8 @@ export type RowName =
   | "delays-pending"
   | "test-server"
   | "kafka"
+  | "kib-produce"
+  | "kib-read"
   | "kafka-start"
   | "kafka-groups"
   | "kafka-join"
@@ -133,6 +135,16 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "Kafka's Java client and kcat, against Apache Kafka, where it was fetched",
     load: () => import("./kafka/kafka.ts"),
     minutesMax: 15,
+  },
+  "kib-produce": {
+    title: "1 KiB in 12 partitions with retention: one server and three, against Apache Kafka",
+    load: () => import("./kafka/kib-produce.ts"),
+    minutesMax: 10,
+  },
+  "kib-read": {
+    title: "Kafka's Java client reads 1 KiB from 12 partitions, against Apache Kafka",
+    load: () => import("./kafka/kib-read.ts"),
+    minutesMax: 5,
   },
   "kafka-start": {
     title: "the start and memory of our server, against Apache Kafka; a test server with kafkajs",

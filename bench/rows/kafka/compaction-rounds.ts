@@ -188,7 +188,7 @@ async function waitUntil(msMax: number, isSo: () => Promise<boolean>): Promise<b
 }
 
 /** Kafka's indexes are sparse files. A file that was just deleted counts as empty. */
-function allocatedBytes(folder: string): number {
+export function allocatedBytes(folder: string): number {
   return readdirSync(folder, { recursive: true, encoding: "utf8" })
     .map((name) => statSync(join(folder, name), { throwIfNoEntry: false })?.blocks ?? 0)
     .reduce((sum, blocks) => sum + 512 * blocks, 0);
