@@ -13,8 +13,17 @@ async function replay(from: number, to: number): Promise<void> {
   }
 }
 
+/** Reads the range once, and returns the bytes. */
+async function read([from, to]: readonly [number, number]): Promise<number> {
+  let bytes = 0;
+  for await (const batches of client.topic(argv[3] ?? "").batches({ from, limit: to - from }))
+    for (const { length } of batches) bytes += length;
+  return bytes;
+}
+
 answerParent(
   {
+    read,
     start: (range) => {
       state.isRunning = true;
       state.done = replay(...(range as [number, number]));

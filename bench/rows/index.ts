@@ -52,7 +52,11 @@ export type RowName =
   | "archive-appends"
   | "tiering"
   | "years"
-  | "archive-memory";
+  | "archive-memory"
+  | "background-compaction"
+  | "background-replay"
+  | "background-archive"
+  | "background-merges";
 
 /** In the order of the table. */
 export const ROWS: Readonly<Record<RowName, ListedRow>> = {
@@ -277,5 +281,25 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "memory of backup, restore and server; with --full, 10 GB against 1 GB",
     load: () => import("./archive/archive-memory.ts"),
     minutesMax: 25,
+  },
+  "background-compaction": {
+    title: "a round of compaction: append p99 against a second server, and the event loop's time",
+    load: () => import("./background/background-compaction.ts"),
+    minutesMax: 6,
+  },
+  "background-replay": {
+    title: "a cold replay: append p99 against a second server, and the event loop's time",
+    load: () => import("./background/background-replay.ts"),
+    minutesMax: 6,
+  },
+  "background-archive": {
+    title: "uploads to the archive: append p99 against a second server, and the event loop's time",
+    load: () => import("./background/background-archive.ts"),
+    minutesMax: 6,
+  },
+  "background-merges": {
+    title: "merges of segments: append p99 against a second server, and the event loop's time",
+    load: () => import("./background/background-merges.ts"),
+    minutesMax: 6,
   },
 };

@@ -18,6 +18,7 @@ export const USAGE: string = `Measures proglog against the limits of this machin
   --quick           less of everything: 3-4 minutes, for a first look
   --full            also what takes 10 GB of disk
   --check           compare every record with what was sent
+  --loop-time       of the rows background-*, only the event loop's time
   --json FILE       the table as JSON, too
   --proof           update these rows in docs/performance.md and bench/README.md
   --profile DIR     CPU profiles of every process that is measured
@@ -25,7 +26,7 @@ export const USAGE: string = `Measures proglog against the limits of this machin
 
 Rows:
 ${Object.entries(ROWS)
-  .map(([name, { title }]) => `  ${name.padEnd(17)} ${title}`)
+  .map(([name, { title }]) => `  ${name.padEnd(21)} ${title}`)
   .join("\n")}
 `;
 
@@ -40,6 +41,7 @@ export function parseOptions(args: readonly string[]): BenchOptions | undefined 
     quick: values.quick ?? false,
     full: values.full ?? false,
     check: values.check ?? false,
+    loopTime: values["loop-time"] ?? false,
     jsonFile: values.json,
     proof: values.proof ?? false,
     profileDirectory: values.profile,
@@ -55,6 +57,7 @@ function parsed(args: readonly string[]) {
         quick: { type: "boolean" },
         full: { type: "boolean" },
         check: { type: "boolean" },
+        "loop-time": { type: "boolean" },
         json: { type: "string" },
         proof: { type: "boolean" },
         profile: { type: "string" },

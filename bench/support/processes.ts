@@ -8,7 +8,18 @@ export function cpuSeconds(pid: number): number {
   return secondsOf(statusFields(pid).slice(11, 13));
 }
 
-/** The same with the processes that it has started, also those that have ended. */
+/** The processor time of the main thread alone, which runs the event loop. */
+export function mainThreadSeconds(pid: number): number {
+  const [nanoseconds] = readFileSync(`/proc/${pid}/task/${pid}/schedstat`, "latin1").split(" ");
+  return Number(nanoseconds) / 1e9;
+}
+
+/** What all threads of a process have read so far, from files and sockets. */
+export function readBytes(pid: number): number {
+  return Number(/^rchar: (\d+)$/m.exec(readFileSync(`/proc/${pid}/io`, "latin1"))?.[1]);
+}
+
+/** The processor time of a process and of the processes that it has started, also those that have ended. */
 export function familyCpuSeconds(pid: number): number {
   let seconds = 0;
   for (const other of readdirSync("/proc").map(Number).filter(Number.isInteger)) {

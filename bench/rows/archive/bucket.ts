@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { env, execPath } from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { Tiering } from "../../../src/base/index.ts";
 import { launchSeaweed } from "../../../src/storage/archive/testing/seaweed.ts";
 import type { Seaweed } from "../../../src/storage/archive/testing/seaweed.ts";
 import { ClusterClient, connect } from "../../../src/clients/node/index.ts";
@@ -12,6 +13,7 @@ import { mainOf } from "../../support/agent-program.ts";
 import { cpuSeconds } from "../../support/processes.ts";
 import { skipped } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
+import type { AgentServer } from "../../support/servers.ts";
 import { VALUE_POOL } from "../../support/values.ts";
 
 const DELAY_MS = 30;
@@ -84,9 +86,11 @@ export class Bucket implements AsyncDisposable {
 }
 
 /** Appends records of 1,000 bytes. */
-export async function fill(address: string, bytes: number): Promise<void> {
+export async function fill(address: string, bytes: number, topic?: string): Promise<void> {
   await using client = connect(address);
-  await using producer = client.producer();
+  await using producer = (
+    topic === undefined ? client : client.topic(topic, { create: true })
+  ).producer();
   for (let sent = 0; sent < bytes; sent += FILL_VALUE.length) {
     await producer.send({ value: FILL_VALUE });
   }
@@ -102,6 +106,11 @@ export async function untilArchived(address: string): Promise<void> {
     if (archive.state === "stopped") throw new Error(`the archive stopped: ${archive.problem}`);
     await sleep(LOOK_MS);
   }
+}
+
+export async function tieringOf({ address }: AgentServer): Promise<Tiering> {
+  await using operator = new ClusterClient(`ipv4:${address}`);
+  return (await operator.ask("GetServerStatus", {})).disk.tiering as Tiering;
 }
 
 /** The highest resident memory of a process so far, in MB; 0 if it has ended. */

@@ -1,8 +1,7 @@
 import { join } from "node:path";
 import { env } from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Tiering } from "../../../src/base/index.ts";
-import { ClusterClient, connect } from "../../../src/clients/node/index.ts";
+import { connect } from "../../../src/clients/node/index.ts";
 import type { AgentConfig } from "../../../src/agent/index.ts";
 import { openStore } from "../../../src/storage/archive/index.ts";
 import { Child } from "../../processes/child.ts";
@@ -14,7 +13,7 @@ import type { Row, RowContext } from "../../support/row.ts";
 import { AgentServer } from "../../support/servers.ts";
 import { inPairs, median, percentile } from "../../support/statistics.ts";
 import { VALUE_POOL, valueOf } from "../../support/values.ts";
-import { Bucket, BUCKET_NOTE, untilArchived, withoutSeaweed } from "./bucket.ts";
+import { Bucket, BUCKET_NOTE, tieringOf, untilArchived, withoutSeaweed } from "./bucket.ts";
 
 const MiB = 2 ** 20;
 const SEGMENT_BYTES = 8 * MiB;
@@ -81,11 +80,6 @@ async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
     ...results,
     rated(joins, (100 * bytes) / (coldBytes + localBytes), { is: "<", bound: 5 }),
   ];
-}
-
-async function tieringOf({ address }: AgentServer): Promise<Tiering> {
-  await using operator = new ClusterClient(`ipv4:${address}`);
-  return (await operator.ask("GetServerStatus", {})).disk.tiering as Tiering;
 }
 
 /** Every hundredth record is of the topic `small`. Resolves with the time at which half were appended. */

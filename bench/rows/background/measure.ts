@@ -1,0 +1,246 @@
+/** The measurements that all kinds of background work share. `bench/README.md` explains the method. */
+import { spawnSync } from "node:child_process";
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { AgentConfig } from "../../../src/agent/index.ts";
+import { only } from "../../support/cluster.ts";
+import { paced } from "../../support/pace.ts";
+import { mainThreadSeconds, readBytes } from "../../support/processes.ts";
+import { ratedAgainst, told } from "../../support/result.ts";
+import type { Goal, RowResult } from "../../support/result.ts";
+import type { RowContext } from "../../support/row.ts";
+import { AgentServer } from "../../support/servers.ts";
+import { median, percentile } from "../../support/statistics.ts";
+import { valueOf } from "../../support/values.ts";
+
+/** To each of the two servers. */
+const APPENDS_PER_SECOND = 250;
+const WARM_UP = { perSecond: 1_000, seconds: 3 } as const;
+const LOOK_MS = 250;
+/** A server works if it reads this much between two looks. The appends alone cause a tenth of it. */
+const WORKING_BYTES_MIN = 256 * 1024;
+/** With fewer looks that find the server working, the appends were not measured beside its work. */
+const WORKING_SHARE_MIN = 0.75;
+/** Ten of them are above the p99. */
+const SAMPLES_MIN = 1_000;
+const GOAL: Goal = { is: "<=", bound: 1.5 };
+
+export interface Kind {
+  /** Ends the names of the results. */
+  readonly name: string;
+  /** What the work is, and which of its bytes count. */
+  readonly note: string;
+  /** How often the work is done beside appends, and alone. */
+  readonly rounds: { readonly appends: number; readonly alone: number };
+  /** Prepares a new server, awaits `round.beforeWork`, and then makes the work due. */
+  begin(round: Round): Promise<Work>;
+}
+
+export interface Round {
+  /** Each call uses the same data directory. The round stops the server at its end. */
+  readonly startServer: (settings?: Partial<AgentConfig>) => Promise<AgentServer>;
+  readonly beforeWork: (server: AgentServer) => Promise<void>;
+  /** Differs in each round. */
+  readonly name: string;
+  readonly directory: string;
+}
+
+export interface Work {
+  readonly server: AgentServer;
+  /** The size of the work once it has ended. Called only while the server reads nothing, because an answer costs it time. */
+  doneBytes(): Promise<number | undefined>;
+}
+
+/** From the first look that found the server working to the last one. */
+interface Span {
+  readonly fromMs: number;
+  readonly toMs: number;
+  /** The part of that time in which the server worked. */
+  readonly workingMs: number;
+  readonly bytes: number;
+  /** The processor time of the main thread. */
+  readonly loopSeconds: number;
+}
+
+interface Sample {
+  readonly atMs: number;
+  readonly tookMs: number;
+}
+
+interface Beside {
+  readonly span: Span;
+  readonly working: readonly number[];
+  readonly control: readonly number[];
+}
+
+export async function measure(context: RowContext, kind: Kind): Promise<RowResult[]> {
+  const inRounds = async <T>(
+    part: keyof Kind["rounds"],
+    run: (kind: Kind, round: Omit<Round, "beforeWork">) => Promise<T>,
+  ): Promise<T[]> => {
+    const results: T[] = [];
+    for (let n = 0; n < (context.quick ? 1 : kind.rounds[part]); n++)
+      results.push(await inRound(context, `${part}-${n}`, (round) => run(kind, round)));
+    return results;
+  };
+  const loop = loopRow(kind, await inRounds("alone", alone));
+  if (context.loopTime) return [loop];
+  return [appendsRow(kind, await inRounds("appends", besideAppends), context.quick), loop];
+}
+
+/** New servers for each round, because work leaves other work: a round of compaction is followed by merges. */
+async function inRound<T>(
+  context: RowContext,
+  name: string,
+  run: (round: Omit<Round, "beforeWork">) => Promise<T>,
+): Promise<T> {
+  const directory = join(context.directory, name);
+  const servers: AgentServer[] = [];
+  const startServer: Round["startServer"] = async (settings) => {
+    const server = await startWithoutScrub(join(directory, "working"), settings);
+    servers.push(server);
+    return server;
+  };
+  try {
+    return await run({ startServer, name, directory });
+  } finally {
+    for (const server of servers) await server[Symbol.asyncDispose]();
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+/** The scrub is other background work, and its reads would count as those of the measured one. */
+function startWithoutScrub(
+  directory: string,
+  settings: Partial<AgentConfig> = {},
+): Promise<AgentServer> {
+  return AgentServer.start(directory, { scrubBytesPerSecond: 0, ...settings });
+}
+
+async function alone(kind: Kind, round: Omit<Round, "beforeWork">): Promise<Span> {
+  return watch(await kind.begin({ ...round, beforeWork: () => Promise.resolve() }));
+}
+
+async function besideAppends(kind: Kind, round: Omit<Round, "beforeWork">): Promise<Beside> {
+  await using control = await startWithoutScrub(join(round.directory, "control"));
+  const stop = new AbortController();
+  let appending = Promise.resolve<Sample[][]>([]);
+  const beforeWork = async (server: AgentServer): Promise<void> => {
+    // Otherwise what the store has not fsynced is written during the measurement.
+    spawnSync("sync");
+    await appendInTurn([server, control], WARM_UP.perSecond, WARM_UP.seconds);
+    appending = appendInTurn([server, control], APPENDS_PER_SECOND, Infinity, stop.signal);
+  };
+  const watched = kind.begin({ ...round, beforeWork }).then(watch);
+  const span = await watched.finally(() => stop.abort());
+  const [working = [], others = []] = (await appending).map((samples) =>
+    samples
+      .filter(({ atMs }) => atMs >= span.fromMs && atMs < span.toMs)
+      .map((each) => each.tookMs),
+  );
+  return { span, working, control: others };
+}
+
+/** Appends to each server at this rate, without waiting for answers. Returns the samples of each. */
+async function appendInTurn(
+  servers: readonly [AgentServer, AgentServer],
+  perSecond: number,
+  seconds: number,
+  signal?: AbortSignal,
+): Promise<Sample[][]> {
+  await using first = only(servers[0]);
+  await using second = only(servers[1]);
+  const samples: [Sample[], Sample[]] = [[], []];
+  const calls: Promise<unknown>[] = [];
+  const append = (n: number): void => {
+    const [client, into] = n % 2 === 0 ? [first, samples[0]] : [second, samples[1]];
+    const atMs = performance.now();
+    const call = client.produce({ value: valueOf(n) });
+    // `Promise.all` reports a failure.
+    call.then(() => into.push({ atMs, tookMs: performance.now() - atMs })).catch(() => undefined);
+    calls.push(call);
+  };
+  await paced(2 * perSecond, seconds, append, signal);
+  await Promise.all(calls);
+  return samples;
+}
+
+/**
+ * Waits for the end of the work; the row's time limit ends the wait. Every kind reads files or sockets, and the kernel
+ * counts that for all threads, so a look costs the server nothing.
+ */
+async function watch(work: Work): Promise<Span> {
+  const { pid } = work.server;
+  const look = () => ({
+    atMs: performance.now(),
+    bytes: readBytes(pid),
+    loopSeconds: mainThreadSeconds(pid),
+  });
+  type Look = ReturnType<typeof look>;
+  const working: { readonly from: Look; readonly to: Look }[] = [];
+  for (let from = look(); ;) {
+    await sleep(LOOK_MS);
+    const to = look();
+    const isWorking = to.bytes - from.bytes >= WORKING_BYTES_MIN;
+    if (isWorking) working.push({ from, to });
+    from = to;
+    const [first, last] = [working[0], working.at(-1)];
+    if (isWorking || first === undefined || last === undefined) continue;
+    const bytes = await work.doneBytes();
+    if (bytes === undefined) continue;
+    // The work has begun during the first interval, and ended during the last.
+    const inner = working.slice(1, -1);
+    return {
+      fromMs: first.to.atMs,
+      toMs: Math.max(first.to.atMs, last.from.atMs),
+      workingMs: sum(inner.map((each) => each.to.atMs - each.from.atMs)),
+      bytes,
+      loopSeconds: to.loopSeconds - first.from.loopSeconds,
+    };
+  }
+}
+
+function appendsRow(kind: Kind, rounds: readonly Beside[], isQuick: boolean): RowResult {
+  const spans = rounds.map(({ span }) => span);
+  const ms = sum(spans.map(({ fromMs, toMs }) => toMs - fromMs));
+  const share = sum(spans.map(({ workingMs }) => workingMs)) / ms;
+  const working = rounds.flatMap((each) => each.working);
+  const control = rounds.flatMap((each) => each.control);
+  const [value, limit] = [percentile(working, 0.99), percentile(control, 0.99)];
+  const ratios = rounds.map(
+    (each) => percentile(each.working, 0.99) / percentile(each.control, 0.99),
+  );
+  const note =
+    `${working.length} appends to each server in ${(ms / 1_000).toFixed(0)} s; the limit is the server without the work; ` +
+    `the other one worked in ${(100 * share).toFixed(0)} % of that time, at ${megabytesPerSecond(spans)} MB/s; ` +
+    `p50 ${median(working).toFixed(2)} and ${median(control).toFixed(2)} ms; ` +
+    `ratio of each round: ${ratios.map((each) => each.toFixed(2)).join(", ")}`;
+  const named = { row: `append p99 beside ${kind.name}`, unit: "ms", note };
+  const result = ratedAgainst(named, { value, limit, ratio: value / limit }, GOAL);
+  const isValid = isQuick || (share >= WORKING_SHARE_MIN && working.length >= SAMPLES_MIN);
+  return isValid
+    ? result
+    : { ...result, ok: false, failed: `too little work or too few appends: ${note}` };
+}
+
+function loopRow(kind: Kind, spans: readonly Span[]): RowResult {
+  const values = spans.map(({ loopSeconds, bytes }) => (1_000 * loopSeconds) / (bytes / 1e9));
+  const note =
+    `${kind.note}; processor time of the main thread, without appends, at ${megabytesPerSecond(spans)} MB/s; ` +
+    `each round: ${values.map((each) => each.toFixed(0)).join(", ")}`;
+  return told(
+    { row: `event loop's time for ${kind.name}`, unit: "ms CPU/GB", note },
+    median(values),
+  );
+}
+
+/** About half of the first and of the last interval belong to the work. */
+function megabytesPerSecond(spans: readonly Span[]): string {
+  const ms = sum(spans.map(({ fromMs, toMs }) => toMs - fromMs + LOOK_MS));
+  return (sum(spans.map(({ bytes }) => bytes)) / ms / 1_000).toFixed(0);
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((total, each) => total + each, 0);
+}
