@@ -173,7 +173,7 @@ async function openStorage(startup: Startup): Promise<Storage> {
   const { observer } = startup.telemetry;
   await checkSecurity(config);
   const jobs = startJobs(startup);
-  const store = storeOf(config, env, observer);
+  const store = storeOf(config, env, observer, jobs);
   await prepareDirectory(config, store, startsAs(config).waitsIfNew, { observer, disk, signal });
   const heard = hearingSyncs(observer, (seconds) => spans.synced(seconds));
   const data = await openDataLog(config, {

@@ -1,7 +1,7 @@
 import { archiveEntrySource, ArchiveWriter, openStore } from "#storage/archive";
 import type { ObjectStore, PackSource } from "#storage/archive";
 import { assert, heldEntries, keepAlive, ProglogError, systemClock, TIERING_LEVEL } from "#base";
-import type { ArchiveStatus, Observer } from "#base";
+import type { ArchiveStatus, JobRunner, Observer } from "#base";
 import type { EntrySource } from "#storage/log";
 import type { Replica } from "#cluster/replica";
 import type { AgentConfig } from "../config/settings.ts";
@@ -17,6 +17,7 @@ export function storeOf(
   config: AgentConfig,
   env: Readonly<Record<string, string | undefined>>,
   observer: Observer,
+  jobs: JobRunner,
 ): ObjectStore | undefined {
   if (config.archive === "") return undefined;
   return openStore(config.archive, {
@@ -26,6 +27,7 @@ export function storeOf(
     encryption: config.archiveEncryption,
     kmsKey: config.archiveKmsKey,
     env,
+    jobs,
     onWarning: (reason) => observer.log("warn", "archive.store-warned", { reason }),
   });
 }

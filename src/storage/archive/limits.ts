@@ -70,6 +70,17 @@ export const repairPauseMs = 30_000;
 /** The time for which repair repeats a failed request. */
 export const repairRetriesMsMax = 5_000;
 
+// Jobs
+
+/** Smaller objects and ranges stay on the event loop, so that a quiet server starts no thread. */
+export const jobBytesMin: number = 256 * 1024;
+/** One read of a job from the log's files. The other jobs of its thread wait for the hashes of that much. */
+export const jobStepBytes: number = MiB;
+/** A job returns a range of a pack at once, so longer ones are streamed on the event loop. */
+export const jobRangeBytesMax: number = 8 * MiB;
+/** After this time it returns what it has. A reader that receives nothing for `fetchMsMax` fails. */
+export const jobRangeMsMax = 5_000;
+
 // Tiering
 
 /** The offset indexes of packs in memory. Each has less than 1 % of the size of its pack. */

@@ -49,7 +49,14 @@ export type { Indexed } from "./cold/blocks.ts";
 export type { ReplicaEntries } from "./cold/lost-segments.ts";
 export type { ColdPack, ColdSource, IndexRange, LostPack, TieringStatus } from "./cold/source.ts";
 export type { KnownCursor } from "./copy/committed-entries.ts";
-export { encodeFrames, FrameReader, type Frames, framesInSteps } from "./copy/frames.ts";
+export { type EntriesInFiles, readInFiles } from "./copy/entries-in-files.ts";
+export {
+  encodeFrames,
+  FrameReader,
+  type Frames,
+  framesInSteps,
+  intactFramesBytes,
+} from "./copy/frames.ts";
 export { ReplayedState } from "./copy/replayed-state.ts";
 export {
   cursorOfMarker,

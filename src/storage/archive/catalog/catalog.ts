@@ -5,6 +5,7 @@ import type { Pack } from "../packs/pack.ts";
 import { keyOf } from "../packs/row.ts";
 import type { Row, RowName } from "../packs/row.ts";
 import { isMissingObject, readObject } from "../packs/stored.ts";
+import { putObject } from "../packs/upload-jobs.ts";
 import { bodyOf } from "../stores/body.ts";
 import type { ObjectStore, Retry } from "../stores/object-store.ts";
 import { retrying, retryingStore } from "../stores/retry.ts";
@@ -150,10 +151,11 @@ export class Catalog {
   /** Stores a pack under a new name. Call `release` when `update` has listed it, or never will. */
   async upload(pack: Pack): Promise<Row> {
     const { store, retry, signal } = this.ports;
-    const { key, row, body } = pack.named(this.#newName());
+    const named = pack.named(pack.name ?? this.newName());
+    const { key, row } = named;
     this.#uploads.add(key);
     try {
-      await retry(() => store.put(key, body, { signal }));
+      await retry(() => putObject(store, named, signal));
       // This pack replaces a listed one, whose entries may be evicted already. The task `verify`
       // reads only packs after `verifiedEnd`, and the sweep deletes the old pack. So the new one
       // must be read back before it is listed.
@@ -256,7 +258,7 @@ export class Catalog {
     }
   }
 
-  #newName(): RowName {
+  newName(): RowName {
     this.#serial += 1;
     return { epoch: this.head.epoch, serial: this.#serial };
   }
@@ -275,7 +277,7 @@ export class Catalog {
         pages.push(same);
         continue;
       }
-      const { page, bytes } = newPage(rows, this.#newName());
+      const { page, bytes } = newPage(rows, this.newName());
       await retry(() => store.put(pageKey(page.link), bodyOf(bytes), { signal }));
       pages.push(page);
     }

@@ -17,11 +17,10 @@ import type { KnownErasure } from "#storage/log";
 import * as limits from "../limits.ts";
 import { decodeRow, encodeRow } from "../packs/row.ts";
 import type { Row, RowName } from "../packs/row.ts";
-import type { ReadableStore } from "../packs/stored.ts";
 import { rebuildSteps } from "../stores/advice.ts";
 import type { NamedStore } from "../stores/advice.ts";
 import { bytesOf } from "../stores/body.ts";
-import type { CallOptions } from "../stores/object-store.ts";
+import type { CallOptions, ReadableStore } from "../stores/object-store.ts";
 
 export const HEAD_KEY = "head";
 

@@ -40,6 +40,12 @@ export interface ColdPacksOptions extends CommandOptions {
   readonly storeArchiveId: (archiveId: string | undefined) => Promise<void>;
 }
 
+interface Step {
+  readonly entries: readonly Entry[];
+  readonly row: Row;
+  readonly memory: ArrayBuffer | undefined;
+}
+
 /**
  * The packs of a continuous archive as the source of a log's cold segments. It changes nothing
  * in the store.
@@ -126,8 +132,8 @@ export class ColdPacks implements ColdSource {
   ): Promise<void> {
     let next = fromIndex;
     try {
-      for await (const { entries, row } of this.#steps(fromIndex, toIndex, signal)) {
-        await take(entries, row.needs, isSparse(row));
+      for await (const { entries, row, memory } of this.#steps(fromIndex, toIndex, signal)) {
+        await take(entries, row.needs, isSparse(row), memory);
         const last = entries.at(-1);
         if (last !== undefined) next = indexAfter(last);
       }
@@ -172,11 +178,7 @@ export class ColdPacks implements ColdSource {
   }
 
   /** A generator, so that an error of its consumer does not count as one of the store. */
-  async *#steps(
-    fromIndex: number,
-    toIndex: number,
-    signal: AbortSignal,
-  ): AsyncGenerator<{ readonly entries: readonly Entry[]; readonly row: Row }> {
+  async *#steps(fromIndex: number, toIndex: number, signal: AbortSignal): AsyncGenerator<Step> {
     const { store } = this.#ports;
     let listed = this.#listed ?? (await unlessAborted(this.#list(), signal));
     /** The keys of the packs that have failed. A gap has that of the pack after it. */
@@ -191,10 +193,12 @@ export class ColdPacks implements ColdSource {
         if (byteRange.to - byteRange.from >= limits.replayRequestBytesMin)
           this.#indexes.fetchAhead(listed.from(row.after.index));
         const range = { fromIndex: next, toIndex };
-        for await (const entries of entriesAt({ store, signal }, row, byteRange, range)) {
+        let memory: ArrayBuffer | undefined;
+        const steps = entriesAt({ store, signal }, row, byteRange, range, (own) => (memory = own));
+        for await (const entries of steps) {
           next = indexAfter(entries.at(-1) as Entry);
           failures.length = 0;
-          yield { entries, row };
+          yield { entries, row, memory };
         }
       } catch (caught) {
         const error = worldsError(caught);

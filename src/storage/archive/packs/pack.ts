@@ -2,6 +2,7 @@
 import { createHash } from "node:crypto";
 import type { Hash } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { crc32 } from "node:zlib";
 import {
   assert,
   concatBytes,
@@ -11,7 +12,7 @@ import {
   isEmptiedBatch,
   ProglogError,
 } from "#base";
-import type { Entry } from "#base";
+import type { Entry, JobRunner } from "#base";
 import {
   cursorAfter,
   cursorOfMarker,
@@ -26,9 +27,9 @@ import {
   offsetsOf,
   partsIn,
 } from "#storage/log";
-import type { Cursor, Frames, KnownErasure, PrefixMarker } from "#storage/log";
+import type { Cursor, EntriesInFiles, Frames, KnownErasure, PrefixMarker } from "#storage/log";
 import * as logLimits from "../../log/limits.ts";
-import type { ObjectBody } from "../stores/object-store.ts";
+import type { ObjectBody, ObjectStore } from "../stores/object-store.ts";
 import { CopiedRanges } from "./copied-ranges.ts";
 import { encodeRow, isSamePlace, keyOf, objectBytes, SHA256_BYTES } from "./row.ts";
 import type { Row, RowFacts, RowName } from "./row.ts";
@@ -42,6 +43,8 @@ export interface Pack {
   readonly earlierErasures: readonly KnownErasure[];
   /** The index of the latest erasure that the state before it has forgotten, or that after a sparse pack. */
   readonly forgottenIndex: number;
+  /** Set if a job has built it. It can then get no other name. */
+  readonly name?: RowName;
   named(name: RowName): NamedPack;
 }
 
@@ -53,11 +56,36 @@ export interface NamedPack {
    * `UNAVAILABLE` that is not retryable: make the pack again.
    */
   readonly body: ObjectBody;
+  /** Set if a job can upload it. */
+  readonly inFiles?: BodyInFiles;
+}
+
+/** The bytes of an object, with its frames still in the log's files. */
+export interface BodyInFiles {
+  readonly before: Uint8Array;
+  readonly entries: EntriesInFiles;
+  /** See `checksumOf`. */
+  readonly checksum: number;
+  readonly after: Uint8Array;
+}
+
+/** Lets a job build an object. The MD5 covers the row, so the job needs the name. */
+export interface InThread {
+  readonly jobs: JobRunner;
+  readonly newName: () => RowName;
+  readonly needsMd5: boolean;
+}
+
+/** Undefined if jobs cannot use the store. */
+export function inThreadFor(store: ObjectStore, newName: () => RowName): InThread | undefined {
+  const { threads, needsMd5 = false } = store;
+  return threads && { jobs: threads.jobs, newName, needsMd5 };
 }
 
 export interface PackOptions {
   /** Computes the MD5 of the body together with the row, for a store that needs it. */
   readonly needsMd5?: boolean | undefined;
+  readonly inThread?: InThread | undefined;
   /**
    * The state before an entry, if the archive has it. A log has none inside a sparse segment, so a pack can begin or
    * end there only with this.
@@ -310,6 +338,16 @@ function prepared(
     return { key: keyOf(row), row, body: { sizeBytes: objectBytes(row), md5, chunks } };
   };
   return { ...erased, facts, named };
+}
+
+/** Continues a checksum with the length and the checksum of each frame, which cover all its bytes. */
+export function checksumOf({ bytes, positions }: Frames, checksum: number): number {
+  const heads = new Uint32Array(2 * positions.length);
+  for (const [at, position] of positions.entries()) {
+    heads[2 * at] = getU32(bytes, position);
+    heads[2 * at + 1] = getU32(bytes, position + 4);
+  }
+  return crc32(heads, checksum);
 }
 
 /** Views of at most `copyStepBytes`. */

@@ -1,8 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { crc32 } from "node:zlib";
 import {
   ENTRY_TYPE,
-  getU32,
   hasCode,
   invalid,
   misconfigured,
@@ -18,19 +16,21 @@ import {
   entryWithoutErased,
   type Erasures,
   erasuresIn,
+  forgottenIndexIn,
   framesInSteps,
   ReplayedState,
 } from "#storage/log";
-import type { Entry } from "#base";
+import type { Entry, Job } from "#base";
 import type { Cursor, Frames, KnownCursor, Log, PrefixMarker, SideState } from "#storage/log";
 import * as logLimits from "../../log/limits.ts";
 import * as limits from "../limits.ts";
 import type { CallOptions } from "../stores/object-store.ts";
 import { erasureTable } from "./cleanup.ts";
-import { archivedStart, EntryFacts, PackBuilder, tailObject } from "./pack.ts";
-import type { Pack, PackOptions } from "./pack.ts";
+import { archivedStart, checksumOf, EntryFacts, PackBuilder, tailObject } from "./pack.ts";
+import type { InThread, Pack, PackOptions } from "./pack.ts";
 import { isSamePlace } from "./row.ts";
 import { streamEnd, streamFrames, streamNoState, streamState } from "./stream.ts";
+import { type BuildInput, type Built, packJob, packOf, tailJob } from "./upload-jobs.ts";
 
 /** A log after a read barrier. */
 export interface SourceState {
@@ -196,8 +196,17 @@ export class PackSource implements BackupSource {
     const start =
       (await this.#stateAt(fromIndex, signal)) ??
       (await archivedStart(options, fromIndex, this.#segmentEnd(fromIndex)));
-    const builder = await PackBuilder.after(start, options);
     const endsEarly = lastIndex < (this.segmentEnds(fromIndex)[0] ?? Infinity);
+    if (options.inThread !== undefined && erased === undefined) {
+      const input = { start, needsStateAfter: endsEarly };
+      const job = packJob(this.#options.newState);
+      const built = await this.#build(job, input, range, options.inThread, signal);
+      if (built !== undefined) {
+        this.#stateAfter = built.stateAfter;
+        return this.#packOf(built, start, signal);
+      }
+    }
+    const builder = await PackBuilder.after(start, options);
     let state = endsEarly ? new ReplayedState(start, this.newState()) : undefined;
     let sparse: { readonly fromIndex: number; readonly end: PrefixMarker } | undefined;
     const endOf: EndOf = async (index, entries) => {
@@ -258,7 +267,12 @@ export class PackSource implements BackupSource {
    * The entries from `fromIndex` to `lastIndex`, or the first `tailObjectBytesMax` of them. A tail object is replayed,
    * so it ends before a sparse segment. Throws `UNAVAILABLE` if it would begin in one: a pack is due for that.
    */
-  async tail(fromIndex: number, lastIndex: number, signal?: AbortSignal): Promise<Pack> {
+  async tail(
+    fromIndex: number,
+    lastIndex: number,
+    signal?: AbortSignal,
+    inThread?: InThread,
+  ): Promise<Pack> {
     this.#checkRange(fromIndex, lastIndex);
     const { tailBytesMax: bytesMax = limits.tailObjectBytesMax } = this.#options;
     const before = await this.#entries.cursorAt(fromIndex);
@@ -268,6 +282,13 @@ export class PackSource implements BackupSource {
         `the log has merged entry ${fromIndex}, so the tail waits for a pack with it`,
       );
     if (before.offsetMin !== undefined) throw merged();
+    if (inThread !== undefined) {
+      const input = { before, featureLevel: this.#log.control.featureLevel };
+      const range = { fromIndex, toIndex: lastIndex, bytesMax };
+      const built = await this.#build(tailJob, input, range, inThread, signal);
+      const earlier = { earlierErasures: [], forgottenIndex: 0 };
+      if (built !== undefined) return packOf(built, () => built.frames, earlier);
+    }
     const entries = new EntryFacts(before);
     const chunks: Uint8Array[] = [];
     let end: PrefixMarker | undefined;
@@ -295,6 +316,38 @@ export class PackSource implements BackupSource {
   /** The index of the first entry in the segment with this one. */
   segmentStart(index: number): number {
     return this.#entries.segmentStart(index);
+  }
+
+  /** Undefined if the entries are too few for a job, or need more than it does. */
+  async #build<Input, Output>(
+    job: Job<Input & BuildInput, Output>,
+    input: Input,
+    { fromIndex, toIndex, bytesMax }: Pick<Read, "fromIndex" | "toIndex" | "bytesMax">,
+    { jobs, newName, needsMd5 }: InThread,
+    signal: AbortSignal | undefined,
+  ): Promise<Output | undefined> {
+    if (this.bytesBetween(fromIndex, toIndex + 1) < limits.jobBytesMin) return undefined;
+    try {
+      return await this.#entries.inFiles(fromIndex, toIndex, (entries) =>
+        jobs.run(job, { ...input, entries, bytesMax, name: newName(), needsMd5 }, { signal }),
+      );
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      throwIfAborted(signal);
+      return undefined;
+    }
+  }
+
+  #packOf(built: Built, start: PrefixMarker, signal: AbortSignal | undefined): Pack {
+    const { row, inFiles } = built;
+    const { fromIndex, toIndex } = inFiles.entries;
+    const endOf: EndOf = () => Promise.resolve(undefined);
+    const read = { fromIndex, toIndex, bytesMax: Infinity, start: row.before, endOf, signal };
+    const first = { logBytes: row.sectionBytes.log, checksum: inFiles.checksum };
+    return packOf(built, () => this.#readAgain(read, first), {
+      earlierErasures: erasuresIn(start.state),
+      forgottenIndex: forgottenIndexIn(start.state),
+    });
   }
 
   #segmentEnd(index: number): number {
@@ -408,16 +461,6 @@ function otherEntries(index: number): ProglogError {
 
 function erasedRangesIn({ type, payload }: Entry): number {
   return type === ENTRY_TYPE.removal ? decodeRemovals(payload).erasures.length : 0;
-}
-
-/** Continues a checksum with the length and the checksum of each frame, which cover all its bytes. */
-function checksumOf({ bytes, positions }: Frames, checksum: number): number {
-  const heads = new Uint32Array(2 * positions.length);
-  for (const [at, position] of positions.entries()) {
-    heads[2 * at] = getU32(bytes, position);
-    heads[2 * at + 1] = getU32(bytes, position + 4);
-  }
-  return crc32(heads, checksum);
 }
 
 /** Throws for a batch that cannot be stored without some of its records. */

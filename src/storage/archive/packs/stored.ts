@@ -1,20 +1,28 @@
 /** Reads packs and tail objects from a store. Every damage is `DATA_LOSS`. */
 import { createHash } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { equalBytes, ProglogError, throwIfAborted } from "#base";
-import type { Entry } from "#base";
+import { equalBytes, onAbort, ProglogError, sleep, systemClock, throwIfAborted } from "#base";
+import type { Entry, Job } from "#base";
 import {
   cursorOfMarker,
   decodeSide,
   FrameReader,
   indexAfter,
+  intactFramesBytes,
   markerOf,
   OffsetIndex,
 } from "#storage/log";
 import type { Frames, KnownErasure, PrefixMarker } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as logLimits from "../../log/limits.ts";
-import type { ByteRange, CallOptions, ListedObject, ObjectStore } from "../stores/object-store.ts";
+import * as limits from "../limits.ts";
+import type {
+  ByteRange,
+  CallOptions,
+  ListedObject,
+  ReadableStore,
+} from "../stores/object-store.ts";
+import { storeAt, type StoreInput, tryInThread } from "../stores/threads.ts";
 import { ChunkReader } from "./chunk-reader.ts";
 import { CopiedRanges } from "./copied-ranges.ts";
 import { EntryFacts, inSteps } from "./pack.ts";
@@ -31,8 +39,6 @@ import {
   ROW_BYTES,
 } from "./row.ts";
 import type { Row, Section } from "./row.ts";
-
-export type ReadableStore = Pick<ObjectStore, "get" | "location" | "commandWords">;
 
 /** A store, and the signal that ends the reads. The ports of a catalog and a `Reading` have both. */
 export interface ReadAccess extends CallOptions {
@@ -176,6 +182,28 @@ export async function readObject(
   }
 }
 
+export const checkJob: Job<StoreInput & { row: Row; bytesPerSecond: number }, boolean> = {
+  name: "archive.check",
+  async run({ store, row, bytesPerSecond }, signal) {
+    const frames = ({ bytes }: Frames): Promise<void> | undefined =>
+      bytesPerSecond === Infinity
+        ? undefined
+        : sleep(systemClock, (1_000 * bytes.length) / bytesPerSecond, signal);
+    await readObject({ store: storeAt(store), signal }, row, { frames });
+    return true;
+  },
+};
+
+/** `readObject` as a job. Resolves with true if the object is intact. Undefined if it is not worth a job. */
+export function checkInThread(
+  { store: { threads }, signal }: ReadAccess,
+  row: Row,
+  bytesPerSecond: number,
+): Promise<boolean | undefined> | undefined {
+  if (threads === undefined || objectBytes(row) < limits.jobBytesMin) return undefined;
+  return tryInThread(threads, checkJob, { row, bytesPerSecond }, signal);
+}
+
 /** Lets other work run between the steps of one chunk, which can be large or tightly packed. */
 async function* inTurns<T>(steps: Iterable<T>, signal: AbortSignal | undefined): AsyncGenerator<T> {
   let count = 0;
@@ -225,34 +253,54 @@ export async function readEntries(
 /**
  * The entries that an object has of a range, in steps. `byteRange` has their frames in the section `log`.
  * Only the checksums of these frames are checked. A skip is whole: it can begin before the range, and end after it.
+ *
+ * `onMemory` is called first if a job has downloaded the frames. It may keep their buffer, which nothing else uses
+ * after the last step.
  */
 export async function* entriesAt(
   access: ReadAccess,
   row: Row,
   byteRange: ByteRange,
   { fromIndex, toIndex }: { readonly fromIndex: number; readonly toIndex: number },
+  onMemory?: (memory: ArrayBuffer) => void,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   const damaged = (why: string): ProglogError => damagedObject(access.store, keyOf(row), why);
   const { from } = rangeOf(row, "log");
-  const reader = await open(access, objectOf(row), {
-    from: from + byteRange.from,
-    to: from + byteRange.to,
-  });
+  const to = from + byteRange.to;
   const decoder = new FrameReader(byteRange.from === 0 ? row.before : undefined, damaged);
   const lastIndex = Math.min(toIndex, row.after.index - 1);
   let next = fromIndex;
   let leftBytes = byteRange.to - byteRange.from;
+  const wantedIn = (frames: Frames): readonly Entry[] => {
+    const entries = frames.entries.filter(
+      (entry) => indexAfter(entry) > fromIndex && entry.index <= lastIndex,
+    );
+    const [first] = entries;
+    if (first === undefined) return entries;
+    if (first.index > next) throw damaged("its index is wrong");
+    next = indexAfter(entries.at(-1) as Entry);
+    return entries;
+  };
+  const { threads } = access.store;
+  if (threads && leftBytes >= limits.jobBytesMin && leftBytes <= limits.jobRangeBytesMax) {
+    const input = { object: objectOf(row), range: { from: to - leftBytes, to } };
+    const checked = (await tryInThread(threads, framesJob, input, access.signal)) ?? NO_FRAMES;
+    leftBytes -= checked.length;
+    if (checked.length > 0) onMemory?.(checked.buffer);
+    for await (const frames of inTurns(decoder.takeChecked(checked), access.signal)) {
+      const entries = wantedIn(frames);
+      if (entries.length === 0) continue;
+      yield entries;
+      if (next > lastIndex) return;
+    }
+  }
+  const reader = await open(access, objectOf(row), { from: to - leftBytes, to });
   try {
     for await (const piece of reader.pieces(leftBytes)) {
       leftBytes -= piece.length;
       for await (const frames of inTurns(decoder.take(piece), access.signal)) {
-        const entries = frames.entries.filter(
-          (entry) => indexAfter(entry) > fromIndex && entry.index <= lastIndex,
-        );
-        const [first] = entries;
-        if (first === undefined) continue;
-        if (first.index > next) throw damaged("its index is wrong");
-        next = indexAfter(entries.at(-1) as Entry);
+        const entries = wantedIn(frames);
+        if (entries.length === 0) continue;
         yield entries;
         if (next <= lastIndex) continue;
         // Reading to the end lets a store use the connection again.
@@ -266,6 +314,43 @@ export async function* entriesAt(
   }
   throw damaged("its entries do not end where its row says");
 }
+
+const NO_FRAMES = new Uint8Array(0);
+
+/** The intact frames at the beginning of a range, as far as the store has sent them in time. */
+export const framesJob: Job<
+  StoreInput & { object: ListedObject; range: ByteRange },
+  Uint8Array<ArrayBuffer>
+> = {
+  name: "archive.frames",
+  async run({ store, object, range }, given) {
+    const stop = new AbortController();
+    const cancel = systemClock.after(limits.jobRangeMsMax, () => stop.abort());
+    const release = onAbort(given, () => stop.abort());
+    const bytes = new Uint8Array(range.to - range.from);
+    let received = 0;
+    try {
+      const reader = await open({ store: storeAt(store), signal: stop.signal }, object, range);
+      try {
+        for await (const piece of reader.pieces(bytes.length)) {
+          bytes.set(piece, received);
+          received += piece.length;
+        }
+        // Reading to the end lets a store use the connection again.
+        await reader.isAtEnd();
+      } finally {
+        await reader.close();
+      }
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+    } finally {
+      cancel();
+      release();
+    }
+    throwIfAborted(given);
+    return bytes.subarray(0, intactFramesBytes(bytes.subarray(0, received)));
+  },
+};
 
 /** The positions of a pack's frames in its section `log`, with one request. */
 export async function readOffsetIndex(access: ReadAccess, row: Row): Promise<OffsetIndex> {

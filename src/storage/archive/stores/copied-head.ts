@@ -6,7 +6,7 @@ import { concatBytes } from "#base";
 import { epochOfHead, HEAD_KEY } from "../catalog/head.ts";
 import { headBytesMax } from "../limits.ts";
 import { once, rangeIn } from "./files.ts";
-import type { CallOptions, GetOptions, StoredObject } from "./object-store.ts";
+import type { CallOptions, GetOptions, StoredObject, StoreThreads } from "./object-store.ts";
 import { ForwardingStore } from "./object-store.ts";
 
 const NUMBERED = /^(.+)\.([1-9]\d{0,14})$/;
@@ -36,6 +36,8 @@ export function isCopyNewer(copied: Uint8Array, own: Uint8Array): boolean {
 
 /** A bucket or a tar file that may be the copy of a directory. A `swap` replaces the copied files. */
 export class CopiedHeadStore extends ForwardingStore {
+  /** Jobs do not use `head`. */
+  readonly threads: StoreThreads | undefined = this.inner.threads;
   /** From the last listing, the newest first. */
   #copies: readonly Numbered[] = [];
   /** Whether `head` was found without a copy. Servers read it often, and need no listing then. */

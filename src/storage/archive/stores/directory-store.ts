@@ -1,7 +1,15 @@
 import { createHash, randomUUID } from "node:crypto";
 import * as fs from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { assert, type Clock, misconfigured, printable, ProglogError, throwIfAborted } from "#base";
+import {
+  assert,
+  type Clock,
+  type JobRunner,
+  misconfigured,
+  printable,
+  ProglogError,
+  throwIfAborted,
+} from "#base";
 import { giveToOwner, ownersDisk, realDisk, syncDirectory } from "#storage/log";
 import { bodyOf, checkedChunks } from "./body.ts";
 import { isCopyNewer, type Numbered, numbered } from "./copied-head.ts";
@@ -23,6 +31,7 @@ import type {
   ObjectBody,
   ObjectStore,
   StoredObject,
+  StoreThreads,
 } from "./object-store.ts";
 
 /** The names of files that are being written begin with this. */
@@ -38,12 +47,15 @@ const PARTIAL = ".partial-";
  */
 export class DirectoryStore implements ObjectStore {
   readonly location: string;
+  readonly threads: StoreThreads | undefined;
   readonly #root: string;
   readonly #clock: Clock;
   #tidiedAtMs = -Infinity;
 
-  constructor(directory: string, clock: Clock) {
+  constructor(directory: string, clock: Clock, jobs?: JobRunner) {
     this.#root = resolve(directory);
+    const address = { kind: "directory", root: this.#root } as const;
+    this.threads = jobs && { jobs, address: () => Promise.resolve(address) };
     this.location = printable(this.#root);
     this.#clock = clock;
   }

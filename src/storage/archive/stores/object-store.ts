@@ -1,4 +1,6 @@
-import { ProglogError } from "#base";
+import { type JobRunner, ProglogError } from "#base";
+import type { S3Address } from "./s3/address.ts";
+import type { Credentials } from "./s3/credentials.ts";
 
 /**
  * The location of an archive: a directory, a tar file or a prefix in S3. Keys are relative to it.
@@ -15,6 +17,8 @@ export interface ObjectStore {
   readonly commandWords?: string | undefined;
   /** Whether `put` sends the MD5 of a body before its bytes, and reads a body without `md5` twice. */
   readonly needsMd5?: boolean;
+  /** Set if jobs can use the store in other threads. See `threads.ts`. */
+  readonly threads?: StoreThreads | undefined;
   /** Undefined if there is no such object. A range that ends after the object is cut. */
   get(key: string, options?: GetOptions): Promise<StoredObject | undefined>;
   /** Resolves when the object is durable. It exists whole, or not at all. */
@@ -34,6 +38,24 @@ export interface ObjectStore {
   /** A missing object is no error. */
   delete(keys: readonly string[], options?: CallOptions): Promise<void>;
 }
+
+export type ReadableStore = Pick<ObjectStore, "get" | "location" | "commandWords" | "threads">;
+
+export interface StoreThreads {
+  readonly jobs: JobRunner;
+  address(): Promise<StoreAddress>;
+}
+
+/** The plain data with which a job opens a store. For S3, it has the credentials and corrections of one moment. */
+export type StoreAddress =
+  | { readonly kind: "directory"; readonly root: string }
+  | {
+      readonly kind: "s3";
+      readonly bucket: S3Address;
+      readonly credentials: Credentials;
+      readonly encryption: Readonly<Record<string, string>>;
+      readonly skewMs: number;
+    };
 
 /**
  * Whether the store has moved an object to a storage class that cannot be read at once. Its content is not

@@ -1,4 +1,4 @@
-import { type Clock, misconfigured, printable, systemClock } from "#base";
+import { type Clock, type JobRunner, misconfigured, printable, systemClock } from "#base";
 import { isTarName, s3Words } from "./advice.ts";
 import { CopiedHeadStore } from "./copied-head.ts";
 import { DirectoryStore } from "./directory-store.ts";
@@ -19,6 +19,8 @@ export interface StoreOptions extends EncryptionOptions {
   /** The `AWS_*` variables. */
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly clock?: Clock | undefined;
+  /** Has other threads, for the uploads and downloads of large objects. */
+  readonly jobs?: JobRunner | undefined;
   /** Called at most once for each text, such as that the bucket keeps former versions. */
   readonly onWarning?: ((message: string) => void) | undefined;
 }
@@ -44,7 +46,7 @@ export function openStore(location: string, options: StoreOptions): ObjectStore 
       warned.add(message);
     };
     const encryption = encryptionHeaders(options);
-    const store = new S3Store(address, { credentials, encryption, clock, warn });
+    const store = new S3Store(address, { credentials, encryption, clock, warn }, options.jobs);
     // With the values of variables, because an operator's shell lacks those of a server.
     const words = s3Words(store.location, {
       endpoint: address.endpoint,
@@ -77,5 +79,5 @@ export function openStore(location: string, options: StoreOptions): ObjectStore 
   }
   return storeKind(location) === "tar"
     ? new CopiedHeadStore(new TarReader(location))
-    : new DirectoryStore(location, clock);
+    : new DirectoryStore(location, clock, options.jobs);
 }

@@ -91,6 +91,7 @@ export function retryingStore(store: ObjectStore, options: RetryingStoreOptions)
     location: store.location,
     commandWords: store.commandWords,
     needsMd5: store.needsMd5 ?? false,
+    threads: store.threads,
     put: (...call) => store.put(...call),
     swap: (...call) => store.swap(...call),
     delete: (...call) => store.delete(...call),

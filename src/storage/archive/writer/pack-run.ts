@@ -7,7 +7,7 @@ import { readIntactPart } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
 import { stateAfter } from "../packs/cleanup.ts";
 import type { Pack } from "../packs/pack.ts";
-import { nextStateIndex, PackBuilder } from "../packs/pack.ts";
+import { inThreadFor, nextStateIndex, PackBuilder } from "../packs/pack.ts";
 import type { Row } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
 import { type ReadAccess, readObject, readSide } from "../packs/stored.ts";
@@ -150,7 +150,8 @@ export class PackRun {
       const last = this.#unlisted.at(-1)?.row ?? catalog.packs.at(-1);
       return stateInPacks(catalog.ports, last === undefined ? [] : [last], index, source);
     };
-    const options = { signal, needsMd5: store.needsMd5, archivedStateAt };
+    const inThread = inThreadFor(store, () => catalog.newName());
+    const options = { signal, needsMd5: store.needsMd5, archivedStateAt, inThread };
     try {
       return await retry(() => source.pack(fromIndex, lastIndex, options));
     } catch (error) {

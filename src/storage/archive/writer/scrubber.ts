@@ -8,7 +8,7 @@ import type { Page } from "../catalog/pages.ts";
 import { inParallel } from "../catalog/view.ts";
 import { objectOf, PACK_PREFIX, ROW_BYTES, TAIL_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
-import { isMissingObject, readObject, readRow } from "../packs/stored.ts";
+import { checkInThread, isMissingObject, readObject, readRow } from "../packs/stored.ts";
 import { isFrozen, type ListedObject } from "../stores/object-store.ts";
 import { isLasting } from "./cleaner.ts";
 import * as limits from "./limits.ts";
@@ -37,6 +37,8 @@ export interface ScrubberOptions {
   /** The tail objects that count now. */
   readonly tail: () => readonly Needed[];
   readonly roundMs: number;
+  /** The rate that the pauses of `readNext` allow. A job keeps it without them. */
+  readonly bytesPerSecond?: number;
   /** Called with losses that were not known. */
   readonly onLost: (losses: readonly Loss[]) => void;
 }
@@ -202,6 +204,9 @@ export class Scrubber {
       return;
     }
     const row = object.row ?? (await readRow(ports, object));
+    const { bytesPerSecond = Infinity } = this.#options;
+    const checking = checkInThread(ports, row, pause === undefined ? Infinity : bytesPerSecond);
+    if (checking !== undefined && (await checking) === true) return;
     await readObject(ports, row, { frames: ({ bytes }) => pause?.(bytes.length) });
   }
 }

@@ -104,10 +104,12 @@ import type { Reliance } from "../catalog/only-copy.ts";
 import { answerQuestion } from "../catalog/presence.ts";
 import { sweepTail } from "../catalog/sweep.ts";
 import { erasureTable, undefinedIfDamaged } from "../packs/cleanup.ts";
+import { inThreadFor } from "../packs/pack.ts";
 import type { NamedPack, Pack } from "../packs/pack.ts";
 import { keyOf, objectBytes, TAIL_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
+import { putObject } from "../packs/upload-jobs.ts";
 import { Reading } from "../restore/reading.ts";
 import { isFrozen } from "../stores/object-store.ts";
 import { Cleaner, isLasting } from "./cleaner.ts";
@@ -252,6 +254,7 @@ export class Session {
       clock,
       tail: () => this.#tail.filter(({ nextIndex }) => nextIndex > this.#packsEnd),
       roundMs: limits.scrubRoundMs,
+      bytesPerSecond: options.scrubBytesPerSecond,
       onLost: (losses) => this.#handleLosses(losses),
     });
     this.#tasks = {
@@ -380,8 +383,8 @@ export class Session {
     if ((this.#unconfirmed?.row.after.index ?? 0) <= this.#packsEnd)
       this.#unconfirmed = await this.#nextTail(commitIndex);
     if (this.#unconfirmed === undefined) return intervalMs;
-    const { key, row, body } = this.#unconfirmed;
-    await store.put(key, body, { signal });
+    const { row } = this.#unconfirmed;
+    await putObject(store, this.#unconfirmed, signal);
     // Invariant 2: if the epoch is still this one, the next claim has yet to raise it, and lists
     // the tail only after that.
     await this.#catalog.confirm();
@@ -410,8 +413,9 @@ export class Session {
     if (source.segmentEnds(this.#packsEnd).length > limits.waitingSegmentsMax) return undefined;
     this.#isTailSkipped = this.#requestEarlyPack(commitIndex);
     if (this.#isTailSkipped) return undefined;
-    const tail = await source.tail(from, commitIndex, stop.signal);
-    return tail.named({ epoch: this.#catalog.head.epoch, serial: 0 });
+    const name = { epoch: this.#catalog.head.epoch, serial: 0 };
+    const inThread = inThreadFor(this.#catalog.ports.store, () => name);
+    return (await source.tail(from, commitIndex, stop.signal, inThread)).named(name);
   }
 
   /**

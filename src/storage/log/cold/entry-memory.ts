@@ -9,6 +9,17 @@ import type { Entry } from "#base";
 export class EntryMemory {
   readonly #buffers: ArrayBuffer[] = [];
 
+  get bytes(): number {
+    return this.#buffers.reduce((sum, { byteLength }) => sum + byteLength, 0);
+  }
+
+  /** Takes over a buffer that nothing else uses, if it has all these payloads. They then need no copy. */
+  adopt(entries: readonly Entry[], buffer: ArrayBuffer): boolean {
+    if (entries.some(({ payload }) => payload.buffer !== buffer)) return false;
+    if (!this.#buffers.includes(buffer)) this.#buffers.push(buffer);
+    return true;
+  }
+
   /** Copies whose payloads are valid until `free`. */
   copy(entries: readonly Entry[]): Entry[] {
     const { buffer } = Buffer.allocUnsafeSlow(

@@ -85,3 +85,23 @@ test("the memory of a displaced chunk is freed at once, and that of the source i
   for (let index = 2; index <= limits.fetchedBytesMax / payload.length; index++) await fetch(index);
   assert.deepEqual([held.length, payload.length], [0, 2 ** 20]);
 });
+
+test("the buffer of a download is kept without a copy, counted and freed, unless it is far too large", async () => {
+  const { fetcher, fetch, clock } = newFetcher();
+  const buffers = [1.5, 3].map((times) => new ArrayBuffer(times * payload.length));
+  const read: ColdSource["read"] = async (index, _, take) => {
+    const buffer = buffers[index] as ArrayBuffer;
+    const own = new Uint8Array(buffer, 48, payload.length);
+    return take([{ ...ENTRY, index, payload: own }], 0, false, buffer);
+  };
+  fetcher.source = { read, bytesIn: () => Infinity };
+  const isKept = (index: number): boolean =>
+    fetcher.chunkWith(index)?.entries?.[0]?.payload.buffer === buffers[index];
+  await fetch(0);
+  assert.deepEqual([isKept(0), fetcher.held.bytes], [true, 1.5 * payload.length]);
+  await fetch(1);
+  assert.equal(isKept(1), false);
+  clock.advance(limits.fetchedIdleMs);
+  fetcher.tidy(0);
+  assert.equal(buffers[0]?.byteLength, 0);
+});

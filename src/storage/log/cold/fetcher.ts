@@ -188,7 +188,7 @@ export class Fetcher {
     const timeOut = (): void => stop.abort();
     let cancel = clock.after(limits.fetchMsMax, timeOut);
     let next = span.from;
-    const counted: typeof take = (entries, givenNeeds, isFromSparse = false) => {
+    const counted: typeof take = (entries, givenNeeds, isFromSparse = false, memory) => {
       stop.signal.throwIfAborted();
       cancel();
       cancel = clock.after(limits.fetchMsMax, timeOut);
@@ -199,7 +199,7 @@ export class Fetcher {
         // Another replica sends only its skips, which have these facts too.
         if (isSkip(entry)) [needs, isSparse] = [Math.max(needs, decodeSkip(entry).needs), true];
       }
-      return take(entries, needs, isSparse);
+      return take(entries, needs, isSparse, memory);
     };
     const request = async (): Promise<void> => {
       if (this.source === undefined) stop.abort();
@@ -291,14 +291,18 @@ export class Fetcher {
     const entries: Entry[] = [];
     let bytes = CHUNK_MEMORY_BYTES;
     try {
-      await this.download(chunk, chunk.subject, (some, needs, isSparse = false) => {
+      await this.download(chunk, chunk.subject, (some, needs, isSparse = false, memory) => {
         chunk.needs = Math.max(chunk.needs, needs);
         chunk.isSparse ||= isSparse;
         // The chunk is far larger than the indexes said, so the pack still has records that had
         // left the segment before its eviction. They are dropped, to keep the memory near what was
         // planned.
         const needed = bytes > 2 * chunk.bytes ? some.map(this.#withoutRemoved) : some;
-        for (const entry of chunk.memory.copy(needed)) {
+        const isAdopted =
+          memory !== undefined &&
+          memory.byteLength <= 2 * chunk.bytes &&
+          chunk.memory.adopt(needed, memory);
+        for (const entry of isAdopted ? needed : chunk.memory.copy(needed)) {
           entries.push(entry);
           bytes += entry.payload.length + ENTRY_MEMORY_BYTES;
         }
@@ -317,6 +321,7 @@ export class Fetcher {
       }
       chunk.to = Math.min(chunk.to, indexAfter(last));
     }
+    bytes = Math.max(bytes, chunk.memory.bytes);
     this.#makeRoom(bytes);
     chunk.entries = entries;
     chunk.bytes = bytes;

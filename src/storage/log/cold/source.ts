@@ -13,6 +13,7 @@ export interface ColdSource {
    * Passes the entries from `fromIndex` to `toIndex` in order, except those before the first pack. They lack
    * records that entries up to `needs` have removed. A skip is whole: it can begin before the range or before the
    * end of what was passed, and end after the range. `isSparse`: they are from a sparse pack, and must not be replayed.
+   * `memory` is a buffer that payloads may be views of. `take` may keep it, and detach it after the read.
    *
    * Throws `UNAVAILABLE`, or `DATA_LOSS` with the first and
    * the last lost entry in the details `from_index` and `to_index`. An `UNAVAILABLE` has them too,
@@ -21,7 +22,12 @@ export interface ColdSource {
   read(
     fromIndex: number,
     toIndex: number,
-    take: (entries: readonly Entry[], needs: number, isSparse?: boolean) => Promise<void> | void,
+    take: (
+      entries: readonly Entry[],
+      needs: number,
+      isSparse?: boolean,
+      memory?: ArrayBuffer,
+    ) => Promise<void> | void,
     signal: AbortSignal,
   ): Promise<void>;
   /** About the bytes that a `read` of these entries would cost, without a request. Infinite if unknown. */

@@ -15,8 +15,9 @@ import { besideMerges } from "../segment/replaced.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
 import type { Segment } from "../segment/segment.ts";
-import { entryWithoutErased, keeping } from "../topics/erasures.ts";
+import { entryWithoutErased, keeping, type KnownErasure } from "../topics/erasures.ts";
 import { onlyForgotten } from "../topics/forgetting.ts";
+import type { EntriesInFiles, FilePart } from "./entries-in-files.ts";
 import { ReplayedState } from "./replayed-state.ts";
 
 /** A position, as far as the log still knows it. */
@@ -148,6 +149,50 @@ export class CommittedEntries {
       entries[at] = erasing === undefined ? entry : await erasing.catch(keeping(entry));
     }
     return entries;
+  }
+
+  /**
+   * Lets `read` get entries from their files, without this log. Undefined if the files may have other entries than
+   * `CommittedEntries.read` returns: they are cold, sparse or damaged, may have erased records, or changed meanwhile.
+   */
+  async inFiles<T>(
+    fromIndex: number,
+    toIndex: number,
+    read: (entries: EntriesInFiles) => Promise<T>,
+  ): Promise<T | undefined> {
+    const { segments, committed } = this.#deps;
+    const used = segments.all.filter(
+      ({ firstIndex, end }) => firstIndex <= toIndex && end.index > fromIndex,
+    );
+    const lives = used.map(({ life }) => life);
+    const isUnchanged = (segment: Segment, at: number): boolean =>
+      segment.life === lives[at] && segments.forIndex(segment.firstIndex) === segment;
+    const isPlain = (segment: Segment): boolean =>
+      !segment.isCold && !segments.isSparse(segment) && segment.damage.length === 0;
+    // An erasure is after its records.
+    const isLater = ({ index }: KnownErasure): boolean => index > fromIndex;
+    const { erasures } = committed.table;
+    const [first] = used;
+    if (first === undefined || toIndex > this.lastIndex || !used.every(isPlain)) return undefined;
+    if (erasures.all.some(isLater) || erasures.forgotten.all.some(isLater)) return undefined;
+    const files = used.map((segment): FilePart => {
+      const { head, sizeBytes, start } = segment;
+      const row = segment.loadedIndexes?.offsets.rowForIndex(fromIndex);
+      const isInside = segment === first && row !== undefined;
+      const cursor = isInside
+        ? { ...start, index: row.index, offset: row.baseOffset, term: row.term }
+        : start;
+      const position = isInside ? row.position : 0;
+      return {
+        path: segment.path("log"),
+        salt: Uint8Array.from(head.salt),
+        sizeBytes,
+        position,
+        cursor,
+      };
+    });
+    const result = await read({ fromIndex, toIndex, files });
+    return used.every(isUnchanged) ? result : undefined;
   }
 
   /** See `removedBatches`. They can have the content of erased records. */

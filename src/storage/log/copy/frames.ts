@@ -1,5 +1,5 @@
 /** Entries as consecutive frames without fences, for copies of a log outside its directory. */
-import { concatBytes, ENTRY_TYPE, equalBytes } from "#base";
+import { assert, concatBytes, ENTRY_TYPE, equalBytes } from "#base";
 import type { Entry, ProglogError } from "#base";
 import { isForRun, packRun, runBytes, unpackRun } from "../format/emptied-entries.ts";
 import {
@@ -83,6 +83,17 @@ function endOfRun(entries: readonly Entry[], from: number): number {
 
 const LENGTH_BYTES = 4;
 
+/** The size of the whole frames with right checksums at the beginning of some bytes. */
+export function intactFramesBytes(bytes: Uint8Array): number {
+  let at = 0;
+  while (at + LENGTH_BYTES <= bytes.length) {
+    const total = claimedFrameBytes(bytes, at);
+    if (total === BAD_FRAME || at + total > bytes.length || !frameIsIntact(bytes, at, total)) break;
+    at += total;
+  }
+  return at;
+}
+
 /**
  * Decodes frames that arrive in chunks of any size. Unlike a scan of a segment, it skips nothing:
  * each frame must be intact and continue the one before.
@@ -124,6 +135,17 @@ export class FrameReader {
     }
   }
 
+  /** `take` for bytes that have passed `intactFramesBytes` whole. It checks all but their checksums. */
+  *takeChecked(bytes: Uint8Array): Generator<Frames, void, undefined> {
+    assert(this.#piecesBytes === 0, "checked frames do not follow a part of a frame");
+    for (let rest = bytes; rest.length > 0;) {
+      const frames = this.#decode(rest, true);
+      assert(frames.bytes.length > 0, "checked frames are whole");
+      rest = rest.subarray(frames.bytes.length);
+      yield frames;
+    }
+  }
+
   /** Returns the frame if this piece completes it. */
   #collect(piece: Uint8Array): Uint8Array | undefined {
     this.#pieces.push(piece);
@@ -153,7 +175,7 @@ export class FrameReader {
     return total;
   }
 
-  #decode(bytes: Uint8Array): Frames {
+  #decode(bytes: Uint8Array, isChecked = false): Frames {
     const entries: Entry[] = [];
     const positions: number[] = [];
     let decodedBytes = 0;
@@ -161,7 +183,8 @@ export class FrameReader {
     while (decodedBytes < limits.copyStepBytes) {
       const total = this.#wholeBytesAt(bytes, at);
       if (total === 0) break;
-      if (!frameIsIntact(bytes, at, total)) throw this.#invalid("has a wrong checksum");
+      if (!isChecked && !frameIsIntact(bytes, at, total))
+        throw this.#invalid("has a wrong checksum");
       const frame = readFrame(bytes, at, total);
       if (this.#cursor !== undefined && !continues(frame, this.#cursor))
         throw this.#invalid("does not continue the entries before it");

@@ -5,7 +5,7 @@ import { type Clock, misconfigured, onAbort, printable, ProglogError, throwIfAbo
 import { bodyChanged } from "../body.ts";
 import * as limits from "../limits.ts";
 import type { ObjectBody } from "../object-store.ts";
-import { DownloadTurns } from "./download-turns.ts";
+import type { DownloadTurns } from "./download-turns.ts";
 
 export interface Outgoing {
   readonly method: string;
@@ -31,10 +31,11 @@ const NO_TLS = /wrong version number|packet length too long/;
 
 export class HttpClient {
   readonly #clock: Clock;
-  readonly #turns = new DownloadTurns();
+  readonly #turns: DownloadTurns | undefined;
   #agent: http.Agent | undefined;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, turns: DownloadTurns | undefined) {
+    this.#turns = turns;
     this.#clock = clock;
   }
 
@@ -68,7 +69,7 @@ class S3Exchange {
   readonly #request: http.ClientRequest;
   readonly #outgoing: Outgoing;
   readonly #clock: Clock;
-  readonly #turns: DownloadTurns;
+  readonly #turns: DownloadTurns | undefined;
   #response: http.IncomingMessage | undefined;
   #failure: unknown;
   #reject: (error: unknown) => void = () => undefined;
@@ -77,7 +78,12 @@ class S3Exchange {
   /** Ends the upload's wait for the connection. */
   #wake: () => void = () => undefined;
 
-  constructor(request: http.ClientRequest, outgoing: Outgoing, clock: Clock, turns: DownloadTurns) {
+  constructor(
+    request: http.ClientRequest,
+    outgoing: Outgoing,
+    clock: Clock,
+    turns: DownloadTurns | undefined,
+  ) {
     this.#turns = turns;
     this.#request = request;
     this.#outgoing = outgoing;
@@ -163,7 +169,7 @@ class S3Exchange {
     try {
       for await (const chunk of response as AsyncIterable<Uint8Array>) {
         this.#stopTimer();
-        await this.#turns.take(chunk.length);
+        await this.#turns?.take(chunk.length);
         yield chunk;
         this.#expectProgress();
       }

@@ -1,16 +1,14 @@
-import { createRequire } from "node:module";
-import type * as Aws4fetch from "aws4fetch";
+import { AwsV4Signer } from "aws4fetch";
 import { type Clock, misconfigured, printable, ProglogError, textPrefix } from "#base";
 import { bytesOf, md5Of } from "../body.ts";
 import { quotedCharsMax, signingKeysMax, xmlBytesMax } from "../limits.ts";
-import type { ObjectBody } from "../object-store.ts";
+import type { ObjectBody, StoreAddress } from "../object-store.ts";
 import { bucketUrl, encodePart, REGION, type S3Address } from "./address.ts";
 import { type CredentialProvider, type Credentials, isSameCredentials } from "./credentials.ts";
+import { DownloadTurns } from "./download-turns.ts";
 import { type Answer, HttpClient } from "./exchange.ts";
 import { type Refusal, rejectsCredentials } from "./refusal.ts";
 import { parseXml, textOf, type XmlElement } from "./xml.ts";
-
-const require = createRequire(import.meta.url);
 
 const ENCRYPTION_HEADER = "x-amz-server-side-encryption";
 
@@ -59,6 +57,10 @@ export interface S3ClientOptions {
   readonly encryption: Readonly<Record<string, string>>;
   readonly clock: Clock;
   readonly warn: (message: string) => void;
+  /** How far the server's clock is known to be ahead. */
+  readonly skewMs?: number;
+  /** No append waits for the downloads of a job, so they need not leave turns to others. */
+  readonly isInJob?: boolean;
 }
 
 /** One correction each of the region, the time and the credentials. */
@@ -74,14 +76,23 @@ export class S3Client {
   readonly #http: HttpClient;
   readonly #signingKeys = new Map<string, ArrayBuffer>();
   #address: S3Address;
-  #skewMs = 0;
+  #skewMs: number;
   /** Those of the latest request, to keep them out of messages. */
   #credentials: Credentials | undefined;
 
   constructor(address: S3Address, options: S3ClientOptions) {
     this.#address = address;
     this.#options = options;
-    this.#http = new HttpClient(options.clock);
+    this.#http = new HttpClient(options.clock, options.isInJob ? undefined : new DownloadTurns());
+    this.#skewMs = options.skewMs ?? 0;
+  }
+
+  async addressForJob(): Promise<StoreAddress> {
+    // A provider may return further fields, which need not be plain data.
+    const { accessKeyId, secretAccessKey, sessionToken } = await this.#options.credentials();
+    const credentials = { accessKeyId, secretAccessKey, sessionToken };
+    const { encryption } = this.#options;
+    return { kind: "s3", bucket: this.#address, credentials, encryption, skewMs: this.#skewMs };
   }
 
   async send(request: S3Request): Promise<Answer | Refusal> {
@@ -136,7 +147,6 @@ export class S3Client {
 
   async #sendOnce(request: S3Request, credentials: Credentials): Promise<Answer> {
     const { method, key, body, signal } = request;
-    const { AwsV4Signer } = require("aws4fetch") as typeof Aws4fetch;
     const path = (key ?? "").split("/").map(encodePart).join("/");
     const query = Object.entries(request.query ?? {}).map(
       ([name, value]) => `${name}=${encodePart(value)}`,

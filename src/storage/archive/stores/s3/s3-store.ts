@@ -1,5 +1,5 @@
 import { buffer } from "node:stream/consumers";
-import { printable, ProglogError } from "#base";
+import { type JobRunner, printable, ProglogError } from "#base";
 import { bodyOf } from "../body.ts";
 import { rangeIn } from "../files.ts";
 import { deleteKeysMax, emptyPagesMax } from "../limits.ts";
@@ -11,6 +11,7 @@ import type {
   ObjectBody,
   ObjectStore,
   StoredObject,
+  StoreThreads,
 } from "../object-store.ts";
 import { NO_RETRY } from "../object-store.ts";
 import type { S3Address } from "./address.ts";
@@ -23,15 +24,17 @@ import { escapeXml, textOf, type XmlElement } from "./xml.ts";
 export class S3Store implements ObjectStore {
   readonly location: string;
   readonly needsMd5: boolean = true;
+  readonly threads: StoreThreads | undefined;
   readonly #address: S3Address;
   readonly #client: S3Client;
   readonly #warn: (message: string) => void;
 
-  constructor(address: S3Address, options: S3ClientOptions) {
+  constructor(address: S3Address, options: S3ClientOptions, jobs?: JobRunner) {
     this.location = printable(`s3://${address.bucket}/${address.prefix}`.slice(0, -1));
     this.#address = address;
     this.#client = new S3Client(address, options);
     this.#warn = options.warn;
+    this.threads = jobs && { jobs, address: () => this.#client.addressForJob() };
   }
 
   async get(key: string, options: GetOptions = {}): Promise<StoredObject | undefined> {

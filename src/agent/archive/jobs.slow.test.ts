@@ -1,0 +1,251 @@
+import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { buffer } from "node:stream/consumers";
+import { after, describe, test, type TestContext } from "node:test";
+import { Program } from "../../../test/archive/log-program.ts";
+import { ArchivedServers } from "../../../test/support/archived-server.ts";
+import { until } from "../../../test/support/cluster.ts";
+import { equalBytes, silentObserver } from "#base";
+import type { Entry, JobRunner } from "#base";
+import { ProducerTable } from "#cluster/replica";
+import { logSource, openStore } from "#storage/archive";
+import { DEFAULT_PARTITION, encodeFrames, Log } from "#storage/log";
+import { connect } from "../../clients/node/index.ts";
+import { inThreadFor } from "../../storage/archive/packs/pack.ts";
+import type { NamedPack } from "../../storage/archive/packs/pack.ts";
+import { rangeOf } from "../../storage/archive/packs/row.ts";
+import { checkInThread, entriesAt } from "../../storage/archive/packs/stored.ts";
+import { putObject } from "../../storage/archive/packs/upload-jobs.ts";
+import { refuse, type Reply, startMockS3 } from "../../storage/archive/testing/mock-s3.ts";
+import { segmentPath } from "../../storage/log/segment/segment-files.ts";
+import { ThreadPool } from "../threads/pool.ts";
+
+const NAME = { epoch: 1, serial: 7 };
+
+async function contentOf({ body }: NamedPack): Promise<Buffer> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of body.chunks()) chunks.push(chunk);
+  return Buffer.concat(chunks);
+}
+
+function areSame(a: readonly Entry[], b: readonly Entry[]): boolean {
+  return equalBytes(encodeFrames(a).bytes, encodeFrames(b).bytes);
+}
+
+function flip(bytes: Buffer, at: number): Buffer {
+  bytes.writeUInt8(bytes.readUInt8(at) ^ 1, at);
+  return bytes;
+}
+
+describe("the jobs of an archive", () => {
+  const failures: string[] = [];
+  const pool = new ThreadPool({
+    observer: { ...silentObserver, log: (_, event) => failures.push(event) },
+  });
+  after(async () => {
+    await pool.close();
+    assert.deepEqual(failures, []);
+  });
+
+  /** A log of 4 MB on the real disk whose first segment has 3 MB, and a bucket. `ran` has the jobs that succeeded. */
+  async function rig(t: TestContext) {
+    const directory = mkdtempSync(join(tmpdir(), "proglog-jobs-"));
+    const log = await Log.open({ directory, segmentBytesMax: 3e6, state: new ProducerTable() });
+    t.after(() => log.close().then(() => rmSync(directory, { recursive: true })));
+    const program = new Program();
+    const follow = async (): Promise<void> => {
+      for (const entry of program.entries.slice(log.lastIndex)) {
+        log.append(entry);
+        if (entry.index % 7 === 0) await log.sync();
+      }
+      await log.sync();
+      log.setCommitIndex(log.lastIndex);
+    };
+    const topic = program.create("orders");
+    program.newProducer();
+    for (let at = 0; at < 120; at++)
+      program.append(at % 4 === 0 ? DEFAULT_PARTITION : topic, at % 3 === 0 ? 700 : 2);
+    await follow();
+
+    const objects = new Map<string, Buffer>();
+    const bucket: Reply = (response, request) => {
+      const key = (request.url ?? "").replace("/bucket/", "");
+      if (request.method === "GET") {
+        const object = objects.get(key) ?? Buffer.alloc(0);
+        const [from = 0, last = object.length - 1] =
+          request.headers.range?.match(/\d+/g)?.map(Number) ?? [];
+        const range = `bytes ${from}-${last}/${object.length}`;
+        response.writeHead(206, { etag: "1", "content-range": range });
+        response.end(object.subarray(from, last + 1));
+        return;
+      }
+      if (request.headers.expect !== undefined) response.writeContinue();
+      const store = (body: Buffer): void => {
+        const md5 = createHash("md5").update(body).digest("base64");
+        if (request.headers["content-md5"] === md5) objects.set(key, body);
+        response.writeHead(objects.has(key) ? 200 : 400, { etag: "1" }).end();
+      };
+      buffer(request).then(store, () => undefined);
+    };
+    const s3 = await startMockS3(t);
+    s3.replyWith(bucket);
+    const ran: string[] = [];
+    const jobs: JobRunner = {
+      async run(job, input, options) {
+        const output = await pool.run(job, input, options);
+        if (output !== false) ran.push(job.name);
+        return output;
+      },
+    };
+    const store = openStore("s3://bucket", { env: s3.env, jobs });
+    const newSource = (limits = {}) =>
+      logSource(log, {
+        clusterId: () => "",
+        barrier: () => Promise.resolve(),
+        newState: () => new ProducerTable(),
+        ...limits,
+      });
+    const inThread = inThreadFor(store, () => NAME);
+    const pack = async (from: number, to: number, source = newSource()): Promise<NamedPack> =>
+      (await source.pack(from, to, { inThread })).named(NAME);
+    const file = segmentPath(directory, 1, "log");
+    return {
+      log,
+      program,
+      topic,
+      follow,
+      file,
+      objects,
+      s3,
+      bucket,
+      ran,
+      store,
+      inThread,
+      newSource,
+      pack,
+    };
+  }
+
+  test("store the packs and the tail that the event loop would", async (t) => {
+    const { log, objects, ran, store, inThread, newSource, pack } = await rig(t);
+    const source = newSource();
+    const replays = t.mock.method(log.entries.committed, "knownStateAt").mock;
+    const packs = [await pack(1, 40, source), await pack(41, log.lastIndex, source)];
+    assert.equal(replays.callCount(), 1);
+    const tail = (await source.tail(30, log.lastIndex, undefined, inThread)).named(NAME);
+    const expected = [
+      await newSource().pack(1, 40),
+      await newSource().pack(41, log.lastIndex),
+      await newSource().tail(30, log.lastIndex),
+    ];
+    assert.ok((packs[1]?.row.after.index ?? Infinity) < log.lastIndex);
+    for (const [at, built] of [...packs, tail].entries()) {
+      const own = expected[at]?.named(NAME) ?? assert.fail();
+      await putObject(store, built, undefined);
+      assert.deepEqual(built.row, own.row);
+      assert.ok(objects.get(own.key)?.equals(await contentOf(own)));
+      assert.ok(objects.get(own.key)?.equals(await contentOf(built)));
+    }
+    assert.equal(ran.join().replaceAll("archive.", ""), "pack,pack,tail,put,put,put");
+  });
+
+  test("end an object at its size limit, and leave small ones to the event loop", async (t) => {
+    const { log, objects, ran, store, newSource, pack } = await rig(t);
+    await putObject(store, await pack(1, 6), undefined);
+    assert.deepEqual(ran, []);
+    const cut = await pack(1, log.lastIndex, newSource({ packBytesMax: 1 }));
+    await putObject(store, cut, undefined);
+    assert.deepEqual(ran, ["archive.pack", "archive.put"]);
+    assert.ok(cut.row.sectionBytes.log < 2e6 && objects.get(cut.key)?.equals(await contentOf(cut)));
+  });
+
+  test("never copy erased records, which the files still have", async (t) => {
+    const { program, topic, follow, pack, ran, file } = await rig(t);
+    const value = `value ${topic.topicId}/0/1;`;
+    assert.ok((await contentOf(await pack(1, 40))).includes(value));
+    program.erase(topic, 1, 2);
+    await follow();
+    assert.ok(!(await contentOf(await pack(1, 40))).includes(value));
+    assert.ok(readFileSync(file).includes(value));
+    assert.deepEqual(ran, ["archive.pack"]);
+  });
+
+  test("store no damaged entry; a tail keeps its bytes, and the log reports the damage", async (t) => {
+    const { objects, store, inThread, newSource, pack, file } = await rig(t);
+    const built = await pack(1, 40);
+    const tail = (await newSource().tail(4, 40, undefined, inThread)).named(NAME);
+    const expected = await contentOf(tail);
+    writeFileSync(file, flip(readFileSync(file), 500_000));
+    await assert.rejects(putObject(store, built, undefined), { code: "DATA_LOSS" });
+    await assert.rejects(pack(1, 40), { code: "DATA_LOSS" });
+    await putObject(store, tail, undefined);
+    assert.deepEqual([...objects.keys()], [tail.key]);
+    assert.ok(objects.get(tail.key)?.equals(expected));
+  });
+
+  test("leave rejected credentials to the event loop, and pass on a failure of the store", async (t) => {
+    const { objects, s3, bucket, store, pack } = await rig(t);
+    const built = await pack(1, 40);
+    s3.replyWith(refuse(503, "SlowDown"), refuse(400, "ExpiredToken"), bucket);
+    await assert.rejects(putObject(store, built, undefined), { code: "UNAVAILABLE" });
+    await putObject(store, built, undefined);
+    assert.deepEqual([objects.has(built.key), s3.requests.length], [true, 3]);
+  });
+
+  test("pass only intact entries, continue a cut download, and notice every flipped bit", async (t) => {
+    const { program, objects, s3, bucket, store, pack } = await rig(t);
+    const built = await pack(1, 40);
+    const { key, row } = built;
+    const object = await contentOf(built);
+    objects.set(key, object);
+    const { from, to } = rangeOf(row, "log");
+    const found: Entry[] = [];
+    const read = async (): Promise<void> => {
+      const all = { from: 0, to: to - from };
+      found.length = 0;
+      for await (const step of entriesAt({ store }, row, all, { fromIndex: 2, toIndex: 40 }))
+        found.push(...step);
+      assert.ok(areSame(found, program.entries.slice(1, 40)));
+    };
+    await read();
+    assert.equal(s3.requests.length, 1);
+    const cut: Reply = (response) => {
+      response.writeHead(206, {
+        etag: "1",
+        "content-range": `bytes ${from}-${to}/${object.length}`,
+      });
+      response.end(object.subarray(from, from + 500_000));
+    };
+    s3.replyWith(cut, bucket);
+    await read();
+    assert.ok(Number(/\d+/.exec(s3.requests[2]?.headers.range ?? "")) > 300_000);
+    assert.equal(await checkInThread({ store }, row, 1e12), true);
+
+    objects.set(key, flip(Buffer.from(object), to + 5));
+    assert.equal(await checkInThread({ store }, row, Infinity), undefined);
+    objects.set(key, flip(Buffer.from(object), from + 500_000));
+    await assert.rejects(read(), { code: "DATA_LOSS", message: /wrong checksum/ });
+    assert.ok(areSame(found, program.entries.slice(1, 1 + found.length)));
+  });
+
+  test("archive, verify and replay the records of a server", async (t) => {
+    const { mock } = t.mock.method(ThreadPool.prototype, "run");
+    const servers = new ArchivedServers(t);
+    const tiering = { segmentBytes: 2 ** 20, localBytes: 8 * 2 ** 20, archiveInterval: 3_600_000 };
+    const agent = await servers.start("a", tiering);
+    await using client = connect(agent.rpcAddress);
+    const valueOf = (offset: number): Buffer => Buffer.alloc(200_000, offset);
+    for (let at = 0; at < 60; at++) await client.produce({ value: valueOf(at) });
+    await until(() => agent.replica.tiering.coldSegments >= 2);
+    let count = 0;
+    for await (const { value } of client.records())
+      assert.ok(value && valueOf(count++).equals(value));
+    assert.equal(count, 60);
+    const names = new Set(mock.calls.map(({ arguments: [job] }) => job.name));
+    for (const name of ["pack", "put", "check", "frames"])
+      assert.ok(names.has(`archive.${name}`), name);
+  });
+});

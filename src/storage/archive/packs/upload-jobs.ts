@@ -1,0 +1,184 @@
+/**
+ * Builds and uploads packs and tail objects in another thread, which reads the log's files itself. The objects have
+ * the same bytes as those of `PackSource`, which also handles all that the jobs refuse (see `stores/threads.ts`).
+ */
+import { assert, concatBytes, hasCode, NOT_RETRYABLE, ProglogError } from "#base";
+import type { Job } from "#base";
+import { framesInSteps, readInFiles, ReplayedState } from "#storage/log";
+import type { EntriesInFiles, Frames, PrefixMarker, SideState } from "#storage/log";
+import * as limits from "../limits.ts";
+import { md5Of } from "../stores/body.ts";
+import type { ObjectBody, ObjectStore } from "../stores/object-store.ts";
+import { storeAt, type StoreInput } from "../stores/threads.ts";
+import { checksumOf, EntryFacts, PackBuilder, tailObject } from "./pack.ts";
+import type { BodyInFiles, NamedPack, Pack } from "./pack.ts";
+import { keyOf, objectBytes } from "./row.ts";
+import type { Row, RowFacts, RowName } from "./row.ts";
+
+export interface BuildInput {
+  readonly entries: EntriesInFiles;
+  /** The object ends early after this size of entries. */
+  readonly bytesMax: number;
+  readonly name: RowName;
+  readonly needsMd5: boolean;
+}
+
+export interface Built {
+  readonly row: Row;
+  readonly md5: Uint8Array | undefined;
+  readonly inFiles: BodyInFiles;
+}
+
+type PackJob = Job<
+  BuildInput & { readonly start: PrefixMarker; readonly needsStateAfter: boolean },
+  Built & { readonly stateAfter: PrefixMarker | undefined }
+>;
+
+/** `newState` is that of `LogSourceOptions`. */
+export function packJob(newState: () => SideState): PackJob {
+  return {
+    name: "archive.pack",
+    async run(input, signal) {
+      const { start, name, needsMd5 } = input;
+      const builder = await PackBuilder.after(start, { needsMd5 });
+      const state = input.needsStateAfter ? new ReplayedState(start, newState()) : undefined;
+      const read = await readPlain(input, builder.entries, signal, (frames) => {
+        builder.add(frames);
+        for (const entry of frames.entries) state?.apply(entry);
+      });
+      const { row, body } = (await builder.finish(0, () => [])).named(name);
+      const rest = await allOf(body);
+      const { side } = row.sectionBytes;
+      const inFiles = { ...read, before: rest.subarray(0, side), after: rest.subarray(side) };
+      return { row, md5: body.md5, inFiles, stateAfter: state?.marker() };
+    },
+  };
+}
+
+/** It returns the frames too, because a failed upload is repeated with the same bytes, whatever the log has then. */
+export const tailJob: Job<
+  BuildInput & Pick<RowFacts, "before" | "featureLevel">,
+  Built & { readonly frames: readonly Uint8Array[] }
+> = {
+  name: "archive.tail",
+  async run(input, signal) {
+    const { before, featureLevel, name, needsMd5 } = input;
+    const facts = new EntryFacts(before);
+    const frames: Uint8Array[] = [];
+    const read = await readPlain(input, facts, signal, (step) => {
+      facts.add(step);
+      frames.push(step.bytes);
+    });
+    const { row, body } = tailObject(facts, [], { before, needs: 0, featureLevel }).named(name);
+    const after = await allOf(body);
+    const whole = { sizeBytes: body.sizeBytes, chunks: () => [...frames, after] };
+    const md5 = needsMd5 ? await md5Of(whole, signal) : undefined;
+    return { row, md5, inFiles: { ...read, before: new Uint8Array(0), after }, frames };
+  },
+};
+
+/** `add` must update `facts`. Refuses the entries for which an object needs more than their files have. */
+async function readPlain(
+  { entries, bytesMax }: BuildInput,
+  facts: EntryFacts,
+  signal: AbortSignal | undefined,
+  add: (frames: Frames) => void,
+): Promise<Pick<BodyInFiles, "entries" | "checksum">> {
+  let checksum = 0;
+  for await (const read of readInFiles(entries, limits.jobStepBytes, signal)) {
+    for (const frames of framesInSteps(read)) {
+      add(frames);
+      checksum = checksumOf(frames, checksum);
+    }
+    if (facts.hasEmptied || facts.hasSkips || facts.erasures.count > 0)
+      throw new ProglogError("UNAVAILABLE", "the entries have removed or erased records");
+    if (facts.logBytes >= bytesMax) break;
+  }
+  return { entries: { ...entries, toIndex: facts.after.index - 1 }, checksum };
+}
+
+async function allOf(body: ObjectBody): Promise<Uint8Array> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of body.chunks()) chunks.push(chunk);
+  return concatBytes(chunks);
+}
+
+type PutInput = StoreInput & Omit<ObjectBody, "chunks"> & { key: string; inFiles: BodyInFiles };
+
+/** Returns whether the object is stored. Throws only failures of the store that may pass. */
+export const putJob: Job<PutInput, boolean> = {
+  name: "archive.put",
+  async run({ store, key, sizeBytes, md5, inFiles }, signal) {
+    const body = { sizeBytes, md5, chunks: () => chunksOf(inFiles, sizeBytes, signal) };
+    try {
+      await storeAt(store).put(key, body, { signal });
+      return true;
+    } catch (error) {
+      if (!(error instanceof ProglogError) || signal?.aborted === true) throw error;
+      if (hasCode(error, "UNAVAILABLE") && error.retryable) throw error;
+      return false;
+    }
+  },
+};
+
+async function* chunksOf(
+  { before, entries, checksum, after }: BodyInFiles,
+  sizeBytes: number,
+  signal: AbortSignal | undefined,
+): AsyncGenerator<Uint8Array> {
+  const changed = (cause?: unknown): ProglogError => {
+    const message = `the entries from ${entries.fromIndex} on have changed in the log's files`;
+    return new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE, cause });
+  };
+  let leftBytes = sizeBytes - before.length - after.length;
+  let found = 0;
+  yield before;
+  try {
+    for await (const read of readInFiles(entries, limits.jobStepBytes, signal)) {
+      for (const frames of framesInSteps(read)) {
+        leftBytes -= frames.bytes.length;
+        if (leftBytes < 0) throw changed();
+        found = checksumOf(frames, found);
+        yield frames.bytes;
+      }
+    }
+  } catch (error) {
+    throw error instanceof ProglogError ? changed(error) : error;
+  }
+  if (leftBytes > 0 || found !== checksum) throw changed();
+  yield after;
+}
+
+/** What a job has built. `frames` yields its frames on the event loop. */
+export function packOf(
+  { row, md5, inFiles }: Built,
+  frames: ObjectBody["chunks"],
+  earlier: Pick<Pack, "earlierErasures" | "forgottenIndex">,
+): Pack {
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    yield inFiles.before;
+    yield* frames();
+    yield inFiles.after;
+  }
+  const named = (name: RowName): NamedPack => {
+    assert(name.epoch === row.epoch && name.serial === row.serial, "the object keeps its name");
+    return { key: keyOf(row), row, body: { sizeBytes: objectBytes(row), md5, chunks }, inFiles };
+  };
+  return { ...earlier, erasures: [], facts: row, name: row, named };
+}
+
+/** Stores a pack or a tail object, in a thread if one has built it. */
+export function putObject(
+  store: ObjectStore,
+  { key, body, inFiles }: NamedPack,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  const { threads } = store;
+  const here = (): Promise<void> => store.put(key, body, { signal });
+  if (threads === undefined || inFiles === undefined) return here();
+  const input = { key, sizeBytes: body.sizeBytes, md5: body.md5, inFiles };
+  return threads
+    .address()
+    .then((address) => threads.jobs.run(putJob, { ...input, store: address }, { signal }))
+    .then((isStored) => (isStored ? undefined : here()));
+}

@@ -1,0 +1,55 @@
+/**
+ * Lets a job use a store in another thread, so that the bytes of large objects do not pass the event loop.
+ *
+ * Such a job handles only the usual case: intact entries, and a store that answers. If it meets anything else, its
+ * caller does the same work on the event loop. So retries, the renewal of credentials and the reports of damage
+ * exist only there.
+ */
+import { type Job, ProglogError, systemClock, throwIfAborted } from "#base";
+import { DirectoryStore } from "./directory-store.ts";
+import type { ObjectStore, StoreAddress, StoreThreads } from "./object-store.ts";
+import { S3Store } from "./s3/s3-store.ts";
+
+export interface StoreInput {
+  readonly store: StoreAddress;
+}
+
+/** Runs a job with the present address of a store. Undefined if the job fails with a `ProglogError`. */
+export async function tryInThread<Input, Output>(
+  threads: StoreThreads,
+  job: Job<Input & StoreInput, Output>,
+  input: Input,
+  signal: AbortSignal | undefined,
+): Promise<Output | undefined> {
+  try {
+    return await threads.jobs.run(job, { ...input, store: await threads.address() }, { signal });
+  } catch (error) {
+    if (!(error instanceof ProglogError)) throw error;
+    throwIfAborted(signal);
+    return undefined;
+  }
+}
+
+/** Kept only for its connections. A server has one archive. */
+let last: { readonly text: string; readonly store: ObjectStore } | undefined;
+
+/** For a job: the store with this address. */
+export function storeAt(address: StoreAddress): ObjectStore {
+  const text = JSON.stringify(address);
+  if (last?.text !== text) last = { text, store: open(address) };
+  return last.store;
+}
+
+function open(address: StoreAddress): ObjectStore {
+  if (address.kind === "directory") return new DirectoryStore(address.root, systemClock);
+  const { bucket, credentials, encryption, skewMs } = address;
+  return new S3Store(bucket, {
+    credentials: () => Promise.resolve(credentials),
+    encryption,
+    clock: systemClock,
+    skewMs,
+    // The requests for `head` cause the same warnings on the event loop.
+    warn: () => undefined,
+    isInJob: true,
+  });
+}

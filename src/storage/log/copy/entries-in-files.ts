@@ -1,0 +1,80 @@
+/** Reads committed entries straight from the files of their segments. This needs no `Log`, so a job can do it. */
+import { ProglogError, throwIfAborted } from "#base";
+import type { Entry } from "#base";
+import { isDiskError } from "../disk/disk-errors.ts";
+import { realDisk } from "../disk/real-disk.ts";
+import { scanSegment } from "../segment/scan.ts";
+import type { Cursor } from "../segment/scan.ts";
+
+/** The entries from `fromIndex` to `toIndex`, as plain data. */
+export interface EntriesInFiles {
+  readonly fromIndex: number;
+  readonly toIndex: number;
+  readonly files: readonly FilePart[];
+}
+
+/** A segment's file from a frame on. `cursor` is the position in the log before that frame. */
+export interface FilePart {
+  readonly path: string;
+  readonly salt: Uint8Array;
+  readonly sizeBytes: number;
+  readonly position: number;
+  readonly cursor: Cursor;
+}
+
+/**
+ * The entries in steps of about `stepBytes`, with checked checksums. Nothing keeps the log from deleting or replacing
+ * the files meanwhile. Throws `UNAVAILABLE` if they do not have the entries, for whatever reason.
+ */
+export async function* readInFiles(
+  { fromIndex, toIndex, files }: EntriesInFiles,
+  stepBytes: number,
+  signal: AbortSignal | undefined,
+): AsyncGenerator<readonly Entry[], void, undefined> {
+  let next = fromIndex;
+  try {
+    for (const part of files) {
+      for await (const found of stepsOf(part, toIndex, stepBytes)) {
+        throwIfAborted(signal);
+        const entries = found.filter(({ index }) => index >= fromIndex);
+        if (entries[0] === undefined) continue;
+        if (entries[0].index !== next) throw notInFiles(next);
+        next += entries.length;
+        yield entries;
+        if (next > toIndex) return;
+      }
+    }
+  } catch (error) {
+    if (!isDiskError(error)) throw error;
+  }
+  throw notInFiles(next);
+}
+
+/** Ends at the first damage. */
+async function* stepsOf(
+  { path, salt, sizeBytes, position, cursor }: FilePart,
+  toIndex: number,
+  chunkBytes: number,
+): AsyncGenerator<readonly Entry[], void, undefined> {
+  const file = await realDisk.open(path, "read");
+  try {
+    const scan = { file, salt, sizeBytes, chunkBytes, enough: () => true };
+    for (let at = { position, cursor }; at.position < sizeBytes;) {
+      const entries: Entry[] = [];
+      const onEntry = (entry: Entry): boolean => {
+        entries.push(entry);
+        return entry.index >= toIndex;
+      };
+      const result = await scanSegment({ ...scan, ...at, onEntry });
+      if (result.damage.length > 0 || result.endPosition === at.position) return;
+      at = { position: result.endPosition, cursor: result.cursor };
+      yield entries;
+    }
+  } finally {
+    await file.close();
+  }
+}
+
+function notInFiles(index: number): ProglogError {
+  return new ProglogError("UNAVAILABLE", `entry ${index} is not where it was in the log's files`);
+}
