@@ -45,8 +45,8 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   {
     name: "pass-skips-a-share",
     file: "src/cluster/replica/compaction/key-table.ts",
-    find: "this.#hashesFrom = this.#hashesTo;",
-    replace: "this.#hashesFrom = this.#hashesTo + ((HASHES - this.#hashesTo) >>> 2);",
+    find: "state.hashesFrom = state.hashesTo;",
+    replace: "state.hashesFrom = state.hashesTo + ((HASHES - state.hashesTo) >>> 2);",
     why: "some keys are in no pass, and keep their old values",
   },
   {

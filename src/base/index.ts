@@ -44,6 +44,7 @@ export { correctNewestTime, lacksNewestTime, stampAppendTime } from "./records/b
 export * from "./records/batch-write.ts";
 export * from "./records/batch.ts";
 export { CopyBatchBuilder, gapBatches, storedCrcOf } from "./records/copy-batch.ts";
+export type { UnfinishedCopyBatch } from "./records/copy-batch.ts";
 export { gapBatch, gapInPlaceOf, isGapBatch } from "./records/gap-batch.ts";
 export * from "./records/search.ts";
 export { encodeTexts, headerList } from "./records/texts.ts";

@@ -1,19 +1,24 @@
 /** Rounds of compaction on replicas with virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { COMPACTION_CODECS } from "../../src/agent/compaction-codecs.ts";
+import { ThreadPool } from "../../src/agent/threads/pool.ts";
 import {
   asTransactional,
   COMPACTION_LEVEL,
   decodeBatch,
   delayedTopicOf,
   encodeBatch,
+  ProglogError,
+  silentObserver,
 } from "../../src/base/index.ts";
-import type { Fields, RecordInput, TopicSettings } from "../../src/base/index.ts";
+import type { Fields, JobRunner, RecordInput, TopicSettings } from "../../src/base/index.ts";
 import { encodeTopicChange, ENTRY_TYPE } from "../../src/storage/log/index.ts";
 import { recordsAt } from "../../src/cluster/replica/index.ts";
 import type { CompactionOptions, ReplicaOptions } from "../../src/cluster/replica/index.ts";
 import { Meter } from "../../src/server/service/index.ts";
 import { COMPACT_AT_ONCE } from "../../src/cluster/replica/testing/compacted.ts";
+import { packed, withCount } from "../support/compressed.ts";
 import { hearing } from "../support/heard.ts";
 import { bytesOf, Cluster, DIRECTORY, textOf } from "./cluster.ts";
 import type { Server } from "./cluster.ts";
@@ -33,6 +38,7 @@ interface RigOptions extends CompactionOptions {
   readonly replicas?: number;
   readonly settings?: TopicSettings;
   readonly olderServers?: ReplicaOptions["olderServers"];
+  readonly jobs?: JobRunner;
 }
 
 /** "k=v" is a record, "k" a tombstone, and "=v" has no key. */
@@ -56,18 +62,20 @@ class Rig implements AsyncDisposable {
     olderServers,
     limits,
     memory,
+    codecs,
+    jobs,
   }: RigOptions = {}): Promise<Rig> {
     const rig = new Rig();
     const gauge = (name: string, value: number | undefined): void =>
       void rig.gauges.set(name, value);
     const observer = { ...rig.heard.observer, gauge };
-    const compaction = { limits: { ...SLOW, ...limits }, memory };
+    const compaction = { limits: { ...SLOW, ...limits }, memory, codecs };
     const log = { freeBytesMin: RESERVE_BYTES };
     rig.cluster = await Cluster.start({
       replicas,
       compaction,
       log,
-      replica: { observer, olderServers },
+      replica: { observer, olderServers, jobs },
     });
     rig.leader = await rig.cluster.leader();
     const create = {
@@ -291,7 +299,8 @@ test("pending records are marked exactly only if a sample shows a gain", async (
     await rig.look();
   };
   await write([0, 1]);
-  assert.deepEqual([rig.events(), heldBytes < 2 ** 20], [["skipped"], true]);
+  // Beside the table, the round holds both batches for its job.
+  assert.deepEqual([rig.events(), heldBytes < 2 ** 20 + 1_650_000], [["skipped"], true]);
   await write([0, 1, 0]);
   assert.deepEqual(rig.events("removed_count"), ["finished 2400"]);
 });
@@ -353,6 +362,90 @@ for (const phase of ["marking", "copying"] as const) {
       assert.deepEqual([rig.events(), [...rig.leader.opened.topics.copies]], [["cancelled"], []]);
     });
   }
+}
+
+/** With these limits, jobs take 4 KiB, and a thread gets those from 1 KiB. */
+const SMALL_JOBS = { stepBytes: 256, batchBytesMax: 500, bytesPerSecond: 0, spanRecordsMin: 8 };
+/** 100 batches with 300 of 400 keys twice, and tombstones. */
+const MANY = Array.from({ length: 100 }, (_, batch) =>
+  Array.from({ length: 7 }, (_, at) => 7 * batch + at)
+    .map((n) => (n % 50 === 0 ? `k${n % 400}` : `k${n % 400}=${"v".repeat(n % 60)}`))
+    .join(" "),
+);
+
+test("the pool's threads make the same copy as the event loop, and small rounds start none", async (t) => {
+  const pool = new ThreadPool({ observer: silentObserver });
+  t.after(() => pool.close());
+  const names = new Set<string>();
+  const compact = async (runner: JobRunner | undefined) => {
+    // Virtual time stands still while real work is awaited.
+    let real: Promise<unknown> = Promise.resolve();
+    const awaited = <T>(work: Promise<T>): Promise<T> => (
+      (real = work.catch(() => undefined)),
+      work
+    );
+    const jobs: JobRunner | undefined = runner && {
+      run: (job, input, options) => (names.add(job.name), awaited(runner.run(job, input, options))),
+    };
+    const codecs = {
+      inflate: (batch: Uint8Array) => awaited(COMPACTION_CODECS.inflate(batch)),
+      gzip: (records: Uint8Array) => awaited(COMPACTION_CODECS.gzip(records)),
+    };
+    const limits = { ...SMALL_JOBS, keyTableBytesMax: 4_096 };
+    await using rig = await Rig.start({ limits, codecs, ...(jobs && { jobs }) });
+    const { running } = rig.leader;
+    await rig.write("a=1 a=2");
+    await rig.look();
+    assert.deepEqual([rig.events(), pool.threadCount], [["finished"], 0]);
+
+    const append = (batch: Uint8Array) =>
+      rig.cluster.wait(running.appends.appendBatch(batch, { to: TO }));
+    const pack = (text: string) =>
+      packed(text.split(" ").map(recordOf), text.length % 2 === 0 ? "lz4" : "zstd");
+    await rig.write(...MANY.slice(0, 90));
+    // Each of these ends a job, which leaves the later batches to the next one.
+    for (const text of MANY.slice(90))
+      await append(pack(text.replace("=", "=".padEnd(5_000, "v"))));
+    await append(withCount(pack("k1=lost"), 2));
+    await rig.write(...MANY.slice(0, 10));
+    await rig.cluster.wait(running.eraser.eraseRecords(TO, { from: 500, to: 510 }));
+    await rig.cluster.run(3);
+    const looked = { hasEnded: false };
+    void running.compaction.look().then(() => (looked.hasEnded = true));
+    for (let ms = 0; !looked.hasEnded && ms < 10_000; ms++)
+      await real.then(() => rig.cluster.run(1));
+    assert.deepEqual(rig.events("kept_count"), ["finished 401", "stopped"]);
+    const records = recordsAt(running, TO) ?? assert.fail();
+    assert.equal(records.ownLowestOffset, 702);
+    const copy = await records.readBatches(0, { maxBytes: 1e6, limitOffset: 702 });
+    return copy.map((batch) => Buffer.from(batch).toString("hex"));
+  };
+  const expected = await compact(undefined);
+  assert.deepEqual(await compact(pool), expected);
+  assert.deepEqual([[...names], pool.threadCount], [["compaction.mark", "compaction.copy"], 1]);
+});
+
+for (const name of ["compaction.mark", "compaction.copy"]) {
+  test(`a thread that dies in ${name} with the buffers stops the round, and a later one succeeds`, async () => {
+    let calls = 0;
+    const jobs: JobRunner = {
+      async run(job, input, options) {
+        const given = structuredClone(input, { transfer: [...(options?.transfer ?? [])] });
+        if (job.name === name && ++calls === 2)
+          throw new ProglogError("UNAVAILABLE", "it has died");
+        return job.run(given, undefined);
+      },
+    };
+    const memory = new Meter({ bytesMax: 1e6 });
+    await using rig = await Rig.start({ limits: SMALL_JOBS, jobs, memory });
+    await rig.write(...MANY);
+    const before = await rig.read();
+    await rig.look();
+    assert.deepEqual([rig.events(), await rig.read()], [["stopped UNAVAILABLE"], before]);
+    assert.deepEqual([[...rig.leader.opened.topics.copies], memory.free], [[], memory.bytesMax]);
+    await rig.look(2_000);
+    assert.equal(await rig.read(), before.split(" ").slice(300).join(" "));
+  });
 }
 
 test("the leader refuses entries of a round that a change or another term has made obsolete", async () => {

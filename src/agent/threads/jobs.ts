@@ -1,6 +1,10 @@
 import type { Job } from "#base";
-import { ProducerTable } from "#cluster/replica";
+import { compactionJobs, ProducerTable } from "#cluster/replica";
 import { archiveJobs } from "#storage/archive";
+import { COMPACTION_CODECS } from "../compaction-codecs.ts";
 
 /** The jobs that a thread of the pool can run. */
-export const JOBS: readonly Job<never, unknown>[] = [...archiveJobs(() => new ProducerTable())];
+export const JOBS: readonly Job<never, unknown>[] = [
+  ...archiveJobs(() => new ProducerTable()),
+  ...compactionJobs(COMPACTION_CODECS),
+];

@@ -45,6 +45,17 @@ export function storedCrcOf(header: BatchHeader): number | undefined {
   return producerEpoch === DECODED_EPOCH ? baseSequence >>> 0 : undefined;
 }
 
+/** The state of a `CopyBatchBuilder`, as plain data. */
+export interface UnfinishedCopyBatch {
+  readonly bytes: Uint8Array<ArrayBuffer>;
+  readonly count: number;
+  readonly nextOffset: number;
+  readonly baseOffset: number;
+  readonly lastOffset: number;
+  readonly baseTimestamp: number;
+  readonly maxTimestamp: number;
+}
+
 /** Packs records of other batches into batches of a copy. The buffer is reused. */
 export class CopyBatchBuilder {
   readonly #bytesMax: number;
@@ -71,6 +82,30 @@ export class CopyBatchBuilder {
   /** The end of the batches that `finish` has returned. */
   get nextOffset(): number {
     return this.#nextOffset;
+  }
+
+  get unfinished(): UnfinishedCopyBatch {
+    return {
+      bytes: this.#bytes.slice(0, this.#at),
+      count: this.#count,
+      nextOffset: this.#nextOffset,
+      baseOffset: this.#baseOffset,
+      lastOffset: this.#lastOffset,
+      baseTimestamp: this.#baseTimestamp,
+      maxTimestamp: this.#maxTimestamp,
+    };
+  }
+
+  /** Continues where another builder has stopped, and takes over its bytes. */
+  resume(unfinished: UnfinishedCopyBatch): void {
+    this.#bytes = unfinished.bytes;
+    this.#at = unfinished.bytes.length;
+    this.#count = unfinished.count;
+    this.#nextOffset = unfinished.nextOffset;
+    this.#baseOffset = unfinished.baseOffset;
+    this.#lastOffset = unfinished.lastOffset;
+    this.#baseTimestamp = unfinished.baseTimestamp;
+    this.#maxTimestamp = unfinished.maxTimestamp;
   }
 
   /** Copies the cursor's current record. Returns false if the batch must be finished first. */

@@ -1,32 +1,40 @@
-/** A page has 2^16 bits, so that a small round needs little memory, and a large one no copying. */
+import { growWords, resizableWords, wordsIn } from "./resizable.ts";
+import type { Resizable } from "./resizable.ts";
+
+/** It grows by 2^16 bits, so that a small round needs little memory. */
 const PAGE_SHIFT = 16;
 const PAGE_WORDS = 2 ** (PAGE_SHIFT - 5);
 
-/** A set of numbers below 2^31. */
-export class Bitmap {
-  readonly #pages: (Int32Array | undefined)[] = [];
-  #count = 0;
-
+/** The content of a `Bitmap`, as plain data. */
+export interface BitmapState {
+  readonly memory: Resizable;
   /** The numbers in the set. */
-  get count(): number {
-    return this.#count;
-  }
+  count: number;
+}
 
-  /** An upper bound of its memory. */
-  get usedBytes(): number {
-    return this.#pages.length * PAGE_WORDS * 4;
+/** For numbers below `end`, which is at most 2^31. */
+export function emptyBitmap(end: number): BitmapState {
+  return { memory: resizableWords(0, wordsFor(end - 1)), count: 0 };
+}
+
+/** A set of numbers. It changes its state in place. */
+export class Bitmap {
+  readonly #state: BitmapState;
+  #words: Int32Array;
+
+  constructor(state: BitmapState) {
+    this.#state = state;
+    this.#words = wordsIn(state.memory);
   }
 
   add(number: number): void {
-    const pages = this.#pages;
-    while (pages.length <= number >>> PAGE_SHIFT) pages.push(undefined);
-    const page = (pages[number >>> PAGE_SHIFT] ??= new Int32Array(PAGE_WORDS));
-    const at = (number >>> 5) & (PAGE_WORDS - 1);
-    const word = page[at] as number;
+    const at = number >>> 5;
+    if (at >= this.#words.length) this.#words = growWords(this.#state.memory, wordsFor(number));
+    const word = this.#words[at] as number;
     const bit = 1 << (number & 31);
     if ((word & bit) !== 0) return;
-    page[at] = word | bit;
-    this.#count += 1;
+    this.#words[at] = word | bit;
+    this.#state.count += 1;
   }
 
   has(number: number): boolean {
@@ -43,6 +51,11 @@ export class Bitmap {
   }
 
   #wordWith(number: number): number {
-    return this.#pages[number >>> PAGE_SHIFT]?.[(number >>> 5) & (PAGE_WORDS - 1)] ?? 0;
+    return this.#words[number >>> 5] ?? 0;
   }
+}
+
+/** The words of all pages up to the one with this number. */
+function wordsFor(number: number): number {
+  return ((number >>> PAGE_SHIFT) + 1) * PAGE_WORDS;
 }

@@ -5,6 +5,7 @@
  *     due.ts, compactor.ts    which partition is next
  *     allowance.ts            how often it may be copied
  *     marking.ts, copying.ts  functions of batches, without clock or disk
+ *     jobs.ts, feeder.ts      these two as jobs, for a thread or for the event loop
  *     round.ts, pace.ts       reading, appending and waiting
  */
 import { BackgroundLoop, compactionOf } from "#base";

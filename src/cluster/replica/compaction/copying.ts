@@ -1,5 +1,5 @@
 import { BATCH_ATTRIBUTES, CopyBatchBuilder, gapBatches, isGapBatch, stampAppendTime } from "#base";
-import type { RecordCursor } from "#base";
+import type { RecordCursor, UnfinishedCopyBatch } from "#base";
 import type { Bitmap } from "./bitmap.ts";
 import type { CompactionLimits } from "./options.ts";
 
@@ -22,12 +22,23 @@ export interface CopyBatch {
 
 export interface CopyingRules extends Pick<CompactionLimits, "batchBytesMax" | "stepBytes"> {
   readonly lowestOffset: number;
-  readonly removed: Bitmap;
   /**
    * Sources share a batch only if their append times are in the same period of this length. Retention
    * sees only the newest time of a batch, and each round would give old records a newer one.
    */
   readonly periodMs: number;
+}
+
+/** The progress of `Copying`, as plain data. */
+export interface CopyingState {
+  readonly unfinished: UnfinishedCopyBatch;
+  readonly source: Source;
+  readonly timestampMs: number;
+  readonly wantsCompression: boolean;
+  /** The records in the copy so far. */
+  readonly recordCount: number;
+  /** The offset of the first tombstone in the copy; `Infinity` without one. */
+  readonly firstTombstone: number;
 }
 
 /**
@@ -37,28 +48,39 @@ export interface CopyingRules extends Pick<CompactionLimits, "batchBytesMax" | "
  */
 export class Copying {
   readonly #rules: CopyingRules;
+  readonly #removed: Bitmap;
   readonly #builder: CopyBatchBuilder;
   #finished: CopyBatch[] = [];
   /** The source and the time of the last record. */
-  #source: Source = { leaderEpoch: 0, appendedAt: 0, attributes: 0 };
-  #timestampMs = 0;
-  #wantsCompression = false;
-  #recordCount = 0;
-  #firstTombstone = Infinity;
+  #source: Source;
+  #timestampMs: number;
+  #wantsCompression: boolean;
+  #recordCount: number;
+  #firstTombstone: number;
 
-  constructor(rules: CopyingRules) {
+  /** Without a state, it begins a copy. */
+  constructor(rules: CopyingRules, removed: Bitmap, state: CopyingState | undefined) {
     this.#rules = rules;
+    this.#removed = removed;
     this.#builder = new CopyBatchBuilder(rules.lowestOffset, rules.batchBytesMax);
+    if (state !== undefined) this.#builder.resume(state.unfinished);
+    this.#source = state?.source ?? { leaderEpoch: 0, appendedAt: 0, attributes: 0 };
+    this.#timestampMs = state?.timestampMs ?? 0;
+    this.#wantsCompression = state?.wantsCompression ?? false;
+    this.#recordCount = state?.recordCount ?? 0;
+    this.#firstTombstone = state?.firstTombstone ?? Infinity;
   }
 
-  /** The records in the copy so far. */
-  get recordCount(): number {
-    return this.#recordCount;
-  }
-
-  /** The offset of the first tombstone in the copy; `Infinity` without one. */
-  get firstTombstone(): number {
-    return this.#firstTombstone;
+  /** For another instance to continue with the next source. Finished batches are no part of it. */
+  get state(): CopyingState {
+    return {
+      unfinished: this.#builder.unfinished,
+      source: this.#source,
+      timestampMs: this.#timestampMs,
+      wantsCompression: this.#wantsCompression,
+      recordCount: this.#recordCount,
+      firstTombstone: this.#firstTombstone,
+    };
   }
 
   get hasFinished(): boolean {
@@ -77,7 +99,8 @@ export class Copying {
    * bytes.
    */
   *take(cursor: RecordCursor, firstRecord: number, source: Source): Generator<number, void> {
-    const { removed, stepBytes } = this.#rules;
+    const { stepBytes } = this.#rules;
+    const removed = this.#removed;
     let record = firstRecord;
     let workBytes = 0;
     for (let unread = cursor.unreadBytes; cursor.next(); unread = cursor.unreadBytes) {

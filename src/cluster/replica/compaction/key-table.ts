@@ -1,5 +1,7 @@
 import { assert, ProglogError } from "#base";
 import type { Random } from "#base";
+import { growWords, resizableWords, wordsIn } from "./resizable.ts";
+import type { Resizable } from "./resizable.ts";
 
 /** Results of `put` that are no number of a record. */
 export const NO_EARLIER = -1;
@@ -23,66 +25,85 @@ const ENTRY_WORK_BYTES = 32;
 const ENTRIES_PER_STEP = 1_024;
 const SLOTS_PER_STEP = 64 * 1_024;
 
+/** The content of a `KeyTable`, as plain data. */
+export interface KeyTableState {
+  readonly slotsMax: number;
+  readonly wordsMax: number;
+  readonly seeds: readonly number[];
+  readonly slotMemory: Resizable;
+  readonly wordMemory: Resizable;
+  usedWords: number;
+  count: number;
+  hashesFrom: number;
+  hashesTo: number;
+  /** The size of the last records of all keys in the table. */
+  recordBytes: number;
+}
+
+export function emptyKeyTable(bytesMax: number, random: Random): KeyTableState {
+  assert(bytesMax >= 64 && bytesMax <= 2 ** 30, "the table of keys has a usable size");
+  const slotsMax = 2 ** Math.floor(Math.log2(bytesMax / 16));
+  const wordsMax = Math.floor(bytesMax / 4) - slotsMax;
+  return {
+    slotsMax,
+    wordsMax,
+    seeds: [random.u32(), random.u32()],
+    slotMemory: resizableWords(SLOTS_FIRST, slotsMax),
+    wordMemory: resizableWords(WORDS_FIRST, wordsMax),
+    usedWords: 0,
+    count: 0,
+    hashesFrom: 0,
+    hashesTo: HASHES,
+    recordBytes: 0,
+  };
+}
+
 /**
  * The last record of each key, in a limited amount of memory. It stores whole keys, so a collision of
  * hashes cannot delete a record, and the hashes are seeded, so a client cannot cause collisions.
  *
  * The table takes only the keys whose hash is in its _hash range_. At first that is all of them. If it is
  * full, it drops a part of the range, which is left for a later pass over the records.
+ *
+ * It changes its state in place.
  */
 export class KeyTable {
-  readonly #slotsMax: number;
-  readonly #wordsMax: number;
+  readonly #state: KeyTableState;
   /** The bits of a slot with the position of its entry, plus 1. The others are bits of the hash. */
   readonly #positionMask: number;
   readonly #seeds: Int32Array;
-  readonly #slotMemory: ResizableWords;
-  readonly #wordMemory: ResizableWords;
   #slots: Int32Array;
   #words: Int32Array;
   /** The same memory as `#words`. */
   #bytes: Uint8Array;
-  #usedWords = 0;
-  #count = 0;
   #countMax = 0;
-  #hashesFrom = 0;
-  #hashesTo = HASHES;
   /** The second result of `#hash`. */
   #slotHash = 0;
-  #recordBytes = 0;
 
-  constructor(bytesMax: number, random: Random) {
-    assert(bytesMax >= 64 && bytesMax <= 2 ** 30, "the table of keys has a usable size");
-    this.#slotsMax = 2 ** Math.floor(Math.log2(bytesMax / 16));
-    this.#wordsMax = Math.floor(bytesMax / 4) - this.#slotsMax;
-    this.#positionMask = -1 >>> Math.clz32(this.#wordsMax);
-    this.#seeds = Int32Array.of(random.u32(), random.u32());
-    this.#slotMemory = new ResizableWords(this.#slotsMax);
-    this.#wordMemory = new ResizableWords(this.#wordsMax);
-    this.#slots = this.#slotMemory.growTo(Math.min(SLOTS_FIRST, this.#slotsMax));
-    this.#words = this.#wordMemory.growTo(Math.min(WORDS_FIRST, this.#wordsMax));
+  constructor(state: KeyTableState) {
+    this.#state = state;
+    this.#positionMask = -1 >>> Math.clz32(state.wordsMax);
+    this.#seeds = Int32Array.from(state.seeds);
+    this.#slots = wordsIn(state.slotMemory);
+    this.#words = wordsIn(state.wordMemory);
     this.#bytes = new Uint8Array(this.#words.buffer, 0, this.#words.byteLength);
     this.#limitCount();
   }
 
   /** The memory in use. The system provides the rest of a large array only when it is written. */
   get usedBytes(): number {
-    return this.#slots.byteLength + 4 * this.#usedWords;
-  }
-
-  /** The size of the last records of all keys in the table. */
-  get recordBytes(): number {
-    return this.#recordBytes;
+    return this.#slots.byteLength + 4 * this.#state.usedWords;
   }
 
   /** An estimate of `recordBytes` for this range and all later ones; exact in the last one. */
   get remainingRecordBytes(): number {
-    return this.#recordBytes * ((HASHES - this.#hashesFrom) / (this.#hashesTo - this.#hashesFrom));
+    const state = this.#state;
+    return state.recordBytes * ((HASHES - state.hashesFrom) / (state.hashesTo - state.hashesFrom));
   }
 
   /** Whether no keys are left for another pass. */
   get isLastHashRange(): boolean {
-    return this.#hashesTo === HASHES;
+    return this.#state.hashesTo === HASHES;
   }
 
   /**
@@ -91,8 +112,9 @@ export class KeyTable {
    * `makeRoom` and try again.
    */
   put(source: Uint8Array, start: number, end: number, record: number, recordBytes: number): number {
+    const state = this.#state;
     const rangeHash = this.#hash(source, start, end);
-    if (rangeHash < this.#hashesFrom || rangeHash >= this.#hashesTo) return NO_EARLIER;
+    if (rangeHash < state.hashesFrom || rangeHash >= state.hashesTo) return NO_EARLIER;
     const slots = this.#slots;
     const words = this.#words;
     const positionMask = this.#positionMask;
@@ -106,14 +128,14 @@ export class KeyTable {
       const entry = (slot & positionMask) - 1;
       if (words[entry + ENTRY.keyBytes] !== keyBytes || !this.#has(entry, source, start)) continue;
       const earlier = words[entry + ENTRY.record] as number;
-      this.#recordBytes += recordBytes - (words[entry + ENTRY.recordBytes] as number);
+      state.recordBytes += recordBytes - (words[entry + ENTRY.recordBytes] as number);
       words[entry + ENTRY.record] = record;
       words[entry + ENTRY.recordBytes] = recordBytes;
       return earlier;
     }
-    const entry = this.#usedWords;
+    const entry = state.usedWords;
     const entryEnd = entry + entryWords(keyBytes);
-    if (this.#count >= this.#countMax || entryEnd > words.length) return TABLE_FULL;
+    if (state.count >= this.#countMax || entryEnd > words.length) return TABLE_FULL;
     words[entry + ENTRY.record] = record;
     words[entry + ENTRY.recordBytes] = recordBytes;
     words[entry + ENTRY.keyBytes] = keyBytes;
@@ -121,9 +143,9 @@ export class KeyTable {
     const keyAt = 4 * (entry + ENTRY.key);
     for (let i = 0; i < keyBytes; i++) bytes[keyAt + i] = source[start + i] as number;
     slots[at] = tag | (entry + 1);
-    this.#usedWords = entryEnd;
-    this.#count += 1;
-    this.#recordBytes += recordBytes;
+    state.usedWords = entryEnd;
+    state.count += 1;
+    state.recordBytes += recordBytes;
     return NO_EARLIER;
   }
 
@@ -132,19 +154,20 @@ export class KeyTable {
    * range can have room for a key of this size.
    */
   *makeRoom(keyBytes: number): Generator<number, void> {
-    const needsSlots = this.#count >= this.#countMax;
-    if (!needsSlots && this.#words.length < this.#wordsMax) {
-      this.#words = this.#wordMemory.growTo(Math.min(2 * this.#words.length, this.#wordsMax));
+    const state = this.#state;
+    const needsSlots = state.count >= this.#countMax;
+    if (!needsSlots && this.#words.length < state.wordsMax) {
+      this.#words = growWords(state.wordMemory, Math.min(2 * this.#words.length, state.wordsMax));
       this.#bytes = new Uint8Array(this.#words.buffer, 0, this.#words.byteLength);
       return;
     }
-    if (needsSlots && this.#slots.length < this.#slotsMax) {
-      this.#slots = this.#slotMemory.growTo(Math.min(4 * this.#slots.length, this.#slotsMax));
+    if (needsSlots && this.#slots.length < state.slotsMax) {
+      this.#slots = growWords(state.slotMemory, Math.min(4 * this.#slots.length, state.slotsMax));
       this.#limitCount();
     } else {
-      const width = Math.floor((this.#hashesTo - this.#hashesFrom) * KEPT_FRACTION);
-      if (width === 0 || entryWords(keyBytes) > this.#wordsMax) throw noRoomFor(keyBytes);
-      this.#hashesTo = this.#hashesFrom + width;
+      const width = Math.floor((state.hashesTo - state.hashesFrom) * KEPT_FRACTION);
+      if (width === 0 || entryWords(keyBytes) > state.wordsMax) throw noRoomFor(keyBytes);
+      state.hashesTo = state.hashesFrom + width;
     }
     yield* this.#clearSlots();
     yield* this.#insertAgain();
@@ -152,28 +175,23 @@ export class KeyTable {
 
   /** Empties the table for the next pass. Yields its work in bytes. */
   *nextHashRange(): Generator<number, void> {
+    const state = this.#state;
     assert(!this.isLastHashRange, "keys are left");
-    const slotsUse = this.#count / (this.#slotsMax * LOAD_MAX);
-    const use = Math.max(slotsUse, this.#usedWords / this.#wordsMax, 1 / 8);
-    const fullWidth = (this.#hashesTo - this.#hashesFrom) / use;
-    this.#hashesFrom = this.#hashesTo;
-    const isRestSmall = HASHES - this.#hashesFrom <= fullWidth;
-    this.#hashesTo = isRestSmall ? HASHES : this.#hashesFrom + Math.ceil(fullWidth * PLANNED_USE);
-    this.#usedWords = 0;
-    this.#count = 0;
-    this.#recordBytes = 0;
+    const slotsUse = state.count / (state.slotsMax * LOAD_MAX);
+    const use = Math.max(slotsUse, state.usedWords / state.wordsMax, 1 / 8);
+    const fullWidth = (state.hashesTo - state.hashesFrom) / use;
+    state.hashesFrom = state.hashesTo;
+    const isRestSmall = HASHES - state.hashesFrom <= fullWidth;
+    state.hashesTo = isRestSmall ? HASHES : state.hashesFrom + Math.ceil(fullWidth * PLANNED_USE);
+    state.usedWords = 0;
+    state.count = 0;
+    state.recordBytes = 0;
     yield* this.#clearSlots();
-  }
-
-  /** Gives the memory back, and yields its work in bytes. The table must not be used again. */
-  *free(): Generator<number, void> {
-    yield* this.#slotMemory.free();
-    yield* this.#wordMemory.free();
   }
 
   #limitCount(): void {
     const { length } = this.#slots;
-    this.#countMax = length * (length < this.#slotsMax ? LOAD_TO_GROW : LOAD_MAX);
+    this.#countMax = length * (length < this.#state.slotsMax ? LOAD_TO_GROW : LOAD_MAX);
   }
 
   *#clearSlots(): Generator<number, void> {
@@ -185,10 +203,11 @@ export class KeyTable {
 
   /** Moves the entries of the range together, and gives them slots. The slots must be empty. */
   *#insertAgain(): Generator<number, void> {
-    const end = this.#usedWords;
-    let left = this.#count;
-    this.#usedWords = 0;
-    this.#count = 0;
+    const state = this.#state;
+    const end = state.usedWords;
+    let left = state.count;
+    state.usedWords = 0;
+    state.count = 0;
     for (let entry = 0; entry < end; left -= ENTRIES_PER_STEP) {
       const count = Math.min(left, ENTRIES_PER_STEP);
       entry = this.#insertEntries(entry, count);
@@ -198,6 +217,7 @@ export class KeyTable {
 
   /** Returns the position after them. */
   #insertEntries(first: number, count: number): number {
+    const state = this.#state;
     const slots = this.#slots;
     const words = this.#words;
     const slotMask = slots.length - 1;
@@ -206,15 +226,15 @@ export class KeyTable {
       const keyBytes = words[entry + ENTRY.keyBytes] as number;
       const keyAt = 4 * (entry + ENTRY.key);
       const length = entryWords(keyBytes);
-      if (this.#hash(this.#bytes, keyAt, keyAt + keyBytes) < this.#hashesTo) {
-        const to = this.#usedWords;
+      if (this.#hash(this.#bytes, keyAt, keyAt + keyBytes) < state.hashesTo) {
+        const to = state.usedWords;
         for (let i = 0; to < entry && i < length; i++) words[to + i] = words[entry + i] as number;
         let at = this.#slotHash & slotMask;
         while (slots[at] !== 0) at = (at + 1) & slotMask;
         slots[at] = (this.#slotHash & ~this.#positionMask) | (to + 1);
-        this.#usedWords += length;
-        this.#count += 1;
-      } else this.#recordBytes -= words[entry + ENTRY.recordBytes] as number;
+        state.usedWords += length;
+        state.count += 1;
+      } else state.recordBytes -= words[entry + ENTRY.recordBytes] as number;
       entry += length;
     }
     return entry;
@@ -244,42 +264,6 @@ export class KeyTable {
     b = Math.imul(b, 0xc2b2ae35);
     this.#slotHash = b ^ (b >>> 16);
     return Math.imul(a, 0x27d4eb2f) >>> 2;
-  }
-}
-
-/** Node 20 has resizable buffers, but the types of ES2023 lack them. */
-const ResizableBuffer = ArrayBuffer as unknown as new (
-  bytes: number,
-  options: { maxByteLength: number },
-) => ArrayBuffer & { resize(bytes: number): void };
-
-/** Shrinking overwrites the memory, so it is done in steps. */
-const FREED_BYTES_PER_STEP = 256 * 1024;
-
-/**
- * Words of 32 bits that grow without a copy, and go back to the system at once. An ordinary array would
- * stay until a full collection, which V8 delays in proportion to its size.
- */
-class ResizableWords {
-  readonly #buffer: InstanceType<typeof ResizableBuffer>;
-
-  constructor(lengthMax: number) {
-    this.#buffer = new ResizableBuffer(0, { maxByteLength: 4 * lengthMax });
-  }
-
-  /** Returns a view of all words. New ones are 0, and take memory only when they are written. */
-  growTo(length: number): Int32Array {
-    this.#buffer.resize(4 * length);
-    return new Int32Array(this.#buffer, 0, length);
-  }
-
-  /** Yields its work in bytes. The views must not be used again. */
-  *free(): Generator<number, void> {
-    while (this.#buffer.byteLength > 0) {
-      const bytes = Math.min(this.#buffer.byteLength, FREED_BYTES_PER_STEP);
-      this.#buffer.resize(this.#buffer.byteLength - bytes);
-      yield bytes / 4;
-    }
   }
 }
 

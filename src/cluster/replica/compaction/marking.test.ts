@@ -15,13 +15,33 @@ import {
 } from "#base";
 import type { DecodedRecord, Random, RecordInput } from "#base";
 import { bytesOf } from "../testing/harness.ts";
+import { Bitmap } from "./bitmap.ts";
 import { Copying } from "./copying.ts";
-import type { CopyBatch, Source } from "./copying.ts";
-import { Marking } from "./marking.ts";
-import type { MarkingRules, Marks } from "./marking.ts";
+import type { CopyBatch, CopyingState, Source } from "./copying.ts";
+import { beginMarking, Marking } from "./marking.ts";
+import type { MarkingRules, Tally } from "./marking.ts";
+import { Spans } from "./spans.ts";
+import type { Span } from "./spans.ts";
 
-const LIMITS = { keyTableBytesMax: 2 ** 20, stepBytes: 64, spanRecordsMin: 3, batchBytesMax: 200 };
-const RULES: MarkingRules = { lowestOffset: 0, ownLowestOffset: 0, expiredOffset: 0, erased: [] };
+const LIMITS = {
+  keyTableBytesMax: 2 ** 20,
+  recordsMax: 2 ** 20,
+  stepBytes: 64,
+  batchBytesMax: 200,
+};
+const RULES: MarkingRules = {
+  lowestOffset: 0,
+  ownLowestOffset: 0,
+  expiredOffset: 0,
+  erased: [],
+  stepBytes: 64,
+};
+
+interface Marks {
+  readonly removed: Bitmap;
+  readonly spans: readonly Span[];
+  readonly tally: Tally;
+}
 
 function finish(work: Iterator<number>): void {
   while (work.next().done !== true);
@@ -44,17 +64,27 @@ function mark(
   limits = LIMITS,
   random = seededRandom(1),
 ): Marks {
-  const marking = new Marking(rules, limits, random);
+  const state = beginMarking(limits, random);
+  // Each batch has its own instance, as if it were a job.
+  const marking = (): Marking => new Marking(rules, state);
   const cursor = new RecordCursor();
   for (;;) {
-    for (const batch of batches) finish(marking.take(cursor, cursor.open(batch).baseOffset));
+    const all = new Spans(3);
+    for (const batch of batches) {
+      const { baseOffset, recordCount } = cursor.open(batch);
+      finish(marking().take(cursor, all.recordCount));
+      all.add(baseOffset, recordCount);
+    }
     assert.ok(
-      marking.usedBytes <=
-        limits.keyTableBytesMax + 8_192 * Math.ceil(marking.recordCount / 65_536),
+      marking().usedBytes <= limits.keyTableBytesMax + 8_192 * Math.ceil(all.recordCount / 65_536),
     );
-    if (!marking.needsAnotherPass)
-      return marking.finish(batchEndOffset(batches.at(-1) as Uint8Array));
-    finish(marking.nextPass());
+    if (!marking().needsAnotherPass) {
+      const removed = new Bitmap(state.removed);
+      const spans: Span[] = [];
+      finish(all.findSurvivors(removed, batchEndOffset(batches.at(-1) as Uint8Array), spans));
+      return { removed, spans, tally: marking().finish(all.recordCount) };
+    }
+    finish(marking().nextPass());
   }
 }
 
@@ -65,7 +95,14 @@ function copy(
   lowestOffset = 0,
   periodMs = Infinity,
 ): CopyBatch[] {
-  const copying = new Copying({ ...LIMITS, lowestOffset, removed: marks.removed, periodMs });
+  const copied: CopyBatch[] = [];
+  let state: CopyingState | undefined;
+  const asJob = (work: (copying: Copying) => void): void => {
+    const copying = new Copying({ ...LIMITS, lowestOffset, periodMs }, marks.removed, state);
+    work(copying);
+    copied.push(...copying.takeFinished());
+    state = structuredClone(copying.state);
+  };
   const sourceOf = (at: number): Source => ({
     ...readBatchHeader(batches[at] as Uint8Array),
     appendedAt: at,
@@ -76,13 +113,15 @@ function copy(
     for (const [at, batch] of batches.entries()) {
       if (batchBaseOffset(batch) < span.from || batchBaseOffset(batch) >= span.to) continue;
       const { recordCount } = cursor.open(batch);
-      finish(copying.take(cursor, record, sourceOf(at)));
+      const firstRecord = record;
+      asJob((copying) => finish(copying.take(cursor, firstRecord, sourceOf(at))));
       record += recordCount;
     }
     assert.equal(record, span.endRecord);
   }
-  copying.finish(batchEndOffset(batches.at(-1) as Uint8Array), sourceOf(batches.length - 1));
-  return copying.takeFinished();
+  const endOffset = batchEndOffset(batches.at(-1) as Uint8Array);
+  asJob((copying) => copying.finish(endOffset, sourceOf(batches.length - 1)));
+  return copied;
 }
 
 function randomRecord(random: Random): RecordInput {
@@ -125,6 +164,7 @@ test("a copy has exactly the survivors, unchanged, with any size of the table", 
     const rules = {
       lowestOffset: below(random, groups[0]?.length ?? 0),
       ownLowestOffset: 0,
+      stepBytes: RULES.stepBytes,
       expiredOffset: below(random, records.length),
       erased: [first, second].map((from) => ({ from, to: from + 1 + below(random, 4) })),
     };
@@ -176,7 +216,7 @@ test("a table grows to its limit, and more keys take about as few passes as they
     [2 ** 17, 5],
   ] as const) {
     const { removed, spans, tally } = mark(batches, RULES, { ...LIMITS, keyTableBytesMax });
-    assert.ok(removed.count === keys && removed.hasAll(0, keys));
+    assert.ok(tally.removedRecords === keys && removed.hasAll(0, keys));
     assert.deepEqual(spans, [{ from: keys, to: 2 * keys, firstRecord: keys, endRecord: 2 * keys }]);
     assert.ok(tally.passes <= passesMax, `${tally.passes} passes`);
   }
@@ -189,7 +229,7 @@ test("keys with equal hashes do not replace each other", () => {
     key: bytesOf(String(1_000 + n)),
     value: null,
   }));
-  assert.equal(mark(batchesOf([records]), RULES, limits).removed.count, 0);
+  assert.equal(mark(batchesOf([records]), RULES, limits).tally.removedRecords, 0);
 });
 
 test("a key that no table can hold is an error", () => {

@@ -49,5 +49,6 @@ test("copying keeps to its rate, and a long rest before it is no credit", async 
   await pace.copy(100);
   state.ms += 60_000;
   for (let count = 0; count < 200; count++) await pace.copy(100);
-  assert.equal(Math.round(state.sleptMs / 100), 20);
+  // The first call need not wait, and 50 ms may be caught up.
+  assert.equal(state.sleptMs, 199 * 10 - 50);
 });

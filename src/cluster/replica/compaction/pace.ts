@@ -9,10 +9,24 @@ import type { CompactionLimits } from "./options.ts";
 const UNMEASURED_BYTES_PER_MS = 512 * 1024;
 /** Timers are no more exact than this. */
 const SLEEP_MS_MIN = 1;
-/** Copying that is late may catch up by this time. */
-const CREDIT_MS_MAX = 20;
+/** Copying that is late may catch up by this time, which a job with gzip can take. */
+const CREDIT_MS_MAX = 50;
 /** The size of a read in steps, with and without clients. */
 const READ_STEPS = { busy: 4, idle: 16 } as const;
+
+/** What work needs to run in steps. */
+export type Steps = Pick<Pace, "count" | "isDue" | "advance" | "pause">;
+
+/** For work in a thread. */
+export const WITHOUT_PAUSES: Steps = {
+  count: () => undefined,
+  isDue: false,
+  advance(work) {
+    while (work.next().done !== true);
+    return true;
+  },
+  pause: () => Promise.resolve(),
+};
 
 export interface PaceDeps extends Pick<ReplicaPorts, "clock"> {
   readonly log: Pick<Log, "nextOffset" | "topics">;
@@ -87,6 +101,19 @@ export class Pace {
     this.#restMs = this.isBusy ? this.#restMs + workMs * (1 / given.loopShare - 1) : 0;
     if (this.#restMs >= SLEEP_MS_MIN) await this.#sleep(this.#restMs);
     else await this.#loop.pause(0);
+  }
+
+  /** These steps, with a call after each pause. It can throw to end the work. */
+  checkedBy(check: () => void): Steps {
+    const isDue = (): boolean => this.isDue;
+    return {
+      count: (bytes) => this.count(bytes),
+      get isDue() {
+        return isDue();
+      },
+      advance: (work) => this.advance(work),
+      pause: () => this.pause().then(check),
+    };
   }
 
   /** Waits until the rate allows these bytes of the copy. */

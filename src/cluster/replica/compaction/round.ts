@@ -1,6 +1,6 @@
 import {
   assert,
-  isCompressed,
+  batchRecordCount,
   isGapBatch,
   LARGE_RECORDS_LEVEL,
   problemOf,
@@ -24,17 +24,24 @@ import { basisOf } from "../appends/compaction-rules.ts";
 import type { CompactionContent } from "../appends/compaction-rules.ts";
 import { compactionSampleBytes } from "../limits.ts";
 import { recordBytesMax } from "../../../base/limits.ts";
+import { Bitmap } from "./bitmap.ts";
 import { CopyWriter } from "./copy-writer.ts";
-import { Copying } from "./copying.ts";
 import type { Source } from "./copying.ts";
 import type { CompactorDeps } from "./dependencies.ts";
 import { isWorthCopying } from "./due.ts";
 import type { Cause } from "./due.ts";
-import { Marking } from "./marking.ts";
-import type { Marks, Span, Tally } from "./marking.ts";
+import { Feeder } from "./feeder.ts";
+import { COPY, MARK } from "./jobs.ts";
+import type { CopyInput, CopyProgress } from "./jobs.ts";
+import { beginMarking, Marking } from "./marking.ts";
+import type { MarkingRules, MarkingState, Tally } from "./marking.ts";
 import type { CompactionMemory } from "./options.ts";
-import type { Pace } from "./pace.ts";
-import { BATCH_WORK_BYTES, batchesIn, isUndecodable, Opener } from "./sources.ts";
+import type { Pace, Steps } from "./pace.ts";
+import { freeWords } from "./resizable.ts";
+import type { Resizable } from "./resizable.ts";
+import { BATCH_WORK_BYTES, batchesIn, isUndecodable } from "./sources.ts";
+import { Spans } from "./spans.ts";
+import type { Span } from "./spans.ts";
 
 /** A batch of a copy expires at most this fraction of `retention.ms` later than its oldest record. */
 const PERIOD_FRACTION = 1 / 16;
@@ -66,8 +73,17 @@ export type RoundResult =
   | { readonly outcome: "cancelled"; readonly reason: string }
   | { readonly outcome: "stopped" };
 
+/** The result of marking, beside the marks. */
+interface Marked {
+  readonly extent: Extent;
+  /** The spans that have all survivors. */
+  readonly spans: readonly Span[];
+  readonly tally: Readonly<Tally>;
+}
+
 /** The batches that the first pass has taken. */
 interface Extent {
+  readonly spans: Spans;
   endOffset: number;
   last: Source | undefined;
   /** The former size of the partition's own batches, and of those without a visible record. */
@@ -93,7 +109,9 @@ export class RunningCompactionRound {
   readonly #plan: RoundPlan;
   readonly #pace: Pace;
   readonly #records: CommittedPartition;
-  readonly #opener: Opener;
+  /** Those of the pace. A pause throws if the round cannot succeed. */
+  readonly #steps: Steps;
+  readonly #feeder: Feeder;
   readonly #term: number;
   readonly #lowestOffset: number;
   readonly #ownLowestOffset: number;
@@ -101,6 +119,8 @@ export class RunningCompactionRound {
   #removals = -1;
   #memory: ReturnType<CompactionMemory["open"]> | undefined;
   #heldBytes = 0;
+  /** While a job runs, it has the buffers. */
+  #marks: MarkingState | undefined;
   #isCutOff = false;
   #isClosed = false;
   /** Marking only estimates the gain, in one pass with a small table: pending records often have none. */
@@ -116,7 +136,8 @@ export class RunningCompactionRound {
     this.#plan = plan;
     this.#pace = pace;
     this.#records = deps.log.records.partition(partition);
-    this.#opener = new Opener(deps.codecs, pace);
+    this.#steps = pace.checkedBy(() => this.#check());
+    this.#feeder = new Feeder(deps, this.#steps);
     this.#term = deps.consensus.term;
     this.#lowestOffset = partition.lowestOffset;
     this.#ownLowestOffset = partition.ownLowestOffset;
@@ -145,6 +166,7 @@ export class RunningCompactionRound {
       await this.#cancel();
       return reason === undefined ? { outcome: "stopped" } : { outcome: "cancelled", reason };
     } finally {
+      await this.#free();
       this.#memory?.close();
     }
   }
@@ -157,8 +179,8 @@ export class RunningCompactionRound {
     if (log.committedTopics.table.isIncomplete) {
       throw new ProglogError("DATA_LOSS", "entries are damaged on this server's disk");
     }
-    const { marks, extent } = await this.#markDecodable();
-    const { tally } = marks;
+    const marked = await this.#markDecodable();
+    const { tally, extent } = marked;
     const { endOffset, last, hiddenBytes, isCut } = extent;
     const gain = {
       bytes: tally.recordBytes + hiddenBytes,
@@ -177,7 +199,7 @@ export class RunningCompactionRound {
     }
     this.#checkSpace((extent.storedBytes * tally.keptBytes) / Math.max(1, tally.recordBytes));
     const copyId = await this.#begin();
-    const firstTombstone = await this.#copy(copyId, marks, endOffset, last);
+    const firstTombstone = await this.#copy(copyId, marked, last);
     await this.#switch(copyId, extent, tally, firstTombstone);
     const round = log.committedTopics.table.partition(this.of)?.lastRound;
     return { outcome: "finished", endOffset, tally, round };
@@ -186,9 +208,10 @@ export class RunningCompactionRound {
   // --- marking -------------------------------------------------------------------------------------
 
   /** Marks up to the planned end, or to the first batch that cannot be decoded. */
-  async #markDecodable(): Promise<{ marks: Marks; extent: Extent }> {
+  async #markDecodable(): Promise<Marked> {
     for (let limitOffset = this.#plan.endOffset; ;) {
       const extent: Extent = {
+        spans: new Spans(this.#deps.limits.spanRecordsMin),
         endOffset: this.#lowestOffset,
         last: undefined,
         ownBytes: 0,
@@ -197,17 +220,17 @@ export class RunningCompactionRound {
         isCut: false,
       };
       try {
-        return { marks: await this.#mark(limitOffset, extent), extent };
+        return await this.#mark(limitOffset, extent);
       } catch (error) {
         if (!isUndecodable(error) || extent.endOffset >= limitOffset) throw error;
         // Its first records may have replaced others already, so marking starts again.
         limitOffset = extent.endOffset;
-        this.problem = undecodable(limitOffset, error);
+        this.problem = endedEarly(limitOffset, error);
       }
     }
   }
 
-  async #mark(limitOffset: number, extent: Extent): Promise<Marks> {
+  async #mark(limitOffset: number, extent: Extent): Promise<Marked> {
     const { log, limits, random } = this.#deps;
     const range = { from: this.#lowestOffset, to: limitOffset };
     const rules = {
@@ -215,59 +238,89 @@ export class RunningCompactionRound {
       ownLowestOffset: this.#ownLowestOffset,
       expiredOffset: this.#plan.expiredOffset,
       erased: log.committedTopics.table.erasures.within(this.of, range),
+      stepBytes: limits.stepBytes,
     };
+    const marking = (): Marking => new Marking(rules, this.#presentMarks);
+    await this.#free();
     const keyTableBytesMax = this.#isTrial ? compactionSampleBytes : limits.keyTableBytesMax;
-    const marking = new Marking(rules, withFields(limits, { keyTableBytesMax }), random);
-    try {
-      await this.#pass(marking, range, extent);
-      const { recordCount } = marking;
-      while (marking.needsAnotherPass && !this.#isTrial) {
-        await this.#work(marking.nextPass());
-        await this.#pass(marking, { from: range.from, to: extent.endOffset });
-        if (marking.recordCount !== recordCount) throw otherRecords();
-      }
-    } finally {
-      for (const work = marking.free(); !this.#pace.advance(work);) await this.#pace.pause();
+    this.#marks = beginMarking(withFields(limits, { keyTableBytesMax }), random);
+    await this.#pass(rules, range, extent, true);
+    while (marking().needsAnotherPass && !this.#isTrial) {
+      await this.#work(marking().nextPass());
+      await this.#pass(rules, { from: range.from, to: extent.endOffset }, extent, false);
     }
-    const marks = marking.finish(extent.endOffset);
-    this.#hold(marks.removed.usedBytes);
-    return marks;
+    const tally = marking().finish(extent.spans.recordCount);
+    const { table, removed } = this.#presentMarks;
+    await this.#work(freeWords(table.slotMemory, table.wordMemory));
+    this.#hold(removed.memory.byteLength);
+    const spans: Span[] = [];
+    await this.#work(extent.spans.findSurvivors(new Bitmap(removed), extent.endOffset, spans));
+    return { extent, spans, tally };
   }
 
-  /** The first pass has an `extent` to fill, and can end before the range does. */
-  async #pass(marking: Marking, range: OffsetRange, extent?: Extent): Promise<void> {
-    const opener = this.#opener;
-    const pace = this.#pace;
-    for await (const group of batchesIn(this.#records, range, pace)) {
+  /** The first pass fills the `extent`, and can end before the range does. */
+  async #pass(
+    rules: MarkingRules,
+    range: OffsetRange,
+    extent: Extent,
+    isFirst: boolean,
+  ): Promise<void> {
+    const feeder = this.#feeder;
+    const steps = this.#steps;
+    const fed = { from: range.from, to: range.from };
+    let record = 0;
+    reading: for await (const group of batchesIn(this.#records, range, this.#pace)) {
       this.#check();
       for (const found of group) {
-        const { batch, from } = found;
-        if (extent !== undefined && this.#endsBefore(found, marking, extent)) return;
-        if (isCompressed(batch)) await opener.inflate(batch);
-        if (isCompressed(batch) && extent !== undefined)
-          await opener.checkSizes(batch, this.#mayBeLarge);
-        const { leaderEpoch, attributes } = opener.cursor.open(batch);
-        const work = marking.take(opener.cursor, from);
-        pace.count(BATCH_WORK_BYTES);
-        while (!pace.advance(work)) await this.#pause();
-        if (extent === undefined) continue;
-        this.#extend(extent, found);
-        extent.last = { leaderEpoch, attributes, appendedAt: found.appendedAt };
+        const { batch, appendedAt } = found;
+        if (isFirst && this.#endsBefore(found, extent)) break reading;
+        if (isFirst) this.#extend(extent, found);
+        const work = feeder.add({ batch, firstRecord: record, appendedAt });
+        record += batchRecordCount(batch);
+        if (record > extent.spans.recordCount) throw otherRecords();
+        while (!steps.advance(work)) await steps.pause();
+        fed.to = found.to;
+        if (!feeder.isFull) continue;
+        await this.#markFed(rules, fed, extent);
+        fed.from = fed.to;
       }
-      this.#hold(marking.usedBytes + opener.usedBytes);
+    }
+    await this.#markFed(rules, fed, extent);
+    if (record !== extent.spans.recordCount) throw otherRecords();
+  }
+
+  /** Marks the batches in the feeder, which have these offsets. */
+  async #markFed(all: MarkingRules, fed: OffsetRange, extent: Extent): Promise<void> {
+    const feeder = this.#feeder;
+    const erased = all.erased.filter(({ from, to }) => from < fed.to && to > fed.from);
+    const rules = withFields(all, { erased });
+    while (!feeder.isEmpty) {
+      const marks = this.#presentMarks;
+      const fields = { rules, state: marks, mayBeLarge: this.#mayBeLarge };
+      const { state, undecodable } = await feeder.run(MARK, fields, buffersOf(marks));
+      this.#marks = state;
+      if (undecodable !== undefined) {
+        extent.endOffset = Math.max(undecodable.offset, this.#lowestOffset);
+        throw new ProglogError(undecodable.code, undecodable.message);
+      }
+      this.#hold(new Marking(rules, state).usedBytes + feeder.usedBytes);
+      await this.#steps.pause();
     }
   }
 
-  #endsBefore({ batch, from, appendedAt }: FoundBatch, marking: Marking, extent: Extent): boolean {
+  #endsBefore({ batch, from, appendedAt }: FoundBatch, extent: Extent): boolean {
     if (from >= this.#ownLowestOffset && appendedAt >= this.#plan.appendedBefore) return true;
-    const recordCount = marking.recordCount + readBatchHeader(batch).recordCount;
+    const recordCount = extent.spans.recordCount + batchRecordCount(batch);
     extent.isCut = recordCount > this.#deps.limits.recordsMax;
     return extent.isCut;
   }
 
-  #extend(extent: Extent, { batch, to, formerBytes }: FoundBatch): void {
+  #extend(extent: Extent, { batch, from, to, formerBytes, appendedAt }: FoundBatch): void {
+    const { leaderEpoch, attributes, recordCount } = readBatchHeader(batch);
     const isOwn = to > this.#ownLowestOffset;
+    extent.spans.add(from, recordCount);
     extent.endOffset = to;
+    extent.last = { leaderEpoch, attributes, appendedAt };
     if (isOwn) extent.ownBytes += formerBytes;
     if (!isGapBatch(batch)) extent.storedBytes += batch.length;
     else if (isOwn) extent.hiddenBytes += formerBytes;
@@ -275,12 +328,20 @@ export class RunningCompactionRound {
 
   /** Runs work to its end, in steps. */
   async #work(work: Iterator<number, void>): Promise<void> {
-    while (!this.#pace.advance(work)) await this.#pause();
+    while (!this.#steps.advance(work)) await this.#steps.pause();
   }
 
-  async #pause(): Promise<void> {
-    await this.#pace.pause();
-    this.#check();
+  get #presentMarks(): MarkingState {
+    assert(this.#marks !== undefined, "marking has begun");
+    return this.#marks;
+  }
+
+  /** Drops what marking has left. This also works in a round that has failed. */
+  async #free(): Promise<void> {
+    const work = freeWords(...(this.#marks === undefined ? [] : buffersOf(this.#marks)));
+    this.#marks = undefined;
+    this.#feeder.clear();
+    while (!this.#pace.advance(work)) await this.#pace.pause();
   }
 
   // --- copying -------------------------------------------------------------------------------------
@@ -309,63 +370,70 @@ export class RunningCompactionRound {
   }
 
   /** Resolves with the offset of the first tombstone in the copy, when all batches are committed. */
-  async #copy(copyId: number, marks: Marks, endOffset: number, last: Source): Promise<number> {
-    const { limits, codecs } = this.#deps;
+  async #copy(copyId: number, { spans, extent, tally }: Marked, last: Source): Promise<number> {
+    const { limits } = this.#deps;
     const { retentionMs } = retentionOf(this.#plan.partition.topic.settings);
-    const copying = new Copying({
+    const rules = {
       batchBytesMax: limits.batchBytesMax,
       stepBytes: limits.stepBytes,
       lowestOffset: this.#lowestOffset,
-      removed: marks.removed,
       periodMs: retentionMs < 0 ? Infinity : Math.max(1, retentionMs * PERIOD_FRACTION),
-    });
-    const writer = new CopyWriter({
       origin: this.of,
       copyId,
+    };
+    const writer = new CopyWriter({
       limits,
-      codecs,
       pace: this.#pace,
+      steps: this.#steps,
       propose: (step) => {
+        this.#check();
         this.copiedBytes += step.payload.length;
         return this.#propose({ step });
       },
     });
-    for (const span of marks.spans) await this.#copySpan(span, marks, copying, writer);
-    assert(copying.recordCount === marks.tally.keptRecords, "the copy has all survivors");
-    copying.finish(endOffset, last);
-    await writer.write(copying.takeFinished());
+    const feeder = this.#feeder;
+    let progress: CopyProgress;
+    const copyFed = async (end?: CopyInput["end"]): Promise<void> => {
+      do {
+        const marks = this.#presentMarks;
+        const fields = { rules, removed: marks.removed, progress, end };
+        const output = await feeder.run(COPY, fields, [marks.removed.memory]);
+        const { removed, entries } = output;
+        this.#marks = withFields(marks, { removed });
+        progress = output.progress;
+        const entryBytes = entries.reduce((sum, { payload }) => sum + payload.length, 0);
+        this.#hold(removed.memory.byteLength + feeder.usedBytes + entryBytes);
+        await this.#steps.pause();
+        await writer.write(entries);
+      } while (!feeder.isEmpty);
+    };
+    for (const span of spans) await this.#copySpan(span, copyFed);
+    await copyFed({ offset: extent.endOffset, last });
+    assert(progress?.copying.recordCount === tally.keptRecords, "the copy has all survivors");
     await writer.finish();
-    return copying.firstTombstone;
+    return progress.copying.firstTombstone;
   }
 
-  async #copySpan(span: Span, marks: Marks, copying: Copying, writer: CopyWriter): Promise<void> {
-    const opener = this.#opener;
-    const pace = this.#pace;
+  /** Feeds the batches that have a survivor. */
+  async #copySpan(span: Span, copyFed: () => Promise<void>): Promise<void> {
+    const feeder = this.#feeder;
+    const steps = this.#steps;
     const range = { from: Math.max(span.from, this.#lowestOffset), to: span.to };
     let record = span.firstRecord;
-    for await (const group of batchesIn(this.#records, range, pace)) {
+    for await (const group of batchesIn(this.#records, range, this.#pace)) {
       this.#check();
       for (const { batch, appendedAt } of group) {
-        const { leaderEpoch, attributes, recordCount } = readBatchHeader(batch);
         const firstRecord = record;
-        record += recordCount;
-        pace.count(BATCH_WORK_BYTES);
-        if (marks.removed.hasAll(firstRecord, record)) {
-          pace.count(batch.length);
-          if (pace.isDue) await this.#pause();
+        record += batchRecordCount(batch);
+        if (new Bitmap(this.#presentMarks.removed).hasAll(firstRecord, record)) {
+          steps.count(BATCH_WORK_BYTES + batch.length);
+          if (steps.isDue) await steps.pause();
           continue;
         }
-        if (isCompressed(batch)) await opener.inflate(batch);
-        opener.cursor.open(batch);
-        const source = { leaderEpoch, attributes, appendedAt };
-        const work = copying.take(opener.cursor, firstRecord, source);
-        for (let isDone = false; !isDone;) {
-          isDone = pace.advance(work);
-          if (copying.hasFinished) await writer.write(copying.takeFinished());
-          if (pace.isDue) await this.#pause();
-        }
+        const work = feeder.add({ batch, firstRecord, appendedAt });
+        while (!steps.advance(work)) await steps.pause();
+        if (feeder.isFull) await copyFed();
       }
-      this.#hold(marks.removed.usedBytes + opener.usedBytes);
     }
     if (record !== span.endRecord) throw otherRecords();
   }
@@ -455,7 +523,11 @@ export class RunningCompactionRound {
   }
 }
 
-function undecodable(offset: number, cause: ProglogError): ProglogError {
+function buffersOf({ table, removed }: MarkingState): Resizable[] {
+  return [table.slotMemory, table.wordMemory, removed.memory];
+}
+
+function endedEarly(offset: number, cause: ProglogError): ProglogError {
   const message = `rounds end before the batch at offset ${offset}, until it is erased: ${cause.message}`;
   return new ProglogError(cause.code, message, { cause });
 }

@@ -4,7 +4,7 @@ import type { FoundBatch, OffsetRange, CommittedPartition } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import type { CompactionCodecs } from "./options.ts";
-import type { Pace } from "./pace.ts";
+import type { Pace, Steps } from "./pace.ts";
 
 /** The errors that the content of a batch causes. */
 const UNDECODABLE: ReadonlySet<string> = new Set([
@@ -67,12 +67,14 @@ function missing(offset: number): ProglogError {
 /** Opens batches with one cursor. */
 export class Opener {
   readonly cursor: RecordCursor = new RecordCursor({ inflate: () => this.#records });
+  /** The sum for all batches. */
+  inflatedBytes = 0;
   readonly #codecs: CompactionCodecs | undefined;
-  readonly #pace: Pace;
+  readonly #steps: Steps;
   #records: Uint8Array = new Uint8Array(0);
 
-  constructor(codecs: CompactionCodecs | undefined, pace: Pace) {
-    this.#pace = pace;
+  constructor(codecs: CompactionCodecs | undefined, steps: Steps) {
+    this.#steps = steps;
     this.#codecs = codecs;
   }
 
@@ -85,7 +87,8 @@ export class Opener {
   async inflate(batch: Uint8Array): Promise<void> {
     if (this.#codecs === undefined) throw unsupportedCompression(batchCodec(batch));
     this.#records = await this.#codecs.inflate(batch);
-    this.#pace.count(INFLATED_WORK_BYTES * this.#records.length);
+    this.inflatedBytes += this.#records.length;
+    this.#steps.count(INFLATED_WORK_BYTES * this.#records.length);
   }
 
   /**
@@ -96,12 +99,12 @@ export class Opener {
     const bytesMax = mayBeLarge ? limits.largeCopiedRecordBytesMax : limits.copiedRecordBytesMax;
     if (this.#records.length <= bytesMax) return;
     const { cursor } = this;
-    const pace = this.#pace;
+    const steps = this.#steps;
     cursor.open(batch);
     while (cursor.next()) {
       const bytes = cursor.contentEnd - cursor.contentStart;
-      pace.count(bytes);
-      if (pace.isDue) await pace.pause();
+      steps.count(bytes);
+      if (steps.isDue) await steps.pause();
       if (bytes <= bytesMax) continue;
       const content = cursor.bytes.subarray(cursor.contentStart, cursor.contentEnd);
       const block =

@@ -1,0 +1,13 @@
+import { promisify } from "node:util";
+import { constants, gzip } from "node:zlib";
+import { inflateBatch } from "#storage/compression";
+import type { CompactionCodecs } from "#cluster/replica";
+
+const gzipInPool = promisify(gzip);
+/** Each round compresses all live data again. The default level takes three times as long. */
+const GZIP = { level: constants.Z_BEST_SPEED, chunkSize: 128 * 1024 };
+
+export const COMPACTION_CODECS: CompactionCodecs = {
+  inflate: async (batch) => (await inflateBatch(batch)).records,
+  gzip: (records) => gzipInPool(records, GZIP),
+};

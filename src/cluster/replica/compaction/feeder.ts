@@ -1,0 +1,75 @@
+import { sameThread } from "#base";
+import type { CompactorDeps } from "./dependencies.ts";
+import { inThread } from "./jobs.ts";
+import type { RoundJob, RoundJobInput, RoundJobOutput } from "./jobs.ts";
+import type { Steps } from "./pace.ts";
+import { addSource, emptySourceBuffer } from "./source-buffer.ts";
+import type { SourceBatch } from "./source-buffer.ts";
+import { BATCH_WORK_BYTES } from "./sources.ts";
+
+/** The size of a job in steps. Below the first, a message saves little, and may start a thread. */
+const JOB_STEPS = { threadMin: 4, full: 16 } as const;
+
+/** Gathers the batches of a round, and runs its jobs on them, one at a time. */
+export class Feeder {
+  readonly #deps: Pick<CompactorDeps, "codecs" | "jobs" | "limits">;
+  readonly #steps: Steps;
+  readonly #fullBytes: number;
+  #sources = emptySourceBuffer();
+  #openedBytes = 0;
+
+  constructor(deps: Pick<CompactorDeps, "codecs" | "jobs" | "limits">, steps: Steps) {
+    this.#deps = deps;
+    this.#steps = steps;
+    this.#fullBytes = JOB_STEPS.full * deps.limits.stepBytes;
+  }
+
+  get usedBytes(): number {
+    return this.#sources.bytes.length + this.#openedBytes;
+  }
+
+  /** Whether jobs must take all batches before the next `add`. */
+  get isFull(): boolean {
+    return this.#sources.end >= this.#fullBytes;
+  }
+
+  get isEmpty(): boolean {
+    return this.#sources.end === 0;
+  }
+
+  /** Yields its work in bytes. */
+  add(source: SourceBatch): Generator<number, void> {
+    this.#steps.count(BATCH_WORK_BYTES);
+    return addSource(this.#sources, source, this.#fullBytes);
+  }
+
+  /** Drops the batches that no job has taken. */
+  clear(): void {
+    this.#sources = emptySourceBuffer();
+  }
+
+  /** Runs one job, which may leave batches for the next. `transfer` are the buffers of `fields`. Use only those of the output again. */
+  async run<Fields, Output extends RoundJobOutput>(
+    job: RoundJob<Fields & RoundJobInput, Output>,
+    fields: Fields,
+    transfer: readonly ArrayBuffer[],
+  ): Promise<Output> {
+    const { codecs, jobs, limits } = this.#deps;
+    const sources = this.#sources;
+    const { start, end, bytes } = sources;
+    const input = { sources, inflatedBytesMax: this.#fullBytes, ...fields };
+    let output: Output;
+    // A whole job would block the event loop for too long.
+    if (jobs === sameThread || end < JOB_STEPS.threadMin * limits.stepBytes) {
+      output = await job.run(input, codecs, this.#steps);
+    } else {
+      const options = { transfer: [bytes.buffer, ...transfer] };
+      output = await jobs.run(inThread(job, codecs), input, options);
+      // The event loop has read these bytes, and verified their checksums.
+      this.#steps.count((output.sources.start || end) - start);
+    }
+    this.#sources = output.sources;
+    this.#openedBytes = output.openedBytes;
+    return output;
+  }
+}

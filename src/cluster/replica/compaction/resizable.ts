@@ -1,0 +1,40 @@
+/**
+ * Words of 32 bits that grow without a copy, and go back to the system at once. An ordinary or a shared array would
+ * stay until a full collection, which V8 delays in proportion to its size. A transfer to a thread copies nothing.
+ */
+
+/** Node 20 has resizable buffers, but the types of ES2023 lack them. */
+export type Resizable = ArrayBuffer & { resize(bytes: number): void };
+const ResizableBuffer = ArrayBuffer as unknown as new (
+  bytes: number,
+  options: { maxByteLength: number },
+) => Resizable;
+
+/** Shrinking overwrites the memory, so it is done in steps. */
+const FREED_BYTES_PER_STEP = 256 * 1024;
+
+export function resizableWords(length: number, lengthMax: number): Resizable {
+  return new ResizableBuffer(4 * Math.min(length, lengthMax), { maxByteLength: 4 * lengthMax });
+}
+
+/** A view of fixed length, which is faster than one that follows the buffer. */
+export function wordsIn(buffer: Resizable): Int32Array {
+  return new Int32Array(buffer, 0, buffer.byteLength / 4);
+}
+
+/** Returns a view of all words. New ones are 0, and take memory only when they are written. */
+export function growWords(buffer: Resizable, length: number): Int32Array {
+  buffer.resize(4 * length);
+  return wordsIn(buffer);
+}
+
+/** Yields its work in bytes. Views must not be used again. A buffer that a failed job has kept is empty already. */
+export function* freeWords(...buffers: readonly Resizable[]): Generator<number, void> {
+  for (const buffer of buffers) {
+    while (buffer.byteLength > 0) {
+      const bytes = Math.min(buffer.byteLength, FREED_BYTES_PER_STEP);
+      buffer.resize(buffer.byteLength - bytes);
+      yield bytes / 4;
+    }
+  }
+}

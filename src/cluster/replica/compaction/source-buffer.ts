@@ -1,0 +1,66 @@
+/** The batches for one job, in one buffer. A message with an object for each would take longer than their marking. */
+
+/** Before each batch, as doubles: its size, the number of its first record, and the time of its append. */
+const HEAD = { batchBytes: 0, firstRecord: 8, appendedAt: 16, bytes: 24 } as const;
+/** Copying a byte takes as long as marking this number. */
+const COPIED_WORK_BYTES = 1 / 4;
+const COPIED_BYTES_PER_STEP = 256 * 1024;
+const GROWTH_FACTOR = 1.25;
+
+export interface SourceBatch {
+  readonly batch: Uint8Array;
+  readonly firstRecord: number;
+  readonly appendedAt: number;
+}
+
+/** A queue of batches, as plain data. It has its own copy of them, because a read can share memory with a cache. */
+export interface SourceBuffer {
+  bytes: Uint8Array<ArrayBuffer>;
+  start: number;
+  end: number;
+}
+
+export function emptySourceBuffer(): SourceBuffer {
+  return { bytes: new Uint8Array(0), start: 0, end: 0 };
+}
+
+/** Yields its work in bytes. `usualBytes` is the size at which the caller empties the buffer. */
+export function* addSource(
+  buffer: SourceBuffer,
+  { batch, firstRecord, appendedAt }: SourceBatch,
+  usualBytes: number,
+): Generator<number, void> {
+  const batchAt = buffer.end + HEAD.bytes;
+  const end = batchAt + batch.length;
+  if (end > buffer.bytes.length) {
+    const grown = new Uint8Array(Math.min(2 * end, Math.max(end, usualBytes) * GROWTH_FACTOR));
+    yield* copy(buffer.bytes.subarray(0, buffer.end), grown, 0);
+    buffer.bytes = grown;
+  }
+  const head = new DataView(buffer.bytes.buffer, buffer.end);
+  head.setFloat64(HEAD.batchBytes, batch.length);
+  head.setFloat64(HEAD.firstRecord, firstRecord);
+  head.setFloat64(HEAD.appendedAt, appendedAt);
+  yield* copy(batch, buffer.bytes, batchAt);
+  buffer.end = end;
+}
+
+/** Removes the oldest batch. It is a view, and valid until the next `addSource`. */
+export function takeSource(buffer: SourceBuffer): SourceBatch | undefined {
+  if (buffer.end === 0) return undefined;
+  const head = new DataView(buffer.bytes.buffer, buffer.start);
+  const batchAt = buffer.start + HEAD.bytes;
+  buffer.start = batchAt + head.getFloat64(HEAD.batchBytes);
+  const batch = buffer.bytes.subarray(batchAt, buffer.start);
+  if (buffer.start === buffer.end) buffer.start = buffer.end = 0;
+  const firstRecord = head.getFloat64(HEAD.firstRecord);
+  return { batch, firstRecord, appendedAt: head.getFloat64(HEAD.appendedAt) };
+}
+
+function* copy(from: Uint8Array, to: Uint8Array, toAt: number): Generator<number, void> {
+  for (let at = 0; at < from.length; at += COPIED_BYTES_PER_STEP) {
+    const piece = from.subarray(at, at + COPIED_BYTES_PER_STEP);
+    to.set(piece, toAt + at);
+    yield piece.length * COPIED_WORK_BYTES;
+  }
+}

@@ -1,0 +1,50 @@
+import type { OffsetRange } from "#storage/log";
+import type { Bitmap } from "./bitmap.ts";
+
+/** Looking at the marks of a record takes as long as reading this number of bytes. */
+const MARK_WORK_BYTES = 1 / 8;
+
+/** Whole batches, with the numbers of their records. */
+export interface Span extends OffsetRange {
+  readonly firstRecord: number;
+  readonly endRecord: number;
+}
+
+/** Numbers the records of a round from 0, and divides its batches so that copying can skip those without survivors. */
+export class Spans {
+  readonly #recordsMin: number;
+  /** The first offset and the first record of each span. */
+  readonly #offsets: number[] = [];
+  readonly #records: number[] = [];
+  #recordCount = 0;
+
+  constructor(recordsMin: number) {
+    this.#recordsMin = recordsMin;
+  }
+
+  get recordCount(): number {
+    return this.#recordCount;
+  }
+
+  /** Takes the next batch, which begins at offset `from`. */
+  add(from: number, recordCount: number): void {
+    if (this.#recordCount - (this.#records.at(-1) ?? -Infinity) >= this.#recordsMin) {
+      this.#offsets.push(from);
+      this.#records.push(this.#recordCount);
+    }
+    this.#recordCount += recordCount;
+  }
+
+  /** Adds the spans that have all survivors to `spans`. `endOffset` is the end of the last batch. Yields its work in bytes. */
+  *findSurvivors(removed: Bitmap, endOffset: number, spans: Span[]): Generator<number, void> {
+    for (const [at, firstRecord] of this.#records.entries()) {
+      const endRecord = this.#records[at + 1] ?? this.#recordCount;
+      yield (endRecord - firstRecord) * MARK_WORK_BYTES;
+      if (removed.hasAll(firstRecord, endRecord)) continue;
+      const from = this.#offsets[at] as number;
+      const to = this.#offsets[at + 1] ?? endOffset;
+      const first = spans.at(-1)?.to === from ? (spans.pop() as Span) : { from, firstRecord };
+      spans.push({ from: first.from, to, firstRecord: first.firstRecord, endRecord });
+    }
+  }
+}
