@@ -12,12 +12,14 @@ import { equalBytes, silentObserver } from "#base";
 import type { Entry, JobRunner } from "#base";
 import { ProducerTable } from "#cluster/replica";
 import { logSource, openStore } from "#storage/archive";
-import { DEFAULT_PARTITION, encodeFrames, Log } from "#storage/log";
+import { DEFAULT_PARTITION, encodeFrames, Log, ReplayedState } from "#storage/log";
 import { connect } from "../../clients/node/index.ts";
+import { mergeInThread } from "../../storage/archive/packs/merge-job.ts";
+import { liveIn, mergePacks } from "../../storage/archive/packs/merge.ts";
 import { inThreadFor } from "../../storage/archive/packs/pack.ts";
 import type { NamedPack } from "../../storage/archive/packs/pack.ts";
-import { rangeOf } from "../../storage/archive/packs/row.ts";
-import { checkInThread, entriesAt } from "../../storage/archive/packs/stored.ts";
+import { rangeOf, type Row } from "../../storage/archive/packs/row.ts";
+import { checkInThread, entriesAt, readSide } from "../../storage/archive/packs/stored.ts";
 import { putObject } from "../../storage/archive/packs/upload-jobs.ts";
 import { refuse, type Reply, startMockS3 } from "../../storage/archive/testing/mock-s3.ts";
 import { segmentPath } from "../../storage/log/segment/segment-files.ts";
@@ -229,6 +231,35 @@ describe("the jobs of an archive", () => {
     objects.set(key, flip(Buffer.from(object), from + 500_000));
     await assert.rejects(read(), { code: "DATA_LOSS", message: /wrong checksum/ });
     assert.ok(areSame(found, program.entries.slice(1, 1 + found.length)));
+  });
+
+  test("merge packs as the event loop would, and give the result back if its upload fails", async (t) => {
+    const { program, topic, follow, objects, s3, bucket, ran, store, pack } = await rig(t);
+    const packs = [await pack(1, 30), await pack(31, 60), await pack(61, 62)];
+    for (const each of packs) objects.set(each.key, await contentOf(each));
+    const [a, b, c] = packs.map(({ row }) => row) as [Row, Row, Row];
+    const inputs = [
+      { row: a, next: b, mayHaveLive: true },
+      { row: b, next: c, mayHaveLive: true },
+    ];
+    program.removeBefore(topic, 1_000);
+    await follow();
+    const state = new ReplayedState(await readSide({ store }, a));
+    for (const entry of program.entries) state.apply(entry);
+    const own = await mergePacks({ store }, inputs, state);
+    ran.length = 0;
+    const built = await mergeInThread({ store }, inputs, state, 1e12);
+    assert.ok(own.kind === "merged" && built?.kind === "merged");
+    assert.deepEqual(
+      [built.pack.facts, [...liveIn(built.span, state)]],
+      [own.pack.facts, [...liveIn(own.span, state)]],
+    );
+    const [named, expected] = [built.pack.named(NAME), await contentOf(own.pack.named(NAME))];
+    s3.replyWith(refuse(503, "SlowDown"), refuse(503, "SlowDown"), bucket);
+    await assert.rejects(putObject(store, named, undefined), { code: "UNAVAILABLE" });
+    await putObject(store, named, undefined);
+    assert.ok(objects.get(named.key)?.equals(expected));
+    assert.deepEqual(ran, ["archive.merge", "archive.put-lent", "archive.put-lent"]);
   });
 
   test("archive, verify and replay the records of a server", async (t) => {

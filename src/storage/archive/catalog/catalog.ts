@@ -4,7 +4,7 @@ import * as limits from "../limits.ts";
 import type { Pack } from "../packs/pack.ts";
 import { keyOf } from "../packs/row.ts";
 import type { Row, RowName } from "../packs/row.ts";
-import { isMissingObject, readObject } from "../packs/stored.ts";
+import { checkInThread, isMissingObject, readObject } from "../packs/stored.ts";
 import { putObject } from "../packs/upload-jobs.ts";
 import { bodyOf } from "../stores/body.ts";
 import type { ObjectStore, Retry } from "../stores/object-store.ts";
@@ -249,6 +249,8 @@ export class Catalog {
   }
 
   async #readBack(row: Row): Promise<void> {
+    const checking = checkInThread(this.ports, row, Infinity);
+    if (checking !== undefined && (await checking) === true) return;
     try {
       await this.ports.retry(() => readObject(this.ports, row, { frames: () => undefined }));
     } catch (error) {

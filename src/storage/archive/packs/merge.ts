@@ -40,7 +40,12 @@ export interface MergeInput extends Neighbours {
 }
 
 export type PackMerge =
-  | { readonly kind: "merged"; readonly pack: Pack; readonly span: Span }
+  | {
+      readonly kind: "merged";
+      readonly pack: Pack;
+      readonly span: Span;
+      readonly states: readonly [before: PrefixMarker, after: PrefixMarker];
+    }
   /** The estimates were wrong, and the result is too large for a pack. */
   | { readonly kind: "too-large" }
   | { readonly kind: "unproven"; readonly missing: LiveRange };
@@ -79,7 +84,7 @@ export class Boundaries {
   }
 }
 
-function spanOf(
+export function spanOf(
   { before: start, after: end }: Pick<Row, "before" | "after">,
   before: PrefixMarker,
   after: PrefixMarker,
@@ -149,5 +154,10 @@ export async function mergePacks(
   const span = spanOf({ before: first.before, after: last.row.after }, start, end);
   for (const missing of liveIn(span, state))
     if (!coverage.has(missing)) return { kind: "unproven", missing };
-  return { kind: "merged", pack: await builder.finish(index, () => chunks, end), span };
+  return {
+    kind: "merged",
+    pack: await builder.finish(index, () => chunks, end),
+    span,
+    states: [start, end],
+  };
 }

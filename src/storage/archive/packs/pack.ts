@@ -58,6 +58,8 @@ export interface NamedPack {
   readonly body: ObjectBody;
   /** Set if a job can upload it. */
   readonly inFiles?: BodyInFiles;
+  /** Or this: all of the body but its row, in buffers that nothing else uses. A job can borrow them. */
+  readonly sections?: Uint8Array[];
 }
 
 /** The bytes of an object, with its frames still in the log's files. */
@@ -314,6 +316,15 @@ export function tailObject(
     { erasures: entries.erasures.all, earlierErasures: [], forgottenIndex: 0 },
     () => chunks,
   );
+}
+
+/** A pack that a job has returned. */
+export function packInMemory(
+  { facts, ...erased }: Omit<Pack, "named">,
+  sections: Uint8Array[],
+): Pack {
+  const pack = prepared(facts, erased, () => sections);
+  return { ...pack, named: (name) => ({ ...pack.named(name), sections }) };
 }
 
 function countsOf({ after, erasures, hasLost, batchBytes, defaultBytes }: EntryFacts) {

@@ -1,7 +1,7 @@
 /** Reads packs and tail objects from a store. Every damage is `DATA_LOSS`. */
 import { createHash } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { equalBytes, onAbort, ProglogError, sleep, systemClock, throwIfAborted } from "#base";
+import { equalBytes, onAbort, ProglogError, systemClock, throwIfAborted } from "#base";
 import type { Entry, Job } from "#base";
 import {
   cursorOfMarker,
@@ -22,7 +22,7 @@ import type {
   ListedObject,
   ReadableStore,
 } from "../stores/object-store.ts";
-import { storeAt, type StoreInput, tryInThread } from "../stores/threads.ts";
+import { pauseAt, storeAt, type StoreInput, tryInThread } from "../stores/threads.ts";
 import { ChunkReader } from "./chunk-reader.ts";
 import { CopiedRanges } from "./copied-ranges.ts";
 import { EntryFacts, inSteps } from "./pack.ts";
@@ -185,11 +185,10 @@ export async function readObject(
 export const checkJob: Job<StoreInput & { row: Row; bytesPerSecond: number }, boolean> = {
   name: "archive.check",
   async run({ store, row, bytesPerSecond }, signal) {
-    const frames = ({ bytes }: Frames): Promise<void> | undefined =>
-      bytesPerSecond === Infinity
-        ? undefined
-        : sleep(systemClock, (1_000 * bytes.length) / bytesPerSecond, signal);
-    await readObject({ store: storeAt(store), signal }, row, { frames });
+    const pause = pauseAt(bytesPerSecond, signal);
+    await readObject({ store: storeAt(store), signal }, row, {
+      frames: ({ bytes }) => pause?.(bytes.length),
+    });
     return true;
   },
 };

@@ -8,11 +8,11 @@ import { framesInSteps, readInFiles, ReplayedState } from "#storage/log";
 import type { EntriesInFiles, Frames, PrefixMarker, SideState } from "#storage/log";
 import * as limits from "../limits.ts";
 import { md5Of } from "../stores/body.ts";
-import type { ObjectBody, ObjectStore } from "../stores/object-store.ts";
+import type { ObjectBody, ObjectStore, StoreThreads } from "../stores/object-store.ts";
 import { storeAt, type StoreInput } from "../stores/threads.ts";
 import { checksumOf, EntryFacts, PackBuilder, tailObject } from "./pack.ts";
 import type { BodyInFiles, NamedPack, Pack } from "./pack.ts";
-import { keyOf, objectBytes } from "./row.ts";
+import { encodeRow, keyOf, objectBytes } from "./row.ts";
 import type { Row, RowFacts, RowName } from "./row.ts";
 
 export interface BuildInput {
@@ -29,6 +29,8 @@ export interface Built {
   readonly inFiles: BodyInFiles;
 }
 
+type How = Omit<Parameters<typeof readInFiles>[1], "stepBytes">;
+
 type PackJob = Job<
   BuildInput & { readonly start: PrefixMarker; readonly needsStateAfter: boolean },
   Built & { readonly stateAfter: PrefixMarker | undefined }
@@ -42,7 +44,9 @@ export function packJob(newState: () => SideState): PackJob {
       const { start, name, needsMd5 } = input;
       const builder = await PackBuilder.after(start, { needsMd5 });
       const state = input.needsStateAfter ? new ReplayedState(start, newState()) : undefined;
-      const read = await readPlain(input, builder.entries, signal, (frames) => {
+      // A state may keep views of the entries.
+      const how = { signal, reusesMemory: state === undefined };
+      const read = await readPlain(input, builder.entries, how, (frames) => {
         builder.add(frames);
         for (const entry of frames.entries) state?.apply(entry);
       });
@@ -65,7 +69,7 @@ export const tailJob: Job<
     const { before, featureLevel, name, needsMd5 } = input;
     const facts = new EntryFacts(before);
     const frames: Uint8Array[] = [];
-    const read = await readPlain(input, facts, signal, (step) => {
+    const read = await readPlain(input, facts, { signal, reusesMemory: false }, (step) => {
       facts.add(step);
       frames.push(step.bytes);
     });
@@ -81,11 +85,11 @@ export const tailJob: Job<
 async function readPlain(
   { entries, bytesMax }: BuildInput,
   facts: EntryFacts,
-  signal: AbortSignal | undefined,
+  how: How,
   add: (frames: Frames) => void,
 ): Promise<Pick<BodyInFiles, "entries" | "checksum">> {
   let checksum = 0;
-  for await (const read of readInFiles(entries, limits.jobStepBytes, signal)) {
+  for await (const read of readInFiles(entries, { ...how, stepBytes: limits.jobStepBytes })) {
     for (const frames of framesInSteps(read)) {
       add(frames);
       checksum = checksumOf(frames, checksum);
@@ -109,7 +113,9 @@ type PutInput = StoreInput & Omit<ObjectBody, "chunks"> & { key: string; inFiles
 export const putJob: Job<PutInput, boolean> = {
   name: "archive.put",
   async run({ store, key, sizeBytes, md5, inFiles }, signal) {
-    const body = { sizeBytes, md5, chunks: () => chunksOf(inFiles, sizeBytes, signal) };
+    // An exchange with S3 has sent each chunk before it takes the next one. A directory gathers them.
+    const how = { signal, reusesMemory: store.kind === "s3" };
+    const body = { sizeBytes, md5, chunks: () => chunksOf(inFiles, sizeBytes, how) };
     try {
       await storeAt(store).put(key, body, { signal });
       return true;
@@ -124,7 +130,7 @@ export const putJob: Job<PutInput, boolean> = {
 async function* chunksOf(
   { before, entries, checksum, after }: BodyInFiles,
   sizeBytes: number,
-  signal: AbortSignal | undefined,
+  how: How,
 ): AsyncGenerator<Uint8Array> {
   const changed = (cause?: unknown): ProglogError => {
     const message = `the entries from ${entries.fromIndex} on have changed in the log's files`;
@@ -134,7 +140,7 @@ async function* chunksOf(
   let found = 0;
   yield before;
   try {
-    for await (const read of readInFiles(entries, limits.jobStepBytes, signal)) {
+    for await (const read of readInFiles(entries, { ...how, stepBytes: limits.jobStepBytes })) {
       for (const frames of framesInSteps(read)) {
         leftBytes -= frames.bytes.length;
         if (leftBytes < 0) throw changed();
@@ -167,18 +173,61 @@ export function packOf(
   return { ...earlier, erasures: [], facts: row, name: row, named };
 }
 
+/** Gives the sections back unless the object is stored. */
+export const putLentJob: Job<
+  StoreInput & { row: Row; sections: Uint8Array[] },
+  Uint8Array[] | undefined
+> = {
+  name: "archive.put-lent",
+  async run({ store, row, sections }, signal) {
+    const body = { sizeBytes: objectBytes(row), chunks: () => [...sections, encodeRow(row)] };
+    try {
+      await storeAt(store).put(keyOf(row), body, { signal });
+      return undefined;
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      return sections;
+    }
+  },
+};
+
 /** Stores a pack or a tail object, in a thread if one has built it. */
 export function putObject(
   store: ObjectStore,
-  { key, body, inFiles }: NamedPack,
+  pack: NamedPack,
   signal: AbortSignal | undefined,
 ): Promise<void> {
-  const { threads } = store;
-  const here = (): Promise<void> => store.put(key, body, { signal });
-  if (threads === undefined || inFiles === undefined) return here();
-  const input = { key, sizeBytes: body.sizeBytes, md5: body.md5, inFiles };
-  return threads
-    .address()
-    .then((address) => threads.jobs.run(putJob, { ...input, store: address }, { signal }))
-    .then((isStored) => (isStored ? undefined : here()));
+  const here = (): Promise<void> => store.put(pack.key, pack.body, { signal });
+  if (store.threads === undefined) return here();
+  return putInThread(store.threads, pack, signal).then((isStored) =>
+    isStored ? undefined : here(),
+  );
+}
+
+async function putInThread(
+  threads: StoreThreads,
+  { key, row, body, inFiles, sections }: NamedPack,
+  signal: AbortSignal | undefined,
+): Promise<boolean> {
+  if (inFiles !== undefined) {
+    const { sizeBytes, md5 } = body;
+    const store = await threads.address();
+    return threads.jobs.run(putJob, { store, key, sizeBytes, md5, inFiles }, { signal });
+  }
+  if (sections === undefined) return false;
+  const input = { store: await threads.address(), row, sections: sections.splice(0) };
+  // Small buffers can be Node's pool, if the job that built them has run on the event loop.
+  const buffers = input.sections.map(({ buffer }) => buffer as ArrayBuffer);
+  const transfer = [...new Set(buffers)].filter(
+    ({ byteLength }) => byteLength > 2 * Buffer.poolSize,
+  );
+  const returned = await threads.jobs
+    .run(putLentJob, input, { transfer, signal })
+    .catch((cause: unknown) => {
+      if (!hasCode(cause, "UNAVAILABLE")) throw cause;
+      const message = `${key} was lost with the thread that uploaded it`;
+      throw new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE, cause });
+    });
+  for (const section of returned ?? []) sections.push(section);
+  return returned === undefined;
 }

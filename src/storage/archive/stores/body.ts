@@ -14,11 +14,14 @@ export async function md5Of(body: ObjectBody, signal: AbortSignal | undefined): 
   const md5 = createHash("md5");
   let stepBytes = 0;
   for await (const chunk of body.chunks()) {
-    // Chunks from memory would otherwise stop appends until the last one.
-    if (stepBytes >= hashStepBytes) stepBytes = await nextTurn(0);
-    throwIfAborted(signal);
-    md5.update(chunk);
-    stepBytes += chunk.length;
+    for (let at = 0; at < chunk.length; at += hashStepBytes) {
+      // Chunks from memory would otherwise stop appends until the last one.
+      if (stepBytes >= hashStepBytes) stepBytes = await nextTurn(0);
+      throwIfAborted(signal);
+      const piece = chunk.subarray(at, at + hashStepBytes);
+      md5.update(piece);
+      stepBytes += piece.length;
+    }
   }
   return md5.digest();
 }

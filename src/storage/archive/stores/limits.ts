@@ -10,7 +10,7 @@ export const fileChunkBytes: number = MiB;
 /** One write of a file. */
 export const fileWriteBytes: number = 8 * MiB;
 /** The bytes that are hashed in one turn of the event loop. */
-export const hashStepBytes: number = MiB;
+export const hashStepBytes: number = 256 * KiB;
 /** A partial file that has not changed for this long belongs to a process that has ended. */
 export const partialFileAgeMsMax: number = 60 * 60 * 1000;
 /** Reads of an object that is replaced each time between finding and opening its file. */

@@ -5,7 +5,7 @@
  * caller does the same work on the event loop. So retries, the renewal of credentials and the reports of damage
  * exist only there.
  */
-import { type Job, ProglogError, systemClock, throwIfAborted } from "#base";
+import { type Job, ProglogError, sleep, systemClock, throwIfAborted } from "#base";
 import { DirectoryStore } from "./directory-store.ts";
 import type { ObjectStore, StoreAddress, StoreThreads } from "./object-store.ts";
 import { S3Store } from "./s3/s3-store.ts";
@@ -28,6 +28,15 @@ export async function tryInThread<Input, Output>(
     throwIfAborted(signal);
     return undefined;
   }
+}
+
+/** For a job: a wait for the time that some bytes may take. */
+export function pauseAt(
+  bytesPerSecond: number,
+  signal: AbortSignal | undefined,
+): ((bytes: number) => Promise<void>) | undefined {
+  if (bytesPerSecond === Infinity) return undefined;
+  return (bytes) => sleep(systemClock, (1_000 * bytes) / bytesPerSecond, signal);
 }
 
 /** Kept only for its connections. A server has one archive. */

@@ -13,6 +13,7 @@ import type { Catalog } from "../catalog/catalog.ts";
 import { inParallel } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
 import { originalsIn, undefinedIfUnreadable } from "../packs/cleanup.ts";
+import { mergeInThread } from "../packs/merge-job.ts";
 import { Boundaries, liveIn, mergePacks } from "../packs/merge.ts";
 import type { MergeInput, Neighbours } from "../packs/merge.ts";
 import type { Pack } from "../packs/pack.ts";
@@ -25,6 +26,8 @@ export interface PackMergerOptions {
   readonly clock: Clock;
   /** Limits the rate of rewrites and merges: it waits for the time that these bytes may take. */
   readonly pause?: (bytes: number) => Promise<void>;
+  /** The same rate, for a job, which cannot call `pause`. */
+  readonly bytesPerSecond?: number;
   /** The packs that one call of `clean` examines for removed records. */
   readonly examinedPacksMax: number;
   /** The packs that are known to be lost or frozen. */
@@ -116,19 +119,30 @@ export class PackMerger {
 
   /** Undefined if the inputs must stay. */
   async merge(inputs: readonly MergeInput[], state: ReplayedState): Promise<Pack | undefined> {
-    const { catalog, pause, onUnproven } = this.#options;
+    const { catalog, pause, bytesPerSecond = Infinity, onUnproven } = this.#options;
     const { ports } = catalog;
     const rows = inputs.map(({ row }) => row);
-    const result = await ports
-      .retry(() => mergePacks(ports, inputs, state, pause))
-      .catch((error: unknown) => {
-        if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) throw error;
-        // The next plan merges the packs around one that cannot be read.
-        const isBad = (row: Row): boolean => keyOf(row) === error.details["key"];
-        const bad = inputs.find(({ row }) => isBad(row)) ?? inputs.find(({ next }) => isBad(next));
-        this.#leaveOut(bad === undefined ? rows : [bad.row], logLimits.mergeRetryMs);
-        throw error;
-      });
+    const keptBytes = rows.reduce(
+      (sum, row) => sum + (this.#estimates.get(row.sha256)?.keptBytes ?? 0),
+      0,
+    );
+    const inThread =
+      keptBytes >= limits.jobBytesMin
+        ? await mergeInThread(ports, inputs, state, bytesPerSecond)
+        : undefined;
+    const result =
+      inThread ??
+      (await ports
+        .retry(() => mergePacks(ports, inputs, state, pause))
+        .catch((error: unknown) => {
+          if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) throw error;
+          // The next plan merges the packs around one that cannot be read.
+          const isBad = (row: Row): boolean => keyOf(row) === error.details["key"];
+          const bad =
+            inputs.find(({ row }) => isBad(row)) ?? inputs.find(({ next }) => isBad(next));
+          this.#leaveOut(bad === undefined ? rows : [bad.row], logLimits.mergeRetryMs);
+          throw error;
+        }));
     if (result.kind === "merged") {
       const { facts } = result.pack;
       const estimate = await estimateOf(facts, result.span, state);

@@ -233,6 +233,7 @@ export class Session {
       lastAppendedAt: end?.appendedAt ?? clock.now(),
       pause: (bytes) =>
         this.#tasks.maintenance.pause((1_000 * bytes) / limits.rewriteBytesPerSecond),
+      bytesPerSecond: limits.rewriteBytesPerSecond,
       examinedPacksMax: limits.examinedPacksMax,
       lostPacks: () => this.#lostRows(),
       onRewritten: (row, packs) => {

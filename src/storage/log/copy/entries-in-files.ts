@@ -2,9 +2,10 @@
 import { ProglogError, throwIfAborted } from "#base";
 import type { Entry } from "#base";
 import { isDiskError } from "../disk/disk-errors.ts";
+import { reusedMemory } from "../disk/file-window.ts";
 import { realDisk } from "../disk/real-disk.ts";
 import { scanSegment } from "../segment/scan.ts";
-import type { Cursor } from "../segment/scan.ts";
+import type { Cursor, ScanOptions } from "../segment/scan.ts";
 
 /** The entries from `fromIndex` to `toIndex`, as plain data. */
 export interface EntriesInFiles {
@@ -22,19 +23,26 @@ export interface FilePart {
   readonly cursor: Cursor;
 }
 
+export interface ReadInFilesOptions {
+  readonly stepBytes: number;
+  /** Whether payloads are valid only until the next step. See `reusedMemory`. */
+  readonly reusesMemory: boolean;
+  readonly signal: AbortSignal | undefined;
+}
+
 /**
  * The entries in steps of about `stepBytes`, with checked checksums. Nothing keeps the log from deleting or replacing
  * the files meanwhile. Throws `UNAVAILABLE` if they do not have the entries, for whatever reason.
  */
 export async function* readInFiles(
   { fromIndex, toIndex, files }: EntriesInFiles,
-  stepBytes: number,
-  signal: AbortSignal | undefined,
+  { stepBytes, reusesMemory, signal }: ReadInFilesOptions,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
+  const memory = { chunkBytes: stepBytes, ...(reusesMemory ? { allocate: reusedMemory() } : {}) };
   let next = fromIndex;
   try {
     for (const part of files) {
-      for await (const found of stepsOf(part, toIndex, stepBytes)) {
+      for await (const found of stepsOf(part, toIndex, memory)) {
         throwIfAborted(signal);
         const entries = found.filter(({ index }) => index >= fromIndex);
         if (entries[0] === undefined) continue;
@@ -54,11 +62,11 @@ export async function* readInFiles(
 async function* stepsOf(
   { path, salt, sizeBytes, position, cursor }: FilePart,
   toIndex: number,
-  chunkBytes: number,
+  memory: Pick<ScanOptions, "allocate" | "chunkBytes">,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   const file = await realDisk.open(path, "read");
   try {
-    const scan = { file, salt, sizeBytes, chunkBytes, enough: () => true };
+    const scan = { ...memory, file, salt, sizeBytes, enough: () => true };
     for (let at = { position, cursor }; at.position < sizeBytes;) {
       const entries: Entry[] = [];
       const onEntry = (entry: Entry): boolean => {

@@ -1,0 +1,56 @@
+/** `mergePacks` in another thread. See `stores/threads.ts`. */
+import type { Job } from "#base";
+import { ReplayedState } from "#storage/log";
+import type { PrefixMarker } from "#storage/log";
+import { pauseAt, storeAt, type StoreInput, tryInThread } from "../stores/threads.ts";
+import { mergePacks, spanOf } from "./merge.ts";
+import type { MergeInput, PackMerge } from "./merge.ts";
+import { packInMemory } from "./pack.ts";
+import type { Pack } from "./pack.ts";
+import type { ReadAccess } from "./stored.ts";
+
+interface Input {
+  readonly inputs: readonly MergeInput[];
+  readonly state: PrefixMarker;
+  readonly bytesPerSecond: number;
+}
+
+type Output =
+  | Exclude<PackMerge, { kind: "merged" }>
+  | {
+      readonly kind: "merged";
+      readonly pack: Omit<Pack, "named">;
+      readonly sections: Uint8Array[];
+      readonly states: readonly [PrefixMarker, PrefixMarker];
+    };
+
+export const mergeJob: Job<Input & StoreInput, Output> = {
+  name: "archive.merge",
+  async run({ store, inputs, state, bytesPerSecond }, signal) {
+    const access = { store: storeAt(store), signal };
+    const pause = pauseAt(bytesPerSecond, signal);
+    const result = await mergePacks(access, inputs, new ReplayedState(state), pause);
+    if (result.kind !== "merged") return result;
+    const { named, ...pack } = result.pack;
+    const chunks: Uint8Array[] = [];
+    for await (const chunk of named({ epoch: 0, serial: 0 }).body.chunks()) chunks.push(chunk);
+    // The last chunk is the row, which gets its name later.
+    return { kind: "merged", pack, sections: chunks.slice(0, -1), states: result.states };
+  },
+};
+
+/** Undefined if the event loop must do the merge. */
+export async function mergeInThread(
+  { store: { threads }, signal }: ReadAccess,
+  inputs: readonly MergeInput[],
+  state: ReplayedState,
+  bytesPerSecond: number,
+): Promise<PackMerge | undefined> {
+  if (threads === undefined || state.topics.erasures.count > 0) return undefined;
+  const input = { inputs, state: state.marker(), bytesPerSecond };
+  const result = await tryInThread(threads, mergeJob, input, signal);
+  if (result?.kind !== "merged") return result;
+  const { pack, sections, states } = result;
+  const span = spanOf(pack.facts, ...states);
+  return { kind: "merged", pack: packInMemory(pack, sections), span, states };
+}
