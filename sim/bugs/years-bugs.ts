@@ -3,8 +3,8 @@ import type { Mistake } from "./bug.ts";
 const MERGE = "src/storage/log/sparse/merge.ts";
 const ERASED_SEGMENTS = "src/storage/log/cleanup/erased-segments.ts";
 const FORGETTING = "src/storage/log/topics/forgetting.ts";
-const RANGES = "(segment, [...ranges], pace)";
-const WITHOUT_LAST_RANGE = "(segment, [...ranges].slice(0, -1), pace)";
+const RANGES = "([...ranges], pace)";
+const WITHOUT_LAST_RANGE = "([...ranges].slice(0, -1), pace)";
 
 /** Mistakes in merges, pieces and forgotten ranges. */
 export const YEARS_BUGS: readonly Mistake[] = [

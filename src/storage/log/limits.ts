@@ -21,6 +21,8 @@ export const lostBytesSearchedMax: number = 32 * MiB;
 export const lostOffsetsPerEntry: number = 2 ** 24;
 /** Topics or partitions that retention and rewriting look at in one turn of the event loop. */
 export const looksPerTurn = 5_000;
+/** The blocks of live entries that a merge finds in the indexes in one turn. Each needs a binary search. */
+export const blocksPerTurn = 512;
 /** Empty topics that one retention pass deletes, if their settings ask for it. */
 export const topicsEmptiedMax = 100;
 
@@ -69,6 +71,8 @@ export const scrubBytesPerSecond: number = 8 * MiB;
 /** The interval of the background check's reads, and its pause after checking the whole log. */
 export const scrubStepMs = 125;
 export const scrubPauseMs: number = 60 * 60 * 1000;
+/** The interval if threads verify what is read. A step then costs the event loop the same at any size. */
+export const scrubThreadStepMs = 500;
 /** Changes that a read-only log keeps in memory: recovery makes a few writes, and indexes. */
 export const overlayBytesMax: number = 256 * MiB;
 /** `meta.json`, which has only a few names and numbers. */
@@ -146,6 +150,11 @@ export const rewritesMax = 4;
 /** What a rewrite reads in one turn of the event loop: without appends, and at most. */
 export const rewriteStepAtRest: StepLimit = { entries: 128, bytes: 256 * KiB };
 export const rewriteStepMax: StepLimit = { entries: 4_096, bytes: 8 * MiB };
+/** The same for a step in another thread. Each costs the event loop several calls, and delays the thread's other jobs. */
+export const threadStepAtRest: StepLimit = { entries: 8_192, bytes: 4 * MiB };
+export const threadStepMax: StepLimit = { entries: 16_384, bytes: 8 * MiB };
+/** A smaller chunk stays on the event loop, where it takes about 1 ms if its entries are small. */
+export const threadChunkBytesMin: number = 64 * KiB;
 export interface StepLimit {
   readonly entries: number;
   readonly bytes: number;

@@ -1,4 +1,5 @@
-import type { Clock } from "#base";
+import { sameThread } from "#base";
+import type { Clock, JobRunner } from "#base";
 import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
@@ -6,14 +7,19 @@ import type { Segment } from "../segment/segment.ts";
 /** Shorter pauses are added up, because no timer is that short. */
 const PAUSE_MS_MIN = 1;
 
-/** The sizes of the steps in which one segment is read. Each takes a turn of the event loop. */
+/** The sizes of the steps in which one segment is read. Each takes a few turns of the event loop. */
 export class StepSizes {
   readonly #segments: SegmentList;
   readonly #entryBytes: number;
+  readonly #atRest: limits.StepLimit;
+  readonly #most: limits.StepLimit;
   #active: Segment;
   #activeBytes: number;
 
-  constructor(segments: SegmentList, { sizeBytes, firstIndex, end }: Segment) {
+  constructor(segments: SegmentList, { sizeBytes, firstIndex, end }: Segment, jobs: JobRunner) {
+    const hasThreads = jobs !== sameThread;
+    this.#atRest = hasThreads ? limits.threadStepAtRest : limits.rewriteStepAtRest;
+    this.#most = hasThreads ? limits.threadStepMax : limits.rewriteStepMax;
     this.#segments = segments;
     this.#entryBytes = sizeBytes / Math.max(1, end.index - firstIndex);
     this.#active = segments.active;
@@ -21,7 +27,7 @@ export class StepSizes {
   }
 
   /**
-   * A step is short, because appends wait for it. But a busy event loop has few turns, and each appends
+   * Without threads, a step is short, because appends wait for it. But a busy event loop has few turns, and each appends
    * much. Steps of a fixed size would then fall behind, so a step also gets twice the bytes that were
    * appended during the one before.
    */
@@ -31,12 +37,14 @@ export class StepSizes {
     const appendedBytes = Math.max(0, this.#active.sizeBytes - this.#activeBytes) + inNewSegment;
     this.#active = active;
     this.#activeBytes = active.sizeBytes;
-    const { rewriteStepAtRest: atRest, rewriteStepMax: most } = limits;
-    const bytes = Math.min(this.#bytesOf(atRest) + 2 * appendedBytes, this.#bytesOf(most));
+    const bytes = Math.min(
+      this.#bytesOf(this.#atRest) + 2 * appendedBytes,
+      this.#bytesOf(this.#most),
+    );
     return Math.max(limits.replacementStepBytes, Math.ceil(bytes));
   }
 
-  #bytesOf({ entries, bytes }: { readonly entries: number; readonly bytes: number }): number {
+  #bytesOf({ entries, bytes }: limits.StepLimit): number {
     return Math.min(entries * this.#entryBytes, bytes);
   }
 }

@@ -7,12 +7,17 @@ import * as limits from "../limits.ts";
 import type { LogParts } from "../parts.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
+import type { RemovalTable } from "../topics/removal-table.ts";
 import type { Partition, TopicTable } from "../topics/topic-table.ts";
 
 /** What is removed: records of topics as the table says, and those of `default` below an offset. */
-export interface Removed {
-  readonly topics: TopicTable;
+export interface RemovalRules {
+  readonly topics: RemovalTable;
   readonly lowestOffset: number;
+}
+
+export interface Removed extends RemovalRules {
+  readonly topics: TopicTable;
 }
 
 /** What a rewrite may drop. Uncommitted removals and deletions may be truncated. */
@@ -20,7 +25,7 @@ export function removedFor({ committed, start }: Pick<LogParts, "committed" | "s
   return { topics: committed.table, lowestOffset: start.lowestOffset };
 }
 
-export function isRemovedIn({ topics, lowestOffset }: Removed): IsRemoved {
+export function isRemovedIn({ topics, lowestOffset }: RemovalRules): IsRemoved {
   return (id, endOffset) => {
     if (id.topicId === DEFAULT_TOPIC_ID) return endOffset <= lowestOffset;
     const partition = topics.partition(id);

@@ -1,23 +1,27 @@
-import { concatBytes } from "#base";
-import type { Entry } from "#base";
+import type { Entry, Job } from "#base";
 import type { Disk } from "../disk/disk.ts";
-import { reusedMemory } from "../disk/file-window.ts";
-import { isForRun, packRun, runBytes, withoutRemoved } from "../format/emptied-entries.ts";
-import type { IsRemoved } from "../format/emptied-entries.ts";
-import { frameOf, withPayload } from "../format/entry.ts";
+import { withoutRemoved } from "../format/emptied-entries.ts";
 import * as limits from "../limits.ts";
+import { Chunks } from "../segment/chunks.ts";
+import type { Chunk } from "../segment/chunks.ts";
+import { EntryWriter, FramesInMemory } from "../segment/entry-writer.ts";
+import type { EntryWriterState } from "../segment/entry-writer.ts";
 import { Replacement } from "../segment/replacement.ts";
 import type { CheckedFile, Pace } from "../segment/replacement.ts";
-import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor, ScanResult } from "../segment/scan.ts";
 import type { Segment } from "../segment/segment.ts";
 import { entryWithoutErased } from "../topics/erasures.ts";
-import type { Erasures } from "../topics/erasures.ts";
+import { onlyForgotten } from "../topics/forgetting.ts";
+import { copyChunk, groupsIn, surveyChunk } from "./chunk-copy.ts";
+import type { ChunkToCopy } from "./chunk-copy.ts";
+import { isRemovedIn } from "./reclaimable.ts";
+import type { RemovalRules } from "./reclaimable.ts";
+import { removedIn } from "./table-excerpt.ts";
 
 export interface RewriteOptions {
-  /** The rule for the entry with this index. */
-  readonly isRemovedAt: (index: number) => IsRemoved;
-  readonly erasures: Erasures;
+  readonly removed: RemovalRules;
+  /** A held segment is rewritten only for its erased records. */
+  readonly isHeld: boolean;
   readonly pace: Pace;
 }
 
@@ -28,40 +32,13 @@ export interface RewriteOptions {
 export async function rewrite(
   disk: Disk,
   segment: Segment,
-  { isRemovedAt, erasures, pace }: RewriteOptions,
+  options: RewriteOptions,
 ): Promise<{ readonly file: Replacement; readonly checked: CheckedFile } | undefined> {
   const { life } = segment;
   const file = await Replacement.open(disk, segment, "rewrite");
   try {
-    const writer = new EntryWriter(file, segment.start);
-    await file.writeFences(segment.start);
-    const allocate = reusedMemory();
-    let result: ScanResult | undefined;
-    while (result?.isDone !== true) {
-      const position = result?.endPosition ?? 0;
-      const { writtenBytes } = file;
-      const stepBytes = pace.stepBytes();
-      result = await segment.reading(() =>
-        segment.scan({
-          position,
-          cursor: result?.cursor ?? segment.start,
-          bytesMax: stepBytes,
-          chunkBytes: stepBytes,
-          allocate,
-          onEntry: (entry) => {
-            const left = withoutRemoved(entry, isRemovedAt(entry.index));
-            writer.take(left, entryWithoutErased(left, erasures));
-          },
-        }),
-      );
-      const isLost = result.damage.some(({ fence }) => fence === undefined);
-      if (isLost || segment.life !== life) break;
-      await writer.flush();
-      await pace.pause(result.endPosition - position, file.writtenBytes - writtenBytes);
-    }
-    await writer.end();
-    const checked =
-      result.isDone && segment.life === life ? await file.check(segment.end, pace) : undefined;
+    const isWhole = (await copy(segment, life, file, options)) && segment.life === life;
+    const checked = isWhole ? await file.check(segment.end, options.pace) : undefined;
     if (checked !== undefined) return { file, checked };
   } catch (error) {
     await file.drop();
@@ -71,72 +48,83 @@ export async function rewrite(
   return undefined;
 }
 
-/** Takes whole frames. */
-export type FrameSink = Pick<Replacement, "write" | "writeFences">;
-
-/** Writes entries with fences between them, and packs runs of emptied ones. */
-export class EntryWriter {
-  readonly #file: FrameSink;
-  #frames: (Uint8Array | Promise<Uint8Array>)[] = [];
-  /** The frames before those, which are not written yet. */
-  readonly #complete: Uint8Array[] = [];
-  #completeBytes = 0;
-  #run: Entry[] = [];
-  #runBytes = 0;
-  #cursor: Cursor;
-
-  constructor(file: FrameSink, start: Cursor) {
-    this.#file = file;
-    this.#cursor = start;
-  }
-
-  /** Copies the entry. `changed` is written in its place. */
-  take(entry: Entry, changed?: Promise<Entry>): void {
-    const bytes = runBytes(entry);
-    if (changed !== undefined) {
-      this.#endRun();
-      const frame = changed.then(frameOf);
-      // `flush` reports its error.
-      frame.catch(() => undefined);
-      this.#frames.push(frame);
-    } else if (!isForRun(entry, this.#run.length > 0) || bytes > limits.emptiedRunBytesMax) {
-      this.#endRun();
-      this.#frames.push(frameOf(entry));
-    } else {
-      const isOther = this.#run[0]?.term !== entry.term;
-      if (isOther || this.#runBytes + bytes > limits.emptiedRunBytesWanted) this.#endRun();
-      this.#run.push(withPayload(entry, new Uint8Array(entry.payload)));
-      this.#runBytes += bytes;
+/** Returns whether the file has all entries. */
+async function copy(
+  segment: Segment,
+  life: number,
+  file: Replacement,
+  { removed, isHeld, pace }: RewriteOptions,
+): Promise<boolean> {
+  const { sizeBytes, head } = segment;
+  const { salt } = head;
+  const writer = new EntryWriter(file, segment.start);
+  const chunks = new Chunks(pace.jobs);
+  const step = async (position: number, cursor: Cursor): Promise<ScanResult> => {
+    const start = { sizeBytes, salt, position, cursor };
+    const wanted = { from: cursor.index, to: Infinity };
+    const bytesMax = pace.stepBytes();
+    await segment.reading(() => segment.withFile((old) => chunks.load(old, start, bytesMax)));
+    const survey = await chunks.run(surveyChunk, (bytes) => ({ bytes, start, wanted }));
+    if (survey.result === undefined) {
+      // If only a fence is damaged, the rewrite continues.
+      const onEntry = takerOf(writer, removed, isHeld);
+      const scan = { position, cursor, bytesMax, chunkBytes: limits.replacementStepBytes, onEntry };
+      return segment.reading(() => segment.scan(scan));
     }
-    this.#cursor = cursorAfter(entry);
+    const task = { salt, isHeld, writer: writer.save() };
+    const copied = await copyChunk(chunks, survey, { job: rewriteChunk, task, removed });
+    if (copied.bytes.length > 0) await file.write(copied.bytes);
+    writer.restore(copied.writer);
+    return survey.result;
+  };
+  await file.writeFences(segment.start);
+  let result: ScanResult | undefined;
+  while (result?.isDone !== true) {
+    const position = result?.endPosition ?? 0;
+    const { writtenBytes } = file;
+    result = await step(position, result?.cursor ?? segment.start);
+    const isLost = result.damage.some(({ fence }) => fence === undefined);
+    if (isLost || segment.life !== life) return false;
+    await writer.flush();
+    await pace.pause(result.endPosition - position, file.writtenBytes - writtenBytes);
   }
-
-  /** Writes the entries if they are enough for a write. */
-  async flush(): Promise<void> {
-    await this.#completeFrames();
-    if (this.#completeBytes >= limits.replacementStepBytes) await this.end();
-  }
-
-  /** Writes everything, and a fence that confirms it. */
-  async end(): Promise<void> {
-    this.#endRun();
-    await this.#completeFrames();
-    this.#completeBytes = 0;
-    if (this.#complete.length > 0) await this.#file.write(concatBytes(this.#complete.splice(0)));
-    await this.#file.writeFences(this.#cursor);
-  }
-
-  async #completeFrames(): Promise<void> {
-    for (const each of this.#frames.splice(0)) {
-      const frame = each instanceof Promise ? await each : each;
-      this.#complete.push(frame);
-      this.#completeBytes += frame.length;
-    }
-  }
-
-  #endRun(): void {
-    if (this.#run.length > 0) this.#frames.push(frameOf(packRun(this.#run)));
-    this.#run = [];
-    this.#runBytes = 0;
-  }
+  await writer.end();
+  return true;
 }
+
+function takerOf(
+  writer: EntryWriter,
+  removed: RemovalRules,
+  isHeld: boolean,
+): (entry: Entry) => void {
+  const { topics } = removed;
+  const isRemoved = isRemovedIn(removed);
+  return (entry) => {
+    const rule = isHeld ? onlyForgotten(isRemoved, topics, entry.index) : isRemoved;
+    const left = withoutRemoved(entry, rule);
+    writer.take(left, entryWithoutErased(left, topics.erasures));
+  };
+}
+
+export interface RewriteTask {
+  readonly salt: Uint8Array;
+  readonly isHeld: boolean;
+  readonly writer: EntryWriterState;
+}
+
+/** Returns the next bytes of the new file. */
+export const rewriteChunk: Job<ChunkToCopy<RewriteTask>, Chunk & Pick<RewriteTask, "writer">> = {
+  name: "log.rewrite-chunk",
+  async run(chunk) {
+    const { salt, isHeld, writer: state } = chunk.task;
+    const frames = new FramesInMemory(salt);
+    const writer = new EntryWriter(frames, state.cursor);
+    writer.restore(state);
+    const take = takerOf(writer, removedIn(chunk.excerpt), isHeld);
+    for await (const entries of groupsIn(chunk)) {
+      for (const entry of entries) take(entry);
+      await writer.flush();
+    }
+    return { writer: writer.save(), bytes: frames.over(chunk.bytes) };
+  },
+};

@@ -5,11 +5,10 @@ import { changedMeanwhile } from "../recovery/repair-lock.ts";
 import type { RepairLock } from "../recovery/repair-lock.ts";
 import type { Pace } from "../segment/replacement.ts";
 import type { Segment } from "../segment/segment.ts";
-import { onlyForgotten } from "../topics/forgetting.ts";
 import type { CleanupLoop } from "./cleanup-loop.ts";
 import { StepSizes } from "./pace.ts";
 import type { WriteRate } from "./pace.ts";
-import { isRemovedIn, removedFor } from "./reclaimable.ts";
+import { removedFor } from "./reclaimable.ts";
 import { rewrite } from "./rewrite.ts";
 
 export interface RewriterDeps extends Omit<LogParts, "reader"> {
@@ -105,9 +104,10 @@ export class Rewriter {
 
   #paceOf(segment: Segment, { loop, rate }: RewriteJob, signal: AbortSignal): Pace {
     const { segments, options } = this.#deps;
-    const sizes = new StepSizes(segments, segment);
+    const sizes = new StepSizes(segments, segment, options.jobs);
     return {
       signal,
+      jobs: options.jobs,
       stepBytes: () => sizes.next(),
       pause: async (readBytes, writtenBytes) => {
         // All rewrites share the limit of the options.
@@ -123,15 +123,8 @@ export class Rewriter {
     const { cuts } = repairLock;
     const { life, sizeBytes } = segment;
     const removed = removedFor(this.#deps);
-    const isRemoved = isRemovedIn(removed);
     const isHeld = segment.end.index > hold.firstHeld();
-    const rewritten = await rewrite(options.disk, segment, {
-      // A held segment is rewritten only for its erased records.
-      isRemovedAt: (index) =>
-        isHeld ? onlyForgotten(isRemoved, removed.topics, index) : isRemoved,
-      erasures: removed.topics.erasures,
-      pace,
-    });
+    const rewritten = await rewrite(options.disk, segment, { removed, isHeld, pace });
     if (rewritten === undefined) return false;
     const { file, checked } = rewritten;
     try {

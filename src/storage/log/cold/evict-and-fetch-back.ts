@@ -12,7 +12,6 @@ import {
   withFetches,
 } from "#base";
 import type { Entry } from "#base";
-import { EntryWriter } from "../cleanup/rewrite.ts";
 import { durably } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
 import type { ColdRow } from "../format/cold-list.ts";
@@ -27,6 +26,7 @@ import { changedMeanwhile, type RepairLock } from "../recovery/repair-lock.ts";
 import { lossesIn } from "../segment/damage.ts";
 import { Indexes } from "../segment/indexes.ts";
 import { PartsFile } from "../segment/parts-index.ts";
+import { EntryWriter } from "../segment/entry-writer.ts";
 import { Replacement } from "../segment/replacement.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import {

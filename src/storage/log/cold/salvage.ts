@@ -21,11 +21,11 @@
  */
 import { ProglogError } from "#base";
 import type { Entry } from "#base";
-import { EntryWriter } from "../cleanup/rewrite.ts";
 import { encodeSide } from "../format/side-file.ts";
 import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
 import { changedMeanwhile } from "../recovery/repair-lock.ts";
+import { EntryWriter } from "../segment/entry-writer.ts";
 import { Replacement } from "../segment/replacement.ts";
 import { damagedFile } from "../segment/segment-files.ts";
 import type { Segment } from "../segment/segment.ts";

@@ -26,7 +26,7 @@ export function reusedMemory(): Allocate {
  * zeros.
  */
 export class FileWindow {
-  readonly #file: DiskFile;
+  readonly #file: Pick<DiskFile, "read">;
   readonly #sizeBytes: number;
   readonly #chunkBytes: number;
   readonly #allocate: Allocate;
@@ -36,7 +36,7 @@ export class FileWindow {
 
   /** Covers the first `sizeBytes` of the file, independent of its length. */
   constructor(
-    file: DiskFile,
+    file: Pick<DiskFile, "read">,
     sizeBytes: number,
     chunkBytes: number = limits.scanChunkBytes,
     allocate: Allocate = allocateNew,
@@ -124,7 +124,7 @@ interface ReadAround {
  */
 export async function readAround(
   error: unknown,
-  file: DiskFile,
+  file: Pick<DiskFile, "read">,
   into: Uint8Array,
   position: number,
 ): Promise<ReadAround> {

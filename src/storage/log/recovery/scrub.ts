@@ -1,7 +1,9 @@
-import { AssertionError, BackgroundLoop, errorText } from "#base";
+import { AssertionError, BackgroundLoop, errorText, sameThread } from "#base";
 import { durably } from "../disk/disk-errors.ts";
+import type { DiskFile } from "../disk/disk.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
+import { Chunks, verifyChunk } from "../segment/chunks.ts";
 import { rewriteFences } from "../segment/damage.ts";
 import type { Cursor, DamagedRange, ScanResult } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
@@ -27,18 +29,22 @@ export class Scrub {
   readonly #segments: SegmentList;
   readonly #repairLock: RepairLock;
   readonly #loop: BackgroundLoop;
+  readonly #stepMs: number;
   #at: Progress | undefined;
+  /** Kept only during a round. */
+  #chunks: Chunks | undefined;
 
   constructor(options: ResolvedLogOptions, segments: SegmentList, repairLock: RepairLock) {
     this.#options = options;
     this.#segments = segments;
     this.#repairLock = repairLock;
+    this.#stepMs = options.jobs === sameThread ? limits.scrubStepMs : limits.scrubThreadStepMs;
     const step = (): Promise<number> => this.#stepAtRate();
     this.#loop = new BackgroundLoop({ name: "log.scrub", clock: options.clock, step });
   }
 
   start(): void {
-    if (this.#options.scrubBytesPerSecond > 0) this.#loop.start(limits.scrubStepMs);
+    if (this.#options.scrubBytesPerSecond > 0) this.#loop.start(this.#stepMs);
   }
 
   close(): Promise<void> {
@@ -49,17 +55,7 @@ export class Scrub {
   async step(bytes: number): Promise<boolean> {
     const at = (this.#at ??= this.#firstFrom(0));
     if (at === undefined) return true;
-    const result = await at.segment.reading<ScanResult | undefined>(() =>
-      at.segment.isCold
-        ? Promise.resolve(undefined)
-        : at.segment.scan({
-            position: at.position,
-            cursor: at.cursor,
-            bytesMax: bytes,
-            chunkBytes: Math.min(bytes, limits.scanChunkBytes),
-            signal: this.#loop.signal,
-          }),
-    );
+    const result = await this.#scan(at, bytes);
     if (result === undefined || at.segment.life !== at.life) {
       this.#at = this.#firstFrom(at.segment.firstIndex);
       return this.#at === undefined;
@@ -74,6 +70,28 @@ export class Scrub {
     if (at.damage.length > 0) at.segment.noteDamage(at.damage);
     this.#at = this.#firstFrom(at.segment.firstIndex + 1);
     return this.#at === undefined;
+  }
+
+  /** Undefined if the segment's file is gone or replaced. */
+  async #scan(at: Progress, bytesMax: number): Promise<ScanResult | undefined> {
+    const { segment, position, cursor } = at;
+    // A job can wait for its thread, so it runs outside `reading`, which would delay a replacement and its readers.
+    const reading = <T>(read: () => Promise<T>): Promise<T | undefined> =>
+      segment.reading(async () =>
+        segment.isCold || segment.life !== at.life ? undefined : read(),
+      );
+    const chunks = (this.#chunks ??= new Chunks(this.#options.jobs));
+    const start = { sizeBytes: segment.sizeBytes, salt: segment.head.salt, position, cursor };
+    const stepBytes = Math.min(bytesMax, limits.threadStepMax.bytes);
+    const load = (file: DiskFile): Promise<boolean> =>
+      chunks.load(file, start, stepBytes).then(() => true);
+    if ((await reading(() => segment.withFile(load))) === undefined) return undefined;
+    const { result } = await chunks.run(verifyChunk, (bytes) => ({ bytes, start }));
+    const lacksEnd = result?.isDone === true && result.cursor.index < segment.end.index;
+    if (result !== undefined && !lacksEnd) return result;
+    const { signal } = this.#loop;
+    const chunkBytes = Math.min(bytesMax, limits.threadChunkBytesMin);
+    return reading(() => segment.scan({ position, cursor, bytesMax, chunkBytes, signal }));
   }
 
   #report(at: Progress, range: DamagedRange): void {
@@ -118,7 +136,7 @@ export class Scrub {
 
   /** Checks the bytes that the rate allows for one step, and returns the pause before the next. */
   async #stepAtRate(): Promise<number> {
-    const bytes = (this.#options.scrubBytesPerSecond * limits.scrubStepMs) / 1000;
+    const bytes = (this.#options.scrubBytesPerSecond * this.#stepMs) / 1000;
     let isRoundOver = true;
     try {
       isRoundOver = await this.step(bytes).catch((error: unknown) => this.#afterMerge(error));
@@ -129,6 +147,7 @@ export class Scrub {
       if (this.#loop.signal.aborted) return Infinity;
       this.#options.observer.log("warn", "log.scrub-stopped", { reason: errorText(error) });
     }
-    return isRoundOver ? limits.scrubPauseMs : limits.scrubStepMs;
+    if (isRoundOver) this.#chunks = undefined;
+    return isRoundOver ? limits.scrubPauseMs : this.#stepMs;
   }
 }

@@ -158,7 +158,7 @@ export class AbortedRanges {
         from: getU64(bytes, at + 24),
         to: getU64(bytes, at + 32),
       };
-      if (comparePartitions(range, NEEDS) === 0) this.#needs = range.to;
+      if (comparePartitions(range, NEEDS) === 0) this.#needs = Math.max(this.#needs, range.to);
       else this.#add(range, getU32(bytes, at + 12));
     }
   }

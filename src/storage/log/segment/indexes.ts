@@ -4,11 +4,32 @@ import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { grown, PartsIndex } from "./parts-index.ts";
+import type { PartsTail } from "./parts-index.ts";
 
 interface StoredIndexes {
   readonly index: Uint8Array | undefined;
   readonly time: Uint8Array | undefined;
   readonly parts?: PartsIndex | undefined;
+}
+
+/** All that decides which of the next entries get rows, as plain data. */
+export interface IndexesEnd {
+  readonly termBase: number;
+  readonly lastPosition: number;
+  readonly framePosition: number;
+  readonly lastIndex: number;
+  readonly followsSkip: boolean;
+  readonly lastTerm: number;
+  readonly parts: PartsTail;
+}
+
+/** The rows for a part of a segment, as plain data. */
+export interface AddedRows {
+  readonly offsets: OffsetColumns;
+  readonly times: TimeColumns;
+  readonly aborted: Uint8Array;
+  /** It has all new rows of `parts`. */
+  readonly end: IndexesEnd;
 }
 
 /** The indexes of a segment, updated together when its entries are written or scanned. */
@@ -89,6 +110,63 @@ export class Indexes {
     if (entry.type === ENTRY_TYPE.records) this.times.add(entry.appendedAt, baseOffset);
   }
 
+  /**
+   * A job can note the entries from a position on: it gets this, calls `after`, `note` and `rowsFrom`, and
+   * returns the rows for `addRows`. The result is the same as if this object had noted them.
+   */
+  endAt(position: number): IndexesEnd {
+    return this.#end(position - baseLimits.indexIntervalBytes);
+  }
+
+  static after(end: IndexesEnd): Indexes {
+    const indexes = new Indexes(end.termBase);
+    indexes.#continueAt(end);
+    return indexes;
+  }
+
+  rowsFrom(position: number): AddedRows {
+    const [offsets, times] = [this.offsets.columns(), this.times.columns()];
+    return {
+      offsets,
+      times,
+      aborted: this.#loadedParts.aborted.encode(),
+      end: this.#end(position),
+    };
+  }
+
+  addRows({ offsets, times, aborted, end }: AddedRows): void {
+    this.offsets.addColumns(offsets);
+    this.times.addColumns(times);
+    this.#loadedParts.aborted.addEncoded(aborted);
+    this.#continueAt(end);
+  }
+
+  get #loadedParts(): PartsIndex {
+    assert(this.#parts !== undefined, "indexes that grow have their parts");
+    return this.#parts;
+  }
+
+  #end(partsPosition: number): IndexesEnd {
+    return {
+      termBase: this.offsets.termBase,
+      lastPosition: this.#lastPosition,
+      framePosition: this.#framePosition,
+      lastIndex: this.#lastIndex,
+      followsSkip: this.#followsSkip,
+      lastTerm: this.#lastTerm,
+      parts: this.#loadedParts.tailFrom(partsPosition),
+    };
+  }
+
+  #continueAt(end: IndexesEnd): void {
+    this.#lastPosition = end.lastPosition;
+    this.#framePosition = end.framePosition;
+    this.#lastIndex = end.lastIndex;
+    this.#followsSkip = end.followsSkip;
+    this.#lastTerm = end.lastTerm;
+    this.#loadedParts.addTail(end.parts);
+  }
+
   /** Removes entries from a position and offset. */
   cut(position: number, offset: number): void {
     this.offsets.cut(position);
@@ -134,6 +212,14 @@ export interface TermRun {
   readonly term: number;
 }
 
+interface OffsetColumns {
+  readonly index: Float64Array;
+  readonly offset: Float64Array;
+  readonly position: Uint32Array;
+  readonly termDelta: Uint32Array;
+  readonly hasSkips: boolean;
+}
+
 export class OffsetIndex {
   readonly #termBase: number;
   #rows = 0;
@@ -146,6 +232,10 @@ export class OffsetIndex {
   /** `termBase` is the term of the entry before the segment. */
   constructor(termBase: number) {
     this.#termBase = termBase;
+  }
+
+  get termBase(): number {
+    return this.#termBase;
   }
 
   get rows(): number {
@@ -177,6 +267,28 @@ export class OffsetIndex {
     this.#termDelta[this.#rows] = row.term - this.#termBase + (isSkip ? SKIP_ROW : 0);
     this.#hasSkips ||= isSkip;
     this.#rows++;
+  }
+
+  columns(): OffsetColumns {
+    const rows = this.#rows;
+    return {
+      index: this.#index.slice(0, rows),
+      offset: this.#offset.slice(0, rows),
+      position: this.#position.slice(0, rows),
+      termDelta: this.#termDelta.slice(0, rows),
+      hasSkips: this.#hasSkips,
+    };
+  }
+
+  /** Adds later rows with the same `termBase`. */
+  addColumns({ index, offset, position, termDelta, hasSkips }: OffsetColumns): void {
+    while (this.#rows + index.length > this.#index.length) this.#grow();
+    this.#index.set(index, this.#rows);
+    this.#offset.set(offset, this.#rows);
+    this.#position.set(position, this.#rows);
+    this.#termDelta.set(termDelta, this.#rows);
+    this.#hasSkips ||= hasSkips;
+    this.#rows += index.length;
   }
 
   row(at: number): IndexRow | undefined {
@@ -286,6 +398,11 @@ function lastAtMost(values: Float64Array, count: number, wanted: number): number
  */
 const TIME_ROW_BYTES = 16;
 
+interface TimeColumns {
+  readonly appendedAt: Float64Array;
+  readonly offset: Float64Array;
+}
+
 export class TimeIndex {
   readonly #appendedAt: number[] = [];
   readonly #offset: number[] = [];
@@ -301,6 +418,18 @@ export class TimeIndex {
   add(appendedAt: number, offset: number): void {
     this.#appendedAt.push(appendedAt);
     this.#offset.push(offset);
+  }
+
+  columns(): TimeColumns {
+    return {
+      appendedAt: new Float64Array(this.#appendedAt),
+      offset: new Float64Array(this.#offset),
+    };
+  }
+
+  addColumns({ appendedAt, offset }: TimeColumns): void {
+    for (let row = 0; row < offset.length; row++)
+      this.add(appendedAt[row] as number, offset[row] as number);
   }
 
   /** The offset from which a forward scan finds every entry appended at or after `timestampMs`. */

@@ -25,6 +25,14 @@ export interface PartRow {
   readonly position: number;
 }
 
+/** The last rows of an index, as plain data. */
+export interface PartsTail {
+  /** For each row: topic id, partition, offset, position. */
+  readonly rows: Float64Array;
+  readonly skipPosition: number;
+}
+const TAIL_FIELDS = 4;
+
 /** No earlier row of the same partition. */
 const NONE = 0xffff_ffff;
 /** Memory for one row, and for the last row of a partition in a `Map`. */
@@ -80,6 +88,28 @@ export class PartsIndex {
     }
   }
 
+  /** The rows at or behind a position. */
+  tailFrom(position: number): PartsTail {
+    const first = firstIndexWhere(this.#rows, (row) => (this.#position[row] as number) >= position);
+    const rows = new Float64Array((this.#rows - first) * TAIL_FIELDS);
+    for (let row = first, at = 0; row < this.#rows; row++, at += TAIL_FIELDS) {
+      rows[at] = this.#topicId[row] as number;
+      rows[at + 1] = this.#partition[row] as number;
+      rows[at + 2] = this.#offset[row] as number;
+      rows[at + 3] = this.#position[row] as number;
+    }
+    return { rows, skipPosition: this.#skipPosition };
+  }
+
+  /** Adds rows of another index, which follow those of this one. */
+  addTail({ rows, skipPosition }: PartsTail): void {
+    for (let at = 0; at < rows.length; at += TAIL_FIELDS) {
+      const id = { topicId: rows[at] as number, partition: rows[at + 1] as number };
+      this.#addRow(id, rows[at + 2] as number, rows[at + 3] as number, this.#lastOf(id));
+    }
+    this.#skipPosition = skipPosition;
+  }
+
   /** At most `count` rows of a partition, from the one with `offset` on. */
   rowsFrom(id: PartitionId, offset: number, count: number): PartRow[] {
     return this.#rowsOf(id, offset)
@@ -108,6 +138,10 @@ export class PartsIndex {
     const before = this.#lastOf(id);
     const last = before === NONE ? -Infinity : (this.#position[before] as number);
     if (last > this.#skipPosition && position - last < baseLimits.indexIntervalBytes) return;
+    this.#addRow(id, offset, position, before);
+  }
+
+  #addRow(id: PartitionId, offset: number, position: number, before: number): void {
     if (this.#rows === this.#offset.length) this.#grow();
     this.#topicId[this.#rows] = id.topicId;
     this.#partition[this.#rows] = id.partition;
@@ -261,7 +295,7 @@ export class PartsIndex {
 }
 
 /** Sorts numbers in several turns of the event loop: first short runs, then always two into one. */
-async function sortedInTurns(numbers: Float64Array): Promise<Float64Array> {
+export async function sortedInTurns(numbers: Float64Array): Promise<Float64Array> {
   const { length } = numbers;
   for (let at = 0; at < length; at += ROWS_PER_TURN) {
     if (at > 0) await nextTurn();

@@ -1,16 +1,23 @@
-import type { Entry } from "#base";
+import { sameThread } from "#base";
+import type { Entry, Job, JobRunner } from "#base";
 import type { Disk, DiskFile } from "../disk/disk.ts";
-import { reusedMemory } from "../disk/file-window.ts";
 import { FENCE_BYTES, writeFence } from "../format/entry.ts";
 import * as limits from "../limits.ts";
+import { Coverage } from "../sparse/coverage.ts";
+import type { CoverageRows } from "../sparse/coverage.ts";
+import { Chunks, entriesIn, scanChunk } from "./chunks.ts";
+import type { ChunkToScan, ScannedChunk } from "./chunks.ts";
 import { Indexes } from "./indexes.ts";
-import { fenceAt, scanSegment } from "./scan.ts";
+import type { AddedRows, IndexesEnd } from "./indexes.ts";
+import { fenceAt } from "./scan.ts";
 import type { Cursor, ScanResult } from "./scan.ts";
 import { unlinkIfThere } from "./segment-files.ts";
 import type { NewFile, Segment } from "./segment.ts";
 
 export interface CheckedFile extends NewFile {
   readonly result: ScanResult;
+  /** The records that were read back. */
+  readonly coverage: Coverage;
 }
 
 /** Divides a long task into steps, and limits their rate. */
@@ -21,11 +28,13 @@ export interface Pace {
   readonly pause: (readBytes: number, writtenBytes: number) => Promise<void>;
   /** Aborted when the task must end, for a step that waits for the archive. */
   readonly signal?: AbortSignal;
+  readonly jobs: JobRunner;
 }
 
 const UNPAUSED: Pace = {
   stepBytes: () => limits.replacementStepBytes,
   pause: () => Promise.resolve(),
+  jobs: sameThread,
 };
 
 /**
@@ -71,8 +80,7 @@ export class Replacement {
 
   /** Appends fences that confirm everything before the cursor as durable. */
   async writeFences(cursor: Cursor, count: number = 1): Promise<void> {
-    const bytes = new Uint8Array(FENCE_BYTES);
-    writeFence(bytes, 0, fenceAt(cursor, 0), this.#segment.head.salt);
+    const bytes = fenceBytes(cursor, this.#segment.head.salt);
     for (let i = 0; i < count; i++) await this.write(bytes);
   }
 
@@ -89,37 +97,28 @@ export class Replacement {
     const { head, start } = this.#segment;
     const sizeBytes = this.#writtenBytes;
     const indexes = new Indexes(head.previousTerm);
+    const coverage = new Coverage();
     const file = await this.#disk.open(this.path, "read");
     try {
-      const allocate = reusedMemory();
+      const chunks = new Chunks(pace.jobs);
       let result: ScanResult | undefined;
       while (result?.isDone !== true) {
         const position = result?.endPosition ?? 0;
-        const stepBytes = pace.stepBytes();
-        result = await scanSegment({
-          file,
-          sizeBytes,
-          salt: head.salt,
-          position,
-          cursor: result?.cursor ?? start,
-          bytesMax: stepBytes,
-          chunkBytes: stepBytes,
-          allocate,
-          onEntry: (entry, at) => {
-            indexes.note(entry, at);
-            onEntry?.(entry);
-          },
-        });
-        if (result.damage.length > 0) return undefined;
+        const at = { sizeBytes, salt: head.salt, position, cursor: result?.cursor ?? start };
+        await chunks.load(file, at, pace.stepBytes());
+        const before = indexes.endAt(position);
+        const read = await chunks.run(indexChunk, (bytes) => ({ bytes, start: at, before }));
+        result = read.result;
+        if (result === undefined) return undefined;
+        indexes.addRows(read.rows);
+        coverage.addRows(read.coverage);
+        if (onEntry !== undefined) for (const entry of entriesIn(read.bytes)) onEntry(entry);
         await pace.pause(result.endPosition - position, 0);
       }
       const { cursor } = result;
       const isWhole =
-        result.tornBytes === 0 &&
-        cursor.index === end.index &&
-        cursor.offset === end.offset &&
-        cursor.term === end.term;
-      return isWhole ? { sizeBytes, indexes, result } : undefined;
+        cursor.index === end.index && cursor.offset === end.offset && cursor.term === end.term;
+      return isWhole ? { sizeBytes, indexes, result, coverage } : undefined;
     } finally {
       await file.close();
     }
@@ -150,3 +149,30 @@ export class Replacement {
     await this.#file.close();
   }
 }
+
+/** A fence that confirms everything before the cursor as durable. */
+export function fenceBytes(cursor: Cursor, salt: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(FENCE_BYTES);
+  writeFence(bytes, 0, fenceAt(cursor, 0), salt);
+  return bytes;
+}
+
+export interface IndexedChunk extends ScannedChunk {
+  readonly rows: AddedRows;
+  readonly coverage: CoverageRows;
+}
+
+/** Gets only the bytes of the new file, and nothing from the jobs that wrote them. A merge's proof relies on that. */
+export const indexChunk: Job<ChunkToScan & { readonly before: IndexesEnd }, IndexedChunk> = {
+  name: "log.index-chunk",
+  async run(chunk) {
+    const indexes = Indexes.after(chunk.before);
+    const coverage = new Coverage();
+    const { bytes, result } = await scanChunk(chunk, (entry, position) => {
+      indexes.note(entry, position);
+      coverage.add(entry);
+    });
+    const rows = indexes.rowsFrom(chunk.start.position);
+    return { bytes, result, rows, coverage: coverage.rows() };
+  },
+};

@@ -65,7 +65,7 @@ export interface DamagedRange {
 }
 
 export interface ScanOptions {
-  readonly file: DiskFile;
+  readonly file: Pick<DiskFile, "read">;
   /** The size of the segment; the file may be longer. */
   readonly sizeBytes: number;
   readonly salt: Uint8Array;

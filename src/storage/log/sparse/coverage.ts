@@ -3,7 +3,7 @@ import type { Entry } from "#base";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import { decodeSkip, isSkip } from "../format/skip-entry.ts";
 import { DEFAULT_PARTITION, offsetsOf, partsIn } from "../format/topic-entry.ts";
-import type { PartitionId } from "../format/topic-entry.ts";
+import type { PartitionId, TopicPart } from "../format/topic-entry.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
@@ -39,17 +39,34 @@ export function* liveRanges(
 }
 
 /** The batches of an entry, also those that are emptied. */
-export function batchesOf(entry: Entry): readonly (PartitionId & { readonly batch: Uint8Array })[] {
+export function batchesOf(entry: Entry): readonly TopicPart[] {
   if (entry.type !== ENTRY_TYPE.records) return partsIn(entry);
   return [{ topicId: DEFAULT_TOPIC_ID, partition: 0, batch: entry.payload }];
 }
 
 /** The last offsets of a partition that follow each other without a gap. */
-interface Run {
+interface Run extends PartitionId {
   from: number;
   to: number;
   /** The number of lost skips before its last batch. */
   losses: number;
+  /** The start of the partition's first batch, the lost skips before that, and whether the run begins with it. */
+  readonly firstFrom: number;
+  readonly firstLosses: number;
+  isFirst: boolean;
+}
+
+/** A `Coverage` as plain data. */
+export interface CoverageRows {
+  /** The fields of each run, in the order of `Run`. */
+  readonly runs: Float64Array;
+  readonly losses: number;
+}
+const RUN_FIELDS = 8;
+
+function restart(run: Run, from: number): void {
+  run.from = from;
+  run.isFirst = false;
 }
 
 /**
@@ -65,14 +82,46 @@ export class Coverage {
   /** Entries must be added in order. */
   add(entry: Entry): void {
     if (isSkip(entry) && decodeSkip(entry).isLost) this.#losses += 1;
-    const losses = this.#losses;
     for (const part of batchesOf(entry)) {
       if (isEmptiedBatch(part.batch)) continue;
       const { from, to } = offsetsOf(part.batch);
-      const run = this.#runs.get(part) ?? { from: 0, to: 0, losses: 0 };
-      const continues = from === run.to || (from > run.to && losses > run.losses);
-      this.#runs.set(part, { from: continues ? run.from : from, to, losses });
+      this.#addBatch(part, from, this.#losses).to = to;
     }
+  }
+
+  /** Returns the run of a batch that begins at `from`. The caller sets its end. */
+  #addBatch(id: PartitionId, from: number, losses: number): Run {
+    let run = this.#runs.get(id);
+    if (run === undefined) {
+      const { topicId, partition } = id;
+      const first = { firstFrom: from, firstLosses: losses, isFirst: true };
+      run = { topicId, partition, from: losses > 0 ? 0 : from, to: from, losses, ...first };
+      this.#runs.set(id, run);
+    }
+    if (!(from === run.to || (from > run.to && losses > run.losses))) restart(run, from);
+    run.losses = losses;
+    return run;
+  }
+
+  rows(): CoverageRows {
+    const runs = [...this.#runs].flatMap((run) => {
+      const { topicId, partition, from, to, losses, firstFrom, firstLosses, isFirst } = run;
+      return [topicId, partition, from, to, losses, firstFrom, firstLosses, Number(isFirst)];
+    });
+    return { runs: Float64Array.from(runs), losses: this.#losses };
+  }
+
+  /** Has the same effect as `add` for the entries that another coverage has got. They must be the next ones. */
+  addRows({ runs, losses }: CoverageRows): void {
+    for (let at = 0; at < runs.length; at += RUN_FIELDS) {
+      const field = (n: number): number => runs[at + n] as number;
+      const id = { topicId: field(0), partition: field(1) };
+      const run = this.#addBatch(id, field(5), this.#losses + field(6));
+      if (field(7) === 0) restart(run, field(2));
+      run.to = field(3);
+      run.losses = this.#losses + field(4);
+    }
+    this.#losses += losses;
   }
 
   /** The offset after the last batch of a partition. */

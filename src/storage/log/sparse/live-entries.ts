@@ -9,6 +9,7 @@ import { indexAfter } from "../format/skip-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { Reader } from "../read/reader.ts";
+import { sortedInTurns } from "../segment/parts-index.ts";
 import type { Pace } from "../segment/replacement.ts";
 import { Coverage } from "./coverage.ts";
 import type { LiveRange } from "./coverage.ts";
@@ -26,38 +27,60 @@ interface Stretch {
   doubted: Wanted[];
 }
 
+/** Entries to read: from the index `from` up to but not including `to`, with about this size. */
+export interface LiveRead {
+  readonly from: number;
+  readonly to: number;
+  readonly bytes: number;
+}
+
 /**
  * The entries with these offsets and the lost skips, in order, together with some entries between them. They
- * are only as complete as the indexes are, so the caller must prove that nothing is missing.
+ * are only as complete as the indexes are, so the caller must prove that nothing is missing. The caller adds the
+ * entries of each read to `found` before it asks for the next one.
  *
  * A gap of up to `gapBytesMax` between two wanted blocks is read too, which saves a request.
  */
+export async function* liveReads(
+  segment: Indexed,
+  ranges: Iterable<LiveRange>,
+  found: Coverage,
+  gapBytesMax: number = -Infinity,
+): AsyncGenerator<LiveRead, void> {
+  const stretches = await stretchesOf(await wantedIn(segment, ranges), gapBytesMax);
+  const bytesMin = baseLimits.indexIntervalBytes;
+  for (const { from, to, position, endPosition, doubted } of stretches) {
+    yield { from, to, bytes: Math.max(endPosition - position, bytesMin) };
+    const isMissing = ({ id, end }: Wanted): boolean => id !== undefined && found.endOf(id) < end;
+    if (doubted.some(isMissing)) yield { from: to, to: to + 1, bytes: bytesMin };
+  }
+}
+
+/** The entries of `liveReads`. */
 export async function* liveEntries(
   segment: Indexed,
   ranges: Iterable<LiveRange>,
   reader: Pick<Reader, "entries">,
   pace: Pick<Pace, "stepBytes">,
-  gapBytesMax: number = -Infinity,
+  gapBytesMax?: number,
 ): AsyncGenerator<readonly Entry[], void> {
   const found = new Coverage();
   let next = segment.start.index;
-  async function* read(from: number, to: number, bytes: number): AsyncGenerator<Entry[], void> {
+  for await (const { from, to, bytes } of liveReads(segment, ranges, found, gapBytesMax)) {
     for (next = Math.max(next, from); next < to;) {
       const maxBytes = Math.min(pace.stepBytes(), bytes);
       const entries = await reader.entries(next, { maxBytes, toIndex: to - 1 });
-      const last = entries.at(-1);
-      assert(last !== undefined, "a sealed segment has all its entries, or a read of them fails");
-      next = indexAfter(last);
+      next = indexAfterAll(entries);
       for (const entry of entries) found.add(entry);
       yield entries;
     }
   }
-  const stretches = stretchesOf(await wantedIn(segment, ranges), gapBytesMax);
-  for (const { from, to, position, endPosition, doubted } of stretches) {
-    yield* read(from, to, Math.max(endPosition - position, baseLimits.indexIntervalBytes));
-    const isMissing = ({ id, end }: Wanted): boolean => id !== undefined && found.endOf(id) < end;
-    if (doubted.some(isMissing)) yield* read(to, to + 1, baseLimits.indexIntervalBytes);
-  }
+}
+
+export function indexAfterAll(entries: readonly Entry[]): number {
+  const last = entries.at(-1);
+  assert(last !== undefined, "a sealed segment has all its entries, or a read of them fails");
+  return indexAfter(last);
 }
 
 /** The size of the blocks with these offsets, and the number of their stretches. See `blocksOf` for `recordBytes`. */
@@ -66,7 +89,7 @@ export async function liveBlockBytes(
   ranges: Iterable<LiveRange>,
   recordBytes: number,
 ): Promise<{ readonly bytes: number; readonly stretches: number }> {
-  const stretches = stretchesOf(await wantedIn(segment, ranges, recordBytes), -Infinity);
+  const stretches = await stretchesOf(await wantedIn(segment, ranges, recordBytes), -Infinity);
   const bytes = stretches.reduce(
     (sum, { position, endPosition }) => sum + endPosition - position,
     0,
@@ -74,41 +97,62 @@ export async function liveBlockBytes(
   return { bytes, stretches: stretches.length };
 }
 
+/** By their first index. A segment can have 100,000, which one sort would need many milliseconds for. */
+type WantedBlocks = Map<number, Wanted[]>;
+
 async function wantedIn(
   segment: Indexed,
   ranges: Iterable<LiveRange>,
   recordBytes = 0,
-): Promise<Wanted[]> {
-  const wanted: Wanted[] = [];
+): Promise<WantedBlocks> {
+  const wanted: WantedBlocks = new Map();
+  const add = (block: Block, id: PartitionId | undefined, end: number): void => {
+    const { from, to, likelyTo, position, bytes } = block;
+    const same = wanted.get(from) ?? [];
+    same.push({ from, to, likelyTo, position, bytes, end, id });
+    wanted.set(from, same);
+  };
   let looks = 0;
+  let blocksInTurn = 0;
   for (const range of ranges) {
     if (++looks % limits.looksPerTurn === 0) await nextTurn();
     for (let offset = range.from; offset < range.to;) {
       const blocks = await segment.reading(() => blocksOf(segment, range, offset, recordBytes));
-      for (const block of blocks)
-        wanted.push({ ...block, id: range, end: Math.min(block.end, range.to) });
+      for (const block of blocks) add(block, range, Math.min(block.end, range.to));
       offset = blocks.at(-1)?.end ?? Infinity;
+      blocksInTurn += blocks.length;
+      if (blocksInTurn < limits.blocksPerTurn) continue;
+      blocksInTurn = 0;
+      await nextTurn();
     }
   }
   const { givenUp } = await segment.reading(() => segment.abortedRanges());
   for (const { from, to, position } of givenUp)
-    wanted.push({ from, to, likelyTo: to, position, bytes: 0, end: 0, id: undefined });
-  return wanted.sort((a, b) => a.from - b.from);
+    add({ from, to, likelyTo: to, position, bytes: 0, end: 0 }, undefined, 0);
+  return wanted;
 }
 
-function stretchesOf(wanted: readonly Wanted[], gapBytesMax: number): Stretch[] {
+async function stretchesOf(wanted: WantedBlocks, gapBytesMax: number): Promise<Stretch[]> {
   const stretches: Stretch[] = [];
-  for (const block of wanted) {
-    const { from, to, likelyTo, position, bytes } = block;
-    let last = stretches.at(-1);
-    if (last === undefined || (from > last.to && position - last.endPosition > gapBytesMax))
-      stretches.push((last = { from, to: from, position, endPosition: position, doubted: [] }));
-    if (likelyTo > last.to) {
-      last.to = likelyTo;
-      last.doubted = [];
+  let looks = 0;
+  for (const from of await sortedInTurns(Float64Array.from(wanted.keys()))) {
+    for (const block of wanted.get(from) as Wanted[]) {
+      if (++looks % limits.looksPerTurn === 0) await nextTurn();
+      addTo(stretches, block, gapBytesMax);
     }
-    last.endPosition = Math.max(last.endPosition, position + bytes);
-    if (to > last.to) last.doubted.push(block);
   }
   return stretches;
+}
+
+function addTo(stretches: Stretch[], block: Wanted, gapBytesMax: number): void {
+  const { from, to, likelyTo, position, bytes } = block;
+  let last = stretches.at(-1);
+  if (last === undefined || (from > last.to && position - last.endPosition > gapBytesMax))
+    stretches.push((last = { from, to: from, position, endPosition: position, doubted: [] }));
+  if (likelyTo > last.to) {
+    last.to = likelyTo;
+    last.doubted = [];
+  }
+  last.endPosition = Math.max(last.endPosition, position + bytes);
+  if (to > last.to) last.doubted.push(block);
 }

@@ -1,7 +1,7 @@
-import { EntryWriter } from "../cleanup/rewrite.ts";
 import type { Disk } from "../disk/disk.ts";
 import { decodeSkip, isSkip, skipBetween } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
+import { EntryWriter } from "../segment/entry-writer.ts";
 import { Replacement } from "../segment/replacement.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { ScanResult } from "../segment/scan.ts";

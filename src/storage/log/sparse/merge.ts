@@ -35,20 +35,18 @@
  *
  * `install.ts` has all steps, and what a start finds after each.
  */
-import { DEFAULT_TOPIC_ID, hasCode, isEmptiedBatch, unlessAborted } from "#base";
+import { hasCode, unlessAborted } from "#base";
 import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { isRemovedIn } from "../cleanup/reclaimable.ts";
-import type { IsRemoved } from "../format/emptied-entries.ts";
+import type { RemovalRules } from "../cleanup/reclaimable.ts";
 import { encodeSide, followingSparse, type SideHead } from "../format/side-file.ts";
-import { decodeSkip, isSkip } from "../format/skip-entry.ts";
-import { offsetsOf } from "../format/topic-entry.ts";
-import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import type { LogParts } from "../parts.ts";
 import type { Reader } from "../read/reader.ts";
 import { changedMeanwhile } from "../recovery/repair-lock.ts";
 import type { RepairLock } from "../recovery/repair-lock.ts";
+import { Chunks } from "../segment/chunks.ts";
 import { lossesIn } from "../segment/damage.ts";
 import { Replacement } from "../segment/replacement.ts";
 import type { CheckedFile, Pace } from "../segment/replacement.ts";
@@ -56,10 +54,10 @@ import { damagedFile } from "../segment/segment-files.ts";
 import { headOnly, Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import { flagsOfTable } from "../topics/topic-table.ts";
-import { batchesOf, Coverage, liveRanges } from "./coverage.ts";
-import type { LiveRange, Span } from "./coverage.ts";
+import { liveRanges } from "./coverage.ts";
+import type { Coverage, LiveRange, Span } from "./coverage.ts";
 import { commitInstallation, finishInstallation, type StagedFiles } from "./install.ts";
-import { liveEntries } from "./live-entries.ts";
+import { SegmentCopy, showsBehind } from "./segment-copy.ts";
 import { SparseWriter } from "./sparse-writer.ts";
 
 /** What merges need of `Tiering`, which describes the members. */
@@ -102,7 +100,7 @@ export class Merge {
   readonly #next: Segment;
   readonly #lives: readonly number[];
   readonly #cuts: number;
-  readonly #isRemoved: IsRemoved;
+  readonly #removed: RemovalRules;
   #isBehind = false;
 
   /** The inputs must be consecutive segments of the log, and committed. */
@@ -116,7 +114,12 @@ export class Merge {
     this.result = new Segment(options, this.#first.head, 0, last.end);
     this.#lives = inputs.map(({ life }) => life);
     this.#cuts = repairLock.cuts;
-    this.#isRemoved = isRemovedIn({ topics: committed.table, lowestOffset: start.committedOffset });
+    this.#removed = {
+      topics: committed.table,
+      get lowestOffset() {
+        return start.committedOffset;
+      },
+    };
   }
 
   async run(pace: Pace): Promise<MergeResult> {
@@ -124,11 +127,10 @@ export class Merge {
     try {
       const span = await this.#write(file, pace);
       if (span === undefined) return { kind: this.#isBehind ? "behind" : "too-large" };
-      const coverage = new Coverage();
-      const checked = await file.check(span.end, pace, (entry) => coverage.add(entry));
+      const checked = await file.check(span.end, pace);
       if (checked === undefined)
         throw damagedFile(file.path, "was not read back as it was written");
-      const missing = this.#firstMissing(span, coverage);
+      const missing = this.#firstMissing(span, checked.coverage);
       if (missing !== undefined) return await this.#explain(missing);
       await this.install(file, checked);
       return { kind: "merged", segment: this.result };
@@ -150,7 +152,9 @@ export class Merge {
   async #write(file: Replacement, pace: Pace): Promise<Span | undefined> {
     const { committed, segments } = this.#deps;
     const { start, end } = this.result;
-    const writer = new SparseWriter(file, start, committed, this.#isRemoved);
+    const writer = new SparseWriter(file, start, committed, isRemovedIn(this.#removed));
+    const { salt } = this.result.head;
+    const target = { file, salt, writer, chunks: new Chunks(pace.jobs), removed: this.#removed };
     await file.writeFences(start);
     this.reading = this.#first;
     const first = await statesBefore(this.#first);
@@ -167,14 +171,19 @@ export class Merge {
       }
       await writer.enter(segment);
       const ranges = this.#liveIn({ start: segment.start, end: segment.end, before, after });
-      for await (const entries of this.#liveEntries(segment, [...ranges], pace)) {
-        const { writtenBytes } = file;
-        for (const entry of entries) this.#noteIfBehind(entry);
-        if (this.#isBehind || writtenBytes > baseLimits.segmentBytesHighest) return undefined;
-        await writer.take(entries);
-        const readBytes = entries.reduce((sum, { payload }) => sum + payload.length, 0);
+      const copy = new SegmentCopy(segment, {
+        ...target,
+        committed,
+        reader: this.#readerOf(segment, pace),
+      });
+      let { writtenBytes } = file;
+      for await (const readBytes of copy.steps([...ranges], pace)) {
+        this.#refuseAfterCut();
+        if (writtenBytes > baseLimits.segmentBytesHighest) return undefined;
         await pace.pause(readBytes, file.writtenBytes - writtenBytes);
+        ({ writtenBytes } = file);
       }
+      this.#isBehind = copy.isBehind;
       if (this.#isBehind) return undefined;
       if (!segment.isCold) segments.markIndexesUsed(segment);
       before = after;
@@ -184,11 +193,7 @@ export class Merge {
     return { start, end, before: first, after: before };
   }
 
-  #liveEntries(
-    segment: Segment,
-    ranges: readonly LiveRange[],
-    pace: Pace,
-  ): AsyncIterable<readonly Entry[]> {
+  #readerOf(segment: Segment, pace: Pace): Pick<Reader, "entries"> {
     const { reader } = this.#deps.tiering();
     const entries: typeof reader.entries = async (...request) => {
       const reading = reader.entries(...request);
@@ -196,8 +201,7 @@ export class Merge {
       this.#refuseAfterCut();
       return found;
     };
-    const gapBytesMax = segment.isCold ? limits.fetchGapBytesMax : undefined;
-    return liveEntries(segment, ranges, { entries }, pace, gapBytesMax);
+    return { entries };
   }
 
   #liveIn(span: Span): Iterable<LiveRange> {
@@ -211,29 +215,18 @@ export class Merge {
     return undefined;
   }
 
-  /** Another server has dropped records here that are live by what this one has committed. */
-  #noteIfBehind(entry: Entry): void {
-    const { committed, start } = this.#deps;
-    if (isSkip(entry)) this.#isBehind ||= decodeSkip(entry).needs > committed.index;
-    for (const part of batchesOf(entry)) {
-      if (!isEmptiedBatch(part.batch)) continue;
-      const lowestOffset =
-        part.topicId === DEFAULT_TOPIC_ID
-          ? start.committedOffset
-          : (committed.table.partition(part)?.ownLowestOffset ?? Infinity);
-      this.#isBehind ||= offsetsOf(part.batch).to > lowestOffset;
-    }
-  }
-
   /**
    * No index has rows for emptied batches, so only a scan shows whether they explain a failed proof. It also
    * finds damage, and the rebuilt indexes let the next merge succeed if the former ones were wrong.
    */
   async #explain(missing: LiveRange): Promise<MergeResult> {
+    const onEntry = (entry: Entry): void => {
+      this.#isBehind ||= showsBehind(entry, this.#removed, this.#deps.committed.index);
+    };
     for (const segment of this.#inputs) {
       if (segment.isCold) continue;
       this.reading = segment;
-      await segment.reading(() => segment.scan({ onEntry: (entry) => this.#noteIfBehind(entry) }));
+      await segment.reading(() => segment.scan({ onEntry }));
       if (this.#isBehind) return { kind: "behind" };
       await this.#rebuildIndexes(segment);
     }

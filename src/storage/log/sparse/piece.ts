@@ -8,7 +8,6 @@
  */
 import { assert, ENTRY_TYPE, ProglogError } from "#base";
 import type { Entry } from "#base";
-import { EntryWriter } from "../cleanup/rewrite.ts";
 import { ENTRY_HEADER_BYTES } from "../format/entry.ts";
 import { cursorOfMarker, followingSparse } from "../format/side-file.ts";
 import type { PrefixMarker, Side } from "../format/side-file.ts";
@@ -16,6 +15,7 @@ import { clipped, indexAfter } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import type { Reader } from "../read/reader.ts";
+import { EntryWriter } from "../segment/entry-writer.ts";
 import { Replacement } from "../segment/replacement.ts";
 import type { CheckedFile } from "../segment/replacement.ts";
 import { continues, cursorAfter } from "../segment/scan.ts";

@@ -1,37 +1,46 @@
 import { assert, isEmptiedBatch } from "#base";
 import type { Entry } from "#base";
-import { EntryWriter } from "../cleanup/rewrite.ts";
-import type { FrameSink } from "../cleanup/rewrite.ts";
 import type { Indexed } from "../cold/blocks.ts";
 import { withoutRemoved } from "../format/emptied-entries.ts";
 import type { IsRemoved } from "../format/emptied-entries.ts";
 import { clipped, decodeSkip, isSkip, skipBetween } from "../format/skip-entry.ts";
+import { EntryWriter } from "../segment/entry-writer.ts";
+import type { EntryWriterState, FrameSink } from "../segment/entry-writer.ts";
 import type { IndexRow } from "../segment/indexes.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
-import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { entryWithoutErased, keeping } from "../topics/erasures.ts";
+import type { RemovalTable } from "../topics/removal-table.ts";
 import { batchesOf } from "./coverage.ts";
+
+interface Committed {
+  readonly index: number;
+  readonly table: Pick<RemovalTable, "erasures">;
+}
+
+/** The fields of a writer, as plain data. */
+export interface SparseWriterState {
+  readonly writer: EntryWriterState;
+  readonly cursor: Cursor;
+  readonly term: number;
+  readonly termStarts: readonly IndexRow[];
+  readonly segment: Pick<Indexed, "start" | "end"> | undefined;
+}
 
 /** Writes the live entries of consecutive segments into one file, and skips in place of all others. */
 export class SparseWriter {
   readonly #writer: EntryWriter;
-  readonly #committed: Pick<CommittedTopics, "index" | "table">;
+  readonly #committed: Committed;
   readonly #isRemoved: IsRemoved;
   /** The position after what is written. */
   #cursor: Cursor;
   /** The term of the entry at the cursor, unless a later one begins there. */
   #term: number;
   /** The first entry of each later term in the segments so far. */
-  readonly #termStarts: IndexRow[] = [];
-  #segment: Indexed | undefined;
+  #termStarts: IndexRow[] = [];
+  #segment: SparseWriterState["segment"];
 
-  constructor(
-    file: FrameSink,
-    start: Cursor,
-    committed: Pick<CommittedTopics, "index" | "table">,
-    isRemoved: IsRemoved,
-  ) {
+  constructor(file: FrameSink, start: Cursor, committed: Committed, isRemoved: IsRemoved) {
     this.#writer = new EntryWriter(file, start);
     this.#committed = committed;
     this.#isRemoved = isRemoved;
@@ -44,7 +53,7 @@ export class SparseWriter {
    * a term does. The index has a row there.
    */
   async enter(segment: Indexed): Promise<void> {
-    this.#segment = segment;
+    this.#segment = { start: segment.start, end: segment.end };
     let { term } = segment.start;
     if (segment.end.term === term) return;
     const { offsets } = await segment.indexes();
@@ -72,6 +81,25 @@ export class SparseWriter {
       this.#cursor = cursorAfter(entry);
     }
     await this.#writer.flush();
+  }
+
+  /** Another writer can continue from the result, also in another thread. */
+  save(): SparseWriterState {
+    return {
+      writer: this.#writer.save(),
+      cursor: this.#cursor,
+      term: this.#term,
+      termStarts: this.#termStarts,
+      segment: this.#segment,
+    };
+  }
+
+  restore({ writer, cursor, term, termStarts, segment }: SparseWriterState): void {
+    this.#writer.restore(writer);
+    this.#cursor = cursor;
+    this.#term = term;
+    this.#termStarts = [...termStarts];
+    this.#segment = segment;
   }
 
   async end(end: Cursor): Promise<void> {

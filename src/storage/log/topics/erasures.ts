@@ -57,8 +57,9 @@ export class Erasures {
   #forgotten: Erasures | undefined;
 
   /** `all` must be ranges of another table, in their order. */
-  constructor(all: KnownErasure[] = []) {
+  constructor(all: KnownErasure[] = [], forgotten?: Erasures) {
     this.#all = all;
+    this.#forgotten = forgotten;
   }
 
   get count(): number {
@@ -139,6 +140,12 @@ export class Erasures {
     this.#forgotten?.removeBefore(index);
     if (this.#all.some((each) => each.index < index))
       this.#all = this.#all.filter((each) => each.index >= index);
+  }
+
+  /** The whole ranges of a partition that overlap or adjoin some offsets. */
+  touching({ topicId, partition }: PartitionId, from: number, to: number): KnownErasure[] {
+    const { start, end } = this.#touching({ topicId, partition, from, to });
+    return this.#all.slice(start, end);
   }
 
   /** The positions in the list of the ranges that overlap or adjoin `erasure`. */

@@ -16,6 +16,7 @@ import type { IsRemoved } from "../format/emptied-entries.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import { DELETED_TOPICS } from "./erasures.ts";
 import type { ErasedRecords, KnownErasure } from "./erasures.ts";
+import type { RemovalTable } from "./removal-table.ts";
 import type { TopicTable } from "./topic-table.ts";
 
 /**
@@ -68,7 +69,7 @@ async function batchStart(records: ErasedRecords, offset: number): Promise<numbe
  * Narrows `isRemoved` to the batches of the entry `index` that may have the content of forgotten ranges. Such an
  * entry precedes a finished erasure. So the archive has it, and a hold does not need it.
  */
-export function onlyForgotten(isRemoved: IsRemoved, table: TopicTable, index: number): IsRemoved {
+export function onlyForgotten(isRemoved: IsRemoved, table: RemovalTable, index: number): IsRemoved {
   const { forgotten } = table.erasures;
   return (part, endOffset) => {
     const id = part.origin ?? part;

@@ -1,0 +1,132 @@
+/**
+ * Background work reads a segment in *chunks*: the event loop loads the bytes, and a job looks at their entries,
+ * in another thread if the log has some. A job handles only intact frames. The caller gives any other chunk to
+ * `scanSegment`, which alone decides what is damaged.
+ */
+import { ENTRY_TYPE, sameThread } from "#base";
+import type { Entry, Job, JobRunner } from "#base";
+import type { DiskFile } from "../disk/disk.ts";
+import { FileWindow } from "../disk/file-window.ts";
+import { unpackRun } from "../format/emptied-entries.ts";
+import { BAD_FRAME, claimedFrameBytes, frameType, isFence } from "../format/entry.ts";
+import { readEntry, readFrame } from "../format/entry.ts";
+import * as limits from "../limits.ts";
+import { scanSegment } from "./scan.ts";
+import type { ScanOptions, ScanResult } from "./scan.ts";
+
+/** The position of a chunk in its segment, and the expected state there. */
+export type ChunkStart = Pick<ScanOptions, "sizeBytes" | "salt" | "position" | "cursor">;
+
+/** A job gets the memory of the chunk, and returns it. The bytes that it returns are the chunk from then on. */
+export interface Chunk {
+  readonly bytes: Uint8Array;
+}
+
+/** The chunks of one task, one at a time, all in the same memory. `reusedMemory` says why. */
+export class Chunks {
+  readonly #jobs: JobRunner;
+  #runner: JobRunner = sameThread;
+  #memory = new ArrayBuffer(0);
+  #bytes: Uint8Array = new Uint8Array(0);
+
+  constructor(jobs: JobRunner) {
+    this.#jobs = jobs;
+  }
+
+  /** Loads about `stepBytes`, and at least one whole frame. */
+  async load(
+    file: DiskFile,
+    { sizeBytes, position }: ChunkStart,
+    stepBytes: number,
+  ): Promise<void> {
+    const window = new FileWindow(file, sizeBytes, stepBytes, (bytes) => {
+      if (this.#memory.byteLength < bytes)
+        this.#memory = Buffer.allocUnsafeSlow(Math.ceil(1.25 * bytes)).buffer;
+      return Buffer.from(this.#memory, 0, bytes);
+    });
+    if (await window.load(position, 4)) {
+      const claimed = claimedFrameBytes(window.bytes, 0);
+      if (claimed !== BAD_FRAME) await window.load(position, claimed);
+    }
+    this.#bytes = window.bytes;
+    this.#runner = this.#bytes.length < limits.threadChunkBytesMin ? sameThread : this.#jobs;
+  }
+
+  /** Earlier views of the chunk are invalid afterwards. */
+  async run<Input extends Chunk, Output extends Chunk>(
+    job: Job<Input, Output>,
+    inputOf: (bytes: Uint8Array) => Input,
+    runner: JobRunner = this.#runner,
+  ): Promise<Output> {
+    const output = await runner.run(job, inputOf(this.#bytes), { transfer: [this.#memory] });
+    this.#bytes = output.bytes;
+    // A buffer that was transferred has no bytes left.
+    if (this.#memory.byteLength === 0) this.#memory = output.bytes.buffer as ArrayBuffer;
+    return output;
+  }
+}
+
+export interface ChunkToScan extends Chunk {
+  readonly start: ChunkStart;
+}
+
+export interface ScannedChunk extends Chunk {
+  /** Undefined unless `bytes` are intact frames that continue the segment. They can be fewer than were loaded. */
+  readonly result: ScanResult | undefined;
+}
+
+/** For jobs: verifies the whole frames of a chunk. What `onEntry` has got counts only if there is a result. */
+export async function scanChunk(
+  { bytes, start }: ChunkToScan,
+  onEntry: NonNullable<ScanOptions["onEntry"]> = () => false,
+): Promise<ScannedChunk> {
+  const { sizeBytes, salt, position, cursor } = start;
+  const frames = Buffer.from(bytes.buffer, bytes.byteOffset, wholeFramesBytes(bytes));
+  const result = await scanSegment({
+    // The window's first load takes all frames, which are in its memory already.
+    file: { read: (into) => Promise.resolve(into.length) },
+    allocate: () => frames,
+    chunkBytes: frames.length,
+    sizeBytes: position + frames.length,
+    // Runs of emptied entries count with their unpacked size.
+    bytesMax: Math.max(frames.length, limits.replacementStepBytes),
+    salt,
+    position,
+    cursor,
+    onEntry,
+  });
+  const { endPosition, damage } = result;
+  const isDone = endPosition === sizeBytes;
+  const isTorn = result.isDone && result.tornBytes > 0;
+  if (damage.length > 0 || isTorn || (endPosition === position && !isDone))
+    return { bytes, result: undefined };
+  return {
+    bytes: bytes.subarray(0, endPosition - position),
+    result: { ...result, isDone, tornBytes: 0 },
+  };
+}
+
+function wholeFramesBytes(bytes: Uint8Array): number {
+  let at = 0;
+  while (at + 4 <= bytes.length) {
+    const total = claimedFrameBytes(bytes, at);
+    if (total === BAD_FRAME || at + total > bytes.length) break;
+    at += total;
+  }
+  return at;
+}
+
+/** The entries in frames that `scanChunk` has verified. Their payloads are views. */
+export function* entriesIn(frames: Uint8Array): Generator<Entry> {
+  for (let at = 0, total; at < frames.length; at += total) {
+    total = claimedFrameBytes(frames, at);
+    if (frameType(frames, at) === ENTRY_TYPE.emptied)
+      yield* unpackRun(readFrame(frames, at, total));
+    else if (!isFence(frames, at, total)) yield readEntry(frames, at, total);
+  }
+}
+
+export const verifyChunk: Job<ChunkToScan, ScannedChunk> = {
+  name: "log.verify-chunk",
+  run: (chunk) => scanChunk(chunk),
+};

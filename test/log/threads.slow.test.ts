@@ -1,0 +1,176 @@
+/** Merges, rewrites and the scrub with the threads of a server. */
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import type { FaultDisk } from "../../sim/disk/index.ts";
+import { ThreadPool } from "../../src/agent/threads/pool.ts";
+import { ENTRY_TYPE, ProglogError, silentObserver, SPARSE_LEVEL } from "../../src/base/index.ts";
+import type { JobRunner, Observer } from "../../src/base/index.ts";
+import { Extents, excerptOf, removedIn } from "../../src/storage/log/cleanup/table-excerpt.ts";
+import type { TableExcerpt } from "../../src/storage/log/cleanup/table-excerpt.ts";
+import { encodeParts } from "../../src/storage/log/index.ts";
+import type { LogOptions } from "../../src/storage/log/index.ts";
+import * as limits from "../../src/storage/log/limits.ts";
+import { packed } from "../support/compressed.ts";
+import { until } from "../support/until.ts";
+import { ManualClock } from "./manual-clock.ts";
+import { newLog, rigOf } from "./sparse-rig.ts";
+import { DIRECTORY } from "./workload.ts";
+
+const failures: string[] = [];
+const pool = new ThreadPool({
+  observer: { ...silentObserver, log: (_, event) => failures.push(event) },
+});
+after(async () => {
+  await pool.close();
+  assert.deepEqual(failures, [], "the jobs ran in a thread");
+});
+
+const FIRST = `${DIRECTORY}/${"1".padStart(20, "0")}.log`;
+const ROUNDS = 250;
+
+/** Half of the entries are live. `before` gets each job that goes to the pool. */
+async function halfLive(level: number, options: Partial<LogOptions> = {}) {
+  const [names, events] = [new Set<string>(), [] as string[]];
+  const hooks = { before: (_name: string, _input: unknown): void => undefined };
+  const jobs: JobRunner = {
+    async run(job, input, given) {
+      names.add(job.name);
+      hooks.before(job.name, input);
+      return pool.run(job, input, given);
+    },
+  };
+  const observer: Observer = { ...silentObserver, log: (_, event) => events.push(event) };
+  const { disk, log } = await newLog({ segmentBytesMax: 250_000, jobs, observer, ...options });
+  const rig = rigOf(log, level);
+  const fill = async (): Promise<void> => {
+    for (let round = 0; round < ROUNDS; round++) {
+      rig.produce(round % 50 === 0 ? "writer" : undefined, "kept/0", 1, 1_500);
+      rig.produce(undefined, "busy/0", 1, 1_500);
+      if (round % 50 === 1) rig.end("writer", round % 100 === 1 ? "abort" : "commit");
+      if (round % 10 === 0) await rig.commit();
+      if (round % 60 === 0) rig.term += 1;
+    }
+    rig.removeBefore("busy/0", ROUNDS);
+    await rig.commit();
+  };
+  const check = async (): Promise<void> => {
+    await rig.check();
+    assert.equal((await log.repairs.verify()).size, 0);
+  };
+  return { disk, log, rig, names, events, hooks, fill, check };
+}
+
+const bytesOf = (disk: FaultDisk): Buffer => Buffer.from(disk.medium.bytes(FIRST));
+
+function fencesIn(file: Buffer): number[] {
+  const positions: number[] = [];
+  for (let at = 0; at < file.length; at += 8 + file.readUInt32LE(at))
+    if (file[at + 44] === ENTRY_TYPE.fence) positions.push(at);
+  return positions;
+}
+
+for (const [level, work] of [
+  [SPARSE_LEVEL, "merge"],
+  [SPARSE_LEVEL - 1, "rewrite"],
+] as const) {
+  test(`a ${work} in a thread keeps the live records, and writes fences between them`, async () => {
+    const { disk, log, names, fill, check } = await halfLive(level);
+    await fill();
+    await log.retention.reclaim.run();
+    const expected = ["log.survey-chunk", `log.${work}-chunk`, "log.index-chunk"];
+    assert.deepEqual([...names].slice(0, 3), expected);
+    const file = bytesOf(disk);
+    assert.ok(!file.includes("11...."), "busy is gone");
+    assert.ok(fencesIn(file).length > file.length / (2 * limits.replacementStepBytes) + 2);
+    await check();
+  });
+
+  test(`a ${work} whose thread dies changes nothing, and the next one succeeds`, async () => {
+    const { disk, log, hooks, fill, check } = await halfLive(level);
+    await fill();
+    const file = bytesOf(disk);
+    for (const dying of ["survey", work, "index"]) {
+      hooks.before = (name) => {
+        if (name.includes(dying)) throw new ProglogError("UNAVAILABLE", "the thread has ended");
+      };
+      await assert.rejects(log.retention.reclaim.run(), /the thread has ended/);
+      assert.ok(bytesOf(disk).equals(file));
+      assert.ok(!disk.medium.names(DIRECTORY).some((name) => name.endsWith(".tmp")));
+    }
+    hooks.before = () => undefined;
+    await log.retention.reclaim.run();
+    assert.ok(!bytesOf(disk).equals(file));
+    await check();
+  });
+
+  test(`a ${work} continues behind a damaged fence`, async () => {
+    const { disk, log, fill, check } = await halfLive(level);
+    await fill();
+    disk.medium.flipBit(FIRST, 8 * ((fencesIn(bytesOf(disk))[3] as number) + 20));
+    await log.retention.reclaim.run();
+    assert.ok(!bytesOf(disk).includes("11...."));
+    await check();
+  });
+}
+
+test("the proof refuses a merge whose job has dropped live records", async () => {
+  const { disk, log, events, hooks, fill, check } = await halfLive(SPARSE_LEVEL);
+  await fill();
+  const file = bytesOf(disk);
+  hooks.before = (name, input) => {
+    // The lowest offsets of the first partition, which is that of `kept`.
+    if (name === "log.merge-chunk") (input as { excerpt: TableExcerpt }).excerpt.rows.fill(3, 3, 5);
+  };
+  await log.retention.reclaim.run();
+  assert.ok(events.includes("log.merge-proof-failed"));
+  assert.ok(bytesOf(disk).equals(file));
+  await check();
+});
+
+test("a partition that an excerpt lacks does not count as deleted", async () => {
+  const { log, rig } = await halfLive(SPARSE_LEVEL);
+  const excerpt = excerptOf({ topics: log.topics, lowestOffset: 0 }, new Extents().rows());
+  assert.throws(() => removedIn(excerpt).topics.partition(rig.at("kept/0")), /each partition/);
+});
+
+for (const isCompressed of [false, true]) {
+  const where = isCompressed ? "a compressed batch is left to the main thread" : "a thread";
+  test(`an erasure in ${where}`, async () => {
+    const { disk, log, rig, names, fill } = await halfLive(SPARSE_LEVEL - 1);
+    rig.create("secret");
+    const { topicId } = rig.at("secret/0");
+    if (isCompressed) {
+      const batch = packed([{ value: Buffer.from("a") }, { value: Buffer.from("b") }]);
+      rig.put(ENTRY_TYPE.topicRecords, encodeParts([{ topicId, partition: 0, batch }]));
+    } else rig.produce(undefined, "secret/0", 2);
+    await fill();
+    await log.retention.reclaim.run();
+    names.clear();
+    rig.erase("secret/0", 0, 1);
+    await rig.commit();
+    assert.equal(log.retention.reclaimStatus.pendingErasures, 1);
+    await log.retention.reclaim.run();
+    assert.equal(log.retention.reclaimStatus.pendingErasures, 0);
+    assert.deepEqual(
+      [names.has("log.survey-chunk"), names.has("log.rewrite-chunk")],
+      [true, !isCompressed],
+    );
+    assert.ok(bytesOf(disk).includes("10...."));
+  });
+}
+
+test("the scrub in a thread finds a damaged record, and a missing end", async () => {
+  const clock = new ManualClock();
+  const scrubBytesPerSecond = limits.scrubBytesPerSecond;
+  const { disk, log, names, fill } = await halfLive(SPARSE_LEVEL, { clock, scrubBytesPerSecond });
+  await fill();
+  const files = disk.medium.names(DIRECTORY).filter((name) => name.endsWith(".log"));
+  const third = `${DIRECTORY}/${files.toSorted()[2]}`;
+  disk.medium.flipBit(FIRST, 8 * 200_000);
+  disk.medium.resize(third, fencesIn(Buffer.from(disk.medium.bytes(third))).at(-2) as number);
+  await until(() => {
+    clock.advance(limits.scrubThreadStepMs);
+    return log.repairs.damage.length === 2;
+  });
+  assert.deepEqual([...names], ["log.verify-chunk"]);
+});
