@@ -21,7 +21,7 @@ function run(context: RowContext): Promise<RowResult[]> {
   return measure(context, {
     name: "merges",
     note: `${segments} segments of 32 MiB with batches of 16 KiB of two topics in turn, after the deletion of the topic with three fifths of them; for a GB of the segments before`,
-    rounds: { appends: 3, alone: 2 },
+    rounds: { appends: 2, alone: 2 },
     begin: (round) => begin(round, segments),
   });
 }

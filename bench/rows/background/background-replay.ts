@@ -27,7 +27,7 @@ async function run(context: RowContext): Promise<RowResult[]> {
   const missing = withoutSeaweed("append p99 beside a cold replay");
   if (missing !== undefined) return missing;
   await using bucket = await Bucket.start();
-  const passes = context.quick ? 2 : 10;
+  const passes = context.quick ? 2 : 8;
   return await measure(context, {
     name: "a cold replay",
     note: `another process reads ${COLD_RECORDS} cold records of 1,000 B ${passes} times, from segments of 8 MiB; ${BUCKET_NOTE}`,

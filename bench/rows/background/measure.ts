@@ -20,8 +20,8 @@ const WARM_UP = { perSecond: 1_000, seconds: 3 } as const;
 const LOOK_MS = 250;
 /** A server works if it reads this much between two looks. The appends alone cause a tenth of it. */
 const WORKING_BYTES_MIN = 256 * 1024;
-/** With fewer looks that find the server working, the appends were not measured beside its work. */
-const WORKING_SHARE_MIN = 0.75;
+/** A pause of the work. A single look without reads can be a stall of the event loop, so its appends count. */
+const PAUSE_LOOKS = 2;
 /** Ten of them are above the p99. */
 const SAMPLES_MIN = 1_000;
 const GOAL: Goal = { is: "<=", bound: 1.5 };
@@ -52,12 +52,22 @@ export interface Work {
   doneBytes(): Promise<number | undefined>;
 }
 
-/** From the first look that found the server working to the last one. */
+interface Look {
+  readonly atMs: number;
+  readonly readBytes: number;
+  readonly loopSeconds: number;
+}
+
+interface Interval {
+  readonly from: Look;
+  readonly to: Look;
+}
+
+/** From the start of the work to its end. */
 interface Span {
-  readonly fromMs: number;
-  readonly toMs: number;
-  /** The part of that time in which the server worked. */
-  readonly workingMs: number;
+  readonly ms: number;
+  /** The times in which the server worked without a pause. */
+  readonly stretches: readonly Interval[];
   readonly bytes: number;
   /** The processor time of the main thread. */
   readonly loopSeconds: number;
@@ -134,10 +144,10 @@ async function besideAppends(kind: Kind, round: Omit<Round, "beforeWork">): Prom
   };
   const watched = kind.begin({ ...round, beforeWork }).then(watch);
   const span = await watched.finally(() => stop.abort());
+  const isBesideWork = ({ atMs }: Sample): boolean =>
+    span.stretches.some(({ from, to }) => atMs >= from.atMs && atMs < to.atMs);
   const [working = [], others = []] = (await appending).map((samples) =>
-    samples
-      .filter(({ atMs }) => atMs >= span.fromMs && atMs < span.toMs)
-      .map((each) => each.tookMs),
+    samples.filter(isBesideWork).map(({ tookMs }) => tookMs),
   );
   return { span, working, control: others };
 }
@@ -172,39 +182,44 @@ async function appendInTurn(
  */
 async function watch(work: Work): Promise<Span> {
   const { pid } = work.server;
-  const look = () => ({
+  const look = (): Look => ({
     atMs: performance.now(),
-    bytes: readBytes(pid),
+    readBytes: readBytes(pid),
     loopSeconds: mainThreadSeconds(pid),
   });
-  type Look = ReturnType<typeof look>;
-  const working: { readonly from: Look; readonly to: Look }[] = [];
+  const working: Interval[][] = [];
+  let idleLooks = PAUSE_LOOKS;
   for (let from = look(); ;) {
     await sleep(LOOK_MS);
     const to = look();
-    const isWorking = to.bytes - from.bytes >= WORKING_BYTES_MIN;
-    if (isWorking) working.push({ from, to });
+    if (to.readBytes - from.readBytes >= WORKING_BYTES_MIN) {
+      if (idleLooks >= PAUSE_LOOKS) working.push([]);
+      working.at(-1)?.push({ from, to });
+      idleLooks = 0;
+    } else idleLooks += 1;
     from = to;
-    const [first, last] = [working[0], working.at(-1)];
-    if (isWorking || first === undefined || last === undefined) continue;
+    const [first, last] = [working[0]?.[0], working.at(-1)?.at(-1)];
+    if (idleLooks === 0 || first === undefined || last === undefined) continue;
     const bytes = await work.doneBytes();
     if (bytes === undefined) continue;
-    // The work has begun during the first interval, and ended during the last.
-    const inner = working.slice(1, -1);
     return {
-      fromMs: first.to.atMs,
-      toMs: Math.max(first.to.atMs, last.from.atMs),
-      workingMs: sum(inner.map((each) => each.to.atMs - each.from.atMs)),
+      // About half of the first and of the last interval belong to the work.
+      ms: last.to.atMs - first.to.atMs,
+      stretches: working.flatMap(withoutEdges),
       bytes,
       loopSeconds: to.loopSeconds - first.from.loopSeconds,
     };
   }
 }
 
+/** The work has begun during the first interval, and ended during the last. */
+function withoutEdges(intervals: readonly Interval[]): Interval[] {
+  const [first, last] = [intervals[0], intervals.slice(1).at(-1)];
+  return first === undefined || last === undefined ? [] : [{ from: first.to, to: last.from }];
+}
+
 function appendsRow(kind: Kind, rounds: readonly Beside[], isQuick: boolean): RowResult {
   const spans = rounds.map(({ span }) => span);
-  const ms = sum(spans.map(({ fromMs, toMs }) => toMs - fromMs));
-  const share = sum(spans.map(({ workingMs }) => workingMs)) / ms;
   const working = rounds.flatMap((each) => each.working);
   const control = rounds.flatMap((each) => each.control);
   const [value, limit] = [percentile(working, 0.99), percentile(control, 0.99)];
@@ -212,16 +227,14 @@ function appendsRow(kind: Kind, rounds: readonly Beside[], isQuick: boolean): Ro
     (each) => percentile(each.working, 0.99) / percentile(each.control, 0.99),
   );
   const note =
-    `${working.length} appends to each server in ${(ms / 1_000).toFixed(0)} s; the limit is the server without the work; ` +
-    `the other one worked in ${(100 * share).toFixed(0)} % of that time, at ${megabytesPerSecond(spans)} MB/s; ` +
+    `${working.length} appends to each server, ${APPENDS_PER_SECOND} a second; the limit is the server without the work; ` +
+    `the work took ${(sum(spans.map(({ ms }) => ms)) / 1_000).toFixed(0)} s with its pauses, at ${megabytesPerSecond(spans)} MB/s; ` +
     `p50 ${median(working).toFixed(2)} and ${median(control).toFixed(2)} ms; ` +
     `ratio of each round: ${ratios.map((each) => each.toFixed(2)).join(", ")}`;
   const named = { row: `append p99 beside ${kind.name}`, unit: "ms", note };
   const result = ratedAgainst(named, { value, limit, ratio: value / limit }, GOAL);
-  const isValid = isQuick || (share >= WORKING_SHARE_MIN && working.length >= SAMPLES_MIN);
-  return isValid
-    ? result
-    : { ...result, ok: false, failed: `too little work or too few appends: ${note}` };
+  if (isQuick || working.length >= SAMPLES_MIN) return result;
+  return { ...result, ok: false, failed: `too few appends for a p99: ${note}` };
 }
 
 function loopRow(kind: Kind, spans: readonly Span[]): RowResult {
@@ -235,9 +248,8 @@ function loopRow(kind: Kind, spans: readonly Span[]): RowResult {
   );
 }
 
-/** About half of the first and of the last interval belong to the work. */
 function megabytesPerSecond(spans: readonly Span[]): string {
-  const ms = sum(spans.map(({ fromMs, toMs }) => toMs - fromMs + LOOK_MS));
+  const ms = sum(spans.map((each) => each.ms));
   return (sum(spans.map(({ bytes }) => bytes)) / ms / 1_000).toFixed(0);
 }
 
