@@ -294,3 +294,5 @@ export const copyKeptMs = 30_000;
 export const spareSegmentsMin = 2;
 /** Cold segments whose indexes stay in memory. */
 export const coldIndexesMax = 16;
+/** Pairs of a cold segment and a partition whose blocks stay in memory. Each takes up to 25 KB. */
+export const recentBlockListsMax = 64;

@@ -8,10 +8,11 @@ import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
-import { type Block, blocksOf, skipAt } from "./blocks.ts";
+import { type Block, skipAt } from "./blocks.ts";
 import { newDemand } from "./fetcher.ts";
 import type { Chunk, Demand, Fetcher, Span } from "./fetcher.ts";
 import { isInternal, type KeptFile } from "./kept-file.ts";
+import { RecentBlocks } from "./recent-blocks.ts";
 
 /** The factor by which the read-ahead grows while a reader uses it, and the requests into which it is divided. */
 const AHEAD_FACTOR = 4;
@@ -68,6 +69,7 @@ export class ColdReads {
   readonly #readAtMs = new Map<string, number>();
   /** Segments with indexes in memory, least recently used first. */
   readonly #indexed = new Set<Segment>();
+  readonly #recent = new RecentBlocks();
 
   constructor(deps: ColdReadsDeps) {
     this.#deps = deps;
@@ -286,7 +288,7 @@ export class ColdReads {
       this.#indexed.delete(oldest);
     }
     for (let next: number | undefined = from; next !== undefined;) {
-      const blocks: Block[] = await blocksOf(segment, id, next, recordBytes);
+      const blocks: Block[] = await this.#recent.of(segment, id, next, recordBytes);
       yield blocks;
       next = blocks.at(-1)?.end;
     }
