@@ -19,8 +19,8 @@ export const ARCHIVE_BUGS: readonly Mistake[] = [
   {
     name: "head-before-pack",
     file: "src/storage/archive/catalog/catalog.ts",
-    find: "await retry(() => store.put(key, body, { signal }));",
-    replace: "void store.put(key, body, { signal }).catch(() => undefined);",
+    find: "await retry(() => putObject(store, named, signal));",
+    replace: "void putObject(store, named, signal).catch(() => undefined);",
     why: "a pack is listed before it is stored",
   },
   {
