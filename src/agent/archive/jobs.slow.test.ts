@@ -188,6 +188,14 @@ describe("the jobs of an archive", () => {
     assert.ok(objects.get(tail.key)?.equals(expected));
   });
 
+  test("upload no other frames than those that the row was built from", async (t) => {
+    const { ran, store, pack } = await rig(t);
+    const built = await pack(1, 40);
+    const inFiles = built.inFiles ?? assert.fail();
+    await putObject(store, { ...built, inFiles: { ...inFiles, checksum: 0 } }, undefined);
+    assert.deepEqual(ran, ["archive.pack"]);
+  });
+
   test("leave rejected credentials to the event loop, and pass on a failure of the store", async (t) => {
     const { objects, s3, bucket, store, pack } = await rig(t);
     const built = await pack(1, 40);
