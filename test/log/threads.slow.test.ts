@@ -81,7 +81,10 @@ for (const [level, work] of [
     assert.deepEqual([...names].slice(0, 3), expected);
     const file = bytesOf(disk);
     assert.ok(!file.includes("11...."), "busy is gone");
-    assert.ok(fencesIn(file).length > file.length / (2 * limits.replacementStepBytes) + 2);
+    assert.ok(
+      fencesIn(file).length > file.length / (2 * limits.replacementStepBytes) + 2,
+      "fences",
+    );
     await check();
   });
 
@@ -108,7 +111,7 @@ for (const [level, work] of [
     await fill();
     disk.medium.flipBit(FIRST, 8 * ((fencesIn(bytesOf(disk))[3] as number) + 20));
     await log.retention.reclaim.run();
-    assert.ok(!bytesOf(disk).includes("11...."));
+    assert.ok(!bytesOf(disk).includes("11...."), "busy is gone");
     await check();
   });
 }
@@ -122,7 +125,7 @@ test("the proof refuses a merge whose job has dropped live records", async () =>
     if (name === "log.merge-chunk") (input as { excerpt: TableExcerpt }).excerpt.rows.fill(3, 3, 5);
   };
   await log.retention.reclaim.run();
-  assert.ok(events.includes("log.merge-proof-failed"));
+  assert.ok(events.includes("log.merge-proof-failed"), events.join());
   assert.ok(bytesOf(disk).equals(file));
   await check();
 });
