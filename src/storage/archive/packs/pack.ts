@@ -45,7 +45,7 @@ export interface Pack {
   readonly forgottenIndex: number;
   /** Set if a job has built it. It can then get no other name. */
   readonly name?: RowName;
-  named(name: RowName): NamedPack;
+  readonly named: (name: RowName) => NamedPack;
 }
 
 export interface NamedPack {
