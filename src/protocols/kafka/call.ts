@@ -90,6 +90,8 @@ export class KafkaCall {
   readonly connection: ConnectionState;
   /** Aborted when the answer must not wait any longer: the connection or the server closes. */
   readonly ending: AbortSignal;
+  /** The size of this request with its length. A buffer of that size has no other request. */
+  readonly frameBytes: number;
   /** The memory of this request. */
   readonly memory: RequestMemory;
 
@@ -98,6 +100,7 @@ export class KafkaCall {
     login: KafkaLogin,
     request: Pick<KafkaCall, "version" | "clientId" | "clientHost" | "connection" | "ending"> & {
       readonly api: KafkaApiName;
+      readonly frameBytes: number;
       readonly memory: RequestMemory;
     },
   ) {
@@ -109,6 +112,7 @@ export class KafkaCall {
     this.clientHost = request.clientHost;
     this.connection = request.connection;
     this.ending = request.ending;
+    this.frameBytes = request.frameBytes;
     this.memory = request.memory;
   }
 

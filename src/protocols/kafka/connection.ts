@@ -1,5 +1,5 @@
 import type { Socket } from "node:net";
-import { assert, Deque, invalid, ProglogError, reportLimit } from "#base";
+import { assert, Deque, freeChunk, invalid, ProglogError, reportLimit } from "#base";
 import type { CallKind, CallObserver, ObservedCall } from "#base";
 import type { Account } from "#server/service";
 import { AppendQueue } from "./append-queue.ts";
@@ -171,7 +171,9 @@ export class KafkaConnection {
     if (this.#ending.signal.aborted) return;
     this.#account.hold(chunk.length);
     if (this.#arriving?.mayArrive === true) this.#frames.gather();
+    const isCopied = this.#frames.copies(chunk);
     this.#frames.add(chunk);
+    if (isCopied) freeChunk(chunk);
     this.#proceed();
   }
 
@@ -450,6 +452,7 @@ export class KafkaConnection {
       clientHost: this.#clientHost,
       connection: this.#state,
       ending: this.#ending.signal,
+      frameBytes: Frames.LENGTH_BYTES + exchange.bytes,
       memory,
     });
     const answer = request.answer(call);

@@ -27,6 +27,11 @@ export class Frames {
     return this.#received;
   }
 
+  /** Whether `add` would copy all of this chunk, and keep no view of it. */
+  copies({ length }: Buffer): boolean {
+    return this.#received + length <= (this.#whole?.length ?? 0);
+  }
+
   add(chunk: Buffer): void {
     const whole = this.#whole;
     if (whole === undefined) {

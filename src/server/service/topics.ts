@@ -63,7 +63,8 @@ export interface Topics {
 
   /**
    * Appends one RecordBatch (magic 2) and validates it. The log takes ownership of the array and
-   * writes base offset and leader epoch into it, so the caller must not use it again.
+   * writes base offset and leader epoch into it, so the caller must not use it again. After a success,
+   * the caller may free it, unless the batch is compressed or for `default`.
    */
   appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
 

@@ -64,6 +64,11 @@ export class PeerFrameReader {
     return this.#frame !== undefined;
   }
 
+  /** Whether `read` would copy all of this chunk, and return no view of it. */
+  copies({ length }: Uint8Array): boolean {
+    return this.#frameBytes + length <= (this.#frame?.length ?? 0);
+  }
+
   /**
    * Returns the bodies that are complete with this chunk. Throws `UNAVAILABLE` if the data is
    * invalid; the connection must then be closed.

@@ -1,5 +1,5 @@
 import type { Socket } from "node:net";
-import { ProglogError } from "#base";
+import { freeChunk, ProglogError } from "#base";
 import type { Clock } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -57,7 +57,9 @@ export class IncomingConnection {
       if (this.#reason !== undefined) return;
       this.#silentChecks = 0;
       this.#heardAt = clock.monotonic();
+      const isCopied = this.#reader.copies(chunk);
       this.#drain(this.#reader.read(chunk));
+      if (isCopied) freeChunk(chunk);
       if (this.#reader.isGathering) this.#showLife();
     });
     socket.on("error", (error) => this.cut(error.message));

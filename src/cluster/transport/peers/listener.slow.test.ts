@@ -5,6 +5,7 @@ import type { Socket } from "node:net";
 import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
 import fc from "fast-check";
+import { watchFreedBuffers } from "../../../../test/support/freed-buffers.ts";
 import { putU32, silentObserver } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -386,6 +387,22 @@ describe("invalid data", () => {
     other.destroy();
     second.destroy();
     await server.close();
+  });
+
+  test("the chunks of large frames are freed, but not those that have small frames", async (t) => {
+    const server = await listening(t);
+    const socket = await greeted(server, hello);
+    const freed = watchFreedBuffers(t);
+    const sizes = [10, 1_000_000, 20, 300_000, 30];
+    socket.write(Buffer.concat(sizes.flatMap((bytes) => fetched(bytes).parts)));
+    await until(() => server.received.length === sizes.length);
+    const entries = server.received.flatMap((each) => ("entries" in each ? each.entries : []));
+    assert.deepEqual(
+      entries.map(({ payload }) => Buffer.from(payload)),
+      sizes.map((bytes) => Buffer.from(recordsEntry(1, bytes).payload)),
+    );
+    assert.ok(freed.reduce((sum, bytes) => sum + bytes, 0) > 1_000_000);
+    socket.destroy();
   });
 
   test("a large frame on a slow link arrives, and pongs are sent meanwhile", async (t) => {

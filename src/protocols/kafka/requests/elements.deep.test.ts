@@ -137,6 +137,7 @@ async function ask<T extends ApiTable>(
   const ending = new AbortController().signal;
   const call = new KafkaCall(services, {} as never, {
     memory: new RequestMemory(memory, account),
+    frameBytes: 0,
     api: api.name as KafkaApiName,
     version,
     clientId: "",

@@ -5,6 +5,9 @@ import {
   BATCH_PREFIX_BYTES,
   batchCodec,
   checkBatchChecksum,
+  DEFAULT_TOPIC_ID,
+  freeBuffer,
+  isCompressed,
   isInternalName,
   isTransactionalBatch,
   hasAppendTimes,
@@ -59,6 +62,7 @@ export async function produce(
   const waitMs = timeoutMs > 0 ? timeoutMs : limits.kafkaWaitMsMax;
   const timeout = call.connection.timeouts.join(waitMs);
   const responses: Topics[number][] = [];
+  const inUse = new Set<Uint8Array | null>();
   try {
     const { appends, client } = call.connection;
     const { signal } = timeout;
@@ -70,6 +74,7 @@ export async function produce(
           // The client sends these batches again on another connection, and they must not follow its later ones.
           const lost = client.isConnected ? undefined : KAFKA_ERROR.requestTimedOut;
           const log = refusal ?? lost ?? partitionOf(call, topic, index, access);
+          if (!isCopied(records, log)) inUse.add(records);
           const sent = { topic: topic ?? topicId, index, records, transaction, timeout: signal };
           return append(call, log, sent);
         }),
@@ -82,13 +87,30 @@ export async function produce(
   } finally {
     timeout.leave();
   }
-  if (acks !== NO_ANSWER) return { responses };
   const failed = responses
     .flatMap(({ partitionResponses }) => partitionResponses)
     .find(({ errorCode }) => errorCode !== KAFKA_ERROR.none);
+  // After a timeout, the log may still append a batch.
+  if (failed === undefined && inUse.size === 0) freeBatches(request, call);
+  if (acks !== NO_ANSWER) return { responses };
   if (failed === undefined) return undefined;
   const reason = failed.errorMessage ?? `error ${failed.errorCode}`;
   throw new ProglogError("INVALID_ARGUMENT", `a batch with acks=0 was rejected: ${reason}`);
+}
+
+/**
+ * Whether nothing reads a batch after it is appended. The log copies it into an entry, except for `default`. A
+ * decompression that was abandoned may still read its input on another thread.
+ */
+function isCopied(batch: Uint8Array | null, log: PartitionReader | number): boolean {
+  if (batch === null || typeof log === "number") return false;
+  return log.topicId !== DEFAULT_TOPIC_ID && !isCompressed(batch);
+}
+
+/** All batches are views of the buffer of the request, which can have further requests. */
+function freeBatches({ topicData }: RequestOf<typeof PRODUCE>, { frameBytes }: KafkaCall): void {
+  const buffer = topicData[0]?.partitionData[0]?.records?.buffer;
+  if (buffer?.byteLength === frameBytes) freeBuffer(buffer);
 }
 
 /** The partition, or the error code for the client. `topic` is undefined if no topic has the id. */

@@ -1,0 +1,19 @@
+/** ES2024. Node 20 does not have it, and leaves all buffers to the garbage collector. */
+interface Transferable {
+  transfer?(bytes: number): unknown;
+}
+
+/**
+ * Frees the memory of a buffer now. All its views become empty, so the caller must be its only owner.
+ *
+ * V8 starts a collection after every few megabytes of new buffers, and freed ones do not count. The allocator
+ * also returns the same memory next, which is still in the processor's cache and causes no page faults.
+ */
+export function freeBuffer(buffer: ArrayBufferLike): void {
+  (buffer as Transferable).transfer?.(0);
+}
+
+/** Frees a chunk from a socket whose bytes were copied, unless its buffer has other bytes too. */
+export function freeChunk({ buffer, length }: Uint8Array): void {
+  if (length === buffer.byteLength) freeBuffer(buffer);
+}
