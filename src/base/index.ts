@@ -15,6 +15,7 @@ export * from "./assert.ts";
 export { BackgroundLoop } from "./background-loop.ts";
 export * from "./http/basic-auth.ts";
 export * from "./bytes.ts";
+export { crc32Concat } from "./crc32-concat.ts";
 export { freeBuffer, freeChunk } from "./free-buffer.ts";
 export { cached } from "./cached.ts";
 export * from "./clock.ts";

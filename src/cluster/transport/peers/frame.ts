@@ -3,7 +3,7 @@
  * (over the four bytes of the length and everything after the checksum), then the body.
  */
 import { crc32 } from "node:zlib";
-import { getU32, ProglogError, putU32 } from "#base";
+import { crc32Concat, getU32, ProglogError, putU32 } from "#base";
 
 export const FRAME_HEAD_BYTES = 8;
 /**
@@ -24,16 +24,23 @@ export interface Frame {
 
 /**
  * Creates a frame from the parts of its body. The first part must have `FRAME_HEAD_BYTES` free at
- * the start.
+ * the start. Later parts whose CRC-32 is `known` are not read.
  */
-export function sealFrame(parts: readonly [Uint8Array, ...Uint8Array[]]): Frame {
+export function sealFrame(
+  parts: readonly [Uint8Array, ...Uint8Array[]],
+  known?: ReadonlyMap<Uint8Array, number>,
+): Frame {
   const [first, ...others] = parts;
   let bytes = 0;
   for (const part of parts) bytes += part.length;
   putU32(first, 0, bytes - FRAME_HEAD_BYTES);
   let checksum = crc32(first.subarray(FRAME_HEAD_BYTES), crc32(first.subarray(0, 4)));
-  // Node 20 can return 0 for an empty array, regardless of the previous checksum.
-  for (const part of others) if (part.length > 0) checksum = crc32(part, checksum);
+  for (const part of others) {
+    const own = known?.get(part);
+    if (own !== undefined) checksum = crc32Concat(checksum, own, part.length);
+    // Node 20 can return 0 for an empty array, regardless of the previous checksum.
+    else if (part.length > 0) checksum = crc32(part, checksum);
+  }
   putU32(first, 4, checksum);
   return { parts, bytes };
 }

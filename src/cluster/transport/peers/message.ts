@@ -30,6 +30,8 @@ export interface LogWire {
   readonly headerBytes: number;
   /** Writes the header of `entry` at `at`. The payload follows unchanged. */
   writeHeader(into: Uint8Array, at: number, entry: Entry): void;
+  /** The CRC-32 of the payload alone, computed from the header at `at`. */
+  payloadChecksum(bytes: Uint8Array, at: number): number;
   /** Reads and verifies the entry at `at`, and returns its end. Throws `ProglogError`. */
   read(bytes: Uint8Array, at: number): { readonly entry: Entry; readonly end: number };
   /** Encodes the data of a snapshot. */

@@ -301,6 +301,14 @@ describe("the handshake", () => {
     fc.assert(random, { numRuns: 2_000 });
   });
 
+  test("a large payload that changes in memory after its first checksum fails the check of the frame", () => {
+    const entry = recordsEntry(1, 100_000);
+    const message = { kind: "fetchedEntries", ...ENDS, request: 1, entries: [entry] } as const;
+    assert.equal(bodiesOf(bytesOf(message)).length, 1);
+    entry.payload[50_000] = ~(entry.payload[50_000] as number);
+    assert.throws(() => bodiesOf(bytesOf(message)), /a frame has a wrong checksum/);
+  });
+
   test("a frame created from several parts equals one created from a single part", () => {
     const [one, two] = [new Uint8Array(12).fill(1), new Uint8Array(5).fill(2)];
     const apart = Buffer.concat(sealFrame([one.slice(), two]).parts);

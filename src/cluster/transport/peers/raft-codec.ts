@@ -160,6 +160,7 @@ export class RaftCodec {
       bytes += headerBytes + (isSmall(payload) ? payload.length : 0);
     const copied = headOf(head, bytes, entries.length);
     const parts: [Uint8Array, ...Uint8Array[]] = [copied];
+    let checksums: Map<Uint8Array, number> | undefined;
     let from = 0;
     let at = copied.length - bytes;
     for (const entry of entries) {
@@ -174,10 +175,11 @@ export class RaftCodec {
       if (from === 0) parts[0] = copied.subarray(0, at);
       else parts.push(copied.subarray(from, at));
       parts.push(payload);
+      (checksums ??= new Map()).set(payload, this.#wire.payloadChecksum(copied, at - headerBytes));
       from = at;
     }
     if (from > 0 && at > from) parts.push(copied.subarray(from, at));
-    return sealFrame(parts);
+    return sealFrame(parts, checksums);
   }
 
   /**

@@ -1,6 +1,7 @@
 import { crc32 } from "node:zlib";
 import {
   assert,
+  crc32Concat,
   ENTRY_TYPE,
   FEATURE_LEVEL_MAX,
   FILE_ONLY_TYPES,
@@ -78,6 +79,12 @@ export function writeEntryHeader(into: Uint8Array, at: number, entry: Entry): vo
     keepChecksum(entry, checksum);
   }
   putU32(into, at + AT.checksum, checksum);
+}
+
+/** The CRC-32 of an entry's payload alone, computed from its header at `at`. The payload is not read. */
+export function payloadChecksum(bytes: Uint8Array, at: number): number {
+  const ofHeader = frameChecksum(bytes, at, at + ENTRY_HEADER_BYTES);
+  return crc32Concat(ofHeader, getU32(bytes, at + AT.checksum), getU32(bytes, at) - LENGTH_MIN);
 }
 
 function keepChecksum(entry: Entry, checksum: number): void {

@@ -5,6 +5,7 @@ import {
   claimedFrameBytes,
   ENTRY_HEADER_BYTES,
   frameIsIntact,
+  payloadChecksum,
   readEntry,
   SALT_BYTES,
   writeEntryHeader,
@@ -15,6 +16,7 @@ import type { PrefixMarker } from "./side-file.ts";
 interface LogWire {
   readonly headerBytes: number;
   writeHeader(into: Uint8Array, at: number, entry: Entry): void;
+  payloadChecksum(bytes: Uint8Array, at: number): number;
   read(bytes: Uint8Array, at: number): { readonly entry: Entry; readonly end: number };
   encodeMarker(marker: unknown): Uint8Array;
   decodeMarker(bytes: Uint8Array): PrefixMarker;
@@ -28,6 +30,7 @@ interface LogWire {
 export const logWire: LogWire = {
   headerBytes: ENTRY_HEADER_BYTES,
   writeHeader: writeEntryHeader,
+  payloadChecksum,
 
   /**
    * Reads the entry at `at`; its payload is a view. Throws `UNAVAILABLE` if it was corrupted,
