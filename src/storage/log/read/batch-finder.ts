@@ -53,6 +53,8 @@ const GAP_BYTES_MAX = 64 * 1024;
 const RUN_BYTES_MAX = 256 * 1024;
 /** Runs of rows that are read concurrently. */
 const RUNS_MAX = 8;
+/** A larger batch does not fit into what is read behind a row if its size is not known. */
+const ROW_READ_BYTES = 2 * baseLimits.indexIntervalBytes;
 /** After this many segments without a batch, a binary search for the next one is cheaper. */
 const EMPTY_SEGMENTS_MAX = 8;
 
@@ -361,6 +363,12 @@ class Found {
     return this.#maxBytes - this.#bytes;
   }
 
+  /** The size of the last batch if that was large, or 0. A busy producer fills each batch to the same size. */
+  get largeBytes(): number {
+    const bytes = this.batches.at(-1)?.batch.length ?? 0;
+    return bytes > ROW_READ_BYTES && bytes <= baseLimits.batchBytesMax ? bytes : 0;
+  }
+
   /** The offset at which the room ends, if further records are as large as those that were found. */
   get expectedEnd(): number {
     const [first] = this.batches;
@@ -402,7 +410,9 @@ class Found {
     this.batches.push(keeps === "copy" ? { ...batch, batch: Buffer.from(batch.batch) } : batch);
     this.#bytes += length;
     this.next = batch.to;
-    this.#isFull = this.next >= this.#limitOffset || this.#bytes >= this.#maxBytes;
+    // Another large batch would be read and checked only to find that it does not fit.
+    const hasRoom = this.roomBytes >= Math.max(1, this.largeBytes);
+    this.#isFull = this.next >= this.#limitOffset || !hasRoom;
     return !this.#isFull;
   }
 
@@ -432,7 +442,9 @@ async function readSegment(segment: BatchFile, id: PartitionId, found: Found): P
     const rows = await segment.partRows(id, before, ROWS_MAX);
     for (let at = 0; at < rows.length;) {
       const runs = runsOf(wantedOf(rows.slice(at), found)).slice(0, RUNS_MAX);
-      const reads = runs.map((run, i) => readRun(segment, run, id, found.onRead, i > 0));
+      const reads = runs.map((run, i) =>
+        readRun(segment, run, id, found.onRead, i > 0, found.largeBytes),
+      );
       for (const { batches, isDamaged, isPostponed } of await Promise.all(reads)) {
         for (const batch of batches) if (!found.take(batch)) return;
         if (isPostponed) break;
@@ -479,7 +491,9 @@ async function readSparse(segment: Segment, id: PartitionId, found: Found): Prom
  * The first rows, as far as their batches probably fit; at least one. The index has no sizes. But
  * the batches before a row are at most as large as its distance, and usually as large as those before.
  */
-function wantedOf(rows: readonly PartRow[], { roomBytes, expectedEnd }: Found): readonly PartRow[] {
+function wantedOf(rows: readonly PartRow[], found: Found): readonly PartRow[] {
+  const { roomBytes, expectedEnd, largeBytes } = found;
+  if (largeBytes > 0) return rows.slice(0, Math.max(1, Math.floor(roomBytes / largeBytes)));
   const end = (rows[0] as PartRow).position + roomBytes;
   const count = rows.findIndex(({ position, offset }) => position >= end && offset >= expectedEnd);
   return count < 0 ? rows : rows.slice(0, Math.max(1, count));
@@ -557,7 +571,8 @@ export interface RunRead {
 
 /**
  * The batches of a partition that belong to these rows, up to the first damaged frame. A read that `isAhead` may
- * not be needed, and many run at once, so it loads no large frame.
+ * not be needed, and many run at once, so it loads no large frame. If the last row has a batch of about
+ * `expectedBytes`, one disk call is enough.
  */
 export function readRun(
   segment: BatchFile,
@@ -565,15 +580,16 @@ export function readRun(
   id: PartitionId,
   onRead?: (bytes: number) => void,
   isAhead = false,
+  expectedBytes = 0,
 ): Promise<RunRead> {
   const first = (run[0] as PartRow).position;
   const last = (run.at(-1) as PartRow).position;
-  const chunkBytes = 2 * baseLimits.indexIntervalBytes;
-  onRead?.(last - first + chunkBytes);
+  const loadEnd = last + expectedBytes + ROW_READ_BYTES;
+  onRead?.(last - first + ROW_READ_BYTES);
   return segment.withFile(async (file) => {
     const { sizeBytes } = segment;
-    const window = new FileWindow(file, sizeBytes, chunkBytes);
-    await window.load(first, Math.max(0, Math.min(last + chunkBytes, sizeBytes) - first));
+    const window = new FileWindow(file, sizeBytes, ROW_READ_BYTES);
+    await window.load(first, Math.max(0, Math.min(loadEnd, sizeBytes) - first));
     const batches: FoundBatch[] = [];
     for (const [i, row] of run.entries()) {
       const rowEnd = row.position + baseLimits.indexIntervalBytes;

@@ -152,6 +152,7 @@ for (const { valueBytes, othersBytes } of [
   test(`batches of ${valueBytes} bytes, ${othersBytes} apart, are read from the disk about once`, () =>
     withDirectory(async (directory) => {
       let readBytes = 0;
+      let reads = 0;
       const disk: Disk = {
         ...realDisk,
         async open(path, mode) {
@@ -159,6 +160,7 @@ for (const { valueBytes, othersBytes } of [
           const read = file.read.bind(file);
           file.read = (into, position) => {
             readBytes += into.length;
+            reads += 1;
             return read(into, position);
           };
           return file;
@@ -173,10 +175,14 @@ for (const { valueBytes, othersBytes } of [
         if (othersBytes > 0) produce(log, [[other, ["y".repeat(othersBytes)]]]);
       }
       await commit(log);
-      readBytes = 0;
+      readBytes = reads = 0;
       const values = await valuesOf(log, "orders", 0, 512 * 1024);
       assert.equal(values.length, topicBytes / valueBytes);
       assert.ok(readBytes < 1.4 * topicBytes, `${readBytes} bytes were read for ${topicBytes}`);
+      // Without others between them, all batches of a read are requested before the size of one is known.
+      if (othersBytes === 0) return;
+      assert.ok(readBytes < 1.2 * topicBytes, "no batch is read that does not fit");
+      assert.ok(reads < 1.6 * values.length, `${reads} reads for ${values.length} batches`);
     }));
 }
 
