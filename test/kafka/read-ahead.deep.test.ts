@@ -80,3 +80,37 @@ test("a consumer gets every batch, and none that was removed after it was read a
   assert.equal((await fetch(9)).errorCode, KAFKA_ERROR.offsetOutOfRange);
   assert.equal(memory.aheadBytes, 0);
 });
+
+test("an answer leaves out a partition if only a part of what was read ahead would fit", async (t) => {
+  const agent = await startServer(t, { kafkaPort: "auto" });
+  using client = await KafkaClient.open(agent.kafkaAddress ?? "");
+  const topics = [{ name: "t", numPartitions: 2, replicationFactor: -1 }];
+  await client.ask(CREATE_TOPICS, 4, { topics, timeoutMs });
+  const records = encodeBatch([{ value: Buffer.alloc(VALUE_BYTES / 2) }], { nowMs: Date.now() });
+  const partitionData = [0, 1].map((index) => ({ index, records }));
+  for (let offset = 0; offset < BATCHES; offset++) {
+    await client.ask(PRODUCE, 9, {
+      acks: -1,
+      timeoutMs,
+      topicData: [{ name: "t", partitionData }],
+    });
+  }
+  /** The number of batches of each partition, of which the client takes two at a time. */
+  const fetch = async (offsets: readonly number[], batchesMax: number): Promise<number[]> => {
+    const partitionMaxBytes = 2 * records.length;
+    const partitions = offsets.map((fetchOffset, partition) => ({
+      partition,
+      fetchOffset,
+      partitionMaxBytes,
+    }));
+    const request = { maxBytes: batchesMax * records.length, topics: [{ topic: "t", partitions }] };
+    const { responses } = await client.ask(FETCH, 12, request);
+    return (responses[0]?.partitions ?? []).map(
+      (each) => (each.records?.length ?? 0) / records.length,
+    );
+  };
+  for (const offset of [0, 2]) assert.deepEqual(await fetch([offset, offset], 4), [2, 2]);
+  await until(() => memory.aheadBytes > 2 * VALUE_BYTES && memory.aheadBytes < 4 * VALUE_BYTES);
+  assert.deepEqual(await fetch([4, 4], 3), [2, 0]);
+  assert.deepEqual(await fetch([6, 4], 2), [0, 2]);
+});

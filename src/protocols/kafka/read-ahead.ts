@@ -100,6 +100,13 @@ export class ReadAhead {
     return isCurrent(range) ? batches : undefined;
   }
 
+  /** The size of the batches that `take` would return at once. */
+  readyBytes(log: PartitionReader, offset: number): number {
+    const range = this.#ranges.get(log);
+    if (range?.offset !== offset) return 0;
+    return range.batches?.reduce((sum, { length }) => sum + length, 0) ?? 0;
+  }
+
   drop(log: PartitionReader): void {
     const range = this.#ranges.get(log);
     if (range === undefined) return;

@@ -163,6 +163,11 @@ class Reads {
     for (const read of this.#all) {
       if (this.#isFull) return;
       if (!read.hasMore) continue;
+      // What does not fit would be dropped and read again. The next fetch begins with this partition.
+      if (this.#bytes >= Math.max(1, this.#minBytes) && read.aheadBytes > this.#freeBytes) {
+        this.#isFull = true;
+        return;
+      }
       if (++count % limits.kafkaElementsPerTurn === 0) await ownTurn(this.#subject);
       const missingBytes = await this.#advance(read, this.#bytes === 0 ? Infinity : endMs);
       if (missingBytes === 0) continue;
@@ -348,6 +353,11 @@ class Read {
   /** What is left of the client's limit for this partition. */
   get freeBytes(): number {
     return this.#bytesMax - this.#bytes;
+  }
+
+  /** The size of its next batches if they were read ahead, or 0. */
+  get aheadBytes(): number {
+    return this.#log === undefined ? 0 : this.#ahead.readyBytes(this.#log, this.#next);
   }
 
   /** Towards `minBytes`. As in Kafka, a partition with more records than its limit counts as the limit. */
