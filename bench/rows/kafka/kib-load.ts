@@ -14,8 +14,8 @@ const RETENTION_MS = 3_000;
 const RETENTION_CHECK_MS = 10_000;
 /** The measured time has a whole number of passes of retention. */
 const TIMES = {
-  whole: { warmUpMs: 15_000, forMs: 2 * RETENTION_CHECK_MS },
-  quick: { warmUpMs: 15_000, forMs: RETENTION_CHECK_MS },
+  whole: { warmUpMs: 20_000, forMs: 2 * RETENTION_CHECK_MS },
+  quick: { warmUpMs: 20_000, forMs: RETENTION_CHECK_MS },
 } as const;
 /** Kafka deletes only closed segments, and would keep their files for a minute. */
 const EXPIRING = [
@@ -48,7 +48,7 @@ export interface Flood {
 
 /**
  * One uninterrupted measurement. In alternating rounds, a server would free the space of its records during the round of
- * the other one. Throws if no space was freed, or if the permanent topic lacks a record.
+ * the other one. Throws if the permanent topic lacks a record.
  */
 export async function flood(
   java: KafkaDriver,
@@ -65,7 +65,6 @@ export async function flood(
   const { perSecond, count, keptCount } = await java.flood(address, names, times);
   const grownMB = (allocatedBytes(folder) - bytesBefore) / 1e6;
   const freedPercent = 100 * (1 - grownMB / (replicas * count * RECORD_MB));
-  if (freedPercent <= 0) throw new Error(`retention has freed no space in ${folder}`);
   await java.checkCommitted(address, names.kept, keptCount);
   return { mbPerSecond: perSecond * RECORD_MB, freedPercent };
 }
@@ -90,5 +89,7 @@ export function floodResult(
     `at the end, ${ours.freedPercent.toFixed(0)} % of the data had left our disk, and ${theirs.freedPercent.toFixed(0)} % Kafka's; ` +
     `ours fsyncs; ${kafka}`;
   const measured = paired(ours.mbPerSecond, theirs.mbPerSecond);
-  return ratedAgainst({ row, unit: UNIT, note }, measured, { is: ">=", bound: ratioMin });
+  const result = ratedAgainst({ row, unit: UNIT, note }, measured, { is: ">=", bound: ratioMin });
+  // A server that has freed no space has done less work than the row claims.
+  return ours.freedPercent > 0 ? result : { ...result, ok: false };
 }
