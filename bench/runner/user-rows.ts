@@ -80,6 +80,26 @@ export const USER_ROWS: readonly UserRow[] = [
     against: "Kafka",
   },
   {
+    row: "Kafka's client, produce, 1 KiB with retention, against Kafka with an fsync per append",
+    what: "Kafka's Java client appends 1 KiB to 12 partitions, with retention",
+    against: "Kafka with an fsync per append",
+  },
+  {
+    row: "Kafka's client, produce, 1 KiB with retention, against Kafka without fsync",
+    what: "Kafka's Java client appends 1 KiB to 12 partitions, with retention",
+    against: "Kafka without fsync, its default",
+  },
+  {
+    row: "3 replicas, Kafka's client, produce, 1 KiB with retention",
+    what: "three servers, Kafka's Java client appends 1 KiB to 12 partitions, with retention",
+    against: "three of Kafka, with fsync",
+  },
+  {
+    row: "Kafka's client, consume, 1 KiB, against Kafka",
+    what: "Kafka's Java client reads 1 KiB from 12 partitions",
+    against: "Kafka",
+  },
+  {
     row: "produce, durable, 100 B, against Redis Streams",
     what: "`client.producer()`",
     against: "Redis Streams",
