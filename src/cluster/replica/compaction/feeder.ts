@@ -17,6 +17,8 @@ export class Feeder {
   readonly #fullBytes: number;
   #sources = emptySourceBuffer();
   #openedBytes = 0;
+  /** Also for the small rest of a pass: the event loop has not compiled that code, and its steps would be long. */
+  #usesThread = false;
 
   constructor(deps: Pick<CompactorDeps, "codecs" | "jobs" | "limits">, steps: Steps) {
     this.#deps = deps;
@@ -59,8 +61,9 @@ export class Feeder {
     const { start, end, bytes } = sources;
     const input = { sources, inflatedBytesMax: this.#fullBytes, ...fields };
     let output: Output;
-    // A whole job would block the event loop for too long.
-    if (jobs === sameThread || end < JOB_STEPS.threadMin * limits.stepBytes) {
+    // On the event loop, a whole job would take too long.
+    this.#usesThread ||= jobs !== sameThread && end >= JOB_STEPS.threadMin * limits.stepBytes;
+    if (!this.#usesThread) {
       output = await job.run(input, codecs, this.#steps);
     } else {
       const options = { transfer: [bytes.buffer, ...transfer] };
