@@ -81,6 +81,7 @@ export class KeyTable {
   #slotHash = 0;
 
   constructor(state: KeyTableState) {
+    assert(state.slotMemory.byteLength > 0, "the table is neither freed nor in another thread");
     this.#state = state;
     this.#positionMask = -1 >>> Math.clz32(state.wordsMax);
     this.#seeds = Int32Array.from(state.seeds);
