@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 
+import { JOBS } from "../../src/agent/threads/jobs.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
 import { DEFINITIONS } from "../../src/server/telemetry/index.ts";
 import { commitOffsets } from "../support/consumer-groups.ts";
@@ -94,6 +95,7 @@ describe("log events in docs/reference/events.md", () => {
   // Background jobs and the settings of topics have names of the same form.
   const jobs = source.matchAll(/new (?:BackgroundLoop\(\{\s*name: |CleanupLoop\([^"]*)"([^"]+)"/g);
   for (const [, job] of jobs) literals.delete(job);
+  for (const { name } of JOBS) literals.delete(name);
   for (const setting of ["retention.ms", "retention.bytes", "compaction.enabled"])
     literals.delete(setting);
   /** Event names with a variable part, such as `member.${kind}`, as patterns. */
