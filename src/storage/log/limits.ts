@@ -153,7 +153,7 @@ export const rewriteStepMax: StepLimit = { entries: 4_096, bytes: 8 * MiB };
 /** The same for a step in another thread. Each costs the event loop several calls, and delays the thread's other jobs. */
 export const threadStepAtRest: StepLimit = { entries: 8_192, bytes: 4 * MiB };
 export const threadStepMax: StepLimit = { entries: 16_384, bytes: 8 * MiB };
-/** A smaller chunk stays on the event loop, where it takes about 1 ms if its entries are small. */
+/** A smaller chunk stays on the event loop, so that little work starts no thread. */
 export const threadChunkBytesMin: number = 64 * KiB;
 export interface StepLimit {
   readonly entries: number;
