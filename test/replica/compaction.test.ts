@@ -364,7 +364,7 @@ for (const phase of ["marking", "copying"] as const) {
   }
 }
 
-/** With these limits, jobs take 4 KiB, and a thread gets those from 1 KiB. */
+/** With these limits, jobs take 8 KiB, and a thread gets those from 1 KiB. */
 const SMALL_JOBS = { stepBytes: 256, batchBytesMax: 500, bytesPerSecond: 0, spanRecordsMin: 8 };
 /** 100 batches with 300 of 400 keys twice, and tombstones. */
 const MANY = Array.from({ length: 100 }, (_, batch) =>

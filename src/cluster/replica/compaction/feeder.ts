@@ -7,8 +7,8 @@ import { addSource, emptySourceBuffer } from "./source-buffer.ts";
 import type { SourceBatch } from "./source-buffer.ts";
 import { BATCH_WORK_BYTES } from "./sources.ts";
 
-/** The size of a job in steps. Below the first, a message saves little, and may start a thread. */
-const JOB_STEPS = { threadMin: 4, full: 16 } as const;
+/** The size of a job in steps. Below the first, a message saves little, and may start a thread. Compressed bytes take longer. */
+const JOB_STEPS = { threadMin: 4, full: 32, inflated: 16 } as const;
 
 /** Gathers the batches of a round, and runs its jobs on them, one at a time. */
 export class Feeder {
@@ -59,7 +59,7 @@ export class Feeder {
     const { codecs, jobs, limits } = this.#deps;
     const sources = this.#sources;
     const { start, end, bytes } = sources;
-    const input = { sources, inflatedBytesMax: this.#fullBytes, ...fields };
+    const input = { sources, inflatedBytesMax: JOB_STEPS.inflated * limits.stepBytes, ...fields };
     let output: Output;
     // On the event loop, a whole job would take too long.
     this.#usesThread ||= jobs !== sameThread && end >= JOB_STEPS.threadMin * limits.stepBytes;

@@ -12,7 +12,7 @@ const SLEEP_MS_MIN = 1;
 /** Copying that is late may catch up by this time, which a job with gzip can take. */
 const CREDIT_MS_MAX = 50;
 /** The size of a read in steps, with and without clients. */
-const READ_STEPS = { busy: 4, idle: 16 } as const;
+const READ_STEPS = { busy: 4, idle: 32 } as const;
 
 /** What work needs to run in steps. */
 export type Steps = Pick<Pace, "count" | "isDue" | "advance" | "pause">;
