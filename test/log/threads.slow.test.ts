@@ -177,3 +177,23 @@ test("the scrub in a thread finds a damaged record, and a missing end", async ()
   });
   assert.deepEqual([...names], ["log.verify-chunk"]);
 });
+
+test("at a high rate, the scrub takes more steps, because one reads a limited size", async () => {
+  const clock = new ManualClock();
+  const stepMs = limits.scrubThreadStepMs / 4;
+  const scrubBytesPerSecond = (1_000 * limits.threadStepMax.bytes) / stepMs;
+  const counted: number[] = [];
+  const observer: Observer = {
+    ...silentObserver,
+    count(name, bytes = 1) {
+      if (name === "log_scrub_bytes_total") counted.push(bytes);
+    },
+  };
+  const { fill } = await halfLive(SPARSE_LEVEL, { clock, scrubBytesPerSecond, observer });
+  await fill();
+  await until(() => {
+    clock.advance(stepMs);
+    return counted.length > 0;
+  });
+  assert.deepEqual(counted, [limits.threadStepMax.bytes]);
+});

@@ -38,7 +38,10 @@ export class Scrub {
     this.#options = options;
     this.#segments = segments;
     this.#repairLock = repairLock;
-    this.#stepMs = options.jobs === sameThread ? limits.scrubStepMs : limits.scrubThreadStepMs;
+    const usualMs = options.jobs === sameThread ? limits.scrubStepMs : limits.scrubThreadStepMs;
+    // A step reads a limited size, so a high rate needs more steps.
+    const fullStepMs = (1_000 * limits.threadStepMax.bytes) / options.scrubBytesPerSecond;
+    this.#stepMs = Math.min(usualMs, fullStepMs);
     const step = (): Promise<number> => this.#stepAtRate();
     this.#loop = new BackgroundLoop({ name: "log.scrub", clock: options.clock, step });
   }
