@@ -3,13 +3,20 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import type { FaultDisk } from "../../sim/disk/index.ts";
 import { ThreadPool } from "../../src/agent/threads/pool.ts";
-import { ENTRY_TYPE, ProglogError, silentObserver, SPARSE_LEVEL } from "../../src/base/index.ts";
+import {
+  encodeBatch,
+  ENTRY_TYPE,
+  ProglogError,
+  silentObserver,
+  SPARSE_LEVEL,
+} from "../../src/base/index.ts";
 import type { JobRunner, Observer } from "../../src/base/index.ts";
 import { Extents, excerptOf, removedIn } from "../../src/storage/log/cleanup/table-excerpt.ts";
 import type { TableExcerpt } from "../../src/storage/log/cleanup/table-excerpt.ts";
 import { encodeParts } from "../../src/storage/log/index.ts";
 import type { LogOptions } from "../../src/storage/log/index.ts";
 import * as limits from "../../src/storage/log/limits.ts";
+import type { Chunk } from "../../src/storage/log/segment/chunks.ts";
 import { packed } from "../support/compressed.ts";
 import { until } from "../support/until.ts";
 import { ManualClock } from "./manual-clock.ts";
@@ -196,4 +203,30 @@ test("at a high rate, the scrub takes more steps, because one reads a limited si
     return counted.length > 0;
   });
   assert.deepEqual(counted, [limits.threadStepMax.bytes]);
+});
+
+test("the scrub does not keep the memory of a large entry", async () => {
+  const clock = new ManualClock();
+  const scrubBytesPerSecond = limits.scrubBytesPerSecond;
+  const { rig, hooks, fill } = await halfLive(SPARSE_LEVEL, { clock, scrubBytesPerSecond });
+  const largeBytes = limits.threadStepMax.bytes + 1;
+  const batch = encodeBatch([{ value: Buffer.alloc(largeBytes) }], {
+    nowMs: 1,
+    recordBytesMax: largeBytes,
+  });
+  rig.create("large");
+  const { topicId } = rig.at("large/0");
+  rig.put(ENTRY_TYPE.topicRecords, encodeParts([{ topicId, partition: 0, batch }]));
+  await rig.commit();
+  await fill();
+  const isLarge: boolean[] = [];
+  hooks.before = (name, input) => {
+    if (name !== "log.verify-chunk") return;
+    isLarge.push((input as Chunk).bytes.buffer.byteLength >= largeBytes);
+  };
+  await until(() => {
+    clock.advance(limits.scrubThreadStepMs);
+    return isLarge.slice(0, -1).includes(true);
+  });
+  assert.equal(isLarge.at(-1), false);
 });

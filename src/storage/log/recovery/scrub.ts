@@ -89,7 +89,9 @@ export class Scrub {
     const load = (file: DiskFile): Promise<boolean> =>
       chunks.load(file, start, stepBytes).then(() => true);
     if ((await reading(() => segment.withFile(load))) === undefined) return undefined;
-    const { result } = await chunks.run(verifyChunk, (bytes) => ({ bytes, start }));
+    const { bytes, result } = await chunks.run(verifyChunk, (chunk) => ({ bytes: chunk, start }));
+    // A round can take days, and the memory of a large entry would stay for all that time.
+    if (bytes.length > limits.threadStepMax.bytes) this.#chunks = undefined;
     const lacksEnd = result?.isDone === true && result.cursor.index < segment.end.index;
     if (result !== undefined && !lacksEnd) return result;
     const { signal } = this.#loop;
