@@ -7,8 +7,15 @@ import { addSource, emptySourceBuffer } from "./source-buffer.ts";
 import type { SourceBatch } from "./source-buffer.ts";
 import { BATCH_WORK_BYTES } from "./sources.ts";
 
-/** The size of a job in steps. Below the first, a message saves little, and may start a thread. Compressed bytes take longer. */
-const JOB_STEPS = { threadMin: 4, full: 32, inflated: 16 } as const;
+/** The sizes of a job, as multiples of `stepBytes`. */
+const JOB_STEPS = {
+  /** A smaller job saves the event loop too little to start a thread for it. */
+  threadMin: 4,
+  /** The stored batches that are gathered for a job. */
+  full: 32,
+  /** A job ends when it has decompressed so much, because these bytes take longer. */
+  inflated: 16,
+} as const;
 
 /** Gathers the batches of a round, and runs its jobs on them, one at a time. */
 export class Feeder {
@@ -68,8 +75,10 @@ export class Feeder {
     } else {
       const options = { transfer: [bytes.buffer, ...transfer] };
       output = await jobs.run(inThread(job, codecs), input, options);
-      // The event loop has read these bytes, and verified their checksums.
-      this.#steps.count((output.sources.start || end) - start);
+      // A buffer whose batches are all taken begins at 0 again.
+      const takenEnd = output.sources.end === 0 ? end : output.sources.start;
+      // The event loop has read the batches that the job took, and verified their checksums.
+      this.#steps.count(takenEnd - start);
     }
     this.#sources = output.sources;
     this.#openedBytes = output.openedBytes;
