@@ -358,7 +358,8 @@ export function checksumOf({ bytes, positions }: Frames, checksum: number): numb
     heads[2 * at] = getU32(bytes, position);
     heads[2 * at + 1] = getU32(bytes, position + 4);
   }
-  return crc32(heads, checksum);
+  // Deno's `crc32` takes only bytes.
+  return crc32(new Uint8Array(heads.buffer), checksum);
 }
 
 /** Views of at most `copyStepBytes`. */
