@@ -98,7 +98,7 @@ describe("the jobs of an archive", () => {
     const jobs: JobRunner = {
       async run(job, input, options) {
         const output = await pool.run(job, input, options);
-        if (output !== false) ran.push(job.name);
+        ran.push(job.name);
         return output;
       },
     };
@@ -196,13 +196,20 @@ describe("the jobs of an archive", () => {
     assert.deepEqual(ran, ["archive.pack"]);
   });
 
-  test("leave rejected credentials to the event loop, and pass on a failure of the store", async (t) => {
+  test("leave every failed upload to the event loop, which reports its own failure", async (t) => {
     const { objects, s3, bucket, store, pack } = await rig(t);
     const built = await pack(1, 40);
-    s3.replyWith(refuse(503, "SlowDown"), refuse(400, "ExpiredToken"), bucket);
+    s3.replyWith(refuse(503, "SlowDown"));
     await assert.rejects(putObject(store, built, undefined), { code: "UNAVAILABLE" });
-    await putObject(store, built, undefined);
-    assert.deepEqual([objects.has(built.key), s3.requests.length], [true, 3]);
+    // As if only the event loop had the application's proxy.
+    const unreachable: Reply = (response) => response.destroy();
+    for (const failure of [unreachable, refuse(400, "ExpiredToken")]) {
+      objects.clear();
+      s3.requests.length = 0;
+      s3.replyWith(failure, bucket);
+      await putObject(store, built, undefined);
+      assert.deepEqual([objects.has(built.key), s3.requests.length], [true, 2]);
+    }
   });
 
   test("pass only intact entries, continue a cut download, and notice every flipped bit", async (t) => {

@@ -9,7 +9,7 @@ import type { EntriesInFiles, Frames, PrefixMarker, SideState } from "#storage/l
 import * as limits from "../limits.ts";
 import { md5Of } from "../stores/body.ts";
 import type { ObjectBody, ObjectStore, StoreThreads } from "../stores/object-store.ts";
-import { storeAt, type StoreInput } from "../stores/threads.ts";
+import { storeAt, type StoreInput, tryInThread } from "../stores/threads.ts";
 import { checksumOf, EntryFacts, PackBuilder, tailObject } from "./pack.ts";
 import type { BodyInFiles, NamedPack, Pack } from "./pack.ts";
 import { encodeRow, keyOf, objectBytes } from "./row.ts";
@@ -109,21 +109,14 @@ async function allOf(body: ObjectBody): Promise<Uint8Array> {
 
 type PutInput = StoreInput & Omit<ObjectBody, "chunks"> & { key: string; inFiles: BodyInFiles };
 
-/** Returns whether the object is stored. Throws only failures of the store that may pass. */
 export const putJob: Job<PutInput, boolean> = {
   name: "archive.put",
   async run({ store, key, sizeBytes, md5, inFiles }, signal) {
     // An exchange with S3 has sent each chunk before it takes the next one. A directory gathers them.
     const how = { signal, reusesMemory: store.kind === "s3" };
     const body = { sizeBytes, md5, chunks: () => chunksOf(inFiles, sizeBytes, how) };
-    try {
-      await storeAt(store).put(key, body, { signal });
-      return true;
-    } catch (error) {
-      if (!(error instanceof ProglogError) || signal?.aborted === true) throw error;
-      if (hasCode(error, "UNAVAILABLE") && error.retryable) throw error;
-      return false;
-    }
+    await storeAt(store).put(key, body, { signal });
+    return true;
   },
 };
 
@@ -211,8 +204,7 @@ async function putInThread(
 ): Promise<boolean> {
   if (inFiles !== undefined) {
     const { sizeBytes, md5 } = body;
-    const store = await threads.address();
-    return threads.jobs.run(putJob, { store, key, sizeBytes, md5, inFiles }, { signal });
+    return (await tryInThread(threads, putJob, { key, sizeBytes, md5, inFiles }, signal)) ?? false;
   }
   if (sections === undefined) return false;
   const input = { store: await threads.address(), row, sections: sections.splice(0) };

@@ -3,7 +3,8 @@
  *
  * Such a job handles only the usual case: intact entries, and a store that answers. If it meets anything else, its
  * caller does the same work on the event loop. So retries, the renewal of credentials and the reports of damage
- * exist only there.
+ * exist only there. That includes a failed connection: a thread lacks what the application has changed in Node's
+ * modules, such as a proxy agent or a resolver, so the event loop may still reach the store.
  */
 import { type Job, ProglogError, sleep, systemClock, throwIfAborted } from "#base";
 import { DirectoryStore } from "./directory-store.ts";
