@@ -36,7 +36,7 @@ export interface Flooded {
   /** The folder with the data of all its servers. */
   readonly folder: string;
   readonly replicas: number;
-  /** Whether Kafka is told to fsync each append. */
+  /** Whether Kafka fsyncs each append. */
   readonly isSynced: boolean;
 }
 
