@@ -21,7 +21,10 @@ import { putVarint, varintSize } from "./varint.ts";
 /** Recovery takes a batch with more offsets for damaged. */
 const OFFSETS_MAX = 2 ** 24;
 const CAPACITY_BYTES_MIN = 1024;
-/** Marks a decoded copy. No producer has this epoch. */
+/**
+ * Marks a decoded copy. No producer has this epoch. The sequence of such a copy is the checksum of the stored batch, by
+ * which a client that reconnects detects a restored log.
+ */
 const DECODED_EPOCH = -2;
 
 /** Gap batches for the offsets from `from` to before `to`; none if there are no such offsets. */

@@ -73,6 +73,7 @@ const kinds = new Map<Handler, CallKind>(
 /**
  * One connection of a Kafka client. Requests are answered in their order. As in Kafka, one is
  * processed at a time, apart from consecutive Produce or OffsetCommit requests, which share an fsync.
+ * The two kinds do not overlap, because a commit must not overtake the records that its client has sent before.
  *
  * The server takes a request from the socket only when it could begin, and when there is room for it
  * (`request-memory.ts`). It takes none while the client does not read its answers.

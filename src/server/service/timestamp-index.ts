@@ -2,6 +2,9 @@
  * What searches by time have learned about partitions. A committed record never changes its timestamp,
  * and no record is inserted before it. So the largest timestamp that a search has seen in a range of
  * offsets stays an upper bound after retention, compaction and erasure, and nothing must be invalidated.
+ *
+ * The newest time in a batch's header can be wrong, so an index on the disk would need a decompression for every
+ * append. The price of this one is that the first search on each leader reads the partition.
  */
 import { firstIndexWhere } from "#base";
 import * as limits from "./limits.ts";

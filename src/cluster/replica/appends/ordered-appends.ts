@@ -52,6 +52,7 @@ interface Waiting {
 
 /**
  * Checks compressed batches and schemas off the event loop, and keeps the order of appends meanwhile.
+ * A batch of 16 KB can inflate to 16 MB, and a few hundred of them on the event loop would cause an election.
  * An append waits for the latest earlier one of its connection or stream, and of its producer. Other
  * appends are not delayed; if no batch is being checked, all are proposed at once.
  *

@@ -81,7 +81,8 @@ interface MutableProducer extends Producer {
  * - A producer belongs to the subject that created it. Other subjects can neither use it nor take
  *   its name. A producer without an owner (created without a certificate, or by a server version
  *   that did not store owners) can be used by all subjects; its name goes to the first subject that
- *   creates a producer with it.
+ *   creates a producer with it. Without owners, a client that uses the id and the next sequence of
+ *   another one would make that client's record a duplicate, which is acknowledged and never stored.
  * - If a producer without an owner has a name, it is the newest with that name, and the others are
  *   fenced. This way, a producer created by a 0.1.0 leader during an upgrade replaces the earlier
  *   one.

@@ -1,4 +1,10 @@
-/** Keeps the targets of the members in line with the subscriptions and the topics. */
+/**
+ * Keeps the targets of the members in line with the subscriptions and the topics.
+ *
+ * Targets are not stored, so a join writes one member instead of all. A new leader computes them again, and both
+ * assignors return a finished assignment unchanged. After an election during a rebalance, the remaining partitions can
+ * go to other members than planned.
+ */
 import { type GroupContext, RESUME } from "../context.ts";
 import * as limits from "../limits.ts";
 import { byText } from "../table.ts";
