@@ -36,6 +36,16 @@ function findLinks(markdown: string): string[] {
   return [...prose.matchAll(/\]\(([^)\s]+)\)/g)].map((match) => match[1] ?? "");
 }
 
+const { files } = JSON.parse(readDocument("package.json")) as { files: string[] };
+
+/** Whether the package has a file or folder. npm always adds the README and the licence. */
+function isShipped(path: string): boolean {
+  const listed = ["README.md", "LICENSE", "package.json", ...files];
+  const isIn = (prefix: string): boolean =>
+    listed.some((entry) => `${prefix}${path}/`.startsWith(`${entry}/`));
+  return isIn("") && !isIn("!");
+}
+
 describe("documents", () => {
   for (const name of findDocuments()) {
     test(`${name}: links lead somewhere`, () => {
@@ -44,6 +54,18 @@ describe("documents", () => {
       assert.deepEqual(broken, []);
     });
   }
+
+  test("pages of the package link only to files of the package", () => {
+    const outside = findDocuments()
+      .filter(isShipped)
+      .flatMap((name) =>
+        findLinks(readDocument(name))
+          .filter((link) => !/^(https?:|#)/.test(link))
+          .filter((link) => !isShipped(join(dirname(name), link.replace(/#.*/, ""))))
+          .map((link) => `${name}: ${link} is not in the package, so name it without a link`),
+      );
+    assert.deepEqual(outside, []);
+  });
 
   test("the paths in src/ that they name exist", () => {
     const named = findDocuments().flatMap((name) =>
