@@ -10,6 +10,8 @@ import type { ClientOptions } from "./client-options.ts";
 import { notice } from "./output/notice.ts";
 import type { Context, Run } from "./run.ts";
 
+const DURATION = "one number with ms, s, m, h, d or w, like 90m";
+
 export interface RetentionOptions {
   readonly retention?: number;
   readonly retentionBytes?: number;
@@ -79,7 +81,9 @@ function setting(name: "retentionBytes" | "retentionMs"): (text: string) => numb
 
 /** `--retention`, in milliseconds. */
 export function retentionOption(text: string): Option {
-  return new Option("--retention <duration>", text).argParser(withUnit);
+  return new Option("--retention <duration>", text).argParser((given) =>
+    isUnlimited(given) ? Infinity : parseDuration(given, `${DURATION}, or unlimited`),
+  );
 }
 
 export function retentionBytesOption(text: string): Option {
@@ -94,11 +98,19 @@ export function retentionMsOption(): Option {
     .hideHelp();
 }
 
-/** A number alone would mean milliseconds, so `30` instead of `30d` would delete all records. */
+/** A delay or a window, in milliseconds. */
 export function withUnit(text: string): number {
-  const ms = setting("retentionMs")(text);
-  if (Number(text) !== 0 && ms !== Infinity && !/[a-z]/.test(text)) {
+  return parseDuration(text, DURATION);
+}
+
+/** A number alone would mean milliseconds, so `30` instead of `30d` would delete all records. */
+function parseDuration(text: string, expected: string): number {
+  const result = SETTINGS.retentionMs.schema.safeParse(text);
+  if (!result.success || isUnlimited(text)) {
+    throw new InvalidArgumentError(`It is not a duration: ${expected}.`);
+  }
+  if (Number(text) !== 0 && !/[a-z]/.test(text)) {
     throw new InvalidArgumentError("It needs a unit: ms, s, m, h, d or w.");
   }
-  return ms;
+  return result.data;
 }

@@ -100,6 +100,16 @@ test("topic set rejects a call without a change, and the topic default", async (
   assert.match(bare.stderr, /'30' is invalid\. It needs a unit/);
 });
 
+test("the error for a duration offers only what its flag accepts", async () => {
+  const errorOf = async (line: string): Promise<string> => (await runCli(line.split(" "))).stderr;
+  const expected = "It is not a duration: one number with ms, s, m, h, d or w, like 90m";
+  for (const flag of ["--delay 1h30m", "--delay unlimited", "--dedupe-window unlimited"]) {
+    assert.match(await errorOf(`produce jobs ${flag}`), new RegExp(`${expected}\\.`));
+  }
+  const retention = await errorOf("topic set jobs --retention 1h30m");
+  assert.match(retention, new RegExp(`${expected}, or unlimited\\.`));
+});
+
 test("a retention of 0 is explained, and unlimited removes a limit without a warning", async () => {
   await using server = await startTestServer();
   const warned = async (args: string): Promise<string> => {
