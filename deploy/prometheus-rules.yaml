@@ -1,5 +1,5 @@
-# Alerts for Prometheus. docs/monitoring.md explains what to do about each. Tests compare them with the metrics of a server
-# (test/repository/observability.test.ts) and check them with promtool (test/system/interop/promtool.system.ts).
+# Alerts for Prometheus. docs/reference/alerts.md explains what to do about each. Tests compare them with the metrics of a
+# server (test/repository/observability.test.ts) and check them with promtool (test/system/interop/promtool.system.ts).
 groups:
   - name: proglog
     rules:
