@@ -111,11 +111,11 @@ describe("documents", () => {
     }
   });
 
-  test("each row for users is one that the benchmark has, and is in the manual", () => {
+  test("each row for users is in the manual, and not also on the page of the benchmarks", () => {
     const rowsOf = (name: string): string => readDocument(name).replaceAll(/ +/g, " ");
     const [bench, manual] = [rowsOf("bench/README.md"), rowsOf("docs/performance.md")];
     for (const { row, what } of USER_ROWS) {
-      assert.ok(bench.includes(`| ${row} | [in the manual]`), row);
+      assert.ok(!bench.includes(`| ${row} |`), row);
       assert.ok(manual.includes(`| ${what} |`), what);
     }
   });
