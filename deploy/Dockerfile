@@ -58,8 +58,8 @@ COPY --from=aws /app/node_modules node_modules
 COPY --from=build /app/dist dist
 # The cache is code, so the server must not be able to change it.
 COPY --from=code-cache --chown=0:0 --chmod=0555 /app/code-cache code-cache
-# RPC, gossip, health, RPC for clients in other networks, and Kafka. EXPOSE does not publish them.
-EXPOSE 8400 8401/tcp 8401/udp 8402 8403 9092
+# RPC, gossip, health and Kafka; 8403 and 9094 are for clients in other networks. EXPOSE does not publish them.
+EXPOSE 8400 8401/tcp 8401/udp 8402 8403 9092 9094
 VOLUME /var/lib/proglog
 USER 65532:65532
 STOPSIGNAL SIGTERM

@@ -49,6 +49,8 @@ export interface Agent extends AsyncDisposable {
   readonly kafkaAddress: string | undefined;
   /** The address by which clients reach that port. */
   readonly advertisedKafka: string | undefined;
+  /** The address of the port for Kafka's clients outside the network, if any. */
+  readonly kafkaExternalAddress?: string | undefined;
   /** The address of the port that `registryListener` has opened. */
   readonly registryAddress?: string | undefined;
   /** The URL of the console, if it is on. */

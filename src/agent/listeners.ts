@@ -1,4 +1,3 @@
-import type { AddressInfo } from "node:net";
 import { hostname } from "node:os";
 import { formatAddress, ProglogError, silentCallObserver } from "#base";
 import type { CallObserver, Observer, TopicSettings } from "#base";
@@ -18,8 +17,9 @@ import type {
 import { http1Protocol, http2Protocol, Mux, processSlots } from "#cluster/transport";
 import type { Protocol } from "#cluster/transport";
 import { acceptedHosts, ownHosts, registryHosts } from "./accepted-hosts.ts";
+import type { ClientAddress, ClientAddresses } from "./cluster/gossip-tags.ts";
 import { explainTakenAddress, KAFKA_PORT } from "./config/settings.ts";
-import type { AgentConfig, SettingName } from "./config/settings.ts";
+import type { AgentConfig } from "./config/settings.ts";
 import { parseAddress } from "./config/values.ts";
 import { ConnectionShares } from "./connection-shares.ts";
 import * as baseLimits from "../base/limits.ts";
@@ -41,6 +41,7 @@ export interface ListenerAddresses {
   readonly externalAddress: string | undefined;
   readonly kafkaAddress: string | undefined;
   readonly advertisedKafka: string | undefined;
+  readonly kafkaExternalAddress: string | undefined;
   readonly registryAddress: string | undefined;
   readonly consoleUrl: string | undefined;
 }
@@ -61,10 +62,8 @@ interface ListenersOptions extends Required<
   readonly security: Security;
   /** Undefined: every client has all permissions. */
   readonly gate: Gate | undefined;
-  /** The `host:port` of the named server for clients outside the network. */
-  readonly externalOf: ExternalPort["addressOf"];
-  /** The same for Kafka's clients; undefined if that server has no port for them. */
-  readonly kafkaOf: (name: string) => string | undefined;
+  /** A `host:port` that another server has announced. */
+  readonly clientAddressOf: (name: string, kind: ClientAddress) => string | undefined;
   /** Whether this server is connected to another one. */
   readonly reaches: (name: string) => boolean;
   readonly kafkaListener?: KafkaListener | undefined;
@@ -76,9 +75,11 @@ interface ListenersOptions extends Required<
   readonly seam?: TestSeam | undefined;
 }
 
+type PortSetting = "rpcPort" | "httpPort" | "externalPort" | "kafkaPort" | "kafkaExternalPort";
+
 /**
- * The ports for clients: one for gRPC and HTTP, and optional ones for HTTP alone, for clients outside the network, and
- * for Kafka's clients.
+ * The ports for clients: one for gRPC and HTTP, and optional ones for HTTP alone and for Kafka's clients. An external
+ * port has the same servers behind it as its internal one, and differs only in the addresses that its clients get.
  */
 export class Listeners {
   readonly #config: AgentConfig;
@@ -97,13 +98,8 @@ export class Listeners {
   readonly #shares: ConnectionShares;
   readonly #seam: TestSeam | undefined;
   #draining: Promise<unknown> | undefined;
-  #mux: Mux | undefined;
-  #httpMux: Mux | undefined;
-  #externalMux: Mux | undefined;
-  #kafkaMux: Mux | undefined;
-  #registryMux: Mux | undefined;
-  /** Kept after the port is closed, because its last connections still need it. */
-  #externalPort: number | undefined;
+  /** The number is kept after a port is closed, because its last connections still need it. */
+  readonly #ports = new Map<PortSetting | "registry", { mux: Mux; port: number }>();
   #advertisedKafka: string | undefined;
 
   constructor(config: AgentConfig, options: ListenersOptions) {
@@ -121,10 +117,7 @@ export class Listeners {
     const { tails, control, status, registry, work, gate, observer, calls } = options;
     const { name, backups, readiness, metrics, registryListener } = options;
     const ofAllPorts = { tails, control, status, registry, work, gate, observer, calls };
-    const external: ExternalPort = {
-      isAt: (port) => port !== undefined && port === this.#externalPort,
-      addressOf: options.externalOf,
-    };
+    const external = this.#external("externalPort", this.#addresses("externalAddress", options));
     this.#gateway = new HttpGateway({
       ...ofAllPorts,
       readiness,
@@ -148,16 +141,45 @@ export class Listeners {
     this.#kafka = config.kafkaPort === 0 ? undefined : this.#startKafka(options);
   }
 
+  #external<Address>(
+    setting: PortSetting,
+    addressOf: ExternalPort<Address>["addressOf"],
+  ): ExternalPort<Address> {
+    const isAt = (port?: number): boolean =>
+      port !== undefined && port === this.#ports.get(setting)?.port;
+    return { isAt, addressOf };
+  }
+
+  /** Finds that address of a server by its name. This server has its own before gossip has started. */
+  #addresses(kind: ClientAddress, options: ListenersOptions): ExternalPort["addressOf"] {
+    const { name: own, clientAddressOf } = options;
+    return (name) =>
+      name === own ? this.announced[kind] || undefined : clientAddressOf(name, kind);
+  }
+
+  /** The addresses of this server for clients. Complete after `open`. */
+  get announced(): ClientAddresses {
+    return {
+      externalAddress: this.#config.advertiseExternalAddr,
+      kafkaAddress: this.#advertisedKafka ?? "",
+      kafkaExternalAddress: this.#config.advertiseKafkaExternalAddr,
+    };
+  }
+
   #startKafka(options: ListenersOptions): KafkaServer {
     const config = this.#config;
-    const { tails, name, control, gate, observer, calls, kafkaOf } = options;
+    const { tails, name, control, gate, observer, calls } = options;
+    const brokers = (kind: ClientAddress) => {
+      const addressOf = this.#addresses(kind, options);
+      return (each: string) => parseAddress(addressOf(each) ?? "");
+    };
     return new KafkaServer({
       coordinator: options.groups.start(),
       topics: tails.topics,
       transactions: options.transactions,
       name,
-      addressOf: (each) =>
-        parseAddress((each === name ? this.#advertisedKafka : kafkaOf(each)) ?? ""),
+      addressOf: brokers("kafkaAddress"),
+      external: this.#external("kafkaExternalPort", brokers("kafkaExternalAddress")),
       isDown: (each) => each !== name && !options.reaches(each),
       control,
       createsTopics: config.kafkaCreateTopics,
@@ -178,16 +200,16 @@ export class Listeners {
 
   /** Open connections of the RPC port. */
   get connections(): number {
-    return this.#mux?.connections ?? 0;
+    return this.#ports.get("rpcPort")?.mux.connections ?? 0;
   }
 
   /** The address of the console for a browser on this machine; undefined if it is off. */
   get #consoleUrl(): string | undefined {
-    const address = (this.#httpMux ?? this.#mux)?.address;
-    if (!this.#config.console || address === undefined) return undefined;
+    const port = (this.#ports.get("httpPort") ?? this.#ports.get("rpcPort"))?.port;
+    if (!this.#config.console || port === undefined) return undefined;
     const scheme = this.#config.serverTlsCertFile === "" ? "http" : "https";
     const host = isEverywhere(this.#host) ? "localhost" : this.#host;
-    return `${scheme}://${formatAddress(host, address.port)}${CONSOLE_PATH}/`;
+    return `${scheme}://${formatAddress(host, port)}${CONSOLE_PATH}/`;
   }
 
   /** The address by which Kafka's clients reach this server. */
@@ -201,7 +223,6 @@ export class Listeners {
 
   /** Opens the ports. Rejects with `ADDRESS_IN_USE`, or `CONFIGURATION` if an address cannot be used. */
   async open(): Promise<ListenerAddresses> {
-    const { rpcPort, httpPort, externalPort } = this.#config;
     const http = this.#shared(http1Protocol(this.#gateway.server));
     const grpc = this.#shared(
       http2Protocol(
@@ -209,19 +230,14 @@ export class Listeners {
         () => this.#grpc.closeUnused(),
       ),
     );
-    this.#mux = await this.#listen("rpcPort", rpcPort, [this.#peers, grpc, http]);
-    const rpcAddress = this.#addressOf(this.#mux.address);
-    if (httpPort !== 0) {
-      this.#httpMux = await this.#listen("httpPort", httpPort, [http]);
-    }
-    const httpAddress = this.#httpMux && this.#addressOf(this.#httpMux.address);
-    if (externalPort !== 0) {
-      this.#externalMux = await this.#listen("externalPort", externalPort, [grpc, http]);
-      this.#externalPort = this.#externalMux.address.port;
-    }
-    const externalAddress = this.#externalMux && this.#addressOf(this.#externalMux.address);
-    const kafkaAddress = await this.#openKafka();
+    const { rpcPort } = this.#config;
+    const rpcAddress = await this.#listen("rpcPort", rpcPort, [this.#peers, grpc, http]);
+    const httpAddress = await this.#listenIfSet("httpPort", [http]);
+    const externalAddress = await this.#listenIfSet("externalPort", [grpc, http]);
+    const kafka = this.#kafka && kafkaProtocol(this.#kafka);
+    const kafkaAddress = kafka && (await this.#openKafka(kafka));
     this.#advertisedKafka = this.#advertisedKafkaFor(kafkaAddress);
+    const kafkaExternalAddress = kafka && (await this.#listenIfSet("kafkaExternalPort", [kafka]));
     const registryAddress = await this.#openRegistry();
     this.#security.onRenewal(() => this.#renew());
     return {
@@ -230,6 +246,7 @@ export class Listeners {
       externalAddress,
       kafkaAddress,
       advertisedKafka: this.#advertisedKafka,
+      kafkaExternalAddress,
       registryAddress,
       consoleUrl: this.#consoleUrl,
     };
@@ -258,7 +275,7 @@ export class Listeners {
     const { gateway, host, advertisedHost } = this.#registry;
     const protocols = [this.#shared(http1Protocol(gateway.server))];
     const { tls } = this.#security;
-    this.#registryMux = await Mux.listen({
+    const mux = await Mux.listen({
       host,
       port: 0,
       protocols,
@@ -266,29 +283,22 @@ export class Listeners {
       tls,
       opener: this.#seam?.portOpener("registry"),
     });
-    return this.#addressOf(this.#registryMux.address, advertisedHost);
+    return this.#opened("registry", mux, advertisedHost);
   }
 
-  async #openKafka(): Promise<string | undefined> {
-    const { kafkaPort } = this.#config;
-    const kafka = this.#kafka;
-    if (kafka === undefined) return undefined;
-    const accept: Protocol["accept"] = (socket) => kafka.accept(socket);
-    const protocols = [{ name: "kafka", sniff: sniffKafka, accept }];
-    const isOptional = kafkaPort === "if-free";
+  async #openKafka(kafka: Protocol): Promise<string | undefined> {
+    const { kafkaPort, kafkaExternalPort } = this.#config;
+    const isOptional = kafkaPort === "if-free" && kafkaExternalPort === 0;
     try {
-      this.#kafkaMux = await this.#listen(
-        "kafkaPort",
-        isOptional ? KAFKA_PORT : kafkaPort,
-        protocols,
-      );
+      return await this.#listen("kafkaPort", kafkaPort === "if-free" ? KAFKA_PORT : kafkaPort, [
+        kafka,
+      ]);
     } catch (error) {
       if (!isOptional || ProglogError.from(error).code !== "ADDRESS_IN_USE") throw error;
       const reason = `another program uses port ${KAFKA_PORT}, so this server has no port for Kafka clients: choose another with --kafka-port`;
       this.#observer.log("warn", "kafka.port-taken", { reason });
       return undefined;
     }
-    return this.#addressOf(this.#kafkaMux.address, this.#kafkaListener?.advertisedHost);
   }
 
   /** Sets the answer to gRPC health checks. */
@@ -298,7 +308,7 @@ export class Listeners {
 
   /** Rejects new calls and completes running ones. Connections of other servers stay open. */
   async drain(): Promise<void> {
-    for (const port of this.#ports) port.stop();
+    for (const mux of this.#muxes) mux.stop();
     this.#draining ??= Promise.all([
       this.#gateway.close(),
       this.#registry?.gateway.close(),
@@ -316,38 +326,55 @@ export class Listeners {
   /** Drains, then closes all remaining connections. */
   async close(): Promise<void> {
     await this.drain();
-    await Promise.all(this.#ports.map((port) => port.close()));
+    await Promise.all(this.#muxes.map((mux) => mux.close()));
   }
 
-  get #ports(): readonly Mux[] {
-    const all = [this.#mux, this.#httpMux, this.#externalMux, this.#kafkaMux, this.#registryMux];
-    return all.filter((port) => port !== undefined);
+  get #muxes(): readonly Mux[] {
+    return Array.from(this.#ports.values(), ({ mux }) => mux);
   }
 
-  #listen(
-    setting: SettingName,
+  async #listenIfSet(
+    setting: Exclude<PortSetting, "rpcPort" | "kafkaPort">,
+    protocols: readonly Protocol[],
+  ): Promise<string | undefined> {
+    const given = this.#config[setting];
+    return given === 0 ? undefined : await this.#listen(setting, given, protocols);
+  }
+
+  /** Resolves with the address of the open port. */
+  async #listen(
+    setting: PortSetting,
     given: number | "auto",
     protocols: readonly Protocol[],
-  ): Promise<Mux> {
-    const tls = setting === "kafkaPort" ? this.#security.kafkaTls : this.#security.tls;
+  ): Promise<string> {
+    const isKafka = setting === "kafkaPort" || setting === "kafkaExternalPort";
+    const tls = isKafka ? this.#security.kafkaTls : this.#security.tls;
     const own = setting === "kafkaPort" ? this.#kafkaListener : undefined;
     const at = { host: own?.host ?? this.#host, port: given === "auto" ? 0 : given };
     const opener = this.#seam?.portOpener(setting);
-    return explainTakenAddress(
+    const mux = await explainTakenAddress(
       setting,
       Mux.listen({ ...at, protocols, observer: this.#observer, tls, opener }),
     );
+    return this.#opened(setting, mux, own?.advertisedHost);
+  }
+
+  /** Includes the port in draining, closing and the renewal of certificates. Returns its address. */
+  #opened(name: PortSetting | "registry", mux: Mux, host = this.#host): string {
+    const { port } = mux.address;
+    this.#ports.set(name, { mux, port });
+    return formatAddress(isEverywhere(host) ? hostname() : host, port);
   }
 
   #renew(): void {
     const { context } = this.#security;
     if (context === undefined) return;
-    for (const port of this.#ports) port.renew(context);
+    for (const mux of this.#muxes) mux.renew(context);
   }
+}
 
-  #addressOf({ port }: AddressInfo, host = this.#host): string {
-    return formatAddress(isEverywhere(host) ? hostname() : host, port);
-  }
+function kafkaProtocol(kafka: KafkaServer): Protocol {
+  return { name: "kafka", sniff: sniffKafka, accept: (socket) => kafka.accept(socket) };
 }
 
 function isEverywhere(host: string): boolean {

@@ -415,8 +415,7 @@ function createListeners(
     security,
     gate,
     peers: cluster.links.protocol,
-    externalOf: cluster.servers.externalOf,
-    kafkaOf: cluster.servers.kafkaOf,
+    clientAddressOf: cluster.servers.clientAddressOf,
     reaches: (server) => cluster.links.reaches(server),
     kafkaListener: options.kafkaListener,
     registryListener: options.registryListener,
@@ -482,7 +481,7 @@ async function joinOthers(
     rpcAddress: config.advertiseRpcAddr || addresses.rpcAddress,
     httpAddress: config.advertiseHttpAddr || (addresses.httpAddress ?? ""),
   };
-  const facts = { name, replicaId, ...own, kafkaAddress: addresses.advertisedKafka };
+  const facts = { name, replicaId, ...own, ...listeners.announced };
   const gossip = await startGossip(config, facts, {
     observer,
     onConflictLost: onFailure,

@@ -11,6 +11,7 @@ import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pretendTaken } from "../../test/runner/port-guard.ts";
+import { KafkaClient } from "../../test/support/kafka-client.ts";
 import { makeFolder } from "../../test/support/program.ts";
 import {
   beginCli,
@@ -23,6 +24,7 @@ import {
 } from "../../test/support/server.ts";
 import type { CliRun } from "../../test/support/server.ts";
 import { freePort } from "../../test/system/support/ports.ts";
+import { METADATA } from "../protocols/kafka/messages/index.ts";
 
 const READY = /^proglog (\S+) ready: http (\S+), grpc (\S+), gossip \S+, data (.+), pid (\d+)$/m;
 
@@ -240,14 +242,22 @@ describe("dev", () => {
 
   test("--replicas 3 opens every configured port for each server", async () => {
     const [health, tools] = [await freePort(), await freePort()];
+    const [external, kafka] = [await freePort(), await freePort()];
     const run = beginCli(["dev", "--replicas", "3"], {
       ...FREE_PORTS,
       PROGLOG_HEALTH_PORT: String(health),
       PROGLOG_SERF_RPC_ADDR: `127.0.0.1:${tools}`,
       PROGLOG_KAFKA_PORT: "auto",
       PROGLOG_ADVERTISE_KAFKA_ADDR: "localhost:19092",
+      PROGLOG_EXTERNAL_PORT: String(external),
+      PROGLOG_ADVERTISE_EXTERNAL_ADDR: "localhost:18400",
+      PROGLOG_KAFKA_EXTERNAL_PORT: String(kafka),
+      PROGLOG_ADVERTISE_KAFKA_EXTERNAL_ADDR: "localhost:19094",
     });
     await run.says(/ready: 3 servers/);
+    using outside = await KafkaClient.open(`127.0.0.1:${kafka}`);
+    const { brokers } = await outside.ask(METADATA, 12, { topics: [] });
+    assert.deepEqual(new Set(brokers.map(({ port }) => port)), new Set([19094, 19104, 19114]));
     assert.match((await run.says(/Kafka clients connect to .*/))[0], /:19092.*:19102.*:19112/);
     for (const port of [health, health + 10, health + 20]) {
       assert.equal((await fetch(`http://127.0.0.1:${port}/readyz`)).status, 200);

@@ -203,3 +203,11 @@ test("failover needs three replicas", async () => {
   await assert.rejects(server.failover(), { code: "CONFIGURATION" });
   await assert.rejects(startTestServer({ replicas: 2 as 3 }), { code: "INVALID_ARGUMENT" });
 });
+
+test("three replicas cannot share one external address for Kafka clients", async () => {
+  const settings = {
+    kafkaExternalPort: "auto",
+    advertiseKafkaExternalAddr: "localhost:1",
+  } as const;
+  await assert.rejects(startTestServer({ replicas: 3, settings }), /an address for each replica/);
+});

@@ -31,6 +31,7 @@ import { completeConfig } from "../../src/agent/index.ts";
 import { Security } from "../../src/agent/security.ts";
 import { scramIterations } from "../../src/server/auth/limits.ts";
 import { credentials, writeServerFiles } from "../support/credentials.ts";
+import { freePort } from "../system/support/ports.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";
 import { startServer } from "../support/server.ts";
@@ -168,6 +169,24 @@ describe("Kafka clients", () => {
     const { kafka, logged } = await secured(t);
     await assert.rejects(topicsOf(t, kafka({})));
     assert.match(await logged("kafka.connection-refused"), /Metadata before it authenticated/);
+  });
+
+  test("need TLS, a password or a certificate, and permissions on the external port too", async (t) => {
+    const kafkaExternalPort = await freePort();
+    const outside = `127.0.0.1:${kafkaExternalPort}`;
+    const more = { kafkaExternalPort, advertiseKafkaExternalAddr: outside };
+    const { made, kafka } = await secured(t, { ...more, advertiseKafkaAddr: "127.0.0.1:1" });
+    const from = (config: Partial<KafkaConfig>) => kafka({ brokers: [outside], ...config });
+    const writer = { sasl: sasl("scram-sha-256", "writer", PASSWORDS.writer) };
+    const send = await producerOf(t, from(writer));
+    await send("orders");
+    assert.equal(await codeOf(send("secrets")), DENIED);
+    const { cert, key } = made.root;
+    const certified = from({ ssl: { ca: made.authority.cert, cert, key } });
+    assert.deepEqual(await topicsOf(t, certified), ["orders"]);
+    await assert.rejects(topicsOf(t, from({ ...writer, ssl: false })));
+    await assert.rejects(topicsOf(t, from({ sasl: sasl("plain", "writer", "wrong") })));
+    await assert.rejects(topicsOf(t, from({})));
   });
 
   test("lose a revoked permission on an open connection", async (t) => {

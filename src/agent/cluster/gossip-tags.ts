@@ -6,11 +6,19 @@ export const TAG = {
   httpAddress: "http_addr",
   externalAddress: "external_addr",
   kafkaAddress: "kafka_addr",
+  /** Short, because all tags together have 512 bytes. */
+  kafkaExternalAddress: "kafka_ext",
   /** `--bootstrap-expect`, for information only: servers ask each other before they create a cluster. */
   expect: "expect",
   /** `relaxed`, or absent. */
   fsync: "fsync",
 } as const;
+
+/** The addresses that a server announces only for clients. */
+export type ClientAddress = "externalAddress" | "kafkaAddress" | "kafkaExternalAddress";
+
+/** Empty: the server has no such port. */
+export type ClientAddresses = Readonly<Record<ClientAddress, string>>;
 
 /** Value of `TAG.role`: a member of the cluster, or a server that can become one. */
 export const REPLICA_ROLE = "replica";

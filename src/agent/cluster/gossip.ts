@@ -21,15 +21,14 @@ import { isLoopback, parseAddress } from "../config/values.ts";
 import * as limits from "../limits.ts";
 import { GossipKeyring } from "./gossip-keys.ts";
 import { REPLICA_ROLE, TAG } from "./gossip-tags.ts";
+import type { ClientAddresses } from "./gossip-tags.ts";
 
 /** What gossip tells other servers about this one. */
-export interface ServerFacts {
+export interface ServerFacts extends ClientAddresses {
   readonly name: string;
   readonly replicaId: number;
   readonly rpcAddress: string;
   readonly httpAddress: string;
-  /** Undefined: no port for Kafka's clients. */
-  readonly kafkaAddress: string | undefined;
 }
 
 export interface AgentGossipOptions {
@@ -175,15 +174,20 @@ async function advertised(config: AgentConfig, bound: Address): Promise<Address>
   throw new ProglogError("CONFIGURATION", sentence);
 }
 
+const OPTIONAL_ADDRESSES = [
+  "httpAddress",
+  "externalAddress",
+  "kafkaAddress",
+  "kafkaExternalAddress",
+] as const;
+
 function tagsOf(config: AgentConfig, facts: ServerFacts): Tags {
-  const { advertiseExternalAddr } = config;
+  const announced = OPTIONAL_ADDRESSES.filter((kind) => facts[kind] !== "");
   return {
     [TAG.role]: REPLICA_ROLE,
     [TAG.replicaId]: String(facts.replicaId),
     [TAG.rpcAddress]: facts.rpcAddress,
-    ...(facts.httpAddress === "" ? {} : { [TAG.httpAddress]: facts.httpAddress }),
-    ...(advertiseExternalAddr === "" ? {} : { [TAG.externalAddress]: advertiseExternalAddr }),
-    ...(facts.kafkaAddress === undefined ? {} : { [TAG.kafkaAddress]: facts.kafkaAddress }),
+    ...Object.fromEntries(announced.map((kind) => [TAG[kind], facts[kind]])),
     ...(config.bootstrapExpect === 0 ? {} : { [TAG.expect]: String(config.bootstrapExpect) }),
     ...(config.fsync === "always" ? {} : { [TAG.fsync]: config.fsync }),
   };

@@ -9,6 +9,7 @@ import type { PeerAddress } from "#cluster/transport";
 import type { DataDirectory } from "#storage/log";
 import { parseAddress } from "../config/values.ts";
 import { REPLICA_ROLE, TAG } from "./gossip-tags.ts";
+import type { ClientAddress } from "./gossip-tags.ts";
 
 /** The part of `Membership` that lists members. */
 export type MembersSeen = Pick<Membership, "name" | "members" | "subscribe">;
@@ -94,11 +95,9 @@ export class KnownServers {
     };
   };
 
-  /** The address of the named server for clients outside the network. */
-  externalOf = (name: string): string | undefined => this.#tagsOf(name)?.[TAG.externalAddress];
-
-  /** The address of the named server for Kafka's clients. */
-  kafkaOf = (name: string): string | undefined => this.#tagsOf(name)?.[TAG.kafkaAddress];
+  /** What the named server announces now; undefined if it has no such port, or is of a release without it. */
+  clientAddressOf = (name: string, kind: ClientAddress): string | undefined =>
+    this.#tagsOf(name)?.[TAG[kind]];
 
   #note({ name, address, tags }: Member): void {
     const former = this.#seen.get(name);

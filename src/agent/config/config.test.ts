@@ -362,6 +362,11 @@ test("an advertised address is an error if others cannot use it or if two protoc
   const key = Buffer.alloc(32, 1).toString("base64");
   const others = { startJoinAddrs: "10.0.0.2:8401", gossipKey: key, insecure: true };
   const beyond = { ...others, bindAddr: "10.0.0.1:8401" };
+  const kafka = {
+    kafkaPort: 9092,
+    kafkaExternalPort: 9094,
+    advertiseKafkaExternalAddr: "a.example:443",
+  };
   const wrong: readonly [Record<string, unknown>, RegExp][] = [
     [
       { advertiseRpcAddr: "0.0.0.0:8400" },
@@ -393,10 +398,17 @@ test("an advertised address is an error if others cannot use it or if two protoc
       { externalPort: 8400, advertiseExternalAddr: "a.example:443" },
       /--external-port and --rpc-port are both 8400: .* use another one/,
     ],
+    [{ ...kafka, kafkaPort: 0 }, /--kafka-external-port is given without --kafka-port/],
+    [{ ...kafka, kafkaExternalPort: 0 }, /-addr is given without --kafka-external-port/],
+    [{ kafkaPort: 9092, kafkaExternalPort: 9094 }, /needs --advertise-kafka-external-addr/],
+    [{ ...kafka, kafkaPort: 9094 }, /--kafka-external-port and --kafka-port are both 9094/],
+    [{ ...kafka, healthPort: 9094 }, /--health-port and --kafka-external-port are both 9094/],
+    [{ ...kafka, advertiseKafkaExternalAddr: "0.0.0.0:9094" }, /is not an address to connect to/],
   ];
   for (const [flags, says] of wrong) assert.match(await refusal(loadConfig({ flags })), says);
   const right: readonly Record<string, unknown>[] = [
     { externalPort: 8403, advertiseExternalAddr: "a.example:443" },
+    kafka,
     { ...beyond, advertiseRpcAddr: "a.example:8400", advertiseGossipAddr: "a.example:8401" },
     // All clients may be on this machine, and without seeds so may all servers.
     { ...beyond, advertiseExternalAddr: "127.0.0.1:8400" },

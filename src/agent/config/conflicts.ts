@@ -22,6 +22,20 @@ const REQUIRED_WITH: readonly (readonly [SettingName, SettingName])[] = [
   ["archiveKmsKey", "archive"],
 ];
 
+const CLIENT_PORTS = [
+  "rpcPort",
+  "httpPort",
+  "kafkaPort",
+  "externalPort",
+  "kafkaExternalPort",
+] as const;
+
+/** Each port for clients outside the network, with the address at which they reach it. */
+const EXTERNAL_PORTS = [
+  ["externalPort", "advertiseExternalAddr"],
+  ["kafkaExternalPort", "advertiseKafkaExternalAddr"],
+] as const;
+
 /** Yields a message for each conflict. */
 export function* conflictsOf(config: AgentConfig): Generator<string> {
   const host = parseAddress(config.bindAddr)?.host ?? "";
@@ -91,7 +105,7 @@ export function* conflictsOf(config: AgentConfig): Generator<string> {
   yield* sharedWithGossip(config);
   yield* autopilotProblems(config);
   yield* archiveProblems(config);
-  for (const other of ["rpcPort", "httpPort", "externalPort"] as const) {
+  for (const other of CLIENT_PORTS) {
     if (config.healthPort === 0 || config.healthPort === "auto") continue;
     if (config.healthPort !== config[other]) continue;
     yield (
@@ -99,25 +113,38 @@ export function* conflictsOf(config: AgentConfig): Generator<string> {
       "port of their own, because they do not use TLS"
     );
   }
-  if (config.externalPort !== 0 && config.advertiseExternalAddr === "") {
-    yield (
-      "--external-port needs --advertise-external-addr: without it, clients outside the network get " +
-      "addresses that they cannot reach"
-    );
-  }
-  for (const other of ["rpcPort", "httpPort"] as const) {
-    if (config.externalPort === 0 || config.externalPort === "auto") continue;
-    if (config.externalPort !== config[other]) continue;
-    yield (
-      `--external-port and --${keyOf(other)} are both ${config.externalPort}: clients outside the ` +
-      "network are recognised by the port, so use another one"
-    );
-  }
+  yield* externalProblems(config);
   if (config.httpPort !== 0 && config.httpPort === config.rpcPort) {
     yield (
       `--http-port and --rpc-port are both ${config.rpcPort}: the RPC port also serves HTTP, ` +
       "so remove --http-port or use another port"
     );
+  }
+}
+
+function* externalProblems(config: AgentConfig): Generator<string> {
+  for (const [name, advertised] of EXTERNAL_PORTS) {
+    const port = config[name];
+    if (port !== 0 && config[advertised] === "") {
+      yield (
+        `--${keyOf(name)} needs --${keyOf(advertised)}: without it, clients outside the network get ` +
+        "no address that they can reach"
+      );
+    }
+    if (port === 0 || port === "auto") continue;
+    for (const other of CLIENT_PORTS.slice(0, CLIENT_PORTS.indexOf(name))) {
+      if (port !== config[other]) continue;
+      yield (
+        `--${keyOf(name)} and --${keyOf(other)} are both ${port}: clients outside the network are ` +
+        "recognised by the port, so use another one"
+      );
+    }
+  }
+  if (config.kafkaExternalPort !== 0 && config.kafkaPort === 0) {
+    yield "--kafka-external-port is given without --kafka-port: set both";
+  }
+  if (config.advertiseKafkaExternalAddr !== "" && config.kafkaExternalPort === 0) {
+    yield "--advertise-kafka-external-addr is given without --kafka-external-port: set both";
   }
 }
 
@@ -196,6 +223,7 @@ const ADVERTISED: readonly Advertised[] = [
   "advertiseGossipAddr",
   "advertiseExternalAddr",
   "advertiseKafkaAddr",
+  "advertiseKafkaExternalAddr",
 ];
 /** Other servers connect to these. Clients may all be on this machine, so their addresses may be loopback. */
 const FOR_SERVERS: readonly Advertised[] = ["advertiseRpcAddr", "advertiseGossipAddr"];

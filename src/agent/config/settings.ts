@@ -32,6 +32,8 @@ export interface AgentConfig {
   readonly externalPort: number | "auto";
   /** 0: off; `auto`: any free port; `if-free`: 9092, or off if it is taken. */
   readonly kafkaPort: number | "auto" | "if-free";
+  /** 0: off; `auto`: any free port. */
+  readonly kafkaExternalPort: number | "auto";
   /** Create topics that Kafka's clients ask for. */
   readonly kafkaCreateTopics: boolean;
   /** The defaults of topics that Kafka's clients create. A retention of 0: no limit. */
@@ -86,6 +88,8 @@ export interface AgentConfig {
   readonly advertiseExternalAddr: string;
   /** Empty: the host of the address for gRPC. */
   readonly advertiseKafkaAddr: string;
+  /** Empty: none. Required with `kafkaExternalPort`. */
+  readonly advertiseKafkaExternalAddr: string;
   readonly startJoinAddrs: readonly string[];
   /** In base64. The first key encrypts, all of them decrypt. Empty: plaintext, on loopback only. */
   readonly gossipKey: readonly string[];
@@ -218,6 +222,10 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     schema: values.kafkaPort,
     fallback: () => 0,
   },
+  kafkaExternalPort: optionalPort(
+    "additional port for Kafka clients outside the network, which get the " +
+      "--advertise-kafka-external-addr of each server",
+  ),
   kafkaCreateTopics: flag("create a topic when a Kafka client asks for one that does not exist"),
   kafkaTopicPartitions: {
     argument: "<number>",
@@ -368,6 +376,10 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   advertiseKafkaAddr: optionalAddress(
     "address of --kafka-port for Kafka clients",
     "the host of the address for gRPC, with this port",
+  ),
+  advertiseKafkaExternalAddr: optionalAddress(
+    "address of --kafka-external-port for Kafka clients outside the network",
+    "none",
   ),
   startJoinAddrs: {
     argument: "<addresses>",

@@ -148,6 +148,11 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
 function checkReplicas(count: unknown, settings: Partial<AgentConfig> = {}): void {
   if (count === 1) return;
   if (count !== 3) throw invalid(`"replicas" must be 1 or 3, not ${JSON.stringify(count)}`);
+  if ((settings.kafkaExternalPort ?? 0) !== 0) {
+    throw misconfigured(
+      '"kafkaExternalPort" needs an address for each replica, and the settings have one: remove it, or "replicas"',
+    );
+  }
   const { bootstrap = true, bootstrapExpect = 0, startJoinAddrs = [] } = settings;
   if (bootstrap && bootstrapExpect === 0 && startJoinAddrs.length === 0) return;
   throw misconfigured(

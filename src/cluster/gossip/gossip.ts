@@ -274,7 +274,9 @@ export class Gossip {
   #encodeTags(tags: Tags): Uint8Array {
     const meta = this.#context.codec.encodeTags(tags);
     if (meta.length > limits.gossipMetaBytesMax) {
-      const sentence = `the encoded tags have ${meta.length} bytes; the limit is ${limits.gossipMetaBytesMax}`;
+      const sentence =
+        `the encoded tags have ${meta.length} bytes; the limit is ${limits.gossipMetaBytesMax}. ` +
+        "They include all advertised addresses: use shorter host names, or fewer tags";
       throw new ProglogError("INVALID_ARGUMENT", sentence);
     }
     return meta;

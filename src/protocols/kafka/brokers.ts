@@ -12,10 +12,13 @@ export interface Broker extends HostPort {
   readonly nodeId: number;
 }
 
-/** The servers with a Kafka port, and the leader, which leads all partitions. */
+/**
+ * The servers with an address for the client's port, and the leader, which leads all partitions. As in Kafka, the
+ * others are left out: in the client's network, an address of another network may lead to another cluster.
+ */
 export interface Brokers {
   readonly list: readonly Broker[];
-  /** The ids of all voters, also of those without a Kafka port. */
+  /** The ids of all voters, also of those that are left out. */
   readonly voters: readonly number[];
   /** −1 if there is no leader, or if clients cannot reach it. */
   readonly leaderId: number;

@@ -29,7 +29,7 @@ export interface KafkaServices {
   readonly transactions: Transactions;
   /** The name of this server. */
   readonly name: string;
-  /** Where Kafka's clients reach a server; undefined if it has no Kafka port. */
+  /** Where the clients of this port reach a server; undefined if it has no such port. */
   readonly addressOf: (name: string) => HostPort | undefined;
   /** Whether this server has no connection to another one. */
   readonly isDown?: ((name: string) => boolean) | undefined;

@@ -1,6 +1,9 @@
 import type { Socket } from "node:net";
+import { withFields } from "#base";
 import type { CallObserver } from "#base";
+import type { ExternalPort } from "#server/service";
 import { appendingPool } from "./append-queue.ts";
+import type { HostPort } from "./brokers.ts";
 import type { KafkaServices } from "./call.ts";
 import { KafkaConnection } from "./connection.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -14,9 +17,11 @@ export interface KafkaServerOptions extends KafkaServices {
   readonly calls: CallObserver;
   /** The memory for requests. Default: that of the process. */
   readonly memory?: KafkaMemory | undefined;
+  /** For its clients, its `addressOf` replaces that of the services. */
+  readonly external?: ExternalPort<HostPort> | undefined;
 }
 
-/** Answers Kafka's clients. It does not listen itself: `accept` receives their connections. */
+/** Answers Kafka's clients. It does not listen itself: `accept` receives the connections of all their ports. */
 export class KafkaServer {
   readonly #options: KafkaServerOptions;
   readonly #connections = new Map<Socket, KafkaConnection>();
@@ -45,8 +50,11 @@ export class KafkaServer {
       socket.destroy();
       return;
     }
-    const { calls, memory = processKafkaMemory() } = this.#options;
-    const services = this.#options;
+    const { calls, memory = processKafkaMemory(), external } = this.#options;
+    const services =
+      external?.isAt(socket.localPort) === true
+        ? withFields(this.#options, { addressOf: external.addressOf })
+        : this.#options;
     const onRefused = (reason: string, client: string): void => this.#refused(reason, client);
     const number = ++this.#accepted;
     const options = { services, calls, memory, appending: this.#appending, number, onRefused };

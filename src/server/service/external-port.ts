@@ -2,17 +2,17 @@ import { withFields } from "#base";
 import type { ServersInfo } from "#base";
 
 /**
- * The port for clients outside the network, who reach the servers at other addresses than those
- * inside.
+ * A port for clients outside the network, which reach the servers at other addresses than those
+ * inside. There is one for gRPC and HTTP, and one for Kafka's protocol.
  */
-export interface ExternalPort {
+export interface ExternalPort<Address = string> {
   /** Whether a local port is the external port. */
   readonly isAt: (port: number | undefined) => boolean;
   /**
-   * The `host:port` of a server for outside clients, by the server's name; undefined if the server
+   * The address of a server for outside clients, by the server's name; undefined if the server
    * has not announced one.
    */
-  readonly addressOf: (name: string) => string | undefined;
+  readonly addressOf: (name: string) => Address | undefined;
 }
 
 /**

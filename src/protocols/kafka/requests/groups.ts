@@ -85,7 +85,10 @@ function coordinatorOf(keyType: number, call: KafkaCall): Found {
   const { list, leaderId } = call.brokers;
   const leader = list.find(({ nodeId }) => nodeId === leaderId);
   if (leader === undefined) {
-    return refuse(KAFKA_ERROR.coordinatorNotAvailable, "the cluster has no leader at the moment");
+    const reason = call.topics.servers().servers.some(({ isLeader }) => isLeader)
+      ? "the leader has announced no address for the clients of this port: check that all servers have it"
+      : "the cluster has no leader at the moment";
+    return refuse(KAFKA_ERROR.coordinatorNotAvailable, reason);
   }
   return { errorCode: KAFKA_ERROR.none, errorMessage: null, ...leader };
 }
