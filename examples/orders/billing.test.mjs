@@ -12,12 +12,11 @@ test("bills the order after a bad one", async (t) => {
   await orders.produce({ key: "ada", value: '{"cents":5}' });
 
   const billing = orders.consumer("billing", { attempts: 1 });
-  const running = billing.run(bill, { onError() {} });
-  for await (const invoice of client.topic("invoices").records({ follow: true, limit: 1 })) {
-    assert.deepEqual(invoice.json(), { customer: "ada", cents: 5 });
-  }
-  await Promise.all([billing.close(), running]);
+  billing.run(bill, { onError() {} });
+  await server.idle();
 
+  const invoice = await client.topic("invoices").read(0);
+  assert.deepEqual(invoice.json(), { customer: "ada", cents: 5 });
   const dead = await client.topic("orders.billing.dead").read(0);
   assert.equal(dead.text(), '{"cents":"twelve"}');
 });
