@@ -2,12 +2,29 @@
 import type { DescMessage } from "@bufbuild/protobuf";
 import { file_cluster_v1_cluster } from "../../src/api/codecs/gen/cluster/v1/cluster_pb.ts";
 import { file_log_v1_log } from "../../src/api/codecs/gen/log/v1/log_pb.ts";
+import { ERROR_CODES } from "../../src/base/index.ts";
+import { EXIT } from "../../src/cli/exit-codes.ts";
 import { OPENAPI } from "../../src/protocols/http/openapi/document.ts";
+import { DEFINITIONS } from "../../src/server/telemetry/index.ts";
 import { readDocument } from "../repository/documents.ts";
 import { runCli } from "../support/server.ts";
 import { observeOpenApi } from "./observe.ts";
 
-/** The flags of each command, the variables, the routes with their fields, and the methods and fields of gRPC. */
+interface ValueSchema {
+  readonly properties?: Readonly<Record<string, ValueSchema>>;
+}
+
+function pathsOf({ properties = {} }: ValueSchema): string[] {
+  return Object.entries(properties).flatMap(([name, inner]) => [
+    name,
+    ...pathsOf(inner).map((path) => `${name}.${path}`),
+  ]);
+}
+
+/**
+ * The flags of each command, the variables, the routes with their fields, the methods and fields of gRPC, the exit
+ * and error codes, the metrics with their labels, and the values of the chart.
+ */
 export async function observeNames(): Promise<Record<string, string[]>> {
   const names = observeOpenApi(OPENAPI);
   const add = (owner: string, name: string): void => void (names[owner] ??= []).push(name);
@@ -38,5 +55,13 @@ export async function observeNames(): Promise<Record<string, string[]>> {
       add(parent.typeName, `${number} ${name}`);
     }
   }
+
+  names["exit codes"] = Object.entries(EXIT).map(([name, number]) => `${number} ${name}`);
+  names["error codes"] = Object.keys(ERROR_CODES);
+  for (const { name, kind, labels = [] } of DEFINITIONS) {
+    names[`proglog_${name}`] = [kind, ...labels];
+  }
+  const values = readDocument("deploy/helm/proglog/values.schema.json");
+  names["chart values"] = pathsOf(JSON.parse(values) as ValueSchema);
   return names;
 }
