@@ -6,7 +6,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { gzipSync } from "node:zlib";
 import { build } from "esbuild";
-import { root, write } from "./layout.mjs";
+import { packageName, root, write } from "./layout.mjs";
 
 const source = path.join(root, "src", "console");
 
@@ -25,6 +25,7 @@ export async function buildConsole(dist) {
     format: "esm",
     target: ["es2023", "chrome123", "firefox120", "safari17.5"],
     loader: { ".svg": "copy" },
+    define: { PACKAGE_NAME: JSON.stringify(packageName) },
     minify: true,
     write: false,
     metafile: true,

@@ -1,7 +1,7 @@
 /** The packages whose code is in the bundle: their licences, and the bill of materials. */
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { manifest, root } from "./layout.mjs";
+import { manifest, packageName, root } from "./layout.mjs";
 
 const LEGAL_FILE = /^(licen[sc]e|notice|copyrightnotice)/i;
 const PACKAGE_FOLDER = /^.*node_modules\/(?:@[^/]+\/)?[^/]+/;
@@ -60,13 +60,14 @@ function componentOf(type, each) {
 /** The bill of materials in CycloneDX. */
 export function sbom(packages) {
   const components = packages.map((each) => componentOf("library", each));
+  const own = { ...manifest, name: packageName };
   const document = {
     bomFormat: "CycloneDX",
     specVersion: "1.5",
     version: 1,
-    metadata: { component: componentOf("application", manifest) },
+    metadata: { component: componentOf("application", own) },
     components,
-    dependencies: [{ ref: purlOf(manifest), dependsOn: components.map(({ purl }) => purl) }],
+    dependencies: [{ ref: purlOf(own), dependsOn: components.map(({ purl }) => purl) }],
   };
   return `${JSON.stringify(document, undefined, 2)}\n`;
 }

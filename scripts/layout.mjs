@@ -5,6 +5,10 @@ import * as path from "node:path";
 export const root = path.dirname(import.meta.dirname);
 export const manifest = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
 
+const { npmScope } = manifest.release;
+/** The name under which users install the package. */
+export const packageName = npmScope === "" ? manifest.name : `${npmScope}/proglog`;
+
 /** The entry points: the folder in `src/`, and the folder in `dist/`. */
 export const ENTRIES = {
   "clients/node": "client",

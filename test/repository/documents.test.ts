@@ -5,6 +5,7 @@ import { dirname, join } from "node:path";
 import { describe, test } from "node:test";
 
 import { USER_ROWS } from "../../bench/runner/user-rows.ts";
+import { findVersionFaults } from "../../scripts/release/checks.ts";
 import { root } from "../support/root.ts";
 import { DEFINITIONS } from "../../src/server/telemetry/index.ts";
 import { findDocuments, readDocument } from "./documents.ts";
@@ -98,17 +99,7 @@ describe("documents", () => {
   });
 
   test("documents, chart and image name the version of package.json", () => {
-    const { version } = JSON.parse(readDocument("package.json")) as { version: string };
-    for (const [name, pattern] of [
-      ["README.md", /proglog-(\d\S*)\.tgz/g],
-      ["deploy/systemd/README.md", /proglog-(\d\S*)\.tgz/g],
-      ["deploy/README.md", /VERSION=(\S+)/g],
-      ["deploy/Dockerfile", /VERSION=(\S+)/g],
-      ["deploy/helm/proglog/Chart.yaml", /^appVersion: "(.+)"$/gm],
-    ] as const) {
-      const named = [...readDocument(name).matchAll(pattern)].map((match) => match[1]);
-      assert.deepEqual([...new Set(named)], [version], name);
-    }
+    assert.deepEqual(findVersionFaults(), []);
   });
 
   test("each row for users is in the manual, and not also on the page of the benchmarks", () => {

@@ -2,6 +2,9 @@
 import { curlPost } from "../records/curl.ts";
 import { rpcAddress, signedInUser } from "./server.ts";
 
+/** The name under which users install the package. The build fills it in. */
+declare const PACKAGE_NAME: string;
+
 const DEFAULT_ADDRESS = "127.0.0.1:8400";
 
 /** As in a checkout. Without the package, `npx proglog` would download and run another project. */
@@ -15,7 +18,7 @@ function program(...lines: readonly string[]): string {
   const user = signedInUser();
   const login = user === undefined ? "" : `, { username: ${JSON.stringify(user)}, password }`;
   const start = `const log = connect(${JSON.stringify(location.origin)}${login});`;
-  return ['import { connect } from "proglog/browser";', "", start, ...lines].join("\n");
+  return [`import { connect } from "${PACKAGE_NAME}/browser";`, "", start, ...lines].join("\n");
 }
 
 /** `create`: the topic may not exist yet. */
