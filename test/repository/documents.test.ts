@@ -13,6 +13,15 @@ import { metricNamesIn } from "./metric-names.ts";
 import { LAYERS } from "./layer-rules.ts";
 import { findShellComments } from "./snippets.ts";
 
+const README_LINES_MAX = 120;
+const GUIDE_WORDS_MAX = 20_000;
+
+/** Counts as `tr -d '|-' | wc -w` does, so that the borders of tables are no words. */
+function countWords(names: readonly string[]): number {
+  const text = names.map(readDocument).join("\n").replaceAll(/[|-]/g, "");
+  return text.match(/\S+/g)?.length ?? 0;
+}
+
 /** The anchors that GitHub gives to the headings of a page. */
 function findAnchors(markdown: string): string[] {
   const headings = markdown.replaceAll(/^```[^]*?^```/gm, "").matchAll(/^#+ (.*)$/gm);
@@ -66,6 +75,13 @@ describe("documents", () => {
           .map((link) => `${name}: ${link} is not in the package, so name it without a link`),
       );
     assert.deepEqual(outside, []);
+  });
+
+  test("the README and the guide stay short", () => {
+    const lines = readDocument("README.md").trimEnd().split("\n").length;
+    assert.ok(lines <= README_LINES_MAX, `the README has ${lines} lines`);
+    const words = countWords(findDocuments().filter((name) => dirname(name) === "docs"));
+    assert.ok(words <= GUIDE_WORDS_MAX, `the pages at the top of docs/ have ${words} words`);
   });
 
   test("the paths in src/ that they name exist", () => {
