@@ -7,7 +7,8 @@ import { cellsOf } from "./table.ts";
 import { USER_ROWS } from "./user-rows.ts";
 
 const COLUMNS = ["row", "value", "limit", "ratio", "goal", "ok"] as const;
-const USER_COLUMNS = ["what", "proglog", "compared with", "its figure", "ratio"] as const;
+/** Without the ratio: as the median of pairs, it can seem to contradict the two figures. */
+const USER_COLUMNS = ["what", "proglog", "compared with", "its figure"] as const;
 
 interface Measured {
   readonly environment: Environment;
@@ -32,10 +33,13 @@ async function writeUserPage(
   const table = USER_ROWS.flatMap(({ row, what, against }) => {
     const result = rows.find((result) => result.row === row);
     if (result === undefined) return before.filter((old) => old[0] === what && old[2] === against);
-    const [value = "", limit = "", ratio = ""] = cellsOf(result);
-    return [against === "" ? [what, value, "", "", ""] : [what, value, against, limit, ratio]];
+    const [value = "", limit = ""] = cellsOf(result);
+    return [[what, value, against, against === "" ? "" : limit]];
   });
-  await writeSection(file, "bench", tableLines(environment, USER_COLUMNS, table));
+  const once = table.map((cells, at) =>
+    cells[0] === table[at - 1]?.[0] ? cells.with(1, "as above") : cells,
+  );
+  await writeSection(file, "bench", tableLines(environment, USER_COLUMNS, once));
 }
 
 async function writeBenchPage(

@@ -3,7 +3,7 @@ export interface UserRow {
   /** Its name in the table of a run. */
   readonly row: string;
   readonly what: string;
-  /** What the limit of the row is; empty if it has none. */
+  /** What the limit of the row is; empty if it has none, or if that is another figure of proglog. */
   readonly against: string;
 }
 
@@ -17,41 +17,6 @@ export const USER_ROWS: readonly UserRow[] = [
     row: "3 replicas, Kafka's client, append to consumer, p99",
     what: "three servers, append to consumer at 10,000 records/s, p99",
     against: "three of Kafka, with fsync",
-  },
-  {
-    row: "mutual TLS, client.producer()",
-    what: "mutual TLS and access list, `client.producer()`",
-    against: "plaintext",
-  },
-  {
-    row: "mutual TLS, client.produce(), 64 loops",
-    what: "mutual TLS and access list, `client.produce()` from 64 loops",
-    against: "plaintext",
-  },
-  {
-    row: "mutual TLS, client.records()",
-    what: "mutual TLS and access list, `client.records()`",
-    against: "plaintext",
-  },
-  {
-    row: "mutual TLS, consumer.run()",
-    what: "mutual TLS and access list, `consumer.run()`",
-    against: "plaintext",
-  },
-  {
-    row: "mutual TLS, Kafka's client, produce",
-    what: "mutual TLS and access list, Kafka's Java client appends",
-    against: "plaintext",
-  },
-  {
-    row: "mutual TLS, Kafka's client, consume",
-    what: "mutual TLS and access list, Kafka's Java client reads",
-    against: "plaintext",
-  },
-  {
-    row: "records() of 1024 partitions, processor time",
-    what: "client's processor time to read 1,024 partitions",
-    against: "32 partitions",
   },
   {
     row: "start until the first record of Kafka's client, against Kafka",
@@ -108,11 +73,6 @@ export const USER_ROWS: readonly UserRow[] = [
     row: "produce, durable, 100 B, against NATS JetStream",
     what: "`client.producer()`",
     against: "NATS JetStream",
-  },
-  {
-    row: "client.producer() to 1000 topics",
-    what: "`client.producer()` to 1,000 topics in turn",
-    against: "one topic",
   },
   {
     row: "client.produce(), 64 loops, against Redis XADD",
@@ -187,12 +147,12 @@ export const USER_ROWS: readonly UserRow[] = [
   {
     row: "3 replicas, ProduceBatches, durable on a majority",
     what: "three servers, `client.producer()`",
-    against: "one server",
+    against: "",
   },
   {
     row: "3 replicas, client.produce(), 1 loop, p50",
     what: "three servers, one `client.produce()` at a time, p50",
-    against: "one server",
+    against: "",
   },
   {
     row: "embedded append, 100 B x 500, fsync per batch",
