@@ -1,14 +1,14 @@
 /**
- * Assembles the WebAssembly of CRC-32C into a source file, so that a build needs no assembler and
+ * Assembles the WebAssembly of the checksums into a source file, so that a build needs no assembler and
  * a web page no further file. `test/repository/webassembly.test.ts` checks that it is up to date.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import loadWabt from "wabt";
 
-const FOLDER = join(import.meta.dirname, "../src/base/records");
-const SOURCE = "crc32c-fold.wat";
-export const ASSEMBLED_FILE: string = join(FOLDER, "crc32c-fold-code.ts");
+const FOLDER = join(import.meta.dirname, "../src/base/checksums");
+const SOURCE = "fold.wat";
+export const ASSEMBLED_FILE: string = join(FOLDER, "fold-code.ts");
 
 /** The text that `ASSEMBLED_FILE` must have. */
 export async function assemble(): Promise<string> {
@@ -19,7 +19,7 @@ export async function assemble(): Promise<string> {
   module.destroy();
   return (
     `/** \`${SOURCE}\` in base64. Written by \`scripts/assemble.ts\`: do not edit. */\n` +
-    `export const CRC32C_FOLD_CODE =\n  "${code}";\n`
+    `export const FOLD_CODE =\n  "${code}";\n`
   );
 }
 

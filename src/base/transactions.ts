@@ -7,7 +7,7 @@ import {
   BATCH_CRC_START,
   BATCH_OVERHEAD_BYTES,
 } from "./records/batch.ts";
-import { crc32c } from "./records/crc32c.ts";
+import { crc32c } from "./checksums/crc32c.ts";
 
 export type TransactionResult = "abort" | "commit";
 

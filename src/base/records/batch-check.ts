@@ -19,7 +19,7 @@ import {
   tooManyHeaders,
 } from "./batch.ts";
 import type { BatchHeader } from "./batch.ts";
-import { crc32c } from "./crc32c.ts";
+import { crc32c } from "../checksums/crc32c.ts";
 
 /**
  * Checks that `bytes` are exactly one valid batch: length, magic, CRC-32C, attributes, counts,

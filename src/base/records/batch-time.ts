@@ -2,7 +2,7 @@
 import { setInt64 } from "./batch-write.ts";
 import { BATCH_ATTRIBUTES, BATCH_CRC_START } from "./batch.ts";
 import type { BatchHeader } from "./batch.ts";
-import { crc32c } from "./crc32c.ts";
+import { crc32c } from "../checksums/crc32c.ts";
 
 /** Gives all records of a batch the time of their append, in place. */
 export function stampAppendTime(batch: Uint8Array, appendedAt: number): void {

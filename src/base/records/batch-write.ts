@@ -15,7 +15,7 @@ import {
   tooManyHeaders,
 } from "./batch.ts";
 import type { RecordHeader } from "./batch.ts";
-import { crc32c } from "./crc32c.ts";
+import { crc32c } from "../checksums/crc32c.ts";
 import { putVarint, varintSize } from "./varint.ts";
 
 const CAPACITY_BYTES_MIN = 1024;

@@ -14,7 +14,7 @@ import {
   BATCH_OVERHEAD_BYTES,
   BATCH_PREFIX_BYTES,
 } from "./batch.ts";
-import { crc32c } from "./crc32c.ts";
+import { crc32c } from "../checksums/crc32c.ts";
 import { gapBatch } from "./gap-batch.ts";
 import { putVarint, varintSize } from "./varint.ts";
 

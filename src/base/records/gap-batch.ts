@@ -17,7 +17,7 @@ import {
   readBatchHeader,
   stampBatch,
 } from "./batch.ts";
-import { crc32c } from "./crc32c.ts";
+import { crc32c } from "../checksums/crc32c.ts";
 
 /** The header has 31 bits for the last offset delta. */
 const GAP_OFFSETS_MAX = 2 ** 31;

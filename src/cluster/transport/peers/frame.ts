@@ -2,8 +2,10 @@
  * Frames on connections between replicas: length u32 (of everything after the checksum), CRC-32 u32
  * (over the four bytes of the length and everything after the checksum), then the body.
  */
-import { crc32 } from "node:zlib";
-import { crc32Concat, getU32, ProglogError, putU32 } from "#base";
+import { crc32 as zlibCrc32 } from "node:zlib";
+import { crc32Concat, getU32, ProglogError, putU32, withFolding } from "#base";
+
+const crc32 = withFolding(zlibCrc32);
 
 export const FRAME_HEAD_BYTES = 8;
 /**
@@ -37,9 +39,7 @@ export function sealFrame(
   let checksum = crc32(first.subarray(FRAME_HEAD_BYTES), crc32(first.subarray(0, 4)));
   for (const part of others) {
     const own = known?.get(part);
-    if (own !== undefined) checksum = crc32Concat(checksum, own, part.length);
-    // Node 20 can return 0 for an empty array, regardless of the previous checksum.
-    else if (part.length > 0) checksum = crc32(part, checksum);
+    checksum = own === undefined ? crc32(part, checksum) : crc32Concat(checksum, own, part.length);
   }
   putU32(first, 4, checksum);
   return { parts, bytes };

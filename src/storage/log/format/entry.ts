@@ -1,4 +1,4 @@
-import { crc32 } from "node:zlib";
+import { crc32 as zlibCrc32 } from "node:zlib";
 import {
   assert,
   crc32Concat,
@@ -10,10 +10,13 @@ import {
   putU32,
   putU64,
   unsupportedFormat,
+  withFolding,
 } from "#base";
 import type { Entry, EntryType } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { decodeSkip } from "./skip-entry.ts";
+
+const crc32 = withFolding(zlibCrc32);
 
 /**
  * The frame of an entry: a header of 48 bytes, little-endian, then the payload.
@@ -74,8 +77,7 @@ export function writeEntryHeader(into: Uint8Array, at: number, entry: Entry): vo
   let checksum = checksums.get(entry);
   if (checksum === undefined) {
     checksum = frameChecksum(into, at, at + ENTRY_HEADER_BYTES);
-    // Node 20 can return 0 for an empty array, regardless of the previous checksum.
-    if (entry.payload.length > 0) checksum = crc32(entry.payload, checksum);
+    checksum = crc32(entry.payload, checksum);
     keepChecksum(entry, checksum);
   }
   putU32(into, at + AT.checksum, checksum);

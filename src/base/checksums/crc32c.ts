@@ -4,7 +4,7 @@
  * in V8, which then runs out of registers. Long input is first shortened by WebAssembly, where that
  * is allowed.
  */
-import { FOLD_BYTES_MAX, FOLD_BYTES_MIN, Folder } from "./crc32c-fold.ts";
+import { FOLD_BYTES_MAX, FOLD_BYTES_MIN, Folder, FOR_CRC32C } from "./fold.ts";
 
 const POLYNOMIAL = 0x82f63b78;
 const SLICES = 12;
@@ -26,18 +26,15 @@ function makeTable(): Int32Array {
   return table;
 }
 
-/** Null until the first long input; undefined if there is no WebAssembly. */
-let folder: Folder | undefined | null = null;
-
 /** The CRC-32C of `bytes[start, end)`, as an unsigned 32-bit number. */
 export function crc32c(bytes: Uint8Array, start = 0, end: number = bytes.length): number {
   let crc = -1;
   let at = start;
   while (end - at >= FOLD_BYTES_MIN) {
-    if (folder === null) folder = Folder.create();
+    const folder = Folder.shared;
     if (folder === undefined) break;
     const next = Math.min(end, at + FOLD_BYTES_MAX);
-    folder.fold(crc, new Uint8Array(bytes.buffer, bytes.byteOffset + at, next - at));
+    folder.fold(FOR_CRC32C, crc, new Uint8Array(bytes.buffer, bytes.byteOffset + at, next - at));
     crc = advance(0, folder.view, folder.start, folder.end);
     at = next;
   }

@@ -1,25 +1,34 @@
-/** Runs `crc32c-fold.wat`, which explains the method. */
-import { CRC32C_FOLD_CODE } from "./crc32c-fold-code.ts";
+/** Runs `fold.wat`, which explains the method. */
+import { FOLD_CODE } from "./fold-code.ts";
 
 /** Below this size, the table alone is as fast. */
 export const FOLD_BYTES_MIN = 512;
 /** The input is copied in pieces of this size, which stay in the processor's cache. */
 export const FOLD_BYTES_MAX: number = 256 * 1024;
 
-/** The degree of the divisor, and so the size of a remainder in steps. */
+/** The exponents of a multiple of each CRC's polynomial, in the order in which the memory has them. */
+const DIVISORS = [
+  [209, 144, 54, 39, 14, 0],
+  [203, 186, 123, 85, 79, 0],
+] as const;
+const DIVISOR_BYTES = 5;
+/** The addresses of the divisors. */
+export const FOR_CRC32C = 0;
+export const FOR_CRC32: number = DIVISOR_BYTES;
+/** The highest degree of a divisor, and so the size of a remainder in steps. */
 const DEGREE = 209;
 /** With steps of a whole vector, loads are aligned and the division is fastest. */
 const LONG_STEP_BYTES = 16;
 /** From this size on, a division with long steps comes first. */
 const LONG_BYTES_MIN = 3 * DEGREE * LONG_STEP_BYTES;
 
-/** Two areas of the memory, each after 4 KiB that stay zero. A division goes from one to the other. */
+/** Two areas of the memory, each after almost 4 KiB that stay zero. A division goes from one to the other. */
 const SMALL_AREA = 4_096;
 const LARGE_AREA = 12_288;
 
 interface FoldExports {
   readonly memory: { readonly buffer: ArrayBuffer };
-  readonly divide: (message: number, length: number, remainder: number, step: number) => number;
+  readonly divide: (divisor: number, message: number, length: number, remainder: number, step: number) => number;
 }
 
 /** The compiler has no declarations of WebAssembly without those of browsers. */
@@ -29,6 +38,8 @@ declare const WebAssembly: {
 };
 
 export class Folder {
+  /** Null until the first long input. */
+  static #shared: Folder | undefined | null = null;
   readonly #divide: FoldExports["divide"];
   readonly #bytes: Uint8Array;
   /** The memory of the module. */
@@ -41,6 +52,19 @@ export class Folder {
     this.#divide = divide;
     this.#bytes = new Uint8Array(memory.buffer);
     this.view = new DataView(memory.buffer);
+    const distances = DIVISORS.flatMap(([degree, ...lower]) => lower.map((each) => degree - each));
+    this.#bytes.set(distances);
+  }
+
+  /** The one of this thread, or undefined as for `create`. */
+  static get shared(): Folder | undefined {
+    if (Folder.#shared === null) Folder.#shared = Folder.create();
+    return Folder.#shared;
+  }
+
+  /** The result of the last `fold`. */
+  get result(): Uint8Array {
+    return this.#bytes.subarray(this.start, this.end);
   }
 
   /**
@@ -49,7 +73,7 @@ export class Folder {
    */
   static create(): Folder | undefined {
     try {
-      const code = Uint8Array.from(atob(CRC32C_FOLD_CODE), (char) => char.charCodeAt(0));
+      const code = Uint8Array.from(atob(FOLD_CODE), (char) => char.charCodeAt(0));
       return new Folder(new WebAssembly.Instance(new WebAssembly.Module(code)).exports);
     } catch {
       return undefined;
@@ -60,18 +84,18 @@ export class Folder {
    * Computes bytes that take a CRC register from 0 to the value to which `piece` takes it from `crc`.
    * The piece has from `FOLD_BYTES_MIN` to `FOLD_BYTES_MAX` bytes.
    */
-  fold(crc: number, piece: Uint8Array): void {
+  fold(divisor: number, crc: number, piece: Uint8Array): void {
     const { view } = this;
     this.#bytes.set(piece, LARGE_AREA);
     // The value of the register has the same effect as an XOR into the next four bytes.
     view.setInt32(LARGE_AREA, view.getInt32(LARGE_AREA, true) ^ crc, true);
     if (piece.length < LONG_BYTES_MIN) {
       this.start = SMALL_AREA;
-      this.end = SMALL_AREA + this.#divide(LARGE_AREA, piece.length, SMALL_AREA, 1);
+      this.end = SMALL_AREA + this.#divide(divisor, LARGE_AREA, piece.length, SMALL_AREA, 1);
       return;
     }
-    const length = this.#divide(LARGE_AREA, piece.length, SMALL_AREA, LONG_STEP_BYTES);
+    const length = this.#divide(divisor, LARGE_AREA, piece.length, SMALL_AREA, LONG_STEP_BYTES);
     this.start = LARGE_AREA;
-    this.end = LARGE_AREA + this.#divide(SMALL_AREA, length, LARGE_AREA, 1);
+    this.end = LARGE_AREA + this.#divide(divisor, SMALL_AREA, length, LARGE_AREA, 1);
   }
 }

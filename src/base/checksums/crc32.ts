@@ -2,6 +2,8 @@
  * CRC-32 (IEEE) is a remainder of polynomials over GF(2). Appending `n` bytes multiplies the remainder of the
  * bytes before them by x^(8n), so two checksums give that of both parts. Bit 31 is the coefficient of x^0.
  */
+import { FOLD_BYTES_MAX, Folder, FOR_CRC32 } from "./fold.ts";
+
 const POLYNOMIAL = 0xedb88320;
 
 /** `POWERS[k]` is x^(8 · 2^k). */
@@ -34,4 +36,32 @@ export function crc32Concat(first: number, second: number, secondBytes: number):
     if ((rest & 1) === 1) moved = times(POWERS[k] as number, moved);
   }
   return (moved ^ second) >>> 0;
+}
+
+type Crc32 = (bytes: Uint8Array, before?: number) => number;
+
+/** Below this size, zlib alone is as fast. */
+export const CRC32_FOLD_BYTES_MIN: number = 32 * 1024;
+/** zlib inverts its register at both ends, so this checksum stands for a register of 0. */
+const ZERO_REGISTER = 0xffffffff;
+
+/**
+ * Makes zlib's `crc32` almost twice as fast for long input: Node builds it without the processor's instructions
+ * for checksums. The caller passes it in, because web pages load this layer too.
+ */
+export function withFolding(crc32: Crc32): Crc32 {
+  return (bytes, before = 0) => {
+    let crc = before;
+    let at = 0;
+    while (bytes.length - at >= CRC32_FOLD_BYTES_MIN) {
+      const folder = Folder.shared;
+      if (folder === undefined) break;
+      const piece = bytes.subarray(at, at + FOLD_BYTES_MAX);
+      folder.fold(FOR_CRC32, ~crc, piece);
+      crc = crc32(folder.result, ZERO_REGISTER);
+      at += piece.length;
+    }
+    // Node 20 can return 0 for an empty array, regardless of the previous checksum.
+    return at === bytes.length ? crc : crc32(at === 0 ? bytes : bytes.subarray(at), crc);
+  };
 }

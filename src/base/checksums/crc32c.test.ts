@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { seededRandom } from "../index.ts";
-import { FOLD_BYTES_MAX, FOLD_BYTES_MIN, Folder } from "./crc32c-fold.ts";
+import { FOLD_BYTES_MAX, FOLD_BYTES_MIN, Folder } from "./fold.ts";
 import { crc32c } from "./crc32c.ts";
 
 test("the checksums equal those in RFC 3720, appendix B.4", () => {
