@@ -11,6 +11,7 @@ import type { Companion, ReplicaMachine } from "../replica/machine.ts";
 import { isAbout } from "./harm.ts";
 import { ancestorAt } from "./history.ts";
 import type { Stage } from "./stage.ts";
+import { withThreads } from "./threads.ts";
 
 export const CLUSTER_ID = "cluster";
 
@@ -64,9 +65,10 @@ export class Archiver implements Companion {
     if (!holds) source.hold = () => undefined;
     this.#source = source;
     this.#hasClaimed = false;
+    const client = stage.archive.bucket.clientOf(machine.process, () => this.#look());
     this.writer = new ArchiveWriter({
       ...{ source, intervalMs, retentionMs, limits, random, scrubBytesPerSecond, onLost },
-      store: stage.archive.bucket.clientOf(machine.process, () => this.#look()),
+      store: withThreads(client, machine, (name) => stage.count(name)),
       clock: machine.process.clock,
       observer: {
         ...silentObserver,

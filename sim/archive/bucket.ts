@@ -1,4 +1,5 @@
 import type { StoredObject } from "../../src/storage/archive/index.ts";
+import type { StoreThreads } from "../../src/storage/archive/stores/object-store.ts";
 import { MemoryStore, storeDown } from "../../src/storage/archive/testing/memory-store.ts";
 import type { StoreRequest } from "../../src/storage/archive/testing/memory-store.ts";
 import { below, chance, type Random } from "../../src/base/index.ts";
@@ -50,6 +51,7 @@ export class Client extends MemoryStore {
   longestFailureMs = 0;
   /** How many bytes of a download arrive. */
   arrivingBytes: (sizeBytes: number) => number = (sizeBytes) => sizeBytes;
+  threads: StoreThreads | undefined;
   readonly #failingSinceMs = new Map<string, number>();
 
   override async get(

@@ -156,4 +156,18 @@ export const ARCHIVE_BUGS: readonly Mistake[] = [
     replace: "",
     why: "a server that has lost its archive starts again while the store is down",
   },
+  {
+    name: "job-packs-erased-records",
+    file: "src/storage/log/copy/committed-entries.ts",
+    find: "if (erasures.all.some(isLater) || erasures.forgotten.all.some(isLater)) return undefined;",
+    replace: "",
+    why: "a job copies records from the files that an erasure has already hidden",
+  },
+  {
+    name: "failed-job-counts-as-stored",
+    file: "src/storage/archive/packs/upload-jobs.ts",
+    find: "{ key, sizeBytes, md5, inFiles }, signal)) ?? false;",
+    replace: "{ key, sizeBytes, md5, inFiles }, signal)) ?? true;",
+    why: "a pack is listed although the job that uploaded it has failed",
+  },
 ];

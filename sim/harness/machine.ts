@@ -51,6 +51,10 @@ export abstract class Machine {
     this.process = new Process(site.world, this.random, below(this.random, 200) - 100);
   }
 
+  get world(): World {
+    return this.site.world;
+  }
+
   get isUp(): boolean {
     return this.process.isUp;
   }

@@ -10,6 +10,7 @@ import { ArchiveWriter, fillForJoin, planJoin } from "../../src/storage/archive/
 import type { CommandOptions, WriterLimits } from "../../src/storage/archive/index.ts";
 import type { Log } from "../../src/storage/log/index.ts";
 import type { Bucket, Client } from "../archive/bucket.ts";
+import { withThreads } from "../archive/threads.ts";
 import { worldsError } from "../compaction/stage.ts";
 import type { DiskCall } from "../disk/faults.ts";
 import { type Companion, DIRECTORY, type ReplicaMachine } from "../replica/machine.ts";
@@ -60,8 +61,9 @@ export class Tier implements Companion {
     const { machine, localBytes } = this;
     const { bucket, retentionMs, beginsTiering } = this.#options;
     const { process, random } = machine;
-    const ports = { store: bucket.clientOf(process), clock: process.clock, random };
-    this.store = ports.store;
+    const store = withThreads(bucket.clientOf(process), machine, this.#options.count);
+    const ports = { store, clock: process.clock, random };
+    this.store = store;
     const isNew = log.lastIndex === 0 && log.hardState.configuration.voters.length === 0;
     if (isNew && this.clusterId === CLUSTER_ID) await this.#join(log, ports).catch(worldsError);
     const data = this.#dataOf(log, () => CLUSTER_ID);

@@ -28,7 +28,13 @@ const LARGE_AREA = 12_288;
 
 interface FoldExports {
   readonly memory: { readonly buffer: ArrayBuffer };
-  readonly divide: (divisor: number, message: number, length: number, remainder: number, step: number) => number;
+  readonly divide: (
+    divisor: number,
+    message: number,
+    length: number,
+    remainder: number,
+    step: number,
+  ) => number;
 }
 
 /** The compiler has no declarations of WebAssembly without those of browsers. */

@@ -28,7 +28,7 @@ export const mergeJob: Job<Input & StoreInput, Output> = {
   name: "archive.merge",
   async run({ store, inputs, state, bytesPerSecond }, signal) {
     const access = { store: storeAt(store), signal };
-    const pause = pauseAt(bytesPerSecond, signal);
+    const pause = pauseAt(store, bytesPerSecond, signal);
     const result = await mergePacks(access, inputs, new ReplayedState(state), pause);
     if (result.kind !== "merged") return result;
     const { named, ...pack } = result.pack;

@@ -12,7 +12,7 @@ import {
   isEmptiedBatch,
   ProglogError,
 } from "#base";
-import type { Entry, JobRunner } from "#base";
+import type { Entry } from "#base";
 import {
   cursorAfter,
   cursorOfMarker,
@@ -29,7 +29,7 @@ import {
 } from "#storage/log";
 import type { Cursor, EntriesInFiles, Frames, KnownErasure, PrefixMarker } from "#storage/log";
 import * as logLimits from "../../log/limits.ts";
-import type { ObjectBody, ObjectStore } from "../stores/object-store.ts";
+import type { ObjectBody, ObjectStore, StoreThreads } from "../stores/object-store.ts";
 import { CopiedRanges } from "./copied-ranges.ts";
 import { encodeRow, isSamePlace, keyOf, objectBytes, SHA256_BYTES } from "./row.ts";
 import type { Row, RowFacts, RowName } from "./row.ts";
@@ -73,7 +73,7 @@ export interface BodyInFiles {
 
 /** Lets a job build an object. The MD5 covers the row, so the job needs the name. */
 export interface InThread {
-  readonly jobs: JobRunner;
+  readonly threads: StoreThreads;
   readonly newName: () => RowName;
   readonly needsMd5: boolean;
 }
@@ -81,7 +81,7 @@ export interface InThread {
 /** Undefined if jobs cannot use the store. */
 export function inThreadFor(store: ObjectStore, newName: () => RowName): InThread | undefined {
   const { threads, needsMd5 = false } = store;
-  return threads && { jobs: threads.jobs, newName, needsMd5 };
+  return threads && { threads, newName, needsMd5 };
 }
 
 export interface PackOptions {

@@ -25,6 +25,7 @@ import type { Cursor, Frames, KnownCursor, Log, PrefixMarker, SideState } from "
 import * as logLimits from "../../log/limits.ts";
 import * as limits from "../limits.ts";
 import type { CallOptions } from "../stores/object-store.ts";
+import { isForThread } from "../stores/threads.ts";
 import { erasureTable } from "./cleanup.ts";
 import { archivedStart, checksumOf, EntryFacts, PackBuilder, tailObject } from "./pack.ts";
 import type { InThread, Pack, PackOptions } from "./pack.ts";
@@ -323,14 +324,16 @@ export class PackSource implements BackupSource {
     job: Job<Input & BuildInput, Output>,
     input: Input,
     { fromIndex, toIndex, bytesMax }: Pick<Read, "fromIndex" | "toIndex" | "bytesMax">,
-    { jobs, newName, needsMd5 }: InThread,
+    { threads, newName, needsMd5 }: InThread,
     signal: AbortSignal | undefined,
   ): Promise<Output | undefined> {
-    if (this.bytesBetween(fromIndex, toIndex + 1) < limits.jobBytesMin) return undefined;
+    if (!isForThread(threads, this.bytesBetween(fromIndex, toIndex + 1))) return undefined;
     try {
-      return await this.#entries.inFiles(fromIndex, toIndex, (entries) =>
-        jobs.run(job, { ...input, entries, bytesMax, name: newName(), needsMd5 }, { signal }),
-      );
+      return await this.#entries.inFiles(fromIndex, toIndex, (inFiles) => {
+        const entries = { ...inFiles, disk: threads.simulated?.disk };
+        const whole = { ...input, entries, bytesMax, name: newName(), needsMd5 };
+        return threads.jobs.run(job, whole, { signal });
+      });
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       throwIfAborted(signal);

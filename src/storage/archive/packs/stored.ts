@@ -1,7 +1,7 @@
 /** Reads packs and tail objects from a store. Every damage is `DATA_LOSS`. */
 import { createHash } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { equalBytes, onAbort, ProglogError, systemClock, throwIfAborted } from "#base";
+import { equalBytes, onAbort, ProglogError, throwIfAborted } from "#base";
 import type { Entry, Job } from "#base";
 import {
   cursorOfMarker,
@@ -22,7 +22,14 @@ import type {
   ListedObject,
   ReadableStore,
 } from "../stores/object-store.ts";
-import { pauseAt, storeAt, type StoreInput, tryInThread } from "../stores/threads.ts";
+import {
+  clockAt,
+  isForThread,
+  pauseAt,
+  storeAt,
+  type StoreInput,
+  tryInThread,
+} from "../stores/threads.ts";
 import { ChunkReader } from "./chunk-reader.ts";
 import { CopiedRanges } from "./copied-ranges.ts";
 import { EntryFacts, inSteps } from "./pack.ts";
@@ -185,7 +192,7 @@ export async function readObject(
 export const checkJob: Job<StoreInput & { row: Row; bytesPerSecond: number }, boolean> = {
   name: "archive.check",
   async run({ store, row, bytesPerSecond }, signal) {
-    const pause = pauseAt(bytesPerSecond, signal);
+    const pause = pauseAt(store, bytesPerSecond, signal);
     await readObject({ store: storeAt(store), signal }, row, {
       frames: ({ bytes }) => pause?.(bytes.length),
     });
@@ -199,7 +206,7 @@ export function checkInThread(
   row: Row,
   bytesPerSecond: number,
 ): Promise<boolean | undefined> | undefined {
-  if (threads === undefined || objectBytes(row) < limits.jobBytesMin) return undefined;
+  if (!isForThread(threads, objectBytes(row))) return undefined;
   return tryInThread(threads, checkJob, { row, bytesPerSecond }, signal);
 }
 
@@ -281,7 +288,7 @@ export async function* entriesAt(
     return entries;
   };
   const { threads } = access.store;
-  if (threads && leftBytes >= limits.jobBytesMin && leftBytes <= limits.jobRangeBytesMax) {
+  if (isForThread(threads, leftBytes) && leftBytes <= limits.jobRangeBytesMax) {
     const input = { object: objectOf(row), range: { from: to - leftBytes, to } };
     const checked = (await tryInThread(threads, framesJob, input, access.signal)) ?? NO_FRAMES;
     leftBytes -= checked.length;
@@ -324,7 +331,7 @@ export const framesJob: Job<
   name: "archive.frames",
   async run({ store, object, range }, given) {
     const stop = new AbortController();
-    const cancel = systemClock.after(limits.jobRangeMsMax, () => stop.abort());
+    const cancel = clockAt(store).after(limits.jobRangeMsMax, () => stop.abort());
     const release = onAbort(given, () => stop.abort());
     const bytes = new Uint8Array(range.to - range.from);
     let received = 0;

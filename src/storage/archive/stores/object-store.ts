@@ -1,4 +1,5 @@
-import { type JobRunner, ProglogError } from "#base";
+import { type Clock, type JobRunner, ProglogError } from "#base";
+import type { Disk } from "#storage/log";
 import type { S3Address } from "./s3/address.ts";
 import type { Credentials } from "./s3/credentials.ts";
 
@@ -44,10 +45,13 @@ export type ReadableStore = Pick<ObjectStore, "get" | "location" | "commandWords
 export interface StoreThreads {
   readonly jobs: JobRunner;
   address(): Promise<StoreAddress>;
+  /** The simulator's jobs run in its own thread, read its disk, and take small objects too. */
+  readonly simulated?: { readonly disk: Disk; readonly bytesMin: number };
 }
 
 /** The plain data with which a job opens a store. For S3, it has the credentials and corrections of one moment. */
 export type StoreAddress =
+  | { readonly kind: "simulated"; readonly store: ObjectStore; readonly clock: Clock }
   | { readonly kind: "directory"; readonly root: string }
   | {
       readonly kind: "s3";

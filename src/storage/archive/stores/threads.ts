@@ -6,13 +6,22 @@
  * exist only there. That includes a failed connection: a thread lacks what the application has changed in Node's
  * modules, such as a proxy agent or a resolver, so the event loop may still reach the store.
  */
-import { type Job, ProglogError, sleep, systemClock, throwIfAborted } from "#base";
+import { type Clock, type Job, ProglogError, sleep, systemClock, throwIfAborted } from "#base";
+import * as limits from "../limits.ts";
 import { DirectoryStore } from "./directory-store.ts";
 import type { ObjectStore, StoreAddress, StoreThreads } from "./object-store.ts";
 import { S3Store } from "./s3/s3-store.ts";
 
 export interface StoreInput {
   readonly store: StoreAddress;
+}
+
+/** Whether a store has threads, and an object or a range of this size is worth a job. */
+export function isForThread(
+  threads: StoreThreads | undefined,
+  bytes: number,
+): threads is StoreThreads {
+  return threads !== undefined && bytes >= (threads.simulated?.bytesMin ?? limits.jobBytesMin);
 }
 
 /** Runs a job with the present address of a store. Undefined if the job fails with a `ProglogError`. */
@@ -33,11 +42,17 @@ export async function tryInThread<Input, Output>(
 
 /** For a job: a wait for the time that some bytes may take. */
 export function pauseAt(
+  address: StoreAddress,
   bytesPerSecond: number,
   signal: AbortSignal | undefined,
 ): ((bytes: number) => Promise<void>) | undefined {
   if (bytesPerSecond === Infinity) return undefined;
-  return (bytes) => sleep(systemClock, (1_000 * bytes) / bytesPerSecond, signal);
+  return (bytes) => sleep(clockAt(address), (1_000 * bytes) / bytesPerSecond, signal);
+}
+
+/** For a job: the clock that belongs to a store. */
+export function clockAt(address: StoreAddress): Clock {
+  return address.kind === "simulated" ? address.clock : systemClock;
 }
 
 /** Kept only for its connections. A server has one archive. */
@@ -45,12 +60,13 @@ let last: { readonly text: string; readonly store: ObjectStore } | undefined;
 
 /** For a job: the store with this address. */
 export function storeAt(address: StoreAddress): ObjectStore {
+  if (address.kind === "simulated") return address.store;
   const text = JSON.stringify(address);
   if (last?.text !== text) last = { text, store: open(address) };
   return last.store;
 }
 
-function open(address: StoreAddress): ObjectStore {
+function open(address: Exclude<StoreAddress, { kind: "simulated" }>): ObjectStore {
   if (address.kind === "directory") return new DirectoryStore(address.root, systemClock);
   const { bucket, credentials, encryption, skewMs } = address;
   return new S3Store(bucket, {

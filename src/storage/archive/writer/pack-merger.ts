@@ -20,6 +20,7 @@ import type { Pack } from "../packs/pack.ts";
 import { isSparse, keyOf } from "../packs/row.ts";
 import type { Row, RowFacts } from "../packs/row.ts";
 import { isFrozen } from "../stores/object-store.ts";
+import { isForThread } from "../stores/threads.ts";
 
 export interface PackMergerOptions {
   readonly catalog: Catalog;
@@ -126,10 +127,9 @@ export class PackMerger {
       (sum, row) => sum + (this.#estimates.get(row.sha256)?.keptBytes ?? 0),
       0,
     );
-    const inThread =
-      keptBytes >= limits.jobBytesMin
-        ? await mergeInThread(ports, inputs, state, bytesPerSecond)
-        : undefined;
+    const inThread = isForThread(ports.store.threads, keptBytes)
+      ? await mergeInThread(ports, inputs, state, bytesPerSecond)
+      : undefined;
     const result =
       inThread ??
       (await ports

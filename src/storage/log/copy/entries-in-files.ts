@@ -2,6 +2,7 @@
 import { ProglogError, throwIfAborted } from "#base";
 import type { Entry } from "#base";
 import { isDiskError } from "../disk/disk-errors.ts";
+import type { Disk } from "../disk/disk.ts";
 import { reusedMemory } from "../disk/file-window.ts";
 import { realDisk } from "../disk/real-disk.ts";
 import { scanSegment } from "../segment/scan.ts";
@@ -12,6 +13,8 @@ export interface EntriesInFiles {
   readonly fromIndex: number;
   readonly toIndex: number;
   readonly files: readonly FilePart[];
+  /** Default: that of the operating system. No other one can be sent to a thread. */
+  readonly disk?: Disk | undefined;
 }
 
 /** A segment's file from a frame on. `cursor` is the position in the log before that frame. */
@@ -35,14 +38,14 @@ export interface ReadInFilesOptions {
  * the files meanwhile. Throws `UNAVAILABLE` if they do not have the entries, for whatever reason.
  */
 export async function* readInFiles(
-  { fromIndex, toIndex, files }: EntriesInFiles,
+  { fromIndex, toIndex, files, disk = realDisk }: EntriesInFiles,
   { stepBytes, reusesMemory, signal }: ReadInFilesOptions,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   const memory = { chunkBytes: stepBytes, ...(reusesMemory ? { allocate: reusedMemory() } : {}) };
   let next = fromIndex;
   try {
     for (const part of files) {
-      for await (const found of stepsOf(part, toIndex, memory)) {
+      for await (const found of stepsOf(disk, part, toIndex, memory)) {
         throwIfAborted(signal);
         const entries = found.filter(({ index }) => index >= fromIndex);
         if (entries[0] === undefined) continue;
@@ -60,11 +63,12 @@ export async function* readInFiles(
 
 /** Ends at the first damage. */
 async function* stepsOf(
+  disk: Disk,
   { path, salt, sizeBytes, position, cursor }: FilePart,
   toIndex: number,
   memory: Pick<ScanOptions, "allocate" | "chunkBytes">,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
-  const file = await realDisk.open(path, "read");
+  const file = await disk.open(path, "read");
   try {
     const scan = { ...memory, file, salt, sizeBytes, enough: () => true };
     for (let at = { position, cursor }; at.position < sizeBytes;) {
