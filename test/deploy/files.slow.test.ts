@@ -71,6 +71,7 @@ describe("compose.yaml", () => {
   const KEYS = [
     ...["image", "build", "restart", "read_only", "tmpfs", "cap_drop", "security_opt", "mem_limit"],
     ...["stop_grace_period", "networks", "hostname", "ports", "volumes", "environment"],
+    ...["user", "group_add", "healthcheck"],
   ];
 
   test("three servers with valid keys, on loopback, each with its own volume", () => {
@@ -79,10 +80,13 @@ describe("compose.yaml", () => {
       const unknown = Object.keys(service).filter((key) => !KEYS.includes(key));
       assert.deepEqual(unknown, []);
       assert.equal(service.hostname, name);
-      assert.deepEqual(service.volumes, [`${name}:/var/lib/proglog`]);
+      assert.deepEqual(service.volumes, [
+        `${name}:/var/lib/proglog`,
+        "${SERVER_FILES:-files}:/etc/proglog:ro",
+      ]);
       assert.ok(name in compose.volumes);
       for (const port of service.ports)
-        assert.match(port, /^127\.0\.0\.1:(84\d0:8403|9\d\d2:9092)$/);
+        assert.match(port, /^127\.0\.0\.1:(84\d0:8403|9\d\d2:9094)$/);
       assert.ok(parseInt(service.stop_grace_period) > STOP_SECONDS_MAX);
       assert.equal(service.read_only, true);
       assert.deepEqual(service.cap_drop, ["ALL"]);
@@ -96,22 +100,30 @@ describe("compose.yaml", () => {
     const config = await loadConfig({
       env: { ...kafka.environment, PROGLOG_KAFKA_PORT: "if-free" },
     });
-    assert.deepEqual(kafka.ports, [`${config.advertiseKafkaAddr}:9092`]);
+    assert.deepEqual(kafka.ports, [
+      `${config.advertiseKafkaExternalAddr}:${config.kafkaExternalPort}`,
+    ]);
+    assert.equal(config.advertiseKafkaAddr, "kafka:9092");
   });
 
   test("the agent accepts the settings of each server, once there is a key", async () => {
     for (const [name, { environment, ports }] of services) {
-      const { NODE_OPTIONS, PROGLOG_GOSSIP_KEY, ...env } = environment;
+      const { NODE_OPTIONS, PROGLOG_GOSSIP_KEY, ...rest } = environment;
+      const env = Object.fromEntries(
+        Object.entries(rest).map(([key, value]) => [key, value === `\${${key}:-}` ? "" : value]),
+      );
       assert.match(PROGLOG_GOSSIP_KEY ?? "", /^\$\{PROGLOG_GOSSIP_KEY:\?/, "it must be given");
       assert.match(NODE_OPTIONS ?? "", /max-old-space-size-percentage/);
-      assert.equal(env["PROGLOG_ARCHIVE"], "${PROGLOG_ARCHIVE:-}", "it is optional");
-      const given = { PROGLOG_GOSSIP_KEY: GOSSIP_KEY, PROGLOG_ARCHIVE: "s3://bucket/shop" };
-      const config = await loadConfig({ env: { ...env, ...given } });
+      const tiering = { PROGLOG_ARCHIVE: "s3://bucket/shop", PROGLOG_LOCAL_BYTES: "10GiB" };
+      for (const key of Object.keys(tiering)) assert.equal(env[key], "", `${key} is optional`);
+      const config = await loadConfig({
+        env: { ...env, ...tiering, PROGLOG_GOSSIP_KEY: GOSSIP_KEY },
+      });
       assert.equal(config.nodeName, name);
       assert.ok(config.startJoinAddrs.includes(`${name}:8401`));
       assert.equal(config.advertiseRpcAddr, `${name}:8400`);
       assert.equal(config.externalPort, 8403);
-      assert.ok(ports.includes(`${config.advertiseKafkaAddr}:${config.kafkaPort}`));
+      assert.ok(ports.includes(`${config.advertiseKafkaExternalAddr}:${config.kafkaExternalPort}`));
     }
   });
 
