@@ -22,6 +22,8 @@ const PACKAGE_MENTION = new RegExp(
   [
     /(?<=\b(?:from |import |import\(|require\()["'])proglog(?=["'/])/,
     /(?<=["'`])proglog(?=\/(?:agent|browser|log|testing)["'`])/,
+    // The main entry point, in "`connect` of `proglog`" and in a table of all entry points.
+    /(?<=\bof `)proglog(?=`)|(?<=\n\| `)proglog(?=`.*\n\| `proglog\/)/,
     /(?<=\bnpx |\bnode_modules\/)proglog\b/,
   ]
     .map(({ source }) => source)

@@ -11,7 +11,7 @@ import {
   TAG,
 } from "./checks.ts";
 import { ReleaseError } from "./programs.ts";
-import { pushTag, upload } from "./publish.ts";
+import { isOnNpm, pushTag, upload } from "./publish.ts";
 
 const USAGE = `usage: npm run release [-- OPTION]
 
@@ -40,6 +40,10 @@ function release(args: readonly string[]): void {
   const faults = [...findVersionFaults(), ...findChangelogFaults(), ...findSettingFaults()];
   if (!isDryRun) faults.push(...obstacles);
   if (faults.length > 0) throw new ReleaseError(`cannot release ${title}:${listOf(faults)}`);
+  // A second upload would replace the image of a finished release.
+  if (step === "upload" && !isDryRun && isOnNpm()) {
+    throw new ReleaseError(`${title} is published: choose a higher version`);
+  }
 
   const artifacts = buildArtifacts();
   const { tarball, sbom, chart } = artifacts;

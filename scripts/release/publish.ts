@@ -21,20 +21,14 @@ export function pushTag(): void {
   }
 }
 
-/**
- * npm is last, because it accepts a version only once. Until then a failed upload can be repeated.
- * After that, a repetition would replace the image of a finished release.
- */
+/** npm is last, because it accepts a version only once. Until then, a failed upload can be repeated. */
 export function upload({ tarball, chart }: Artifacts): void {
-  if (isOnNpm()) {
-    throw new ReleaseError(`${packageName} ${version} is published: choose a higher version`);
-  }
   run("cosign", ["sign", "--yes", `${IMAGE}@${pushImage()}`], INTERACTIVE);
   helm(["push", chart, `oci://${manifest.release.imageRegistry}/charts`], INTERACTIVE);
   npm(["publish", tarball, "--access", "public"], INTERACTIVE);
 }
 
-function isOnNpm(): boolean {
+export function isOnNpm(): boolean {
   try {
     return npm(["view", `${packageName}@${version}`, "version", "--json"]) !== "";
   } catch (error) {
