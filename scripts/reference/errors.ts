@@ -34,7 +34,8 @@ const MEANINGS: Readonly<Record<ErrorCode, string>> = {
   DUPLICATE_SEQUENCE:
     "An older batch had this sequence: read the partition to see whether the records are there.",
   TOO_MANY_IN_FLIGHT: "The producer has more than five unanswered batches.",
-  UNAUTHENTICATED: "The client has no certificate that identifies it.",
+  UNAUTHENTICATED:
+    "The client has no certificate or password that identifies it, or its password is wrong.",
   PERMISSION_DENIED:
     "The access list does not allow it; over HTTP also a foreign `Host` or `Origin`.",
   NOT_LEADER: "There is no leader: an election is running, or there is no majority.",

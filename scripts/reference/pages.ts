@@ -28,7 +28,10 @@ function metricList(): string {
   return list(
     DEFINITIONS.map(({ name, kind, help, labels = [] }) => {
       const braces = labels.length === 0 ? "" : `{${labels.join()}}`;
-      return `${code(`proglog_${name}${braces}`)} (${kind}): ${help}`;
+      // The page explains that the suffix `_total` tells counters from gauges.
+      const implied = name.endsWith("_total") ? "counter" : "gauge";
+      const mark = kind === implied ? "" : ` (${kind})`;
+      return `${code(`proglog_${name}${braces}`)}${mark}: ${help}`;
     }),
   );
 }
