@@ -2,13 +2,14 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { cpSync, existsSync, readFileSync } from "node:fs";
+import { cpSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { createInterface } from "node:readline";
 import { test, type TestContext } from "node:test";
 
 import { findFiles } from "../repository/snippets.ts";
 import { pack } from "../support/package.ts";
+import { NEEDS_POSTGRES } from "../support/postgres.ts";
 import {
   cleanEnvironment,
   freePorts,
@@ -16,13 +17,7 @@ import {
   runProgram,
   startProgram,
 } from "../support/program.ts";
-import { commandExists, skipUnless } from "../support/require.ts";
 import { root } from "../support/root.ts";
-
-const needsPostgres = skipUnless(
-  existsSync("/usr/lib/postgresql") || commandExists("initdb"),
-  "PostgreSQL",
-);
 
 function install(t: TestContext, example: string): string {
   const folder = makeFolder(t);
@@ -96,6 +91,6 @@ test("examples/webhooks passes its tests", (t) => {
   runProgram("npm", ["test"], { cwd: install(t, "webhooks") });
 });
 
-test("examples/exactly-once passes its tests", needsPostgres, (t) => {
+test("examples/exactly-once passes its tests", NEEDS_POSTGRES, (t) => {
   runProgram("npm", ["test"], { cwd: install(t, "exactly-once") });
 });
