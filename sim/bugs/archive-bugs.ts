@@ -170,4 +170,11 @@ export const ARCHIVE_BUGS: readonly Mistake[] = [
     replace: "{ key, sizeBytes, md5, inFiles }, signal)) ?? true;",
     why: "a pack is listed although the job that uploaded it has failed",
   },
+  {
+    name: "sweep-of-reserved-name",
+    file: "src/storage/archive/catalog/catalog.ts",
+    find: "serial > lastSerial || reserved.has(serial)",
+    replace: "serial > lastSerial",
+    why: "a sweep deletes a pack that a job was building when the sweep began",
+  },
 ];

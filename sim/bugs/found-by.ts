@@ -426,6 +426,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
     seed: 4,
     replicas: 3,
   },
+  "sweep-of-reserved-name": { by: "sim", subject: "archive", minutes: 1, seed: 116, replicas: 3 },
   "markers-in-two-entries": {
     by: "sim",
     subject: "transactions",

@@ -243,6 +243,16 @@ describe("a sweep", () => {
     assert.deepEqual(store.keys("packs/"), [...kept, "packs/notes.txt"]);
   });
 
+  test("leaves a pack that got its name before the sweep began, and was uploaded after that", async () => {
+    const writer = await begun();
+    const { catalog, store, source } = writer;
+    const pack = { ...(await source.pack(7, 8)), name: catalog.reserveName() };
+    before(store, /^list packs/, () => writer.list(pack));
+    await sweepAll(catalog);
+    assert.equal(catalog.packs.length, 4);
+    assert.deepEqual(store.keys("packs/"), catalog.packs.map(keyOf));
+  });
+
   test("of a deposed writer deletes nothing", async () => {
     const former = await begun();
     await (await Writer.claiming(former.store, former.source)).pack(7, 9);

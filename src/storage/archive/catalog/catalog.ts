@@ -1,4 +1,12 @@
-import { hasCode, ProglogError, randomId, Semaphore, systemClock, systemRandom } from "#base";
+import {
+  assert,
+  hasCode,
+  ProglogError,
+  randomId,
+  Semaphore,
+  systemClock,
+  systemRandom,
+} from "#base";
 import type { Clock, Random } from "#base";
 import * as limits from "../limits.ts";
 import type { Pack } from "../packs/pack.ts";
@@ -112,6 +120,8 @@ export class Catalog {
   readonly #lock = new Semaphore(1);
   /** The keys of packs that their uploader may still list. A sweep must not delete them. */
   readonly #uploads = new Set<string>();
+  /** The serials of packs that are still being built. They become uploads, so a sweep must not condemn them either. */
+  readonly #reserved = new Set<number>();
   #state: CatalogState;
   #version: string | undefined;
   #unsettled: { readonly state: CatalogState; readonly bytes: Uint8Array } | undefined;
@@ -151,8 +161,10 @@ export class Catalog {
   /** Stores a pack under a new name. Call `release` when `update` has listed it, or never will. */
   async upload(pack: Pack): Promise<Row> {
     const { store, retry, signal } = this.ports;
-    const named = pack.named(pack.name ?? this.newName());
+    const named = pack.named(pack.name ?? this.reserveName());
     const { key, row } = named;
+    const wasReserved = this.#reserved.delete(row.serial);
+    assert(wasReserved, "no sweep has condemned the name of a new pack");
     this.#uploads.add(key);
     try {
       await retry(() => putObject(store, named, signal));
@@ -216,8 +228,8 @@ export class Catalog {
 
   /**
    * For a sweep: the present `head`, and a test for packs and pages that no `head` will ever list
-   * again. Those are all but the listed ones, the uploads under way, and those that this writer
-   * names later.
+   * again. Those are all but the listed ones, the uploads under way, the reserved names, and those that this
+   * writer names later.
    *
    * The test would also condemn the objects of a successor. So the sweep must `confirm` the epoch
    * after it has listed the store.
@@ -229,8 +241,9 @@ export class Catalog {
       const { head, packs } = this.#state;
       const used = new Set([...packs.map(keyOf), ...head.pages.map(pageKey), ...this.#uploads]);
       const lastSerial = this.#serial;
+      const reserved = new Set(this.#reserved);
       const isLater = ({ epoch, serial }: RowName): boolean =>
-        epoch === head.epoch && serial > lastSerial;
+        epoch === head.epoch && (serial > lastSerial || reserved.has(serial));
       return { head, isUnused: (key, name) => !isLater(name) && !used.has(key) };
     });
   }
@@ -260,7 +273,18 @@ export class Catalog {
     }
   }
 
-  newName(): RowName {
+  /** For a pack that needs its name before `upload`. Call `endReservations` when no such pack will be uploaded. */
+  reserveName(): RowName {
+    const name = this.#newName();
+    this.#reserved.add(name.serial);
+    return name;
+  }
+
+  endReservations(): void {
+    this.#reserved.clear();
+  }
+
+  #newName(): RowName {
     this.#serial += 1;
     return { epoch: this.head.epoch, serial: this.#serial };
   }
@@ -279,7 +303,7 @@ export class Catalog {
         pages.push(same);
         continue;
       }
-      const { page, bytes } = newPage(rows, this.newName());
+      const { page, bytes } = newPage(rows, this.#newName());
       await retry(() => store.put(pageKey(page.link), bodyOf(bytes), { signal }));
       pages.push(page);
     }

@@ -93,6 +93,7 @@ export class PackRun {
         if (result.status === "fulfilled") run.#unlisted.push(result.value);
       }
       for (const { row } of run.#unlisted) options.catalog.release(row);
+      options.catalog.endReservations();
     }
   }
 
@@ -150,7 +151,7 @@ export class PackRun {
       const last = this.#unlisted.at(-1)?.row ?? catalog.packs.at(-1);
       return stateInPacks(catalog.ports, last === undefined ? [] : [last], index, source);
     };
-    const inThread = inThreadFor(store, () => catalog.newName());
+    const inThread = inThreadFor(store, () => catalog.reserveName());
     const options = { signal, needsMd5: store.needsMd5, archivedStateAt, inThread };
     try {
       return await retry(() => source.pack(fromIndex, lastIndex, options));
