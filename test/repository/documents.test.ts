@@ -15,6 +15,7 @@ import { findShellComments } from "./snippets.ts";
 
 const README_LINES_MAX = 120;
 const GUIDE_WORDS_MAX = 20_000;
+const MANUAL_WORDS_MAX = 85_000;
 
 /** Counts as `tr -d '|-' | wc -w` does, so that the borders of tables are no words. */
 function countWords(names: readonly string[]): number {
@@ -77,11 +78,13 @@ describe("documents", () => {
     assert.deepEqual(outside, []);
   });
 
-  test("the README and the guide stay short", () => {
+  test("the README, the guide and the whole manual stay short", () => {
     const lines = readDocument("README.md").trimEnd().split("\n").length;
     assert.ok(lines <= README_LINES_MAX, `the README has ${lines} lines`);
     const words = countWords(findDocuments().filter((name) => dirname(name) === "docs"));
     assert.ok(words <= GUIDE_WORDS_MAX, `the pages at the top of docs/ have ${words} words`);
+    const all = countWords(findDocuments().filter((name) => /^(docs|bench)\b/.test(name)));
+    assert.ok(all <= MANUAL_WORDS_MAX, `docs/ and bench/README.md have ${all} words`);
   });
 
   test("the paths in src/ that they name exist", () => {
