@@ -1,5 +1,4 @@
-import type { StoredObject } from "../../src/storage/archive/index.ts";
-import type { StoreThreads } from "../../src/storage/archive/stores/object-store.ts";
+import type { StoredObject, StoreThreads } from "../../src/storage/archive/index.ts";
 import { MemoryStore, storeDown } from "../../src/storage/archive/testing/memory-store.ts";
 import type { StoreRequest } from "../../src/storage/archive/testing/memory-store.ts";
 import { below, chance, type Random } from "../../src/base/index.ts";

@@ -5,7 +5,12 @@
  * objects never change, except `head`, which is replaced by compare-and-swap.
  */
 export * as limits from "./limits.ts";
-export { isFrozen, type ObjectStore, type StoredObject } from "./stores/object-store.ts";
+export {
+  isFrozen,
+  type ObjectStore,
+  type StoredObject,
+  type StoreThreads,
+} from "./stores/object-store.ts";
 export { commandText, s3Words, shellWord } from "./stores/advice.ts";
 export { checkConditions } from "./stores/conditions.ts";
 export { openStore, storeKind } from "./stores/open-store.ts";
