@@ -1,9 +1,10 @@
-import { AssertionError, BackgroundLoop, errorText, sameThread } from "#base";
+import { AssertionError, BackgroundLoop, errorText, hasCode, sameThread } from "#base";
 import { durably } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { Chunks, verifyChunk } from "../segment/chunks.ts";
+import type { ScannedChunk } from "../segment/chunks.ts";
 import { rewriteFences } from "../segment/damage.ts";
 import type { Cursor, DamagedRange, ScanResult } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
@@ -89,7 +90,9 @@ export class Scrub {
     const load = (file: DiskFile): Promise<boolean> =>
       chunks.load(file, start, stepBytes).then(() => true);
     if ((await reading(() => segment.withFile(load))) === undefined) return undefined;
-    const { bytes, result } = await chunks.run(verifyChunk, (chunk) => ({ bytes: chunk, start }));
+    const { bytes, result } = await chunks
+      .run(verifyChunk, (chunk) => ({ bytes: chunk, start }))
+      .catch((error: unknown) => this.#afterThreadEnd(error));
     // A round can take days, and the memory of a large entry would stay for all that time.
     if (bytes.length > limits.threadStepMax.bytes) this.#chunks = undefined;
     const lacksEnd = result?.isDone === true && result.cursor.index < segment.end.index;
@@ -97,6 +100,13 @@ export class Scrub {
     const { signal } = this.#loop;
     const chunkBytes = Math.min(bytesMax, limits.threadChunkBytesMin);
     return reading(() => segment.scan({ position, cursor, bytesMax, chunkBytes, signal }));
+  }
+
+  /** The chunk is lost with its thread. The scan checks these bytes instead, so the round continues. */
+  #afterThreadEnd(error: unknown): ScannedChunk {
+    if (!hasCode(error, "UNAVAILABLE")) throw error;
+    this.#chunks = undefined;
+    return { bytes: new Uint8Array(0), result: undefined };
   }
 
   #report(at: Progress, range: DamagedRange): void {
