@@ -30,8 +30,8 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   {
     name: "aborted-record-replaces",
     file: "src/cluster/replica/compaction/sources.ts",
-    find: "{ maxBytes, limitOffset: to }",
-    replace: '{ maxBytes, limitOffset: to, isolation: "uncommitted" }',
+    find: "maxBytes, limitOffset: to,",
+    replace: 'maxBytes, limitOffset: to, isolation: "uncommitted",',
     why: "an aborted record replaces the committed value of its key",
   },
   {

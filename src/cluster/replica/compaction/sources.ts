@@ -32,10 +32,16 @@ export async function* batchesIn(
   pace: Pick<Pace, "readBytes" | "fetching">,
 ): AsyncGenerator<readonly FoundBatch[], void> {
   /** `fraction` is that of the bytes in the work: small batches make a read take longer. */
-  const read = (offset: number, fraction: number): Promise<FoundBatch[]> | undefined => {
+  const read = (
+    offset: number,
+    fraction: number,
+    lastBatchBytes?: number,
+  ): Promise<FoundBatch[]> | undefined => {
     if (offset >= to) return undefined;
     const maxBytes = Math.ceil(pace.readBytes * fraction);
-    const reading = pace.fetching(() => records.readFound(offset, { maxBytes, limitOffset: to }));
+    const reading = pace.fetching(() =>
+      records.readFound(offset, { maxBytes, limitOffset: to, lastBatchBytes }),
+    );
     // It is awaited later.
     reading.catch(() => undefined);
     return reading;
@@ -52,7 +58,11 @@ export async function* batchesIn(
         offset = each.to;
         bytes += each.batch.length;
       }
-      next = read(offset, bytes / (bytes + found.length * BATCH_WORK_BYTES));
+      next = read(
+        offset,
+        bytes / (bytes + found.length * BATCH_WORK_BYTES),
+        found.at(-1)?.batch.length,
+      );
       yield found;
     }
   } finally {

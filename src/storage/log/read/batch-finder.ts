@@ -51,6 +51,8 @@ const ROWS_MAX = 128;
 const GAP_BYTES_MAX = 64 * 1024;
 /** A longer run is divided, so that one part is verified while the next one is read. */
 const RUN_BYTES_MAX = 256 * 1024;
+/** The same with `lastBatchBytes`, where the event loop's time counts and not that of the read. */
+const BULK_RUN_BYTES_MAX = 1024 * 1024;
 /** Runs of rows that are read concurrently. */
 const RUNS_MAX = 8;
 /** A larger batch does not fit into what is read behind a row if its size is not known. */
@@ -332,6 +334,7 @@ class Found {
   readonly #maxBytes: number;
   readonly #limitOffset: number;
   readonly #isDue: TopicReadOptions["isDue"];
+  readonly #lastBatchBytes: number;
   #bytes = 0;
   #isFull = false;
   /** The offset of the next record to find. */
@@ -351,7 +354,9 @@ class Found {
   /** Whether a scan has seen a skip. */
   hasSkips = false;
 
-  constructor(offset: number, { maxBytes, limitOffset, onRead, isDue }: TopicReadOptions) {
+  constructor(offset: number, options: TopicReadOptions) {
+    const { maxBytes, limitOffset, onRead, isDue, lastBatchBytes = 0 } = options;
+    this.#lastBatchBytes = lastBatchBytes;
     this.#isDue = isDue;
     this.onRead = onRead;
     this.#maxBytes = maxBytes;
@@ -365,8 +370,13 @@ class Found {
 
   /** The size of the last batch if that was large, or 0. A busy producer fills each batch to the same size. */
   get largeBytes(): number {
-    const bytes = this.batches.at(-1)?.batch.length ?? 0;
+    const bytes = this.batches.at(-1)?.batch.length ?? this.#lastBatchBytes;
     return bytes > ROW_READ_BYTES && bytes <= baseLimits.batchBytesMax ? bytes : 0;
+  }
+
+  /** `largeBytes` if neighbouring batches of that size are read together, or 0. */
+  get bulkBytes(): number {
+    return this.#lastBatchBytes > 0 ? this.largeBytes : 0;
   }
 
   /** The offset at which the room ends, if further records are as large as those that were found. */
@@ -441,7 +451,7 @@ async function readSegment(segment: BatchFile, id: PartitionId, found: Found): P
     const before = found.next;
     const rows = await segment.partRows(id, before, ROWS_MAX);
     for (let at = 0; at < rows.length;) {
-      const runs = runsOf(wantedOf(rows.slice(at), found)).slice(0, RUNS_MAX);
+      const runs = runsOf(wantedOf(rows.slice(at), found), found.bulkBytes).slice(0, RUNS_MAX);
       const reads = runs.map((run, i) =>
         readRun(segment, run, id, found.onRead, i > 0, found.largeBytes),
       );
@@ -530,14 +540,15 @@ function batchesIn(entry: Entry, id: PartitionId): FoundBatch[] {
     });
 }
 
-/** Rows that are read together. */
-function runsOf(rows: readonly PartRow[]): PartRow[][] {
+/** Rows that are read together. A batch of `bulkBytes` behind a row is not a part of the gap. */
+function runsOf(rows: readonly PartRow[], bulkBytes = 0): PartRow[][] {
+  const runBytesMax = bulkBytes > 0 ? BULK_RUN_BYTES_MAX : RUN_BYTES_MAX;
   const runs: PartRow[][] = [];
   let run: PartRow[] = [];
   for (const row of rows) {
     const start = run[0]?.position ?? row.position;
     const gap = row.position - (run.at(-1)?.position ?? row.position);
-    if (gap > GAP_BYTES_MAX || row.position - start > RUN_BYTES_MAX) {
+    if (gap - bulkBytes > GAP_BYTES_MAX || row.position - start + bulkBytes > runBytesMax) {
       runs.push(run);
       run = [];
     }

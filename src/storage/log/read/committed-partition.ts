@@ -1,4 +1,4 @@
-import { hasCompactPolicy, ProglogError, unknownTopic } from "#base";
+import { hasCompactPolicy, ProglogError, unknownTopic, withFields } from "#base";
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { withoutErased } from "../topics/erasures.ts";
@@ -103,7 +103,7 @@ export class CommittedPartition implements PartitionReads, PartitionId {
   }
 
   /** The same batches with their offsets, times and former sizes. Reads from the disk. */
-  async readFound(offset: number, options: ReadBatchesOptions): Promise<FoundBatch[]> {
+  async readFound(offset: number, options: TimedReadOptions): Promise<FoundBatch[]> {
     if (offset >= options.limitOffset) return [];
     return this.#routed(offset, this.#belowOpen(options), async (found, id) => {
       const batches = await this.#visible(id, found, options);
@@ -123,10 +123,10 @@ export class CommittedPartition implements PartitionReads, PartitionId {
 
   /** The options with a limit that is not above the first record of an open transaction. */
   #belowOpen(options: TimedReadOptions): TimedReadOptions {
-    const { maxBytes, limitOffset, isolation, isDue } = options;
+    const { limitOffset, isolation } = options;
     if (isolation === "uncommitted") return options;
     const first = this.#topics.table.transactions.firstOpenOffset(this) ?? limitOffset;
-    return first >= limitOffset ? options : { maxBytes, limitOffset: first, isolation, isDue };
+    return first >= limitOffset ? options : withFields(options, { limitOffset: first });
   }
 
   /**
@@ -172,7 +172,8 @@ export class CommittedPartition implements PartitionReads, PartitionId {
       const copy = this.#copyWith(offset);
       const id = copy ?? this;
       const limitOffset = Math.min(options.limitOffset, copy?.nextOffset ?? Infinity);
-      const limited = { maxBytes: options.maxBytes, limitOffset, isDue: options.isDue };
+      const { maxBytes, isDue, lastBatchBytes } = options;
+      const limited = { maxBytes, limitOffset, isDue, lastBatchBytes };
       const read = async (): Promise<T> => take(await this.#finder.read(id, offset, limited), id);
       const hasMoved = (): boolean => this.#copyWith(offset)?.topicId !== copy?.topicId;
       try {

@@ -35,6 +35,8 @@ export interface TimedReadOptions extends ReadBatchesOptions {
    * because they load no further chunk once they have a batch.
    */
   readonly isDue?: (() => boolean) | undefined;
+  /** For a reader of a whole partition: the size of its last batch. If that is large, one disk call gets several. */
+  readonly lastBatchBytes?: number | undefined;
 }
 
 export interface ReadEntriesOptions {
