@@ -3,8 +3,8 @@ import type { Mistake } from "./bug.ts";
 const MERGE = "src/storage/log/sparse/merge.ts";
 const ERASED_SEGMENTS = "src/storage/log/cleanup/erased-segments.ts";
 const FORGETTING = "src/storage/log/topics/forgetting.ts";
-const RANGES = "([...ranges], pace)";
-const WITHOUT_LAST_RANGE = "([...ranges].slice(0, -1), pace)";
+const RANGES = "(ranges, pace)";
+const WITHOUT_LAST_RANGE = "(ranges.slice(0, -1), pace)";
 
 /** Mistakes in merges, pieces and forgotten ranges. */
 export const YEARS_BUGS: readonly Mistake[] = [
@@ -35,7 +35,10 @@ export const YEARS_BUGS: readonly Mistake[] = [
     file: MERGE,
     find: RANGES,
     replace: WITHOUT_LAST_RANGE,
-    unguarded: { find: "if (!coverage.has(range)) return range;", replace: ";" },
+    unguarded: {
+      find: "if (missing !== undefined) return await this.#explain(missing);",
+      replace: "",
+    },
     why: "an index lacks the row of a live batch, and a merge without its proof drops the batch",
   },
   {

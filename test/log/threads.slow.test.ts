@@ -137,9 +137,83 @@ test("the proof refuses a merge whose job has dropped live records", async () =>
   await check();
 });
 
+/** Each live batch is a stretch. Every third one is large and follows a small removed one, so the index doubts it. */
+async function fewLive() {
+  const made = await halfLive(SPARSE_LEVEL, { segmentBytesMax: 1_000_000 });
+  const { rig } = made;
+  for (let round = 0; round < 100; round++) {
+    if (round % 3 === 0) rig.produce(undefined, "busy/0");
+    rig.produce(undefined, "kept/0", 1, round % 3 === 0 ? 9_000 : 100);
+    for (let n = 0; n < 4; n++) rig.produce(undefined, "busy/0", 1, 5_000);
+    await rig.commit();
+  }
+  rig.removeBefore("busy/0", rig.at("busy/0").nextOffset);
+  await rig.commit();
+  return made;
+}
+
+test("a merge gets many stretches of live entries with one read, and verifies only these", async () => {
+  const { disk, log, hooks, check } = await fewLive();
+  // The third removed batch behind the fifth live one.
+  disk.medium.flipBit(FIRST, 8 * (bytesOf(disk).indexOf("25....") + 100));
+  const jobs: string[] = [];
+  hooks.before = (name) => void jobs.push(name);
+  const callsBefore = disk.callCount;
+  await log.retention.reclaim.run();
+  const calls = disk.calls.slice(callsBefore - disk.callCount);
+  assert.equal(calls.filter(({ kind, path }) => kind === "read" && path === FIRST).length, 1);
+  assert.deepEqual(jobs.slice(0, 3), ["log.survey-chunk", "log.merge-chunk", "log.index-chunk"]);
+  assert.ok(bytesOf(disk).length < 200_000);
+  await check();
+});
+
+test("damage in a later stretch of a chunk ends the merge", async () => {
+  const { disk, log } = await fewLive();
+  // The fifth live batch.
+  disk.medium.flipBit(FIRST, 8 * (bytesOf(disk).indexOf("22....") + 10));
+  const file = bytesOf(disk);
+  await assert.rejects(log.retention.reclaim.run(), { code: "DATA_LOSS" });
+  assert.ok(bytesOf(disk).equals(file));
+});
+
+test("a merge of more partitions than a slice has keeps the records of all", async () => {
+  const { disk, log, rig, fill, check } = await halfLive(SPARSE_LEVEL);
+  const count = limits.rowsPerSlice + 10;
+  rig.create("wide", count);
+  for (let partition = 0; partition < count; partition++)
+    rig.produce(undefined, `wide/${partition}`);
+  await fill();
+  await log.retention.reclaim.run();
+  assert.ok(!bytesOf(disk).includes(`${count + 1}....`), "busy is gone");
+  await check();
+});
+
+test("a reader that names its last batch gets neighbouring large ones with one read", async () => {
+  const { disk, log, rig } = await halfLive(SPARSE_LEVEL, { segmentBytesMax: 10_000_000 });
+  for (let n = 0; n < 12; n++) {
+    rig.produce(undefined, "kept/0", 1, 100_000);
+    if (n === 5) rig.produce(undefined, "busy/0", 1, 200_000);
+  }
+  await rig.commit();
+  const callsBefore = disk.callCount;
+  const options = { maxBytes: 2_000_000, limitOffset: 12, lastBatchBytes: 100_100 };
+  assert.equal((await log.records.partition(rig.at("kept/0")).readFound(0, options)).length, 12);
+  const calls = disk.calls.slice(callsBefore - disk.callCount);
+  assert.equal(calls.filter(({ kind, path }) => kind === "read" && path === FIRST).length, 2);
+});
+
+test("other work runs while an excerpt of many partitions is made", async () => {
+  const { log } = await halfLive(SPARSE_LEVEL);
+  const order: string[] = [];
+  setImmediate(() => order.push("other"));
+  const extents = new Float64Array(4 * (limits.rowsPerSlice + 1)).fill(1);
+  await excerptOf({ topics: log.topics, lowestOffset: 0 }, extents);
+  assert.deepEqual(order, ["other"]);
+});
+
 test("a partition that an excerpt lacks does not count as deleted", async () => {
   const { log, rig } = await halfLive(SPARSE_LEVEL);
-  const excerpt = excerptOf({ topics: log.topics, lowestOffset: 0 }, new Extents().rows());
+  const excerpt = await excerptOf({ topics: log.topics, lowestOffset: 0 }, new Extents().rows());
   assert.throws(() => removedIn(excerpt).topics.partition(rig.at("kept/0")), /each partition/);
 });
 
@@ -183,6 +257,27 @@ test("the scrub in a thread finds a damaged record, and a missing end", async ()
     return log.repairs.damage.length === 2;
   });
   assert.deepEqual([...names], ["log.verify-chunk"]);
+});
+
+test("the scrub continues its round when a thread dies, and checks the lost chunk", async () => {
+  const clock = new ManualClock();
+  const scrubBytesPerSecond = limits.scrubBytesPerSecond;
+  const made = await halfLive(SPARSE_LEVEL, { clock, scrubBytesPerSecond });
+  const { disk, log, hooks, events, fill } = made;
+  await fill();
+  disk.medium.flipBit(FIRST, 8 * 200_000);
+  let jobs = 0;
+  hooks.before = (_, input) => {
+    if (++jobs > 1) return;
+    const buffer = (input as Chunk).bytes.buffer as ArrayBuffer;
+    structuredClone(buffer, { transfer: [buffer] });
+    throw new ProglogError("UNAVAILABLE", "the thread has ended");
+  };
+  await until(() => {
+    clock.advance(limits.scrubThreadStepMs);
+    return jobs > 1;
+  });
+  assert.deepEqual([log.repairs.damage.length, events.includes("log.scrub-stopped")], [1, false]);
 });
 
 test("at a high rate, the scrub takes more steps, because one reads a limited size", async () => {

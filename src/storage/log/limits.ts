@@ -21,8 +21,10 @@ export const lostBytesSearchedMax: number = 32 * MiB;
 export const lostOffsetsPerEntry: number = 2 ** 24;
 /** Topics or partitions that retention and rewriting look at in one turn of the event loop. */
 export const looksPerTurn = 5_000;
+/** The partitions or rows of an index that a merge or a rewrite handles in one turn: below 1 ms, also in cold code. */
+export const rowsPerSlice = 512;
 /** The blocks of live entries that a merge finds in the indexes in one turn. Each needs a binary search. */
-export const blocksPerTurn = 512;
+export const blocksPerTurn = 256;
 /** Empty topics that one retention pass deletes, if their settings ask for it. */
 export const topicsEmptiedMax = 100;
 
@@ -155,6 +157,10 @@ export const threadStepAtRest: StepLimit = { entries: 8_192, bytes: 4 * MiB };
 export const threadStepMax: StepLimit = { entries: 16_384, bytes: 8 * MiB };
 /** A smaller chunk stays on the event loop, so that little work starts no thread. */
 export const threadChunkBytesMin: number = 64 * KiB;
+/** A merge loads the removed entries between live ones up to this size, which costs less than another chunk. */
+export const chunkGapBytesMax: number = 256 * KiB;
+/** The stretches of live entries in one chunk. Each needs a binary search on the event loop. */
+export const chunkStretchesMax = 512;
 export interface StepLimit {
   readonly entries: number;
   readonly bytes: number;

@@ -10,6 +10,8 @@ import { indexAfter } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
 import { entriesIn, scanChunk } from "../segment/chunks.ts";
 import type { Chunk, Chunks, ChunkToScan, ScannedChunk } from "../segment/chunks.ts";
+import type { IndexRow } from "../segment/indexes.ts";
+import type { ScanResult } from "../segment/scan.ts";
 import { Coverage } from "../sparse/coverage.ts";
 import type { CoverageRows } from "../sparse/coverage.ts";
 import type { RemovalRules } from "./reclaimable.ts";
@@ -29,22 +31,76 @@ export interface Survey extends ScannedChunk {
   readonly hasCompressed: boolean;
 }
 
-/** Ends the chunk after the wanted entries. */
-export const surveyChunk: Job<ChunkToScan & { readonly wanted: IndexRange }, Survey> = {
+export interface ChunkToSurvey extends ChunkToScan {
+  /** The entries of the first stretch. */
+  readonly wanted: IndexRange;
+  /** Further stretches, from `stretchRows`. The bytes between stretches are not verified, and not copied. */
+  readonly later?: Float64Array | undefined;
+}
+
+/** Each stretch begins at a row of the index, and ends before the index `to`. */
+export function stretchRows(stretches: readonly { row: IndexRow; to: number }[]): Float64Array {
+  const rows = new Float64Array(stretches.length * STRETCH_FIELDS);
+  stretches.forEach(({ row, to }, n) =>
+    rows.set([row.position, row.index, row.baseOffset, row.term, to], n * STRETCH_FIELDS),
+  );
+  return rows;
+}
+const STRETCH_FIELDS = 5;
+
+/** The bytes of each stretch reach up to the next one. */
+function* stretchesIn(chunk: ChunkToSurvey): Generator<ChunkToSurvey> {
+  const { bytes, later = new Float64Array(0) } = chunk;
+  const { sizeBytes, salt, position: first } = chunk.start;
+  let { start, wanted } = chunk;
+  for (let at = 0; at < later.length; at += STRETCH_FIELDS) {
+    const [position = 0, index = 0, offset = 0, term = 0, to = 0] = later.subarray(at);
+    if (position <= start.position || index < wanted.to) break;
+    yield { bytes: bytes.subarray(start.position - first, position - first), start, wanted };
+    start = { sizeBytes, salt, position, cursor: { index, offset, term, appendedAt: 0 } };
+    wanted = { from: index, to };
+  }
+  yield { bytes: bytes.subarray(start.position - first), start, wanted };
+}
+
+/**
+ * Moves the frames of the stretches together, and ends the chunk after them. It ends earlier at a stretch that is
+ * incomplete or not intact, so the next chunk begins with that one.
+ */
+export const surveyChunk: Job<ChunkToSurvey, Survey> = {
   name: "log.survey-chunk",
   async run(chunk) {
-    const { wanted } = chunk;
     const [extents, coverage] = [new Extents(), new Coverage()];
-    const { bytes, result } = await scanChunk(chunk, (entry) => {
-      if (isIn(entry, wanted)) {
+    const { from } = chunk.wanted;
+    let result: ScanResult | undefined;
+    let [to, length, unpackedBytes] = [from, 0, 0];
+    for (const stretch of stretchesIn(chunk)) {
+      const { wanted } = stretch;
+      const entries: Entry[] = [];
+      const scanned = await scanChunk(stretch, (entry) => {
+        if (isIn(entry, wanted)) entries.push(entry);
+        return indexAfter(entry) >= wanted.to;
+      });
+      if (scanned.result === undefined) break;
+      for (const entry of entries) {
         extents.add(entry);
         coverage.add(entry);
+        unpackedBytes += ENTRY_HEADER_BYTES + entry.payload.length;
       }
-      return indexAfter(entry) >= wanted.to;
-    });
-    const { hasCompressed } = extents;
-    const rows = { extents: extents.rows(), coverage: coverage.rows() };
-    return { bytes, result, wanted, hasCompressed, ...rows };
+      if (scanned.bytes.byteOffset > chunk.bytes.byteOffset) chunk.bytes.set(scanned.bytes, length);
+      length += scanned.bytes.length;
+      [result, to] = [scanned.result, wanted.to];
+      // Behind `to`, a run of emptied entries has some that were not surveyed. Such runs also make a chunk much larger.
+      if (result.cursor.index !== to || unpackedBytes > chunk.bytes.length) break;
+    }
+    return {
+      bytes: chunk.bytes.subarray(0, length),
+      result,
+      wanted: { from, to },
+      hasCompressed: extents.hasCompressed,
+      extents: extents.rows(),
+      coverage: coverage.rows(),
+    };
   },
 };
 
@@ -61,21 +117,21 @@ export interface ChunkToCopy<Task> extends Chunk {
   readonly task: Task;
 }
 
-/** Runs the second job on a chunk that is intact. */
-export function copyChunk<Task, Output extends Chunk>(
+/** Runs the second job on a chunk that is intact. `taskOf` is called after the excerpt was made. */
+export async function copyChunk<Task, Output extends Chunk>(
   chunks: Chunks,
   { wanted, extents, hasCompressed }: Survey,
   {
     job,
-    task,
+    taskOf,
     removed,
-  }: { job: Job<ChunkToCopy<Task>, Output>; task: Task; removed: RemovalRules },
+  }: { job: Job<ChunkToCopy<Task>, Output>; taskOf: () => Task; removed: RemovalRules },
 ): Promise<Output> {
-  const excerpt = excerptOf(removed, extents);
+  const excerpt = await excerptOf(removed, extents);
   // An erasure inflates its batch, and the limits on the memory for that are those of the main thread.
   const mustYield = hasCompressed && excerpt.ranges.length > 0;
   const inputOf = (bytes: Uint8Array): ChunkToCopy<Task> => {
-    return { bytes, wanted, excerpt, mustYield, task };
+    return { bytes, wanted, excerpt, mustYield, task: taskOf() };
   };
   return chunks.run(job, inputOf, mustYield ? sameThread : undefined);
 }

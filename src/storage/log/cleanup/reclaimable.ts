@@ -110,7 +110,7 @@ export async function sumBetween(
   let keptBytes = 0;
   let former = 0;
   for (let row = 0; row < after.count; row++) {
-    if (row % limits.looksPerTurn === limits.looksPerTurn - 1) await nextTurn();
+    if (row % limits.rowsPerSlice === limits.rowsPerSlice - 1) await nextTurn();
     const { nextOffset, appendedBytes, ...id } = after.at(row);
     // Both are sorted.
     while (former < before.count && comparePartitions(before.at(former), id) < 0) former += 1;

@@ -71,8 +71,8 @@ async function copy(
       const scan = { position, cursor, bytesMax, chunkBytes: limits.replacementStepBytes, onEntry };
       return segment.reading(() => segment.scan(scan));
     }
-    const task = { salt, isHeld, writer: writer.save() };
-    const copied = await copyChunk(chunks, survey, { job: rewriteChunk, task, removed });
+    const taskOf = (): RewriteTask => ({ salt, isHeld, writer: writer.save() });
+    const copied = await copyChunk(chunks, survey, { job: rewriteChunk, taskOf, removed });
     if (copied.bytes.length > 0) await file.write(copied.bytes);
     writer.restore(copied.writer);
     return survey.result;

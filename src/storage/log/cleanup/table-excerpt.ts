@@ -8,6 +8,7 @@ import { DELETED_TOPICS, Erasures } from "../topics/erasures.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
 import type { RemovalTable } from "../topics/removal-table.ts";
+import { inSlices } from "../turns.ts";
 import type { RemovalRules } from "./reclaimable.ts";
 
 /** For each partition, in their order: topic id, partition, first offset, the one after the last. */
@@ -60,15 +61,20 @@ export interface TableExcerpt {
 }
 const ROW_FIELDS = 5;
 
-export function excerptOf(
+/**
+ * Commits can happen between its slices. That is safe, because each partition is judged by its own row, and a committed
+ * removal is final.
+ */
+export async function excerptOf(
   { topics, lowestOffset }: RemovalRules,
   extents: ExtentRows,
-): TableExcerpt {
-  const { erasures, isIncomplete } = topics;
+): Promise<TableExcerpt> {
+  let isIncomplete = false;
   const rows = new Float64Array((extents.length / EXTENT_FIELDS) * ROW_FIELDS);
   const ranges: KnownErasure[] = [];
   const spans: KnownErasure[] = [];
-  for (let at = 0, row = 0; at < extents.length; at += EXTENT_FIELDS, row += ROW_FIELDS) {
+  const add = (at: number, row: number): void => {
+    const { erasures } = topics;
     const [topicId, partition] = [extents[at] as number, extents[at + 1] as number];
     const [from, to] = [extents[at + 2] as number, extents[at + 3] as number];
     const id = { topicId, partition };
@@ -80,8 +86,12 @@ export function excerptOf(
     rows[row + 4] = found?.ownLowestOffset ?? -1;
     if (erasures.count > 0) for (const each of erasures.touching(id, from, to)) ranges.push(each);
     if (erasures.forgotten.count > 0) spans.push(...erasures.forgotten.touching(id, 0, Infinity));
-  }
-  spans.push(...erasures.forgotten.touching(DELETED_TOPICS, 0, Infinity));
+  };
+  await inSlices(extents.length / EXTENT_FIELDS, (from, to) => {
+    isIncomplete ||= topics.isIncomplete;
+    for (let n = from; n < to; n++) add(n * EXTENT_FIELDS, n * ROW_FIELDS);
+  });
+  spans.push(...topics.erasures.forgotten.touching(DELETED_TOPICS, 0, Infinity));
   return { rows, isIncomplete, lowestOffset, ranges, spans };
 }
 

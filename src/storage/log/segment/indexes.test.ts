@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { OffsetIndex, TimeIndex } from "./indexes.ts";
+import { OffsetIndex, TimeIndex, writePieces } from "./indexes.ts";
 
 function filled(rows: number): OffsetIndex {
   const index = new OffsetIndex(3);
@@ -37,6 +37,21 @@ test("an index is equal after decoding, and a damaged file or one of another seg
   }
   for (let length = 0; length < bytes.length; length++) {
     assert.equal(OffsetIndex.decode(bytes.slice(0, length), 3, 9000), undefined);
+  }
+});
+
+test("a large index is written in pieces, which form one file", async () => {
+  for (const rows of [8_192, 8_193]) {
+    const [index, file] = [filled(rows), new Uint8Array(24 * rows + 12)];
+    let writes = 0;
+    const write = (bytes: Uint8Array, position: number): Promise<void> => {
+      writes += 1;
+      file.set(bytes, position);
+      return Promise.resolve();
+    };
+    await writePieces({ write }, index.pieces(9000));
+    assert.deepEqual(OffsetIndex.decode(file, 3, 9000)?.columns(), index.columns());
+    assert.ok(writes > 1);
   }
 });
 

@@ -1,9 +1,20 @@
 import { crc32 } from "node:zlib";
-import { assert, ENTRY_TYPE, firstIndexWhere, getU32, getU64, putU32, putU64 } from "#base";
+import {
+  assert,
+  concatBytes,
+  ENTRY_TYPE,
+  firstIndexWhere,
+  getU32,
+  getU64,
+  putU32,
+  putU64,
+} from "#base";
 import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
+import type { DiskFile } from "../disk/disk.ts";
 import * as limits from "../limits.ts";
-import { grown, PartsIndex } from "./parts-index.ts";
+import { inSlices } from "../turns.ts";
+import { grown, PartsIndex, TAIL_FIELDS } from "./parts-index.ts";
 import type { PartsTail } from "./parts-index.ts";
 
 interface StoredIndexes {
@@ -120,6 +131,7 @@ export class Indexes {
 
   static after(end: IndexesEnd): Indexes {
     const indexes = new Indexes(end.termBase);
+    indexes.#loadedParts.addTail(end.parts);
     indexes.#continueAt(end);
     return indexes;
   }
@@ -134,10 +146,15 @@ export class Indexes {
     };
   }
 
-  addRows({ offsets, times, aborted, end }: AddedRows): void {
+  async addRows({ offsets, times, aborted, end }: AddedRows): Promise<void> {
     this.offsets.addColumns(offsets);
     this.times.addColumns(times);
     this.#loadedParts.aborted.addEncoded(aborted);
+    const { rows, skipPosition } = end.parts;
+    await inSlices(rows.length / TAIL_FIELDS, (from, to) => {
+      const slice = rows.subarray(from * TAIL_FIELDS, to * TAIL_FIELDS);
+      this.#loadedParts.addTail({ rows: slice, skipPosition });
+    });
     this.#continueAt(end);
   }
 
@@ -164,7 +181,6 @@ export class Indexes {
     this.#lastIndex = end.lastIndex;
     this.#followsSkip = end.followsSkip;
     this.#lastTerm = end.lastTerm;
-    this.#loadedParts.addTail(end.parts);
   }
 
   /** Removes entries from a position and offset. */
@@ -331,14 +347,16 @@ export class OffsetIndex {
   }
 
   encode(segmentBytes: number): Uint8Array {
-    const bytes = new Uint8Array(this.#rows * OFFSET_ROW_BYTES + TRAILER_BYTES);
-    for (let i = 0, at = 0; i < this.#rows; i++, at += OFFSET_ROW_BYTES) {
+    return concatBytes([...this.pieces(segmentBytes)]);
+  }
+
+  pieces(segmentBytes: number): Iterable<Uint8Array> {
+    return piecesOf(this.#rows, OFFSET_ROW_BYTES, segmentBytes, (bytes, at, i) => {
       putU64(bytes, at, this.#index[i] as number);
       putU64(bytes, at + 8, this.#offset[i] as number);
       putU32(bytes, at + 16, this.#position[i] as number);
       putU32(bytes, at + 20, this.#termDelta[i] as number);
-    }
-    return sealed(bytes, segmentBytes);
+    });
   }
 
   /** Returns undefined if the bytes are damaged or belong to a segment of another length. */
@@ -446,12 +464,14 @@ export class TimeIndex {
   }
 
   encode(segmentBytes: number): Uint8Array {
-    const bytes = new Uint8Array(this.rows * TIME_ROW_BYTES + TRAILER_BYTES);
-    for (let i = 0; i < this.rows; i++) {
-      putU64(bytes, i * TIME_ROW_BYTES, this.#appendedAt[i] as number);
-      putU64(bytes, i * TIME_ROW_BYTES + 8, this.#offset[i] as number);
-    }
-    return sealed(bytes, segmentBytes);
+    return concatBytes([...this.pieces(segmentBytes)]);
+  }
+
+  pieces(segmentBytes: number): Iterable<Uint8Array> {
+    return piecesOf(this.rows, TIME_ROW_BYTES, segmentBytes, (bytes, at, i) => {
+      putU64(bytes, at, this.#appendedAt[i] as number);
+      putU64(bytes, at + 8, this.#offset[i] as number);
+    });
   }
 
   /** Returns undefined if the bytes are damaged or belong to a segment of another length. */
@@ -471,12 +491,40 @@ export class TimeIndex {
  */
 const TRAILER_BYTES = 12;
 
-/** Writes the trailer. */
-function sealed(bytes: Uint8Array, segmentBytes: number): Uint8Array {
-  const end = bytes.length - TRAILER_BYTES;
-  putU64(bytes, end, segmentBytes);
-  putU32(bytes, end + 8, crc32(bytes.subarray(0, end + 8)));
-  return bytes;
+/** Rows that are encoded in one turn of the event loop. */
+const ROWS_PER_PIECE = 4_096;
+
+/** The bytes of a file, in order. The last piece has the trailer. */
+function* piecesOf(
+  rows: number,
+  rowBytes: number,
+  segmentBytes: number,
+  putRow: (bytes: Uint8Array, at: number, row: number) => void,
+): Generator<Uint8Array> {
+  let checksum = 0;
+  for (let first = 0, isLast = false; !isLast; first += ROWS_PER_PIECE) {
+    const count = Math.min(ROWS_PER_PIECE, rows - first);
+    const end = count * rowBytes;
+    isLast = first + count === rows;
+    const bytes = new Uint8Array(end + (isLast ? TRAILER_BYTES : 0));
+    for (let n = 0; n < count; n++) putRow(bytes, n * rowBytes, first + n);
+    if (isLast) putU64(bytes, end, segmentBytes);
+    checksum = crc32(bytes.subarray(0, end + (isLast ? 8 : 0)), checksum);
+    if (isLast) putU32(bytes, end + 8, checksum);
+    yield bytes;
+  }
+}
+
+/** Other work runs during each write, so a large index does not stall the event loop. */
+export async function writePieces(
+  file: Pick<DiskFile, "write">,
+  pieces: Iterable<Uint8Array>,
+): Promise<void> {
+  let position = 0;
+  for (const piece of pieces) {
+    await file.write(piece, position);
+    position += piece.length;
+  }
 }
 
 /**

@@ -31,7 +31,7 @@ export interface PartsTail {
   readonly rows: Float64Array;
   readonly skipPosition: number;
 }
-const TAIL_FIELDS = 4;
+export const TAIL_FIELDS = 4;
 
 /** No earlier row of the same partition. */
 const NONE = 0xffff_ffff;

@@ -60,13 +60,13 @@ test("indexes that are built in chunks equal those that are built at once", asyn
       const position = chunk[0]?.[1] ?? assert.fail();
       const part = Indexes.after(joined.endAt(position));
       for (const [entry, at] of chunk) for (const each of [whole, part]) each.note(entry, at);
-      joined.addRows(part.rowsFrom(position));
+      await joined.addRows(part.rowsFrom(position));
     }
     assert.deepEqual(await filesOf(joined), await filesOf(whole), `seed ${seed}`);
   }
 });
 
-test("a coverage that is joined from chunks proves the same ranges", () => {
+test("a coverage that is joined from chunks proves the same ranges", async () => {
   const provenBy = (coverage: Coverage): boolean[] =>
     IDS.flatMap((id) =>
       Array.from({ length: ENTRIES / 2 }, (_, from) => coverage.has({ ...id, from, to: from + 1 })),
@@ -76,7 +76,7 @@ test("a coverage that is joined from chunks proves the same ranges", () => {
     for (const chunk of randomChunks(seededRandom(seed))) {
       const part = new Coverage();
       for (const [entry] of chunk) for (const each of [whole, part]) each.add(entry);
-      joined.addRows(part.rows());
+      await joined.addRows(part.rows());
       assert.deepEqual(provenBy(joined), provenBy(whole), `seed ${seed}`);
     }
   }

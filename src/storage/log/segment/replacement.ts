@@ -110,8 +110,8 @@ export class Replacement {
         const read = await chunks.run(indexChunk, (bytes) => ({ bytes, start: at, before }));
         result = read.result;
         if (result === undefined) return undefined;
-        indexes.addRows(read.rows);
-        coverage.addRows(read.coverage);
+        await indexes.addRows(read.rows);
+        await coverage.addRows(read.coverage);
         if (onEntry !== undefined) for (const entry of entriesIn(read.bytes)) onEntry(entry);
         await pace.pause(result.endPosition - position, 0);
       }

@@ -14,7 +14,7 @@ import type { ResolvedLogOptions } from "../options.ts";
 import { topicsIn } from "../topics/log-state.ts";
 import type { TopicRow } from "../topics/topic-table.ts";
 import type { AbortedRanges } from "./aborted-ranges.ts";
-import { Indexes } from "./indexes.ts";
+import { Indexes, writePieces } from "./indexes.ts";
 import { PartsFile, PartsIndex } from "./parts-index.ts";
 import type { PartRow, Readable } from "./parts-index.ts";
 import { ReadGate } from "./read-gate.ts";
@@ -492,8 +492,8 @@ export class Segment {
   async writeIndexes(featureLevel: number): Promise<void> {
     const indexes = await this.indexes();
     const { offsets, times, parts } = indexes;
-    await this.#writeCache("index", (file) => file.write(offsets.encode(this.#sizeBytes), 0));
-    await this.#writeCache("time", (file) => file.write(times.encode(this.#sizeBytes), 0));
+    await this.#writeCache("index", (file) => writePieces(file, offsets.pieces(this.#sizeBytes)));
+    await this.#writeCache("time", (file) => writePieces(file, times.pieces(this.#sizeBytes)));
     if (parts !== undefined && (await this.#writeParts(parts, featureLevel))) indexes.dropParts();
   }
 

@@ -4,7 +4,7 @@ import { frameBytes } from "../format/entry.ts";
 import { SKIP_PAYLOAD_BYTES } from "../format/skip-entry.ts";
 import type { LogParts } from "../parts.ts";
 import type { Segment } from "../segment/segment.ts";
-import { liveRanges } from "./coverage.ts";
+import { liveRangesInSlices } from "./coverage.ts";
 import { liveBlockBytes } from "./live-entries.ts";
 import { EMPTY_BYTES } from "./plan.ts";
 
@@ -44,7 +44,7 @@ export class ColdSizes {
     const [before, after] = [await segment.topicsBefore(), await next.topicsBefore()];
     if (before === undefined || after === undefined) return sizeBytes;
     const span = { start, end, before, after };
-    const ranges = [...liveRanges(span, committed.table, visible.committedOffset)];
+    const ranges = await liveRangesInSlices(span, committed.table, visible.committedOffset);
     const { needs } = await segment.reading(() => segment.abortedRanges());
     const isSparse = needs > 0 || next.head.followsSparse === true;
     if (!isSparse && ranges[0]?.topicId !== DEFAULT_TOPIC_ID) return 0;

@@ -8,6 +8,7 @@ import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
+import { inSlices } from "../turns.ts";
 
 /** Consecutive segments, with the topics before the first one and after the last one. */
 export interface Span extends Pick<Segment, "start" | "end"> {
@@ -19,16 +20,18 @@ export interface LiveRange extends PartitionId, OffsetRange {}
 
 /**
  * The offsets that were appended in a span, and are not removed. This uses only the two states, and neither
- * an index nor an entry. `lowestOffset` is that of `default`.
+ * an index nor an entry. `lowestOffset` is that of `default`. The rows are those of `after`.
  */
 export function* liveRanges(
   { start, end, before, after }: Span,
   table: TopicTable,
   lowestOffset: number,
+  fromRow: number = 0,
+  toRow: number = after.count,
 ): Generator<LiveRange> {
   const from = Math.max(lowestOffset, start.offset);
-  if (from < end.offset) yield { ...DEFAULT_PARTITION, from, to: end.offset };
-  for (let row = 0; row < after.count; row++) {
+  if (fromRow === 0 && from < end.offset) yield { ...DEFAULT_PARTITION, from, to: end.offset };
+  for (let row = fromRow; row < toRow; row++) {
     const { topicId, partition, nextOffset: to } = after.at(row);
     const id = { topicId, partition };
     // A topic or a copy that the table lacks is deleted.
@@ -36,6 +39,19 @@ export function* liveRanges(
     const first = lowest < to ? Math.max(lowest, before.find(id)?.nextOffset ?? 0) : to;
     if (first < to) yield { topicId, partition, from: first, to };
   }
+}
+
+/** The same for the event loop. The result can include offsets that are removed meanwhile. */
+export async function liveRangesInSlices(
+  span: Span,
+  table: TopicTable,
+  lowestOffset: number,
+): Promise<LiveRange[]> {
+  const ranges: LiveRange[] = [];
+  await inSlices(span.after.count, (from, to) =>
+    ranges.push(...liveRanges(span, table, lowestOffset, from, to)),
+  );
+  return ranges;
 }
 
 /** The batches of an entry, also those that are emptied. */
@@ -112,7 +128,14 @@ export class Coverage {
   }
 
   /** Has the same effect as `add` for the entries that another coverage has got. They must be the next ones. */
-  addRows({ runs, losses }: CoverageRows): void {
+  async addRows({ runs, losses }: CoverageRows): Promise<void> {
+    await inSlices(runs.length / RUN_FIELDS, (from, to) =>
+      this.#addRuns(runs.subarray(from * RUN_FIELDS, to * RUN_FIELDS)),
+    );
+    this.#losses += losses;
+  }
+
+  #addRuns(runs: Float64Array): void {
     for (let at = 0; at < runs.length; at += RUN_FIELDS) {
       const field = (n: number): number => runs[at + n] as number;
       const id = { topicId: field(0), partition: field(1) };
@@ -121,12 +144,19 @@ export class Coverage {
       run.to = field(3);
       run.losses = this.#losses + field(4);
     }
-    this.#losses += losses;
   }
 
   /** The offset after the last batch of a partition. */
   endOf(id: PartitionId): number {
     return this.#runs.get(id)?.to ?? 0;
+  }
+
+  async firstMissing(ranges: readonly LiveRange[]): Promise<LiveRange | undefined> {
+    let missing: LiveRange | undefined;
+    await inSlices(ranges.length, (from, to) => {
+      missing ??= ranges.slice(from, to).find((range) => !this.has(range));
+    });
+    return missing;
   }
 
   has(range: LiveRange): boolean {

@@ -17,12 +17,10 @@ import type { LiveRange } from "./coverage.ts";
 /** A block with batches of a partition up to the offset `end`. */
 type Wanted = Block & { readonly id: PartitionId | undefined };
 
+type Writable<T> = { -readonly [Key in keyof T]: T[Key] };
+
 /** Blocks that touch, and are read together. */
-interface Stretch {
-  readonly from: number;
-  to: number;
-  readonly position: number;
-  endPosition: number;
+interface Stretch extends Writable<LiveRead> {
   /** The blocks whose last entry, at `to`, is large and probably belongs to another partition. */
   doubted: Wanted[];
 }
@@ -32,6 +30,13 @@ export interface LiveRead {
   readonly from: number;
   readonly to: number;
   readonly bytes: number;
+  /** Where they begin in the file, and where they probably end. */
+  readonly position: number;
+  readonly endPosition: number;
+  /** The index after them if the doubted entry is read too. */
+  readonly toAtMost: number;
+  /** The read of the next stretch, for a caller that reads several at once. */
+  readonly next: LiveRead | undefined;
 }
 
 /**
@@ -48,11 +53,13 @@ export async function* liveReads(
   gapBytesMax: number = -Infinity,
 ): AsyncGenerator<LiveRead, void> {
   const stretches = await stretchesOf(await wantedIn(segment, ranges), gapBytesMax);
-  const bytesMin = baseLimits.indexIntervalBytes;
-  for (const { from, to, position, endPosition, doubted } of stretches) {
-    yield { from, to, bytes: Math.max(endPosition - position, bytesMin) };
-    const isMissing = ({ id, end }: Wanted): boolean => id !== undefined && found.endOf(id) < end;
-    if (doubted.some(isMissing)) yield { from: to, to: to + 1, bytes: bytesMin };
+  const isMissing = ({ id, end }: Wanted): boolean => id !== undefined && found.endOf(id) < end;
+  for (const stretch of stretches) {
+    yield stretch;
+    const { to, toAtMost, endPosition, doubted, next } = stretch;
+    if (!doubted.some(isMissing)) continue;
+    const bytes = baseLimits.indexIntervalBytes;
+    yield { from: to, to: toAtMost, bytes, position: endPosition, endPosition, toAtMost, next };
   }
 }
 
@@ -115,7 +122,7 @@ async function wantedIn(
   let looks = 0;
   let blocksInTurn = 0;
   for (const range of ranges) {
-    if (++looks % limits.looksPerTurn === 0) await nextTurn();
+    if (++looks % limits.rowsPerSlice === 0) await nextTurn();
     for (let offset = range.from; offset < range.to;) {
       const blocks = await segment.reading(() => blocksOf(segment, range, offset, recordBytes));
       for (const block of blocks) add(block, range, Math.min(block.end, range.to));
@@ -137,7 +144,7 @@ async function stretchesOf(wanted: WantedBlocks, gapBytesMax: number): Promise<S
   let looks = 0;
   for (const from of await sortedInTurns(Float64Array.from(wanted.keys()))) {
     for (const block of wanted.get(from) as Wanted[]) {
-      if (++looks % limits.looksPerTurn === 0) await nextTurn();
+      if (++looks % limits.rowsPerSlice === 0) await nextTurn();
       addTo(stretches, block, gapBytesMax);
     }
   }
@@ -147,12 +154,22 @@ async function stretchesOf(wanted: WantedBlocks, gapBytesMax: number): Promise<S
 function addTo(stretches: Stretch[], block: Wanted, gapBytesMax: number): void {
   const { from, to, likelyTo, position, bytes } = block;
   let last = stretches.at(-1);
-  if (last === undefined || (from > last.to && position - last.endPosition > gapBytesMax))
-    stretches.push((last = { from, to: from, position, endPosition: position, doubted: [] }));
+  if (last === undefined || (from > last.to && position - last.endPosition > gapBytesMax)) {
+    const next = emptyStretch(from, position);
+    if (last !== undefined) last.next = next;
+    stretches.push((last = next));
+  }
   if (likelyTo > last.to) {
     last.to = likelyTo;
     last.doubted = [];
   }
   last.endPosition = Math.max(last.endPosition, position + bytes);
+  last.bytes = Math.max(last.endPosition - last.position, baseLimits.indexIntervalBytes);
   if (to > last.to) last.doubted.push(block);
+  last.toAtMost = last.to + Math.min(1, last.doubted.length);
+}
+
+function emptyStretch(from: number, position: number): Stretch {
+  const [to, endPosition] = [from, position];
+  return { from, to, toAtMost: to, position, endPosition, bytes: 0, doubted: [], next: undefined };
 }

@@ -54,8 +54,8 @@ import { damagedFile } from "../segment/segment-files.ts";
 import { headOnly, Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import { flagsOfTable } from "../topics/topic-table.ts";
-import { liveRanges } from "./coverage.ts";
-import type { Coverage, LiveRange, Span } from "./coverage.ts";
+import { liveRangesInSlices } from "./coverage.ts";
+import type { LiveRange, Span } from "./coverage.ts";
 import { commitInstallation, finishInstallation, type StagedFiles } from "./install.ts";
 import { SegmentCopy, showsBehind } from "./segment-copy.ts";
 import { SparseWriter } from "./sparse-writer.ts";
@@ -130,7 +130,8 @@ export class Merge {
       const checked = await file.check(span.end, pace);
       if (checked === undefined)
         throw damagedFile(file.path, "was not read back as it was written");
-      const missing = this.#firstMissing(span, checked.coverage);
+      // The proof. Records that were removed during the merge are not asked for.
+      const missing = await checked.coverage.firstMissing(await this.#liveIn(span));
       if (missing !== undefined) return await this.#explain(missing);
       await this.install(file, checked);
       return { kind: "merged", segment: this.result };
@@ -170,14 +171,14 @@ export class Merge {
         return undefined;
       }
       await writer.enter(segment);
-      const ranges = this.#liveIn({ start: segment.start, end: segment.end, before, after });
+      const ranges = await this.#liveIn({ start: segment.start, end: segment.end, before, after });
       const copy = new SegmentCopy(segment, {
         ...target,
         committed,
         reader: this.#readerOf(segment, pace),
       });
       let { writtenBytes } = file;
-      for await (const readBytes of copy.steps([...ranges], pace)) {
+      for await (const readBytes of copy.steps(ranges, pace)) {
         this.#refuseAfterCut();
         if (writtenBytes > baseLimits.segmentBytesHighest) return undefined;
         await pace.pause(readBytes, file.writtenBytes - writtenBytes);
@@ -204,15 +205,9 @@ export class Merge {
     return { entries };
   }
 
-  #liveIn(span: Span): Iterable<LiveRange> {
+  #liveIn(span: Span): Promise<LiveRange[]> {
     const { committed, start } = this.#deps;
-    return liveRanges(span, committed.table, start.committedOffset);
-  }
-
-  /** The proof. Records that were removed during the merge are not asked for. */
-  #firstMissing(span: Span, coverage: Coverage): LiveRange | undefined {
-    for (const range of this.#liveIn(span)) if (!coverage.has(range)) return range;
-    return undefined;
+    return liveRangesInSlices(span, committed.table, start.committedOffset);
   }
 
   /**

@@ -1,7 +1,7 @@
 import { DEFAULT_TOPIC_ID, isEmptiedBatch } from "#base";
 import type { Entry, Job } from "#base";
-import { copyChunk, groupsIn, surveyChunk } from "../cleanup/chunk-copy.ts";
-import type { ChunkToCopy } from "../cleanup/chunk-copy.ts";
+import { copyChunk, groupsIn, stretchRows, surveyChunk } from "../cleanup/chunk-copy.ts";
+import type { ChunkToCopy, ChunkToSurvey } from "../cleanup/chunk-copy.ts";
 import { isRemovedIn } from "../cleanup/reclaimable.ts";
 import type { RemovalRules } from "../cleanup/reclaimable.ts";
 import { removedIn } from "../cleanup/table-excerpt.ts";
@@ -11,11 +11,13 @@ import * as limits from "../limits.ts";
 import type { Reader } from "../read/reader.ts";
 import type { Chunk, Chunks, ChunkStart } from "../segment/chunks.ts";
 import { FramesInMemory } from "../segment/entry-writer.ts";
+import type { IndexRow } from "../segment/indexes.ts";
 import type { Pace, Replacement } from "../segment/replacement.ts";
 import type { Segment } from "../segment/segment.ts";
 import { batchesOf, Coverage } from "./coverage.ts";
 import type { LiveRange } from "./coverage.ts";
 import { indexAfterAll, liveReads } from "./live-entries.ts";
+import type { LiveRead } from "./live-entries.ts";
 import { SparseWriter } from "./sparse-writer.ts";
 import type { SparseWriterState } from "./sparse-writer.ts";
 
@@ -56,11 +58,12 @@ export class SegmentCopy {
   async *steps(ranges: readonly LiveRange[], pace: Pace): AsyncGenerator<number, void> {
     const segment = this.#segment;
     const gapBytesMax = segment.isCold ? limits.fetchGapBytesMax : undefined;
-    for await (const { from, to, bytes } of liveReads(segment, ranges, this.#found, gapBytesMax)) {
-      for (this.#next = Math.max(this.#next, from); this.#next < to;) {
-        const stepBytes = Math.min(pace.stepBytes(), bytes);
+    for await (const read of liveReads(segment, ranges, this.#found, gapBytesMax)) {
+      // A chunk can have had this read already.
+      for (this.#next = Math.max(this.#next, read.from); this.#next < read.to;) {
+        const stepBytes = pace.stepBytes();
         const readBytes =
-          (await this.#copyChunk(to, stepBytes)) ?? (await this.#copyEntries(to, stepBytes));
+          (await this.#copyChunk(read, stepBytes)) ?? (await this.#copyEntries(read, stepBytes));
         if (this.isBehind) return;
         yield readBytes;
       }
@@ -68,34 +71,42 @@ export class SegmentCopy {
   }
 
   /** Undefined if there is no intact chunk. */
-  async #copyChunk(to: number, stepBytes: number): Promise<number | undefined> {
+  async #copyChunk(read: LiveRead, stepBytes: number): Promise<number | undefined> {
     const { file, salt, writer, chunks, removed, committed } = this.#deps;
     const { life } = this.#segment;
-    const start = await this.#segment.reading(() => this.#load(stepBytes));
+    const loaded = await this.#segment.reading(() => this.#load(read, stepBytes));
     this.#end = undefined;
-    if (start === undefined) return undefined;
-    const wanted = { from: this.#next, to };
-    const survey = await chunks.run(surveyChunk, (bytes) => ({ bytes, start, wanted }));
+    if (loaded === undefined) return undefined;
+    const { start, wanted, later } = loaded;
+    const survey = await chunks.run(surveyChunk, (bytes) => ({ bytes, start, wanted, later }));
     if (survey.result === undefined || start.position === start.sizeBytes) return undefined;
     const { endPosition: position, cursor } = survey.result;
-    // No await precedes the excerpt, so this index includes every removal that the job uses.
-    const task = { salt, committedIndex: committed.index, writer: writer.save() };
-    const copied = await copyChunk(chunks, survey, { job: mergeChunk, task, removed });
+    // This index is taken after the excerpt, so it includes every removal that the job uses.
+    const taskOf = (): MergeTask => ({
+      salt,
+      committedIndex: committed.index,
+      writer: writer.save(),
+    });
+    const copied = await copyChunk(chunks, survey, { job: mergeChunk, taskOf, removed });
     this.isBehind = copied.writer === undefined;
     if (copied.writer === undefined) return 0;
     if (copied.bytes.length > 0) await file.write(copied.bytes);
     writer.restore(copied.writer);
-    this.#found.addRows(survey.coverage);
+    await this.#found.addRows(survey.coverage);
     this.#next = Math.max(this.#next, cursor.index);
     this.#end = { position, cursor, life };
     return position - start.position;
   }
 
   /** Continues behind the last chunk, unless the index has a later row before the next entry. */
-  async #load(stepBytes: number): Promise<ChunkStart | undefined> {
+  async #load(
+    read: LiveRead,
+    stepBytes: number,
+  ): Promise<Omit<ChunkToSurvey, "bytes"> | undefined> {
     const segment = this.#segment;
     if (segment.isCold) return undefined;
-    const row = (await segment.indexes()).offsets.rowForIndex(this.#next);
+    const { offsets } = await segment.indexes();
+    const row = offsets.rowForIndex(this.#next);
     if (row === undefined) return undefined;
     const { index, baseOffset: offset, term } = row;
     const last = this.#end;
@@ -104,13 +115,21 @@ export class SegmentCopy {
         ? last
         : { position: row.position, cursor: { index, offset, term, appendedAt: 0 } };
     const start = { sizeBytes: segment.sizeBytes, salt: segment.head.salt, position, cursor };
-    await segment.withFile((file) => this.#deps.chunks.load(file, start, stepBytes));
-    return start;
+    const others = readsNear(read, position + stepBytes);
+    const final = others.at(-1) ?? read;
+    // The entry that is doubted lies before the next stretch, so it is in the chunk anyway.
+    const toOf = (each: LiveRead): number => (each === final ? each.to : each.toAtMost);
+    const later = stretchRows(
+      others.map((each) => ({ row: offsets.rowForIndex(each.from) as IndexRow, to: toOf(each) })),
+    );
+    const bytes = Math.min(stepBytes, Math.max(0, final.position - position) + final.bytes);
+    await segment.withFile((file) => this.#deps.chunks.load(file, start, bytes));
+    return { start, wanted: { from: this.#next, to: toOf(read) }, later };
   }
 
-  async #copyEntries(to: number, stepBytes: number): Promise<number> {
+  async #copyEntries({ to, bytes }: LiveRead, stepBytes: number): Promise<number> {
     const { writer, reader, removed, committed } = this.#deps;
-    const maxBytes = Math.min(stepBytes, limits.rewriteStepAtRest.bytes);
+    const maxBytes = Math.min(bytes, stepBytes, limits.rewriteStepAtRest.bytes);
     const entries = await reader.entries(this.#next, { maxBytes, toIndex: to - 1 });
     this.#next = indexAfterAll(entries);
     this.isBehind = entries.some((entry) => showsBehind(entry, removed, committed.index));
@@ -119,6 +138,21 @@ export class SegmentCopy {
     await writer.take(entries);
     return entries.reduce((sum, { payload }) => sum + payload.length, 0);
   }
+}
+
+/** The next reads that begin before `endPosition`, as long as it is cheaper to load the gaps too. */
+function readsNear(read: LiveRead, endPosition: number): LiveRead[] {
+  const reads: LiveRead[] = [];
+  for (
+    let last = read;
+    last.next !== undefined && reads.length < limits.chunkStretchesMax;
+    last = last.next
+  ) {
+    const { position } = last.next;
+    if (position >= endPosition || position - last.endPosition > limits.chunkGapBytesMax) break;
+    reads.push(last.next);
+  }
+  return reads;
 }
 
 export interface MergeTask {
