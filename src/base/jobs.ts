@@ -2,13 +2,37 @@
 import { throwIfAborted } from "./abort.ts";
 
 /**
- * A function of plain data: input and output must survive a structured clone. It decides nothing and keeps nothing
- * between calls, so a lost thread loses only one step, and the simulator can run the same function in its one thread.
+ * A function of plain data: input and output must survive a structured clone. It decides nothing, and keeps nothing
+ * between calls except in a `JobSession`. So the simulator can run the same function in its one thread.
  */
 export interface Job<Input, Output> {
   /** Unique in `src/agent/threads/jobs.ts`, by which a thread finds the job. */
   readonly name: string;
-  run(input: Input, signal: AbortSignal | undefined): Output | Promise<Output>;
+  run(
+    input: Input,
+    signal: AbortSignal | undefined,
+    session?: JobSession,
+  ): Output | Promise<Output>;
+}
+
+/**
+ * Jobs that run in the same thread, and keep data there that is too large to send with each. If that thread dies, all
+ * later jobs of the session reject. A job in another thread gets that thread's own object for the session.
+ */
+export class JobSession {
+  /** Only jobs set it. So the caller sees it only if they have run in its own thread. */
+  kept: unknown;
+  readonly #listeners: (() => void)[] = [];
+
+  onEnd(listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+
+  /** The caller must call this after its last job has settled, because the thread stays until then. */
+  end(): void {
+    for (const listener of this.#listeners.splice(0)) listener();
+    this.kept = undefined;
+  }
 }
 
 export interface JobOptions {
@@ -19,6 +43,7 @@ export interface JobOptions {
   readonly transfer?: readonly ArrayBuffer[] | undefined;
   /** Is passed on to the job. */
   readonly signal?: AbortSignal | undefined;
+  readonly session?: JobSession | undefined;
 }
 
 export interface JobRunner {
@@ -33,6 +58,6 @@ export interface JobRunner {
 export const sameThread: JobRunner = {
   async run(job, input, options) {
     throwIfAborted(options?.signal);
-    return job.run(input, options?.signal);
+    return job.run(input, options?.signal, options?.session);
   },
 };

@@ -1,9 +1,10 @@
 /** What the pool and its threads send to each other. */
 import { AssertionError, errorText, isError, ProglogError } from "#base";
 
-/** Without a name, it aborts the job with this id. */
+/** Without a name, it aborts the job or ends the session with this id. */
 export interface Request {
   readonly id: number;
+  readonly sessionId?: number | undefined;
   readonly name?: string;
   readonly input?: unknown;
 }

@@ -1,7 +1,14 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { build } from "esbuild";
-import { AssertionError, hasCode, heldEntries, ProglogError, silentObserver } from "#base";
+import {
+  AssertionError,
+  hasCode,
+  heldEntries,
+  JobSession,
+  ProglogError,
+  silentObserver,
+} from "#base";
 import type { JobOptions } from "#base";
 import * as limits from "../limits.ts";
 import { JOBS } from "./jobs.ts";
@@ -16,6 +23,10 @@ const contents = `
   const jobs = {
     where: () => "thread",
     echo: (bytes) => ({ parts: [(kept = bytes).subarray(1), Buffer.from("small")] }),
+    count(ends, _, session) {
+      if (ends) session.onEnd(() => Atomics.add(ends, 0, 1));
+      return (session.kept = (session.kept ?? 0) + 1);
+    },
     keptLength: () => kept.length,
     loss: () => { throw new ProglogError("DATA_LOSS", "lost", { details: { file: "a" }, cause: new Error("why") }); },
     bug: () => assert(false, "a bug"),
@@ -116,6 +127,29 @@ test("the death of a thread fails its jobs, and the next thread starts after a p
   assert.deepEqual([await run("where"), events], ["loop", ["thread.failed"]]);
   time.ms += limits.poolRestartPauseMs;
   assert.equal(await run("where"), "thread");
+});
+
+test("the jobs of a session share one thread, which stays until its end", async (t) => {
+  const { pool, run, timers } = rig(t);
+  const [session, ends] = [new JobSession(), new Int32Array(new SharedArrayBuffer(4))];
+  const counts = [ends, undefined].map((input) => run("count", input, { session }));
+  assert.deepEqual([await Promise.all(counts), session.kept], [[1, 2], undefined]);
+  assert.deepEqual([pool.threadCount, timers.size], [1, 0]);
+  session.end();
+  assert.equal(timers.size, 1);
+  assert.deepEqual([await run("where"), ends[0]], ["thread", 1]);
+});
+
+test("a session fails with its thread, and one that began on the event loop stays there", async (t) => {
+  const { run, time } = rig(t, { threadsMax: 1 });
+  const [lost, local] = [{ session: new JobSession() }, { session: new JobSession() }];
+  await run("count", undefined, lost);
+  await assert.rejects(run("exit"));
+  assert.equal(await run("where", undefined, local), "loop");
+  time.ms += limits.poolRestartPauseMs;
+  await assert.rejects(run("count", undefined, lost), { code: "UNAVAILABLE" });
+  assert.deepEqual([await run("where", undefined, local), await run("where")], ["loop", "thread"]);
+  lost.session.end();
 });
 
 test("if no thread can start, jobs run on the event loop", async (t) => {

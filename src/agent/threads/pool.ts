@@ -12,7 +12,7 @@ import {
   systemClock,
   throwIfAborted,
 } from "#base";
-import type { Clock, Job, JobOptions, JobRunner, Observer } from "#base";
+import type { Clock, Job, JobOptions, JobRunner, JobSession, Observer } from "#base";
 import * as limits from "../limits.ts";
 import { errorOf } from "./messages.ts";
 import type { Answer, Request } from "./messages.ts";
@@ -43,6 +43,7 @@ export class ThreadPool implements JobRunner {
   readonly #program: () => Promise<string>;
   readonly #clock: Clock;
   readonly #threads = new Set<Thread>();
+  readonly #runnerOfSession = new WeakMap<JobSession, JobRunner>();
   #noStartBeforeMs = -Infinity;
 
   constructor(options: ThreadPoolOptions) {
@@ -58,7 +59,10 @@ export class ThreadPool implements JobRunner {
   }
 
   run<Input, Output>(job: Job<Input, Output>, input: Input, options?: JobOptions): Promise<Output> {
-    return (this.#choose() ?? sameThread).run(job, input, options);
+    const session = options?.session;
+    const runner = (session && this.#runnerOfSession.get(session)) ?? this.#choose() ?? sameThread;
+    if (session !== undefined) this.#runnerOfSession.set(session, runner);
+    return runner.run(job, input, options);
   }
 
   /** Running jobs reject with `UNAVAILABLE`. Later ones run on the event loop, so that they leave no thread behind. */
@@ -96,6 +100,8 @@ class Thread implements JobRunner {
   /** Undefined if it could not start. */
   readonly #worker: Promise<Worker | undefined>;
   readonly #callers = new Map<number, (answer: Answer | undefined) => void>();
+  /** The ids of the sessions that have sent a job, and have not ended. */
+  readonly #sessions = new Map<JobSession, number>();
   #lastId = 0;
   #cancelIdle: (() => void) | undefined;
   #ended: Promise<void> | undefined;
@@ -131,31 +137,49 @@ class Thread implements JobRunner {
     this.jobCount += 1;
     const worker = await this.#worker;
     try {
+      if (worker !== undefined && !this.#ended)
+        return (await this.#send(worker, job.name, input, options)) as Output;
+      if (options.session && this.#sessions.has(options.session)) throw threadEnded(job.name);
       // The input has not been given away yet, so the job can still run here.
-      if (worker === undefined || this.#ended) return await sameThread.run(job, input, options);
-      return (await this.#send(worker, job.name, input, options)) as Output;
+      return await sameThread.run(job, input, options);
     } finally {
       this.jobCount -= 1;
-      if (this.jobCount === 0 && !this.#ended) {
-        worker?.unref();
-        this.#cancelIdle = this.#clock.after(limits.poolThreadIdleMs, () => void this.end());
-      }
+      this.#restIfIdle(worker);
     }
   }
 
+  #restIfIdle(worker: Worker | undefined): void {
+    if (this.jobCount > 0 || this.#ended) return;
+    worker?.unref();
+    if (this.#sessions.size > 0) return;
+    this.#cancelIdle = this.#clock.after(limits.poolThreadIdleMs, () => void this.end());
+  }
+
+  #idOf(session: JobSession, worker: Worker): number {
+    const known = this.#sessions.get(session);
+    if (known !== undefined) return known;
+    const id = ++this.#lastId;
+    this.#sessions.set(session, id);
+    session.onEnd(() => {
+      this.#sessions.delete(session);
+      worker.postMessage({ id } satisfies Request);
+      this.#restIfIdle(worker);
+    });
+    return id;
+  }
+
   async #send(worker: Worker, name: string, input: unknown, options: JobOptions): Promise<unknown> {
-    const { signal, transfer = [] } = options;
+    const { signal, session, transfer = [] } = options;
     throwIfAborted(signal);
     const id = ++this.#lastId;
-    worker.postMessage({ id, name, input } satisfies Request, transfer);
+    const sessionId = session && this.#idOf(session, worker);
+    worker.postMessage({ id, sessionId, name, input } satisfies Request, transfer);
     worker.ref();
     const release = onAbort(signal, () => worker.postMessage({ id } satisfies Request));
     const answer = await new Promise<Answer | undefined>((done) => this.#callers.set(id, done));
     release();
     this.#callers.delete(id);
-    if (answer === undefined) {
-      throw new ProglogError("UNAVAILABLE", `the thread that ran ${name} has ended`);
-    }
+    if (answer === undefined) throw threadEnded(name);
     if (answer.failure === undefined) return answer.output;
     const error = errorOf(answer.failure);
     // The job knows only that it was aborted, and not why.
@@ -174,4 +198,8 @@ class Thread implements JobRunner {
       for (const done of this.#callers.values()) done(undefined);
     }));
   }
+}
+
+function threadEnded(jobName: string): ProglogError {
+  return new ProglogError("UNAVAILABLE", `the thread that ran ${jobName} has ended`);
 }

@@ -1,5 +1,5 @@
 import { parentPort } from "node:worker_threads";
-import { assert } from "#base";
+import { assert, JobSession } from "#base";
 import type { Job } from "#base";
 import { failureOf } from "./messages.ts";
 import type { Answer, Request } from "./messages.ts";
@@ -11,14 +11,21 @@ export function serve(jobs: readonly Job<never, unknown>[]): void {
   const byName = new Map(jobs.map((job) => [job.name, job]));
   assert(byName.size === jobs.length, "two jobs have the same name");
   const running = new Map<number, AbortController>();
+  const sessions = new Map<number, JobSession>();
+  const sessionOf = (id: number): JobSession => {
+    const session = sessions.get(id) ?? new JobSession();
+    sessions.set(id, session);
+    return session;
+  };
 
-  const answer = async (id: number, name: string, input: unknown): Promise<void> => {
+  const answer = async ({ id, sessionId, input }: Request, name: string): Promise<void> => {
     const abort = new AbortController();
     running.set(id, abort);
     try {
       const job = byName.get(name);
       assert(job !== undefined, `the job ${name} is not in the list of jobs`);
-      const output = await job.run(input as never, abort.signal);
+      const session = sessionId === undefined ? undefined : sessionOf(sessionId);
+      const output = await job.run(input as never, abort.signal, session);
       port.postMessage({ id, output } satisfies Answer, [...addBuffers(output, new Set())]);
     } catch (caught) {
       port.postMessage({ id, failure: failureOf(caught) } satisfies Answer);
@@ -26,9 +33,12 @@ export function serve(jobs: readonly Job<never, unknown>[]): void {
       running.delete(id);
     }
   };
-  port.on("message", ({ id, name, input }: Request) => {
-    if (name === undefined) running.get(id)?.abort();
-    else void answer(id, name, input);
+  port.on("message", (request: Request) => {
+    const { id, name } = request;
+    if (name !== undefined) return void answer(request, name);
+    running.get(id)?.abort();
+    sessions.get(id)?.end();
+    sessions.delete(id);
   });
   port.postMessage(undefined);
 }
