@@ -12,7 +12,13 @@ import {
   ProglogError,
   silentObserver,
 } from "../../src/base/index.ts";
-import type { Fields, JobRunner, RecordInput, TopicSettings } from "../../src/base/index.ts";
+import type {
+  Fields,
+  JobRunner,
+  JobSession,
+  RecordInput,
+  TopicSettings,
+} from "../../src/base/index.ts";
 import { encodeTopicChange, ENTRY_TYPE } from "../../src/storage/log/index.ts";
 import { recordsAt } from "../../src/cluster/replica/index.ts";
 import type { CompactionOptions, ReplicaOptions } from "../../src/cluster/replica/index.ts";
@@ -25,7 +31,7 @@ import type { Server } from "./cluster.ts";
 
 const RESERVE_BYTES = 1e6;
 const TO = { topic: "prices", partition: 0 };
-/** Each record is a batch of the copy, and takes about ten milliseconds. Only tests start rounds. */
+/** Each record is a batch of the copy, and takes about ten milliseconds on average. Only tests start rounds. */
 const SLOW = {
   intervalMs: 1e9,
   retryMs: 50,
@@ -210,7 +216,7 @@ test("a round gives its memory to clients that need it, and is repeated", async 
   await rig.during("copying", () => clients.map((client) => client.hold(4_000)));
   assert.deepEqual([rig.events(), await rig.read()], [["stopped RESOURCE_EXHAUSTED"], ALL]);
   for (const client of clients) client.close();
-  await rig.look(400);
+  await rig.look(1_000);
   assert.equal(await rig.read(), LAST);
 });
 
@@ -365,6 +371,7 @@ for (const phase of ["marking", "copying"] as const) {
 }
 
 /** With these limits, jobs take 8 KiB, and a thread gets those from 1 KiB. */
+const JOB_NAMES = ["compaction.mark", "compaction.end-marking", "compaction.copy"];
 const SMALL_JOBS = { stepBytes: 256, batchBytesMax: 500, bytesPerSecond: 0, spanRecordsMin: 8 };
 /** 100 batches with 300 of 400 keys twice, and tombstones. */
 const MANY = Array.from({ length: 100 }, (_, batch) =>
@@ -422,18 +429,33 @@ test("the pool's threads make the same copy as the event loop, and small rounds 
   };
   const expected = await compact(undefined);
   assert.deepEqual(await compact(pool), expected);
-  assert.deepEqual([[...names], pool.threadCount], [["compaction.mark", "compaction.copy"], 1]);
+  assert.deepEqual([[...names], pool.threadCount], [JOB_NAMES, 1]);
 });
 
-for (const name of ["compaction.mark", "compaction.copy"]) {
+const withoutBytes = (_: string, value: unknown): unknown =>
+  ArrayBuffer.isView(value) ? undefined : value;
+
+for (const name of JOB_NAMES) {
   test(`a thread that dies in ${name} with the buffers stops the round, and a later one succeeds`, async () => {
     let calls = 0;
+    const sessions = new Set<JobSession>();
     const jobs: JobRunner = {
       async run(job, input, options) {
+        const session = options?.session;
+        if (session !== undefined && !sessions.has(session)) {
+          sessions.add(session);
+          session.onEnd(() => sessions.delete(session));
+        }
         const given = structuredClone(input, { transfer: [...(options?.transfer ?? [])] });
-        if (job.name === name && ++calls === 2)
+        if (job.name === name && ++calls === (name.includes("end") ? 1 : 2))
           throw new ProglogError("UNAVAILABLE", "it has died");
-        return job.run(given, undefined);
+        const output = await job.run(given, undefined, session);
+        assert.doesNotMatch(
+          JSON.stringify(output, withoutBytes),
+          /slotMemory/,
+          "the table of keys stays",
+        );
+        return output;
       },
     };
     const memory = new Meter({ bytesMax: 1e6 });
@@ -445,6 +467,7 @@ for (const name of ["compaction.mark", "compaction.copy"]) {
     assert.deepEqual([[...rig.leader.opened.topics.copies], memory.free], [[], memory.bytesMax]);
     await rig.look(2_000);
     assert.equal(await rig.read(), before.split(" ").slice(300).join(" "));
+    assert.equal(sessions.size, 0, "no session keeps a thread");
   });
 }
 

@@ -4,7 +4,7 @@ import type { Pace, Steps } from "./pace.ts";
 
 export interface CopyWriterDeps {
   readonly limits: Pick<CompactionLimits, "uncommittedBytesMax">;
-  readonly pace: Pick<Pace, "copy" | "isBusy">;
+  readonly pace: Pick<Pace, "burstBytes" | "copy" | "isBusy">;
   readonly steps: Steps;
   /** Resolves when the entry is committed. After a rejection, the later promises are not awaited. */
   readonly propose: (append: CopyAppend) => Promise<unknown>;
@@ -24,14 +24,20 @@ export class CopyWriter {
   /** Rejects with the refusal of these or of earlier entries. */
   async write(entries: readonly CopyAppend[]): Promise<void> {
     const { limits, pace, steps, propose } = this.#deps;
-    for (const entry of entries) {
-      const bytes = entry.payload.length;
-      // The appends of clients share their fsync with the copy, and wait longer for each further entry.
-      await this.#waitUntil(pace.isBusy ? 0 : limits.uncommittedBytesMax - bytes);
-      await pace.copy(bytes);
-      this.#uncommitted.push({ bytes, done: propose(entry) });
-      this.#uncommittedBytes += bytes;
-      steps.count(bytes);
+    for (let at = 0; at < entries.length;) {
+      // The appends of clients share their fsync with the copy, and wait longer for each further entry. Without clients,
+      // several entries share a write and an fsync, which cost the event loop more than their bytes.
+      const { isBusy } = pace;
+      const groupBytesMax = Math.min(pace.burstBytes, limits.uncommittedBytesMax / 2);
+      const group = firstEntries(entries.slice(at), isBusy ? 0 : groupBytesMax);
+      const groupBytes = group.reduce((sum, { payload }) => sum + payload.length, 0);
+      await this.#waitUntil(isBusy ? 0 : limits.uncommittedBytesMax - groupBytes);
+      await pace.copy(groupBytes);
+      for (const entry of group)
+        this.#uncommitted.push({ bytes: entry.payload.length, done: propose(entry) });
+      this.#uncommittedBytes += groupBytes;
+      at += group.length;
+      steps.count(groupBytes);
       if (steps.isDue) await steps.pause();
     }
   }
@@ -49,4 +55,11 @@ export class CopyWriter {
       this.#uncommittedBytes -= oldest.bytes;
     }
   }
+}
+
+/** At least one. */
+function firstEntries(entries: readonly CopyAppend[], bytesMax: number): readonly CopyAppend[] {
+  let bytes = 0;
+  const count = entries.findIndex(({ payload }) => (bytes += payload.length) > bytesMax);
+  return count < 0 ? entries : entries.slice(0, Math.max(1, count));
 }

@@ -27,7 +27,7 @@ async function pausesWith(jobs: JobRunner): Promise<boolean[]> {
     WITHOUT_PAUSES.advance(
       feeder.add({ batch: new Uint8Array(bytes), firstRecord: 0, appendedAt: 0 }),
     );
-    pauses.push((await feeder.run(job, {}, [])).hasPauses);
+    pauses.push((await feeder.run(job, {}, {})).hasPauses);
   }
   return pauses;
 }

@@ -1,4 +1,5 @@
 import { sameThread } from "#base";
+import type { JobOptions } from "#base";
 import type { CompactorDeps } from "./dependencies.ts";
 import { inThread } from "./jobs.ts";
 import type { RoundJob, RoundJobInput, RoundJobOutput } from "./jobs.ts";
@@ -61,7 +62,7 @@ export class Feeder {
   async run<Fields, Output extends RoundJobOutput>(
     job: RoundJob<Fields & RoundJobInput, Output>,
     fields: Fields,
-    transfer: readonly ArrayBuffer[],
+    { transfer = [], session }: Omit<JobOptions, "signal">,
   ): Promise<Output> {
     const { codecs, jobs, limits } = this.#deps;
     const sources = this.#sources;
@@ -69,11 +70,13 @@ export class Feeder {
     const input = { sources, inflatedBytesMax: JOB_STEPS.inflated * limits.stepBytes, ...fields };
     let output: Output;
     // On the event loop, a whole job would take too long.
-    this.#usesThread ||= jobs !== sameThread && end >= JOB_STEPS.threadMin * limits.stepBytes;
+    const isLarge = end >= JOB_STEPS.threadMin * limits.stepBytes;
+    // A session that has begun on the event loop stays there.
+    this.#usesThread ||= jobs !== sameThread && isLarge && session?.kept === undefined;
     if (!this.#usesThread) {
-      output = await job.run(input, codecs, this.#steps);
+      output = await job.run(input, codecs, this.#steps, session);
     } else {
-      const options = { transfer: [bytes.buffer, ...transfer] };
+      const options = { transfer: [bytes.buffer, ...transfer], session };
       output = await jobs.run(inThread(job, codecs), input, options);
       // A buffer whose batches are all taken begins at 0 again.
       const takenEnd = output.sources.end === 0 ? end : output.sources.start;

@@ -1,9 +1,9 @@
 /**
- * The work on the records of a round. A job gets the progress so far and some batches, and returns the new progress. So
- * a round can run each job in any thread, or in steps on the event loop.
+ * The work on the records of a round. A round can run its jobs in a thread, or in steps on the event loop. The jobs
+ * that mark keep their state in a session; those that copy get the progress so far, and return the new one.
  */
-import { batchBaseOffset, isCompressed } from "#base";
-import type { ErrorCode, Job } from "#base";
+import { assert, batchBaseOffset, isCompressed } from "#base";
+import type { ErrorCode, Job, JobSession } from "#base";
 import type { TopicPart } from "#storage/log";
 import type { CopyAppend } from "../appends/compaction-rules.ts";
 import { Bitmap } from "./bitmap.ts";
@@ -12,11 +12,12 @@ import { CopyEntries } from "./copy-entries.ts";
 import type { CopyEntryRules } from "./copy-entries.ts";
 import { Copying } from "./copying.ts";
 import type { CopyingRules, CopyingState, Source } from "./copying.ts";
-import { Marking } from "./marking.ts";
-import type { MarkingRules, MarkingState } from "./marking.ts";
+import { buffersOf, Marking } from "./marking.ts";
+import type { MarkingRules, MarkingState, Tally } from "./marking.ts";
 import type { CompactionCodecs } from "./options.ts";
-import { WITHOUT_PAUSES } from "./pace.ts";
+import { complete, WITHOUT_PAUSES } from "./pace.ts";
 import type { Steps } from "./pace.ts";
+import { freeWords } from "./resizable.ts";
 import { takeSource } from "./source-buffer.ts";
 import type { SourceBuffer } from "./source-buffer.ts";
 import { BATCH_WORK_BYTES, isUndecodable, Opener } from "./sources.ts";
@@ -35,32 +36,49 @@ export interface RoundJobOutput {
 
 export interface RoundJob<Input extends RoundJobInput, Output extends RoundJobOutput> {
   readonly name: string;
-  run(input: Input, codecs: CompactionCodecs | undefined, steps: Steps): Promise<Output>;
+  run(
+    input: Input,
+    codecs: CompactionCodecs | undefined,
+    steps: Steps,
+    session?: JobSession,
+  ): Promise<Output>;
 }
 
-export interface MarkInput extends RoundJobInput {
+export interface MarkingInput extends RoundJobInput {
   readonly rules: MarkingRules;
-  readonly state: MarkingState;
+  /** Only the first job of a session gets it. */
+  readonly initial: MarkingState | undefined;
+}
+
+export interface MarkInput extends MarkingInput {
+  /** Whether the batches are the first ones of a further pass. */
+  readonly beginsPass: boolean;
   /** Whether the copy can have large records. */
   readonly mayBeLarge: boolean;
 }
 
 export interface MarkOutput extends RoundJobOutput {
-  readonly state: MarkingState;
-  /** The batch at which it has stopped. This is no exception, so that the state returns to the round to be freed. */
-  readonly undecodable?: {
-    readonly offset: number;
-    readonly code: ErrorCode;
-    readonly message: string;
-  };
+  readonly usedBytes: number;
+  readonly needsAnotherPass: boolean;
+  /** The batch at which it has stopped. */
+  readonly undecodable:
+    { readonly offset: number; readonly code: ErrorCode; readonly message: string } | undefined;
 }
 
 export const MARK: RoundJob<MarkInput, MarkOutput> = {
   name: "compaction.mark",
-  async run({ sources, inflatedBytesMax, rules, state, mayBeLarge }, codecs, steps) {
+  async run(
+    { sources, inflatedBytesMax, rules, initial, beginsPass, mayBeLarge },
+    codecs,
+    steps,
+    session,
+  ) {
+    const state = stateIn(session, initial);
     const marking = new Marking(rules, state);
+    if (beginsPass) await complete(marking.nextPass(), steps);
     const opener = new Opener(codecs, steps);
-    while (opener.inflatedBytes < inflatedBytesMax) {
+    let undecodable: MarkOutput["undecodable"];
+    while (undecodable === undefined && opener.inflatedBytes < inflatedBytesMax) {
       const source = takeSource(sources);
       if (source === undefined) break;
       const { batch, firstRecord } = source;
@@ -75,13 +93,49 @@ export const MARK: RoundJob<MarkInput, MarkOutput> = {
       } catch (error) {
         if (!isUndecodable(error)) throw error;
         const { code, message } = error;
-        const undecodable = { offset: batchBaseOffset(batch), code, message };
-        return { sources, openedBytes: 0, state, undecodable };
+        undecodable = { offset: batchBaseOffset(batch), code, message };
       }
     }
-    return { sources, openedBytes: opener.usedBytes, state };
+    const { usedBytes, needsAnotherPass } = marking;
+    return { sources, openedBytes: opener.usedBytes, usedBytes, needsAnotherPass, undecodable };
   },
 };
+
+export interface Marks {
+  readonly tally: Readonly<Tally>;
+  readonly removed: BitmapState;
+}
+
+/** Frees the table of keys, and gives the marks to the caller. */
+export const END_MARKING: RoundJob<
+  MarkingInput & { readonly recordCount: number },
+  RoundJobOutput & Marks
+> = {
+  name: "compaction.end-marking",
+  async run({ sources, rules, initial, recordCount }, _codecs, steps, session) {
+    const state = stateIn(session, initial);
+    const tally = new Marking(rules, state).finish(recordCount);
+    await complete(freeWords(state.table.slotMemory, state.table.wordMemory), steps);
+    (session as JobSession).kept = undefined;
+    return { sources, openedBytes: 0, tally, removed: state.removed };
+  },
+};
+
+function stateIn(session: JobSession | undefined, initial: MarkingState | undefined): MarkingState {
+  assert(session !== undefined, "marking has a session");
+  if (initial !== undefined) {
+    session.kept = initial;
+    // A thread at rest has no collection that would free the memory.
+    session.onEnd(() => WITHOUT_PAUSES.advance(freeKept(session)));
+  }
+  assert(session.kept !== undefined, "the jobs of a session run in one thread");
+  return session.kept as MarkingState;
+}
+
+/** Frees the state of marking, if this thread has it. Yields its work in bytes. */
+export function freeKept({ kept }: JobSession): Generator<number, void> {
+  return freeWords(...(kept === undefined ? [] : buffersOf(kept as MarkingState)));
+}
 
 /** Undefined before the first job. */
 export type CopyProgress =
@@ -142,10 +196,13 @@ export function inThread<Input extends RoundJobInput, Output extends RoundJobOut
   job: RoundJob<Input, Output>,
   codecs: CompactionCodecs | undefined,
 ): Job<Input, Output> {
-  return { name: job.name, run: (input) => job.run(input, codecs, WITHOUT_PAUSES) };
+  return {
+    name: job.name,
+    run: (input, _signal, session) => job.run(input, codecs, WITHOUT_PAUSES, session),
+  };
 }
 
 /** For the list of a pool. The codecs must be those in the options of compaction. */
 export function compactionJobs(codecs: CompactionCodecs): Job<never, unknown>[] {
-  return [inThread(MARK, codecs), inThread(COPY, codecs)];
+  return [inThread(MARK, codecs), inThread(END_MARKING, codecs), inThread(COPY, codecs)];
 }

@@ -5,6 +5,7 @@ import type { BitmapState } from "./bitmap.ts";
 import { emptyKeyTable, KeyTable, TABLE_FULL } from "./key-table.ts";
 import type { KeyTableState } from "./key-table.ts";
 import type { CompactionLimits } from "./options.ts";
+import type { Resizable } from "./resizable.ts";
 
 export interface MarkingRules extends Pick<CompactionLimits, "stepBytes"> {
   /** The first batch can have records below it, which were removed before. */
@@ -56,6 +57,10 @@ export function beginMarking(
     },
     belowLowest: 0,
   };
+}
+
+export function buffersOf({ table, removed }: MarkingState): Resizable[] {
+  return [table.slotMemory, table.wordMemory, removed.memory];
 }
 
 /**

@@ -28,6 +28,11 @@ export const WITHOUT_PAUSES: Steps = {
   pause: () => Promise.resolve(),
 };
 
+/** Runs work that yields its amount in bytes to its end. */
+export async function complete(work: Iterator<number, void>, steps: Steps): Promise<void> {
+  while (!steps.advance(work)) await steps.pause();
+}
+
 export interface PaceDeps extends Pick<ReplicaPorts, "clock"> {
   readonly log: Pick<Log, "nextOffset" | "topics">;
   readonly limits: Pick<CompactionLimits, "stepBytes" | "loopShare" | "bytesPerSecond">;
@@ -114,6 +119,11 @@ export class Pace {
       advance: (work) => this.advance(work),
       pause: () => this.pause().then(check),
     };
+  }
+
+  /** The bytes of the copy that may be written at once. More would be a burst above the rate. */
+  get burstBytes(): number {
+    return (this.#deps.limits.bytesPerSecond * CREDIT_MS_MAX) / 1_000 || Infinity;
   }
 
   /** Waits until the rate allows these bytes of the copy. */

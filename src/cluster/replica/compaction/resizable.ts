@@ -1,8 +1,6 @@
 /**
  * Words of 32 bits that grow without a copy, and go back to the system at once. An ordinary or a shared array would
- * stay until a full collection, which V8 delays in proportion to its size. A transfer to a thread copies nothing.
- * But V8 counts a buffer that comes back as new memory, and starts a full collection after about 64 MiB of that. So a
- * large table of keys causes more collections on the event loop: above that size, one for nearly each job.
+ * stay until a full collection, which V8 delays in proportion to its size.
  */
 
 /** Node 20 has resizable buffers, but the types of ES2023 lack them. */

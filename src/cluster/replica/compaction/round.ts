@@ -25,20 +25,22 @@ import type { CompactionContent } from "../appends/compaction-rules.ts";
 import { compactionSampleBytes } from "../limits.ts";
 import { recordBytesMax } from "../../../base/limits.ts";
 import { Bitmap } from "./bitmap.ts";
+import type { BitmapState } from "./bitmap.ts";
 import { CopyWriter } from "./copy-writer.ts";
 import type { Source } from "./copying.ts";
 import type { CompactorDeps } from "./dependencies.ts";
 import { isWorthCopying } from "./due.ts";
 import type { Cause } from "./due.ts";
 import { Feeder } from "./feeder.ts";
-import { COPY, MARK } from "./jobs.ts";
+import { COPY } from "./jobs.ts";
 import type { CopyInput, CopyProgress } from "./jobs.ts";
-import { beginMarking, Marking } from "./marking.ts";
-import type { MarkingRules, MarkingState, Tally } from "./marking.ts";
+import { Marker } from "./marker.ts";
+import { beginMarking } from "./marking.ts";
+import type { MarkingRules, Tally } from "./marking.ts";
 import type { CompactionMemory } from "./options.ts";
+import { complete } from "./pace.ts";
 import type { Pace, Steps } from "./pace.ts";
 import { freeWords } from "./resizable.ts";
-import type { Resizable } from "./resizable.ts";
 import { BATCH_WORK_BYTES, batchesIn, isUndecodable } from "./sources.ts";
 import { Spans } from "./spans.ts";
 import type { Span } from "./spans.ts";
@@ -119,8 +121,9 @@ export class RunningCompactionRound {
   #removals = -1;
   #memory: ReturnType<CompactionMemory["open"]> | undefined;
   #heldBytes = 0;
-  /** While a job runs, it has the buffers. */
-  #marks: MarkingState | undefined;
+  #marker: Marker | undefined;
+  /** The marks, once marking has ended. While a job runs, it has their buffer. */
+  #removed: BitmapState | undefined;
   #isCutOff = false;
   #isClosed = false;
   /** Marking only estimates the gain, in one pass with a small table: pending records often have none. */
@@ -240,26 +243,35 @@ export class RunningCompactionRound {
       erased: log.committedTopics.table.erasures.within(this.of, range),
       stepBytes: limits.stepBytes,
     };
-    const marking = (): Marking => new Marking(rules, this.#presentMarks);
     await this.#free();
     const keyTableBytesMax = this.#isTrial ? compactionSampleBytes : limits.keyTableBytesMax;
-    this.#marks = beginMarking(withFields(limits, { keyTableBytesMax }), random);
-    await this.#pass(rules, range, extent, true);
-    while (marking().needsAnotherPass && !this.#isTrial) {
-      await this.#work(marking().nextPass());
-      await this.#pass(rules, { from: range.from, to: extent.endOffset }, extent, false);
+    const marker = new Marker(
+      this.#feeder,
+      beginMarking(withFields(limits, { keyTableBytesMax }), random),
+    );
+    this.#marker = marker;
+    await this.#pass(marker, rules, range, extent, true);
+    while (marker.needsAnotherPass && !this.#isTrial) {
+      marker.nextPass();
+      await this.#pass(marker, rules, { from: range.from, to: extent.endOffset }, extent, false);
     }
-    const tally = marking().finish(extent.spans.recordCount);
-    const { table, removed } = this.#presentMarks;
-    await this.#work(freeWords(table.slotMemory, table.wordMemory));
+    const { tally, removed } = await marker.finish(
+      withFields(rules, { erased: [] }),
+      extent.spans.recordCount,
+    );
+    this.#removed = removed;
     this.#hold(removed.memory.byteLength);
     const spans: Span[] = [];
-    await this.#work(extent.spans.findSurvivors(new Bitmap(removed), extent.endOffset, spans));
+    await complete(
+      extent.spans.findSurvivors(new Bitmap(removed), extent.endOffset, spans),
+      this.#steps,
+    );
     return { extent, spans, tally };
   }
 
   /** The first pass fills the `extent`, and can end before the range does. */
   async #pass(
+    marker: Marker,
     rules: MarkingRules,
     range: OffsetRange,
     extent: Extent,
@@ -281,29 +293,31 @@ export class RunningCompactionRound {
         while (!steps.advance(work)) await steps.pause();
         fed.to = found.to;
         if (!feeder.isFull) continue;
-        await this.#markFed(rules, fed, extent);
+        await this.#markFed(marker, rules, fed, extent);
         fed.from = fed.to;
       }
     }
-    await this.#markFed(rules, fed, extent);
+    await this.#markFed(marker, rules, fed, extent);
     if (record !== extent.spans.recordCount) throw otherRecords();
   }
 
   /** Marks the batches in the feeder, which have these offsets. */
-  async #markFed(all: MarkingRules, fed: OffsetRange, extent: Extent): Promise<void> {
+  async #markFed(
+    marker: Marker,
+    all: MarkingRules,
+    fed: OffsetRange,
+    extent: Extent,
+  ): Promise<void> {
     const feeder = this.#feeder;
     const erased = all.erased.filter(({ from, to }) => from < fed.to && to > fed.from);
     const rules = withFields(all, { erased });
     while (!feeder.isEmpty) {
-      const marks = this.#presentMarks;
-      const fields = { rules, state: marks, mayBeLarge: this.#mayBeLarge };
-      const { state, undecodable } = await feeder.run(MARK, fields, buffersOf(marks));
-      this.#marks = state;
+      const { usedBytes, undecodable } = await marker.mark(rules, this.#mayBeLarge);
       if (undecodable !== undefined) {
         extent.endOffset = Math.max(undecodable.offset, this.#lowestOffset);
         throw new ProglogError(undecodable.code, undecodable.message);
       }
-      this.#hold(new Marking(rules, state).usedBytes + feeder.usedBytes);
+      this.#hold(usedBytes + feeder.usedBytes);
       await this.#steps.pause();
     }
   }
@@ -326,22 +340,18 @@ export class RunningCompactionRound {
     else if (isOwn) extent.hiddenBytes += formerBytes;
   }
 
-  /** Runs work to its end, in steps. */
-  async #work(work: Iterator<number, void>): Promise<void> {
-    while (!this.#steps.advance(work)) await this.#steps.pause();
-  }
-
-  get #presentMarks(): MarkingState {
-    assert(this.#marks !== undefined, "marking has begun");
-    return this.#marks;
+  get #marks(): BitmapState {
+    assert(this.#removed !== undefined, "marking has ended");
+    return this.#removed;
   }
 
   /** Drops what marking has left. This also works in a round that has failed. */
   async #free(): Promise<void> {
-    const work = freeWords(...(this.#marks === undefined ? [] : buffersOf(this.#marks)));
-    this.#marks = undefined;
+    const [marker, removed] = [this.#marker, this.#removed];
+    this.#marker = this.#removed = undefined;
     this.#feeder.clear();
-    while (!this.#pace.advance(work)) await this.#pace.pause();
+    if (marker !== undefined) await complete(marker.close(), this.#pace);
+    if (removed !== undefined) await complete(freeWords(removed.memory), this.#pace);
   }
 
   // --- copying -------------------------------------------------------------------------------------
@@ -395,11 +405,10 @@ export class RunningCompactionRound {
     let progress: CopyProgress;
     const copyFed = async (end?: CopyInput["end"]): Promise<void> => {
       do {
-        const marks = this.#presentMarks;
-        const fields = { rules, removed: marks.removed, progress, end };
-        const output = await feeder.run(COPY, fields, [marks.removed.memory]);
+        const fields = { rules, removed: this.#marks, progress, end };
+        const output = await feeder.run(COPY, fields, { transfer: [this.#marks.memory] });
         const { removed, entries } = output;
-        this.#marks = withFields(marks, { removed });
+        this.#removed = removed;
         progress = output.progress;
         const entryBytes = entries.reduce((sum, { payload }) => sum + payload.length, 0);
         this.#hold(removed.memory.byteLength + feeder.usedBytes + entryBytes);
@@ -425,7 +434,7 @@ export class RunningCompactionRound {
       for (const { batch, appendedAt } of group) {
         const firstRecord = record;
         record += batchRecordCount(batch);
-        if (new Bitmap(this.#presentMarks.removed).hasAll(firstRecord, record)) {
+        if (new Bitmap(this.#marks).hasAll(firstRecord, record)) {
           steps.count(BATCH_WORK_BYTES + batch.length);
           if (steps.isDue) await steps.pause();
           continue;
@@ -521,10 +530,6 @@ export class RunningCompactionRound {
     if (isSame && !isDeleted && code !== "CANCELLED") return undefined;
     return "the topic was changed or deleted, or records were removed or erased";
   }
-}
-
-function buffersOf({ table, removed }: MarkingState): Resizable[] {
-  return [table.slotMemory, table.wordMemory, removed.memory];
 }
 
 function endedEarly(offset: number, cause: ProglogError): ProglogError {
