@@ -13,7 +13,7 @@ RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY tsconfig.json ./
 COPY scripts scripts
 COPY src src
-RUN node scripts/bundle.mjs dist && mkdir /empty
+RUN node scripts/bundle.mjs dist && mkdir -p /empty /state/proglog
 
 # Amazon's credential provider, for `--archive-credentials aws`. It is too large for the package.
 FROM --platform=$BUILDPLATFORM docker.io/library/node:${NODE_MAJOR}-slim AS aws
@@ -50,8 +50,9 @@ ENV NODE_ENV=production \
     RES_OPTIONS="timeout:1 attempts:2" \
     PROGLOG_DATA_DIR=/var/lib/proglog
 WORKDIR /app
-# A new volume takes over the owner of this directory.
-COPY --from=build --chown=65532:65532 --chmod=0750 /empty /var/lib/proglog
+# A new volume takes over the owner and the mode of /var/lib/proglog, so another user needs only its group. The parent
+# is copied, because builders do not apply the mode to the target of COPY.
+COPY --from=build --chown=65532:65532 --chmod=0770 /state /var/lib
 COPY LICENSE package.json ./
 COPY proto proto
 COPY --from=aws /app/node_modules node_modules

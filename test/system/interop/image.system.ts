@@ -1,16 +1,18 @@
 /**
- * The shipped image: its contents, its error messages, and a cluster of three containers that are
+ * The shipped image: its contents, its error messages, compose.yaml, and a cluster of three containers that are
  * killed, moved to other addresses and emptied.
  */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { chownSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { chownSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { root } from "../../support/root.ts";
+import { needsCompose } from "../support/compose.ts";
 import { Containers, IMAGE, needsContainers, USER } from "../support/containers.ts";
 import type { Ended, RunOptions } from "../support/containers.ts";
+import { secureAsAnotherUser, shareTopicAndGroup } from "./image-compose.ts";
 
 const DATA = "/var/lib/proglog";
 const NETWORK = "proglog-test";
@@ -164,6 +166,23 @@ describe("the image", needsContainers, () => {
       assert.deepEqual(readdirSync(folder), ["theirs"]);
     });
   }
+
+  test("a new volume can be written by its group, so that Compose can choose the user", () => {
+    const image = containers.must("podman", "image", "mount", IMAGE).trim();
+    const { uid, gid, mode } = statSync(join(image, DATA));
+    const parent = statSync(join(image, DATA, ".."));
+    containers.must("podman", "image", "unmount", IMAGE);
+    assert.deepEqual([uid, gid, mode & 0o777], [USER, USER, 0o770]);
+    assert.deepEqual([parent.uid, parent.mode & 0o777], [0, 0o755]);
+  });
+
+  describe("in Compose", needsCompose, () => {
+    test("kcat on the host and kcat in another container share a topic and a group", (t) =>
+      shareTopicAndGroup(t, containers));
+
+    test("TLS, passwords and a Casbin model hold for both, and the servers run as another user", (t) =>
+      secureAsAnotherUser(t, containers));
+  });
 
   test("three containers keep one log through kills, new addresses, an outage of all, and an empty disk", () => {
     containers.must("podman", "network", "create", NETWORK);

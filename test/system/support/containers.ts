@@ -3,7 +3,8 @@
  * on replacements of its base images (scripts/image-standins.sh), and podman runs the result. All
  * data, including the images, is in one folder that is deleted at the end of the test.
  */
-import { spawnSync } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
+import type { ChildProcessWithoutNullStreams } from "node:child_process";
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -98,6 +99,11 @@ export class Containers {
     const { code, stdout, stderr } = this.command(program, ...args);
     if (code === 0) return stdout;
     throw new Error(`${program} ${args.join(" ")}: exit ${code ?? "?"}\n${stdout}${stderr}`);
+  }
+
+  /** Starts a program with the images and containers of this folder. The caller ends it. */
+  begin(program: string, ...args: readonly string[]): ChildProcessWithoutNullStreams {
+    return spawn(program, args, { cwd: root, env: this.#env, timeout: COMMAND_MS_MAX });
   }
 
   /** Runs a container until it ends. */
