@@ -11,7 +11,7 @@ import { DEFINITIONS } from "../../src/server/telemetry/index.ts";
 import { findDocuments, readDocument } from "./documents.ts";
 import { metricNamesIn } from "./metric-names.ts";
 import { LAYERS } from "./layer-rules.ts";
-import { findShellComments } from "./snippets.ts";
+import { findFiles, findShellComments } from "./snippets.ts";
 
 const README_LINES_MAX = 120;
 const GUIDE_WORDS_MAX = 20_000;
@@ -95,8 +95,12 @@ describe("documents", () => {
       })),
     );
     assert.ok(named.length > 50, `${named.length} paths`);
+    // A recipe also names the files that it tells its reader to save.
     assert.deepEqual(
-      named.filter(({ path }) => !existsSync(join(root, path))),
+      named.filter(
+        ({ name, path }) =>
+          !existsSync(join(root, path)) && !findFiles(readDocument(name)).has(path),
+      ),
       [],
     );
   });
