@@ -13,12 +13,12 @@ import {
 import { ReleaseError } from "./programs.ts";
 import { isOnNpm, pushTag, upload } from "./publish.ts";
 
-const USAGE = `usage: npm run release [-- OPTION]
+const USAGE = `usage: npm run release -- OPTION
 
-Checks the changelog and the version, builds the package, its SBOM and the chart into release/,
-and pushes the branch with a new tag. The tag starts the workflow that publishes.
+Checks the changelog and the version, builds the package, its SBOM and the chart into release/.
 
   --dry-run  only check and build
+  --push     push the branch with a new tag, which starts the workflow that publishes
   --upload   publish the tag that is checked out, as the workflow does`;
 
 function say(text: string): void {
@@ -30,9 +30,11 @@ function listOf(sentences: readonly string[]): string {
 }
 
 function release(args: readonly string[]): void {
-  if (args.some((each) => !["--dry-run", "--upload"].includes(each))) throw new ReleaseError(USAGE);
   // Without the `--` before it, npm takes the flag for itself, and only sets this variable.
   const isDryRun = args.includes("--dry-run") || process.env["npm_config_dry_run"] === "true";
+  // npm also swallows a mistyped flag, so no arguments must not mean "publish".
+  const isKnown = args.every((each) => ["--dry-run", "--push", "--upload"].includes(each));
+  if (!isKnown || (args.length === 0 && !isDryRun)) throw new ReleaseError(USAGE);
   const step = args.includes("--upload") ? "upload" : "tag";
   const title = `${packageName} ${manifest.version}`;
 

@@ -63,6 +63,7 @@ test("npm run release", { ...needsHelm, ...needsClone }, async (t) => {
       /already has 10.1.0.*\n.*npmScope.*\n.*imageRegistry.*\n.*has changes.*\n.*not have the tag/,
     );
     await assert.rejects(release("--", "--dryrun"), /usage/);
+    await assert.rejects(release("--dryrun"), /usage/);
   });
 
   edit(site, "CHANGELOG.md", () => CHANGELOG);
@@ -84,9 +85,9 @@ test("npm run release", { ...needsHelm, ...needsClone }, async (t) => {
   });
 
   await t.test("without an option, it pushes the tag once", async () => {
-    await release();
+    await release("--", "--push");
     assert.deepEqual([await tagsOf("origin"), calls(), published], [`v${VERSION}\n`, [], []]);
-    await assert.rejects(release(), /the tag v10.0.0 exists/);
+    await assert.rejects(release("--", "--push"), /the tag v10.0.0 exists/);
   });
 
   await t.test("--upload publishes the signed image, the chart and the package once", async () => {
