@@ -6,7 +6,10 @@ export const FOLD_BYTES_MIN = 512;
 /** The input is copied in pieces of this size, which stay in the processor's cache. */
 export const FOLD_BYTES_MAX: number = 256 * 1024;
 
-/** The exponents of a multiple of each CRC's polynomial, in the order in which the memory has them. */
+/**
+ * The exponents of a multiple of each CRC's polynomial, in the order in which the memory has them. The first two must
+ * differ by at least 16, the size of a vector, and the first must fit into a byte.
+ */
 const DIVISORS = [
   [209, 144, 54, 39, 14, 0],
   [203, 186, 123, 85, 79, 0],

@@ -164,7 +164,7 @@ export class Catalog {
     const named = pack.named(pack.name ?? this.reserveName());
     const { key, row } = named;
     const wasReserved = this.#reserved.delete(row.serial);
-    assert(wasReserved, "no sweep has condemned the name of a new pack");
+    assert(wasReserved, "the name of a new pack is reserved");
     this.#uploads.add(key);
     try {
       await retry(() => putObject(store, named, signal));
@@ -280,6 +280,7 @@ export class Catalog {
     return name;
   }
 
+  /** Ends all of them, which is safe because only a `PackRun` reserves names, and an archive has one at a time. */
   endReservations(): void {
     this.#reserved.clear();
   }

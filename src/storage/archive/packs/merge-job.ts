@@ -39,7 +39,7 @@ export const mergeJob: Job<Input & StoreInput, Output> = {
   },
 };
 
-/** Undefined if the event loop must do the merge. */
+/** Undefined if the event loop must do the merge. Like all jobs, this one leaves erasures to it. */
 export async function mergeInThread(
   { store: { threads }, signal }: ReadAccess,
   inputs: readonly MergeInput[],

@@ -94,7 +94,7 @@ async function readPlain(
       add(frames);
       checksum = checksumOf(frames, checksum);
     }
-    if (facts.hasEmptied || facts.hasSkips || facts.erasures.count > 0)
+    if (facts.hasEmptied || facts.erasures.count > 0)
       throw new ProglogError("UNAVAILABLE", "the entries have removed or erased records");
     if (facts.logBytes >= bytesMax) break;
   }
@@ -109,6 +109,10 @@ async function allOf(body: ObjectBody): Promise<Uint8Array> {
 
 type PutInput = StoreInput & Omit<ObjectBody, "chunks"> & { key: string; inFiles: BodyInFiles };
 
+/**
+ * An erasure that was committed after the build does not stop this upload. Its entry is in a later pack, whose listing
+ * makes the cleaner replace this one, like any older pack (invariant 6 of `writer/session.ts`).
+ */
 export const putJob: Job<PutInput, boolean> = {
   name: "archive.put",
   async run({ store, key, sizeBytes, md5, inFiles }, signal) {

@@ -51,7 +51,8 @@
  *    Its pack is never listed. Its tail object lies beyond the end that the claim has stored for
  *    its epoch. Its deletions name only objects that no later `head` needs (`catalog/sweep.ts`).
  * 4. `head` lists only objects that were stored: the PUT ends before the swap begins, and an
- *    object is deleted only after a swap has stopped listing it.
+ *    object is deleted only after a swap has stopped listing it. A sweep leaves a new pack from the
+ *    moment at which it has a name, which a job needs before it builds the pack.
  * 5. The log has every entry from `packsEnd` on, so a lost tail object can be replaced by a pack.
  *    Every server *holds* its log from there against retention. The hold ends if it would fill the
  *    disk (`Hold`). The archive then gets a sparse pack for merged entries, or a gap for deleted ones.

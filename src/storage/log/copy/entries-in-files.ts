@@ -5,6 +5,7 @@ import { isDiskError } from "../disk/disk-errors.ts";
 import type { Disk } from "../disk/disk.ts";
 import { reusedMemory } from "../disk/file-window.ts";
 import { realDisk } from "../disk/real-disk.ts";
+import { isSkip } from "../format/skip-entry.ts";
 import { scanSegment } from "../segment/scan.ts";
 import type { Cursor, ScanOptions } from "../segment/scan.ts";
 
@@ -49,7 +50,8 @@ export async function* readInFiles(
         throwIfAborted(signal);
         const entries = found.filter(({ index }) => index >= fromIndex);
         if (entries[0] === undefined) continue;
-        if (entries[0].index !== next) throw notInFiles(next);
+        // A merge replaces a file with a sparse one of the same name and salt.
+        if (entries[0].index !== next || found.some(isSkip)) throw notInFiles(next);
         next += entries.length;
         yield entries;
         if (next > toIndex) return;
