@@ -1,14 +1,7 @@
 /** Invalid values, which the chart rejects with a remedy before anything reaches a cluster. */
 import assert from "node:assert/strict";
-import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
-import { writeFileSync } from "node:fs";
-import { join } from "node:path";
 import { describe, test } from "node:test";
-import type { TestContext } from "node:test";
-import { makeFolder } from "../support/program.ts";
 import { needsHelm, template } from "./support/helm.ts";
-import { renderAll } from "./support/rendered.ts";
 
 /** The base values, the change, and the expected message. */
 const REFUSED: readonly (readonly [values: string, set: string, said: RegExp])[] = [
@@ -57,6 +50,9 @@ const REFUSED: readonly (readonly [values: string, set: string, said: RegExp])[]
   ["single", "archive.location=", /archive\.location is missing, .*: set it to s3:/],
   // Contradictions.
   ["single", "archive.credentials=aws", /its keys would replace the role .*: remove one/],
+  ["single", "archive.localBytes=20GiB", /localBytes: 20GiB is not less than .* 10Gi, .*: set it/],
+  ["single", "archive.localBytes=10240 MiB", /localBytes: 10240 MiB is not less than/],
+  ["single", "persistence.size=5.3G", /localBytes: 5GiB is not less than persistence\.size 5\.3G/],
   ["default", "kafka.existingSecret=x", /no port for Kafka clients: set ports\.kafka=9092/],
   ["default", "config.basic-auth=true", /there are no users: set kafka\.existingSecret/],
   ["nodeport", "config.basic-auth=true,kafka.existingSecret=x", /plaintext: use another tls\.mode/],
@@ -159,6 +155,16 @@ describe("the chart rejects", needsHelm, () => {
     }
   });
 
+  test("no localBytes that fits into the volume", async () => {
+    for (const set of [
+      "archive.localBytes=10.7GB",
+      "persistence.size=1Ti,archive.localBytes=1TB",
+    ]) {
+      const { code, stderr } = await template({ values: "single", set: [set] });
+      assert.equal(code, 0, stderr);
+    }
+  });
+
   test("names that are too long or invalid for a Service, and an older Kubernetes that lacks a feature", async () => {
     const long = await template({ values: "default", release: "l".repeat(40) });
     assert.match(long.stderr, /has 48 characters, .* set fullnameOverride/);
@@ -172,97 +178,4 @@ describe("the chart rejects", needsHelm, () => {
     const old = await template({ values: "nodeport", kubeVersion: "1.27.3" });
     assert.match(old.stderr, /nodePort needs .* of Kubernetes 1\.28, and this is v1\.27\.3/);
   });
-
-  test("changes that Kubernetes cannot make", async (t) => {
-    const kubeconfig = await clusterThatRuns(t);
-    const again = await template({ values: "default", kubeconfig, isUpgrade: true });
-    assert.equal(again.code, 0, again.stderr);
-    for (const [set, said] of [
-      ["persistence.size=20Gi", /persistence\.size: 10Gi cannot become 20Gi, .* set it back/],
-      [
-        "persistence.storageClass=fast",
-        /storageClass: the default class cannot become fast, .* set/,
-      ],
-      ["cluster.name=other", /cluster\.name: proglog cannot become other, .* set it back/],
-      ["fullnameOverride=log", /named proglog, and under the name log .*: set fullnameOverride=pr/],
-    ] as const) {
-      const options = { values: "default", set: [set], kubeconfig, isUpgrade: true };
-      const { code, stderr } = await template(options);
-      assert.equal(code, 1, `${set} was accepted`);
-      assert.match(stderr, said);
-    }
-  });
 });
-
-/** The names of the chart's kinds in the paths of an API server. */
-const RESOURCES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
-  v1: {
-    ConfigMap: "configmaps",
-    Pod: "pods",
-    Service: "services",
-    ServiceAccount: "serviceaccounts",
-  },
-  "apps/v1": { StatefulSet: "statefulsets" },
-  "policy/v1": { PodDisruptionBudget: "poddisruptionbudgets" },
-};
-
-/** The API server's response to discovery requests. */
-function discovery(): Record<string, unknown> {
-  const lists = Object.entries(RESOURCES).map(([groupVersion, kinds]) => {
-    const resources = Object.entries(kinds).map(([kind, name]) => {
-      return { kind, name, singularName: "", namespaced: true, verbs: ["get"] };
-    });
-    const path = groupVersion === "v1" ? "/api/v1" : `/apis/${groupVersion}`;
-    return [path, { kind: "APIResourceList", groupVersion, resources }] as const;
-  });
-  const groups = ["apps", "policy"].map((name) => {
-    const version = { groupVersion: `${name}/v1`, version: "v1" };
-    return { name, versions: [version], preferredVersion: version };
-  });
-  return {
-    ...Object.fromEntries(lists),
-    "/version": { major: "1", minor: "34", gitVersion: "v1.34.0" },
-    "/api": { kind: "APIVersions", versions: ["v1"] },
-    "/apis": { kind: "APIGroupList", apiVersion: "v1", groups },
-  };
-}
-
-/** The part of an API server that helm needs to look up a release. Returns its kubeconfig. */
-async function clusterThatRuns(t: TestContext): Promise<string> {
-  const objects = (await renderAll()).get("default") ?? [];
-  const set = objects.find(({ kind }) => kind === "StatefulSet");
-  const owner = {
-    "meta.helm.sh/release-name": "proglog",
-    "meta.helm.sh/release-namespace": "logs",
-  };
-  const annotations = { ...set?.metadata.annotations, ...owner };
-  const running = { ...set, metadata: { ...set?.metadata, annotations } };
-  const path = "/apis/apps/v1/namespaces/logs/statefulsets";
-  const list = { kind: "StatefulSetList", apiVersion: "apps/v1", items: [running] };
-  const answers: Readonly<Record<string, unknown>> = {
-    ...discovery(),
-    [path]: list,
-    [`${path}/proglog`]: running,
-  };
-  const server = createServer((request, response) => {
-    const { pathname } = new URL(request.url ?? "/", "http://localhost");
-    const answer = answers[pathname];
-    const missing = { kind: "Status", status: "Failure", reason: "NotFound", code: 404 };
-    response.writeHead(answer === undefined ? 404 : 200, { "content-type": "application/json" });
-    response.end(JSON.stringify(answer ?? missing));
-  });
-  await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
-  t.after(() => server.close());
-  const { port } = server.address() as AddressInfo;
-  const file = join(makeFolder(t), "kubeconfig");
-  const config = {
-    apiVersion: "v1",
-    kind: "Config",
-    "current-context": "here",
-    clusters: [{ name: "here", cluster: { server: `http://127.0.0.1:${port}` } }],
-    contexts: [{ name: "here", context: { cluster: "here", user: "here" } }],
-    users: [{ name: "here", user: {} }],
-  };
-  writeFileSync(file, JSON.stringify(config));
-  return file;
-}

@@ -18,6 +18,10 @@ image:
 # An odd number. Before you lower it, run `proglog cluster remove` for the highest servers.
 replicas: 3
 
+# For emergencies: skips the checks that look at the running release, such as that all pods are ready before they
+# restart. It applies only to the revision of the release with this number, which the refusal names.
+skipClusterGuardsAtRevision: 0
+
 cluster:
   # In certificates: spiffe://<name>/node/<pod>. Cannot be changed later.
   name: proglog
@@ -96,7 +100,7 @@ archive:
   interval: ""
   # With a unit, like 30d, or unlimited.
   retention: ""
-  # Like 5GiB, about half of the volume. Older records are then only in the bucket. Empty: keep everything.
+  # Like 5GiB, about half of persistence.size. Older records are then only in the bucket. Empty: keep everything.
   localBytes: ""
   endpoint: ""
   region: ""

@@ -242,6 +242,7 @@ metadata:
     app.kubernetes.io/component: server
   annotations:
     proglog.dev/cluster-name: proglog
+    proglog.dev/pod-checksum: of the pod
 spec:
   serviceName: proglog-headless
   replicas: 3

@@ -158,6 +158,7 @@ metadata:
     app.kubernetes.io/component: server
   annotations:
     proglog.dev/cluster-name: proglog
+    proglog.dev/pod-checksum: of the pod
 spec:
   serviceName: proglog-headless
   replicas: 1
@@ -272,7 +273,7 @@ spec:
             - name: PROGLOG_ARCHIVE_CREDENTIALS
               value: env
             - name: PROGLOG_LOCAL_BYTES
-              value: "5GiB"
+              value: 5GiB
             - name: AWS_ACCESS_KEY_ID
               valueFrom:
                 secretKeyRef:

@@ -12,10 +12,17 @@ function fileOf(name: string): string {
   return join(root, "test", "deploy", "golden", `${name}.yaml`);
 }
 
-/** Replaces large copies of other files. */
+/** Replaces large copies of other files, and the checksum that every change of a pod changes. */
 export function withoutCopies(objects: readonly KubeObject[]): KubeObject[] {
   return objects.map((object) => {
     if (object.kind === "PrometheusRule") return { ...object, spec: "as the file" };
+    if (object.kind === "StatefulSet") {
+      const annotations = {
+        ...object.metadata.annotations,
+        "proglog.dev/pod-checksum": "of the pod",
+      };
+      return { ...object, metadata: { ...object.metadata, annotations } };
+    }
     if (object.data?.["proglog.json"] === undefined) return object;
     return { ...object, data: { "proglog.json": "as the file" } };
   });

@@ -9,7 +9,7 @@ solution.
 {{- include "proglog.guardSecrets" . -}}
 {{- include "proglog.guardArchive" . -}}
 {{- include "proglog.guardExternal" . -}}
-{{- include "proglog.guardImmutable" . -}}
+{{- include "proglog.clusterGuards" . -}}
 {{- end -}}
 
 {{- define "proglog.guardReplicas" -}}
@@ -117,6 +117,12 @@ solution.
 {{- else if not (or $hasRole $archive.existingSecret) -}}
 {{- fail "archive.existingSecret is missing: set it to a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or set archive.credentials=aws to use a role" -}}
 {{- end -}}
+{{- with $archive.localBytes -}}
+{{- $size := $.Values.persistence.size -}}
+{{- if ge (include "proglog.bytes" . | float64) (include "proglog.bytes" $size | float64) -}}
+{{- fail (printf "archive.localBytes: %s is not less than persistence.size %s, so the disk would be full before any record is left to the archive: set it to about half of the volume" . $size) -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}
 
 {{- define "proglog.guardExternal" -}}
@@ -151,40 +157,6 @@ solution.
 {{- end -}}
 {{- if not (semverCompare ">=1.28.0-0" .Capabilities.KubeVersion.Version) -}}
 {{- fail (printf "externalAccess.mode: nodePort needs the label apps.kubernetes.io/pod-index of Kubernetes 1.28, and this is %s: use loadBalancer or tlsRoute" .Capabilities.KubeVersion.Version) -}}
-{{- end -}}
-{{- end -}}
-{{- end -}}
-
-{{/* Changes that Kubernetes rejects, with a clearer message. Works only if Helm can query the cluster. */}}
-{{- define "proglog.guardImmutable" -}}
-{{- $old := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "proglog.fullname" .) -}}
-{{- if and .Release.IsUpgrade (not $old) -}}
-{{- include "proglog.guardRenamed" . -}}
-{{- end -}}
-{{- if $old -}}
-{{- $claim := (first $old.spec.volumeClaimTemplates).spec -}}
-{{- if ne $claim.resources.requests.storage .Values.persistence.size -}}
-{{- fail (printf "persistence.size: %s cannot become %s, because a StatefulSet cannot change the size of its claims: set it back, and enlarge the claims as the chart's README describes" $claim.resources.requests.storage .Values.persistence.size) -}}
-{{- end -}}
-{{- $class := default "" $claim.storageClassName -}}
-{{- if and .Values.persistence.storageClass (ne $class .Values.persistence.storageClass) -}}
-{{- fail (printf "persistence.storageClass: %s cannot become %s, because a StatefulSet cannot change the class of its claims: set it back, or copy the log to a new release with proglog mirror" (default "the default class" $class) .Values.persistence.storageClass) -}}
-{{- end -}}
-{{- $name := dig "metadata" "annotations" "proglog.dev/cluster-name" .Values.cluster.name $old -}}
-{{- if ne $name .Values.cluster.name -}}
-{{- fail (printf "cluster.name: %s cannot become %s, because it is in the certificates and in every data directory: set it back" $name .Values.cluster.name) -}}
-{{- end -}}
-{{- end -}}
-{{- end -}}
-
-{{/* Under another name, the servers would start with an empty log. */}}
-{{- define "proglog.guardRenamed" -}}
-{{- $name := include "proglog.fullname" . -}}
-{{- $own := include "proglog.selectorLabels" . | fromYaml -}}
-{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items -}}
-{{- $labels := default dict .metadata.labels -}}
-{{- if deepEqual $own (pick $labels "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component") -}}
-{{- fail (printf "fullnameOverride: the servers of this release are named %s, and under the name %s they would start with an empty log: set fullnameOverride=%s" .metadata.name $name .metadata.name) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

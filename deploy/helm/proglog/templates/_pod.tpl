@@ -1,180 +1,179 @@
-{{/* Parts of a pod that depend on several values. */}}
-
-{{- define "proglog.configFile" -}}
-{{- toYaml .Values.config -}}
-{{- end -}}
-
-{{/* All pods have the same variables, except for the name, which Kubernetes inserts. */}}
-{{- define "proglog.environment" -}}
-{{- $tls := .Values.tls -}}
-- name: POD_NAME
-  valueFrom:
-    fieldRef:
-      fieldPath: metadata.name
-{{- if eq .Values.externalAccess.mode "nodePort" }}
-- name: POD_INDEX
-  valueFrom:
-    fieldRef:
-      fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
-{{- end }}
-- name: PROGLOG_CONFIG_FILE
-  value: /etc/proglog/config/proglog.yaml
-- name: PROGLOG_NODE_NAME
-  value: $(POD_NAME)
-- name: PROGLOG_CLUSTER_NAME
-  value: {{ .Values.cluster.name | quote }}
-- name: PROGLOG_DATA_DIR
-  value: /var/lib/proglog
-- name: PROGLOG_BIND_ADDR
-  {{- if contains ":" .Values.bindHost }}
-  value: "[{{ .Values.bindHost }}]:{{ .Values.ports.gossip }}"
-  {{- else }}
-  value: {{ .Values.bindHost }}:{{ .Values.ports.gossip }}
-  {{- end }}
-- name: PROGLOG_RPC_PORT
-  value: {{ .Values.ports.rpc | quote }}
-- name: PROGLOG_HEALTH_PORT
-  value: {{ .Values.ports.health | quote }}
-{{- if gt (int .Values.ports.http) 0 }}
-- name: PROGLOG_HTTP_PORT
-  value: {{ .Values.ports.http | quote }}
-{{- end }}
-- name: PROGLOG_ADVERTISE_RPC_ADDR
-  value: $(POD_NAME).{{ include "proglog.podDomain" . }}:{{ .Values.ports.rpc }}
-{{- if gt (int .Values.ports.http) 0 }}
-- name: PROGLOG_ADVERTISE_HTTP_ADDR
-  value: $(POD_NAME).{{ include "proglog.podDomain" . }}:{{ .Values.ports.http }}
-{{- end }}
-{{- if gt (int .Values.ports.kafka) 0 }}
-- name: PROGLOG_KAFKA_PORT
-  value: {{ .Values.ports.kafka | quote }}
-- name: PROGLOG_ADVERTISE_KAFKA_ADDR
-  value: $(POD_NAME).{{ include "proglog.podDomain" . }}:{{ .Values.ports.kafka }}
-{{- end }}
-{{- if include "proglog.kafkaUsers" . }}
-- name: PROGLOG_KAFKA_USERS_FILE
-  value: /etc/proglog/kafka/users
-{{- end }}
-{{- with include "proglog.externalAddress" . }}
-- name: PROGLOG_ADVERTISE_EXTERNAL_ADDR
-  value: {{ . }}
-# Clients on this port get the external addresses of the servers, not those of the cluster's DNS.
-- name: PROGLOG_EXTERNAL_PORT
-  value: {{ $.Values.ports.external | quote }}
-{{- end }}
-- name: PROGLOG_BOOTSTRAP_EXPECT
-  value: {{ include "proglog.bootstrapExpect" . | quote }}
-- name: PROGLOG_START_JOIN_ADDRS
-  value: {{ include "proglog.podDomain" . }}:{{ .Values.ports.gossip }}
-- name: PROGLOG_GOSSIP_KEY
-  valueFrom:
-    secretKeyRef:
-      name: {{ .Values.gossip.existingSecret | quote }}
-      key: {{ .Values.gossip.secretKey | quote }}
-{{- if eq $tls.mode "disabled" }}
-- name: PROGLOG_INSECURE
-  value: "true"
-# Without TLS, the HTTP API accepts only known names in the Host header.
-- name: PROGLOG_HTTP_ALLOW_HOST
-  value: {{ include "proglog.plaintextNames" . }}
-{{- else }}
-{{- $file := ternary "tls" "$(POD_NAME)" (or (eq $tls.mode "csi") $tls.shared) }}
-# The same certificate for clients and for other servers. Changed files are loaded without a restart.
-- name: PROGLOG_SERVER_TLS_CERT_FILE
-  value: /etc/proglog/tls/{{ $file }}.crt
-- name: PROGLOG_SERVER_TLS_KEY_FILE
-  value: /etc/proglog/tls/{{ $file }}.key
-- name: PROGLOG_SERVER_TLS_CA_FILE
-  value: /etc/proglog/tls/ca.crt
-{{- if $tls.shared }}
-- name: PROGLOG_PEER_TLS_SHARED
-  value: "true"
-{{- end }}
-{{- end }}
-{{- if include "proglog.hasPolicy" . }}
-- name: PROGLOG_ACL_POLICY_FILE
-  value: /etc/proglog/acl/policy.csv
-{{- end }}
-{{- /* With --reuse-values, an upgrade may lack the whole section. */}}
-{{- $archive := default dict .Values.archive }}
-{{- with $archive.location }}
-- name: PROGLOG_ARCHIVE
-  value: {{ . | quote }}
-{{- range $key := list "interval" "retention" "endpoint" "region" "credentials" }}
-{{- with get $archive $key }}
-- name: PROGLOG_ARCHIVE_{{ upper $key }}
-  value: {{ . | quote }}
-{{- end }}
-{{- end }}
-{{- with $archive.localBytes }}
-- name: PROGLOG_LOCAL_BYTES
-  value: {{ . | quote }}
-{{- end }}
-{{- with $secret := $archive.existingSecret }}
-{{- range list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
-- name: {{ . }}
-  valueFrom:
-    secretKeyRef:
-      name: {{ $secret | quote }}
-      key: {{ . }}
-{{- end }}
-{{- end }}
-{{- end }}
-- name: NODE_OPTIONS
-  value: --max-old-space-size-percentage={{ .Values.heapPercent }}
-# DNS and the disk share these threads. With the default of four, slow name resolution would delay fsyncs.
-- name: UV_THREADPOOL_SIZE
-  value: "8"
-{{- with .Values.extraEnv }}
-{{ toYaml . }}
-{{- end }}
-{{- end -}}
-
-{{- define "proglog.tlsVolume" -}}
-{{- $tls := .Values.tls -}}
+{{/* The pod of a server. A change of it restarts all servers. */}}
+{{- define "proglog.pod" -}}
 {{- $name := include "proglog.fullname" . -}}
-{{- if eq $tls.mode "csi" -}}
-csi:
-  driver: csi.cert-manager.io
-  readOnly: true
-  volumeAttributes:
-    csi.cert-manager.io/issuer-name: {{ $tls.issuer.name | quote }}
-    csi.cert-manager.io/issuer-kind: {{ $tls.issuer.kind | quote }}
-    csi.cert-manager.io/issuer-group: {{ $tls.issuer.group | quote }}
-    csi.cert-manager.io/dns-names: {{ include "proglog.certificateNames" (list . "${POD_NAME}") | quote }}
-    {{- with include "proglog.certificateAddresses" (list . "${POD_NAME}") }}
-    csi.cert-manager.io/ip-sans: {{ . | quote }}
+{{- $tls := .Values.tls -}}
+metadata:
+  labels:
+    {{- include "proglog.selectorLabels" . | nindent 4 }}
+    {{- with .Values.podLabels }}
+    {{- toYaml . | nindent 4 }}
     {{- end }}
-    csi.cert-manager.io/uri-sans: spiffe://{{ .Values.cluster.name }}/node/${POD_NAME}
-    csi.cert-manager.io/key-usages: digital signature,server auth,client auth
-    csi.cert-manager.io/key-encoding: PKCS8
-    csi.cert-manager.io/duration: {{ $tls.duration }}
-    csi.cert-manager.io/renew-before: {{ $tls.renewBefore }}
-    csi.cert-manager.io/fs-group: "65532"
-{{- else if and (eq $tls.mode "certificates") $tls.shared -}}
-secret:
-  secretName: {{ $name }}-tls
-  defaultMode: 0440
-{{- else if eq $tls.mode "certificates" -}}
-projected:
-  defaultMode: 0440
-  sources:
-    {{- range $i := until (int .Values.replicas) }}
-    - secret:
-        name: {{ $name }}-{{ $i }}-tls
+  annotations:
+    checksum/config: {{ include "proglog.configFile" . | sha256sum }}
+    {{- with .Values.podAnnotations }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  serviceAccountName: {{ include "proglog.serviceAccountName" . | quote }}
+  automountServiceAccountToken: false
+  enableServiceLinks: false
+  terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+  securityContext: {{- include "proglog.podSecurity" . | nindent 4 }}
+  {{- with .Values.image.pullSecrets }}
+  imagePullSecrets:
+    {{- range . }}
+    - name: {{ . | quote }}
+    {{- end }}
+  {{- end }}
+  {{- with .Values.priorityClassName }}
+  priorityClassName: {{ . | quote }}
+  {{- end }}
+  affinity:
+    podAntiAffinity:
+      {{- if eq .Values.antiAffinity "hard" }}
+      requiredDuringSchedulingIgnoredDuringExecution:
+        - topologyKey: kubernetes.io/hostname
+          labelSelector:
+            matchLabels: {{- include "proglog.selectorLabels" . | nindent 14 }}
+      {{- else }}
+      preferredDuringSchedulingIgnoredDuringExecution:
+        - weight: 100
+          podAffinityTerm:
+            topologyKey: kubernetes.io/hostname
+            labelSelector:
+              matchLabels: {{- include "proglog.selectorLabels" . | nindent 16 }}
+      {{- end }}
+  {{- if .Values.zoneSpread }}
+  topologySpreadConstraints:
+    - maxSkew: 1
+      topologyKey: topology.kubernetes.io/zone
+      whenUnsatisfiable: ScheduleAnyway
+      labelSelector:
+        matchLabels: {{- include "proglog.selectorLabels" . | nindent 10 }}
+  {{- end }}
+  {{- with .Values.nodeSelector }}
+  nodeSelector: {{- toYaml . | nindent 4 }}
+  {{- end }}
+  {{- with .Values.tolerations }}
+  tolerations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+  containers:
+    - name: proglog
+      image: {{ include "proglog.image" . | quote }}
+      imagePullPolicy: {{ .Values.image.pullPolicy }}
+      args: [agent]
+      securityContext: {{- include "proglog.containerSecurity" . | nindent 8 }}
+      env: {{- include "proglog.environment" . | nindent 8 }}
+      ports:
+        - name: rpc
+          containerPort: {{ .Values.ports.rpc }}
+        - name: gossip
+          containerPort: {{ .Values.ports.gossip }}
+        - name: gossip-udp
+          containerPort: {{ .Values.ports.gossip }}
+          protocol: UDP
+        - name: health
+          containerPort: {{ .Values.ports.health }}
+        {{- if include "proglog.externalAddress" . }}
+        - name: external
+          containerPort: {{ .Values.ports.external }}
+        {{- end }}
+        {{- if gt (int .Values.ports.http) 0 }}
+        - name: http
+          containerPort: {{ .Values.ports.http }}
+        {{- end }}
+        {{- if gt (int .Values.ports.kafka) 0 }}
+        - name: kafka
+          containerPort: {{ .Values.ports.kafka }}
+        {{- end }}
+      # The log is open. This can take minutes after a crash, but needs no majority.
+      startupProbe:
+        grpc:
+          port: {{ .Values.ports.health }}
+          service: startup
+        periodSeconds: 2
+        failureThreshold: 150
+        timeoutSeconds: 3
+      # The server is a member, knows the leader and has caught up. An election takes less time than three failures.
+      readinessProbe:
+        grpc:
+          port: {{ .Values.ports.health }}
+          service: readiness
+        periodSeconds: 5
+        failureThreshold: 3
+        timeoutSeconds: 3
+      # The process responds. Independent of leader and majority, because a restart would not help.
+      livenessProbe:
+        grpc:
+          port: {{ .Values.ports.health }}
+          service: liveness
+        periodSeconds: 10
+        failureThreshold: 6
+        timeoutSeconds: 5
+      {{- if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}
+      lifecycle:
+        preStop:
+          sleep:
+            seconds: {{ .Values.preStopSleepSeconds }}
+      {{- end }}
+      resources: {{- toYaml .Values.resources | nindent 8 }}
+      volumeMounts:
+        - name: data
+          mountPath: /var/lib/proglog
+        - name: tmp
+          mountPath: /tmp
+        - name: config
+          mountPath: /etc/proglog/config
+          readOnly: true
+        {{- if ne $tls.mode "disabled" }}
+        - name: tls
+          mountPath: /etc/proglog/tls
+          readOnly: true
+        {{- end }}
+        {{- if include "proglog.hasPolicy" . }}
+        - name: acl
+          mountPath: /etc/proglog/acl
+          readOnly: true
+        {{- end }}
+        {{- if include "proglog.kafkaUsers" . }}
+        - name: kafka-users
+          mountPath: /etc/proglog/kafka
+          readOnly: true
+        {{- end }}
+  volumes:
+    - name: tmp
+      emptyDir:
+        sizeLimit: 64Mi
+    - name: config
+      configMap:
+        name: {{ $name }}
         items:
-          - key: tls.crt
-            path: {{ $name }}-{{ $i }}.crt
-          - key: tls.key
-            path: {{ $name }}-{{ $i }}.key
-          {{- if eq $i 0 }}
-          - key: ca.crt
-            path: ca.crt
-          {{- end }}
+          - key: proglog.yaml
+            path: proglog.yaml
+    {{- if ne $tls.mode "disabled" }}
+    - name: tls
+      {{- include "proglog.tlsVolume" . | nindent 6 }}
     {{- end }}
-{{- else -}}
-secret:
-  secretName: {{ $tls.existingSecret | quote }}
-  defaultMode: 0440
+    {{- if include "proglog.hasPolicy" . }}
+    - name: acl
+      configMap:
+        name: {{ default $name .Values.acl.existingConfigMap | quote }}
+        items:
+          - key: policy.csv
+            path: policy.csv
+    {{- end }}
+    {{- with include "proglog.kafkaUsers" . }}
+    - name: kafka-users
+      secret:
+        secretName: {{ . | quote }}
+        defaultMode: 0440
+        items:
+          - key: {{ $.Values.kafka.secretKey | default "kafka-users" | quote }}
+            path: users
+    {{- end }}
 {{- end -}}
+
+{{/* Lets an upgrade find out whether it restarts the servers. Comments and layout do not count. */}}
+{{- define "proglog.podChecksum" -}}
+{{- include "proglog.pod" . | fromYaml | toJson | sha256sum -}}
 {{- end -}}

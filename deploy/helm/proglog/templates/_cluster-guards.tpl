@@ -1,0 +1,109 @@
+{{/*
+Checks of a change against the running release. They need `lookup`, which finds nothing under `helm template`.
+
+The override names one revision, because --reuse-values or a file of values would keep a simple switch on forever.
+*/}}
+{{- define "proglog.clusterGuards" -}}
+{{- if ne (int .Values.skipClusterGuardsAtRevision) (int .Release.Revision) -}}
+{{- $old := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "proglog.fullname" .) -}}
+{{- if $old -}}
+{{- include "proglog.guardImmutable" (list . $old) -}}
+{{- include "proglog.guardFewer" (list . $old) -}}
+{{- include "proglog.guardRestart" (list . $old) -}}
+{{- else if .Release.IsUpgrade -}}
+{{- include "proglog.guardRenamed" . -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+A server that loses its pod is still a voter. Helm cannot ask the servers for their members, but a removed server ends
+with exit code 77 at every start, which its pod shows.
+*/}}
+{{- define "proglog.guardFewer" -}}
+{{- $root := index . 0 -}}
+{{- $old := index . 1 -}}
+{{- $members := list -}}
+{{- range $i := untilStep (int $root.Values.replicas) (int $old.spec.replicas) 1 -}}
+{{- $name := printf "%s-%d" $old.metadata.name $i -}}
+{{- $pod := lookup "v1" "Pod" $root.Release.Namespace $name -}}
+{{- $isRemoved := false -}}
+{{- range dig "status" "containerStatuses" list $pod -}}
+{{- $exitCode := dig "state" "terminated" "exitCode" (dig "lastState" "terminated" "exitCode" 0 .) . -}}
+{{- if and (eq .name "proglog") (not .ready) (eq (int $exitCode) 77) }}{{ $isRemoved = true }}{{ end -}}
+{{- end -}}
+{{- if not $isRemoved }}{{ $members = prepend $members $name }}{{ end -}}
+{{- end -}}
+{{- if $members -}}
+{{- fail (printf "replicas: %d cannot become %d yet, because a server that stops without being removed still counts for the majority. Not removed: %s. Run proglog cluster remove NAME for each, wait until its pod has ended with exit code 77, and upgrade again. If proglog cluster status no longer lists them, or in an emergency, add --set skipClusterGuardsAtRevision=%d" (int $old.spec.replicas) (int $root.Values.replicas) (join ", " $members) $root.Release.Revision) -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+With podManagementPolicy Parallel, Kubernetes replaces the pods from the highest to the lowest, and does not look at the
+lower ones before it stops the next. The disruption budget does not apply to that.
+
+Two upgrades must stay possible, because they are repairs and stop no ready server too early: when no pod is ready, and
+when an earlier upgrade is stuck at the highest pods.
+*/}}
+{{- define "proglog.guardRestart" -}}
+{{- $root := index . 0 -}}
+{{- $old := index . 1 -}}
+{{- if ne (dig "metadata" "annotations" "proglog.dev/pod-checksum" "" $old) (include "proglog.podChecksum" $root) -}}
+{{- $down := list -}}
+{{- $isAnyReady := false -}}
+{{- $isReadyAboveDown := false -}}
+{{- range $i := until (int (min $old.spec.replicas $root.Values.replicas)) -}}
+{{- $name := printf "%s-%d" $old.metadata.name $i -}}
+{{- if include "proglog.isReady" (lookup "v1" "Pod" $root.Release.Namespace $name) -}}
+{{- $isAnyReady = true -}}
+{{- if $down }}{{ $isReadyAboveDown = true }}{{ end -}}
+{{- else -}}
+{{- $down = append $down $name -}}
+{{- end -}}
+{{- end -}}
+{{- $isUnfinished := ne (dig "status" "currentRevision" "" $old) (dig "status" "updateRevision" "" $old) -}}
+{{- if and $down $isAnyReady (or $isReadyAboveDown (not $isUnfinished)) -}}
+{{- fail (printf "this upgrade restarts the servers, and could lose the majority while one is down. Not ready: %s. Find the cause with kubectl --namespace %s describe pod %s, and upgrade again when all pods are ready. In an emergency, add --set skipClusterGuardsAtRevision=%d" (join ", " $down) $root.Release.Namespace (first $down) $root.Release.Revision) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Whether a pod exists, is ready, and is not being deleted. */}}
+{{- define "proglog.isReady" -}}
+{{- if not (dig "metadata" "deletionTimestamp" "" .) -}}
+{{- range dig "status" "conditions" list . -}}
+{{- if and (eq .type "Ready") (eq .status "True") }}yes{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Changes that Kubernetes or the servers reject, with a clearer message. */}}
+{{- define "proglog.guardImmutable" -}}
+{{- $values := (index . 0).Values -}}
+{{- $old := index . 1 -}}
+{{- $claim := (first $old.spec.volumeClaimTemplates).spec -}}
+{{- if ne $claim.resources.requests.storage $values.persistence.size -}}
+{{- fail (printf "persistence.size: %s cannot become %s, because a StatefulSet cannot change the size of its claims: set it back, and enlarge the claims as the chart's README describes" $claim.resources.requests.storage $values.persistence.size) -}}
+{{- end -}}
+{{- $class := default "" $claim.storageClassName -}}
+{{- if and $values.persistence.storageClass (ne $class $values.persistence.storageClass) -}}
+{{- fail (printf "persistence.storageClass: %s cannot become %s, because a StatefulSet cannot change the class of its claims: set it back, or copy the log to a new release with proglog mirror" (default "the default class" $class) $values.persistence.storageClass) -}}
+{{- end -}}
+{{- $name := dig "metadata" "annotations" "proglog.dev/cluster-name" $values.cluster.name $old -}}
+{{- if ne $name $values.cluster.name -}}
+{{- fail (printf "cluster.name: %s cannot become %s, because it is in the certificates and in every data directory: set it back" $name $values.cluster.name) -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Under another name, the servers would start with an empty log. */}}
+{{- define "proglog.guardRenamed" -}}
+{{- $name := include "proglog.fullname" . -}}
+{{- $own := include "proglog.selectorLabels" . | fromYaml -}}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items -}}
+{{- $labels := default dict .metadata.labels -}}
+{{- if deepEqual $own (pick $labels "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component") -}}
+{{- fail (printf "fullnameOverride: the servers of this release are named %s, and under the name %s they would start with an empty log: set fullnameOverride=%s" .metadata.name $name .metadata.name) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
