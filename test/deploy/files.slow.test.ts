@@ -199,7 +199,7 @@ test("kind's ports are those of the chart's values for it", needsHelm, async () 
   const nodePorts = [...rendered.matchAll(/"nodePort":(\d+)/g)].map(([, port]) => Number(port));
   assert.deepEqual(
     mappings.map(({ hostPort }) => hostPort),
-    nodePorts,
+    nodePorts.sort((a, b) => a - b),
   );
 });
 

@@ -10,6 +10,7 @@ import type { IStatefulSet } from "kubernetes-models/apps/v1/StatefulSet";
 import type { IPodSpec } from "kubernetes-models/v1/PodSpec";
 import type { IPodDisruptionBudget } from "kubernetes-models/policy/v1/PodDisruptionBudget";
 import type { IService } from "kubernetes-models/v1/Service";
+import { servicesOf, type StatefulSet } from "../../deploy/metacontroller/hook.ts";
 import { loadConfig } from "../../src/agent/index.ts";
 import { makeFolder } from "../support/program.ts";
 import { needsHelm } from "./support/helm.ts";
@@ -221,10 +222,51 @@ describe("for all values", needsHelm, () => {
       .flatMap(({ spec }) => spec?.ports ?? [])
       .map(({ nodePort }) => nodePort)
       .filter((port) => port !== undefined);
-    assert.deepEqual(nodePorts, [30840, 30841, 30842]);
+    assert.deepEqual(nodePorts, [30840, 30940, 30841, 30941, 30842, 30942]);
     const gateway = JSON.stringify(byName.get("gateway")?.objects);
     assert.ok(gateway.includes("${POD_NAME}.log.example.com"));
-    assert.equal(all(byName.get("gateway")?.objects ?? [], "TLSRoute").length, 5);
+    assert.equal(all(byName.get("gateway")?.objects ?? [], "TLSRoute").length, 10);
+  });
+
+  test("in every mode, the address for Kafka clients outside leads to their port of that pod", async () => {
+    for (const [values, address] of [
+      ["nodeport", "127.0.0.1:30942"],
+      ["certificates", "proglog-2.log.example.com:9094"],
+      ["gateway", "proglog-2-kafka.log.example.com:443"],
+      ["metacontroller", "proglog-2.log.example.com:9094"],
+    ] as const) {
+      const objects = await render({ values, set: ["ports.kafka=9092,ports.kafkaExternal=9094"] });
+      const set = setOf(objects);
+      const env = environmentOf(set, "proglog-2");
+      assert.equal(env.get("PROGLOG_ADVERTISE_KAFKA_EXTERNAL_ADDR"), address);
+      assert.equal(env.get("PROGLOG_KAFKA_EXTERNAL_PORT"), "9094");
+      const [host = "", port] = address.split(":");
+      const own = [...services(objects), ...(servicesOf(set as StatefulSet) as IService[])].find(
+        ({ metadata }) => metadata?.name === "proglog-2-external",
+      );
+      const kafka = own?.spec?.ports?.find(({ name }) => name === "kafka");
+      const target = podOf(set).container.ports?.find(({ name }) => name === kafka?.targetPort);
+      assert.equal(target?.containerPort ?? kafka?.targetPort, 9094, values);
+      if (values === "gateway") {
+        const route = all(objects, "TLSRoute").find((each) => JSON.stringify(each).includes(host));
+        const backendRefs = [{ name: "proglog-2-external", port: kafka?.port }];
+        assert.deepEqual((route?.spec as { rules: unknown }).rules, [{ backendRefs }]);
+        assert.ok(JSON.stringify(set).includes("${POD_NAME}-kafka.log.example.com"));
+        assert.ok(JSON.stringify(only(objects, "NetworkPolicy")).includes("kafka-external"));
+      } else assert.equal(String(kafka?.nodePort ?? kafka?.port), port, values);
+    }
+  });
+
+  test("all pods and their certificates have the chosen user, or leave it to the platform", async () => {
+    for (const { objects, set, name } of await cases()) {
+      const id = name === "shared" ? undefined : name === "gateway" ? 1_000_680_000 : 65_532;
+      for (const spec of [podOf(set).spec, only(objects, "Pod").spec as IPodSpec]) {
+        const { runAsUser, runAsGroup, fsGroup } = spec.securityContext ?? {};
+        assert.deepEqual([runAsUser, runAsGroup, fsGroup], [id, id, id], name);
+        const csi = spec.volumes?.find((volume) => volume.name === "tls")?.csi;
+        if (csi) assert.equal(csi.volumeAttributes?.["csi.cert-manager.io/fs-group"], String(id));
+      }
+    }
   });
 
   test("the external host name or address of a node is in the certificate, with the right type", async () => {

@@ -108,6 +108,29 @@ const REFUSED: readonly (readonly [values: string, set: string, said: RegExp])[]
   ["default", "externalAccess.mode=nodePort", /nodePort\.host is missing: set the address/],
   ["nodeport", "externalAccess.nodePort.basePort=30841", /basePort: 30841 does not end in 0/],
   ["gateway", "externalAccess.tlsRoute.gateway.name=", /gateway\.name is missing: set the Gateway/],
+  ["nodeport", "ports.kafka=0", /ports\.kafkaExternal is set, .*: set ports\.kafka=9092/],
+  [
+    "default",
+    "ports.kafka=9092,ports.kafkaExternal=9094",
+    /no external addresses: set externalAccess\.mode/,
+  ],
+  [
+    "certificates",
+    "ports.kafka=9092,ports.kafkaExternal=9094,externalAccess.loadBalancer.port=9094",
+    /loadBalancer\.port are both 9094/,
+  ],
+  [
+    "nodeport",
+    "externalAccess.nodePort.kafkaBasePort=30840",
+    /kafkaBasePort: 30840 must .* differ/,
+  ],
+  ["nodeport", "externalAccess.nodePort.kafkaBasePort=30945", /kafkaBasePort: 30945 must end in 0/],
+  // The pods.
+  ["single", "acl.model=m", /acl\.model is set, but there is no access list, .*: set acl\.policy/],
+  ["default", "userId=0", /'\/userId'/],
+  ["gateway", "extraVolumes[0].name=data", /already have a volume data: use another name/],
+  ["gateway", "extraVolumeMounts[0].name=x", /there is no volume x: add it to extraVolumes/],
+  ["gateway", "extraVolumeMounts[0].mountPath=/tmp", /already have a volume at \/tmp: use another/],
 ];
 
 describe("the chart rejects", needsHelm, () => {

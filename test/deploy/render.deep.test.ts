@@ -109,6 +109,25 @@ describe("the chart, rendered", needsHelm, () => {
     assert.match(bare.stderr, /'\/archive\/retention'/);
   });
 
+  test("an upgrade with --reuse-values, which lacks the newer defaults, gets the same objects", async () => {
+    const newer = [
+      ...[
+        "skipClusterGuardsAtRevision",
+        "userId",
+        "extraVolumes",
+        "extraVolumeMounts",
+        "acl.model",
+      ],
+      "externalAccess.nodePort.kafkaBasePort",
+    ].map((value) => `${value}=null`);
+    for (const [values, set] of [
+      ["default", [...newer, "ports.kafkaExternal=null"]],
+      ["nodeport", newer],
+    ] as const) {
+      assert.deepEqual(await render({ values, set }), (await renderAll()).get(values));
+    }
+  });
+
   test("an older Kubernetes gets only features that it supports", async () => {
     const { code, stdout, stderr } = await template({ values: "default", kubeVersion: "1.27.0" });
     assert.equal(code, 0, stderr);

@@ -85,6 +85,9 @@ acl:
   policy: ""
   # A ConfigMap with a key policy.csv.
   existingConfigMap: ""
+  # The text of a Casbin model that evaluates the access list, for roles, patterns or lines that deny:
+  # --set-file acl.model=model.conf. Default: subject, object and action must be equal.
+  model: ""
 
 kafka:
   # A Secret with the passwords of Kafka clients. Without it, they need a certificate, unless tls.mode is disabled.
@@ -119,6 +122,9 @@ ports:
   kafka: 0
   # Target port of the Services of externalAccess.
   external: 8403
+  # For Kafka clients outside of Kubernetes, usually 9094; 0: off. Needs kafka and externalAccess. Load balancers have
+  # the same port.
+  kafkaExternal: 0
 
 # Address on which the servers listen; "::" if pods have only IPv6.
 bindHost: 0.0.0.0
@@ -156,6 +162,12 @@ podAnnotations: {}
 podLabels: {}
 # More environment variables, in the format of Kubernetes (OTEL_EXPORTER_OTLP_ENDPOINT, …).
 extraEnv: []
+# More volumes of the servers, in the format of Kubernetes, such as the authority of an S3 service for
+# NODE_EXTRA_CA_CERTS.
+extraVolumes: []
+extraVolumeMounts: []
+# The user and group of the pods, and the group of their volumes. auto: the platform sets them, as OpenShift does.
+userId: 65532
 
 serviceAccount:
   create: true
@@ -170,13 +182,15 @@ externalAccess:
   # none | nodePort | loadBalancer | tlsRoute | metacontroller
   mode: none
   # Clients connect to <pod>.<domain> (loadBalancer, tlsRoute, metacontroller). Add these names to your DNS, or use
-  # external-dns.
+  # external-dns. With tlsRoute, Kafka clients connect to <pod>-kafka.<domain>.
   domain: ""
   nodePort:
     # The address that clients use: a machine of the cluster, or a name for all of them.
     host: ""
     # Pod N has this port + N. Must end in 0.
     basePort: 30840
+    # The same for ports.kafkaExternal.
+    kafkaBasePort: 30940
   loadBalancer:
     port: 8400
     annotations: {}

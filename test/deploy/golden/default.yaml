@@ -383,11 +383,13 @@ spec:
               csi.cert-manager.io/renew-before: 720h
               csi.cert-manager.io/fs-group: "65532"
         - name: acl
-          configMap:
-            name: proglog
-            items:
-              - key: policy.csv
-                path: policy.csv
+          projected:
+            sources:
+              - configMap:
+                  name: proglog
+                  items:
+                    - key: policy.csv
+                      path: policy.csv
   volumeClaimTemplates:
     - metadata:
         name: data

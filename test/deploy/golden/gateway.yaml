@@ -18,6 +18,15 @@ data:
     log-format: json
     log-level: info
     retention-total-bytes: 80GiB
+  model.conf: |
+    [request_definition]
+    r = sub, obj, act
+    [policy_definition]
+    p = sub, obj, act
+    [policy_effect]
+    e = some(where (p.eft == allow))
+    [matchers]
+    m = r.sub == p.sub && keyMatch(r.obj, p.obj) && r.act == p.act
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -79,6 +88,7 @@ spec:
         - port: external
         - port: http
         - port: kafka
+        - port: kafka-external
     - ports:
         - port: health
 ---
@@ -99,9 +109,9 @@ spec:
   enableServiceLinks: false
   securityContext:
     runAsNonRoot: true
-    runAsUser: 65532
-    runAsGroup: 65532
-    fsGroup: 65532
+    runAsUser: 1000680000
+    runAsGroup: 1000680000
+    fsGroup: 1000680000
     fsGroupChangePolicy: OnRootMismatch
     seccompProfile:
       type: RuntimeDefault
@@ -152,7 +162,7 @@ spec:
           csi.cert-manager.io/common-name: root
           csi.cert-manager.io/dns-names: proglog-smoke
           csi.cert-manager.io/key-usages: digital signature,client auth
-          csi.cert-manager.io/fs-group: "65532"
+          csi.cert-manager.io/fs-group: "1000680000"
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -266,6 +276,9 @@ spec:
     - name: rpc
       port: 8400
       targetPort: external
+    - name: kafka
+      port: 9094
+      targetPort: kafka-external
 ---
 apiVersion: v1
 kind: Service
@@ -289,6 +302,9 @@ spec:
     - name: rpc
       port: 8400
       targetPort: external
+    - name: kafka
+      port: 9094
+      targetPort: kafka-external
 ---
 apiVersion: v1
 kind: Service
@@ -312,6 +328,9 @@ spec:
     - name: rpc
       port: 8400
       targetPort: external
+    - name: kafka
+      port: 9094
+      targetPort: kafka-external
 ---
 apiVersion: v1
 kind: Service
@@ -335,6 +354,9 @@ spec:
     - name: rpc
       port: 8400
       targetPort: external
+    - name: kafka
+      port: 9094
+      targetPort: kafka-external
 ---
 apiVersion: v1
 kind: Service
@@ -358,6 +380,9 @@ spec:
     - name: rpc
       port: 8400
       targetPort: external
+    - name: kafka
+      port: 9094
+      targetPort: kafka-external
 ---
 apiVersion: v1
 kind: Service
@@ -454,9 +479,9 @@ spec:
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
+        runAsUser: 1000680000
+        runAsGroup: 1000680000
+        fsGroup: 1000680000
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
@@ -529,6 +554,10 @@ spec:
               value: "9092"
             - name: PROGLOG_ADVERTISE_KAFKA_ADDR
               value: $(POD_NAME).proglog-headless.logs.svc.cluster.local:9092
+            - name: PROGLOG_KAFKA_EXTERNAL_PORT
+              value: "9094"
+            - name: PROGLOG_ADVERTISE_KAFKA_EXTERNAL_ADDR
+              value: $(POD_NAME)-kafka.log.example.com:443
             - name: PROGLOG_KAFKA_USERS_FILE
               value: /etc/proglog/kafka/users
             - name: PROGLOG_ADVERTISE_EXTERNAL_ADDR
@@ -552,6 +581,8 @@ spec:
               value: /etc/proglog/tls/ca.crt
             - name: PROGLOG_ACL_POLICY_FILE
               value: /etc/proglog/acl/policy.csv
+            - name: PROGLOG_ACL_MODEL_FILE
+              value: /etc/proglog/acl/model.conf
             - name: NODE_OPTIONS
               value: --max-old-space-size-percentage=60
             - name: UV_THREADPOOL_SIZE
@@ -574,6 +605,8 @@ spec:
               containerPort: 8080
             - name: kafka
               containerPort: 9092
+            - name: kafka-external
+              containerPort: 9094
           startupProbe:
             grpc:
               port: 8402
@@ -622,6 +655,9 @@ spec:
             - name: kafka-users
               mountPath: /etc/proglog/kafka
               readOnly: true
+            - mountPath: /etc/company
+              name: authorities
+              readOnly: true
       volumes:
         - name: tmp
           emptyDir:
@@ -640,19 +676,26 @@ spec:
               csi.cert-manager.io/issuer-name: proglog
               csi.cert-manager.io/issuer-kind: Issuer
               csi.cert-manager.io/issuer-group: cert-manager.io
-              csi.cert-manager.io/dns-names: ${POD_NAME}.proglog-headless.logs.svc.cluster.local,proglog.logs.svc,proglog.logs.svc.cluster.local,${POD_NAME}.log.example.com,log.example.com
+              csi.cert-manager.io/dns-names: ${POD_NAME}.proglog-headless.logs.svc.cluster.local,proglog.logs.svc,proglog.logs.svc.cluster.local,${POD_NAME}.log.example.com,${POD_NAME}-kafka.log.example.com,log.example.com
               csi.cert-manager.io/uri-sans: spiffe://proglog/node/${POD_NAME}
               csi.cert-manager.io/key-usages: digital signature,server auth,client auth
               csi.cert-manager.io/key-encoding: PKCS8
               csi.cert-manager.io/duration: 2160h
               csi.cert-manager.io/renew-before: 720h
-              csi.cert-manager.io/fs-group: "65532"
+              csi.cert-manager.io/fs-group: "1000680000"
         - name: acl
-          configMap:
-            name: proglog-policy
-            items:
-              - key: policy.csv
-                path: policy.csv
+          projected:
+            sources:
+              - configMap:
+                  name: proglog-policy
+                  items:
+                    - key: policy.csv
+                      path: policy.csv
+              - configMap:
+                  name: proglog
+                  items:
+                    - key: model.conf
+                      path: model.conf
         - name: kafka-users
           secret:
             secretName: proglog-kafka
@@ -660,6 +703,9 @@ spec:
             items:
               - key: kafka-users
                 path: users
+        - configMap:
+            name: company-ca
+          name: authorities
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -701,6 +747,29 @@ spec:
 apiVersion: gateway.networking.k8s.io/v1
 kind: TLSRoute
 metadata:
+  name: proglog-0-kafka
+  labels:
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: proglog
+    app.kubernetes.io/instance: proglog
+    app.kubernetes.io/component: server
+spec:
+  parentRefs:
+    - name: edge
+      namespace: gateways
+      sectionName: tls
+  hostnames:
+    - proglog-0-kafka.log.example.com
+  rules:
+    - backendRefs:
+        - name: proglog-0-external
+          port: 9094
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: TLSRoute
+metadata:
   name: proglog-1
   labels:
     helm.sh/chart: proglog-0.5.0-dev
@@ -720,6 +789,29 @@ spec:
     - backendRefs:
         - name: proglog-1-external
           port: 8400
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: TLSRoute
+metadata:
+  name: proglog-1-kafka
+  labels:
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: proglog
+    app.kubernetes.io/instance: proglog
+    app.kubernetes.io/component: server
+spec:
+  parentRefs:
+    - name: edge
+      namespace: gateways
+      sectionName: tls
+  hostnames:
+    - proglog-1-kafka.log.example.com
+  rules:
+    - backendRefs:
+        - name: proglog-1-external
+          port: 9094
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: TLSRoute
@@ -747,6 +839,29 @@ spec:
 apiVersion: gateway.networking.k8s.io/v1
 kind: TLSRoute
 metadata:
+  name: proglog-2-kafka
+  labels:
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: proglog
+    app.kubernetes.io/instance: proglog
+    app.kubernetes.io/component: server
+spec:
+  parentRefs:
+    - name: edge
+      namespace: gateways
+      sectionName: tls
+  hostnames:
+    - proglog-2-kafka.log.example.com
+  rules:
+    - backendRefs:
+        - name: proglog-2-external
+          port: 9094
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: TLSRoute
+metadata:
   name: proglog-3
   labels:
     helm.sh/chart: proglog-0.5.0-dev
@@ -770,6 +885,29 @@ spec:
 apiVersion: gateway.networking.k8s.io/v1
 kind: TLSRoute
 metadata:
+  name: proglog-3-kafka
+  labels:
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: proglog
+    app.kubernetes.io/instance: proglog
+    app.kubernetes.io/component: server
+spec:
+  parentRefs:
+    - name: edge
+      namespace: gateways
+      sectionName: tls
+  hostnames:
+    - proglog-3-kafka.log.example.com
+  rules:
+    - backendRefs:
+        - name: proglog-3-external
+          port: 9094
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: TLSRoute
+metadata:
   name: proglog-4
   labels:
     helm.sh/chart: proglog-0.5.0-dev
@@ -789,3 +927,26 @@ spec:
     - backendRefs:
         - name: proglog-4-external
           port: 8400
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: TLSRoute
+metadata:
+  name: proglog-4-kafka
+  labels:
+    helm.sh/chart: proglog-0.5.0-dev
+    app.kubernetes.io/version: 0.5.0-dev
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: proglog
+    app.kubernetes.io/instance: proglog
+    app.kubernetes.io/component: server
+spec:
+  parentRefs:
+    - name: edge
+      namespace: gateways
+      sectionName: tls
+  hostnames:
+    - proglog-4-kafka.log.example.com
+  rules:
+    - backendRefs:
+        - name: proglog-4-external
+          port: 9094

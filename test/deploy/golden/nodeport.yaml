@@ -133,6 +133,10 @@ spec:
       port: 8400
       targetPort: external
       nodePort: 30840
+    - name: kafka
+      port: 9094
+      targetPort: kafka-external
+      nodePort: 30940
 ---
 apiVersion: v1
 kind: Service
@@ -157,6 +161,10 @@ spec:
       port: 8400
       targetPort: external
       nodePort: 30841
+    - name: kafka
+      port: 9094
+      targetPort: kafka-external
+      nodePort: 30941
 ---
 apiVersion: v1
 kind: Service
@@ -181,6 +189,10 @@ spec:
       port: 8400
       targetPort: external
       nodePort: 30842
+    - name: kafka
+      port: 9094
+      targetPort: kafka-external
+      nodePort: 30942
 ---
 apiVersion: v1
 kind: Service
@@ -341,6 +353,10 @@ spec:
               value: "9092"
             - name: PROGLOG_ADVERTISE_KAFKA_ADDR
               value: $(POD_NAME).proglog-headless.logs.svc.cluster.local:9092
+            - name: PROGLOG_KAFKA_EXTERNAL_PORT
+              value: "9094"
+            - name: PROGLOG_ADVERTISE_KAFKA_EXTERNAL_ADDR
+              value: 127.0.0.1:3094$(POD_INDEX)
             - name: PROGLOG_ADVERTISE_EXTERNAL_ADDR
               value: 127.0.0.1:3084$(POD_INDEX)
             - name: PROGLOG_EXTERNAL_PORT
@@ -376,6 +392,8 @@ spec:
               containerPort: 8403
             - name: kafka
               containerPort: 9092
+            - name: kafka-external
+              containerPort: 9094
           startupProbe:
             grpc:
               port: 8402

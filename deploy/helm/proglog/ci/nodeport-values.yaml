@@ -2,7 +2,7 @@
 image: { repository: registry.invalid/proglog }
 gossip: { existingSecret: proglog-gossip }
 tls: { mode: disabled, insecure: true }
-ports: { kafka: 9092 }
+ports: { kafka: 9092, kafkaExternal: 9094 }
 config: { kafka-create-topics: true }
 externalAccess:
   mode: nodePort

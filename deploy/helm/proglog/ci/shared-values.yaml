@@ -1,4 +1,5 @@
-# One certificate for all servers, so that adding servers does not restart the others.
+# One certificate for all servers, so that adding servers does not restart the others. OpenShift sets the user.
+userId: auto
 image: { repository: registry.invalid/proglog }
 gossip: { existingSecret: proglog-gossip }
 tls:

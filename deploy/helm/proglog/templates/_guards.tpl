@@ -9,6 +9,8 @@ solution.
 {{- include "proglog.guardSecrets" . -}}
 {{- include "proglog.guardArchive" . -}}
 {{- include "proglog.guardExternal" . -}}
+{{- include "proglog.guardKafkaExternal" . -}}
+{{- include "proglog.guardVolumes" . -}}
 {{- include "proglog.clusterGuards" . -}}
 {{- end -}}
 
@@ -100,6 +102,9 @@ solution.
 {{- if and (include "proglog.kafkaUsers" .) (eq 0 (int .Values.ports.kafka)) (not $basicAuth) -}}
 {{- fail "kafka.existingSecret is set, but there is no port for Kafka clients: set ports.kafka=9092 or config.basic-auth=true, or remove the Secret" -}}
 {{- end -}}
+{{- if and .Values.acl.model (not (include "proglog.hasPolicy" .)) -}}
+{{- fail "acl.model is set, but there is no access list, so every client could do everything: set acl.policy or acl.existingConfigMap, or remove the model" -}}
+{{- end -}}
 {{- if and .Values.acl.policy .Values.acl.existingConfigMap -}}
 {{- fail "acl: policy and existingConfigMap are both set: remove one of them" -}}
 {{- end -}}
@@ -158,5 +163,46 @@ solution.
 {{- if not (semverCompare ">=1.28.0-0" .Capabilities.KubeVersion.Version) -}}
 {{- fail (printf "externalAccess.mode: nodePort needs the label apps.kubernetes.io/pod-index of Kubernetes 1.28, and this is %s: use loadBalancer or tlsRoute" .Capabilities.KubeVersion.Version) -}}
 {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "proglog.guardKafkaExternal" -}}
+{{- $external := .Values.externalAccess -}}
+{{- with $port := int .Values.ports.kafkaExternal -}}
+{{- if not $.Values.ports.kafka -}}
+{{- fail "ports.kafkaExternal is set, but it needs the port for Kafka clients inside too: set ports.kafka=9092" -}}
+{{- end -}}
+{{- if not (include "proglog.externalAddress" $) -}}
+{{- fail "ports.kafkaExternal is set, but the servers have no external addresses: set externalAccess.mode, with its domain or host" -}}
+{{- end -}}
+{{- if and (eq $external.mode "loadBalancer") (eq $port (int $external.loadBalancer.port)) -}}
+{{- fail (printf "ports.kafkaExternal and externalAccess.loadBalancer.port are both %d: set different ports" $port) -}}
+{{- end -}}
+{{- $base := include "proglog.kafkaBasePort" $ | int -}}
+{{- if and (eq $external.mode "nodePort") (or (mod $base 10) (eq $base (int $external.nodePort.basePort))) -}}
+{{- fail (printf "externalAccess.nodePort.kafkaBasePort: %d must end in 0 and differ from basePort, because the pod's number becomes the last digit: set another port" $base) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Kubernetes may accept a StatefulSet with these mistakes, and fail only when it replaces a pod. */}}
+{{- define "proglog.guardVolumes" -}}
+{{- $names := list "data" -}}
+{{- $pod := (include "proglog.pod" . | fromYaml).spec -}}
+{{- range $pod.volumes -}}
+{{- if has .name $names -}}
+{{- fail (printf "extraVolumes: the pods already have a volume %s: use another name" .name) -}}
+{{- end -}}
+{{- $names = append $names .name -}}
+{{- end -}}
+{{- $paths := list -}}
+{{- range (first $pod.containers).volumeMounts -}}
+{{- if not (has .name $names) -}}
+{{- fail (printf "extraVolumeMounts: there is no volume %s: add it to extraVolumes" .name) -}}
+{{- end -}}
+{{- if has .mountPath $paths -}}
+{{- fail (printf "extraVolumeMounts: the pods already have a volume at %s: use another mountPath" .mountPath) -}}
+{{- end -}}
+{{- $paths = append $paths .mountPath -}}
 {{- end -}}
 {{- end -}}

@@ -77,6 +77,25 @@ $(POD_NAME).{{ $external.domain }}:{{ .Values.ports.rpc }}
 {{- end -}}
 {{- end -}}
 
+{{/* The same for Kafka clients. A Gateway has one port for both protocols, and tells them apart by the name. */}}
+{{- define "proglog.kafkaExternalAddress" -}}
+{{- $external := .Values.externalAccess -}}
+{{- with int .Values.ports.kafkaExternal -}}
+{{- if eq $external.mode "tlsRoute" -}}
+$(POD_NAME)-kafka.{{ $external.domain }}:{{ $external.tlsRoute.port }}
+{{- else if eq $external.mode "nodePort" -}}
+{{ $external.nodePort.host }}:{{ div (include "proglog.kafkaBasePort" $) 10 }}$(POD_INDEX)
+{{- else -}}
+$(POD_NAME).{{ $external.domain }}:{{ . }}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* With --reuse-values, an upgrade lacks the defaults of values that are newer than its release. */}}
+{{- define "proglog.kafkaBasePort" -}}
+{{- .Values.externalAccess.nodePort.kafkaBasePort | default 30940 | int -}}
+{{- end -}}
+
 {{/* All names and addresses of a pod, separated by commas. Argument: (list context "<pod>"). */}}
 {{- define "proglog.dialledNames" -}}
 {{- $root := index . 0 -}}
@@ -87,6 +106,10 @@ $(POD_NAME).{{ $external.domain }}:{{ .Values.ports.rpc }}
 {{- $names = append $names (printf "%s.%s" $service $root.Values.cluster.dnsDomain) -}}
 {{- if $external.domain -}}
 {{- $names = append $names (printf "%s.%s" $pod $external.domain) -}}
+{{- end -}}
+{{- /* The wildcard of a shared certificate covers this name. */ -}}
+{{- if and (eq $external.mode "tlsRoute") $root.Values.ports.kafkaExternal (ne $pod "*") -}}
+{{- $names = append $names (printf "%s-kafka.%s" $pod $external.domain) -}}
 {{- end -}}
 {{- if $external.nodePort.host -}}
 {{- $names = append $names $external.nodePort.host -}}
@@ -133,11 +156,18 @@ setting http-allow-host, so its values are included.
 {{- (.Values.kafka).existingSecret | default "" -}}
 {{- end -}}
 
+{{/* Empty if the platform chooses it. The default is the user of the image, and is repeated for --reuse-values. */}}
+{{- define "proglog.userId" -}}
+{{- if ne (toString .Values.userId) "auto" }}{{ .Values.userId | default 65532 | int }}{{ end -}}
+{{- end -}}
+
 {{- define "proglog.podSecurity" -}}
 runAsNonRoot: true
-runAsUser: 65532
-runAsGroup: 65532
-fsGroup: 65532
+{{- with include "proglog.userId" . }}
+runAsUser: {{ . }}
+runAsGroup: {{ . }}
+fsGroup: {{ . }}
+{{- end }}
 fsGroupChangePolicy: OnRootMismatch
 seccompProfile:
   type: RuntimeDefault

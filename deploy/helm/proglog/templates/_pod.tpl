@@ -86,6 +86,10 @@ spec:
         - name: kafka
           containerPort: {{ .Values.ports.kafka }}
         {{- end }}
+        {{- with .Values.ports.kafkaExternal }}
+        - name: kafka-external
+          containerPort: {{ . }}
+        {{- end }}
       # The log is open. This can take minutes after a crash, but needs no majority.
       startupProbe:
         grpc:
@@ -140,6 +144,9 @@ spec:
           mountPath: /etc/proglog/kafka
           readOnly: true
         {{- end }}
+        {{- with .Values.extraVolumeMounts }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumes:
     - name: tmp
       emptyDir:
@@ -155,12 +162,22 @@ spec:
       {{- include "proglog.tlsVolume" . | nindent 6 }}
     {{- end }}
     {{- if include "proglog.hasPolicy" . }}
+    # One volume, so that the kubelet replaces the policy and its model together.
     - name: acl
-      configMap:
-        name: {{ default $name .Values.acl.existingConfigMap | quote }}
-        items:
-          - key: policy.csv
-            path: policy.csv
+      projected:
+        sources:
+          - configMap:
+              name: {{ default $name .Values.acl.existingConfigMap | quote }}
+              items:
+                - key: policy.csv
+                  path: policy.csv
+          {{- if .Values.acl.model }}
+          - configMap:
+              name: {{ $name }}
+              items:
+                - key: model.conf
+                  path: model.conf
+          {{- end }}
     {{- end }}
     {{- with include "proglog.kafkaUsers" . }}
     - name: kafka-users
@@ -170,6 +187,9 @@ spec:
         items:
           - key: {{ $.Values.kafka.secretKey | default "kafka-users" | quote }}
             path: users
+    {{- end }}
+    {{- with .Values.extraVolumes }}
+    {{- toYaml . | nindent 4 }}
     {{- end }}
 {{- end -}}
 

@@ -51,6 +51,12 @@
 - name: PROGLOG_ADVERTISE_KAFKA_ADDR
   value: $(POD_NAME).{{ include "proglog.podDomain" . }}:{{ .Values.ports.kafka }}
 {{- end }}
+{{- with include "proglog.kafkaExternalAddress" . }}
+- name: PROGLOG_KAFKA_EXTERNAL_PORT
+  value: {{ $.Values.ports.kafkaExternal | quote }}
+- name: PROGLOG_ADVERTISE_KAFKA_EXTERNAL_ADDR
+  value: {{ . }}
+{{- end }}
 {{- if include "proglog.kafkaUsers" . }}
 - name: PROGLOG_KAFKA_USERS_FILE
   value: /etc/proglog/kafka/users
@@ -94,6 +100,10 @@
 {{- if include "proglog.hasPolicy" . }}
 - name: PROGLOG_ACL_POLICY_FILE
   value: /etc/proglog/acl/policy.csv
+{{- end }}
+{{- if .Values.acl.model }}
+- name: PROGLOG_ACL_MODEL_FILE
+  value: /etc/proglog/acl/model.conf
 {{- end }}
 {{- /* With --reuse-values, an upgrade may lack the whole section. */}}
 {{- $archive := default dict .Values.archive }}
@@ -150,7 +160,9 @@ csi:
     csi.cert-manager.io/key-encoding: PKCS8
     csi.cert-manager.io/duration: {{ $tls.duration }}
     csi.cert-manager.io/renew-before: {{ $tls.renewBefore }}
-    csi.cert-manager.io/fs-group: "65532"
+    {{- with include "proglog.userId" . }}
+    csi.cert-manager.io/fs-group: {{ . | quote }}
+    {{- end }}
 {{- else if and (eq $tls.mode "certificates") $tls.shared -}}
 secret:
   secretName: {{ $name }}-tls

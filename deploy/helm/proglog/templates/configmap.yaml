@@ -10,3 +10,6 @@ data:
   policy.csv: |
     {{- . | nindent 4 }}
   {{- end }}
+  {{- with .Values.acl.model }}
+  model.conf: {{ . | quote }}
+  {{- end }}

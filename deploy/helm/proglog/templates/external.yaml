@@ -42,13 +42,24 @@ spec:
       {{- if eq $external.mode "nodePort" }}
       nodePort: {{ add (int $external.nodePort.basePort) $i }}
       {{- end }}
+    {{- with $.Values.ports.kafkaExternal }}
+    - name: kafka
+      port: {{ . }}
+      targetPort: kafka-external
+      {{- if eq $external.mode "nodePort" }}
+      nodePort: {{ add (include "proglog.kafkaBasePort" $) $i }}
+      {{- end }}
+    {{- end }}
 {{- if eq $external.mode "tlsRoute" }}
+{{- $routes := dict $pod $.Values.ports.rpc }}
+{{- with $.Values.ports.kafkaExternal }}{{ $_ := set $routes (printf "%s-kafka" $pod) . }}{{ end }}
+{{- range $route, $port := $routes }}
 ---
 # A GRPCRoute would terminate TLS, and the servers would not see the certificates of clients.
 apiVersion: gateway.networking.k8s.io/{{ $external.tlsRoute.apiVersion }}
 kind: TLSRoute
 metadata:
-  name: {{ $pod }}
+  name: {{ $route }}
   labels: {{- include "proglog.labels" $ | nindent 4 }}
 spec:
   parentRefs:
@@ -60,11 +71,12 @@ spec:
       sectionName: {{ . | quote }}
       {{- end }}
   hostnames:
-    - {{ $pod }}.{{ $external.domain }}
+    - {{ $route }}.{{ $external.domain }}
   rules:
     - backendRefs:
         - name: {{ $pod }}-external
-          port: {{ $.Values.ports.rpc }}
+          port: {{ $port }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -36,6 +36,9 @@ spec:
         {{- if gt (int .Values.ports.kafka) 0 }}
         - port: kafka
         {{- end }}
+        {{- if .Values.ports.kafkaExternal }}
+        - port: kafka-external
+        {{- end }}
     # Probes and Prometheus. This port has only health checks and metrics.
     - ports:
         - port: health

@@ -11,7 +11,7 @@ metadata:
     {{- if eq .Values.externalAccess.mode "metacontroller" }}
     # deploy/metacontroller creates a Service for each pod of a StatefulSet with these annotations.
     service-per-pod-label: statefulset.kubernetes.io/pod-name
-    service-per-pod-ports: "rpc:{{ .Values.ports.rpc }}:{{ ternary .Values.ports.external .Values.ports.rpc (ne "" .Values.externalAccess.domain) }}"
+    service-per-pod-ports: "rpc:{{ .Values.ports.rpc }}:{{ ternary .Values.ports.external .Values.ports.rpc (ne "" .Values.externalAccess.domain) }}{{ with .Values.ports.kafkaExternal }},kafka:{{ . }}:{{ . }}{{ end }}"
     {{- end }}
 spec:
   serviceName: {{ include "proglog.headless" . }}

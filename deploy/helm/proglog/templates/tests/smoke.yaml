@@ -62,7 +62,9 @@ spec:
           csi.cert-manager.io/common-name: {{ .Values.smoke.subject | quote }}
           csi.cert-manager.io/dns-names: {{ include "proglog.fullname" . }}-smoke
           csi.cert-manager.io/key-usages: digital signature,client auth
-          csi.cert-manager.io/fs-group: "65532"
+          {{- with include "proglog.userId" . }}
+          csi.cert-manager.io/fs-group: {{ . | quote }}
+          {{- end }}
       {{- else }}
       secret:
         secretName: {{ default (printf "%s-client" (include "proglog.fullname" .)) .Values.smoke.existingSecret | quote }}
