@@ -91,6 +91,7 @@ describe("an upgrade", needsHelm, () => {
         "persistence.storageClass=fast",
         /storageClass: the default class cannot become fast, .* set/,
       ],
+      ["userId=1000", /userId: 65532 cannot become 1000, .*: set it back/],
       ["cluster.name=other", /cluster\.name: proglog cannot become other, .* set it back/],
       ["fullnameOverride=log", /named proglog, and under the name log .*: set fullnameOverride=pr/],
     ] as const) {

@@ -167,6 +167,7 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 # The user and group of the pods, and the group of their volumes. auto: the platform sets them, as OpenShift does.
+# Cannot be changed later, because the files belong to this user.
 userId: 65532
 
 serviceAccount:

@@ -90,6 +90,11 @@ when an earlier upgrade is stuck at the highest pods.
 {{- if and $values.persistence.storageClass (ne $class $values.persistence.storageClass) -}}
 {{- fail (printf "persistence.storageClass: %s cannot become %s, because a StatefulSet cannot change the class of its claims: set it back, or copy the log to a new release with proglog mirror" (default "the default class" $class) $values.persistence.storageClass) -}}
 {{- end -}}
+{{- $oldUser := dig "spec" "template" "spec" "securityContext" "runAsUser" 0 $old | int -}}
+{{- $user := include "proglog.userId" (index . 0) | int -}}
+{{- if and $oldUser $user (ne $oldUser $user) -}}
+{{- fail (printf "userId: %d cannot become %d, because a server refuses a data directory of another user: set it back, or stop the servers, run chown -R %d on their volumes, and add --set skipClusterGuardsAtRevision=%d" $oldUser $user $user (index . 0).Release.Revision) -}}
+{{- end -}}
 {{- $name := dig "metadata" "annotations" "proglog.dev/cluster-name" $values.cluster.name $old -}}
 {{- if ne $name $values.cluster.name -}}
 {{- fail (printf "cluster.name: %s cannot become %s, because it is in the certificates and in every data directory: set it back" $name $values.cluster.name) -}}
