@@ -69,6 +69,6 @@ export async function judgeObjects(lab: Lab): Promise<Figures> {
  * of the server.
  */
 async function manifestOf(...set: readonly string[]): Promise<string> {
-  const objects = await render({ values: "default", set, kubeVersion: "1.36.3" });
+  const objects = await render({ values: "default", set, kubeVersion: "1.34.3" });
   return objects.map((object) => JSON.stringify(object)).join("\n---\n");
 }

@@ -15,6 +15,10 @@ import { helmProgram, kubectlProgram } from "../support/helm.ts";
  * The lab itself is at 10.77.0.1, machine N at 10.77.0.(10 + N), and its pods are in 10.77.N.0/24.
  */
 const LAB_IP = "10.77.0.1";
+/** The machine whose node ports are used from outside. */
+export const MACHINE_IP = "10.77.0.11";
+/** The network namespace of a host that reaches the machines, but has no route to pods or Services. */
+export const OUTSIDE = "outside";
 const PROXY_PORT = 8001;
 export const DNS_DOMAIN = "cluster.local";
 export const MACHINES = 3;
@@ -79,12 +83,12 @@ export async function until<T>(
 
 export class Lab {
   readonly folder: string;
-  readonly #programs: string;
+  readonly #built: string;
 
   /** `built` is the folder that `build.sh` filled; settings and logs are written to `folder`. */
   constructor(built: string, folder: string) {
     this.folder = folder;
-    this.#programs = join(built, "bin");
+    this.#built = built;
     mkdirSync(this.#at("logs"));
   }
 
@@ -167,10 +171,9 @@ export class Lab {
     await this.kubectl(["wait", "--for=condition=Established", "crd", "--all"]);
   }
 
-  /**
-   * Starts the rest of the control plane and the machines, which get the images of these archives.
-   */
-  async join(images: readonly string[]): Promise<void> {
+  /** Starts the rest of the control plane, and the machines. */
+  async join(): Promise<void> {
+    const images = ["proglog", "pause"].map((name) => join(this.#built, `${name}.tar`));
     this.#connect();
     this.#start(kubectlProgram(), ["proxy", `--port=${PROXY_PORT}`], "kubectl-proxy");
     const admin = this.#at("admin.kubeconfig");
@@ -202,14 +205,18 @@ export class Lab {
     ip("link add lab type bridge");
     ip(`addr add ${LAB_IP}/24 dev lab`);
     ip("link set lab up");
+    const addHost = (name: string, address: string): void => {
+      ip(`netns add ${name}`);
+      ip(`link add ${name} type veth peer name eth0 netns ${name}`);
+      ip(`link set ${name} master lab up`);
+      ip(`-n ${name} link set lo up`);
+      ip(`-n ${name} addr add ${address}/24 dev eth0`);
+      ip(`-n ${name} link set eth0 up`);
+    };
+    addHost(OUTSIDE, "10.77.0.100");
     for (let number = 1; number <= MACHINES; number++) {
       const name = `machine-${number}`;
-      ip(`netns add ${name}`);
-      ip(`link add link-${number} type veth peer name eth0 netns ${name}`);
-      ip(`link set link-${number} master lab up`);
-      ip(`-n ${name} link set lo up`);
-      ip(`-n ${name} addr add 10.77.0.${10 + number}/24 dev eth0`);
-      ip(`-n ${name} link set eth0 up`);
+      addHost(name, `10.77.0.${10 + number}`);
       ip(`-n ${name} route add default via ${LAB_IP}`);
       ip(`route add 10.77.${number}.0/24 via 10.77.0.${10 + number}`);
       for (let other = 1; other <= MACHINES; other++) {
@@ -241,7 +248,7 @@ export class Lab {
   }
 
   get #path(): string {
-    return `${this.#programs}:${process.env["PATH"] ?? ""}`;
+    return `${join(this.#built, "bin")}:${process.env["PATH"] ?? ""}`;
   }
 
   #writeKubeconfig(file: string, address: string, token: string): void {
@@ -284,26 +291,23 @@ export function controlGroups(): string[] {
 /** `restrict_oom_score_adj`: containers in which this runs may lack the right to lower a score. */
 function containerdConfig(folder: string): string {
   const at = (name: string): string => JSON.stringify(join(folder, name));
-  return `version = 3
+  return `version = 2
 root = ${at("containerd")}
 state = ${at("containerd-state")}
 [grpc]
 address = ${at("containerd.sock")}
 [plugins."io.containerd.internal.v1.opt"]
 path = ${at("opt")}
-[plugins."io.containerd.cri.v1.images"]
-snapshotter = "overlayfs"
-[plugins."io.containerd.cri.v1.images".pinned_images]
-sandbox = "${PAUSE_IMAGE}"
-[plugins."io.containerd.cri.v1.runtime"]
+[plugins."io.containerd.grpc.v1.cri"]
+sandbox_image = "${PAUSE_IMAGE}"
 restrict_oom_score_adj = true
 disable_apparmor = true
-[plugins."io.containerd.cri.v1.runtime".cni]
-bin_dirs = ["/usr/lib/cni"]
+[plugins."io.containerd.grpc.v1.cri".cni]
+bin_dir = "/usr/lib/cni"
 conf_dir = ${at("cni")}
-[plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc]
+[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
 runtime_type = "io.containerd.runc.v2"
-[plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc.options]
+[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
 SystemdCgroup = false
 `;
 }

@@ -10,6 +10,15 @@ import { idempotentWriter, type Load } from "../../chaos/load/writers.ts";
 
 const BETWEEN_CALLS_MS = 20;
 
+export interface Served<T> {
+  readonly result: T;
+  readonly acknowledged: number;
+  /** Calls that were rejected, or whose outcome is unknown. */
+  readonly failed: number;
+  /** The longest time without an acknowledgement. */
+  readonly gapMs: number;
+}
+
 export class Clients {
   readonly #history = new History();
   readonly #over = new AbortController();
@@ -35,11 +44,8 @@ export class Clients {
     this.#running.catch(() => undefined);
   }
 
-  /**
-   * The clients' results while `work` ran: acknowledged records, failed calls, and the longest time
-   * without an acknowledgement.
-   */
-  async during<T>(work: () => Promise<T>): Promise<[T, string]> {
+  /** The clients' results while `work` ran. */
+  async during<T>(work: () => Promise<T>): Promise<Served<T>> {
     const { journal } = this.#history;
     const before = journal.acknowledged;
     const failedBefore = journal.refused + journal.unknown;
@@ -48,8 +54,7 @@ export class Clients {
     const gapMs = Math.max(journal.longestGapMs, performance.now() - journal.lastAckMs);
     const acknowledged = journal.acknowledged - before;
     const failed = journal.refused + journal.unknown - failedBefore;
-    const gap = (gapMs / 1_000).toFixed(1);
-    return [result, `${acknowledged} records acknowledged, ${failed} calls failed, gap ${gap} s`];
+    return { result, acknowledged, failed, gapMs };
   }
 
   /**

@@ -1,17 +1,18 @@
 /** The chart as a release in use, with the operations of operators and several failures. */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { mkdirSync, writeFileSync } from "node:fs";
+import { lookup } from "node:dns/promises";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { connect, type ConnectOptions } from "../../../src/clients/node/index.ts";
-import type { Figures } from "../../prove/proof.ts";
 import { root } from "../../support/root.ts";
 import { run } from "../../system/support/mounts.ts";
 import { CHART } from "../support/helm.ts";
-import { DNS_DOMAIN, type Lab, NAMESPACE, type Pod, until } from "./lab.ts";
-import { Clients } from "./load.ts";
+import { DNS_DOMAIN, type Lab, MACHINE_IP, NAMESPACE, type Pod, until } from "./lab.ts";
+import { KAFKA_TOPIC, KAFKA_USER, type KafkaAccess, useKafka } from "./outside.ts";
 
+const MAIN = join(root, "dist", "cli", "main.js");
 const NAME = "proglog";
 /** The chart's default. */
 const SERVERS = 3;
@@ -21,16 +22,35 @@ const SERVERS_MAX = 5;
 const VOLUMES = SERVERS_MAX + 2;
 /** Each server waits for the disruption budget and for its volume. */
 const WAIT = ["--wait", "--timeout", "6m"];
-/** The chart's defaults, and what they require. */
+const UPGRADE = ["upgrade", NAME, CHART, "--reuse-values", "--set"];
+/** The built-in model knows neither a superuser nor patterns, so no client would work without this. */
+const MODEL = `[request_definition]
+r = sub, obj, act
+[policy_definition]
+p = sub, obj, act
+[policy_effect]
+e = some(where (p.eft == allow))
+[matchers]
+m = r.sub == "root" || r.sub == p.sub && keyMatch(r.obj, p.obj) && keyMatch(r.act, p.act)
+`;
+/** The chart's defaults and what they require, and Kafka for clients outside. */
 const VALUES = {
   image: { repository: "localhost/proglog", tag: "test" },
   gossip: { existingSecret: "proglog-gossip" },
   tls: { mode: "secret", existingSecret: "proglog-tls" },
   smoke: { existingSecret: "proglog-root" },
   persistence: { size: "1Gi" },
+  ports: { kafka: 9092, kafkaExternal: 9094 },
+  kafka: { existingSecret: "proglog-kafka" },
+  externalAccess: { mode: "nodePort", nodePort: { host: MACHINE_IP } },
+  acl: { model: MODEL, policy: `p, ${KAFKA_USER}, ${KAFKA_TOPIC}, *` },
+  // Like the ids of OpenShift.
+  userId: 1_000_680_000,
+  extraVolumes: [{ name: "extra", emptyDir: {} }],
+  extraVolumeMounts: [{ name: "extra", mountPath: "/extra" }],
 };
-/** Changed by the rolling update, and kept by every later upgrade. */
-const SETTING = "config.log-level=debug";
+/** The chart's default. */
+const KAFKA_BASE_PORT = 30_940;
 
 /** The parts of `proglog cluster status --json` that the steps look at. */
 interface ClusterStatus {
@@ -43,42 +63,6 @@ interface ClusterStatus {
   }[];
 }
 
-export async function useRelease(lab: Lab): Promise<Figures> {
-  const images = ["proglog", "pause"].map((name) => join(lab.folder, `${name}.tar`));
-  await lab.join(images);
-  const release = new Release(lab);
-  await release.prepare();
-  await step("helm install", () => release.upgrade());
-  const clients = new Clients(release.addresses, release.options);
-  const failures: readonly (readonly [string, () => Promise<string>])[] = [
-    ["rolling update", () => release.roll()],
-    ["scale 3 to 5", () => release.grow()],
-    ["scale 5 to 3", () => release.shrink()],
-    ["drain two machines", () => release.drain()],
-    ["the leader hangs", () => release.hang()],
-    ["a server loses its disk", () => release.loseDisk()],
-    ["delete all pods", () => release.deleteAll()],
-    // As when all machines fail at once: no server shuts down regularly.
-    ["kill all pods", () => release.deleteAll("--force", "--grace-period=0")],
-  ];
-  for (const [name, work] of failures) {
-    await step(name, async () => (await clients.during(work)).join("; "));
-  }
-  const servers = (await lab.pods()).map(({ metadata }) => `dns:${addressOf(metadata.name)}`);
-  const { records, operations } = await clients.end(servers);
-  await step("helm uninstall, install, test", () => release.reinstall());
-  return { steps: failures.length + 2, records, operations };
-
-  async function step(name: string, work: () => Promise<string>): Promise<void> {
-    const begun = performance.now();
-    const found = await work().catch((cause: unknown) => {
-      throw new Error(`failed: ${name}`, { cause });
-    });
-    const seconds = Math.round((performance.now() - begun) / 1_000);
-    process.stdout.write(`${name}: ${seconds} s; ${found}\n`);
-  }
-}
-
 /**
  * Pods are addressed directly, because the lab itself has no kube-proxy. Clients in the cluster use
  * the Service.
@@ -87,10 +71,11 @@ function addressOf(pod: string): string {
   return `${pod}.${NAME}-headless.${NAMESPACE}.svc.${DNS_DOMAIN}:8400`;
 }
 
-class Release {
+export class Release {
   readonly #lab: Lab;
   readonly #values: string;
   readonly #certificates: string;
+  readonly #password = randomBytes(16).toString("hex");
   readonly addresses: string = podNames(SERVERS).map(addressOf).join(",");
 
   constructor(lab: Lab) {
@@ -114,7 +99,8 @@ class Release {
     const service = `${NAME}.${NAMESPACE}.svc`;
     for (const pod of podNames(SERVERS_MAX)) {
       const own = `${pod}.${NAME}-headless.${NAMESPACE}.svc.${DNS_DOMAIN}`;
-      const hosts = [own, service, `${service}.${DNS_DOMAIN}`].flatMap((host) => ["--host", host]);
+      const names = [own, service, `${service}.${DNS_DOMAIN}`, MACHINE_IP];
+      const hosts = names.flatMap((host) => ["--host", host]);
       await certs("issue", "--kind", "peer", "--name", pod, "--cluster-name", "proglog", ...hosts);
     }
     await certs("issue", "--kind", "client", "--name", "root");
@@ -133,18 +119,42 @@ class Release {
     await secret("proglog-tls", authority, ...peers);
     const own = [file("tls.crt", "root.pem"), file("tls.key", "root-key.pem")];
     await secret("proglog-root", authority, ...own);
+    const user = await this.#lab.command(
+      process.execPath,
+      [MAIN, "kafka-user", KAFKA_USER],
+      this.#password,
+    );
+    await secret("proglog-kafka", `--from-literal=kafka-users=${user.stdout}`);
   }
 
-  async upgrade(set = "", servers = SERVERS): Promise<string> {
-    const chart = ["upgrade", "--install", NAME, CHART, "--values", this.#values, "--set", set];
-    await this.#lab.helm([...chart, ...WAIT]);
-    const pods = await this.#untilReady(servers);
+  async install(): Promise<string> {
+    await this.#lab.helm(["install", NAME, CHART, "--values", this.#values, ...WAIT]);
+    const pods = await this.#untilReady(SERVERS);
     return `on ${new Set(pods.map(({ spec }) => spec.nodeName)).size} machines`;
+  }
+
+  /** The address of each single server, once DNS no longer has that of its former pod. */
+  async servers(): Promise<string[]> {
+    for (const { metadata, status } of await this.#untilReady(SERVERS)) {
+      const [host = ""] = addressOf(metadata.name).split(":");
+      await until(
+        `DNS knows ${host}`,
+        async () => (await lookup(host, 4)).address === status.podIP,
+      );
+    }
+    return podNames(SERVERS).map((pod) => `dns:${addressOf(pod)}`);
   }
 
   async roll(): Promise<string> {
     const before = await this.#lab.pods();
-    const fewest = await this.#fewestReady(() => this.upgrade(SETTING));
+    const set = "config.log-level=debug";
+    const fewest = await this.#fewestReady(() => this.#upgrade(set));
+    const server = join("/proc", String(processOf(`${NAME}-0`)));
+    assert.match(
+      readFileSync(join(server, "status"), "utf8"),
+      new RegExp(`^Uid:\\s${VALUES.userId}\\s`, "m"),
+    );
+    assert.match(readFileSync(join(server, "mountinfo"), "utf8"), / \/extra /);
     assert.deepEqual(common(before, await this.#lab.pods()), [], "every pod was replaced");
     assert.ok(fewest >= SERVERS - 1, `${fewest} servers were ready at one time`);
     return `never fewer than ${fewest} ready`;
@@ -152,8 +162,8 @@ class Release {
 
   async grow(): Promise<string> {
     const before = await this.#lab.pods();
-    const more = `${SETTING},replicas=5,cluster.bootstrapExpect=${SERVERS}`;
-    const fewest = await this.#fewestReady(() => this.upgrade(more, 5));
+    const more = `replicas=5,cluster.bootstrapExpect=${SERVERS}`;
+    const fewest = await this.#fewestReady(() => this.#upgrade(more, 5));
     await this.#untilVoters(5);
     const left = common(before, await this.#lab.pods());
     assert.equal(left.length, SERVERS, "the first three were not changed");
@@ -161,21 +171,61 @@ class Release {
     return "the first 3 pods were not changed";
   }
 
+  /** In the way of the chart's README. Before each removal, the chart must refuse the upgrade. */
   async shrink(): Promise<string> {
+    // The longest pause is that of removing the leader.
+    await this.#proglog("cluster", "transfer-leader", "--to", `${NAME}-4`, ...this.#access);
     for (const pod of podNames(5).slice(SERVERS).reverse()) {
+      await this.#refuses(
+        "replicas=3",
+        new RegExp(`Not removed: .*${pod}.* Run proglog cluster remove`),
+      );
       await this.#proglog("cluster", "remove", pod, ...this.#access);
     }
     await this.#untilVoters(SERVERS);
-    const exitCode = await until("a removed server ends", async () => {
-      const removed = (await this.#lab.pods()).find(({ metadata }) => metadata.name.endsWith("-4"));
-      const { state, lastState } = removed?.status.containerStatuses?.[0] ?? {};
-      return (state?.terminated ?? lastState?.terminated)?.exitCode;
-    });
-    assert.equal(exitCode, 77);
-    await this.upgrade(SETTING);
+    for (const pod of podNames(5).slice(SERVERS)) {
+      const exitCode = await until("a removed server ends", async () => {
+        const removed = (await this.#lab.pods()).find(({ metadata }) => metadata.name === pod);
+        const { state, lastState } = removed?.status.containerStatuses?.[0] ?? {};
+        return (state?.terminated ?? lastState?.terminated)?.exitCode;
+      });
+      assert.equal(exitCode, 77);
+    }
+    await this.#upgrade("replicas=3");
     await this.#lab.kubectl(["delete", `pvc/data-${NAME}-3`, `pvc/data-${NAME}-4`]);
     await this.#untilVoters(SERVERS);
-    return "the removed servers ended with 77";
+    return "replicas=3 was refused until both servers were removed";
+  }
+
+  /** The lowest pod is down, because no machine accepts it. Kubernetes would restart the others. */
+  async upgradeWhileDown(): Promise<string> {
+    const setting = "config.access-log=errors";
+    const machines = ["--selector", "kubernetes.io/os"];
+    await this.#lab.kubectl(["cordon", ...machines]);
+    await this.#lab.kubectl(["delete", "pod", `${NAME}-0`]);
+    const before = (await this.#lab.pods()).filter(isReady);
+    const said = await this.#refuses(setting, /Not ready: proglog-0\. /);
+    const [override = ""] = /skipClusterGuardsAtRevision=\d+/.exec(said) ?? [];
+    await this.#lab.helm([...UPGRADE, `${setting},${override}`, "--dry-run=server"]);
+    await this.#lab.kubectl(["uncordon", ...machines]);
+    assert.equal(common(before, await this.#untilReady(SERVERS)).length, SERVERS - 1);
+    return `refused, and a dry run with ${override} was accepted`;
+  }
+
+  /** The leader is killed and its pod deleted, while Kafka clients outside produce and consume. */
+  async serveKafka(): Promise<string> {
+    await this.#proglog("topic", "create", KAFKA_TOPIC, ...this.#access);
+    const access: KafkaAccess = {
+      brokers: podNames(SERVERS).map((_, at) => `${MACHINE_IP}:${KAFKA_BASE_PORT + at}`),
+      caFile: join(this.#certificates, "ca.pem"),
+      password: this.#password,
+    };
+    return useKafka(this.#lab, access, async () => {
+      const { leader } = await this.#status();
+      process.kill(processOf(leader), "SIGKILL");
+      await this.#lab.kubectl(["delete", "pod", leader, "--force", "--grace-period=0"]);
+      await this.#untilReady(SERVERS);
+    });
   }
 
   /** Two machines at once: the disruption budget makes the second one wait. */
@@ -248,19 +298,33 @@ class Release {
     const before = (await this.#status()).next;
     await this.#lab.helm(["uninstall", NAME, "--wait"]);
     await until("the pods are gone", async () => (await this.#lab.pods()).length === 0);
-    await this.upgrade();
-    for (const pod of podNames(SERVERS)) {
-      await using client = connect(`dns:${addressOf(pod)}`, this.options);
+    await this.install();
+    for (const server of await this.servers()) {
+      await using client = connect(server, this.options);
       const { lowest, next } = await client.offsets();
-      assert.deepEqual([lowest, next >= before], [0, true], `${pod} ends at ${next}`);
+      assert.deepEqual([lowest, next >= before], [0, true], `${server} ends at ${next}`);
     }
     await this.#lab.helm(["test", NAME, "--timeout", "3m"]);
     return `${before} records are still there`;
   }
 
+  async #upgrade(set: string, servers = SERVERS): Promise<void> {
+    await this.#lab.helm([...UPGRADE, set, ...WAIT]);
+    await this.#untilReady(servers);
+  }
+
+  /** Returns the chart's message, after checking that the StatefulSet is unchanged. */
+  async #refuses(set: string, message: RegExp): Promise<string> {
+    const get = ["get", "statefulset", NAME, "--output=jsonpath={.metadata.generation}"];
+    const before = (await this.#lab.kubectl(get)).stdout;
+    const said = await this.#lab.helm([...UPGRADE, set]).catch(String);
+    assert.match(said, message);
+    assert.equal((await this.#lab.kubectl(get)).stdout, before);
+    return said;
+  }
+
   #proglog(...args: readonly string[]): Promise<string> {
-    const main = join(root, "dist", "cli", "main.js");
-    return this.#lab.command(process.execPath, [main, ...args]).then(({ stdout }) => stdout);
+    return this.#lab.command(process.execPath, [MAIN, ...args]).then(({ stdout }) => stdout);
   }
 
   /** For commands that talk to the servers. */
