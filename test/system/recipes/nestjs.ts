@@ -21,12 +21,12 @@ const TSCONFIG = {
     isolatedModules: true,
     strict: true,
     skipLibCheck: true,
-    rootDir: "app",
+    rootDir: "src",
     outDir: "dist",
     types: ["node"],
     typeRoots: [join(root, "node_modules", "@types")],
   },
-  include: ["app"],
+  include: ["src"],
 };
 
 /**
@@ -61,7 +61,7 @@ export async function checkNestjs(t: TestContext): Promise<void> {
   runProgram(process.execPath, [tsc, "-p", "."], { cwd });
 
   await t.test("the test of the page passes", () => {
-    const vitest = ["node_modules/vitest/vitest.mjs", "run", "--dir=app", "--testTimeout=60000"];
+    const vitest = ["node_modules/vitest/vitest.mjs", "run", "--dir=src", "--testTimeout=60000"];
     const output = runProgram(process.execPath, vitest, { cwd, env: { NO_COLOR: "1" } });
     assert.match(output, /Tests +1 passed/);
   });
