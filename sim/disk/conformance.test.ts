@@ -2,13 +2,17 @@
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, sep } from "node:path";
 import { describe, test } from "node:test";
 import { AssertionError, seededRandom } from "../../src/base/index.ts";
 import { overlayDisk, realDisk, type Disk, type DiskFile } from "../../src/storage/log/index.ts";
-import { FaultDisk } from "./index.ts";
+import { windowsDisk } from "../../src/storage/log/disk/windows-disk.ts";
+import { exceptOnWindows } from "../../test/support/require.ts";
+import { FaultDisk, withWindowsRules } from "./index.ts";
 
 type Subject = (work: (disk: Disk, directory: string) => Promise<void>) => Promise<void>;
+
+const DATA = `${sep}data`;
 
 /** The subject without directories. */
 const FLAT = "a disk over one that is only read";
@@ -26,15 +30,21 @@ const SUBJECTS: Readonly<Record<string, Subject>> = {
   },
   [FLAT]: async (work) => {
     const below = new FaultDisk({ random: seededRandom(1) });
-    await below.makeDirectory("/data");
+    await below.makeDirectory(DATA);
     below.onCall = ({ kind }) => assert.ok(READS.has(kind), `${kind} reached the disk below`);
-    await work(overlayDisk(below), "/data");
+    await work(overlayDisk(below), DATA);
+    assert.deepEqual(below.openFiles, [], "every file is closed");
+  },
+  "the disk for Windows, over the rules of Windows": async (work) => {
+    const below = new FaultDisk({ random: seededRandom(1) });
+    await below.makeDirectory(DATA);
+    await work(windowsDisk(withWindowsRules(below)), DATA);
     assert.deepEqual(below.openFiles, [], "every file is closed");
   },
   "the disk in memory": async (work) => {
     const disk = new FaultDisk({ random: seededRandom(1) });
-    await disk.makeDirectory("/data");
-    await work(disk, "/data");
+    await disk.makeDirectory(DATA);
+    await work(disk, DATA);
     assert.deepEqual(disk.openFiles, [], "every file is closed");
   },
 };
@@ -192,7 +202,8 @@ for (const [name, subject] of Object.entries(SUBJECTS)) {
         assert.deepEqual((await disk.list(directory)).sort(), ["a", "moved"]);
       }));
 
-    test("errors have the codes of the operating system", () =>
+    const hasCodes = name === "the real disk" ? exceptOnWindows("error codes of POSIX") : {};
+    test("errors have the codes of the operating system", hasCodes, () =>
       subject(async (disk, directory) => {
         const file = join(directory, "file");
         const missing = join(directory, "missing");
@@ -215,7 +226,8 @@ for (const [name, subject] of Object.entries(SUBJECTS)) {
         await rejects(disk.syncDirectory(missing), "ENOENT");
         await rejects(disk.free(missing), "ENOENT");
         await rejects(disk.unlink(directory).catch(asIsDirectory), "EISDIR");
-      }));
+      }),
+    );
   });
 }
 

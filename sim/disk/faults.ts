@@ -34,6 +34,7 @@ const MESSAGES = {
   EACCES: "permission denied",
   EAGAIN: "resource temporarily unavailable",
   EBADF: "bad file descriptor",
+  EBUSY: "resource busy or locked",
   EEXIST: "file already exists",
   EINVAL: "invalid argument",
   EIO: "i/o error",
@@ -45,6 +46,7 @@ const MESSAGES = {
   ENOSPC: "no space left on device",
   ENOTDIR: "not a directory",
   ENOTEMPTY: "directory not empty",
+  EPERM: "operation not permitted",
   EROFS: "read-only file system",
 } as const;
 

@@ -31,3 +31,4 @@ export { FaultDisk, type FaultDiskOptions } from "./fault-disk.ts";
 export type { CrashOptions } from "./crash.ts";
 export { diskError, type DiskCallKind, type DiskErrorCode, type Injection } from "./faults.ts";
 export type { Side } from "./medium.ts";
+export { withWindowsRules } from "./windows-rules.ts";

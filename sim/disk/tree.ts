@@ -235,5 +235,5 @@ function setName(names: Map<string, Node>, name: string, node: Node | undefined)
 }
 
 function partsOf(path: string): string[] {
-  return path.split("/").filter((part) => part !== "" && part !== ".");
+  return path.split(/[/\\]/).filter((part) => part !== "" && part !== ".");
 }

@@ -70,7 +70,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "clients/core",
   ],
   "clients/browser": ["base", "api/methods", "clients/core"],
-  "clients/test-server": ["base", "agent", "clients/node"],
+  "clients/test-server": ["base", "storage/log", "agent", "clients/node"],
   console: ["base", "clients/browser"],
   cli: [
     "base",

@@ -32,3 +32,8 @@ export function commandExists(name: string): boolean {
 export function isRoot(): boolean {
   return process.getuid?.() === 0;
 }
+
+/** Options for a test of something that Windows does not have. It is skipped there, also in CI. */
+export function exceptOnWindows(lacking: string): { skip?: string } {
+  return process.platform === "win32" ? { skip: `Windows has no ${lacking}` } : {};
+}

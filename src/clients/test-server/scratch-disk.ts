@@ -1,8 +1,5 @@
 import * as fs from "node:fs";
-import type { AgentOptions } from "#agent";
-
-type Disk = NonNullable<AgentOptions["disk"]>;
-type DiskFile = Awaited<ReturnType<Disk["open"]>>;
+import { type Disk, type DiskFile, withPosixRules } from "#storage/log";
 
 const FLAGS = { read: "r", write: "r+", create: "wx+", replace: "w+" } as const;
 
@@ -15,7 +12,7 @@ function attempt<T>(call: () => T): Promise<T> {
  * The disk for a temporary directory that no server opens again after this process: real files, without fsync and
  * without the thread pool. A `reset` and each step of `advance` would otherwise wait mostly for these two.
  */
-export const scratchDisk: Disk = {
+export const scratchDisk: Disk = withPosixRules({
   open: (path, mode) => attempt(() => fileOf(fs.openSync(path, FLAGS[mode]))),
   list: (directory) => attempt(() => fs.readdirSync(directory)),
   makeDirectory: (directory) => attempt(() => void fs.mkdirSync(directory, { recursive: true })),
@@ -24,7 +21,7 @@ export const scratchDisk: Disk = {
   syncDirectory: () => Promise.resolve(),
   free: (directory) =>
     attempt(() => fs.statfsSync(directory)).then(({ bavail, bsize }) => bavail * bsize),
-};
+});
 
 function fileOf(descriptor: number): DiskFile {
   let closed: Promise<void> | undefined;

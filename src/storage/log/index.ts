@@ -74,7 +74,7 @@ export {
   openDataDirectory,
 } from "./directory/data-directory.ts";
 export { diskFull, isDiskFull } from "./disk/disk-errors.ts";
-export type { Disk, DiskFile, DurableWriter } from "./disk/disk.ts";
+export { callsOf, type Disk, type DiskFile, type DurableWriter } from "./disk/disk.ts";
 export { overlayDisk } from "./disk/overlay-disk.ts";
 export {
   giveToOwner,
@@ -83,6 +83,7 @@ export {
   syncDirectory,
   syncDirectorySync,
 } from "./disk/real-disk.ts";
+export { withPosixRules } from "./disk/windows-disk.ts";
 export {
   type CompactionStep,
   decodeCompaction,

@@ -174,6 +174,10 @@ export const replacementSyncBytes: number = 4 * MiB;
 /** The part of a deleted segment that is given back to the file system at once. */
 export const freedStepBytes: number = 1 * MiB;
 
+/** On Windows: how long a call is repeated while another program holds its file, and the pause between attempts. */
+export const heldFileWaitMs = 5_000;
+export const heldFilePauseMs = 20;
+
 /** The path of a Unix socket: 104 bytes on macOS, 108 on Linux, with a terminating zero. */
 export const socketPathBytesMax = 103;
 

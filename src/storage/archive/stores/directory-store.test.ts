@@ -87,6 +87,18 @@ describe("a directory as a store", () => {
     assert.deepEqual(fs.readdirSync(root), ["packs"]);
   });
 
+  test("an object is replaced while it is being read, on Windows after the read", async (t) => {
+    const store = openStore(makeFolder(t), { env });
+    await store.put("packs/a", text("old"));
+    for await (const chunk of (await store.get("packs/a"))?.chunks ?? []) {
+      const put = store.put("packs/a", text("new"));
+      await (process.platform === "win32" ? assert.rejects(put, { code: "UNAVAILABLE" }) : put);
+      assert.equal(Buffer.from(chunk).toString(), "old");
+    }
+    await store.put("packs/a", text("new"));
+    assert.equal(String(await read(store, "packs/a")), "new");
+  });
+
   test("a full disk needs an operator, and an I/O error may pass", () => {
     const codeFor = (code: string): unknown =>
       (

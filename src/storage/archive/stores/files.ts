@@ -34,6 +34,11 @@ export function fileError(location: string, cause: unknown): unknown {
     const message = `the disk of ${location} is full (${reason}). Free space there, or use another place`;
     return new ProglogError("RESOURCE_EXHAUSTED", message, { cause });
   }
+  // Windows also refuses to replace a file that is being read, and to open one that is being deleted.
+  if (errno === "EPERM" && process.platform === "win32") {
+    const message = `${location} failed: a file is in use, or permission is denied (${reason})`;
+    return new ProglogError("UNAVAILABLE", message, { cause });
+  }
   const words = NEEDS_OPERATOR[errno];
   return words === undefined
     ? new ProglogError("UNAVAILABLE", `${location} failed: ${reason}`, { cause })

@@ -1,6 +1,16 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { chmod, mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
+import {
+  chmod,
+  mkdir,
+  mkdtemp,
+  readdir,
+  readFile,
+  rename,
+  rm,
+  stat,
+  writeFile,
+} from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -8,6 +18,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { FaultDisk } from "../../../../sim/disk/index.ts";
 import type { CrashOptions } from "../../../../sim/disk/index.ts";
+import { exceptOnWindows } from "../../../../test/support/require.ts";
 import { ProglogError, seededRandom } from "#base";
 import type { ErrorCode } from "#base";
 import { directoryState, openDataDirectory } from "./data-directory.ts";
@@ -212,10 +223,20 @@ test("a file in place of a directory is named in the error", () =>
     await assert.rejects(openDataDirectory(parent), expected);
   }));
 
+test("a directory on a drive that does not exist is named in the error", async () => {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  disk.inject({ always: true }, { error: "ENOENT" });
+  disk.onCall = () => assert.ok(disk.callCount < 100, "the search for a parent ends");
+  const expected = refusal("CONFIGURATION", "/srv/data", "does not exist");
+  await assert.rejects(openDataDirectory("/srv/data", { disk }), expected);
+});
+
 test("a directory in place of meta.json is refused with `CONFIGURATION`", () =>
   withDirectory(async (path) => {
     await mkdir(join(path, "meta.json"));
-    await assert.rejects(openDataDirectory(path), refusal("CONFIGURATION", path));
+    // Windows opens a directory like an empty file.
+    const code = process.platform === "win32" ? "UNSUPPORTED_FORMAT" : "CONFIGURATION";
+    await assert.rejects(openDataDirectory(path), refusal(code, path));
   }));
 
 test("a read-only directory is named in the error, new or not", async (t) => {
@@ -253,39 +274,47 @@ async function withoutRights(work: () => Promise<void>): Promise<void> {
   }
 }
 
-test("a directory without permissions is named in the error", async () => {
-  await withDirectory(async (parent) => {
-    const path = join(parent, "data");
-    await mkdir(path, { mode: 0o000 });
-    await chmod(parent, 0o755);
-    await withoutRights(async () => {
-      await assert.rejects(openDataDirectory(path), refusal("CONFIGURATION", path, "permission"));
+test(
+  "a directory without permissions is named in the error",
+  exceptOnWindows("file modes"),
+  async () => {
+    await withDirectory(async (parent) => {
+      const path = join(parent, "data");
+      await mkdir(path, { mode: 0o000 });
+      await chmod(parent, 0o755);
+      await withoutRights(async () => {
+        await assert.rejects(openDataDirectory(path), refusal("CONFIGURATION", path, "permission"));
+      });
     });
-  });
-});
+  },
+);
 
-test("a reader without write permission uses no lock, but is refused while a server runs", async () => {
-  await withDirectory(async (parent) => {
-    const path = join(parent, "data");
-    const server = await openFinished(path, {});
-    await chmod(parent, 0o755);
-    for (const name of ["", "meta.json", "logs", "logs/default"]) {
-      await chmod(join(path, name), name === "meta.json" ? 0o444 : 0o555);
-    }
-    const read = (): Promise<DataDirectory> =>
-      openDataDirectory(path, { readOnly: true, offline: true });
-    const refused = refusal("LOCKED", path, String(process.pid));
-    await withoutRights(() => assert.rejects(read(), refused));
-    await server.close();
-    await withoutRights(async () => {
+test(
+  "a reader without write permission uses no lock, but is refused while a server runs",
+  exceptOnWindows("file modes"),
+  async () => {
+    await withDirectory(async (parent) => {
+      const path = join(parent, "data");
+      const server = await openFinished(path, {});
+      await chmod(parent, 0o755);
+      for (const name of ["", "meta.json", "logs", "logs/default"]) {
+        await chmod(join(path, name), name === "meta.json" ? 0o444 : 0o555);
+      }
+      const read = (): Promise<DataDirectory> =>
+        openDataDirectory(path, { readOnly: true, offline: true });
+      const refused = refusal("LOCKED", path, String(process.pid));
+      await withoutRights(() => assert.rejects(read(), refused));
+      await server.close();
+      await withoutRights(async () => {
+        await using data = await read();
+        assert.equal(data.isLocked, false);
+      });
+      await chmod(path, 0o755);
       await using data = await read();
-      assert.equal(data.isLocked, false);
+      assert.equal(data.isLocked, true);
     });
-    await chmod(path, 0o755);
-    await using data = await read();
-    assert.equal(data.isLocked, true);
-  });
-});
+  },
+);
 
 for (const code of ["EACCES", "EROFS"] as const) {
   test(`after ${code} from any call, the error names the directory`, async () => {
@@ -436,4 +465,23 @@ test("a restore changes nothing in a directory that is not empty", () =>
     await rm(join(path, "notes.txt"));
     await (await openFinished(path, { restores: true })).close();
     await assert.rejects(restore(), refusal("CONFIGURATION", "the log of a server"));
+  }));
+
+test("a start moves back the files that a rename on Windows had moved aside", () =>
+  withDirectory(async (path) => {
+    const first = await openDataDirectory(path);
+    await first.finishFirstStart();
+    await first.close();
+    const log = first.logDirectory("default");
+    await rename(join(path, "meta.json"), join(path, "meta.json.proglog-aside"));
+    const names = ["a.proglog-aside", "b.proglog-aside", "b", "1-2.proglog-deleted"];
+    for (const name of names) await writeFile(join(log, name), name);
+    assert.equal(await directoryState(path), "used");
+    for (const readOnly of [true, false]) {
+      assert.equal((await readdir(log)).length, names.length);
+      await using opened = await openDataDirectory(path, { readOnly });
+      assert.deepEqual(opened.meta, first.meta);
+      assert.deepEqual((await opened.disk.list(log)).sort(), ["a", "b"]);
+    }
+    assert.equal(await readFile(join(log, "b"), "utf8"), "b");
   }));

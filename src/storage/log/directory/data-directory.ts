@@ -7,6 +7,7 @@ import { directoryError } from "../disk/disk-errors.ts";
 import type { Disk } from "../disk/disk.ts";
 import { overlayDisk } from "../disk/overlay-disk.ts";
 import { ownersDisk, realDisk } from "../disk/real-disk.ts";
+import { ASIDE, finishRenames } from "../disk/windows-disk.ts";
 import {
   decodeMeta,
   encodeMeta,
@@ -140,10 +141,13 @@ export async function openDataDirectory(
     }
     const lock = isReal ? await take(directory, readOnly) : undefined;
     try {
+      const log = join(directory, LOGS, DEFAULT_LOG);
+      if (isReal) await finishRenames(disk, directory);
+      if (inside.includes(log)) await finishRenames(disk, log);
       const identity = await (options.restores === true
         ? beginRestore(disk, directory, options)
         : identify(disk, directory, options));
-      await disk.makeDirectory(join(directory, LOGS, DEFAULT_LOG));
+      await disk.makeDirectory(log);
       // Also if everything exists: a process that was killed may have created it without an fsync.
       await disk.syncDirectory(join(directory, LOGS));
       await disk.syncDirectory(directory);
@@ -170,7 +174,12 @@ export async function directoryState(
 ): Promise<"none" | "incomplete" | "unnamed" | "used"> {
   try {
     const names = await disk.list(directory);
-    if (!names.includes(META_FILE)) return names.includes(UNFINISHED_META_FILE) ? "used" : "none";
+    if (!names.includes(META_FILE)) {
+      const hasIdentity = names.some(
+        (name) => name === UNFINISHED_META_FILE || name.endsWith(ASIDE),
+      );
+      return hasIdentity ? "used" : "none";
+    }
     if (await hasIncompleteRestore(disk, directory)) return "incomplete";
     return names.includes(UNNAMED_FILE) ? "unnamed" : "used";
   } catch (error) {
@@ -219,6 +228,8 @@ async function makeDurably(disk: Disk, directory: string): Promise<void> {
   let there = directory;
   while (!(await isThere(disk, there, there === directory))) {
     missing.unshift(there);
+    // On Windows, the root can be missing: a drive or a share.
+    if (there === dirname(there)) break;
     there = dirname(there);
   }
   await disk.syncDirectory(dirname(there)).catch((error: unknown) => {

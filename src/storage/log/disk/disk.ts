@@ -13,7 +13,9 @@ export interface Disk {
   list(directory: string): Promise<string[]>;
   /** Creates a directory with its parents. No error if it exists. */
   makeDirectory(directory: string): Promise<void>;
+  /** Replaces `to` atomically. If that file is open, it keeps its content until it is closed. */
   rename(from: string, to: string): Promise<void>;
+  /** The name is free at once. An open file keeps its content until it is closed. */
   unlink(path: string): Promise<void>;
   /** Makes the names in a directory durable, after files were created, renamed or removed. */
   syncDirectory(directory: string): Promise<void>;

@@ -2,13 +2,13 @@
 import assert from "node:assert/strict";
 import { execFile, spawnSync } from "node:child_process";
 import { closeSync, fsyncSync, openSync } from "node:fs";
-import { chmod, mkdtemp, readFile, rename, rm, stat, symlink, writeFile } from "node:fs/promises";
+import { chmod, mkdtemp, readFile, rm, stat, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { skipUnless } from "../../../../test/support/require.ts";
+import { exceptOnWindows, skipUnless } from "../../../../test/support/require.ts";
 import {
   freeBytesOf,
   hasDurableOverwrites,
@@ -37,14 +37,18 @@ async function write(line: string, path: string): Promise<string> {
   return stdout.trim();
 }
 
-test("after a short write the rest is written, and its error is returned", () =>
-  withDirectory(async (directory) => {
-    // The kernel writes up to the limit and returns the count; only the next write fails.
-    const path = join(directory, "file");
-    assert.equal(await write(`ulimit -f 8; exec "$@"`, path), "EFBIG");
-    const { size } = await stat(path);
-    assert.equal(size > 0 && size < 20_000, true, `${size} bytes were written`);
-  }));
+test(
+  "after a short write the rest is written, and its error is returned",
+  exceptOnWindows("limit for the size of files"),
+  () =>
+    withDirectory(async (directory) => {
+      // The kernel writes up to the limit and returns the count; only the next write fails.
+      const path = join(directory, "file");
+      assert.equal(await write(`ulimit -f 8; exec "$@"`, path), "EFBIG");
+      const { size } = await stat(path);
+      assert.equal(size > 0 && size < 20_000, true, `${size} bytes were written`);
+    }),
+);
 
 /**
  * Mounts a file system of 16 KiB on a folder. Used in a separate namespace, so that the mount
@@ -72,26 +76,30 @@ test("errors name the system call and the path", () =>
     await assert.rejects(realDisk.open(path, "read"), { code: "ENOENT", syscall: "open", path });
   }));
 
-test("a symbolic link is never opened in place of a file, and its target is unchanged", () =>
-  withDirectory(async (directory) => {
-    const target = join(directory, "target");
-    const link = join(directory, "link");
-    await writeFile(target, "of another");
-    await symlink(target, link);
-    for (const disk of [realDisk, ownersDisk]) {
-      for (const mode of ["read", "write", "replace"] as const) {
-        const expected = { code: "CONFIGURATION", message: /link is a symbolic link: / };
-        await assert.rejects(disk.open(link, mode), expected);
+test(
+  "a symbolic link is never opened in place of a file, and its target is unchanged",
+  exceptOnWindows("O_NOFOLLOW"),
+  () =>
+    withDirectory(async (directory) => {
+      const target = join(directory, "target");
+      const link = join(directory, "link");
+      await writeFile(target, "of another");
+      await symlink(target, link);
+      for (const disk of [realDisk, ownersDisk]) {
+        for (const mode of ["read", "write", "replace"] as const) {
+          const expected = { code: "CONFIGURATION", message: /link is a symbolic link: / };
+          await assert.rejects(disk.open(link, mode), expected);
+        }
+        await assert.rejects(disk.open(link, "create"), { code: "EEXIST" });
       }
-      await assert.rejects(disk.open(link, "create"), { code: "EEXIST" });
-    }
-    assert.equal(await readFile(target, "utf8"), "of another");
-    // A loop in the path returns the error of the operating system.
-    await symlink("loop", join(directory, "loop"));
-    await assert.rejects(realDisk.open(join(directory, "loop", "x"), "read"), { code: "ELOOP" });
-  }));
+      assert.equal(await readFile(target, "utf8"), "of another");
+      // A loop in the path returns the error of the operating system.
+      await symlink("loop", join(directory, "loop"));
+      await assert.rejects(realDisk.open(join(directory, "loop", "x"), "read"), { code: "ELOOP" });
+    }),
+);
 
-test("files are accessible only to the owner and the group", () =>
+test("files are accessible only to the owner and the group", exceptOnWindows("file modes"), () =>
   withDirectory(async (directory) => {
     const inner = join(directory, "inner");
     await realDisk.makeDirectory(inner);
@@ -100,7 +108,8 @@ test("files are accessible only to the owner and the group", () =>
     assert.equal((await stat(inner)).mode & 0o007, 0);
     assert.equal((await stat(join(inner, "file"))).mode & 0o007, 0);
     await chmod(inner, 0o700);
-  }));
+  }),
+);
 
 test("a file system without directory fsync is usable; one whose fsync fails is not", async () => {
   // The kernel returns EINVAL for directories of /proc, as for shared folders of VirtualBox.
@@ -146,7 +155,8 @@ test("directories are created with their parents, and errors are returned", () =
     assert.deepEqual(await realDisk.list(join(directory, "a", "b")), ["c"]);
     await writeFile(join(directory, "file"), "");
     await assert.rejects(realDisk.makeDirectory(join(directory, "file")), { code: "EEXIST" });
-    await assert.rejects(realDisk.makeDirectory(join(directory, "file", "x")), { code: "ENOTDIR" });
+    const code = process.platform === "win32" ? "EEXIST" : "ENOTDIR";
+    await assert.rejects(realDisk.makeDirectory(join(directory, "file", "x")), { code });
     if (process.platform !== "linux") return;
     // Node's own `recursive` option never returns here.
     await assert.rejects(realDisk.makeDirectory("/proc/nothing/here"), { code: "ENOENT" });
@@ -180,7 +190,7 @@ test("a file whose name belongs to another one is not opened for durable writes"
     const path = join(directory, "file");
     const file = await realDisk.open(path, "create");
     await writeFile(`${path}.next`, "");
-    await rename(`${path}.next`, path);
+    await realDisk.rename(`${path}.next`, path);
     assert.equal(await file.openDurable?.(), undefined);
     await file.close();
   }));

@@ -4,6 +4,7 @@ import { promisify } from "node:util";
 import { assert } from "#base";
 import { symbolicLinkError } from "./disk-errors.ts";
 import type { Disk, DiskFile, DurableWriter } from "./disk.ts";
+import { withPosixRules } from "./windows-disk.ts";
 
 /**
  * The disk of the operating system. It uses Node's callback API, which needs about a quarter less
@@ -36,11 +37,7 @@ const LINK_ERRORS: readonly unknown[] = ["ELOOP", "EMLINK", "EFTYPE"];
 const FILE_MODE = 0o640;
 const DIRECTORY_MODE = 0o750;
 
-/**
- * Throws `CONFIGURATION` for a symbolic link in place of a file, and otherwise the errors of the
- * operating system.
- */
-export const realDisk: Disk = {
+const systemDisk: Disk = {
   async open(path, mode) {
     return new RealFile(path, await openFile(path, mode), mode !== "read");
   },
@@ -57,12 +54,18 @@ export const realDisk: Disk = {
 };
 
 /**
+ * Throws `CONFIGURATION` for a symbolic link in place of a file, and otherwise the errors of the
+ * operating system.
+ */
+export const realDisk: Disk = withPosixRules(systemDisk);
+
+/**
  * The disk for commands on the directory of a stopped server. If root runs such a command, new
  * files and folders get the owner of their directory; otherwise a server with its own user could
  * not open them.
  */
-export const ownersDisk: Disk = {
-  ...realDisk,
+export const ownersDisk: Disk = withPosixRules({
+  ...systemDisk,
   async open(path, mode) {
     const descriptor = await openFile(path, mode);
     const isNew = mode === "create" || mode === "replace";
@@ -70,7 +73,7 @@ export const ownersDisk: Disk = {
     return new RealFile(path, descriptor, mode !== "read");
   },
   makeDirectory: (directory) => makeDirectory(directory, isRoot() ? giveFolderToOwner : undefined),
-};
+});
 
 function isRoot(): boolean {
   return process.geteuid?.() === 0;
@@ -255,6 +258,10 @@ class RealFile implements DiskFile {
  * VirtualBox, SMB shares, some FUSE file systems. Disk errors are `EIO`.
  */
 const CANNOT_SYNC: readonly unknown[] = ["EINVAL", "ENOTSUP", "EOPNOTSUPP", "ENOSYS"];
+/** Also for a directory that cannot be opened for writing. `EISDIR` is libuv's name for `ERROR_INVALID_FUNCTION`. */
+const CANNOT_SYNC_ON_WINDOWS: readonly unknown[] = ["EPERM", "EACCES", "EBUSY", "EISDIR"];
+/** Windows flushes only what is open for writing, and other systems open a directory only for reading. */
+const DIRECTORY_FLAGS = process.platform === "win32" ? "r+" : "r";
 
 /**
  * Makes the names in a directory durable, after files were created, renamed or removed. Resolves
@@ -262,39 +269,36 @@ const CANNOT_SYNC: readonly unknown[] = ["EINVAL", "ENOTSUP", "EOPNOTSUPP", "ENO
  * changes. Rejects with the error of the operating system, also if the directory cannot be read.
  */
 export async function syncDirectory(directory: string): Promise<boolean> {
-  if (isJournaledOnly()) return true;
-  const descriptor = await open(directory, "r");
+  let descriptor: number | undefined;
   try {
+    descriptor = await open(directory, DIRECTORY_FLAGS);
     await fsync(descriptor);
     return true;
   } catch (error) {
     return refusesToSync(error);
   } finally {
-    await close(descriptor);
+    if (descriptor !== undefined) await close(descriptor);
   }
 }
 
 /** The synchronous version. */
 export function syncDirectorySync(directory: string): boolean {
-  if (isJournaledOnly()) return true;
-  const descriptor = fs.openSync(directory, "r");
+  let descriptor: number | undefined;
   try {
+    descriptor = fs.openSync(directory, DIRECTORY_FLAGS);
     fs.fsyncSync(descriptor);
     return true;
   } catch (error) {
     return refusesToSync(error);
   } finally {
-    fs.closeSync(descriptor);
+    if (descriptor !== undefined) fs.closeSync(descriptor);
   }
 }
 
-/** Windows cannot open a directory as a file. NTFS has a journal for names. */
-function isJournaledOnly(): boolean {
-  return process.platform === "win32";
-}
-
 function refusesToSync(error: unknown): false {
-  if (CANNOT_SYNC.includes((error as NodeJS.ErrnoException).code)) return false;
+  const { code } = error as NodeJS.ErrnoException;
+  if (CANNOT_SYNC.includes(code)) return false;
+  if (process.platform === "win32" && CANNOT_SYNC_ON_WINDOWS.includes(code)) return false;
   throw error;
 }
 

@@ -1,0 +1,156 @@
+/**
+ * Gives a disk of Windows the rules of POSIX for open files. The log replaces and deletes files
+ * while readers, also in other threads, finish on the old content. Windows differs in three ways:
+ *
+ * - A rename fails with `EPERM` while its target is open, because libuv calls `MoveFileExW`. An open
+ *   file can be renamed, so the target is first moved aside.
+ * - A deleted file keeps its name until it is closed (before libuv 1.49, and on FAT). So it first
+ *   gets a name that nothing else needs.
+ * - Virus scanners and indexers open files for a moment, and calls fail meanwhile. These are repeated.
+ *
+ * If the process ends while a target is aside, `finishRenames` moves it back. After a power failure,
+ * that needs a file system that keeps the order of renames, as the journal of NTFS does.
+ */
+import { randomBytes } from "node:crypto";
+import { basename, dirname, join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import * as limits from "../limits.ts";
+import type { Disk } from "./disk.ts";
+
+/** The suffix of a file while another one takes its name. */
+export const ASIDE = ".proglog-aside";
+/** The suffix of a file that is being deleted. */
+const DELETED = ".proglog-deleted";
+
+/** A sharing violation. */
+const IS_HELD: readonly unknown[] = ["EBUSY"];
+/** For a change of names, `EPERM` also means that a file is open. */
+const MAY_BE_HELD: readonly unknown[] = ["EBUSY", "EPERM"];
+
+/** A disk of the operating system, with the rules that `Disk` promises. */
+export function withPosixRules(disk: Disk): Disk {
+  return process.platform === "win32" ? windowsDisk(disk) : disk;
+}
+
+export function windowsDisk(below: Disk, wait: (ms: number) => Promise<unknown> = delay): Disk {
+  const names = new Names(below);
+  async function repeat<T>(
+    codes: readonly unknown[],
+    paths: readonly string[],
+    call: () => Promise<T>,
+  ): Promise<T> {
+    for (let waitedMs = 0; ; waitedMs += limits.heldFilePauseMs) {
+      try {
+        return await names.inTurn(paths, call);
+      } catch (error) {
+        if (!codes.includes(codeOf(error)) || waitedMs >= limits.heldFileWaitMs) throw error;
+        await wait(limits.heldFilePauseMs);
+      }
+    }
+  }
+  return {
+    open: (path, mode) => repeat(IS_HELD, [path], () => below.open(path, mode)),
+    list: (directory) => repeat(IS_HELD, [directory], () => names.list(directory)),
+    makeDirectory: (directory) => below.makeDirectory(directory),
+    rename: (from, to) => repeat(MAY_BE_HELD, [from, to], () => names.rename(from, to)),
+    unlink: (path) => repeat(MAY_BE_HELD, [path], () => names.unlink(path)),
+    syncDirectory: (directory) => below.syncDirectory(directory),
+    free: (directory) => below.free(directory),
+  };
+}
+
+/**
+ * Cleans up after a process that ended within a rename or a deletion on Windows. Call it with the
+ * lock of the directory, on any system: the directory may have been copied.
+ */
+export async function finishRenames(disk: Disk, directory: string): Promise<void> {
+  for (const name of await disk.list(directory)) {
+    const path = join(directory, name);
+    if (name.endsWith(DELETED)) await disk.unlink(path);
+    else if (name.endsWith(ASIDE)) await settle(disk, path.slice(0, -ASIDE.length));
+  }
+}
+
+/** Deletes the file that is aside if another one has taken its name, and otherwise moves it back. */
+async function settle(disk: Pick<Disk, "list" | "rename" | "unlink">, path: string): Promise<void> {
+  const isReplaced = (await disk.list(dirname(path))).includes(basename(path));
+  await (isReplaced ? disk.unlink(path + ASIDE) : disk.rename(path + ASIDE, path));
+}
+
+class Names {
+  readonly #below: Disk;
+  /** Ends the names of the files that this disk has deleted. Such a file is gone when it is closed. */
+  readonly #deleted = `-${randomBytes(8).toString("hex")}${DELETED}`;
+  #deletions = 0;
+  /** The paths whose former file is still aside. */
+  readonly #unsettled = new Set<string>();
+  #lastCall: Promise<unknown> = Promise.resolve();
+
+  constructor(below: Disk) {
+    this.#below = below;
+  }
+
+  /** Runs calls one after another, so that none sees a name missing in the middle of a rename. */
+  inTurn<T>(paths: readonly string[], call: () => Promise<T>): Promise<T> {
+    const result = this.#lastCall.then(async () => {
+      for (const path of this.#unsettled) {
+        if (paths.includes(path) || paths.includes(dirname(path))) await this.#settle(path);
+      }
+      return call();
+    });
+    this.#lastCall = result.catch(() => undefined);
+    return result;
+  }
+
+  async list(directory: string): Promise<string[]> {
+    return (await this.#below.list(directory)).filter((name) => !name.endsWith(this.#deleted));
+  }
+
+  async rename(from: string, to: string): Promise<void> {
+    try {
+      await this.#below.rename(from, to);
+    } catch (error) {
+      if (codeOf(error) !== "EPERM" || !(await this.#moveAside(to))) throw error;
+      // If this cannot be settled now, the next call with that path tries again.
+      await this.#below.rename(from, to).finally(() => succeeds(this.#settle(to)));
+    }
+  }
+
+  async unlink(path: string): Promise<void> {
+    const deleted = join(dirname(path), `${++this.#deletions}${this.#deleted}`);
+    await this.#below.rename(path, deleted);
+    try {
+      await this.#below.unlink(deleted);
+    } catch (error) {
+      await this.#below.rename(deleted, path);
+      throw error;
+    }
+  }
+
+  async #moveAside(path: string): Promise<boolean> {
+    const isDirectory = await succeeds(this.#below.list(path));
+    if (isDirectory || !(await succeeds(this.#below.rename(path, path + ASIDE)))) return false;
+    this.#unsettled.add(path);
+    return true;
+  }
+
+  async #settle(path: string): Promise<void> {
+    try {
+      await settle(this, path);
+    } catch (error) {
+      if (codeOf(error) !== "ENOENT") throw error;
+    }
+    this.#unsettled.delete(path);
+  }
+}
+
+function codeOf(error: unknown): unknown {
+  return (error as NodeJS.ErrnoException).code;
+}
+
+function succeeds(call: Promise<unknown>): Promise<boolean> {
+  return call.then(
+    () => true,
+    () => false,
+  );
+}
