@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { fork, spawnSync } from "node:child_process";
 import type { ChildProcess, ForkOptions } from "node:child_process";
 import { once } from "node:events";
-import { mkdir, mkdtemp, readdir, rm, symlink, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readdir, rename, rm, symlink, utimes, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -317,3 +317,26 @@ async function startCandidate(
     });
   return { askedTwice, end };
 }
+
+test("on macOS, a claim that refuses connections counts while its process exists", (t) =>
+  withDirectory(async (directory) => {
+    const { platform } = process;
+    Object.defineProperty(process, "platform", { value: "darwin" });
+    t.after(() => Object.defineProperty(process, "platform", { value: platform }));
+    const refusingClaim = async (pid: number): Promise<string> => {
+      const [bound, claim] = ["bound", `LOCK.${pid}.${"0".repeat(16)}.sock`];
+      const server = createServer().listen(join(directory, bound));
+      await once(server, "listening");
+      await rename(join(directory, bound), join(directory, claim));
+      await once(server.close(), "close");
+      return join(directory, claim);
+    };
+    const ofLiving = await refusingClaim(process.ppid);
+    const details = { directory, pid: String(process.ppid) };
+    await assert.rejects(lockDirectory(directory), { code: "LOCKED", details });
+    // A claim from before the start of the machine, and one of a process that has ended.
+    await utimes(ofLiving, 1, 1);
+    await refusingClaim(spawnSync("true").pid);
+    await (await lockDirectory(directory)).release();
+    assert.deepEqual(await claims(directory), []);
+  }));

@@ -2,7 +2,8 @@ import { randomBytes } from "node:crypto";
 import { readdir, stat } from "node:fs/promises";
 import { createConnection, createServer } from "node:net";
 import type { Server, Socket } from "node:net";
-import { hostname } from "node:os";
+import { hostname, uptime } from "node:os";
+import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { assert, ProglogError } from "#base";
 import { directoryError } from "../disk/disk-errors.ts";
@@ -148,9 +149,28 @@ async function ask(folder: LockFolder, name: string): Promise<Rival | undefined>
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === "ENOENT") return undefined;
-    if (code !== "ECONNREFUSED") return rivalFrom(name, NO_ANSWER);
+    if (code !== "ECONNREFUSED" || (await mayBeStopped(folder, name))) {
+      return rivalFrom(name, NO_ANSWER);
+    }
     await folder.remove(name);
     return undefined;
+  }
+}
+
+/**
+ * macOS and the BSDs also refuse a connection if the socket's queue is full, as that of a stopped
+ * process becomes; Linux returns `EAGAIN`. So there a claim counts while a process has its pid,
+ * unless it was made before the machine started.
+ */
+async function mayBeStopped(folder: LockFolder, name: string): Promise<boolean> {
+  if (process.platform === "linux") return false;
+  try {
+    const { mtimeMs } = await stat(join(folder.path, name));
+    if (mtimeMs < Date.now() - uptime() * 1_000) return false;
+    return process.kill(Number(CLAIM_FILE.exec(name)?.[1]), 0);
+  } catch (error) {
+    // The process belongs to another user.
+    return (error as NodeJS.ErrnoException).code === "EPERM";
   }
 }
 
