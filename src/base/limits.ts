@@ -227,6 +227,9 @@ export const dateMsMax = 8.64e15;
 
 /** The handlers of a consumer that run at once, unless the program states another number. */
 export const concurrencyDefault = 10;
+/** The attempts to delete a temporary folder. On Windows, a virus scanner can hold one of its files for a moment. */
+export const folderRemovalRetries = 5;
+
 /** The time that `close` waits for handlers. Kubernetes kills a process 30 s after SIGTERM. */
 export const consumerCloseMs = 25_000;
 /** After that: the wait for handlers whose signals are aborted, and then for the return of their records. */

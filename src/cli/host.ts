@@ -1,7 +1,7 @@
 import type { Readable, Writable } from "node:stream";
 
-/** Signals that ask a command to end. `SIGHUP`: its terminal was closed. */
-export type EndSignal = "SIGINT" | "SIGTERM" | "SIGHUP";
+/** Signals that ask a command to end. `SIGHUP`: its terminal was closed. `SIGBREAK`: Ctrl-Break on Windows. */
+export type EndSignal = "SIGINT" | "SIGBREAK" | "SIGTERM" | "SIGHUP";
 
 /** The environment in which a command line runs: the process, or a test. */
 export interface Host {

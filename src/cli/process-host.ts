@@ -17,7 +17,7 @@ export function takeProcess(): Host {
   // By default, Node opens its debugger port on SIGUSR1, where every user of this machine can run code as the
   // server. Log rotation may send this signal, because other servers reopen their log files on it.
   process.on("SIGUSR1", ignore);
-  const endSignals: EndSignal[] = ["SIGINT", "SIGTERM"];
+  const endSignals: EndSignal[] = ["SIGINT", "SIGBREAK", "SIGTERM"];
   if (hasTerminal()) endSignals.push("SIGHUP");
   else process.on("SIGHUP", ignore);
   return {
@@ -45,10 +45,10 @@ export function takeProcess(): Host {
  * Whether SIGHUP means that the terminal was closed. `nohup` cannot be detected by an ignored SIGHUP, because Node
  * resets signal dispositions at its start, but `nohup` always redirects standard output and standard error from the
  * terminal. Without a terminal, SIGHUP is a request to reload. It can be ignored, because the server watches its
- * certificates and policies.
+ * certificates and policies. On Windows, it always means that the console was closed.
  */
 function hasTerminal(): boolean {
-  return process.stdout.isTTY || process.stderr.isTTY;
+  return process.platform === "win32" || process.stdout.isTTY || process.stderr.isTTY;
 }
 
 /** Messages that cannot be written are dropped. They never end or block the process. */

@@ -43,6 +43,7 @@ export type Run = (options: CommonOptions, work: Work) => Promise<void>;
 
 const EXIT_BY_SIGNAL: Readonly<Record<EndSignal, number>> = {
   SIGINT: EXIT.interrupted,
+  SIGBREAK: EXIT.interrupted,
   SIGTERM: EXIT.terminated,
   SIGHUP: EXIT.hangup,
 };

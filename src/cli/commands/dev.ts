@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import * as path from "node:path";
 import type { Command } from "commander";
 import { misconfigured } from "#base";
+import { folderRemovalRetries } from "../../base/limits.ts";
 import { addAgentOptions, configOf, type ServerOptions } from "../agent-options.ts";
 import { makeDevSecurity } from "../certificates/dev-security.ts";
 import type { Run } from "../run.ts";
@@ -72,8 +73,9 @@ export function define(command: Command, run: Run): void {
               : serveCluster(context, config, count, security),
           );
         } finally {
-          if (isThrownAway) await rm(throwAway, { recursive: true, force: true });
-          await rm(`${throwAway}-certs`, { recursive: true, force: true });
+          const whole = { recursive: true, force: true, maxRetries: folderRemovalRetries };
+          if (isThrownAway) await rm(throwAway, whole);
+          await rm(`${throwAway}-certs`, whole);
         }
       }),
     );

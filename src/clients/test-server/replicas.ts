@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Agent, type AgentConfig, type AgentOptions, parseAddress, startAgent } from "#agent";
 import { assert, foregroundClock, ProglogError, sleep, TEST_SEAM } from "#base";
+import { folderRemovalRetries } from "../../base/limits.ts";
 import { HeldPorts } from "./held-ports.ts";
 import * as limits from "./limits.ts";
 import { scratchDisk } from "./scratch-disk.ts";
@@ -181,7 +182,11 @@ export class Replicas {
   /** In the background, because a reset need not wait for it. */
   #remove(directory: string): void {
     if (this.#options.config.dataDir !== undefined || directory === "") return;
-    const removal = rm(directory, { recursive: true, force: true });
+    const removal = rm(directory, {
+      recursive: true,
+      force: true,
+      maxRetries: folderRemovalRetries,
+    });
     this.#removing = Promise.all([this.#removing, removal]);
     // `close` reports it.
     this.#removing.catch(() => undefined);

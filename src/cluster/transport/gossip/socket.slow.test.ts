@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { Socket as UdpSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect } from "node:net";
 import type { Socket } from "node:net";
@@ -48,6 +49,17 @@ describe("a gossip socket", () => {
     await one.close();
     await using two = await GossipSocket.open({ host: "127.0.0.1", port });
     assert.equal(two.address.port, port);
+  });
+
+  test("a free port is found if UDP refuses all that TCP chooses, as on Windows", async (t) => {
+    const bind = Reflect.get(UdpSocket.prototype, "bind") as (options: object) => void;
+    t.mock.method(UdpSocket.prototype, "bind", function (this: UdpSocket, to: { port: number }) {
+      const refusal = Object.assign(new Error("bind EACCES"), { code: "EACCES" });
+      if (to.port === 0) bind.call(this, to);
+      else setImmediate(() => this.emit("error", refusal));
+    });
+    await using socket = await GossipSocket.open({ host: "127.0.0.1", port: 0 });
+    assert.ok(socket.address.port > 0);
   });
 
   test("a key is required beyond loopback; a name without an address is refused", async () => {

@@ -194,14 +194,19 @@ interface Bound {
 
 async function bindBoth(ip: Uint8Array, port: number): Promise<Bound> {
   for (let attempt = 1; ; attempt++) {
-    const tcp = await listen(ip, port);
+    let udp: UdpSocket | undefined;
+    let tcp: Server | undefined;
     try {
-      const udp = await bindUdp(ip, (tcp.address() as AddressInfo).port);
+      // The protocols choose in turns. Windows reserves hundreds of adjacent ports for one of them
+      // (`EACCES`), and hands out those of the other in sequence.
+      if (attempt % 2 === 0) udp = await bindUdp(ip, 0);
+      tcp = await listen(ip, udp?.address().port ?? port);
+      udp ??= await bindUdp(ip, (tcp.address() as AddressInfo).port);
       return { udp, tcp, ip };
     } catch (error) {
-      tcp.close();
-      const isTaken = ProglogError.from(error).code === "ADDRESS_IN_USE";
-      if (port !== 0 || !isTaken || attempt >= FREE_PORT_ATTEMPTS) throw error;
+      const chosen = udp ?? tcp;
+      chosen?.close();
+      if (port !== 0 || chosen === undefined || attempt >= FREE_PORT_ATTEMPTS) throw error;
     }
   }
 }
