@@ -4,6 +4,7 @@
  *
  *     npm test -- src/storage/log test/kafka      only files whose path contains one of these, `*.slow.test.ts` too
  *     npm test -- --name "torn tail"      only tests whose name matches this regular expression
+ *     npm test -- --tier portable         the tests for Windows and macOS: the packed file, and storage on real files
  *     npm test -- --list                  lists the files without running them
  *     npm test -- --verbose               prints a line for each test, and the slowest at the end
  *     npm test -- --workers 1             the number of processes
@@ -19,7 +20,7 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync } from "node:fs";
 import { availableParallelism, tmpdir } from "node:os";
-import { dirname, isAbsolute, join, relative, resolve } from "node:path";
+import { dirname, isAbsolute, join, relative, resolve, sep } from "node:path";
 import { parseArgs } from "node:util";
 
 import { Progress } from "./runner/progress.ts";
@@ -42,6 +43,17 @@ interface Tier {
   readonly needsBuild: boolean;
 }
 
+/** The files that use real files or sockets, and need nothing of Linux. They run in the other tiers too. */
+const PORTABLE = [
+  "test/package/portable",
+  "sim/disk/conformance",
+  "src/storage/log/disk/(real-disk|windows-disk|file-pool)",
+  "src/storage/log/directory/data-directory",
+  "src/storage/archive/stores/(directory-store|tar|copied-head)",
+  "src/clients/embedded/(open-log|reclaim|retention)",
+  "test/log/(format-1|cold-directory)",
+];
+
 const TIERS: Readonly<Record<string, Tier>> = {
   unit: {
     files: /(?<!\.deep)\.test\.ts$/,
@@ -60,6 +72,15 @@ const TIERS: Readonly<Record<string, Tier>> = {
     first: ["sim/bugs/", "test/log/", "/readme.", "test/package/package", "sim/storms"],
     silentMsMax: 300_000,
     needsBuild: true,
+  },
+  portable: {
+    files: new RegExp(`^(${PORTABLE.join("|")}).*\\.test\\.ts$`),
+    workers: availableParallelism(),
+    filesPerProcess: Infinity,
+    first: ["test/package/"],
+    silentMsMax: 300_000,
+    // `npm pack` builds.
+    needsBuild: false,
   },
   // Each test has its own ports, folders, networks and file systems.
   system: {
@@ -110,7 +131,7 @@ function findFiles(
   return FOLDERS.filter((folder) => existsSync(join(root, folder)))
     .flatMap((folder) =>
       readdirSync(join(root, folder), { recursive: true, encoding: "utf8" }).map((name) =>
-        join(folder, name),
+        join(folder, name).replaceAll(sep, "/"),
       ),
     )
     .filter((name) => files.test(name) && !name.includes("node_modules"))
@@ -208,7 +229,9 @@ interface Arguments {
 /** The folder in which npm was called, if it is below the checkout. */
 function callersFolder(root: string): string[] {
   const folder = relative(root, process.env["INIT_CWD"] ?? root);
-  return folder === "" || folder.startsWith("..") || isAbsolute(folder) ? [] : [`${folder}/`];
+  return folder === "" || folder.startsWith("..") || isAbsolute(folder)
+    ? []
+    : [`${folder.replaceAll(sep, "/")}/`];
 }
 
 /** The folder in which all servers of this run write their metrics and traces. */

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { readFileSync, realpathSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { get } from "node:https";
 import type { IncomingMessage } from "node:http";
@@ -54,8 +54,8 @@ export async function useLibraries(
 ): Promise<void> {
   const folder = makeFolder(t);
   const at = (name: string): string => join(folder, name);
-  const main = join(project, "node_modules", ".bin", "proglog");
-  const [command, ...before] = [...(runtime.launcher ?? []), realpathSync(main)];
+  const main = join(project, "node_modules", "proglog", "dist", "cli", "main.js");
+  const [command, ...before] = [...(runtime.launcher ?? []), main];
   const proglog = (...args: string[]): string =>
     runProgram(command, [...before, ...args], { cwd: folder, env: { ...runtime.env } });
 
@@ -94,7 +94,9 @@ export async function useLibraries(
   const [response] = (await once(request, "response")) as [IncomingMessage];
   assert.match(await text(response), /^proglog_spans_total [1-9]/m);
 
-  const grpc = new Client(server.grpc, credentials.createSsl(tls.ca, tls.key, tls.cert));
+  // grpc-js would send the IP address as the server's name, which Node 26 refuses.
+  const named = { "grpc.ssl_target_name_override": "localhost" };
+  const grpc = new Client(server.grpc, credentials.createSsl(tls.ca, tls.key, tls.cert), named);
   const asItIs = (bytes: Buffer): Buffer => bytes;
   const stream = grpc.makeBidiStreamRequest(REFLECTION, asItIs, asItIs);
   stream.end(LIST_SERVICES);

@@ -30,6 +30,11 @@ const HAS_HOOK = Number.parseInt(process.versions.node, 10) < 22;
 
 const here = import.meta.dirname;
 
+/** Node's flags take the `C:` of a path on Windows for the scheme of a URL. */
+function urlOf(name: string): string {
+  return new URL(name, import.meta.url).href;
+}
+
 /**
  * Runs test files of the queue one after the other in one process. Prints and counts the results.
  * Resolves when the process has ended, which may be before the queue is empty.
@@ -53,12 +58,12 @@ function startWorker({ namePattern, root, signal }: RunOptions): ChildProcess {
     namePattern === undefined ? [] : [namePattern, ...MARKS_OF_FILE.map((mark) => `^${mark}$`)];
   const flags = [
     ...process.execArgv,
-    ...(HAS_HOOK ? [`--import=${join(here, "error-owner.ts")}`] : []),
+    ...(HAS_HOOK ? [`--import=${urlOf("error-owner.ts")}`] : []),
     "--max-semi-space-size=32",
     "--disable-warning=ExperimentalWarning",
     // grpc-js uses the IP address as the server name if there is no other.
     "--disable-warning=DEP0123",
-    `--test-reporter=${join(here, "reporter.ts")}`,
+    `--test-reporter=${urlOf("reporter.ts")}`,
     "--test-reporter-destination=stdout",
     ...patterns.map((pattern) => `--test-name-pattern=${pattern}`),
   ];

@@ -1,5 +1,5 @@
 import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { dirname, join, relative, sep } from "node:path";
 
 import { runProgram } from "./program.ts";
 import { skipUnless } from "./require.ts";
@@ -38,7 +38,12 @@ export function installOffline(folder: string, tarball: string): void {
   const modules = join(folder, "node_modules");
   const installed = join(modules, "proglog");
   mkdirSync(installed, { recursive: true });
-  runProgram("tar", ["-xzf", tarball, "-C", installed, "--strip-components=1"]);
+  // GNU tar takes the `C:` of an absolute path for a host.
+  runProgram(
+    "tar",
+    ["-xzf", relative(installed, tarball).replaceAll(sep, "/"), "--strip-components=1"],
+    { cwd: installed },
+  );
   const text = readFileSync(join(installed, "package.json"), "utf8");
   const { bin, dependencies = {} } = JSON.parse(text) as {
     bin: Record<string, string>;

@@ -10,6 +10,14 @@ import { root } from "./root.ts";
 const READY_MS_MAX = 240_000;
 const END_MS_MAX = 30_000;
 
+/**
+ * On Windows, `process.kill` ends a process at once, whatever the signal. So a server gets this
+ * module, which raises the signal that its standard input names.
+ */
+const SIGNALS_FROM_INPUT = `--import=data:text/javascript,${encodeURIComponent(
+  `process.stdin.setEncoding("utf8").on("data", (name) => process.emit(name, name)).unref?.()`,
+)}`;
+
 /** The contents of the ready line. */
 export interface Ready {
   readonly http: string | undefined;
@@ -50,15 +58,16 @@ export function cleanEnvironment(more: Readonly<Record<string, string>> = {}): N
   return { ...Object.fromEntries(kept), ...more };
 }
 
+export const FREE_PORT_VARIABLES: Readonly<Record<string, string>> = {
+  PROGLOG_HTTP_PORT: "auto",
+  PROGLOG_RPC_PORT: "0",
+  PROGLOG_KAFKA_PORT: "auto",
+  PROGLOG_BIND_ADDR: "127.0.0.1:0",
+};
+
 /** Variables with free ports and a data folder for a server. */
 export function freePorts(dataDir: string): Record<string, string> {
-  return {
-    PROGLOG_HTTP_PORT: "auto",
-    PROGLOG_RPC_PORT: "0",
-    PROGLOG_KAFKA_PORT: "auto",
-    PROGLOG_BIND_ADDR: "127.0.0.1:0",
-    PROGLOG_DATA_DIR: dataDir,
-  };
+  return { ...FREE_PORT_VARIABLES, PROGLOG_DATA_DIR: dataDir };
 }
 
 /** Starts a server, and resolves with the contents of its ready line. */
@@ -68,11 +77,14 @@ export async function startProgram(
   args: readonly string[],
   options: StartOptions = {},
 ): Promise<Program> {
-  const child = spawn(command, args, {
-    cwd: options.cwd ?? root,
-    env: cleanEnvironment(options.env),
-    stdio: ["ignore", "ignore", "pipe"],
-  });
+  const place = { cwd: options.cwd ?? root, env: cleanEnvironment(options.env) };
+  const child =
+    process.platform === "win32" && command === process.execPath
+      ? spawn(command, [SIGNALS_FROM_INPUT, ...args], {
+          ...place,
+          stdio: ["pipe", "ignore", "pipe"],
+        })
+      : spawn(command, args, { ...place, stdio: ["ignore", "ignore", "pipe"] });
   const said = { text: "" };
   child.stderr.setEncoding("utf8").on("data", (text: string) => (said.text += text));
   const ended = new Promise<number | NodeJS.Signals>((resolve, reject) => {
@@ -85,13 +97,15 @@ export async function startProgram(
     child.kill("SIGKILL");
   });
   const end = async (signal: NodeJS.Signals): Promise<number | NodeJS.Signals> => {
-    kill(ready.pid, signal);
+    if (child.stdin === null || signal === "SIGKILL") kill(ready.pid, signal);
+    else child.stdin.write(signal);
     return await within(END_MS_MAX, ended, () => `no end after ${signal}: ${said.text}`);
   };
   return { ...ready, ended, end, stderr: () => said.text };
 }
 
-const READY = /ready: (?:http (\S+), )?grpc (\S+), .*pid (\d+)\n/;
+/** Of several servers, it takes the first. */
+const READY = /ready: (?:\d+ servers, )?(?:http ([^ ,]+)[^,]*, )?grpc ([^ ,]+).*pid (\d+)\n/;
 
 async function waitForReady(
   child: ChildProcess,
@@ -141,6 +155,11 @@ export function runProgram(
   args: readonly string[],
   options: StartOptions & { readonly input?: string } = {},
 ): string {
+  // On Windows, npm is a batch file, which Node starts only through a shell.
+  const npm = process.env["npm_execpath"];
+  if (process.platform === "win32" && command === "npm" && npm !== undefined) {
+    return runProgram(process.execPath, [npm, ...args], options);
+  }
   const { status, stdout, stderr, error } = spawnSync(command, args, {
     cwd: options.cwd ?? root,
     env: cleanEnvironment(options.env),
