@@ -259,6 +259,21 @@ test("the scrub in a thread finds a damaged record, and a missing end", async ()
   assert.deepEqual([...names], ["log.verify-chunk"]);
 });
 
+test("the scrub of a log at rest uses no thread", async () => {
+  const clock = new ManualClock();
+  const scrubBytesPerSecond = limits.scrubBytesPerSecond;
+  const { disk, log, names, fill } = await halfLive(SPARSE_LEVEL, { clock, scrubBytesPerSecond });
+  await fill();
+  disk.medium.flipBit(FIRST, 8 * 200_000);
+  // The appends are then too few for the time since the start.
+  clock.advance(limits.scrubPauseMs);
+  await until(() => {
+    clock.advance(limits.scrubStepMs);
+    return log.repairs.damage.length === 1;
+  });
+  assert.deepEqual([...names], []);
+});
+
 test("the scrub continues its round when a thread dies, and checks the lost chunk", async () => {
   const clock = new ManualClock();
   const scrubBytesPerSecond = limits.scrubBytesPerSecond;

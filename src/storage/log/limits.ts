@@ -75,6 +75,9 @@ export const scrubStepMs = 125;
 export const scrubPauseMs: number = 60 * 60 * 1000;
 /** The interval if threads verify what is read. A step then costs the event loop the same at any size. */
 export const scrubThreadStepMs = 500;
+/** After appends at this rate, threads verify the next steps. A burst of appends is usually not the last. */
+export const scrubBusyEntriesPerSecond = 20;
+export const scrubBusySteps = 20;
 /** Changes that a read-only log keeps in memory: recovery makes a few writes, and indexes. */
 export const overlayBytesMax: number = 256 * MiB;
 /** `meta.json`, which has only a few names and numbers. */

@@ -1,4 +1,5 @@
 import { AssertionError, BackgroundLoop, errorText, hasCode, sameThread } from "#base";
+import type { JobRunner } from "#base";
 import { durably } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
 import * as limits from "../limits.ts";
@@ -30,7 +31,10 @@ export class Scrub {
   readonly #segments: SegmentList;
   readonly #repairLock: RepairLock;
   readonly #loop: BackgroundLoop;
-  readonly #stepMs: number;
+  /** The end of the log at the last step. */
+  #last: { readonly index: number; readonly atMs: number };
+  /** The steps that still use the log's threads. */
+  #busySteps = 0;
   #at: Progress | undefined;
   /** Kept only during a round. */
   #chunks: Chunks | undefined;
@@ -39,12 +43,32 @@ export class Scrub {
     this.#options = options;
     this.#segments = segments;
     this.#repairLock = repairLock;
-    const usualMs = options.jobs === sameThread ? limits.scrubStepMs : limits.scrubThreadStepMs;
-    // A step reads a limited size, so a high rate needs more steps.
-    const fullStepMs = (1_000 * limits.threadStepMax.bytes) / options.scrubBytesPerSecond;
-    this.#stepMs = Math.min(usualMs, fullStepMs);
+    this.#last = { index: segments.active.end.index, atMs: options.clock.monotonic() };
     const step = (): Promise<number> => this.#stepAtRate();
     this.#loop = new BackgroundLoop({ name: "log.scrub", clock: options.clock, step });
+  }
+
+  /** A thread adds a third to the memory of a server at rest, and helps only if there are appends to delay. */
+  get #jobs(): JobRunner {
+    return this.#busySteps > 0 ? this.#options.jobs : sameThread;
+  }
+
+  get #stepMs(): number {
+    const usualMs = this.#jobs === sameThread ? limits.scrubStepMs : limits.scrubThreadStepMs;
+    // A step reads a limited size, so a high rate needs more steps.
+    const fullStepMs = (1_000 * limits.threadStepMax.bytes) / this.#options.scrubBytesPerSecond;
+    return Math.min(usualMs, fullStepMs);
+  }
+
+  #noteAppends(): void {
+    const now = { index: this.#segments.active.end.index, atMs: this.#options.clock.monotonic() };
+    // The few entries of an election must not count as a rate.
+    const seconds = Math.max(now.atMs - this.#last.atMs, limits.scrubThreadStepMs) / 1_000;
+    const isBusy = now.index - this.#last.index >= limits.scrubBusyEntriesPerSecond * seconds;
+    const before = this.#jobs;
+    this.#busySteps = isBusy ? limits.scrubBusySteps : Math.max(0, this.#busySteps - 1);
+    if (this.#jobs !== before) this.#chunks = undefined;
+    this.#last = now;
   }
 
   start(): void {
@@ -84,7 +108,7 @@ export class Scrub {
       segment.reading(async () =>
         segment.isCold || segment.life !== at.life ? undefined : read(),
       );
-    const chunks = (this.#chunks ??= new Chunks(this.#options.jobs));
+    const chunks = (this.#chunks ??= new Chunks(this.#jobs));
     const start = { sizeBytes: segment.sizeBytes, salt: segment.head.salt, position, cursor };
     const stepBytes = Math.min(bytesMax, limits.threadStepMax.bytes);
     const load = (file: DiskFile): Promise<boolean> =>
@@ -151,6 +175,7 @@ export class Scrub {
 
   /** Checks the bytes that the rate allows for one step, and returns the pause before the next. */
   async #stepAtRate(): Promise<number> {
+    this.#noteAppends();
     const bytes = (this.#options.scrubBytesPerSecond * this.#stepMs) / 1000;
     let isRoundOver = true;
     try {
