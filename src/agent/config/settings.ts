@@ -459,7 +459,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     argument: "<level>",
     description:
       "do not let the cluster raise its log above this feature level, so that you can go back to an " +
-      "older release; 5 is the level of 0.4.0",
+      "older release; docs/upgrades.md has the level of each release",
     schema: values.featureLevel,
     fallback: () => FEATURE_LEVEL_MAX,
     fallbackText: "the highest level of this version",

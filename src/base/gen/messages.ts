@@ -1164,7 +1164,7 @@ export interface ControlMethods {
   RedriveGroup: { readonly request: RedriveGroupRequest; readonly response: RedriveGroupResponse };
   /** Makes the first record of a stuck key a dead letter now, so that the records behind it continue. */
   SkipRecord: { readonly request: SkipRecordRequest; readonly response: SkipRecordResponse };
-  /** Pauses or resumes consumers, ends their waits, or redrives or discards chosen dead letters. After the first call, servers of release 0.3.0 cannot read the log. */
+  /** Pauses or resumes consumers, ends their waits, or redrives or discards chosen dead letters. The first call raises the log to feature level 5. */
   ChangeGroup: { readonly request: ChangeGroupRequest; readonly response: ChangeGroupResponse };
   /** Lists the open transactions of Kafka's producers, the oldest first. */
   ListTransactions: { readonly request: ListTransactionsRequest; readonly response: OpenTransactions };

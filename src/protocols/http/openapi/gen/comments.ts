@@ -31,7 +31,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "DeleteGroup": "Deletes a consumer group without members, with its committed offsets. If consumers use the name for several topics, delete each by ResetGroup with GROUP_POSITION_NONE.",
   "RedriveGroup": "Lets a group of consumers handle its dead letters again, up to their present end.",
   "SkipRecord": "Makes the first record of a stuck key a dead letter now, so that the records behind it continue.",
-  "ChangeGroup": "Pauses or resumes consumers, ends their waits, or redrives or discards chosen dead letters. After the first call, servers of release 0.3.0 cannot read the log.",
+  "ChangeGroup": "Pauses or resumes consumers, ends their waits, or redrives or discards chosen dead letters. The first call raises the log to feature level 5.",
   "ListTransactions": "Lists the open transactions of Kafka's producers, the oldest first.",
   "AbortTransaction": "Aborts an open transaction and fences its producer, as the timeout would.",
   "Retention.retention_bytes": "The approximate maximum size of the topic; 0: unlimited.",

@@ -4434,8 +4434,8 @@ export const Cluster: GenService<{
     output: typeof SkipRecordResponseSchema;
   },
   /**
-   * Pauses or resumes consumers, ends their waits, or redrives or discards chosen dead letters. After the first call,
-   * servers of release 0.3.0 cannot read the log.
+   * Pauses or resumes consumers, ends their waits, or redrives or discards chosen dead letters. The first call
+   * raises the log to feature level 5.
    *
    * @generated from rpc cluster.v1.Cluster.ChangeGroup
    */

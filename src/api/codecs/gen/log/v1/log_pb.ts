@@ -2584,8 +2584,8 @@ export const Log: GenService<{
     output: typeof SearchResponseSchema;
   },
   /**
-   * Appends records later, by a schedule or without duplicates, or cancels pending ones. After the first call,
-   * servers of release 0.3.0 cannot read the log.
+   * Appends records later, by a schedule or without duplicates, or cancels pending ones. The first call
+   * raises the log to feature level 5.
    *
    * @generated from rpc log.v1.Log.Schedule
    */
