@@ -44,6 +44,8 @@ export function servicesOf({ metadata, spec }: StatefulSet): object[] {
       metadata: { name: `${pod}-external`, labels: { app: "service-per-pod" } },
       spec: {
         type: "LoadBalancer",
+        // A server can lead before its pod is ready.
+        publishNotReadyAddresses: true,
         selector: { ...spec.selector.matchLabels, [label]: pod },
         ports: portsOf(ports),
       },

@@ -217,6 +217,7 @@ describe("the metacontroller hook", () => {
       );
       assert.deepEqual(services[1]?.spec, {
         type: "LoadBalancer",
+        publishNotReadyAddresses: true,
         selector: {
           ...set.spec.selector.matchLabels,
           "statefulset.kubernetes.io/pod-name": "proglog-1",

@@ -31,6 +31,9 @@ cluster:
   bootstrapExpect: 0
   # The domain of the Kubernetes cluster's DNS.
   dnsDomain: cluster.local
+  # How long that DNS caches the address of a pod. A new pod is not ready before this time has passed, so that clients
+  # can reach it when the next pod stops.
+  dnsCacheSeconds: 30
 
 # Settings of the agent, by their names in a file (`proglog agent --help`).
 config:

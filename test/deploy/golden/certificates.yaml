@@ -247,6 +247,7 @@ spec:
   externalTrafficPolicy: Local
   loadBalancerSourceRanges:
     - 203.0.113.0/24
+  publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -275,6 +276,7 @@ spec:
   externalTrafficPolicy: Local
   loadBalancerSourceRanges:
     - 203.0.113.0/24
+  publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -303,6 +305,7 @@ spec:
   externalTrafficPolicy: Local
   loadBalancerSourceRanges:
     - 203.0.113.0/24
+  publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -507,6 +510,7 @@ spec:
             grpc:
               port: 8402
               service: readiness
+            initialDelaySeconds: 30
             periodSeconds: 5
             failureThreshold: 3
             timeoutSeconds: 3

@@ -323,6 +323,7 @@ spec:
             grpc:
               port: 8402
               service: readiness
+            initialDelaySeconds: 30
             periodSeconds: 5
             failureThreshold: 3
             timeoutSeconds: 3

@@ -267,6 +267,7 @@ metadata:
     app.kubernetes.io/component: server
 spec:
   type: ClusterIP
+  publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -293,6 +294,7 @@ metadata:
     app.kubernetes.io/component: server
 spec:
   type: ClusterIP
+  publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -319,6 +321,7 @@ metadata:
     app.kubernetes.io/component: server
 spec:
   type: ClusterIP
+  publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -345,6 +348,7 @@ metadata:
     app.kubernetes.io/component: server
 spec:
   type: ClusterIP
+  publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -371,6 +375,7 @@ metadata:
     app.kubernetes.io/component: server
 spec:
   type: ClusterIP
+  publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -618,6 +623,7 @@ spec:
             grpc:
               port: 8402
               service: readiness
+            initialDelaySeconds: 30
             periodSeconds: 5
             failureThreshold: 3
             timeoutSeconds: 3

@@ -123,6 +123,7 @@ metadata:
     app.kubernetes.io/component: server
 spec:
   type: NodePort
+  publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -151,6 +152,7 @@ metadata:
     app.kubernetes.io/component: server
 spec:
   type: NodePort
+  publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -179,6 +181,7 @@ metadata:
     app.kubernetes.io/component: server
 spec:
   type: NodePort
+  publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -405,6 +408,7 @@ spec:
             grpc:
               port: 8402
               service: readiness
+            initialDelaySeconds: 30
             periodSeconds: 5
             failureThreshold: 3
             timeoutSeconds: 3

@@ -103,6 +103,11 @@ spec:
         grpc:
           port: {{ .Values.ports.health }}
           service: readiness
+        {{- if gt (int .Values.replicas) 1 }}
+        # Otherwise the next pod could stop, and this one lead, while DNS still gives clients its old address.
+        # minReadySeconds cannot do this: the disruption budget ignores it.
+        initialDelaySeconds: {{ dig "dnsCacheSeconds" 30 .Values.cluster | int }}
+        {{- end }}
         periodSeconds: 5
         failureThreshold: 3
         timeoutSeconds: 3

@@ -28,6 +28,8 @@ spec:
   {{- else }}
   type: ClusterIP
   {{- end }}
+  # As with the name of the pod inside the cluster: a server can lead before its pod is ready.
+  publishNotReadyAddresses: true
   selector:
     {{- include "proglog.selectorLabels" $ | nindent 4 }}
     statefulset.kubernetes.io/pod-name: {{ $pod }}
