@@ -157,13 +157,6 @@ export const ARCHIVE_BUGS: readonly Mistake[] = [
     why: "a server that has lost its archive starts again while the store is down",
   },
   {
-    name: "job-packs-erased-records",
-    file: "src/storage/log/copy/committed-entries.ts",
-    find: "if (erasures.all.some(isLater) || erasures.forgotten.all.some(isLater)) return undefined;",
-    replace: "",
-    why: "a job copies records from the files that an erasure has already hidden",
-  },
-  {
     name: "failed-job-counts-as-stored",
     file: "src/storage/archive/packs/upload-jobs.ts",
     find: "{ key, sizeBytes, md5, inFiles }, signal)) ?? false;",

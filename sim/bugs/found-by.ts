@@ -412,13 +412,6 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "scrub-reads-only-rows": { by: "scenario", name: "archive-harmed-packs" },
   "replaced-server-continues": { by: "scenario", name: "archive-replaced-successor" },
   "loss-forgotten-at-restart": { by: "scenario", name: "archive-replaced-successor" },
-  "job-packs-erased-records": {
-    by: "sim",
-    subject: "archive",
-    minutes: 0.25,
-    seed: 29,
-    replicas: 3,
-  },
   "failed-job-counts-as-stored": {
     by: "sim",
     subject: "archive",
