@@ -41,6 +41,10 @@ interface Running {
   readonly isUnfinished?: boolean;
   /** Installed by a chart up to 0.4.0, which wrote no checksum. */
   readonly isReleased?: boolean;
+  /** After `kubectl delete statefulset --cascade=orphan`. */
+  readonly isOrphaned?: boolean;
+  /** After `kubectl scale --replicas=0`. */
+  readonly isStopped?: boolean;
 }
 
 const installed = new Map<number, ReturnType<typeof render>>();
@@ -50,7 +54,7 @@ async function upgrade(
   t: TestContext,
   states: Pods,
   set: string,
-  { isUnfinished = false, isReleased = false }: Running = {},
+  { isUnfinished = false, isReleased = false, isOrphaned = false, isStopped = false }: Running = {},
 ): Promise<HelmResult> {
   const same = `replicas=${states.length},cluster.bootstrapExpect=3`;
   const objects = installed.get(states.length) ?? render({ values: "default", set: [same] });
@@ -58,6 +62,7 @@ async function upgrade(
   const old = structuredClone((await objects).find(({ kind }) => kind === "StatefulSet"));
   assert.ok(old !== undefined);
   if (isReleased) delete old.metadata.annotations?.["proglog.dev/pod-checksum"];
+  if (isStopped) Object.assign(old, { spec: { ...(old as { spec?: object }).spec, replicas: 0 } });
   const status = { currentRevision: "a", updateRevision: isUnfinished ? "b" : "a" };
   const pods = states.flatMap((state, at) => {
     const pod = PODS[state];
@@ -67,6 +72,7 @@ async function upgrade(
     t,
     Object.assign(old, { status }),
     Object.fromEntries(pods),
+    isOrphaned,
   );
   return template({ values: "default", set: [same, set], kubeconfig, isUpgrade: true });
 }
@@ -125,8 +131,20 @@ describe("an upgrade", needsHelm, () => {
     await refuses(upgrade(t, down, "replicas=3", { isReleased: true }), /Not ready: proglog-1\. /);
   });
 
+  test("is guarded also after the StatefulSet was deleted or scaled to 0", async (t) => {
+    const five: Pods = [...THREE, "ready", "ready"];
+    const orphaned = { isOrphaned: true };
+    await accepts(upgrade(t, five, "persistence.size=20Gi", orphaned));
+    await refuses(upgrade(t, five, "replicas=3", orphaned), /5 cannot become 3 /);
+    await refuses(upgrade(t, ["crashed", "ready", "ready"], RESTART, orphaned), /Not ready/);
+    const none = five.map(() => "missing" as const);
+    await accepts(upgrade(t, none, RESTART, { isStopped: true }));
+    await refuses(upgrade(t, none, "replicas=3", { isStopped: true }), /5 cannot become 3 /);
+  });
+
   test("may repair a release, or change what needs no restart, while servers are down", async (t) => {
     await accepts(upgrade(t, ["ready", "ready", "crashed"], RESTART, { isUnfinished: true }));
+    await accepts(upgrade(t, [...THREE, "pending", "pending"], RESTART));
     await accepts(upgrade(t, ["crashed", "crashed", "pending"], RESTART));
     await accepts(upgrade(t, ["crashed", "ready", "ready"], "acl.policy=p,replicas=5"));
   });

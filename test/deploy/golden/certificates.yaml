@@ -373,6 +373,7 @@ metadata:
     app.kubernetes.io/component: server
   annotations:
     proglog.dev/cluster-name: proglog
+    proglog.dev/replicas: "3"
     proglog.dev/pod-checksum: of the pod
 spec:
   serviceName: proglog-headless

@@ -178,6 +178,7 @@ metadata:
     app.kubernetes.io/component: server
   annotations:
     proglog.dev/cluster-name: proglog
+    proglog.dev/replicas: "3"
     proglog.dev/pod-checksum: of the pod
     service-per-pod-label: statefulset.kubernetes.io/pod-name
     service-per-pod-ports: rpc:8400:8403

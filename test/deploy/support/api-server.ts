@@ -40,11 +40,12 @@ function discovery(): Record<string, unknown> {
   };
 }
 
-/** Serves a StatefulSet and its pods, by their names. Returns the path of a kubeconfig. */
+/** Serves a StatefulSet and its pods, by their names; if `isOrphaned`, only the pods. Returns the path of a kubeconfig. */
 export async function clusterThatRuns(
   t: TestContext,
   set: KubeObject,
   pods: Readonly<Record<string, object>>,
+  isOrphaned = false,
 ): Promise<string> {
   const owner = {
     "meta.helm.sh/release-name": "proglog",
@@ -53,11 +54,15 @@ export async function clusterThatRuns(
   const annotations = { ...set.metadata.annotations, ...owner };
   const running = { ...set, metadata: { ...set.metadata, annotations } };
   const path = "/apis/apps/v1/namespaces/logs/statefulsets";
-  const list = { kind: "StatefulSetList", apiVersion: "apps/v1", items: [running] };
+  const list = {
+    kind: "StatefulSetList",
+    apiVersion: "apps/v1",
+    items: isOrphaned ? [] : [running],
+  };
   const answers: Readonly<Record<string, unknown>> = {
     ...discovery(),
     [path]: list,
-    [`${path}/proglog`]: running,
+    [`${path}/proglog`]: isOrphaned ? undefined : running,
     ...Object.fromEntries(
       Object.entries(pods).map(([name, pod]) => [
         `/api/v1/namespaces/logs/pods/${name}`,

@@ -8,12 +8,31 @@ The override names one revision, because --reuse-values or a file of values woul
 {{- $old := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "proglog.fullname" .) -}}
 {{- if $old -}}
 {{- include "proglog.guardImmutable" (list . $old) -}}
-{{- include "proglog.guardFewer" (list . $old) -}}
-{{- include "proglog.guardRestart" (list . $old) -}}
 {{- else if .Release.IsUpgrade -}}
 {{- include "proglog.guardRenamed" . -}}
 {{- end -}}
+{{- if or $old .Release.IsUpgrade -}}
+{{- $count := include "proglog.serverCount" (list . $old) | int -}}
+{{- include "proglog.guardFewer" (list . $count) -}}
+{{- include "proglog.guardRestart" (list . $old $count) -}}
 {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+The servers that the release has had. Procedures of the README scale the StatefulSet to 0, or delete it and leave its
+pods. Neither removes a voter. Without a StatefulSet, a few pods above the new number are enough to see that it is lower.
+*/}}
+{{- define "proglog.serverCount" -}}
+{{- $root := index . 0 -}}
+{{- $old := index . 1 -}}
+{{- $count := max (dig "spec" "replicas" 0 $old) (dig "metadata" "annotations" "proglog.dev/replicas" 0 $old) -}}
+{{- if not $old -}}
+{{- range $i := until (add $root.Values.replicas 8 | int) -}}
+{{- if lookup "v1" "Pod" $root.Release.Namespace (printf "%s-%d" (include "proglog.fullname" $root) $i) }}{{ $count = add1 $i }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- $count -}}
 {{- end -}}
 
 {{/*
@@ -22,10 +41,10 @@ with exit code 77 at every start, which its pod shows.
 */}}
 {{- define "proglog.guardFewer" -}}
 {{- $root := index . 0 -}}
-{{- $old := index . 1 -}}
+{{- $count := index . 1 -}}
 {{- $members := list -}}
-{{- range $i := untilStep (int $root.Values.replicas) (int $old.spec.replicas) 1 -}}
-{{- $name := printf "%s-%d" $old.metadata.name $i -}}
+{{- range $i := untilStep (int $root.Values.replicas) $count 1 -}}
+{{- $name := printf "%s-%d" (include "proglog.fullname" $root) $i -}}
 {{- $pod := lookup "v1" "Pod" $root.Release.Namespace $name -}}
 {{- $isRemoved := false -}}
 {{- range dig "status" "containerStatuses" list $pod -}}
@@ -35,7 +54,7 @@ with exit code 77 at every start, which its pod shows.
 {{- if not $isRemoved }}{{ $members = prepend $members $name }}{{ end -}}
 {{- end -}}
 {{- if $members -}}
-{{- fail (printf "replicas: %d cannot become %d yet, because a server that stops without being removed still counts for the majority. Not removed: %s. Run proglog cluster remove NAME for each, wait until its pod has ended with exit code 77, and upgrade again. If proglog cluster status no longer lists them, or in an emergency, add --set skipClusterGuardsAtRevision=%d" (int $old.spec.replicas) (int $root.Values.replicas) (join ", " $members) $root.Release.Revision) -}}
+{{- fail (printf "replicas: %d cannot become %d yet, because a server that stops without being removed still counts for the majority. Not removed: %s. Run proglog cluster remove NAME for each, wait until its pod has ended with exit code 77, and upgrade again. If proglog cluster status no longer lists them, or in an emergency, add --set skipClusterGuardsAtRevision=%d" $count (int $root.Values.replicas) (join ", " $members) $root.Release.Revision) -}}
 {{- end -}}
 {{- end -}}
 
@@ -43,8 +62,8 @@ with exit code 77 at every start, which its pod shows.
 With podManagementPolicy Parallel, Kubernetes replaces the pods from the highest to the lowest, and does not look at the
 lower ones before it stops the next. The disruption budget does not apply to that.
 
-Two upgrades must stay possible, because they are repairs and stop no ready server too early: when no pod is ready, and
-when an earlier upgrade is stuck at the highest pods.
+Some upgrades must stay possible, because they are repairs and stop no ready server too early: when no pod is ready, and
+when an earlier upgrade is stuck at the highest pods, or those are pending, as after a scale-up without enough nodes.
 */}}
 {{- define "proglog.guardRestart" -}}
 {{- $root := index . 0 -}}
@@ -53,17 +72,20 @@ when an earlier upgrade is stuck at the highest pods.
 {{- $down := list -}}
 {{- $isAnyReady := false -}}
 {{- $isReadyAboveDown := false -}}
-{{- range $i := until (int (min $old.spec.replicas $root.Values.replicas)) -}}
-{{- $name := printf "%s-%d" $old.metadata.name $i -}}
-{{- if include "proglog.isReady" (lookup "v1" "Pod" $root.Release.Namespace $name) -}}
+{{- $arePending := true -}}
+{{- range $i := until (int (min (index . 2) $root.Values.replicas)) -}}
+{{- $name := printf "%s-%d" (include "proglog.fullname" $root) $i -}}
+{{- $pod := lookup "v1" "Pod" $root.Release.Namespace $name -}}
+{{- if include "proglog.isReady" $pod -}}
 {{- $isAnyReady = true -}}
 {{- if $down }}{{ $isReadyAboveDown = true }}{{ end -}}
 {{- else -}}
 {{- $down = append $down $name -}}
+{{- if ne (dig "status" "phase" "" $pod) "Pending" }}{{ $arePending = false }}{{ end -}}
 {{- end -}}
 {{- end -}}
 {{- $isUnfinished := ne (dig "status" "currentRevision" "" $old) (dig "status" "updateRevision" "" $old) -}}
-{{- if and $down $isAnyReady (or $isReadyAboveDown (not $isUnfinished)) -}}
+{{- if and $down $isAnyReady (or $isReadyAboveDown (not (or $isUnfinished $arePending))) -}}
 {{- fail (printf "this upgrade restarts the servers, and could lose the majority while one is down. Not ready: %s. Find the cause with kubectl --namespace %s describe pod %s, and upgrade again when all pods are ready. In an emergency, add --set skipClusterGuardsAtRevision=%d" (join ", " $down) $root.Release.Namespace (first $down) $root.Release.Revision) -}}
 {{- end -}}
 {{- end -}}

@@ -7,6 +7,7 @@ metadata:
   labels: {{- include "proglog.labels" . | nindent 4 }}
   annotations:
     proglog.dev/cluster-name: {{ .Values.cluster.name | quote }}
+    proglog.dev/replicas: {{ .Values.replicas | quote }}
     proglog.dev/pod-checksum: {{ include "proglog.podChecksum" . | quote }}
     {{- if eq .Values.externalAccess.mode "metacontroller" }}
     # deploy/metacontroller creates a Service for each pod of a StatefulSet with these annotations.
