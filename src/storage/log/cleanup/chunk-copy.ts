@@ -55,6 +55,7 @@ function* stretchesIn(chunk: ChunkToSurvey): Generator<ChunkToSurvey> {
   let { start, wanted } = chunk;
   for (let at = 0; at < later.length; at += STRETCH_FIELDS) {
     const [position = 0, index = 0, offset = 0, term = 0, to = 0] = later.subarray(at);
+    // This stretch overlaps the one before, and would repeat entries. It begins the next chunk instead.
     if (position <= start.position || index < wanted.to) break;
     yield { bytes: bytes.subarray(start.position - first, position - first), start, wanted };
     start = { sizeBytes, salt, position, cursor: { index, offset, term, appendedAt: 0 } };
@@ -87,6 +88,7 @@ export const surveyChunk: Job<ChunkToSurvey, Survey> = {
         coverage.add(entry);
         unpackedBytes += ENTRY_HEADER_BYTES + entry.payload.length;
       }
+      // The first stretch is in its place already.
       if (scanned.bytes.byteOffset > chunk.bytes.byteOffset) chunk.bytes.set(scanned.bytes, length);
       length += scanned.bytes.length;
       [result, to] = [scanned.result, wanted.to];

@@ -62,8 +62,8 @@ export interface TableExcerpt {
 const ROW_FIELDS = 5;
 
 /**
- * Commits can happen between its slices. That is safe, because each partition is judged by its own row, and a committed
- * removal is final.
+ * Commits can happen between its slices. That is safe, because a committed removal is final: an earlier row only keeps
+ * more, as every excerpt does if a removal is committed while its job runs.
  */
 export async function excerptOf(
   { topics, lowestOffset }: RemovalRules,

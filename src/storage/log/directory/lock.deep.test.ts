@@ -333,7 +333,8 @@ test("on macOS, a claim that refuses connections counts while its process exists
     };
     const ofLiving = await refusingClaim(process.ppid);
     const details = { directory, pid: String(process.ppid) };
-    await assert.rejects(lockDirectory(directory), { code: "LOCKED", details });
+    const message = /if that is no proglog, delete LOCK\.\d+\.0+\.sock/;
+    await assert.rejects(lockDirectory(directory), { code: "LOCKED", details, message });
     // A claim from before the start of the machine, and one of a process that has ended.
     await utimes(ofLiving, 1, 1);
     await refusingClaim(spawnSync("true").pid);

@@ -355,7 +355,13 @@ function locked(directory: string, holder: Rival | undefined): ProglogError {
   const elsewhere = host === undefined ? "" : ` on ${host}`;
   const by = pid === undefined ? "another process" : `process ${pid}${elsewhere}`;
   const mine = pid === process.pid && host === undefined ? " (this process)" : "";
-  return new ProglogError("LOCKED", `the data directory ${directory} is in use by ${by}${mine}`, {
+  // See `mayBeStopped`: another program can have got the pid of a server that was killed.
+  const mayBeStale = holder?.state === "hung up" && CLAIM_FILE.test(holder.name);
+  const remedy = mayBeStale
+    ? `; if that is no proglog, delete ${holder.name} in the directory`
+    : "";
+  const message = `the data directory ${directory} is in use by ${by}${mine}${remedy}`;
+  return new ProglogError("LOCKED", message, {
     details: {
       directory,
       ...(pid === undefined ? {} : { pid: String(pid) }),

@@ -117,7 +117,7 @@ export class SegmentCopy {
     const start = { sizeBytes: segment.sizeBytes, salt: segment.head.salt, position, cursor };
     const others = readsNear(read, position + stepBytes);
     const final = others.at(-1) ?? read;
-    // The entry that is doubted lies before the next stretch, so it is in the chunk anyway.
+    // A doubted entry (see `live-entries.ts`) lies before the next stretch, so only that of the last one costs a read.
     const toOf = (each: LiveRead): number => (each === final ? each.to : each.toAtMost);
     const later = stretchRows(
       others.map((each) => ({ row: offsets.rowForIndex(each.from) as IndexRow, to: toOf(each) })),
