@@ -356,7 +356,8 @@ function locked(directory: string, holder: Rival | undefined): ProglogError {
   const by = pid === undefined ? "another process" : `process ${pid}${elsewhere}`;
   const mine = pid === process.pid && host === undefined ? " (this process)" : "";
   // See `mayBeStopped`: another program can have got the pid of a server that was killed.
-  const mayBeStale = holder?.state === "hung up" && CLAIM_FILE.test(holder.name);
+  const mayBeStale =
+    process.platform !== "linux" && holder?.state === "hung up" && CLAIM_FILE.test(holder.name);
   const remedy = mayBeStale
     ? `; if that is no proglog, delete ${holder.name} in the directory`
     : "";
