@@ -9,6 +9,7 @@ import { Scrub } from "../../src/storage/log/recovery/scrub.ts";
 import { ManualClock } from "./manual-clock.ts";
 
 const options = { clock: new ManualClock(), observer: silentObserver, scrubBytesPerSecond: 1 };
+const segments = { active: { end: { index: 1 } } };
 const loopDeps = { options, segments: {}, repairLock: {} } as never;
 
 /** Each starts a job whose work is `fail`. */
@@ -21,7 +22,9 @@ const JOBS: Record<string, (fail: () => Promise<never>) => void> = {
     loop.start();
   },
   "the scrub": (fail) =>
-    Object.assign(new Scrub(options as never, {} as never, {} as never), { step: fail }).start(),
+    Object.assign(new Scrub(options as never, segments as never, {} as never), {
+      step: fail,
+    }).start(),
   "the retention of an embedded log": (fail) => {
     const writer = { clock: options.clock, exclusively: fail } as never;
     new EmbeddedRetention(writer, { retentionBytes: 1, retentionMs: 0 }).schedule();

@@ -59,13 +59,14 @@ test("where WebAssembly is forbidden, the table gives the result", async (t) => 
   const compile = t.mock.method(engine, "Module", function forbidden() {
     throw new Error("refused by the content security policy");
   });
-  const again = "./crc32c.ts?forbidden";
-  const fresh = (await import(again)) as { crc32c: typeof crc32c };
+  const again = "./fold.ts?forbidden";
+  const fresh = (await import(again)) as { Folder: typeof Folder };
+  t.mock.getter(Folder, "shared", () => fresh.Folder.shared);
   const bytes = noise(10_000);
-  fresh.crc32c(bytes, 0, FOLD_BYTES_MIN - 1);
+  crc32c(bytes, 0, FOLD_BYTES_MIN - 1);
   assert.equal(compile.mock.callCount(), 0, "short input compiles nothing");
-  assert.equal(fresh.crc32c(bytes), crcByBits(bytes));
-  assert.equal(fresh.crc32c(bytes, 1), crcByBits(bytes.subarray(1)));
+  assert.equal(crc32c(bytes), crcByBits(bytes));
+  assert.equal(crc32c(bytes, 1), crcByBits(bytes.subarray(1)));
   assert.equal(compile.mock.callCount(), 1, "it is tried once");
 });
 
