@@ -548,7 +548,9 @@ function runsOf(rows: readonly PartRow[], bulkBytes = 0): PartRow[][] {
   for (const row of rows) {
     const start = run[0]?.position ?? row.position;
     const gap = row.position - (run.at(-1)?.position ?? row.position);
-    if (gap - bulkBytes > GAP_BYTES_MAX || row.position - start + bulkBytes > runBytesMax) {
+    const isFar = gap - bulkBytes > GAP_BYTES_MAX || row.position - start + bulkBytes > runBytesMax;
+    // One batch alone can exceed the size of a run.
+    if (isFar && run.length > 0) {
       runs.push(run);
       run = [];
     }
