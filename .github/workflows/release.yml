@@ -29,7 +29,6 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 24
-          registry-url: https://registry.npmjs.org
       - uses: sigstore/cosign-installer@v3.9.2
       - run: npm ci --ignore-scripts
       # The default builder supports neither several platforms nor provenance.
@@ -43,6 +42,11 @@ jobs:
           host=$(jq -r '.release.imageRegistry | split("/")[0]' package.json)
           if [ "$host" = ghcr.io ]; then NAME=$GITHUB_ACTOR PASSWORD=$TOKEN; fi
           printf %s "$PASSWORD" | docker login "$host" --username "$NAME" --password-stdin
+      # npm fills in the variable when it publishes, so no file has the token.
+      - name: Log in to npm's default registry
+        run: |
+          registry=$(npm config get registry)
+          echo "${registry#*:}:_authToken=\${NODE_AUTH_TOKEN}" >> ~/.npmrc
       - run: npm run release -- --upload
         env:
           NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
