@@ -3,6 +3,7 @@
  * run test:system` for those that need a real machine.
  *
  *     npm test -- src/storage/log test/kafka      only files whose path contains one of these, `*.slow.test.ts` too
+ *     npm test -- --exclude sim/          without the files whose path contains this; can be repeated
  *     npm test -- --name "torn tail"      only tests whose name matches this regular expression
  *     npm test -- --tier portable         the tests for Windows and macOS: the packed file, and storage on real files
  *     npm test -- --list                  lists the files without running them
@@ -117,7 +118,7 @@ const TIERS: Readonly<Record<string, Tier>> = {
 const FOLDERS = ["test", "sim", "bench", "src"];
 /** The exit code of a program that was ended by Ctrl-C. */
 const INTERRUPTED = 130;
-const SLOWEST_FILES = 10;
+const SLOWEST_FILES = 20;
 
 function findFiles(
   root: string,
@@ -162,7 +163,7 @@ async function runAll(
   const last = files.filter((name) => alone?.test(name) === true);
   const queue = files.filter((name) => !last.includes(name));
   const work = async (): Promise<void> => {
-    while (queue.length > 0) await runFiles(queue, tally, options);
+    while (queue.length > 0 && !options.signal.aborted) await runFiles(queue, tally, options);
   };
   await Promise.all(Array.from({ length: Math.min(workers, files.length) }, work));
   queue.push(...last);
@@ -180,9 +181,9 @@ function printSummary(tally: Tally, filesCount: number, seconds: number, isVerbo
   process.stdout.write(`${lines.join("\n")}\n`);
 }
 
-/** Empty for a run of a few files. */
+/** Empty for a run of one file. */
 function slowestFiles({ fileDurationsMs }: Tally): string[] {
-  if (fileDurationsMs.size <= SLOWEST_FILES) return [];
+  if (fileDurationsMs.size <= 1) return [];
   const slowest = [...fileDurationsMs].sort(([, a], [, b]) => b - a).slice(0, SLOWEST_FILES);
   return ["slowest files:", ...slowest.map(([file, ms]) => `${seconds1(ms).padStart(9)} ${file}`)];
 }
@@ -216,6 +217,7 @@ function refuse(text: string): never {
 interface Arguments {
   readonly tier: Tier;
   readonly selectors: readonly string[];
+  readonly excluded: readonly string[];
   readonly namePattern: string | undefined;
   readonly debugTelemetry: boolean;
   readonly list: boolean;
@@ -252,6 +254,7 @@ function readArguments(): Arguments {
     allowPositionals: true,
     options: {
       tier: { type: "string", default: "unit" },
+      exclude: { type: "string", multiple: true, default: [] },
       name: { type: "string" },
       list: { type: "boolean", default: false },
       verbose: { type: "boolean", default: false },
@@ -268,6 +271,7 @@ function readArguments(): Arguments {
   return {
     tier,
     selectors: positionals.length > 0 ? positionals : callersFolder(resolve(values.root)),
+    excluded: values.exclude,
     debugTelemetry: values["debug-telemetry"],
     namePattern: values.name,
     list: values.list,
@@ -281,8 +285,10 @@ function readArguments(): Arguments {
 async function main(): Promise<number> {
   const given = readArguments();
   const { tier, selectors, list, namePattern, workers, silentMsMax, root } = given;
-  const { debugTelemetry, isVerbose } = given;
-  const files = findFiles(root, tier, selectors);
+  const { debugTelemetry, excluded, isVerbose } = given;
+  const files = findFiles(root, tier, selectors).filter(
+    (name) => !excluded.some((part) => name.includes(part)),
+  );
   if (files.length === 0) refuse(`no test file of this tier matches ${selectors.join(" ")}`);
   if (list) {
     process.stdout.write(`${files.join("\n")}\n`);
@@ -291,7 +297,8 @@ async function main(): Promise<number> {
   if (tier.needsBuild && !build()) return 1;
   const interrupted = new AbortController();
   for (const signal of ["SIGINT", "SIGTERM"] as const) {
-    process.once(signal, () => interrupted.abort());
+    // Not `once`: after Ctrl-C, npm forwards a second SIGINT, which must not cut the clean-up short.
+    process.on(signal, () => interrupted.abort());
   }
   const telemetry = debugTelemetry ? debugTelemetryFolder() : undefined;
   const started = performance.now();
@@ -299,13 +306,8 @@ async function main(): Promise<number> {
   const { signal } = interrupted;
   const progress = new Progress(files.length);
   const options = { namePattern, silentMsMax, root, filesPerProcess, signal, progress, isVerbose };
-  let tally: Tally;
-  try {
-    tally = await runAll(files, tier, workers, options);
-  } catch (error) {
-    if (signal.aborted) return INTERRUPTED;
-    throw error;
-  }
+  const tally = await runAll(files, tier, workers, options);
+  if (signal.aborted) return INTERRUPTED;
   if (tally.passed + tally.failed.length + tally.skipped.length === 0) {
     refuse(namePattern === undefined ? "no test was run" : `no test is named like ${namePattern}`);
   }

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { Readable, Writable } from "node:stream";
 
+import { killTree } from "./kill-tree.ts";
 import type { Progress } from "./progress.ts";
 import { MARKS_OF_FILE } from "./reporter.ts";
 import { addToTally, FILES_FD, TALLY_FD, type Tally, type WorkerLine } from "./tally.ts";
@@ -16,6 +17,7 @@ export interface RunOptions {
   readonly silentMsMax: number;
   /** The checkout of the files, which is also the working directory. */
   readonly root: string;
+  /** Kills the process, together with the programs that its tests have started. */
   readonly signal: AbortSignal;
   readonly progress: Progress;
   /** Print a line for each test, not only for those that fail. */
@@ -42,17 +44,20 @@ function urlOf(name: string): string {
 export async function runFiles(queue: string[], tally: Tally, options: RunOptions): Promise<void> {
   const child = startWorker(options);
   const run = new Run(child, queue, tally, options);
+  const stop = (): void => killTree(child);
+  options.signal.addEventListener("abort", stop);
   const how = await new Promise<string>((resolve, reject) => {
     child.on("error", reject);
     child.on("close", (code, signal) => resolve(signal ?? `exit ${code ?? "?"}`));
   });
+  options.signal.removeEventListener("abort", stop);
   const trouble = run.ended(how);
-  if (trouble === undefined) return;
+  if (trouble === undefined || options.signal.aborted) return;
   tally.failed.push(trouble);
   options.progress.print(`✖ ${trouble}\n`);
 }
 
-function startWorker({ namePattern, root, signal }: RunOptions): ChildProcess {
+function startWorker({ namePattern, root }: RunOptions): ChildProcess {
   // With several patterns, a test must match one of them.
   const patterns =
     namePattern === undefined ? [] : [namePattern, ...MARKS_OF_FILE.map((mark) => `^${mark}$`)];
@@ -71,8 +76,6 @@ function startWorker({ namePattern, root, signal }: RunOptions): ChildProcess {
     cwd: root,
     env: workerEnvironment(),
     stdio: ["ignore", "inherit", "inherit", "pipe", "pipe"],
-    signal,
-    killSignal: "SIGTERM",
   });
 }
 
@@ -133,7 +136,7 @@ class Run {
 
   readonly #giveUp = (): void => {
     this.#isHung = true;
-    this.#child.kill("SIGKILL");
+    killTree(this.#child);
   };
 
   #heard(line: WorkerLine): void {

@@ -1,6 +1,6 @@
 /** The test runner must report every failure. */
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { connect, createServer, type AddressInfo } from "node:net";
@@ -17,13 +17,8 @@ interface Outcome {
   readonly lastLine: string | undefined;
 }
 
-/** Runs `test/all.ts` in a checkout with the given files. */
-function runAll(
-  t: TestContext,
-  files: Readonly<Record<string, string>>,
-  args: readonly string[] = [],
-  more: NodeJS.ProcessEnv = {},
-): Outcome {
+/** Creates a checkout with the given files, and returns Node's arguments that run its tests. */
+function runnerArguments(t: TestContext, files: Readonly<Record<string, string>>): string[] {
   const folder = mkdtempSync(join(tmpdir(), "proglog-runner-"));
   t.after(() => rmSync(folder, { recursive: true, force: true }));
   symlinkSync(join(root, "node_modules"), join(folder, "node_modules"));
@@ -32,7 +27,16 @@ function runAll(
     mkdirSync(dirname(join(folder, name)), { recursive: true });
     writeFileSync(join(folder, name), `import { describe, test } from "node:test";\n${text}`);
   }
-  const all = ["--import", "tsx", join(root, "test", "all.ts"), "--root", folder, ...args];
+  return ["--import", "tsx", join(root, "test", "all.ts"), "--root", folder];
+}
+
+function runAll(
+  t: TestContext,
+  files: Readonly<Record<string, string>>,
+  args: readonly string[] = [],
+  more: NodeJS.ProcessEnv = {},
+): Outcome {
+  const all = [...runnerArguments(t, files), ...args];
   const env = { ...process.env, PROGLOG_REQUIRE_ALL: "", INIT_CWD: root, ...more };
   const { status, stdout } = spawnSync(process.execPath, all, { cwd: root, encoding: "utf8", env });
   return { code: status, out: stdout, lastLine: stdout.trimEnd().split("\n").at(-1) };
@@ -87,6 +91,28 @@ describe("the test runner", () => {
     assert.match(lastLine ?? "", /, 2 failed$/);
   });
 
+  test("exits after SIGTERM with all its descendants, even if they ignore the signal", async (t) => {
+    const stubborn = `process.on("SIGTERM", () => {});
+      setTimeout(() => { console.log("survived"); process.exit(); }, 30_000);`;
+    const program = JSON.stringify(`${stubborn} console.log("started");`);
+    const files = {
+      "src/a.test.ts": `import { spawn } from "node:child_process"; ${stubborn}
+        spawn(process.execPath, ["--eval", ${program}], { stdio: "inherit", detached: true });`,
+      "src/b.test.ts": 'console.log("next file");',
+    };
+    const args = [...runnerArguments(t, files), "--workers", "1"];
+    const runner = spawn(process.execPath, args, { cwd: root });
+    const exited = once(runner, "exit");
+    let out = "";
+    // All three processes share this pipe, so it ends when the last one has exited.
+    for await (const text of runner.stdout.setEncoding("utf8")) {
+      out += String(text);
+      if (out.endsWith("started\n")) runner.kill("SIGTERM");
+    }
+    assert.equal(out, "started\n");
+    assert.deepEqual(await exited, [130, null]);
+  });
+
   test("reports errors that occur after their test has ended", (t) => {
     const files = {
       "src/late/a.test.ts": 'setTimeout(() => { throw new Error("too late"); });',
@@ -108,7 +134,7 @@ describe("the test runner", () => {
     );
     const { code, out, lastLine } = runAll(t, files);
     assert.deepEqual({ code, lastLine }, { code: 1, lastLine: "16 passed, 4 failed" });
-    assert.match(out, /^slowest files:\n( +\d+\.\d s src\/a\d+\.test\.ts\n){10}failed: /m);
+    assert.match(out, /^slowest files:\n( +\d+\.\d s src\/a\d+\.test\.ts\n){20}failed: /m);
   });
 
   test("starts no test of a file before the whole file is loaded", (t) => {
@@ -159,6 +185,7 @@ describe("options of the test runner", () => {
     assert.deepEqual(list(), [quick]);
     assert.deepEqual(list("src/a"), [slow, quick]);
     assert.deepEqual(list("--tier", "deep"), [deep, slow]);
+    assert.deepEqual(list("--tier", "deep", "--exclude", ".slow.", "--exclude", "none"), [deep]);
   });
 
   test("runs the tests of the current folder, and all tests in other places", (t) => {
