@@ -3,7 +3,7 @@
  *
  *     npm run sim -- --seeds 1..200 --replicas 3,5        many short storms
  *     npm run sim -- --seeds 42 --replicas 3 --minutes 5  one longer storm
- *     npm run sim -- --subject core                       one subject; default: all
+ *     npm run sim -- --subject core,replica               only these subjects
  *     npm run sim -- --bug double-vote --seeds 1..100     with a planted bug
  *     npm run sim -- --list-bugs                          the planted bugs, with their effects
  *
@@ -21,7 +21,15 @@
  */
 import { parseArgs } from "node:util";
 import { bugLine, bugNamed, BUGS, plant } from "./bugs/index.ts";
-import { run, SUBJECTS, type RunOptions, type RunResult, type Subject } from "./run.ts";
+import {
+  print,
+  readBugName,
+  readMinutes,
+  readSubjects,
+  refuse,
+  replayCommand,
+} from "./command-line.ts";
+import { run, type RunOptions, type RunResult, type Subject } from "./run.ts";
 import { hashText } from "./world/index.ts";
 
 interface Arguments {
@@ -32,15 +40,6 @@ interface Arguments {
   readonly bug: string | undefined;
   readonly json: boolean;
   readonly keepGoing: boolean;
-}
-
-function refuse(text: string): never {
-  process.stderr.write(`${text}\n`);
-  process.exit(2);
-}
-
-function print(line: string): void {
-  process.stdout.write(`${line}\n`);
 }
 
 /** `7`, `1..200` or `1,5,9`. */
@@ -62,7 +61,7 @@ function readOptions() {
       seeds: { type: "string", default: "1..20" },
       replicas: { type: "string", default: "3,5" },
       subject: { type: "string" },
-      minutes: { type: "string", default: "1" },
+      minutes: { type: "string" },
       bug: { type: "string" },
       json: { type: "boolean", default: false },
       "keep-going": { type: "boolean", default: false },
@@ -82,27 +81,17 @@ function readArguments(): Arguments {
     for (const bug of BUGS) print(bugLine(bug));
     process.exit(0);
   }
-  const minutes = Number(values.minutes);
-  if (!(minutes > 0))
-    refuse(`"${values.minutes}" is not a valid number of minutes; it must be greater than 0`);
-  const subjects = SUBJECTS.filter((name) => (values.subject ?? name) === name);
-  if (subjects.length === 0) refuse(`unknown subject; use ${SUBJECTS.join(", ")}`);
   const replicas = readNumbers(values.replicas);
   if (replicas.some((count) => count < 1)) refuse("--replicas must be at least 1");
   return {
     seeds: readNumbers(values.seeds),
     replicas,
-    subjects,
-    minutes,
-    bug: values.bug,
+    subjects: readSubjects(values.subject),
+    minutes: readMinutes(values.minutes),
+    bug: readBugName(values.bug),
     json: values.json,
     keepGoing: values["keep-going"],
   };
-}
-
-function replayCommand({ seed, replicas, subject, minutes }: RunOptions, bug?: string): string {
-  const planted = bug === undefined ? "" : ` --bug ${bug}`;
-  return `npm run sim -- --seeds ${seed} --replicas ${replicas} --subject ${subject} --minutes ${minutes}${planted}`;
 }
 
 /** Prints to standard error if standard output is JSON. */
@@ -127,8 +116,6 @@ function* plan(args: Arguments): Generator<RunOptions> {
 async function main(): Promise<number> {
   const args = readArguments();
   const bug = args.bug === undefined ? undefined : bugNamed(args.bug);
-  if (args.bug !== undefined && bug === undefined)
-    refuse(`there is no planted bug "${args.bug}"; --list-bugs prints the names`);
   const planted = bug === undefined ? undefined : await plant(bug);
   const startedCpu = process.cpuUsage();
   const total = {

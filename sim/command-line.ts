@@ -1,0 +1,41 @@
+/** The options and output that `npm run sim` and `npm run sweep` share. */
+import { bugNamed } from "./bugs/index.ts";
+import { SUBJECTS, type RunOptions, type Subject } from "./run.ts";
+
+const DEFAULT_MINUTES = 1;
+
+export function refuse(text: string): never {
+  process.stderr.write(`${text}\n`);
+  process.exit(2);
+}
+
+export function print(line: string): void {
+  process.stdout.write(`${line}\n`);
+}
+
+/** Reads a comma-separated list. The default is all subjects. */
+export function readSubjects(text: string | undefined): readonly Subject[] {
+  const subjectNamed = (name: string): Subject =>
+    SUBJECTS.find((subject) => subject === name) ??
+    refuse(`unknown subject "${name}"; use ${SUBJECTS.join(", ")}`);
+  return text?.split(",").map(subjectNamed) ?? SUBJECTS;
+}
+
+export function readMinutes(text: string | undefined): number {
+  const minutes = Number(text ?? DEFAULT_MINUTES);
+  if (minutes > 0) return minutes;
+  return refuse(`"${text}" is not a valid number of minutes; it must be greater than 0`);
+}
+
+export function readBugName(name: string | undefined): string | undefined {
+  if (name === undefined || bugNamed(name) !== undefined) return name;
+  return refuse(`there is no planted bug "${name}"; npm run sim -- --list-bugs prints the names`);
+}
+
+export function replayCommand(
+  { seed, replicas, subject, minutes }: RunOptions,
+  bug?: string,
+): string {
+  const planted = bug === undefined ? "" : ` --bug ${bug}`;
+  return `npm run sim -- --seeds ${seed} --replicas ${replicas} --subject ${subject} --minutes ${minutes}${planted}`;
+}
