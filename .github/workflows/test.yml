@@ -14,11 +14,41 @@ defaults:
     shell: bash
 
 jobs:
-  test:
+  stage:
     strategy:
       fail-fast: false
       matrix:
-        os: [ubuntu-latest, macos-latest, windows-latest]
+        stage: [quick, simulation, deep, node20, system]
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    # The stages install Debian's packages, and their tests create mounts, namespaces and containers.
+    container:
+      image: node:24-bookworm
+      options: --privileged --init
+      # Podman cannot keep its overlay file systems on the container's own.
+      volumes: [/tmp]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      # Git and npm treat a checkout that belongs to another user differently.
+      - run: chown -R root:root .
+      - uses: mamba-org/setup-micromamba@v2
+        if: matrix.stage == 'deep' || matrix.stage == 'system'
+        with:
+          init-shell: none
+      - uses: actions/setup-go@v6
+        if: matrix.stage == 'system'
+        with:
+          go-version-file: test/system/kafka/clients/go.mod
+          cache-dependency-path: test/system/kafka/clients/go.sum
+      - run: .ci/run ${{ matrix.stage }}
+
+  portable:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
         node: [20, 24]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 45
@@ -32,5 +62,3 @@ jobs:
           node-version: ${{ matrix.node }}
       - run: npm ci --ignore-scripts
       - run: npm test -- --tier portable
-      - run: npm run ok
-        if: runner.os == 'Linux'

@@ -76,9 +76,10 @@ export class Containers {
 
   /** Builds the image of deploy/Dockerfile. Throws with the complete output if that fails. */
   build(): void {
-    const npm = this.must("npm", "root", "--global").trim();
+    // Not `npm root --global`, which is relative to Node: CI installs Node without npm.
+    const npmCli = realpathSync(this.must("sh", "-c", "command -v npm").trim());
     const standins = join(root, "scripts", "image-standins.sh");
-    this.must(standins, process.execPath, join(npm, "npm"));
+    this.must(standins, process.execPath, join(npmCli, "..", ".."));
     this.must(
       ...["buildah", "bud", "--pull-never", "--isolation", "chroot", "--network", "host"],
       ...["--signature-policy", join(this.folder, "policy.json"), "--format", "docker"],

@@ -1,0 +1,68 @@
+# shellcheck shell=bash
+# Runs the checks of .ci/run, and reports their results. Stages run in subshells, so the results are
+# collected in files below $results.
+: "${results:?}"
+touch "$results"/{counts,failures,files,times}
+
+SLOWEST_FILES=20
+
+say() { printf '\n=== %s (%d s)\n' "$*" "$SECONDS"; }
+
+# Usage: count PASSED FAILED
+count() { echo "$1 $2" >>"$results/counts"; }
+
+fail() {
+  echo "FAILED: $*" | tee -a "$results/failures"
+  count 0 1
+}
+
+has_failed() { grep -qv ' 0$' "$results/counts"; }
+
+# Runs a command as one check. The stage continues if it fails.
+check() {
+  say "$*"
+  if "$@"; then count 1 0; else fail "$*"; fi
+}
+
+# Runs a command that starts test/all.ts, and counts its tests. The stage continues if it fails.
+tests() {
+  say "$*"
+  local log="$results/tests-$BASHPID.log" status=0 line node
+  node="Node $(node --version)"
+  PROGLOG_REQUIRE_ALL=1 "$@" 2>&1 | tee "$log" || status=$?
+  # The output of a failed test reaches from its mark to the next mark or empty line.
+  awk -v heading="$* ($node)" '
+    /^(✔|﹣|✖|slowest files:)/ || /^$/ { inside = /^✖/; lines = 0 }
+    (inside && lines++ < 60) || /^failed: .*MISSING/ { if (!seen++) print "--- " heading; print }
+  ' "$log" >>"$results/failures"
+  # At a low priority, a file's duration is mostly the wait for an idle CPU.
+  if (($(nice) < 19)); then
+    sed -nE "s/^ +[0-9.]+ s [^ ]+\.ts$/& ($node)/p" "$log" >>"$results/files"
+  fi
+  line=$(grep -E '^[0-9]+ passed, [0-9]+ failed$' "$log" | tail -n 1 || true)
+  if [[ $line =~ ^([0-9]+)\ passed,\ ([0-9]+)\ failed$ ]]; then
+    count "${BASH_REMATCH[1]}" "${BASH_REMATCH[2]}"
+    if ((status != 0 && BASH_REMATCH[2] == 0)); then fail "$* (exit code $status)"; fi
+  else
+    fail "$* (no summary line)"
+  fi
+}
+
+# Usage: record_time LABEL START, where START is an earlier value of $SECONDS.
+record_time() { printf '%7d s %s\n' "$((SECONDS - $2))" "$1" >>"$results/times"; }
+
+# The failures come last, because readers of a long log start at its end.
+print_summary() {
+  say "slowest files"
+  sort -rn "$results/files" | sed -n "1,${SLOWEST_FILES}p"
+  say "stages"
+  record_time total 0
+  cat "$results/times"
+  if [[ -s $results/failures ]]; then
+    say "failures"
+    head -n 400 "$results/failures"
+    say "failures in short"
+    awk '/^(---|FAILED|failed:|✖)|Error/ && !seen[$0]++ && shown++ < 40' "$results/failures" | cut -c 1-300
+  fi
+  awk '{ passed += $1; failed += $2 } END { printf "%d passed, %d failed\n", passed, failed }' "$results/counts"
+}
