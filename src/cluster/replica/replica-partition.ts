@@ -119,7 +119,7 @@ export class ReplicaPartition {
   offsetAtTime(timestampMs: number, signal?: AbortSignal): Promise<number | undefined> {
     if (signal?.aborted === true) return Promise.reject(abortError(signal));
     return this.#records.offsetAtTime(timestampMs).catch((error: unknown) => {
-      if (!awaitsCopy(error)) throw error;
+      if (!awaitsCopy(error)) throw this.#temporaryIfRepairable(error);
       return this.#repeatWithCopy(() => this.#records.offsetAtTime(timestampMs), signal);
     });
   }

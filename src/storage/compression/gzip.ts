@@ -21,6 +21,8 @@ export function gunzipNow(block: Uint8Array, bytesMax: number): Uint8Array {
     if ((cause as NodeJS.ErrnoException).code === "ERR_BUFFER_TOO_LARGE") {
       throw tooLarge(bytesMax, cause);
     }
+    // These come from a bug or a failed allocation. A reader would skip a corrupt batch as lost.
+    if (cause instanceof TypeError || cause instanceof RangeError) throw ProglogError.from(cause);
     throw damaged("gzip", cause);
   }
   if (consumedBytes !== block.length) throw trailingBytes("gzip");

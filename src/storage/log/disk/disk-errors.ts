@@ -1,4 +1,4 @@
-import { errorText, isError, isShortage, ProglogError } from "#base";
+import { errorText, isError, isShortage, problemOf, ProglogError } from "#base";
 
 /**
  * Waits for an fsync and turns its error into `STORAGE_FAILED`. A failed fsync cannot be retried:
@@ -38,8 +38,8 @@ export function isIoError(error: unknown): boolean {
 }
 
 /**
- * The error for a read that failed twice: `UNAVAILABLE` for a lack of resources, otherwise
- * `DATA_LOSS`.
+ * The error for a read that failed twice: `UNAVAILABLE` for a lack of resources, and `DATA_LOSS` for any other error
+ * of the disk. Readers skip lost records, so a bug is `INTERNAL`, and a failed assertion is thrown again.
  */
 export function unreadable(cause: unknown): ProglogError {
   const reason = errorText(cause);
@@ -47,6 +47,7 @@ export function unreadable(cause: unknown): ProglogError {
     const message = `the log cannot be read at the moment: ${reason}`;
     return new ProglogError("UNAVAILABLE", message, { cause });
   }
+  if (!isDiskError(cause) && !isIoError(cause)) return problemOf(cause);
   return new ProglogError("DATA_LOSS", `the disk cannot read stored data: ${reason}`, {
     cause,
   });

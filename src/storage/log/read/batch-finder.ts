@@ -6,7 +6,7 @@ import {
   offsetOutOfRange,
   Semaphore,
 } from "#base";
-import type { Entry, Isolation } from "#base";
+import type { Entry, Isolation, ProglogError } from "#base";
 import { behindArchive, type ColdReads } from "../cold/reads.ts";
 import { givenUp, lostInArchive, recordsLost } from "../disk/disk-errors.ts";
 import { FileWindow } from "../disk/file-window.ts";
@@ -253,6 +253,7 @@ export class BatchFinder {
     let cold: Segment | undefined;
     let hasLost = false;
     let hasGivenUp = false;
+    let isDamaged = false;
     const sparse: Segment[] = [];
     if (this.#cold !== undefined) start.kept?.checkAgain();
     for (const segment of all.slice(all.indexOf(start))) {
@@ -267,6 +268,9 @@ export class BatchFinder {
       )
         await segment.reading(() => scanWhole(segment, id, found));
       if (found.batches.length > 0) return found.batches;
+      // The first cause of the gap counts. Skips and lost packs in later segments do not explain earlier records.
+      const isExplained = hasLost || sparse.length > 0 || (cold ?? removedTo) !== undefined;
+      isDamaged ||= !isExplained && found.removedTo === undefined && lossesIn(segment).length > 0;
       if (found.hasSkips) sparse.push(segment);
       removedTo = found.removedTo ?? removedTo;
       isCompacted ||= found.isCompacted;
@@ -275,6 +279,7 @@ export class BatchFinder {
       if (removedTo !== undefined) removedTo = end;
       break;
     }
+    if (isDamaged) throw damagedRecords(offset, end);
     if (hasLost) throw lostInArchive(offset, end);
     if (cold !== undefined) {
       if (this.#cold === undefined) throw notLocal(cold, end);
@@ -287,11 +292,14 @@ export class BatchFinder {
       const isGivenUp = aborted.some((each) => each.givenUp.length > 0);
       throw isGivenUp ? givenUp(offset, end, { awaits: AWAITS }) : missingCopy(offset, end);
     }
-    if (removedTo === undefined)
-      throw recordsLost(offset, end, "are damaged on this server's disk");
+    if (removedTo === undefined) throw damagedRecords(offset, end);
     if (isCompacted) throw missingCopy(offset, removedTo);
     throw offsetOutOfRange(offset, { lowestOffset: removedTo });
   }
+}
+
+function damagedRecords(from: number, to: number): ProglogError {
+  return recordsLost(from, to, "are damaged on this server's disk");
 }
 
 /**

@@ -379,8 +379,7 @@ function dataLoss(segment: Segment, range: DamagedRange): ProglogError {
 /**
  * Reads from an offset, and retries once if the disk returns an error: the file may have been
  * deleted by retention, or the error may be temporary. Throws `OFFSET_OUT_OF_RANGE` below the
- * lowest offset. After a second error, throws `UNAVAILABLE` if file descriptors or memory are
- * missing, otherwise `DATA_LOSS`.
+ * lowest offset. `unreadable` classifies a second error.
  */
 export async function readTwice<T>(
   offset: number,
@@ -398,7 +397,7 @@ export async function readTwice<T>(
     try {
       return await read();
     } catch (again) {
-      throw again instanceof ProglogError ? again : unreadable(again);
+      throw unreadable(again);
     }
   }
 }

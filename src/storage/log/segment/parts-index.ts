@@ -435,7 +435,7 @@ export class PartsFile {
       ranges.addEncoded(bytes);
     }
     const checksumAt = this.#directory.length - TRAILER_BYTES - 4;
-    if (ranges.rows > 0 && checksum !== getU32(this.#directory, checksumAt)) return undefined;
+    if (this.#abortedRows > 0 && checksum !== getU32(this.#directory, checksumAt)) return undefined;
     return (this.#aborted = ranges);
   }
 
