@@ -46,6 +46,8 @@ export function adaptedMs(waitMs: number, electionTimeoutMs: number): number {
 }
 /** The timeout of a linearizable read without confirmation by a quorum. */
 export const readIndexTimeoutMs = 5_000;
+/** The silence after which the free space that a voter has reported no longer limits appends. */
+export const freeBytesSilentMs = 5_000;
 /** The silence after which a replica may be replaced by another with the same name. */
 export const replacedSilentMs = 10_000;
 /** A leader that is elected again within this time continues to count the absence of a replica. */

@@ -36,6 +36,8 @@ export class TotalRetention {
   readonly #options: TotalRetentionOptions;
   /** Only sets the pace: each cut removes everything before it. */
   #cutIndex = 0;
+  /** The last cut that has also moved the groups. That fails on a full disk, and must not delay further cuts. */
+  #completeIndex = 0;
 
   constructor(deps: TotalRetentionDeps, options: TotalRetentionOptions) {
     this.#deps = deps;
@@ -48,16 +50,21 @@ export class TotalRetention {
     const { log, appends, observer } = this.#deps;
     if (!appends.isLeading) {
       this.#cutIndex = 0;
+      this.#completeIndex = 0;
       return;
     }
     const { bytesMax } = this.#options;
-    const cut = await log.retention.planTotalCut({ bytesMax, cutIndex: this.#cutIndex });
+    let cut = await log.retention.planTotalCut({ bytesMax, cutIndex: this.#cutIndex });
+    if (this.#completeIndex < this.#cutIndex)
+      cut ??= await log.retention.planTotalCut({ bytesMax, cutIndex: this.#completeIndex });
     if (cut === undefined) return;
     if (cut.removals === undefined) {
       const reason = `the side file of the segment at index ${cut.index} is damaged: a later segment is used`;
       observer.log("warn", "replica.retention-failed", { code: "DATA_LOSS", reason });
-    } else if (!(await this.#carryOut(cut, cut.removals))) return;
-    this.#cutIndex = cut.index;
+    }
+    if (cut.removals === undefined || (await this.#carryOut(cut, cut.removals)))
+      this.#completeIndex = cut.index;
+    this.#cutIndex = Math.max(this.#cutIndex, cut.index);
   }
 
   /** Resolves with false if the rewrite of the groups failed, so that they still hold old segments. */

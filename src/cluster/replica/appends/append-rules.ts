@@ -75,7 +75,8 @@ export function decide(
 
 /** False for the changes that free space. They may use the reserve, or a full disk would stay full. */
 function isNewData(content: Content): boolean {
-  if (content.kind === "topic") return content.request.kind !== "delete";
+  // Clients send a lower retention together with the topic's other settings and its partition count.
+  if (content.kind === "topic") return content.request.kind === "create";
   if (content.kind === "compaction") return needsSpace(content);
   return content.kind !== "logStart" && content.kind !== "removal" && content.kind !== "level";
 }

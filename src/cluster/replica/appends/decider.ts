@@ -94,7 +94,7 @@
  *
  * - **Below the reserve,** on the leader or another voter, `round.admission` refuses new data with
  *   `notAppended`. Duplicates are still answered, and what frees space is still appended:
- *   deletions, removals, and the ends of open transactions.
+ *   deletions, removals, topic settings, and the ends of open transactions.
  * - **If a write finds no space** all the same, the log truncates what is not durable, and Raft
  *   restarts from the rest as after a crash (`Appends.diskFull`). A sole voter had the only copy,
  *   so its decided appends fail with `notAppended`, and it campaigns again for the queued ones.

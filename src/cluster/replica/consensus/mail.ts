@@ -3,6 +3,7 @@ import type { Configuration } from "#base";
 import type { Log } from "#storage/log";
 import type { Message, Raft, RaftEnvelope, ReplicaId } from "#cluster/raft";
 import type { Peers, ReplicaPorts } from "../dependencies.ts";
+import * as limits from "../limits.ts";
 import type { ReplicaTiming } from "../options.ts";
 import { Absences } from "./absences.ts";
 import { checkReceived } from "./entry-checks.ts";
@@ -104,10 +105,15 @@ export class Mail {
     return index === 0 ? undefined : index;
   }
 
-  /** The lowest free disk space reported by a voter since this replica leads. */
+  /**
+   * The lowest free disk space reported by a voter since this replica leads. A silent voter does not count: it stores
+   * no entries, and may have been shut down to enlarge its disk.
+   */
   freeBytesOf({ voters, votersOutgoing }: Configuration): number {
+    const silentMsMax = limits.adaptedMs(limits.freeBytesSilentMs, this.#electionMs);
     let least = Number.POSITIVE_INFINITY;
     for (const { replicaId } of [...voters, ...votersOutgoing]) {
+      if (this.missedMs(replicaId) >= silentMsMax) continue;
       least = Math.min(least, this.#freeBytes.get(replicaId) ?? least);
     }
     return least;
@@ -120,11 +126,10 @@ export class Mail {
   tick(): void {
     const core = this.#deps.core();
     core.tick();
-    const electionMs = this.#deps.timing.tickMs * core.patienceTicks;
     const now = this.#deps.clock.monotonic();
     this.#absences.tick();
     for (const [replicaId, sentAt] of this.#markersSentAt) {
-      if (now - sentAt < 4 * electionMs) continue;
+      if (now - sentAt < 4 * this.#electionMs) continue;
       this.#markersSentAt.delete(replicaId);
       core.reportSnapshot(replicaId, false);
     }
@@ -136,6 +141,10 @@ export class Mail {
     this.#markersSentAt.clear();
     if (this.#deps.core().role === "leader") this.#absences.elected();
     else this.#absences.deposed();
+  }
+
+  get #electionMs(): number {
+    return this.#deps.timing.tickMs * this.#deps.core().patienceTicks;
   }
 
   /** Followers decide no appends, so the free disk space is refreshed here. */
