@@ -18,16 +18,36 @@ export class SpaceGuard {
   /** Bytes written since the free space was last read. */
   #takenBytes = 0;
   #asking: Promise<void> | undefined;
-  #isShort = false;
+  #wasFull = false;
+  #lentBytes = 0;
 
   constructor(options: Required<LogOptions>) {
     this.#options = options;
     this.reserveBytes = Math.max(options.freeBytesMin, options.segmentBytesMax);
   }
 
-  /** The free space when it was last read, minus the bytes written since. */
+  /** The free space when it was last read, minus the bytes written since. It includes what is lent. */
   get freeBytes(): number {
     return this.#freeBytes;
+  }
+
+  /** Whether new data is rejected. */
+  get isFull(): boolean {
+    return this.#freeBytes < this.reserveBytes;
+  }
+
+  /** Whether one more segment can make the disk full. */
+  get isShort(): boolean {
+    return this.#freeBytes < 2 * this.reserveBytes;
+  }
+
+  /**
+   * Counts the space of a temporary file as free until the returned function is called. A rewrite needs its new file
+   * before it can delete the old one. It may use the reserve for that, and appends continue meanwhile.
+   */
+  lend(bytes: number): () => void {
+    this.#lentBytes += bytes;
+    return () => void (this.#lentBytes -= bytes);
   }
 
   /**
@@ -48,7 +68,7 @@ export class SpaceGuard {
   admission(): ProglogError | undefined {
     const now = this.#options.clock.monotonic();
     if (now - this.#askedAt >= limits.freeBytesCheckIntervalMs) void this.refresh();
-    if (this.#freeBytes >= this.reserveBytes) return undefined;
+    if (!this.isFull) return undefined;
     return new ProglogError(
       "RESOURCE_EXHAUSTED",
       `the disk is nearly full: ${this.#freeBytes} bytes free, ${this.reserveBytes} are kept in reserve`,
@@ -65,7 +85,11 @@ export class SpaceGuard {
     this.#askedAt = this.#options.clock.monotonic();
     this.#takenBytes = 0;
     try {
-      this.#freeBytes = await this.#options.disk.free(this.#options.directory);
+      const lentBytesMax = Math.floor(this.reserveBytes * limits.reserveLentFractionMax);
+      const lentBytes = Math.min(this.#lentBytes, lentBytesMax);
+      const foundBytes = await this.#options.disk.free(this.#options.directory);
+      // The temporary files may not be written yet, so a loan can excuse a decrease, but never adds space.
+      this.#freeBytes = Math.max(foundBytes, Math.min(this.#freeBytes, foundBytes + lentBytes));
       this.#tell();
     } catch (error) {
       // Accept appends; on a full disk, the write itself fails.
@@ -77,11 +101,11 @@ export class SpaceGuard {
 
   /** Logs when space becomes short, and when it is sufficient again. */
   #tell(): void {
-    const isShort = this.#freeBytes < this.reserveBytes;
-    if (isShort === this.#isShort) return;
-    this.#isShort = isShort;
+    const { isFull } = this;
+    if (isFull === this.#wasFull) return;
+    this.#wasFull = isFull;
     const fields = { free_bytes: this.#freeBytes, reserve_bytes: this.reserveBytes };
-    if (isShort) this.#options.observer.log("warn", "log.disk-nearly-full", fields);
+    if (isFull) this.#options.observer.log("warn", "log.disk-nearly-full", fields);
     else this.#options.observer.log("info", "log.disk-has-room", fields);
   }
 }
@@ -100,6 +124,9 @@ const EVICTION_FILE = /(cold\.list|\.kept)\.tmp$/;
  * `ENOSPC`, a part of the spare file is freed and the call is repeated. The spare file is restored
  * when there is space for appends again. A write that extends a file fails as on any other disk,
  * unless an eviction needs it.
+ *
+ * A deletion is an entry too. So if other programs have taken the whole reserve, a part of the spare
+ * file is freed in advance. New data is rejected at that point, and cannot use it.
  */
 export function spareSpaceDisk(below: Disk, sparePath: string): Disk {
   const spare = new SpareFile(below, sparePath);
@@ -118,7 +145,9 @@ export function spareSpaceDisk(below: Disk, sparePath: string): Disk {
       const freeBytes = await below.free(directory);
       // The log reads the free space when it is opened, and once a second while it is written to.
       if (freeBytes >= limits.freeBytesMin) await spare.fill();
-      return freeBytes;
+      const isExhausted = freeBytes < limits.sparePieceBytes / 2;
+      const hasFreed = isExhausted && (await spare.free(limits.spareKeptBytes));
+      return hasFreed ? below.free(directory) : freeBytes;
     },
   };
 }
@@ -155,14 +184,14 @@ class SpareFile {
     });
   }
 
-  /** Frees one piece. Returns false if none is left. */
-  free(): Promise<boolean> {
+  /** Frees one piece. Returns false if only `keptBytes` are left. */
+  free(keptBytes: number = 0): Promise<boolean> {
     return this.#exclusively(async () => {
       this.#isFull = false;
       try {
         return await this.#use("shrink", async (file) => {
           const bytes = await file.size();
-          if (bytes === 0) return false;
+          if (bytes <= keptBytes) return false;
           await file.truncate(Math.max(0, bytes - limits.sparePieceBytes));
           await file.sync();
           return true;

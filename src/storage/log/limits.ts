@@ -107,6 +107,15 @@ export const emptiedRunBytesMax: number = 128 * KiB;
 export const emptiedRunBytesWanted: number = 16 * KiB;
 /** A segment is rewritten if it has at least this fraction of removed records. */
 export const reclaimFractionMin = 0.25;
+/** The same while the disk is filling up, and while appends are rejected (`cleanup/shortage.ts`). */
+export const reclaimShortFractionMin = 0.05;
+export const reclaimFullFractionMin = 0.001;
+/** The part of the reserve that rewrites can use without causing rejected appends. The rest is for appends in flight. */
+export const reserveLentFractionMax: number = 7 / 8;
+/** Added to the space that an operator is asked to free for a rewrite, because its size is an estimate. */
+export const rewriteMarginBytes: number = 1 * MiB;
+/** A merge of several segments plans to use at most this part of the free space, for the same reason. */
+export const mergeRoomFractionMax = 0.5;
 /** The pause between two searches for such segments; and the same while they are being found. */
 export const reclaimPauseMs = 10_000;
 export const reclaimBusyPauseMs = 1_000;
@@ -191,6 +200,8 @@ export const socketPathBytesMax = 103;
  */
 export const spareBytes: number = 1024 * 1024;
 export const sparePieceBytes: number = 128 * 1024;
+/** This much of it is kept for overwriting. The rest makes room for entries that delete records. */
+export const spareKeptBytes: number = spareBytes - 2 * sparePieceBytes;
 
 /**
  * File descriptors reserved for the log of each data directory. A new segment needs three at a

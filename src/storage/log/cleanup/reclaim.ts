@@ -14,6 +14,8 @@ import { RemovedSegments, savedIn } from "./removed-segments.ts";
 import type { RemovedSegment } from "./removed-segments.ts";
 import { Rewriter } from "./rewriter.ts";
 import type { RewriterDeps } from "./rewriter.ts";
+import { outlookOf, urgentSavings } from "./shortage.ts";
+import type { ReclaimOutlook, Saving } from "./shortage.ts";
 
 export interface ReclaimDeps extends RewriterDeps, CleanupLoopDeps, MergeDeps {
   readonly erased: ErasedSegments;
@@ -21,11 +23,16 @@ export interface ReclaimDeps extends RewriterDeps, CleanupLoopDeps, MergeDeps {
   readonly appended: Pick<AppendedState, "awaitsRepair">;
 }
 
+interface SegmentSaving extends Saving {
+  readonly segment: Segment;
+}
+
 /**
  * Frees the space of removed records, and rewrites segments with erased ones. All topics share the
  * segments, so a segment is deleted only when no topic has records in it. Until then, it is merged with
  * its neighbours (`sparse/`). If the feature level or its position does not allow that, it is rewritten without
- * its removed records if they are a large part of it.
+ * its removed records if they are a large part of it. While the disk is filling up, a small part is enough
+ * (`shortage.ts`).
  *
  * Only committed removals count, and only sealed segments are rewritten. Each replica does this for
  * itself: entries keep everything that other replicas compare or compute.
@@ -45,6 +52,10 @@ export class Reclaim {
   readonly #erasing: CleanupLoop;
   readonly #downloading: CleanupLoop;
   #reclaimableBytes = 0;
+  /** The results of the last search, and the `#removalCount` at its start. */
+  #urgent: ReadonlySet<Segment> = new Set();
+  #outlook: ReclaimOutlook = { bytes: 0 };
+  #searchedCount: number | undefined;
   /** The monotonic times from which segments are rewritten that wait for retention, or have failed. */
   readonly #dueAtMs = new WeakMap<Segment, number>();
   readonly #retryAtMs = new WeakMap<Segment, number>();
@@ -118,6 +129,18 @@ export class Reclaim {
     return { reclaimableBytes, reclaimedBytes, pendingErasures: ranges.length + spans.length };
   }
 
+  /** Undefined if the disk is full, and the next search may find something to free. */
+  get outlook(): ReclaimOutlook | undefined {
+    const isFreeing = this.#outlook.bytes > 0 && this.#outlook.obstacle === undefined;
+    const isOutdated = this.#deps.space.isFull && this.#searchedCount !== this.#removalCount;
+    return isOutdated && !isFreeing ? undefined : this.#outlook;
+  }
+
+  /** Grows with each removal from a topic or from `default`. */
+  get #removalCount(): number {
+    return this.#deps.committed.removals + this.#deps.start.lowestOffset;
+  }
+
   /** Does all that can be done now, without pauses. */
   async run(): Promise<void> {
     // Also what could not be rewritten before.
@@ -140,10 +163,15 @@ export class Reclaim {
 
   /** Rewrites the segments that are worth it. Resolves with the pause until the next pass. */
   async #free(): Promise<number> {
-    const { appender, options, hold } = this.#deps;
+    const { appender, options, hold, space } = this.#deps;
     const { clock } = options;
     const loop = this.#freeing;
-    if (appender.control.featureLevel < TOPICS_LEVEL) return limits.reclaimPauseMs;
+    // Without appends, nothing else notices that space was freed.
+    if (space.isShort) await space.refresh();
+    if (appender.control.featureLevel < TOPICS_LEVEL) {
+      if (space.isShort || this.#outlook.bytes > 0) await this.#find();
+      return limits.reclaimPauseMs;
+    }
     const begunAtMs = clock.monotonic();
     let found = await this.#find();
     const searchMs = clock.monotonic() - begunAtMs;
@@ -151,7 +179,7 @@ export class Reclaim {
     for (let rounds = 0; rounds < limits.mergeRoundsMax; rounds++) {
       const merger = this.#merger;
       const ready = found.filter((each) => merger.takes(each) && this.#hasWaited(each));
-      if ((await merger.pass(ready, loop)) === 0) break;
+      if ((await merger.pass(ready, this.#urgent, loop)) === 0) break;
       this.#busyUntilMs = clock.monotonic() + 2 * baseLimits.retentionIntervalMs;
       found = await this.#find();
     }
@@ -165,14 +193,15 @@ export class Reclaim {
     const waiting = due.values();
     const work = async (): Promise<void> => {
       for (const each of waiting) {
-        if (loop.signal.aborted) break;
+        if (loop.signal.aborted || keptBytesOf(each) >= this.#rewriter.roomBytes()) break;
         if (await loop.attempt(() => this.#freeIn(each, rate)))
           this.#busyUntilMs = clock.monotonic() + 2 * baseLimits.retentionIntervalMs;
       }
     };
     const ended = await Promise.allSettled(Array.from({ length: this.#concurrencyOf(due) }, work));
     for (const each of ended) if (each.status === "rejected") throw each.reason;
-    const isBusy = clock.monotonic() < this.#busyUntilMs;
+    if (space.isFull) return limits.reclaimBusyPauseMs;
+    const isBusy = space.isShort || clock.monotonic() < this.#busyUntilMs;
     const restMs =
       due.length > 0
         ? 0
@@ -182,40 +211,75 @@ export class Reclaim {
 
   /** A small segment takes more disk calls to replace than to fill, so several are rewritten at a time. */
   #concurrencyOf(due: readonly RemovedSegment[]): number {
-    if (this.#isSpaceShort) return 1;
+    if (this.#deps.space.isShort) return 1;
     const largestBytes = due.reduce((most, { segment }) => Math.max(most, segment.sizeBytes), 1);
     return Math.min(limits.rewritesMax, Math.ceil(limits.rewriteStepMax.bytes / largestBytes));
   }
 
-  get #isSpaceShort(): boolean {
-    const { freeBytes, reserveBytes } = this.#deps.space;
-    return freeBytes < 2 * reserveBytes;
-  }
-
   async #find(): Promise<RemovedSegment[]> {
+    const { space, hold } = this.#deps;
+    const removalCount = this.#removalCount;
     const found = await this.#removed.find(this.#freeing.signal);
     const local = found.filter(({ segment }) => !segment.isCold);
     this.#reclaimableBytes = local.reduce((sum, { bytes }) => sum + bytes, 0);
+    const heldIndex = hold.firstHeld();
+    const savings = local.map((each) => this.#savingOf(each, heldIndex));
+    this.#urgent = new Set(urgentSavings(savings, space).map(({ segment }) => segment));
+    this.#setOutlook(outlookOf(savings, space));
+    this.#searchedCount = removalCount;
     return found;
+  }
+
+  #savingOf(removed: RemovedSegment, heldIndex: number): SegmentSaving {
+    const { segment } = removed;
+    const saving: Saving = this.#isMerged(removed)
+      ? this.#merger.savingOf(removed, this.#freeing)
+      : {
+          freedBytes: removed.bytes,
+          writtenBytes: keptBytesOf(removed),
+          obstacle: this.#mayRewrite(segment) ? undefined : "postponed",
+        };
+    let { obstacle } = saving;
+    if (this.#deps.appender.control.featureLevel < TOPICS_LEVEL) obstacle = "whole-segments";
+    else if (segment.end.index > heldIndex) obstacle = "held";
+    else if (obstacle !== undefined && segment.damage.length > 0) obstacle = "damaged";
+    return { ...saving, obstacle, segment };
+  }
+
+  #setOutlook(outlook: ReclaimOutlook): void {
+    const { bytes, obstacle, missingBytes } = outlook;
+    if (obstacle === "no-room" && this.#outlook.obstacle !== obstacle) {
+      const reason = `reclaiming ${bytes} bytes of deleted records needs ${missingBytes} more free bytes: enlarge the disk, or delete other files`;
+      this.#deps.options.observer.log("warn", "log.rewrite-failed", { reason });
+    }
+    this.#outlook = outlook;
+  }
+
+  /** Whether a merge frees the segment, and not a rewrite. */
+  #isMerged(removed: RemovedSegment): boolean {
+    return this.#merger.isAllowed && this.#merger.takes(removed);
+  }
+
+  #mayRewrite(segment: Segment): boolean {
+    if (segment.isCold || segment.damage.length > 0) return false;
+    const nowMs = this.#deps.options.clock.monotonic();
+    return this.#freeing.isHurried || nowMs >= (this.#retryAtMs.get(segment) ?? -Infinity);
   }
 
   /** Whether a segment is due for a rewrite, which reads all its entries and keeps a trace of each. */
   #isDue(removed: RemovedSegment): boolean {
     const { segment, bytes } = removed;
     const isWorth = bytes > 0 && bytes >= segment.sizeBytes * limits.reclaimFractionMin;
-    if (!isWorth || segment.isCold || segment.damage.length > 0) return false;
+    if (!isWorth && !this.#urgent.has(segment)) return false;
+    if (!this.#mayRewrite(segment) || this.#isMerged(removed)) return false;
     const { isAllowed } = this.#merger;
-    if (isAllowed && this.#merger.takes(removed)) return false;
-    const nowMs = this.#deps.options.clock.monotonic();
-    if (!this.#freeing.isHurried && nowMs < (this.#retryAtMs.get(segment) ?? -Infinity))
-      return false;
     // A merge takes the last sealed segment once another one follows it, and needs no rewrite before.
     return this.#hasWaited(isAllowed ? { segment, isPassing: true } : removed);
   }
 
   /** Work on a segment waits if retention may soon make it unnecessary. */
   #hasWaited({ segment, isPassing }: Pick<RemovedSegment, "segment" | "isPassing">): boolean {
-    if (!isPassing || this.#freeing.isHurried || this.#isSpaceShort) return true;
+    if (!isPassing || this.#freeing.isHurried || this.#deps.space.isShort) return true;
     const nowMs = this.#deps.options.clock.monotonic();
     const dueAtMs = this.#dueAtMs.get(segment) ?? nowMs + limits.reclaimWaitMs;
     this.#dueAtMs.set(segment, dueAtMs);
@@ -284,7 +348,7 @@ export class Reclaim {
       await loop.attempt(async () => {
         const result = await this.#rewriter.rewrite(segment, job, true);
         if (result === "no-room")
-          reason ??= `erasing records in ${segment.path("log")} needs ${job.bytes} free bytes above the reserve: free some space`;
+          reason ??= `erasing records in ${segment.path("log")} needs ${job.bytes} free bytes: free some space`;
         return result === "rewritten";
       });
     }

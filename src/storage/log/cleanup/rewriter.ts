@@ -24,6 +24,8 @@ export interface RewriteJob {
   readonly rate: WriteRate;
   /** The expected size of the new file. */
   readonly bytes: number;
+  /** Whether it has records from the archive, and so takes space instead of freeing it. */
+  readonly downloads?: boolean;
 }
 
 /** `passed`: the segment is damaged or no longer on this disk, or would not become smaller. */
@@ -31,7 +33,6 @@ export type RewriteResult = "rewritten" | "passed" | "no-room";
 
 interface Running {
   readonly inputs: readonly Segment[];
-  readonly bytes: number;
   readonly stop: AbortController;
   readonly ended: Promise<unknown>;
 }
@@ -41,6 +42,8 @@ export class Rewriter {
   readonly #deps: RewriterDeps;
   /** At most `rewritesMax` that free space, and one that erases. */
   readonly #running = new Set<Running>();
+  /** The expected size of the new files whose old ones still take space. */
+  #claimedBytes = 0;
 
   constructor(deps: RewriterDeps) {
     this.#deps = deps;
@@ -71,35 +74,41 @@ export class Rewriter {
     job: RewriteJob,
     work: (pace: Pace) => Promise<T>,
   ): Promise<T | "passed" | "no-room"> {
-    const { segments, space } = this.#deps;
+    const { segments, space, options } = this.#deps;
     // Without appends, nothing else notices that space was freed.
-    if (!this.#hasRoomFor(job.bytes)) await space.refresh();
+    if (job.bytes >= this.roomBytes(job)) await space.refresh();
     const findOther = (): Running | undefined =>
       [...this.#running].find((running) => running.inputs.some((each) => inputs.includes(each)));
     for (let other = findOther(); other !== undefined; other = findOther()) await other.ended;
     const isSealed = (each: Segment): boolean =>
       segments.forIndex(each.firstIndex) === each && each !== segments.active;
     if (job.loop.signal.aborted || !inputs.every(isSealed)) return "passed";
-    if (!this.#hasRoomFor(job.bytes)) return "no-room";
+    if (job.bytes >= this.roomBytes(job)) return "no-room";
+    const bytes = Math.ceil(job.bytes);
+    this.#claimedBytes += bytes;
+    const endLoan = space.lend(job.downloads === true ? 0 : bytes);
     const stop = new AbortController();
     const pace = this.#paceOf(inputs[0] as Segment, job, stop.signal);
     const done: Promise<T> = work(pace).finally(() => this.#running.delete(running));
-    const running = { inputs, bytes: job.bytes, stop, ended: done.catch(() => undefined) };
+    const running = { inputs, stop, ended: done.catch(() => undefined) };
     this.#running.add(running);
-    const result = await done;
+    let result: T;
+    try {
+      result = await done;
+      // The old files are freed in the background. Until then, the disk is fuller than before the work.
+      if (space.isShort) await options.files.untilFreed();
+    } finally {
+      endLoan();
+      this.#claimedBytes -= bytes;
+    }
     await space.refresh();
     return result;
   }
 
-  /**
-   * The second file needs room before the first one is deleted, and appends must not be refused for
-   * it.
-   */
-  #hasRoomFor(bytes: number): boolean {
+  /** A new file must be smaller than this. It may use the reserve if it replaces files on this disk. */
+  roomBytes({ downloads = false }: Pick<RewriteJob, "downloads"> = {}): number {
     const { freeBytes, reserveBytes } = this.#deps.space;
-    let left = freeBytes - bytes;
-    for (const running of this.#running) left -= running.bytes;
-    return left > 0 && (freeBytes < reserveBytes || left >= reserveBytes);
+    return freeBytes - this.#claimedBytes - (downloads ? reserveBytes : 0);
   }
 
   #paceOf(segment: Segment, { loop, rate }: RewriteJob, signal: AbortSignal): Pace {

@@ -85,6 +85,11 @@ export class FilePool {
       .then(() => void (this.#unfreed -= 1));
   }
 
+  /** Resolves when the file system has got back the space of all files that were removed so far. */
+  async untilFreed(): Promise<void> {
+    await this.#freed;
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#disk.idleFileClosers?.delete(this.#closeIdle);

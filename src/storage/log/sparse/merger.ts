@@ -4,6 +4,7 @@ import type { CleanupLoop } from "../cleanup/cleanup-loop.ts";
 import { WriteRate } from "../cleanup/pace.ts";
 import type { RemovedSegment } from "../cleanup/removed-segments.ts";
 import type { Rewriter } from "../cleanup/rewriter.ts";
+import type { Saving } from "../cleanup/shortage.ts";
 import * as limits from "../limits.ts";
 import { lossesIn } from "../segment/damage.ts";
 import type { Segment } from "../segment/segment.ts";
@@ -15,6 +16,7 @@ import type { MergeCandidate } from "./plan.ts";
 
 interface Candidate extends MergeCandidate {
   readonly found: RemovedSegment;
+  readonly freedBytes: number;
 }
 
 interface Running {
@@ -93,14 +95,28 @@ export class Merger {
     );
   }
 
+  /** The effect of merging a local segment on its own. */
+  savingOf(found: RemovedSegment, loop: CleanupLoop): Saving {
+    const { freedBytes, liveBytes } = this.#candidateOf(found);
+    const isBlocked = freedBytes > 0 && !this.#mayMerge(found, loop);
+    return { freedBytes, writtenBytes: liveBytes, obstacle: isBlocked ? "postponed" : undefined };
+  }
+
   /**
-   * Makes the merges that are worth it among these segments, and need no download. Resolves with the number of those
-   * that it made.
+   * Makes the merges that are worth it among these segments, and need no download. An `urgent` segment is always
+   * worth it. Resolves with the number of merges that it made.
    */
-  async pass(ready: readonly RemovedSegment[], loop: CleanupLoop): Promise<number> {
+  async pass(
+    ready: readonly RemovedSegment[],
+    urgent: ReadonlySet<Segment>,
+    loop: CleanupLoop,
+  ): Promise<number> {
     this.#ready = ready;
-    const candidates = ready.filter((each) => !needsDownload(each) && this.#mayMerge(each, loop));
-    const merges = this.#plan(candidates.map((each) => this.#candidateOf(each)));
+    const candidates = ready
+      .filter((each) => !needsDownload(each) && this.#mayMerge(each, loop))
+      .map((each) => this.#candidateOf(each))
+      .map((each) => (urgent.has(each.found.segment) ? { ...each, isWorthAlone: true } : each));
+    const merges = this.#plan(candidates, { downloads: false });
     this.#hasWork.local = merges.length > 0;
     return this.#mergeAll(merges, loop);
   }
@@ -118,7 +134,7 @@ export class Merger {
       if (!needsDownload(found) || !candidate.isWorthAlone) candidates.push(candidate);
       else await loop.attempt(() => this.#addMeasured(found, loop, candidates));
     }
-    const merges = this.#plan(candidates).filter((inputs) =>
+    const merges = this.#plan(candidates, { downloads: true }).filter((inputs) =>
       inputs.some(({ found }) => needsDownload(found)),
     );
     this.#hasWork.cold = merges.length > 0;
@@ -148,21 +164,25 @@ export class Merger {
   }
 
   /** Those that need the least room and the fewest writes come first. */
-  #plan(candidates: readonly Candidate[]): Candidate[][] {
-    const { options, segments, tiering } = this.#deps;
+  #plan(candidates: readonly Candidate[], kind: { readonly downloads: boolean }): Candidate[][] {
+    const { options, segments, tiering, rewriter } = this.#deps;
     const newestMs = tiering().evicts ? segments.active.end.appendedAt : undefined;
-    const merges = planMerges(candidates, { segmentBytesMax: options.segmentBytesMax, newestMs });
+    const { segmentBytesMax } = options;
+    const roomBytes = rewriter.roomBytes(kind);
+    const merges = planMerges(candidates, { segmentBytesMax, newestMs, roomBytes });
     return merges.sort((a, b) => liveBytesOf(a) - liveBytesOf(b));
   }
 
   async #mergeAll(merges: readonly Candidate[][], loop: CleanupLoop): Promise<number> {
-    const { options, tiering } = this.#deps;
+    const { options, tiering, rewriter } = this.#deps;
     if (!this.isAllowed) return 0;
     const rate = new WriteRate(options.clock, liveBytesOf(merges.flat()));
     let count = 0;
     for (const inputs of merges) {
       const downloads = inputs.some(({ found }) => needsDownload(found));
       if (loop.signal.aborted || (downloads && tiering().awaitsEvictions)) break;
+      // The later merges are larger. `Reclaim` reports the missing space.
+      if (liveBytesOf(inputs) >= rewriter.roomBytes({ downloads })) break;
       const merge = (): Promise<boolean> => this.#merge(inputs, loop, rate);
       // The fetcher reports a failure of the archive.
       if (await loop.attempt(downloads ? () => merge().catch(ifUnavailable(false)) : merge))
@@ -223,6 +243,7 @@ export class Merger {
       endIndex: end.index,
       sizeBytes,
       liveBytes: hasKept ? resultBytes : 0,
+      freedBytes: sizeBytes - resultBytes,
       isWorthAlone: sizeBytes - resultBytes >= sizeBytes * fractionMin,
       isCold,
       // No entry precedes the first segment of a log.
@@ -238,7 +259,8 @@ export class Merger {
   ): Promise<boolean> {
     const { rewriter, options, onFetched } = this.#deps;
     const inputs = candidates.map(({ found }) => found.segment);
-    const job = { loop, rate, bytes: liveBytesOf(candidates) };
+    const downloads = candidates.some(({ found }) => needsDownload(found));
+    const job = { loop, rate, bytes: liveBytesOf(candidates), downloads };
     const result = await rewriter.alone(inputs, job, async (pace) => {
       // The merges before this one have taken time.
       if (!candidates.every(({ found }) => this.#mayMerge(found, loop))) return undefined;

@@ -1,0 +1,93 @@
+/** Decides which segments to reclaim early because the disk is filling up. It has no clock and reads nothing. */
+import * as limits from "../limits.ts";
+
+/** Why removed records stay on the disk. */
+export type ReclaimObstacle =
+  /** The new file does not fit beside the old one. */
+  | "no-room"
+  | "damaged"
+  /** The archive or a backup has not copied them yet. */
+  | "held"
+  /** The last attempt failed, or other work uses the segment. */
+  | "postponed"
+  /** A log below `TOPICS_LEVEL` has no format for a rewritten segment. */
+  | "whole-segments";
+
+/** The estimated effect of rewriting or merging one segment. */
+export interface Saving {
+  readonly freedBytes: number;
+  /** The size of the new file. */
+  readonly writtenBytes: number;
+  readonly obstacle: Exclude<ReclaimObstacle, "no-room"> | undefined;
+}
+
+/** What reclaiming can do about a full disk. */
+export interface ReclaimOutlook {
+  /** The removed records that can be freed or, with an obstacle, those that it blocks. */
+  readonly bytes: number;
+  /** Set only if nothing can be freed. */
+  readonly obstacle?: ReclaimObstacle | undefined;
+  /** With `no-room`: the additional free space with which reclaiming can begin. */
+  readonly missingBytes?: number | undefined;
+}
+
+interface Space {
+  readonly freeBytes: number;
+  readonly reserveBytes: number;
+}
+
+/**
+ * The savings to make even if they are below `reclaimFractionMin`, cheapest first. The aim is that the free space
+ * above the reserve is at least another reserve, and at least the size of the removed records that remain. The second
+ * part scales with the disk, so that reclaiming begins long before appends are rejected.
+ */
+export function urgentSavings<T extends Saving>(savings: readonly T[], space: Space): T[] {
+  const { freeBytes, reserveBytes } = space;
+  const possible = savings.filter((each) => isUseful(each) && isPossible(each, freeBytes));
+  possible.sort((a, b) => fractionOf(b) - fractionOf(a));
+  const urgent: T[] = [];
+  let remainingBytes = freedBytesOf(possible);
+  let usableBytes = freeBytes - reserveBytes;
+  for (const saving of possible) {
+    if (usableBytes >= Math.max(reserveBytes, remainingBytes)) break;
+    // Only rejected appends justify copying a segment for a few percent of its size.
+    const endsOutage = freeBytes < reserveBytes && usableBytes < reserveBytes;
+    if (fractionOf(saving) < limits.reclaimShortFractionMin && !endsOutage) break;
+    urgent.push(saving);
+    usableBytes += saving.freedBytes;
+    remainingBytes -= saving.freedBytes;
+  }
+  return urgent;
+}
+
+export function outlookOf(savings: readonly Saving[], { freeBytes }: Space): ReclaimOutlook {
+  const useful = savings.filter(isUseful);
+  const unblocked = useful.filter(({ obstacle }) => obstacle === undefined);
+  if (unblocked.length === 0) {
+    const obstacle = useful[0]?.obstacle;
+    return { bytes: freedBytesOf(useful.filter((each) => each.obstacle === obstacle)), obstacle };
+  }
+  const bytes = freedBytesOf(unblocked);
+  if (unblocked.some((each) => isPossible(each, freeBytes))) return { bytes };
+  const leastBytes = unblocked.reduce((min, each) => Math.min(min, each.writtenBytes), Infinity);
+  const missingBytes = Math.ceil(leastBytes + limits.rewriteMarginBytes - freeBytes);
+  return { bytes, obstacle: "no-room", missingBytes };
+}
+
+function isUseful(saving: Saving): boolean {
+  return (
+    saving.freedBytes >= limits.diskPageBytes && fractionOf(saving) >= limits.reclaimFullFractionMin
+  );
+}
+
+function isPossible({ obstacle, writtenBytes }: Saving, freeBytes: number): boolean {
+  return obstacle === undefined && writtenBytes < freeBytes;
+}
+
+function fractionOf({ freedBytes, writtenBytes }: Saving): number {
+  return freedBytes / (freedBytes + writtenBytes);
+}
+
+function freedBytesOf(savings: readonly Saving[]): number {
+  return Math.round(savings.reduce((sum, { freedBytes }) => sum + freedBytes, 0));
+}
