@@ -1,9 +1,9 @@
-/** Scripts for `sim/scenarios`: one server with its archive, and a successor that takes it over. */
+/** Scripts for `sim/scenarios`: servers with their archive, and a successor that takes it over. */
 import type { Row } from "../../src/storage/archive/packs/row.ts";
 import type { StoreRequest } from "../../src/storage/archive/testing/memory-store.ts";
-import { DEFAULT_TARGET, type TopicPartition } from "../../src/base/index.ts";
+import { DEFAULT_TARGET, SPARSE_LEVEL, type TopicPartition } from "../../src/base/index.ts";
 import type { Log } from "../../src/storage/log/index.ts";
-import { recordsAt } from "../../src/cluster/replica/index.ts";
+import { ProducerTable, recordsAt } from "../../src/cluster/replica/index.ts";
 import type { Replica } from "../../src/cluster/replica/index.ts";
 import type { Violation } from "../checkers/index.ts";
 import { collectRejections } from "../harness/index.ts";
@@ -48,6 +48,15 @@ class Script extends ArchiveRun {
     return { replica, log };
   }
 
+  async elect(server: Archiver): Promise<void> {
+    const { cluster, play } = this;
+    await play.until("all members agree", () => cluster.hasConverged());
+    const leader = cluster.leader();
+    if (leader !== server.machine)
+      leader?.replica?.consensus.transferLeadership(server.machine.replicaId);
+    await this.leading(server);
+  }
+
   async append(server: Archiver, count: number, to = DEFAULT_TARGET): Promise<void> {
     const { replica } = await this.leading(server);
     for (let i = 0; i < count; i++) await this.play.answer(this.load.append(replica, to));
@@ -68,12 +77,14 @@ class Script extends ArchiveRun {
 async function playScript(
   mixture: Mixture,
   steps: (script: Script) => Promise<void>,
+  replicas = 1,
 ): Promise<readonly Violation[]> {
-  const script = new Script(new Stage(new World(1), mixture), 1);
+  const script = new Script(new Stage(new World(1), mixture), replicas);
   const { violations } = script.stage;
   script.load.stop();
   const restore = collectRejections((error) => violations.push(violationOf(error)));
   try {
+    if (replicas > 1) await script.elect(script.owner);
     for (let i = 0; i < 2; i++) await script.archive(script.owner);
     await steps(script);
     await script.settle();
@@ -275,6 +286,52 @@ export function harmedPacks(): Promise<readonly Violation[]> {
       repairs.add(harm(direct, packs[at] as Row, kind, random));
     repairs.add(harm(direct, tail.at(-1) as Row, "lost", random));
   });
+}
+
+/**
+ * The store loses the packs before and after the log start. The next leader has other segment boundaries: its
+ * first segment begins inside the first of these packs, and is sparse. So nothing has the state between the packs.
+ */
+export function harmedAtLogStart(): Promise<readonly Violation[]> {
+  const swarm = { ...CALM.swarm };
+  const limits = { ...CALM.limits, tailObjectsMax: 2, headPollMs: INTERVAL_MS };
+  const steps = async (script: Script): Promise<void> => {
+    const { play, owner, cluster, repairs, stage } = script;
+    const next = script.archivers[1] as Archiver;
+    // A server reads its segment size when it starts.
+    swarm.tiny = true;
+    cluster.crash(next.machine, "kill");
+    cluster.restart(next.machine);
+    const { replica, log } = await script.leading(owner);
+    await play.answer(replica.levels.raise(SPARSE_LEVEL));
+    while (log.entries.segmentCount === 1 && play.violations.length === 0)
+      await script.append(owner, 1);
+    // This record keeps the owner's second segment.
+    await script.append(owner, 2, ORDERS);
+    await script.append(owner, 40);
+    for (let i = 0; i < 4; i++) await script.archive(owner);
+    await play.answer(log.retention.topics.findFirstNeededIndex());
+    await play.answer(
+      replica.retention.removeBefore(DEFAULT_TARGET, replica.partitions.default.highWatermark),
+    );
+    for (let i = 0; i < 4; i++) await script.archive(owner);
+    const nextLog = next.machine.log as Log;
+    await play.answer(nextLog.retention.reclaim.run());
+
+    const { index } = log.control.logStart;
+    const { packs = [] } = (await stage.archive.look()) ?? {};
+    const harmed = packs.filter(({ before, after }) => [before.index, after.index].includes(index));
+    const state = nextLog.entries.committed.knownStateAt(index, new ProducerTable());
+    const isReached =
+      (await play.answer(state)) === undefined &&
+      harmed.length === 2 &&
+      (harmed[0] as Row).before.index < nextLog.entries.firstIndex;
+    play.expect("X2", isReached, "the log start is not inside a sparse first segment");
+    for (const row of harmed)
+      repairs.add(harm(stage.archive.bucket.direct, row, "lost", stage.world.random("script")));
+    await script.elect(next);
+  };
+  return playScript({ ...CALM, swarm, limits, rival: "none" }, steps, 3);
 }
 
 /** A second successor takes the archive from the first, which then starts with and without the store. */

@@ -14,12 +14,13 @@
 import { misconfigured, ProglogError } from "#base";
 import type { Cursor, KnownErasure, PrefixMarker } from "#storage/log";
 import type { Catalog } from "../catalog/catalog.ts";
-import { undefinedIfDamaged } from "../packs/cleanup.ts";
+import { stateAfter, undefinedIfDamaged } from "../packs/cleanup.ts";
 import { fitsLog, keyOf } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
 import { readSide } from "../packs/stored.ts";
 import { stateInPacks } from "./pack-run.ts";
+import type { Gap } from "./pack-run.ts";
 
 /** Entries that the archive lacks and the log has. */
 export interface Repair {
@@ -35,7 +36,8 @@ export interface Repair {
 /**
  * The repairs that the log can make. A part of a lost pack is uploaded only if a restore to the present
  * needs it: the pack leaves the catalog then, and can no longer be put back. The same holds for a gap,
- * such as a rebuild of `head` leaves for a lost pack, because retention makes gaps too.
+ * such as a rebuild of `head` leaves for a lost pack, because retention makes gaps too. `rangeOf` makes an
+ * exception if the next pack cannot be repaired without that part.
  */
 export function repairsOf(
   packs: readonly Row[],
@@ -58,12 +60,15 @@ export function repairsOf(
   return repairs;
 }
 
-/** Returns the new packs. Of a gap, it fills only as much as one pack has. */
-export async function repair(
-  catalog: Catalog,
-  source: PackSource,
-  due: Repair,
-): Promise<readonly Row[]> {
+export interface Repaired {
+  /** The new packs. */
+  readonly rows: readonly Row[];
+  /** The entries of a replaced pack that the log has deleted. */
+  readonly gap: Gap | undefined;
+}
+
+/** Of a gap, it fills only as much as one pack has. */
+export async function repair(catalog: Catalog, source: PackSource, due: Repair): Promise<Repaired> {
   const { end, lost, key } = due;
   const { store, signal } = catalog.ports;
   const cursor = await source.cursorAt(end.index);
@@ -87,6 +92,7 @@ export async function repair(
   const { fromIndex, nextIndex, replaced } = await rangeOf(catalog, source, due, archivedStateAt);
   const erased = await source.erasuresFrom(fromIndex, signal);
   const options = { signal, needsMd5: store.needsMd5, erased, archivedStateAt };
+  const isWidened = fromIndex < due.fromIndex || nextIndex > end.index;
   const erasures: KnownErasure[] = [];
   try {
     let next = fromIndex;
@@ -97,7 +103,7 @@ export async function repair(
       rows.push(await catalog.upload(pack));
       // The erasures in a lost pack entered `head` when that pack was listed. Those in a gap may
       // never have.
-      if (lost === undefined || nextIndex > end.index) erasures.push(...pack.erasures);
+      if (lost === undefined || isWidened) erasures.push(...pack.erasures);
       next = pack.facts.after.index;
     } while (replaced.length > 0 && next < nextIndex);
     await catalog.update(({ head, packs }) => ({
@@ -109,18 +115,21 @@ export async function repair(
   } finally {
     for (const row of [...rows, ...replaced]) catalog.release(row);
   }
-  return rows;
+  const lostFrom = replaced[0]?.before.index ?? fromIndex;
+  const gap = lostFrom < fromIndex ? { fromIndex: lostFrom, toIndex: fromIndex - 1 } : undefined;
+  return { rows, gap };
 }
 
-/** Widens a repair until a state is known at both ends. Without one at its beginning, its first pack fails. */
+/** Widens a repair until a state is known at both ends. The packs that it replaces are in order. */
 async function rangeOf(
   { packs, ports }: Catalog,
   source: PackSource,
-  { fromIndex, end, lost }: Repair,
+  due: Repair,
   archivedStateAt: (index: number) => Promise<PrefixMarker | undefined>,
 ): Promise<{ readonly fromIndex: number; readonly nextIndex: number; readonly replaced: Row[] }> {
   const isKnown = async (index: number): Promise<boolean> =>
     (await source.hasStateAt(index, ports.signal)) || (await archivedStateAt(index)) !== undefined;
+  const { end, lost } = due;
   const replaced = lost === undefined ? [] : [lost];
   let nextIndex = end.index;
   for (const row of packs.filter(({ before }) => before.index >= end.index)) {
@@ -130,7 +139,18 @@ async function rangeOf(
     if (isLost) replaced.push(row);
     nextIndex = isLost ? row.after.index : row.before.index;
   }
-  if (await isKnown(fromIndex)) return { fromIndex, nextIndex, replaced };
-  const formerEnd = packs.findLast(({ after }) => after.index <= fromIndex)?.after.index ?? 0;
-  return { fromIndex: Math.max(formerEnd, source.segmentStart(fromIndex)), nextIndex, replaced };
+  let { fromIndex } = due;
+  while (fromIndex > source.firstIndex && !(await isKnown(fromIndex))) {
+    const former = packs.findLast(({ after }) => after.index <= fromIndex);
+    if (former?.after.index !== fromIndex) {
+      fromIndex = Math.max(former?.after.index ?? 0, source.segmentStart(fromIndex - 1));
+      continue;
+    }
+    // This throws for a frozen pack too. If it succeeds, only the first download was bad, and the repair is retried.
+    const replay = stateAfter(ports, [former], fromIndex - 1, source.newState());
+    if ((await replay.catch(undefinedIfDamaged)) !== undefined) break;
+    replaced.unshift(former);
+    fromIndex = Math.max(former.before.index, source.firstIndex);
+  }
+  return { fromIndex, nextIndex, replaced };
 }

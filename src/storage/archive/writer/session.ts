@@ -688,17 +688,16 @@ export class Session {
     const failures = new Map<string, ProglogError>();
     const next = (): Repair | undefined => this.#repairs().find(({ key }) => !failures.has(key));
     for (let due = next(); due !== undefined; due = next()) {
-      const { fromIndex, lost, key } = due;
       try {
-        const rows = await repair(catalog, this.#options.source, due);
+        const { rows, gap } = await repair(catalog, this.#options.source, due);
         for (const row of rows) this.#countUpload(row);
+        const fromIndex = (rows[0] as Row).before.index;
         const needs = Math.max(...rows.map((row) => row.needs));
         this.#reportRepair({ object: "pack", first_index: fromIndex, exact_from_index: needs });
-        if (lost !== undefined && lost.before.index < fromIndex)
-          this.#reportGap({ fromIndex: lost.before.index, toIndex: fromIndex - 1 }, LOST_REASON);
+        if (gap !== undefined) this.#reportGap(gap, LOST_REASON);
       } catch (error) {
         if (!(error instanceof ProglogError) || !isLasting(error)) throw error;
-        failures.set(key, error);
+        failures.set(due.key, error);
       }
     }
     return [...failures.values()][0];
