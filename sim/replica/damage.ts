@@ -11,7 +11,10 @@ const STATE_COPY_BYTES = 8_192;
  */
 export function damageDisk(disk: FaultDisk, directory: string, random: Random): string | undefined {
   const { medium } = disk;
-  const segments = segmentNames(disk, directory, "durable");
+  // A killed process can leave deletions that are not durable. The next start does not see those files.
+  const segments = segmentNames(disk, directory, "durable").filter((name) =>
+    medium.has(`${directory}/${name}`),
+  );
   const sealed = segments.slice(0, -1);
   const flip = (name: string, from: number, to: number): void => {
     const length = Math.min(to, medium.bytes(`${directory}/${name}`).length);

@@ -25,6 +25,15 @@ export function segmentNames(disk: FaultDisk, directory: string, side: Side): st
   return disk.medium.names(directory, side).filter((name) => name.endsWith(".log"));
 }
 
+/** The entries `[from, end)` of a merge whose result is durable, but does not have the name of a segment yet. */
+export function committedMerge(
+  disk: FaultDisk,
+  directory: string,
+): readonly [from: number, end: number] | undefined {
+  const name = disk.medium.lastName(directory, ".merge", "durable");
+  return name === undefined ? undefined : [Number(name.slice(0, 20)), Number(name.slice(21, 41))];
+}
+
 /** The last entry of a log; an empty segment does not give its term. */
 export interface LastEntry {
   readonly index: number;

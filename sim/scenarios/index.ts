@@ -156,6 +156,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "archive-removed-at-target": async () => (await ofArchive()).removedAtTarget(),
   "archive-harmed-tail": async () => (await ofArchive()).harmedTail(),
   "archive-harmed-packs": async () => (await ofArchive()).harmedPacks(),
+  "archive-harmed-at-log-start": async () => (await ofArchive()).harmedAtLogStart(),
   "archive-replaced-successor": async () => (await ofArchive()).replacedSuccessor(),
   "poison-in-run": async () => (await ofConsumers()).poisonInRun(),
   "rate-across-elections": async () => (await ofConsumers()).rateAcrossElections(),
@@ -188,6 +189,9 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "years-twice-the-traffic": async () => (await ofYears()).twiceTheTraffic(),
   "years-power-cuts-in-merge": async () => (await ofYears()).powerCutsInMerge(),
   "years-power-cuts-in-installation": async () => (await ofYears()).powerCutsInInstallation(),
+  "years-damage-in-merge": async () => (await ofYears()).damageInMerge(),
+  "years-merge-across-unverified-pack": async () => (await ofYears()).mergeAcrossUnverifiedPack(),
+  "years-merge-across-damaged-pack": async () => (await ofYears()).mergeAcrossDamagedPack(),
   "years-kills-in-merge": async () => (await ofYears()).killsInMerge(),
   "years-kills-in-installation": async () => (await ofYears()).killsInInstallation(),
 };

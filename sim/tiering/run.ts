@@ -198,20 +198,10 @@ class TieringRun {
       const { name, replica, log, wasDamaged } = tier.machine;
       if (replica === undefined || log === undefined) continue;
       if (!wasDamaged && log.repairs.damage.length > 0) stage.report("E3", `${name} finds damage`);
-      const votes = replica.status.configuration.voters.some(
-        ({ replicaId }) => replicaId === replica.replicaId,
-      );
-      if (votes && log.tiering.status.lostSegments > 0)
+      if (tier.isVoter && log.tiering.status.lostSegments > 0)
         stage.report("E2", `${name} counts entries as lost`);
-      for (const [from, end] of tier.coldRanges) {
-        if (!votes && end <= tier.joinedEnd) continue;
-        // The archive learns of a new log start only with its next pack.
-        const liveFrom = Math.max(from, end <= tier.joinedEnd ? log.control.logStart.index : 0);
-        const doubt = this.#objects.doubt(tier.clusterId, liveFrom, end);
-        if (doubt === undefined) continue;
-        stage.report("E1", `${name} has evicted the entries ${from} to ${end - 1}, but ${doubt}`);
-        return;
-      }
+      const unsafe = tier.unsafeEviction(this.#objects);
+      if (unsafe !== undefined) stage.report("E1", unsafe);
     }
   }
 

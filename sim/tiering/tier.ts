@@ -13,7 +13,9 @@ import type { Bucket, Client } from "../archive/bucket.ts";
 import { withThreads } from "../archive/threads.ts";
 import { worldsError } from "../compaction/stage.ts";
 import type { DiskCall } from "../disk/faults.ts";
+import { committedMerge } from "../replica/disk-log.ts";
 import { type Companion, DIRECTORY, type ReplicaMachine } from "../replica/machine.ts";
+import type { Objects } from "./objects.ts";
 
 export const CLUSTER_ID = "cluster";
 
@@ -91,17 +93,40 @@ export class Tier implements Companion {
     tell();
   }
 
+  get isVoter(): boolean {
+    const { status, replicaId } = this.machine;
+    return status?.configuration.voters.some((each) => each.replicaId === replicaId) === true;
+  }
+
+  /** E1: describes a cold segment whose live entries have no verified copy in the archive. */
+  unsafeEviction(objects: Objects): string | undefined {
+    const { name, log } = this.machine;
+    for (const [from, end] of this.coldRanges) {
+      const isFromJoin = end <= this.joinedEnd;
+      if (isFromJoin && !this.isVoter) continue;
+      // The archive learns of a new log start only with its next pack.
+      const liveFrom = Math.max(from, isFromJoin ? (log?.control.logStart.index ?? 0) : 0);
+      const doubt = objects.doubt(this.clusterId, liveFrom, end);
+      if (doubt !== undefined)
+        return `${name} has evicted the entries ${from} to ${end - 1}, but ${doubt}`;
+    }
+    return undefined;
+  }
+
   /** The entries `[from, end)` of each segment that has no records on the disk, from the names of the files. */
   get coldRanges(): (readonly [from: number, end: number])[] {
     const names = new Set(this.machine.disk.medium.names(DIRECTORY));
     const stems = [...names]
       .filter((name) => /^\d+\.side$/.test(name))
       .map((name) => name.slice(0, -5));
-    const { log } = this.machine;
+    const { log, disk } = this.machine;
+    // A merge deletes its inputs before it renames its result, which has their records meanwhile.
+    const [mergedFrom, mergedEnd] = committedMerge(disk, DIRECTORY) ?? [0, 0];
     return stems.slice(0, -1).flatMap((stem, at) => {
-      const isCold =
-        !names.has(`${stem}.log`) && log?.tiering.isCold(Number(stem), Number(stem)) === true;
-      return isCold ? [[Number(stem), Number(stems[at + 1])] as const] : [];
+      const from = Number(stem);
+      const hasFile = names.has(`${stem}.log`) || (mergedFrom <= from && from < mergedEnd);
+      const isCold = !hasFile && log?.tiering.isCold(from, from) === true;
+      return isCold ? [[from, Number(stems[at + 1])] as const] : [];
     });
   }
 

@@ -9,7 +9,9 @@ import { worldsError } from "../compaction/stage.ts";
 import { FORMER, type Transaction } from "../compaction/writers.ts";
 import type { DiskCall } from "../disk/faults.ts";
 import type { FaultDisk } from "../disk/index.ts";
+import { committedMerge, segmentNames } from "../replica/disk-log.ts";
 import { DIRECTORY } from "../replica/machine.ts";
+import type { Tier } from "../tiering/tier.ts";
 import { World } from "../world/index.ts";
 import { checkGrowth } from "./growth.ts";
 import { restore } from "./restores.ts";
@@ -20,10 +22,14 @@ import { SPARSE_FILE } from "./traffic.ts";
 const SEGMENT_BYTES = 2_100;
 const PIN_BYTES = 1_350;
 const READ_MS = 5_000;
+/** The leader lists and reads back new packs, and the followers read `head`. */
+const PACKED_MS = 4_000;
 const REMOVAL_ENTRY = 8;
 /** Far more than a merge or an installation makes. */
 const CALLS_MAX = 1_000;
 const CALL_MS_MAX = 10;
+/** Enough random damage to hit every segment of a script. */
+const DAMAGE_ROUNDS = 40;
 
 type Script = () => Promise<readonly Violation[]>;
 
@@ -233,6 +239,79 @@ export const killsInMerge: Script = crashAtEachCall(merge, "kill");
 export const powerCutsInMerge: Script = crashAtEachCall(merge, "power");
 export const killsInInstallation: Script = crashAtEachCall(installation, "kill");
 export const powerCutsInInstallation: Script = crashAtEachCall(installation, "power");
+
+/** A server is killed before the deletion of a merged segment is durable, and its disk is then damaged. */
+export const damageInMerge: Script = script(async (lab) => {
+  const { cluster, world } = lab.stage;
+  const { server } = await merge(lab);
+  const { machine } = server;
+  await lab.play.until("the deletion of a segment is not durable", () =>
+    segmentNames(machine.disk, DIRECTORY, "durable").some(
+      (name) => !machine.disk.medium.has(`${DIRECTORY}/${name}`),
+    ),
+  );
+  cluster.crash(machine, "kill");
+  const random = world.random("script");
+  for (let i = 0; i < DAMAGE_ROUNDS; i++) {
+    machine.wasDamaged = false;
+    cluster.damage(machine, random);
+  }
+  machine.wasDamaged = true;
+  cluster.restart(machine);
+  await lab.append(FORMER);
+  await lab.untilAgreed();
+  await lab.readAt(server, [FORMER, DEFAULT_TARGET]);
+});
+
+/**
+ * A follower merges cold segments with local ones whose packs are unusable after `fault`. E1 must hold at every disk
+ * call, including those at which only the result of the merge has their entries.
+ */
+function mergeWithColdSegments(fault: (lab: Lab) => void): Script {
+  return script(async (lab) => {
+    const { play, objects, follower } = lab;
+    const { machine } = follower;
+    const tier = lab.tiers[machine.number - 1] as Tier;
+    const fill = async (): Promise<void> => {
+      for (let i = 0; i < 6; i++) await lab.append(DEFAULT_TARGET, 1, SEGMENT_BYTES);
+    };
+    await fill();
+    await play.until("segments are evicted", () => tier.coldRanges.length > 2);
+    fault(lab);
+    await lab.append(FORMER);
+    await fill();
+    // The log merges only entries that it knows to be in packs.
+    await play.run(PACKED_MS);
+    let hasMergedAcross = false;
+    machine.diskWatchers.add(() => {
+      const unsafe = tier.unsafeEviction(objects);
+      if (unsafe !== undefined) lab.stage.report("E1", unsafe);
+      const [from, end] = committedMerge(machine.disk, DIRECTORY) ?? [0, 0];
+      hasMergedAcross ||=
+        machine.log?.tiering.isCold(from, from) === true &&
+        objects.doubt(tier.clusterId, from, end) !== undefined;
+    });
+    await lab.repeat("the records are removed", () =>
+      lab.stage.atLeader(({ replica }) =>
+        replica.retention
+          .removeBefore(DEFAULT_TARGET, replica.partitions.default.highWatermark)
+          .then(() => true),
+      ),
+    );
+    await lab.reclaimAll();
+    if (lab.isSound)
+      play.expect("X2", hasMergedAcross, "no merge spans a cold segment and an unusable pack");
+    await lab.readAt(follower, [FORMER]);
+  }, "tiering");
+}
+
+export const mergeAcrossUnverifiedPack: Script = mergeWithColdSegments(({ bucket, stage }) => {
+  bucket.hold((stage.leader as Server).machine.process, "get", "packs/");
+});
+
+export const mergeAcrossDamagedPack: Script = mergeWithColdSegments(({ objects }) => {
+  objects.spoiltShare = 1;
+});
 
 /** A follower merges entries of which no file says that they are committed, and starts again. */
 export const startAfterMerge: Script = script(async (lab) => {
