@@ -79,6 +79,7 @@ export class EmbeddedRetention {
       if (logStart.retentionBytes !== retentionBytes || logStart.retentionMs !== retentionMs) {
         await this.startAt({ ...logStart, ...this.#rule });
       }
+      await log.retention.countDefault(() => !this.#writer.isClosed);
       const start = log.retention.planLogStart(clock.now(), log.entries.syncedIndex);
       if (start !== undefined) await this.startAt(start);
       await this.#expire();

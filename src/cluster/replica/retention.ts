@@ -53,6 +53,7 @@ export class Retention {
   readonly #total: TotalRetention | undefined;
   readonly #clock: Clock;
   readonly #loop: BackgroundLoop;
+  readonly #mayContinue = (): boolean => !this.#loop.signal.aborted && this.#appends.isLeading;
 
   constructor(deps: RetentionDeps) {
     this.#log = deps.log;
@@ -178,8 +179,10 @@ export class Retention {
     const removals = await this.#log.retention.planTopicRemovals(this.#clock.now());
     if (!this.#appends.isLeading) return;
     await this.#removeOutsideRounds(removals);
-    const mayContinue = (): boolean => !this.#loop.signal.aborted && this.#appends.isLeading;
-    const inSegments = await this.#log.retention.planBatchRemovals(this.#clock.now(), mayContinue);
+    const inSegments = await this.#log.retention.planBatchRemovals(
+      this.#clock.now(),
+      this.#mayContinue,
+    );
     await this.#removeOutsideRounds(inSegments);
     for (const { id, name } of await emptiedTopics(this.#log.committedTopics.table)) {
       await this.#appends.changeTopic({ kind: "delete", name, ifEmptyId: id });
@@ -227,6 +230,7 @@ export class Retention {
     const planned = (): LogStart | undefined => this.#log.retention.planLogStart(this.#clock.now());
     const plan = (): LogStart => planned() ?? this.#log.control.logStart;
     try {
+      if (this.rule.retentionBytes > 0) await this.#log.retention.countDefault(this.#mayContinue);
       // Followers plan too, because the log learns the age of old segments this way, and the next
       // leader needs it.
       if (planned() === undefined || !this.#appends.isLeading) this.#deps.trimMore();

@@ -14,6 +14,7 @@ import type { TailCache } from "./read/tail-cache.ts";
 import { cursorAfter } from "./segment/scan.ts";
 import type { Cursor } from "./segment/scan.ts";
 import type { SegmentList } from "./segment/segment-list.ts";
+import { defaultBytesOf } from "./segment/segment-sizes.ts";
 import { createSegment } from "./segment/segment.ts";
 import { ZerosAhead } from "./zeros-ahead.ts";
 import type { ZerosAheadDeps } from "./zeros-ahead.ts";
@@ -390,6 +391,7 @@ export class Appender {
     const end = cursorAfter(group[group.length - 1] as Entry);
     for (const [i, entry] of group.entries()) {
       active.loadedIndexes?.note(entry, positions[i] as number);
+      if (active.defaultBytes !== undefined) active.defaultBytes += defaultBytesOf(entry);
       this.#tail.add(entry);
     }
     active.grow(sizeBytes, end);
@@ -488,6 +490,7 @@ export class Appender {
       ...roll,
       previousFirstIndex: ended.firstIndex,
       previousBytes: ended.sizeBytes,
+      previousDefaultBytes: ended.defaultBytes,
     });
     this.#queue.shift();
     await ended.writeIndexes(roll.featureLevel);

@@ -47,7 +47,14 @@ export { emptiedTopics, isEmptied, removalOfAll, REMOVALS_MAX } from "./cleanup/
 export type { TotalCut } from "./cleanup/total-retention.ts";
 export type { Indexed } from "./cold/blocks.ts";
 export type { ReplicaEntries } from "./cold/lost-segments.ts";
-export type { ColdPack, ColdSource, IndexRange, LostPack, TieringStatus } from "./cold/source.ts";
+export type {
+  ColdPack,
+  ColdSource,
+  DefaultSpan,
+  IndexRange,
+  LostPack,
+  TieringStatus,
+} from "./cold/source.ts";
 export type { KnownCursor } from "./copy/committed-entries.ts";
 export { type EntriesInFiles, readInFiles } from "./copy/entries-in-files.ts";
 export {

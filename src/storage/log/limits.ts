@@ -244,6 +244,9 @@ export const retentionSlackBytesFraction = 0.1;
 /** What one retention pass reads for this, and the least that it counts for each read. */
 export const retentionReadBytesMax: number = 32 * MiB;
 export const retentionReadBytesMin: number = 16 * 1024;
+/** The size of the segments in which one pass counts the bytes of `default`, and the size of one such read. */
+export const retentionCountBytesMax: number = 1024 * MiB;
+export const retentionCountStepBytes: number = 256 * 1024;
 /** The passes for which a partition is skipped after a failed read, which can scan a whole segment. */
 export const retentionFailedPasses = 60;
 

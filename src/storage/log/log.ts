@@ -197,6 +197,7 @@ export class Log implements AsyncDisposable {
       appendedTopics: topics,
       committed,
       space,
+      reader,
       finder,
       records: this.records,
       topicRetention,

@@ -13,7 +13,14 @@ import {
 } from "#base";
 import type { Clock, Entry } from "#base";
 import { indexAfter } from "#storage/log";
-import type { ColdSource, Cursor, IndexRange, KnownErasure, PrefixMarker } from "#storage/log";
+import type {
+  ColdSource,
+  Cursor,
+  DefaultSpan,
+  IndexRange,
+  KnownErasure,
+  PrefixMarker,
+} from "#storage/log";
 import { commandPorts } from "../catalog/catalog.ts";
 import type { CatalogPorts, CommandOptions } from "../catalog/catalog.ts";
 import { HEAD_KEY, NO_OWNER, readHead, readHeadSummary } from "../catalog/head.ts";
@@ -146,6 +153,15 @@ export class ColdPacks implements ColdSource {
 
   bytesIn(range: IndexRange): number {
     return this.#listed?.bytesIn(range) ?? Infinity;
+  }
+
+  async defaultSpans(): Promise<DefaultSpan[]> {
+    const { rows } = await this.#list();
+    return rows.map(({ before, after, defaultBytes }) => ({
+      from: before.offset,
+      to: after.offset,
+      bytes: defaultBytes,
+    }));
   }
 
   async pendingErasures(): Promise<(erasure: KnownErasure) => boolean> {

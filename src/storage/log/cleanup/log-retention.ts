@@ -17,14 +17,15 @@ import type { Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 import { BatchRetention, expiredEnd } from "./batch-retention.ts";
+import { DefaultSize, type DefaultSizeDeps } from "./default-size.ts";
 import type { Reclaim } from "./reclaim.ts";
-import { dropCountMax, factsOf, planRetention } from "./retention.ts";
+import { dropCountMax, planRetention } from "./retention.ts";
 import { SegmentAges, type TimeRange } from "./segment-ages.ts";
 import type { TopicRetention } from "./topic-retention.ts";
 import { planTotalCut, type TotalCut, type TotalRule } from "./total-retention.ts";
 import { besideMerges } from "../segment/replaced.ts";
 
-export interface LogRetentionDeps {
+export interface LogRetentionDeps extends DefaultSizeDeps {
   readonly options: ResolvedLogOptions;
   readonly segments: SegmentList;
   readonly appender: Pick<Appender, "appended" | "commitIndex" | "control" | "syncWritten">;
@@ -39,7 +40,7 @@ export interface LogRetentionDeps {
   readonly reclaim: Reclaim;
   /** These three keep segments from being deleted. */
   readonly hold: Hold;
-  readonly tiering: Pick<Tiering, "isMoving" | "pendingErasures">;
+  readonly tiering: Pick<Tiering, "defaultSpans" | "isMoving" | "pendingErasures">;
   readonly repairs: Pick<LogRepair, "isRepairing">;
 }
 
@@ -56,6 +57,7 @@ export class LogRetention {
   readonly #deps: LogRetentionDeps;
   readonly #ages: SegmentAges;
   readonly #batches: BatchRetention;
+  readonly #defaultSize: DefaultSize;
 
   constructor(deps: LogRetentionDeps) {
     const { options, segments, committed, finder } = deps;
@@ -64,6 +66,7 @@ export class LogRetention {
     this.#deps = deps;
     this.#ages = new SegmentAges(options, segments.active.end.appendedAt);
     this.#batches = new BatchRetention(segments, committed, finder);
+    this.#defaultSize = new DefaultSize(deps);
   }
 
   /** The removed records that are still on the disk, and the space that rewriting has given back. */
@@ -81,15 +84,20 @@ export class LogRetention {
     return this.#ages.olderThan(this.#deps.appender.appended.appendedAt, nowMs, limitMs);
   }
 
+  /** Counts the bytes of `default` that `planLogStart` does not know yet. It can read records, and list the archive. */
+  countDefault(mayContinue: () => boolean = () => true): Promise<void> {
+    return this.#defaultSize.count(this.#deps.appender.control.logStart, mayContinue);
+  }
+
   /** The log start required by the retention rule; undefined if nothing needs to be deleted. */
   planLogStart(
     nowMs: number,
     commitIndex: number = this.#deps.appender.commitIndex,
   ): LogStart | undefined {
-    const { logStart, topicBytes = 0 } = this.#deps.appender.control;
+    const { logStart } = this.#deps.appender.control;
     const { all } = this.#deps.segments;
     const agesMs = this.#ages.of(all, nowMs, logStart.retentionMs);
-    const facts = factsOf(all, topicBytes);
+    const { facts } = this.#defaultSize;
     const firstNeededIndex = this.#firstNeededIndex;
     return planRetention(facts, logStart, { agesMs, commitIndex, firstNeededIndex });
   }

@@ -1,10 +1,10 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { DEFAULT_TOPIC_ID } from "#base";
 import type { IsRemoved } from "../format/emptied-entries.ts";
-import { ENTRY_HEADER_BYTES } from "../format/entry.ts";
 import { comparePartitions } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { LogParts } from "../parts.ts";
+import { sizesOf } from "../segment/segment-sizes.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import type { RemovalTable } from "../topics/removal-table.ts";
@@ -58,18 +58,15 @@ export async function removedBytesIn(
   { topics, lowestOffset }: Removed,
   onKept?: OnKept,
 ): Promise<{ readonly removedBytes: number; readonly keptBytes: number }> {
-  const inTopics = (next.head.topicBytes ?? 0) - (segment.head.topicBytes ?? 0);
-  const headers = (next.firstIndex - segment.firstIndex) * ENTRY_HEADER_BYTES;
-  const inDefault = next.head.previousBytes - headers - inTopics;
+  const { topicBytes: inTopics, defaultBytesHigh: inDefault } = sizesOf(segment, next.head);
   const fraction = fractionBelow(lowestOffset, segment.start.offset, next.start.offset);
   const { knownBytes, keptBytes } = await topicBytesBetween(before, after, topics, onKept);
   // Topics that are missing from an incomplete table may exist.
   const inHeads = after.transactions.headBytes - before.transactions.headBytes;
   const mayGo = topics.isIncomplete ? knownBytes : inTopics - inHeads;
-  const hasDefault = next.start.offset > segment.start.offset;
   return {
-    removedBytes: Math.max(0, inDefault) * fraction + Math.max(0, mayGo - keptBytes),
-    keptBytes: keptBytes + (hasDefault ? Math.max(0, inDefault) * (1 - fraction) : 0),
+    removedBytes: inDefault * fraction + Math.max(0, mayGo - keptBytes),
+    keptBytes: keptBytes + inDefault * (1 - fraction),
   };
 }
 

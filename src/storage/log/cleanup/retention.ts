@@ -4,7 +4,7 @@ import type { Segment } from "../segment/segment.ts";
 
 /** The facts about a segment that retention uses. */
 export interface SegmentFacts extends Pick<Segment, "end"> {
-  /** Without the records of topics. */
+  /** The counted size of its batches of `default`. */
   readonly sizeBytes: number;
 }
 
@@ -77,19 +77,4 @@ export function passCountMax(segments: readonly Pick<Segment, "end">[], first: n
 /** A tenth of the segments, but at least one. */
 export function dropCountMax(segments: number): number {
   return Math.max(1, Math.floor(segments * limits.retentionFractionMax));
-}
-
-/** The segments with their sizes without topics. `topicBytes` is that after the last one. */
-export function factsOf(
-  all: readonly Segment[],
-  topicBytes: number,
-): Pick<Segment, "end" | "sizeBytes">[] {
-  return all.map(({ end, head, sizeBytes }, at) => {
-    const next = all[at + 1]?.head;
-    const ofTopics = (next?.topicBytes ?? topicBytes) - (head.topicBytes ?? 0);
-    // Before it was rewritten, because the other number is from then.
-    const formerBytes =
-      next?.previousFirstIndex === head.firstIndex ? next.previousBytes : sizeBytes;
-    return { end, sizeBytes: Math.max(0, formerBytes - ofTopics) };
-  });
 }

@@ -6,10 +6,11 @@
  * ends of consecutive segments show how many of their bytes are live, however many segments are between them.
  */
 import { BATCH_OVERHEAD_BYTES } from "#base";
-import { ENTRY_HEADER_BYTES, FENCE_BYTES } from "../format/entry.ts";
+import { ENTRY_HEADER_BYTES } from "../format/entry.ts";
 import type { Control } from "../format/control-entries.ts";
 import * as limits from "../limits.ts";
 import type { VisibleStart } from "../read/visible-start.ts";
+import { FENCES_BYTES_MAX, sizesOf } from "../segment/segment-sizes.ts";
 import type { Segment } from "../segment/segment.ts";
 import { TopicRows } from "../segment/side-search.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
@@ -19,8 +20,6 @@ import { fractionBelow, sumBetween } from "./reclaimable.ts";
 const SPANS_MAX = 32;
 /** With many partitions, a step has fewer spans, so that it compares about this many rows. */
 const STEP_ROWS_MAX = 100_000;
-/** An entry has at most two fences: that of its write, and an idle one. */
-const FENCES_BYTES_MAX = 2 * FENCE_BYTES;
 /** The most bytes of a file that belong to one byte of a batch. */
 const FRAMED_RATIO_MAX = 1 + (ENTRY_HEADER_BYTES + FENCES_BYTES_MAX) / BATCH_OVERHEAD_BYTES;
 
@@ -28,7 +27,7 @@ const NO_ROWS = new TopicRows(new Uint8Array(0));
 
 export type SizedSegment = Pick<
   Segment,
-  "head" | "end" | "sizeBytes" | "isCold" | "damage" | "topicsBefore"
+  "head" | "end" | "sizeBytes" | "defaultBytes" | "isCold" | "damage" | "topicsBefore"
 >;
 
 export interface SizedLog {
@@ -155,34 +154,24 @@ export class TotalSize {
       hasSparse: false,
     };
     for (let at = from; at < to; at++) {
-      const { head, end, sizeBytes, isCold, damage } = this.#segments[at] as SizedSegment;
+      const segment = this.#segments[at] as SizedSegment;
+      const { head, end, sizeBytes, isCold, damage } = segment;
       const next = this.#segments[at + 1]?.head;
-      const isLinked = next?.previousFirstIndex === head.firstIndex;
-      const formerBytes = Math.max(sizeBytes, isLinked ? next.previousBytes : 0);
-      // Each server counts these for itself, and the packs of a join can be from several.
-      const counted =
-        (next ? (next.topicBytes ?? 0) : this.#endTopicBytes) - (head.topicBytes ?? 0);
-      const inTopics = Math.max(0, Math.min(formerBytes, counted));
+      const sizes = sizesOf(segment, next ?? { topicBytes: this.#endTopicBytes });
+      const { formerBytes, topicBytes: inTopics, defaultBytesLow, defaultBytesHigh } = sizes;
       sums.fileBytes += sizeBytes;
       sums.formerBytes += formerBytes;
       sums.topicBytes += inTopics;
       sums.hasCold ||= isCold;
       if (damage.length > 0) sums.damagedBytes += sizeBytes;
-      const records = end.offset - head.nextOffset;
-      const entries = end.index - head.firstIndex;
-      // `default` has the rest of the file, except for an unknown number of fences.
-      const rest =
-        records === 0 ? 0 : Math.max(0, formerBytes - inTopics - entries * ENTRY_HEADER_BYTES);
       // A merge has also saved the headers of years. They would hide the removed records of its neighbours.
       const isSparse = next?.followsSparse === true;
       sums.hasSparse ||= isSparse;
-      const savedBytesMax = isSparse ? inTopics + rest : Infinity;
+      const savedBytesMax = isSparse ? inTopics + defaultBytesHigh : Infinity;
       sums.savedBytes += Math.min(formerBytes - sizeBytes, savedBytesMax);
-      if (records === 0) continue;
-      const unfenced = Math.max(rest - entries * FENCES_BYTES_MAX, records * BATCH_OVERHEAD_BYTES);
       const fraction = fractionBelow(lowestOffset, head.nextOffset, end.offset);
-      sums.removedDefaultBytes += rest * fraction;
-      sums.keptDefaultBytes += Math.min(rest, unfenced) * (1 - fraction);
+      sums.removedDefaultBytes += defaultBytesHigh * fraction;
+      sums.keptDefaultBytes += defaultBytesLow * (1 - fraction);
     }
     return sums;
   }

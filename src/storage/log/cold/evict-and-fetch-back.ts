@@ -261,7 +261,11 @@ export class Moves {
     // open the directory once all segments are back.
     const next = segments.after(shorter) as Segment;
     const side = await next.readSide();
-    const link = { previousFirstIndex: shorter.firstIndex, previousBytes: shorter.sizeBytes };
+    const link = {
+      previousFirstIndex: shorter.firstIndex,
+      previousBytes: shorter.sizeBytes,
+      previousDefaultBytes: shorter.defaultBytes,
+    };
     if (side !== undefined) await writeSide(disk, next.path("side"), { ...side, ...link });
   }
 

@@ -32,12 +32,21 @@ export interface ColdSource {
   ): Promise<void>;
   /** About the bytes that a `read` of these entries would cost, without a request. Infinite if unknown. */
   bytesIn(range: IndexRange): number;
+  /** The records of `default` in each pack, in order, without reading the packs. Throws `UNAVAILABLE`. */
+  defaultSpans(): Promise<DefaultSpan[]>;
   /** Returns a test for the erasures whose content may be in the archive now. Throws `UNAVAILABLE`. */
   pendingErasures(): Promise<(erasure: KnownErasure) => boolean>;
   /** The entries that the archive knows to be lost, without reading its packs. Throws `UNAVAILABLE`. */
   missing(): Promise<IndexRange[]>;
   /** The state before the first pack, if retention has deleted the one with this entry. */
   startAfter(index: number, signal: AbortSignal): Promise<PrefixMarker | undefined>;
+}
+
+/** The offsets of `default` from `from` up to but not including `to`, and the size of their batches. */
+export interface DefaultSpan {
+  readonly from: number;
+  readonly to: number;
+  readonly bytes: number;
 }
 
 /** The entries from `from` up to but not including `to`. */

@@ -133,7 +133,7 @@ import { readNewest } from "./newest-file.ts";
 import { ColdReads } from "./reads.ts";
 import type { Salvage } from "./salvage.ts";
 import { type ColdLoss, type LossDecision, Salvager } from "./salvager.ts";
-import type { ColdSource, TieringStatus } from "./source.ts";
+import type { ColdSource, DefaultSpan, TieringStatus } from "./source.ts";
 import type { SideHead } from "../format/side-file.ts";
 import type { StagedFiles } from "../sparse/install.ts";
 
@@ -267,6 +267,11 @@ export class Tiering {
 
   get hasArchive(): boolean {
     return this.#source !== undefined;
+  }
+
+  /** Those of the archive's packs; none without an archive. */
+  defaultSpans(): Promise<DefaultSpan[]> {
+    return this.#source?.defaultSpans() ?? Promise.resolve([]);
   }
 
   /** Whether segments of this log become cold. */

@@ -14,6 +14,7 @@ const side: Side = {
   featureLevel: 0,
   previousFirstIndex: 50,
   previousBytes: 4096,
+  previousDefaultBytes: 1_001,
   commitIndex: 70,
   topicBytes: 600,
   configurationIndex: 60,

@@ -26,9 +26,12 @@ import type { LogStart } from "./log-start.ts";
  *     0 magic "PLS1"  4 version u32  8 head checksum u32 (over 4..8, 12..144)  12 body checksum u32
  *     16 first index u64  24 previous term u64  32 next offset u64  40 last appended at u64
  *     48 salt (8 bytes)  56 log start (32 bytes)  88 feature level u32  92 configuration bytes u32
- *     96 configuration index u64  104 producer bytes u32  108 flags u32 (1: follows a sparse segment)
+ *     96 configuration index u64  104 producer bytes u32  108 previous segment u32 (see below)
  *     112 previous segment's first index u64  120 previous segment's length u64
  *     128 commit index u64  136 bytes of topic records u64
+ *
+ * The field at 108 is 1 after a sparse segment, and otherwise twice `previousDefaultBytes`, or 0. Releases up to
+ * 0.5.0 ignore an even value.
  */
 export interface SideHead {
   readonly firstIndex: number;
@@ -45,6 +48,8 @@ export interface SideHead {
   readonly previousBytes: number;
   /** Whether the previous segment is sparse. `previousBytes` is then the size of all its entries when they were appended. */
   readonly followsSparse?: boolean | undefined;
+  /** The `defaultBytes` of the previous segment, if they were known. Not stored after a sparse segment. */
+  readonly previousDefaultBytes?: number | undefined;
   readonly commitIndex: number;
   /** The size of all earlier entries of topic records; undefined means 0. */
   readonly topicBytes?: number | undefined;
@@ -60,7 +65,7 @@ export interface Side extends SideHead {
 /** The state that replaces the start of a log. */
 export type PrefixMarker = Omit<
   Side,
-  "salt" | "previousFirstIndex" | "previousBytes" | "followsSparse"
+  "salt" | "previousFirstIndex" | "previousBytes" | "previousDefaultBytes" | "followsSparse"
 >;
 
 /** A `.side` file after a sparse segment. That one is committed, so no start and no truncation goes back into it. */
@@ -108,13 +113,18 @@ export function encodeSide(side: Side): Uint8Array {
   putU32(bytes, 92, configuration.length);
   putU64(bytes, 96, side.configurationIndex);
   putU32(bytes, 104, side.state.length);
-  putU32(bytes, 108, side.followsSparse === true ? FOLLOWS_SPARSE : 0);
+  putU32(bytes, 108, encodePrevious(side));
   putU64(bytes, 112, side.previousFirstIndex);
   putU64(bytes, 120, side.previousBytes);
   putU64(bytes, 128, side.commitIndex);
   putU64(bytes, 136, side.topicBytes ?? 0);
   putU32(bytes, 8, headChecksum(bytes));
   return bytes;
+}
+
+function encodePrevious({ followsSparse, previousDefaultBytes = 0 }: SideHead): number {
+  if (followsSparse === true) return FOLLOWS_SPARSE;
+  return previousDefaultBytes < 2 ** 31 ? 2 * previousDefaultBytes : 0;
 }
 
 function headChecksum(bytes: Uint8Array): number {
@@ -146,6 +156,7 @@ export function decodeSideHead(bytes: Uint8Array): SideHead | undefined {
     featureLevel,
     previousFirstIndex: getU64(bytes, 112),
     previousBytes: getU64(bytes, 120),
+    previousDefaultBytes: getU32(bytes, 108) >>> 1 || undefined,
     ...(getU32(bytes, 108) === FOLLOWS_SPARSE && { followsSparse: true }),
     commitIndex: getU64(bytes, 128),
     topicBytes: getU64(bytes, 136),

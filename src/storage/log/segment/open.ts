@@ -26,6 +26,7 @@ import {
   writeSide,
 } from "./segment-files.ts";
 import type { FoundSegment } from "./segment-files.ts";
+import { defaultBytesOf } from "./segment-sizes.ts";
 import { Segment } from "./segment.ts";
 
 export type ChainLink = FoundSegment & { readonly head: NonNullable<FoundSegment["head"]> };
@@ -44,7 +45,16 @@ export async function sealedSegments(
   for (const [i, link] of chain.slice(0, -1).entries()) {
     const next = chain[i + 1] as ChainLink;
     const sizeBytes = link.cold?.sizeBytes ?? (await sealedBytes(options, link, next));
-    sealed.push(new Segment(options, link.head, sizeBytes, cursorOfMarker(next.head), link.cold));
+    const segment = new Segment(
+      options,
+      link.head,
+      sizeBytes,
+      cursorOfMarker(next.head),
+      link.cold,
+    );
+    if (next.head.previousFirstIndex === link.firstIndex)
+      segment.defaultBytes ??= next.head.previousDefaultBytes;
+    sealed.push(segment);
   }
   return sealed;
 }
@@ -137,6 +147,7 @@ async function openClean(
   const indexes = Indexes.decode({ index, time, parts }, link.head.previousTerm, link.fileBytes);
   if (indexes === undefined) return undefined;
   const segment = new Segment(options, link.head, link.fileBytes, cursorOfMarker(side));
+  segment.defaultBytes ??= side.previousDefaultBytes;
   segment.useIndexes(indexes);
   options.state.restore(side.state);
   const { commitIndex } = side;
@@ -174,6 +185,7 @@ async function openUnclean(
   const segment = new Segment(options, side, link.fileBytes, cursorOfMarker(side));
   const indexes = new Indexes(side.previousTerm);
   let control = controlOf(side);
+  let defaultBytes = 0;
   options.state.restore(side.state);
   const result = await segment.scan({
     durable: durable ?? { index: 0, term: 0, nextOffset: 0 },
@@ -181,6 +193,7 @@ async function openUnclean(
       control = controlAfter(control, entry);
       options.state.apply(entry);
       indexes.note(entry, position);
+      defaultBytes += defaultBytesOf(entry);
     },
   });
   indexes.parts?.aborted.noteDamage(result.damage);
@@ -193,6 +206,7 @@ async function openUnclean(
   const { tornBytes } = result;
   const damage = result.damage.filter((range) => range.fence === undefined);
   segment.noteDamage(damage);
+  if (damage.length === 0) segment.defaultBytes = defaultBytes;
   const tailLost = result.unreadableTail !== undefined;
   return { segment, control, commitIndex, tornBytes, tailLost, damage, clean: false };
 }

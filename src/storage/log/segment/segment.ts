@@ -55,6 +55,8 @@ export class Segment {
   needsFile: boolean;
   /** Whether a read has got its entries from a sparse pack, although its own indexes may have no skip. */
   hasSparsePack: boolean = false;
+  /** The size of its batches of `default`, as `segment-sizes.ts` defines it; undefined until they are counted. */
+  defaultBytes: number | undefined;
   readonly #disk: Disk;
   readonly #files: FilePool;
   readonly #paths: Partial<Record<SegmentExtension, string>> = {};
@@ -87,6 +89,7 @@ export class Segment {
     this.#files = options.files;
     this.#sizeBytes = sizeBytes;
     this.#end = end;
+    this.#resetDefaultBytes();
     this.cold = cold;
     this.needsFile = cold?.indexBytes === 0;
     if ((cold?.keptBytes ?? 0) > 0) this.kept = new KeptFile(this.#files, this.path("kept"));
@@ -154,6 +157,11 @@ export class Segment {
     this.#end = end;
     this.#damage = this.#damage.filter(({ position }) => position < sizeBytes);
     this.#indexes?.cut(sizeBytes, end.offset);
+    this.#resetDefaultBytes();
+  }
+
+  #resetDefaultBytes(): void {
+    this.defaultBytes = this.#end.offset === this.head.nextOffset ? 0 : undefined;
   }
 
   /**
@@ -600,6 +608,7 @@ export function headOnly(head: SideHead): SideHead {
     featureLevel: head.featureLevel,
     previousFirstIndex: head.previousFirstIndex,
     previousBytes: head.previousBytes,
+    previousDefaultBytes: head.previousDefaultBytes,
     ...(head.followsSparse === true && { followsSparse: true }),
     commitIndex: head.commitIndex,
     topicBytes: head.topicBytes,
@@ -674,6 +683,7 @@ export function closingSide(
     salt: active.head.salt,
     previousFirstIndex: active.firstIndex,
     previousBytes: active.sizeBytes,
+    previousDefaultBytes: active.defaultBytes,
   };
 }
 

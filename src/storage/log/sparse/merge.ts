@@ -52,6 +52,7 @@ import { Replacement } from "../segment/replacement.ts";
 import type { CheckedFile, Pace } from "../segment/replacement.ts";
 import { damagedFile } from "../segment/segment-files.ts";
 import { headOnly, Segment } from "../segment/segment.ts";
+import { sizesOf } from "../segment/segment-sizes.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import { flagsOfTable } from "../topics/topic-table.ts";
 import { liveRangesInSlices } from "./coverage.ts";
@@ -269,6 +270,8 @@ export class Merge {
       await Segment.replaceAll(inputs, async () => {
         await finishInstallation(options, installation, undefined);
         result.grow(sizeBytes, result.end);
+        if (inputs.every(({ defaultBytes }) => defaultBytes !== undefined))
+          result.defaultBytes = inputs.reduce((sum, { defaultBytes = 0 }) => sum + defaultBytes, 0);
         result.useIndexes(indexes);
         next.relink(head);
         segments.replaceRange(inputs, [result]);
@@ -278,11 +281,11 @@ export class Merge {
     segments.markIndexesUsed(result);
   }
 
-  /** The size of the inputs before any rewrite. The retention of `default` is computed from it. */
+  /** The size of the inputs before any rewrite. */
   get #formerBytes(): number {
-    return this.#inputs.reduce((sum, { firstIndex, sizeBytes }, at) => {
+    return this.#inputs.reduce((sum, input, at) => {
       const { head } = this.#inputs[at + 1] ?? this.#next;
-      return sum + (head.previousFirstIndex === firstIndex ? head.previousBytes : sizeBytes);
+      return sum + sizesOf(input, head).formerBytes;
     }, 0);
   }
 }

@@ -21,6 +21,7 @@ import type { CheckedFile } from "../segment/replacement.ts";
 import { continues, cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
+import { defaultBytesOf } from "../segment/segment-sizes.ts";
 import { newSalt, type Segment } from "../segment/segment.ts";
 
 export interface PieceDeps {
@@ -116,7 +117,7 @@ export class Piece {
       this.#cursor = cursorAfter(entry);
       if (entry.type !== ENTRY_TYPE.records) continue;
       this.#defaultRecords += entry.recordCount;
-      this.#defaultBytes += entry.payload.length;
+      this.#defaultBytes += defaultBytesOf(entry);
     }
     await this.#writer.flush();
   }
@@ -142,7 +143,7 @@ export class Piece {
     return this.#file.drop();
   }
 
-  /** About the size of all entries when they were appended. The retention of `default` is computed from it. */
+  /** About the size of all entries when they were appended. `sizesOf` derives its estimates from it. */
   #formerBytes({ firstIndex, nextOffset, topicBytes = 0 }: PrefixMarker): number {
     const { head } = this.#replaced;
     const recordBytes = this.#defaultBytes / Math.max(1, this.#defaultRecords);

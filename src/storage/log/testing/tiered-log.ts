@@ -20,6 +20,7 @@ import { encodeParts, encodeTopicChange } from "../format/topic-entry.ts";
 import type { Log } from "../log.ts";
 import { type PartitionRecords, Partitions } from "../read/partitions.ts";
 import { Indexes } from "../segment/indexes.ts";
+import { defaultBytesOf } from "../segment/segment-sizes.ts";
 
 export const TOPICS: readonly string[] = ["default", "busy", "rare", GROUPS_TOPIC];
 
@@ -157,6 +158,15 @@ export class MemoryArchive implements ColdSource {
     Promise.resolve(this.knowsLoss ? [{ from: this.lost.from, to: this.lost.to + 1 }] : []);
 
   readonly pendingErasures: ColdSource["pendingErasures"] = () => Promise.resolve(() => false);
+
+  readonly defaultSpans: ColdSource["defaultSpans"] = () =>
+    Promise.resolve(
+      this.entries.map((entry) => ({
+        from: entry.baseOffset,
+        to: entry.baseOffset + entry.recordCount,
+        bytes: defaultBytesOf(entry),
+      })),
+    );
 
   bytesIn({ from, to }: IndexRange): number {
     return this.#between(from, to).reduce((sum, { payload }) => sum + payload.length, 0);

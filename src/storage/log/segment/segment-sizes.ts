@@ -1,0 +1,57 @@
+/**
+ * The size of a topic is the size that its batches had when they were appended. Entry headers, fences and control
+ * entries belong to no topic. The topic table counts this for named topics, and `Segment.defaultBytes` for `default`.
+ */
+import { BATCH_OVERHEAD_BYTES, ENTRY_TYPE, formerBatchBytes } from "#base";
+import type { Entry } from "#base";
+import { ENTRY_HEADER_BYTES, FENCE_BYTES } from "../format/entry.ts";
+import type { SideHead } from "../format/side-file.ts";
+import type { Segment } from "./segment.ts";
+
+/** An entry has at most two fences: that of its write, and an idle one. */
+export const FENCES_BYTES_MAX: number = 2 * FENCE_BYTES;
+
+/** What an entry adds to the size of `default`. */
+export function defaultBytesOf({ type, payload }: Entry): number {
+  return type === ENTRY_TYPE.records ? formerBatchBytes(payload) : 0;
+}
+
+/** The sizes in a segment before any rewrite or merge. */
+export interface SegmentSizes {
+  readonly formerBytes: number;
+  /** The payloads of the entries with batches of named topics. */
+  readonly topicBytes: number;
+  /**
+   * A low and a high estimate of the size of `default`. Both are exact if the segment is counted. Otherwise they
+   * include control entries, so the size limit of `default` must not use them.
+   */
+  readonly defaultBytesLow: number;
+  readonly defaultBytesHigh: number;
+}
+
+/** `after` is the head of the next segment, or the control state at the end of the active one. Reads no file. */
+export function sizesOf(
+  segment: Pick<Segment, "defaultBytes" | "end" | "head" | "sizeBytes">,
+  after: Partial<Pick<SideHead, "previousBytes" | "previousFirstIndex" | "topicBytes">>,
+): SegmentSizes {
+  const { head, end, sizeBytes } = segment;
+  const isLinked = after.previousFirstIndex === head.firstIndex;
+  const formerBytes = Math.max(sizeBytes, isLinked ? (after.previousBytes ?? 0) : 0);
+  // Each server counts these for itself, and the packs of a join can be from several.
+  const countedBytes = (after.topicBytes ?? 0) - (head.topicBytes ?? 0);
+  const topicBytes = Math.max(0, Math.min(formerBytes, countedBytes));
+  const records = end.offset - head.nextOffset;
+  const entries = end.index - head.firstIndex;
+  const exactBytes = records === 0 ? 0 : segment.defaultBytes;
+  const restBytes = Math.max(0, formerBytes - topicBytes - entries * ENTRY_HEADER_BYTES);
+  const unfencedBytes = Math.max(
+    restBytes - entries * FENCES_BYTES_MAX,
+    records * BATCH_OVERHEAD_BYTES,
+  );
+  return {
+    formerBytes,
+    topicBytes,
+    defaultBytesLow: exactBytes ?? Math.min(restBytes, unfencedBytes),
+    defaultBytesHigh: exactBytes ?? restBytes,
+  };
+}
