@@ -1,7 +1,7 @@
 import type { Subject } from "../outcome.ts";
 
-/** What finds a bug: a run of the simulator, or a script. */
-export type Finder =
+/** A run of the simulator, or a script. */
+export type Trial =
   | {
       readonly by: "sim";
       readonly subject: Subject;
@@ -11,6 +11,9 @@ export type Finder =
     }
   /** A script of `sim/scenarios`. */
   | { readonly by: "scenario"; readonly name: string };
+
+/** The trial that finds a bug, and the rule that the bug must break in it (see `brokenRule`). */
+export type Finder = Trial & { readonly rule: string };
 
 /**
  * A mistake as a substitution in one source file. It is not in `src/`: the simulator is loaded with the

@@ -1,21 +1,40 @@
-/** Every planted bug is found by its recorded finder and is listed in the table. */
+/** Every planted bug breaks its recorded rule and is listed in the table. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
+import { inspect } from "node:util";
 import { format, resolveConfig } from "prettier";
 import { run } from "../run.ts";
-import { BUGS, findAgain, MISTAKES, plant } from "./index.ts";
+import { bugNamed, BUGS, findAgain, plant } from "./index.ts";
 import { bugTable } from "./table.ts";
 
 describe("planted bugs", () => {
   for (const bug of BUGS) {
     test(`${bug.name} is found`, async () => {
-      const simulator = await plant(bug);
-      const found = await findAgain(simulator, bug.foundBy);
-      assert.ok(found, "`npx tsx sim/bugs/record.ts` searches for another finder");
+      const { finder, others } = await findAgain(bug);
+      assert.ok(
+        finder,
+        `expected ${bug.foundBy.rule}, but got ${inspect(others, { maxArrayLength: 5 })}; \`npx tsx sim/bugs/record.ts ${bug.name}\` searches for another finder`,
+      );
     });
   }
+
+  test("a bug that only throws a ReferenceError is not found", async () => {
+    const bug = bugNamed("snapshot-goes-back") ?? assert.fail();
+    const replace = 'throw new ReferenceError("planted");';
+    const { finder, others } = await findAgain({ ...bug, replace });
+    assert.match(others[0]?.message ?? "", /^ReferenceError: planted/);
+    assert.equal(finder, undefined);
+  });
+
+  test("a bug that fails another assertion than the recorded one is not found", async () => {
+    const bug = bugNamed("snapshot-goes-back") ?? assert.fail();
+    const foundBy = { ...bug.foundBy, rule: "AssertionError: another invariant holds" };
+    const { finder, others } = await findAgain({ ...bug, foundBy });
+    assert.match(others[0]?.message ?? "", /^AssertionError: /);
+    assert.equal(finder, undefined);
+  });
 
   // After the bugs, which share modules with this run and must not have left anything in them.
   test("a substitution without an effect does not change a run", async () => {
@@ -26,15 +45,6 @@ describe("planted bugs", () => {
     assert.deepEqual(await simulator.run(options), await run(options));
   });
 
-  test("every bug has a finder and a unique name", () => {
-    const names = MISTAKES.map(({ name }) => name);
-    assert.equal(new Set(names).size, names.length);
-    assert.deepEqual(
-      BUGS.map(({ name }) => name),
-      names,
-    );
-  });
-
   test("docs/internals/planted-bugs.md contains the table of bugs and finders", async () => {
     const path = join(import.meta.dirname, "../../docs/internals/planted-bugs.md");
     const options = { ...(await resolveConfig(path)), filepath: path };
@@ -42,15 +52,6 @@ describe("planted bugs", () => {
     assert.ok(
       readFileSync(path, "utf8").includes(table),
       "`npx tsx sim/bugs/record.ts` writes the table",
-    );
-  });
-
-  test("a bug whose text does not occur exactly once is an error", async () => {
-    const bug = { name: "x", file: "src/cluster/raft/members/quorum.ts", replace: "", why: "" };
-    await assert.rejects(plant({ ...bug, find: "nowhere to be found" }), /0 times/);
-    await assert.rejects(
-      plant({ ...bug, find: "voters" }),
-      /times in src.cluster.raft.members.quorum/,
     );
   });
 });

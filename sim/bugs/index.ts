@@ -6,7 +6,8 @@
  * find the bug: a seed, or a script of `sim/scenarios`. No build of proglog contains the bugs.
  *
  * Invariants: a substitution matches exactly once, or it is an error, so that no bug is lost when the code
- * around it changes; a bug that nothing finds shows a gap in the faults or in the checkers.
+ * around it changes; a bug counts as found only if it breaks its recorded rule; a bug that nothing finds
+ * shows a gap in the faults or in the checkers.
  */
 import { ARCHIVE_BUGS } from "./archive-bugs.ts";
 import type { Bug, Mistake } from "./bug.ts";
@@ -25,6 +26,7 @@ import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
 import { YEARS_BUGS } from "./years-bugs.ts";
 
 export type { Mistake } from "./bug.ts";
+export { sourceWith } from "./substitution.ts";
 export { sweep } from "./sweep.ts";
 export { bugLine } from "./table.ts";
 export { findAgain, plant } from "./workshop.ts";

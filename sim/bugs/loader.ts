@@ -19,7 +19,7 @@ interface Script {
   readonly imports: readonly string[];
 }
 
-type Load = (path: string) => unknown;
+export type Load = (path: string) => unknown;
 
 const scripts = new Map<string, Script>();
 const unchanged = new Map<string, unknown>();
@@ -39,7 +39,7 @@ export function loaderWith(changed: string, source: string): Load {
   return load;
 }
 
-function loadUnchanged(path: string): unknown {
+export function loadUnchanged(path: string): unknown {
   return remembered(unchanged, path, () => evaluate(path, scriptOf(path), loadUnchanged));
 }
 

@@ -170,8 +170,8 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   {
     name: "retention-undoes-deletion",
     file: "src/storage/log/cleanup/retention.ts",
-    find: "    if (!isLeft(segment)) {",
-    replace: "    if (!isLeft(segment) && segment.end.index <= start.index) {",
+    find: "next = { ...start, index };",
+    replace: "next = { ...start, index, offset: segment.end.offset };",
     why: "retention by size makes deleted records readable again",
   },
   {

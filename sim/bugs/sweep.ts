@@ -1,21 +1,21 @@
 import type { Subject } from "../outcome.ts";
 import { SCENARIOS } from "../scenarios/index.ts";
 import { ARCHIVE_BUGS } from "./archive-bugs.ts";
-import type { Finder, Mistake } from "./bug.ts";
+import type { Finder, Mistake, Trial } from "./bug.ts";
 import { COMPACTION_BUGS } from "./compaction-bugs.ts";
 import { BATCH_BUGS, CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { DELAY_BUGS } from "./delay-bugs.ts";
+import { brokenRule } from "./rule.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
 import { SLOW_BUGS } from "./slow-bugs.ts";
 import { TIERING_BUGS } from "./tiering-bugs.ts";
 import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
 import { YEARS_BUGS } from "./years-bugs.ts";
-import { plant } from "./workshop.ts";
+import { passesUnchanged, plant } from "./workshop.ts";
 
 /** A finder, and the effort of its search. */
 export interface Found {
   readonly finder: Finder;
-  readonly rule: string;
   readonly runs: number;
   readonly cpuSeconds: number;
 }
@@ -50,8 +50,15 @@ function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: n
   return { subject: bug.file.startsWith("src/cluster/raft") ? "core" : "replica", minutes: 1 };
 }
 
-/** Searches for a bug without its recorded finder: some seeds, then all scripts, then further seeds. */
-export async function sweep(bug: Mistake, cpuSecondsMax: number): Promise<Found | undefined> {
+/**
+ * Searches for a bug without its recorded finder: some seeds, then all scripts, then further seeds.
+ * Without `wantedRule`, any rule counts.
+ */
+export async function sweep(
+  bug: Mistake,
+  cpuSecondsMax: number,
+  wantedRule?: string,
+): Promise<Found | undefined> {
   const stage = stageOf(bug);
   const simulator = await plant(bug);
   const started = process.cpuUsage();
@@ -61,14 +68,18 @@ export async function sweep(bug: Mistake, cpuSecondsMax: number): Promise<Found 
   };
   const prefix = SCRIPT_PREFIXES[stage.subject];
   let runs = 0;
+  const attempt = async (trial: Trial): Promise<Found | undefined> => {
+    runs += 1;
+    const rule = brokenRule(await simulator.play(trial));
+    if (rule === undefined || rule !== (wantedRule ?? rule)) return undefined;
+    const found = { finder: { rule, ...trial }, runs, cpuSeconds: spent() };
+    return (await passesUnchanged(trial)) ? found : undefined;
+  };
   const byScripts = async (): Promise<Found | undefined> => {
     for (const name of Object.keys(SCENARIOS)) {
       if (/^(archive|transaction|compaction|tiering|years)-/.exec(name)?.[0] !== prefix) continue;
-      runs += 1;
-      const [violation] = await simulator.scenario(name);
-      if (violation === undefined) continue;
-      const finder: Finder = { by: "scenario", name };
-      return { finder, rule: violation.rule, runs, cpuSeconds: spent() };
+      const found = await attempt({ by: "scenario", name });
+      if (found !== undefined) return found;
     }
     return undefined;
   };
@@ -82,13 +93,8 @@ export async function sweep(bug: Mistake, cpuSecondsMax: number): Promise<Found 
       if (found !== undefined) return found;
     }
     for (const replicas of prefix === undefined ? [3, 5] : [3]) {
-      const run = { ...stage, seed, replicas };
-      runs += 1;
-      const { violations } = await simulator.run(run);
-      const [violation] = violations;
-      if (violation === undefined) continue;
-      const finder: Finder = { by: "sim", ...run };
-      return { finder, rule: violation.rule, runs, cpuSeconds: spent() };
+      const found = await attempt({ by: "sim", ...stage, seed, replicas });
+      if (found !== undefined) return found;
     }
   }
   return arePlayed ? undefined : await byScripts();

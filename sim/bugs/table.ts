@@ -14,7 +14,7 @@ export function bugTable(bugs: readonly Bug[]): string {
 
 /** A line of `--list-bugs`. */
 export function bugLine({ name, file, why, foundBy }: Bug): string {
-  return `${name} (${file}): ${why}; found by ${finderText(foundBy)}`;
+  return `${name} (${file}): ${why}; found by ${finderText(foundBy)} (${foundBy.rule})`;
 }
 
 function finderText(finder: Finder): string {

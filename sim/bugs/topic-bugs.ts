@@ -91,8 +91,8 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   {
     name: "erasure-forgotten-by-a-marker",
     file: "src/storage/log/topics/topic-table.ts",
-    find: "    hasErasures: (flags & FLAGS.erasures) !== 0,",
-    replace: "    hasErasures: (flags & FLAGS.erasures) > 2,",
+    find: "    const textsEnd = hasTransactions\n",
+    replace: "    this.erasures.clear();\n    const textsEnd = hasTransactions\n",
     why: "after a start, readers get erased records again",
   },
 ];

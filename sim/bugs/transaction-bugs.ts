@@ -94,7 +94,7 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   {
     name: "connections-survive-an-election",
     file: "src/protocols/kafka/kafka-server.ts",
-    find: "coordinator.onElected(() => this.#closeOlderConnections());",
+    find: "options.coordinator.onElected(() => this.#closeOlderConnections());",
     replace: "",
     why: "the same at a server that leads again",
   },

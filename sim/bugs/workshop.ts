@@ -1,11 +1,10 @@
-import { readFile } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import type { RunOptions, RunResult } from "../run.ts";
 import type { Violation } from "../checkers/index.ts";
-import type { Finder, Mistake } from "./bug.ts";
-import { loaderWith } from "./loader.ts";
-
-const ROOT = dirname(dirname(import.meta.dirname));
+import type { Bug, Finder, Mistake, Trial } from "./bug.ts";
+import { type Load, loaderWith, loadUnchanged } from "./loader.ts";
+import { brokenRule } from "./rule.ts";
+import { ROOT, sourceWith } from "./substitution.ts";
 
 /**
  * A change of the code shifts the events of a seed, so the seeds after the recorded one run too.
@@ -16,48 +15,51 @@ interface Scenarios {
   readonly runScenario: (name: string) => Promise<readonly Violation[]>;
 }
 
-/** The simulator with a planted bug. */
-export interface PlantedSimulator {
+export interface Simulator {
   readonly run: (options: RunOptions) => Promise<RunResult>;
-  readonly scenario: (name: string) => Promise<readonly Violation[]>;
+  readonly play: (trial: Trial) => Promise<readonly Violation[]>;
 }
 
 /** Loads the simulator with the bug. */
-export async function plant(bug: Mistake): Promise<PlantedSimulator> {
-  const load = loaderWith(join(ROOT, bug.file), await substituted(bug));
-  const { run } = load(join(ROOT, "sim/run.ts")) as Pick<PlantedSimulator, "run">;
-  const scenario = (name: string): Promise<readonly Violation[]> =>
-    (load(join(ROOT, "sim/scenarios/index.ts")) as Scenarios).runScenario(name);
-  return { run, scenario };
+export async function plant(bug: Mistake): Promise<Simulator> {
+  return simulatorOf(loaderWith(join(ROOT, bug.file), await sourceWith(bug)));
 }
 
-/** The recorded finder, or one with a later seed, if it still finds the bug. */
-export async function findAgain(
-  simulator: PlantedSimulator,
-  finder: Finder,
-): Promise<Finder | undefined> {
-  if (finder.by === "scenario") {
-    return (await simulator.scenario(finder.name)).length > 0 ? finder : undefined;
-  }
-  for (let seed = finder.seed; seed < finder.seed + SEEDS_MAX; seed++) {
-    const { violations } = await simulator.run({ ...finder, seed });
-    if (violations.length > 0) return { ...finder, seed };
-  }
-  return undefined;
+function simulatorOf(load: Load): Simulator {
+  const { run } = load(join(ROOT, "sim/run.ts")) as Pick<Simulator, "run">;
+  const play = async (trial: Trial): Promise<readonly Violation[]> =>
+    trial.by === "sim"
+      ? (await run(trial)).violations
+      : (load(join(ROOT, "sim/scenarios/index.ts")) as Scenarios).runScenario(trial.name);
+  return { run, play };
 }
 
-/** The text of the bug's file with the substitution. */
-async function substituted(bug: Mistake): Promise<string> {
-  const text = replacedIn(await readFile(join(ROOT, bug.file), "utf8"), bug);
-  return bug.unguarded === undefined ? text : replacedIn(text, { ...bug, ...bug.unguarded });
+/** The control for a new finder: a trial that also fails without the bug proves nothing. */
+export async function passesUnchanged(trial: Trial): Promise<boolean> {
+  return (await simulatorOf(loadUnchanged).play(trial)).length === 0;
 }
 
-function replacedIn(text: string, { name, file, find, replace }: Mistake): string {
-  const places = text.split(find).length - 1;
-  if (places !== 1) {
-    throw new Error(
-      `planted bug "${name}": the text of \`find\` occurs ${places} times in ${file} and must occur exactly once; update it in sim/bugs`,
-    );
+export interface Replay {
+  /** The recorded finder, or one with a later seed; undefined if none broke the recorded rule. */
+  readonly finder: Finder | undefined;
+  /** The violations of the runs that did not count. */
+  readonly others: readonly Violation[];
+}
+
+/** Checks that the bug still breaks its recorded rule. */
+export async function findAgain(bug: Bug): Promise<Replay> {
+  const simulator = await plant(bug);
+  const others: Violation[] = [];
+  for (const [at, finder] of withLaterSeeds(bug.foundBy).entries()) {
+    const violations = await simulator.play(finder);
+    const isBroken = violations.length > 0 && brokenRule(violations) === finder.rule;
+    if (isBroken && (at === 0 || (await passesUnchanged(finder)))) return { finder, others };
+    others.push(...violations);
   }
-  return text.replace(find, () => replace);
+  return { finder: undefined, others };
+}
+
+function withLaterSeeds(finder: Finder): Finder[] {
+  if (finder.by === "scenario") return [finder];
+  return Array.from({ length: SEEDS_MAX }, (_, at) => ({ ...finder, seed: finder.seed + at }));
 }

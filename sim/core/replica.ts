@@ -179,8 +179,8 @@ export class CoreReplica implements ServedLog {
       ...durable,
       lastIndex: raft.lastIndex,
       termAt(index) {
-        const term = termOf(raft.entries(index, index + 1, 1));
-        return term ?? (index <= raft.lastIndex ? durable.termAt(index) : undefined);
+        if (index > raft.lastIndex) return undefined;
+        return termOf(raft.entries(index, index + 1, 1)) ?? durable.termAt(index);
       },
     };
   }

@@ -6,6 +6,7 @@
  * simulator.
  */
 import type { Violation } from "../checkers/index.ts";
+import { violationOf } from "../outcome.ts";
 
 import type * as archiveScripts from "../archive/scripts.ts";
 import type * as compactionScripts from "../compaction/scripts.ts";
@@ -51,6 +52,7 @@ import { mendedBehindLeader, mendedEnd } from "./replica/mended-end.ts";
 import { mendedLeader } from "./replica/mended-leader.ts";
 import { oneTurn } from "./replica/one-turn.ts";
 import {
+  erasedBeforeRestart,
   newcomerAfterRewrites,
   powerWhileRewriting,
   removedAndRepaired,
@@ -136,6 +138,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "newcomer-after-merges": () => newcomerAfterRewrites(false),
   "uncommitted-removal": uncommittedRemoval,
   "power-while-rewriting": powerWhileRewriting,
+  "erased-before-restart": erasedBeforeRestart,
   "removed-and-repaired": removedAndRepaired,
   "two-bootstraps": () => onServers((scripts) => scripts.twoBootstraps()),
   "slow-bootstrap": () => onServers((scripts) => scripts.slowBootstrap()),
@@ -143,6 +146,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "called-failed": () => onServers((scripts) => scripts.calledFailed()),
   "removed-comes-back": () => onServers((scripts) => scripts.removedComesBack()),
   "ex-leader-is-asked": () => onServers((scripts) => scripts.exLeaderIsAsked()),
+  "forwarded-retry": () => onServers((scripts) => scripts.forwardedRetry()),
   "extension-by-former-leader": async () => (await ofConsumers()).extensionByFormerLeader(),
   "late-expiry": async () => (await ofConsumers()).lateExpiry(),
   "archive-late-tail": async () => (await ofArchive()).lateTail(),
@@ -231,7 +235,6 @@ export async function runScenario(name: string): Promise<readonly Violation[]> {
   try {
     return await scenario();
   } catch (error) {
-    const message = error instanceof Error ? error.message : String(error);
-    return [{ rule: "assertion", message }];
+    return [violationOf(error)];
   }
 }

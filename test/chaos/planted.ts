@@ -1,8 +1,8 @@
 import { execFile } from "node:child_process";
-import { cpSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { MISTAKES } from "../../sim/bugs/index.ts";
+import { MISTAKES, sourceWith } from "../../sim/bugs/index.ts";
 import type { Mistake } from "../../sim/bugs/index.ts";
 import { root } from "../support/root.ts";
 
@@ -62,15 +62,6 @@ const OWN: readonly Mistake[] = [
 
 export const BUGS: readonly Mistake[] = [...OWN, ...MISTAKES];
 
-/** The source of a file with the bug. Throws unless the text to replace occurs exactly once. */
-export function sourceWith({ name, file, find, replace }: Mistake): string {
-  const source = readFileSync(join(root, file), "utf8");
-  if (source.split(find).length !== 2) {
-    throw new Error(`the text of the planted bug "${name}" must occur exactly once in ${file}`);
-  }
-  return source.replace(find, () => replace);
-}
-
 /**
  * Builds a copy of the source with the bug. Returns the copy's `main.js`.
  * The released program has no way to enable a bug.
@@ -79,7 +70,7 @@ export async function plantedMain(bug: string, folder: string): Promise<string> 
   const mistake = BUGS.find(({ name }) => name === bug);
   if (mistake === undefined) throw new Error(`there is no planted bug "${bug}"`);
   const { file } = mistake;
-  const source = sourceWith(mistake);
+  const source = await sourceWith(mistake);
   for (const name of ["src", "scripts", "package.json", "tsconfig.json"]) {
     cpSync(join(root, name), join(folder, name), { recursive: true });
   }

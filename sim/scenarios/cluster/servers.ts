@@ -201,3 +201,21 @@ export async function cutOffLeader(): Promise<readonly Violation[]> {
   lab.expect("B4", isStored, "no large append succeeds while the links to the leader drop them");
   return lab.violations;
 }
+
+/** An idempotent producer sends a record through a follower, and retries it there and at the leader. */
+export async function forwardedRetry(): Promise<readonly Violation[]> {
+  const lab = new FleetLab({ hosts: 3, expect: 3 });
+  await lab.until("all servers agree", () => lab.cluster.hasConverged());
+  const leader = await lab.leader();
+  const follower = lab.cluster.machines.find((host) => host !== leader) as Host;
+  const producer = await lab.answer((leader.replica ?? missing(leader)).appends.createProducer(""));
+  lab.expect("X2", producer !== undefined, "no producer is created");
+  const stamp = producer && { ...producer, sequence: 0 };
+  for (const host of [follower, follower, leader]) {
+    const append = lab.services(host).log.append({ value: Buffer.from("once") }, { stamp });
+    const offset = (await lab.answer(append))?.baseOffset;
+    lab.expect("X2", offset !== undefined, `the append at ${host.name} fails`);
+    lab.expect("P1", offset === 0, `a retry at ${host.name} is stored again at offset ${offset}`);
+  }
+  return lab.violations;
+}

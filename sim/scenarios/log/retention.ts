@@ -24,7 +24,7 @@ export async function retentionAfterDeletion(): Promise<readonly Violation[]> {
     const value = new TextEncoder().encode(`${i}`);
     await append(ENTRY_TYPE.records, encodeBatch([{ value }], { nowMs: 1 }), 1);
   }
-  const offset = RECORDS - 5;
+  const offset = RECORDS - 3;
   const start = { index: 1, offset, retentionBytes: 2_000, retentionMs: 0 };
   await append(ENTRY_TYPE.logStart, encodeLogStart(start), 0);
   log.setCommitIndex(log.lastIndex);

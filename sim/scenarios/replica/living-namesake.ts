@@ -48,6 +48,7 @@ export async function livingNamesake(): Promise<readonly Violation[]> {
     heldUp === "CONFIGURATION",
     `after a pause, the leader answered ${heldUp ?? "nothing"}`,
   );
+  if (lab.violations.length > 0) return lab.violations;
   lab.cluster.isLost = undefined;
   await lab.append(1);
   const { learners } = (await lab.leader()).replica?.status.configuration ?? { learners: [] };

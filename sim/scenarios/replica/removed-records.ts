@@ -77,6 +77,7 @@ export async function newcomerAfterRewrites(holdsLevel: boolean): Promise<readon
   );
   const kept = await valuesAt(lab, away, "kept");
   lab.expect("T3", kept === "the first,the last", `the new server has the records ${kept}`);
+  if (lab.violations.length > 0) return lab.violations;
   lab.replica(await lab.leader()).consensus.transferLeadership(away.replicaId);
   await lab.until("the new server leads", () => away.replica?.isLeading === true);
   const offsets = [await append("gone", 59, `59`.padEnd(200, ".")), await append("gone", 60, "x")];
@@ -207,6 +208,25 @@ export async function powerWhileRewriting(): Promise<readonly Violation[]> {
     if (problem !== undefined) return [{ rule: "I7", message }];
     if (isDone) return [];
   }
+}
+
+/**
+ * The log restarts before an erased record has left the disk. Recovery does not replay the erasure's
+ * segment, so only the stored state can hide the record.
+ */
+export async function erasedBeforeRestart(): Promise<readonly Violation[]> {
+  const losses = { isTrimmed: false, isErased: true };
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  const log = await trimmedLog(disk, losses);
+  const { segmentCount } = log.entries;
+  while (log.entries.segmentCount === segmentCount) {
+    put(log, ENTRY_TYPE.noop, new Uint8Array(0));
+    await log.sync();
+  }
+  log.setCommitIndex(log.lastIndex);
+  await log.close();
+  const problem = await problemOf(await open(disk), losses);
+  return problem === undefined ? [] : [{ rule: "T8", message: `after a restart, ${problem}` }];
 }
 
 /**

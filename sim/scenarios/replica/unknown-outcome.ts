@@ -49,6 +49,7 @@ export async function outcomeInSteps(): Promise<readonly Violation[]> {
   await lab.until("the successor sends a heartbeat", () => heartbeat !== undefined);
   if (heartbeat !== undefined) lab.cluster.hand(heartbeat);
   await lab.until("the first append is committed", () => replica.status.commitIndex === commit);
+  lab.expect("X2", old.served?.highWatermark === 2, "readers see the uncommitted second append");
   lab.cluster.isLost = undefined;
   const outcome = await lab.answer(second);
   await lab.untilAgreed();
