@@ -38,6 +38,10 @@ export function limitTable(): string {
       ],
       ["headers of a record", count(baseLimits.recordHeadersMax)],
       [
+        "[elements](#elements-of-a-request) of a request; of a worker's gRPC request",
+        `${count(baseLimits.requestElementsMax)}; ${count(baseLimits.workElementsMax)}`,
+      ],
+      [
         "a batch as sent; records in a batch",
         `${bytes(baseLimits.batchBytesMax)}; ${count(baseLimits.batchRecordsMax)}`,
       ],

@@ -1,3 +1,4 @@
+import { parseBoundedJson } from "./element-budget.ts";
 import { unsupportedFormat } from "./errors.ts";
 
 /** A replica in the log's configuration: a unique id and a stable name. */
@@ -62,7 +63,7 @@ const GROUPS = ["voters", "votersOutgoing", "learners", "learnersNext"] as const
 export function decodeConfiguration(bytes: Uint8Array): Configuration {
   let value: unknown;
   try {
-    value = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
+    value = parseBoundedJson(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
   } catch (cause) {
     throw unsupportedFormat("a configuration is not JSON", cause);
   }

@@ -1,5 +1,5 @@
 import { AssertionError } from "./assert.ts";
-import { errorTextCharsMax } from "./limits.ts";
+import { errorTextCharsMax, requestElementsMax } from "./limits.ts";
 
 const CODES = {
   // The request is invalid; a retry cannot succeed.
@@ -215,7 +215,8 @@ export function encodeError(error: ProglogError): Uint8Array {
 export function decodeError(bytes: Uint8Array): ProglogError {
   let value: unknown;
   try {
-    value = JSON.parse(new TextDecoder().decode(bytes));
+    // An error has a few KiB. An element takes at least one byte, so this bounds them without a count.
+    if (bytes.length <= requestElementsMax) value = JSON.parse(new TextDecoder().decode(bytes));
   } catch {
     value = undefined;
   }

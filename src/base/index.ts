@@ -30,6 +30,7 @@ export * from "./consumer/work.ts";
 export { Deadlines } from "./deadlines.ts";
 export * from "./deque.ts";
 export * from "./derived-topics.ts";
+export * from "./element-budget.ts";
 export * from "./entry.ts";
 export * from "./errors.ts";
 export { FieldReader, FieldWriter, textFieldBytes } from "./fields.ts";

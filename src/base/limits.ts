@@ -44,6 +44,10 @@ export const schemasSegmentBytes: number = MiB;
 /** The partitions of one topic, and of all topics. */
 export const topicPartitionsMax = 1_024;
 export const partitionsMax = 100_000;
+/** The elements of one request (`ElementBudget`). A request for each partition of each topic needs half. */
+export const requestElementsMax: number = 4 * partitionsMax;
+/** The same for `Work`: more than the headers that fit into the largest outputs of a record. */
+export const workElementsMax = 2_000_000;
 /** The settings of one topic, as JSON. */
 export const topicSettingsBytesMax: number = 4 * KiB;
 /**

@@ -8,6 +8,7 @@ import {
   isCompressed,
   limitError,
   membersOf,
+  parseBoundedJson,
   ProglogError,
   SPARSE_LEVEL,
 } from "#base";
@@ -81,7 +82,7 @@ export class Search {
 
   /** The handler of the call `findRemoved`. */
   static async answer(deps: SearchDeps, payload: Uint8Array): Promise<Uint8Array> {
-    const sought = JSON.parse(Buffer.from(payload).toString()) as { readonly kind: string };
+    const sought = parseBoundedJson(Buffer.from(payload).toString()) as { readonly kind: string };
     if (sought.kind !== "key" && sought.kind !== "errors")
       throw new ProglogError("UNKNOWN_METHOD", "this version does not know that kind of search");
     // The leader has not searched the records that it knows to be removed. This server finds them only

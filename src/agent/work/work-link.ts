@@ -28,7 +28,7 @@ import type {
   WorkRequest,
   WorkResponse,
 } from "#base";
-import { isPoll } from "#server/service";
+import { isPoll, workBudget } from "#server/service";
 import type { WorkControl } from "#server/service";
 import type { PeerCalls } from "#cluster/transport";
 import * as baseLimits from "../../base/limits.ts";
@@ -185,7 +185,7 @@ export class WorkReceiver {
 
   async #answer(payload: Buffer, from: number): Promise<Uint8Array> {
     const { subject, message } = partsOf(payload);
-    const request = decodeWorkRequest(message);
+    const request = decodeWorkRequest(message, workBudget());
     const caller = { subject, heldMs: isPoll(request) ? request.waitMs : undefined };
     const response = await this.#local.work(Object.assign(request, { waitMs: 0 }), caller);
     const bytes = encodeWorkResponse(response);

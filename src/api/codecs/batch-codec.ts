@@ -1,6 +1,6 @@
 /** Codecs of ProduceBatches and ConsumeBatches. The batches are not decoded. */
-import { invalid, type ProglogError } from "#base";
-import type { AppendAnswer } from "#base";
+import { ElementBudget, invalid, type ProglogError } from "#base";
+import type { AppendAnswer, ElementLimit } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import {
   lengthDelimitedSize,
@@ -24,6 +24,15 @@ import type { RequestedTarget } from "./target-fields.ts";
 /** In requests and in responses. */
 const SEVERAL_FIELD = 30;
 const ACCEPTS_SEVERAL_FIELD = 31;
+
+const SEVERAL: ElementLimit = {
+  max: baseLimits.severalBatchesMax,
+  error: () => invalid(`a message has more than ${baseLimits.severalBatchesMax} requests`),
+};
+const BATCHES: ElementLimit = {
+  max: baseLimits.appendPartsMax,
+  error: () => invalid(`a message has more than ${baseLimits.appendPartsMax} batches`),
+};
 
 export interface ProduceBatchRequest extends RequestedTarget {
   /** A view of the message. */
@@ -98,11 +107,11 @@ export function splitProduceBatchRequest(message: Buffer): Buffer[] | undefined 
   const isAtSeveral = (): boolean => reader.field === SEVERAL_FIELD;
   if (!reader.next() || !isAtSeveral()) return undefined;
   const requests: Buffer[] = [];
+  const budget = new ElementBudget(SEVERAL);
   do {
     if (!isAtSeveral()) throw misplacedSeveral();
-    if (requests.push(reader.bytes() as Buffer) > baseLimits.severalBatchesMax) {
-      throw invalid(`a message has more than ${baseLimits.severalBatchesMax} requests`);
-    }
+    budget.spend();
+    requests.push(reader.bytes() as Buffer);
   } while (reader.next());
   return requests;
 }
@@ -157,12 +166,13 @@ export function decodeProduceAllResponse(bytes: Uint8Array): BatchAnswer[] {
 
 function decodeRepeated<T>(bytes: Uint8Array, decodeOne: (message: Uint8Array) => T): T[] {
   const messages: T[] = [];
+  const budget = new ElementBudget(BATCHES);
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
-    if (reader.field === 1) messages.push(decodeOne(reader.bytes()));
-    else reader.skip();
-    if (messages.length > baseLimits.appendPartsMax)
-      throw invalid(`a message has more than ${baseLimits.appendPartsMax} batches`);
+    if (reader.field === 1) {
+      budget.spend();
+      messages.push(decodeOne(reader.bytes()));
+    } else reader.skip();
   }
   return messages;
 }

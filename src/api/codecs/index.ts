@@ -15,6 +15,7 @@
  * Invariants:
  *
  * - For any bytes, a decoder returns a value or throws a `ProglogError` with `INVALID_ARGUMENT`.
+ * - The decoder of a request counts its elements in an `ElementBudget` before it allocates them.
  * - Offsets are exact: a number up to 2^53−1, a bigint above.
  * - Unknown fields are ignored.
  * - Every error code has a gRPC status and an HTTP status.

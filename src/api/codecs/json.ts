@@ -1,5 +1,5 @@
 import { isUtf8 } from "node:buffer";
-import { errorText, invalid, nearest, ProglogError } from "#base";
+import { ElementBudget, errorText, invalid, nearest, ProglogError } from "#base";
 import * as limits from "./limits.ts";
 
 const QUOTE = 0x22;
@@ -31,9 +31,17 @@ export function parseJson(
 export function scanJson(bytes: Buffer, depthMax: number, name: string, marksMax?: number): Buffer {
   if (bytes.length === 0) throw invalid(`${name} is empty: it must be JSON`);
   if (!isUtf8(bytes)) throw invalid(`${name} is not UTF-8`);
-  const scanner = new JsonScanner(bytes, depthMax, name, marksMax);
-  while (scanner.next() >= 0);
+  const scanner = new JsonScanner(bytes, depthMax, name);
+  const budget = jsonBudget(name, marksMax);
+  while (scanner.next(budget) >= 0);
   return bytes;
+}
+
+/** A budget whose elements are the brackets and commas of JSON. */
+export function jsonBudget(name: string, max: number = limits.jsonMarksMax): ElementBudget {
+  const error = (): ProglogError =>
+    invalid(`${name} has too many values, or a record with too many headers`);
+  return new ElementBudget({ max, error });
 }
 
 /** The second pass, for bytes that a `JsonScanner` has already checked. */
@@ -83,27 +91,18 @@ export class JsonList {
 export class JsonScanner {
   readonly #bytes: Buffer;
   readonly #depthMax: number;
-  readonly #marksMax: number;
   readonly #name: string;
   #at = 0;
   depth = 0;
-  /** The number of brackets and commas so far. Callers that parse parts separately can reset it. */
-  count = 0;
 
-  constructor(
-    bytes: Buffer,
-    depthMax: number,
-    name: string,
-    marksMax: number = limits.jsonMarksMax,
-  ) {
-    this.#marksMax = marksMax;
+  constructor(bytes: Buffer, depthMax: number, name: string) {
     this.#bytes = bytes;
     this.#depthMax = depthMax;
     this.#name = name;
   }
 
   /** The position of the next bracket or comma; -1 at the end. */
-  next(): number {
+  next(budget: ElementBudget): number {
     const bytes = this.#bytes;
     for (let at = this.#at; at < bytes.length; at++) {
       const byte = bytes[at] as number;
@@ -113,6 +112,7 @@ export class JsonScanner {
         at = endOfNumber(bytes, at) - 1;
       } else if (byte === COMMA || (byte | 0x20) === 0x7b || (byte | 0x20) === 0x7d) {
         this.#at = at + 1;
+        budget.spend();
         this.#pass(byte);
         return at;
       }
@@ -121,10 +121,6 @@ export class JsonScanner {
   }
 
   #pass(byte: number): void {
-    this.count += 1;
-    if (this.count > this.#marksMax) {
-      throw invalid(`${this.#name} has too many values, or a record with too many headers`);
-    }
     if ((byte | 0x20) === 0x7d) this.depth -= 1;
     else if (byte !== COMMA) this.depth += 1;
     if (this.depth <= this.#depthMax) return;

@@ -1,6 +1,7 @@
 /** Codecs of Produce and ProduceStream: one record per message. */
-import { ProglogError } from "#base";
-import type { AppendAnswer, ProducerStamp, RecordInput } from "#base";
+import { ElementBudget, ProglogError, tooManyHeaders } from "#base";
+import type { AppendAnswer, ElementLimit, ProducerStamp, RecordInput } from "#base";
+import * as baseLimits from "../../base/limits.ts";
 import {
   lengthDelimitedSize,
   presentFieldSize,
@@ -26,10 +27,12 @@ export interface ProduceRequest extends RequestedTarget {
 }
 
 const SEQUENCE_MAX = 0x7fffffff;
+const HEADERS: ElementLimit = { max: baseLimits.recordHeadersMax, error: tooManyHeaders };
 
 /** Throws `INVALID_ARGUMENT` for a malformed ProduceRequest. */
 export function decodeProduceRequest(bytes: Uint8Array): ProduceRequest {
   const record = emptyRecord();
+  const budget = new ElementBudget(HEADERS);
   let hasRecord = false;
   const target = noTarget();
   let expectedOffset: number | undefined;
@@ -39,7 +42,7 @@ export function decodeProduceRequest(bytes: Uint8Array): ProduceRequest {
     switch (reader.field) {
       case 1:
         hasRecord = true;
-        readRecord(reader.message(), record);
+        readRecord(reader.message(), record, budget);
         break;
       case 11:
         expectedOffset = reader.safeUint64("expected_offset");

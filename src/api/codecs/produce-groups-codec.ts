@@ -1,12 +1,18 @@
 /** Codecs of ProduceGroups: several requests of Produce in one message, and their results. */
 import { Metadata } from "@grpc/grpc-js";
-import { ProglogError } from "#base";
-import type { AppendAnswer, AppendOutcome } from "#base";
+import { ElementBudget, invalid } from "#base";
+import type { AppendAnswer, AppendOutcome, ElementLimit, ProglogError } from "#base";
 import { fromServiceError, NOT_APPENDED_HEADER, STATUS_DETAILS_HEADER } from "./error-details.ts";
 import type { ServiceStatus } from "./error-details.ts";
 import * as limits from "./limits.ts";
 import { produceResponseSize, readProduceResponse, writeProduceResponse } from "./produce-codec.ts";
 import { lengthDelimitedSize, ProtoReader, ProtoWriter, varintFieldSize } from "./protobuf.ts";
+
+const PARTS: ElementLimit = {
+  max: limits.produceGroupMax,
+  error: () =>
+    invalid(`the group has too many requests: at most ${limits.produceGroupMax} are allowed`),
+};
 
 /** `Part` is a request or a result. */
 export interface Group<Part> {
@@ -54,15 +60,14 @@ function decodeParts<Part>(
 ): Group<Part> {
   let id = 0;
   const parts: Part[] = [];
+  const budget = new ElementBudget(PARTS);
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
     if (reader.field === 1) id = reader.safeUint64("id");
-    else if (reader.field === 2) parts.push(readPart(reader));
-    else reader.skip();
-    if (parts.length > limits.produceGroupMax) {
-      const message = `the group has too many requests: at most ${limits.produceGroupMax} are allowed`;
-      throw new ProglogError("INVALID_ARGUMENT", message);
-    }
+    else if (reader.field === 2) {
+      budget.spend();
+      parts.push(readPart(reader));
+    } else reader.skip();
   }
   return { id, parts };
 }

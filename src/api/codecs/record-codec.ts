@@ -1,6 +1,6 @@
 /** The codec of `log.v1.Record`. Byte fields are views of the message, without copies. */
 import { ProglogError } from "#base";
-import type { RecordHeader, RecordInput } from "#base";
+import type { ElementBudget, RecordHeader, RecordInput } from "#base";
 import { lengthDelimitedSize, varintFieldSize } from "./protobuf.ts";
 import type { ProtoReader, ProtoWriter } from "./protobuf.ts";
 
@@ -37,7 +37,16 @@ export function emptyRecord(): RecordFields {
   return { value: NO_BYTES, key: null, headers: undefined, timestampMs: 0, offset: 0, term: 0 };
 }
 
-export function readRecord(reader: ProtoReader, into: RecordFields): void {
+/** Spends the budget on the headers of a record without decoding them. */
+export function countHeaders(reader: ProtoReader, budget: ElementBudget): void {
+  while (reader.next()) {
+    if (reader.field === 11) budget.spend();
+    reader.skip();
+  }
+}
+
+/** A record in a request needs a `budget`, unless its headers are already counted. */
+export function readRecord(reader: ProtoReader, into: RecordFields, budget?: ElementBudget): void {
   let isNull = into.value === null;
   while (reader.next()) {
     switch (reader.field) {
@@ -54,6 +63,7 @@ export function readRecord(reader: ProtoReader, into: RecordFields): void {
         into.key = reader.bytes();
         break;
       case 11:
+        budget?.spend();
         (into.headers ??= []).push(readHeader(reader.message()));
         break;
       case 12:

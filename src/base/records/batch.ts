@@ -158,8 +158,11 @@ export function recordTooLarge(bytes: number, recordBytesMax: number): ProglogEr
   );
 }
 
-export function tooManyHeaders(count: number): ProglogError {
-  return invalid(`a record has ${count} headers; at most ${recordHeadersMax} are allowed`);
+/** A decoder that stops at the limit does not know `count`. */
+export function tooManyHeaders(count?: number): ProglogError {
+  return invalid(
+    `a record has ${count ?? "too many"} headers; at most ${recordHeadersMax} are allowed`,
+  );
 }
 
 /** Reads the header of the batch at `at`. Checks only that there are enough bytes. */

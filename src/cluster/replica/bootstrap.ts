@@ -1,4 +1,4 @@
-import { ProglogError } from "#base";
+import { parseBoundedJson, ProglogError } from "#base";
 import type { Configuration, ConfigurationMember } from "#base";
 import * as raftLimits from "../raft/limits.ts";
 
@@ -137,7 +137,9 @@ function memberOf(value: unknown): ConfigurationMember {
 
 function objectOf(bytes: Uint8Array): Partial<Record<string, unknown>> {
   try {
-    const value: unknown = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
+    const value: unknown = parseBoundedJson(
+      new TextDecoder("utf-8", { fatal: true }).decode(bytes),
+    );
     if (typeof value === "object" && value !== null) return value;
   } catch {
     // Reported below.

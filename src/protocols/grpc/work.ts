@@ -6,7 +6,7 @@ import {
   encodeWorkResponse,
 } from "#api/codecs";
 import type { ProglogError } from "#base";
-import { failureOf } from "#server/service";
+import { failureOf, workBudget } from "#server/service";
 import type { WorkCalls } from "#server/service";
 import { counted, lazySignalOf } from "./calls.ts";
 import type { StatusOf, UnaryCall } from "./calls.ts";
@@ -15,7 +15,7 @@ import type { DuplexCall } from "./produce-call.ts";
 
 export function answerWork(work: WorkCalls, request: Buffer, call: UnaryCall): Promise<Buffer> {
   const open = openCallOf(call);
-  return work.answer(decodeWorkRequest(request), {
+  return work.answer(decodeWorkRequest(request, workBudget()), {
     access: open?.access,
     signal: lazySignalOf(call),
     holding: open,
@@ -82,7 +82,7 @@ export class WorkStream {
     hold(request.length);
     open?.access?.beginRequest();
     try {
-      const answer = await this.#options.work.answer(decodeWorkRequest(request), {
+      const answer = await this.#options.work.answer(decodeWorkRequest(request, workBudget()), {
         access: open?.access,
         signal: this.#signal,
         holding: { hold },

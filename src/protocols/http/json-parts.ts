@@ -1,9 +1,17 @@
 import { isUtf8 } from "node:buffer";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { asObject, isJsonSpace, JsonList, JsonScanner, parseChecked } from "#api/codecs";
+import {
+  asObject,
+  isJsonSpace,
+  jsonBudget,
+  JsonList,
+  JsonScanner,
+  parseChecked,
+} from "#api/codecs";
 import type { JsonObject } from "#api/codecs";
 import { invalid, ProglogError, Semaphore, sleep, systemClock } from "#base";
 import type { Clock } from "#base";
+import * as apiLimits from "../../api/codecs/limits.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
 
@@ -97,6 +105,10 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
   if (!isUtf8(bytes)) throw invalid(`${name} is not UTF-8`);
   const loop = new SharedLoop(options.clock);
   const scanner = new JsonScanner(bytes, options.depthMax, name);
+  // The entries of lists are parsed one at a time, so each has its own budget, and counts once in that of
+  // the body. The second list is for a body that repeats a name.
+  const budget = jsonBudget(name, apiLimits.jsonMarksMax + 2 * options.entriesMax);
+  let entryBudget = jsonBudget(name);
   const lists: number[][] = [];
   /** The body with `[0]`, `[1]`, … instead of its lists. */
   const frame: Buffer[] = [];
@@ -106,7 +118,7 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
   let entryAt = 0;
   for (let lookAt = STRETCH_BYTES; ;) {
     const { depth } = scanner;
-    const at = scanner.next();
+    const at = scanner.next(positions === undefined ? budget : entryBudget);
     if (at < 0) break;
     const byte = bytes[at] as number;
     if (depth === 0) isObject = byte === OPEN_OBJECT;
@@ -119,7 +131,8 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
       if (!isEmpty) positions.push(entryAt, at);
       if (positions.length > 2 * options.entriesMax) throw tooMany(options.entriesMax);
       entryAt = at + 1;
-      scanner.count = 0;
+      budget.spend();
+      entryBudget = jsonBudget(name);
       if (byte === CLOSE_LIST) {
         lists.push(positions);
         positions = undefined;

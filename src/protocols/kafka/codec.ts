@@ -113,8 +113,8 @@ function fieldCodec(field: Field, version: number, flexible: boolean): Codec {
   const element = isScalar
     ? scalarCodec(array, flexible, false)
     : structCodec(array, version, flexible);
-  const isSmall = isScalar && typeof EMPTY_VALUES[array] === "number";
-  return arrayCodec(element, flexible, nullable, isSmall);
+  const hasNumbers = isScalar && typeof EMPTY_VALUES[array] === "number";
+  return arrayCodec(element, flexible, nullable, hasNumbers);
 }
 
 /** A byte precedes a struct that can be null: −1 for null, and otherwise 1. */
@@ -129,12 +129,11 @@ function nullableCodec(struct: StructCodec): Codec<Struct | null> {
   };
 }
 
-/** `isSmall` says that elements need about as much memory as bytes in the message. */
 function arrayCodec(
   element: Codec,
   compact: boolean,
   nullable: boolean,
-  isSmall: boolean,
+  hasNumbers: boolean,
 ): Codec<readonly unknown[] | null> {
   assert(element.bytesMin > 0, "the size of a message limits the elements of its arrays");
   return {
@@ -144,9 +143,11 @@ function arrayCodec(
         ? reader.nullableArrayLength(compact, element.bytesMin)
         : reader.arrayLength(compact, element.bytesMin);
       if (length < 0) return null;
-      if (!isSmall) reader.countElements(length);
-      const elements: unknown[] = [];
-      for (let i = 0; i < length; i++) elements.push(element.read(reader));
+      if (hasNumbers) reader.countNumbers(length);
+      else reader.countElements(length);
+      // With `push`, even an array of one element would have room for 17.
+      const elements = new Array<unknown>(length);
+      for (let i = 0; i < length; i++) elements[i] = element.read(reader);
       return elements;
     },
     write(writer, value) {

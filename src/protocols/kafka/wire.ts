@@ -4,16 +4,12 @@
  * plus one and 0 means null. Flexible versions of a message use the compact form. As in Kafka, every
  * negative length of the plain form means null.
  */
-import { invalid } from "#base";
-import * as baseLimits from "../../base/limits.ts";
+import { ElementBudget, invalid } from "#base";
 import * as limits from "./limits.ts";
 
 const TWO_TO_32 = 4_294_967_296;
-/**
- * Elements in all arrays of a message, except numbers. An element of three bytes can need more than
- * a hundred bytes of memory. A request for each partition of each topic needs at most half of this.
- */
-const ELEMENTS_MAX: number = 4 * baseLimits.partitionsMax;
+/** This many numbers, or tagged fields, count as one element, because they need no objects. */
+const NUMBERS_PER_ELEMENT = 8;
 /** Longer byte values are referenced. For shorter ones, a copy is cheaper than one more chunk. */
 const COPIED_BYTES_MAX = 1_024;
 const FIRST_CHUNK_BYTES = 512;
@@ -32,8 +28,8 @@ export type Records = Uint8Array | readonly Uint8Array[];
  */
 export class WireReader {
   readonly #bytes: Buffer;
+  readonly #budget = new ElementBudget();
   #at = 0;
-  #elements = 0;
   #viewedBytes = 0;
 
   constructor(bytes: Buffer) {
@@ -45,9 +41,9 @@ export class WireReader {
     return this.#bytes.length - this.#at;
   }
 
-  /** The elements of arrays that were read, except numbers. */
+  /** The elements of arrays that were read, as the budget counts them. */
   get elements(): number {
-    return this.#elements;
+    return this.#budget.spent;
   }
 
   /** The bytes that were read as texts and numbers, and not as views. */
@@ -155,10 +151,12 @@ export class WireReader {
 
   /** Counts array elements that need much more memory than bytes in the message. */
   countElements(count: number): void {
-    this.#elements += count;
-    if (this.#elements > ELEMENTS_MAX) {
-      throw invalid(`the arrays have more than ${ELEMENTS_MAX} elements`);
-    }
+    this.#budget.spend(count);
+  }
+
+  /** Rounds down, because the element that contains a short list is already counted. */
+  countNumbers(count: number): void {
+    this.#budget.spend(Math.floor(count / NUMBERS_PER_ELEMENT));
   }
 
   /**
@@ -167,7 +165,9 @@ export class WireReader {
    * no error here either.
    */
   taggedFields(read: (tag: number) => boolean): void {
-    for (let count = this.varint(); count > 0; count--) {
+    const count = this.varint();
+    this.countNumbers(count);
+    for (let left = count; left > 0; left--) {
       const tag = this.varint();
       const length = this.varint();
       const fieldEnd = Math.min(this.#at + length, this.#bytes.length);

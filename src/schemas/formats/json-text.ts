@@ -1,5 +1,6 @@
 /** The text of schemas that are written in JSON. */
 import { randomUUID } from "node:crypto";
+import { scanJsonElements } from "#base";
 import { checkDepth, checkValueCount, refuse } from "./format.ts";
 import * as limits from "./limits.ts";
 
@@ -22,18 +23,13 @@ export function isStrings(value: unknown): value is string[] {
   return isList(value) && value.every((item) => typeof item === "string");
 }
 
-/** Refuses text that would fill the heap or the stack. `JSON.parse` cannot be interrupted. */
+/** Refuses text that would fill the heap or the stack. */
 export function checkJsonSize(text: string, depthMax: number): void {
-  for (let at = 0, depth = 0, values = 0; at < text.length; at++) {
-    const char = text[at];
-    if (char === '"') {
-      for (at++; at < text.length && text[at] !== '"'; at++) if (text[at] === "\\") at++;
-    } else if (char === "]" || char === "}") depth--;
-    else if (char === "[" || char === "{" || char === ",") {
-      if (char !== ",") checkDepth(++depth, depthMax);
-      checkValueCount(++values);
-    }
-  }
+  let values = 0;
+  scanJsonElements(text, (depth) => {
+    checkDepth(depth, depthMax);
+    checkValueCount(++values);
+  });
 }
 
 export function parseJson(text: string): unknown {

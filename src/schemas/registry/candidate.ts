@@ -5,7 +5,7 @@ import type { Schema } from "#schemas/formats";
 import { invalidSchema, noSchema, noSubject } from "./errors.ts";
 import * as limits from "./limits.ts";
 import { tableFor, versionAnswer } from "./reads.ts";
-import { fieldsOf, flag, givenPolicy, givenSchema, versionNumber } from "./request.ts";
+import { flag, givenPolicy, givenSchema, readBody, versionNumber } from "./request.ts";
 import type { Call, GivenSchema } from "./request.ts";
 import { hashOf } from "./rows.ts";
 import type { Config, SchemaContent, SchemaRow, Version } from "./rows.ts";
@@ -133,7 +133,7 @@ export async function incompatibilities(
 
 export async function lookUp(call: Call, subject: string): Promise<object> {
   const table = await tableFor(call, subject);
-  const given = givenSchema(fieldsOf(call));
+  const given = readBody(call, givenSchema);
   const withDeleted = flag(call, "deleted");
   if (table.versions(subject, withDeleted).length === 0) throw noSubject(subject);
   const candidate = await candidateOf(call, table, subject, given);
@@ -210,9 +210,11 @@ export async function testCompatibility(
 ): Promise<object> {
   const table = await tableFor(call, subject);
   const number = version === undefined ? undefined : versionNumber(version);
-  const fields = fieldsOf(call);
-  const policy = givenPolicy(fields);
-  const candidate = await candidateOf(call, table, subject, givenSchema(fields));
+  const { policy, given } = readBody(call, (fields) => ({
+    policy: givenPolicy(fields),
+    given: givenSchema(fields),
+  }));
+  const candidate = await candidateOf(call, table, subject, given);
   const present = table.versions(subject);
   let versions: Version[];
   if (number === LATEST) versions = present.slice(-1);

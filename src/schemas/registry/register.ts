@@ -11,7 +11,7 @@ import { invalidSchema, overtaken, refusal } from "./errors.ts";
 import { newId } from "./ids.ts";
 import * as limits from "./limits.ts";
 import { schemaAnswer } from "./reads.ts";
-import { checkSubjectName, fieldsOf, givenNumber, givenPolicy, givenSchema } from "./request.ts";
+import { checkSubjectName, givenNumber, givenPolicy, givenSchema, readBody } from "./request.ts";
 import type { Call, Fields } from "./request.ts";
 import { guidOf } from "./rows.ts";
 import type { Config, SchemaRow, Version } from "./rows.ts";
@@ -35,8 +35,10 @@ interface Wanted {
 export async function register(call: Call, subject: string): Promise<object> {
   checkSubjectName(subject);
   call.access.check("produce", subject);
-  const fields = fieldsOf(call);
-  const [given, wanted] = [givenSchema(fields), wantedOf(subject, fields)];
+  const { given, wanted } = readBody(call, (fields) => ({
+    given: givenSchema(fields),
+    wanted: wantedOf(subject, fields),
+  }));
   const compared = (table: RegistryTable): Version[] =>
     table.modeOf(subject) === "IMPORT" ? [] : versionsToCompare(table, subject);
   const basisOf = (table: RegistryTable): string => {

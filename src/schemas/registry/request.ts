@@ -1,4 +1,5 @@
 /** Reads the parts of a request. Unknown parameters and fields are ignored, because newer clients add some. */
+import { parseBoundedJson, ProglogError } from "#base";
 import type { SchemaFormats, SchemaType } from "#schemas/formats";
 import { invalidSchema, refusal } from "./errors.ts";
 import * as limits from "./limits.ts";
@@ -64,14 +65,19 @@ function isObject(value: unknown): value is Fields {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-export function fieldsOf({ body }: Call): Fields {
+/**
+ * Returns what `read` takes from the body. The parsed body can be twenty times larger than its text, so a
+ * handler must not keep it while it waits.
+ */
+export function readBody<T>({ body }: Call, read: (fields: Fields) => T): T {
   let fields: unknown;
   try {
-    fields = JSON.parse(body);
-  } catch {
+    fields = parseBoundedJson(body);
+  } catch (caught) {
+    if (caught instanceof ProglogError) throw refusal("invalidRequest", caught.message);
     throw refusal("malformed", "The body is not valid JSON");
   }
-  if (isObject(fields)) return fields;
+  if (isObject(fields)) return read(fields);
   throw refusal("invalidRequest", "The body must be a JSON object");
 }
 

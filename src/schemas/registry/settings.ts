@@ -6,10 +6,10 @@ import { tableFor } from "./reads.ts";
 import {
   checkSubjectName,
   choice,
-  fieldsOf,
   flag,
   givenNumber,
   givenPolicy,
+  readBody,
   refuseUnsupported,
 } from "./request.ts";
 import type { Call, Fields } from "./request.ts";
@@ -84,7 +84,7 @@ function givenConfig(fields: Fields): Config {
 
 /** Changes the given fields, and keeps the others. */
 export function setConfig(call: Call, subject?: string): Promise<object> {
-  const given = givenConfig(fieldsOf(call));
+  const given = readBody(call, givenConfig);
   const { compatibilityLevel, ...others } = given;
   const answer = { compatibility: compatibilityLevel, ...others };
   return call.store.change(call, (table) => {
@@ -118,9 +118,10 @@ export async function getMode(call: Call, subject?: string): Promise<object> {
 
 /** `maxId` is the highest id of an import. No new schema gets one up to it, whether or not the import succeeds. */
 export function setMode(call: Call, subject?: string): Promise<object> {
-  const fields = fieldsOf(call);
-  const mode = choice(fields["mode"], MODES, "invalidMode", "mode");
-  const maxId = (mode === "IMPORT" && givenNumber(fields, "maxId")) || 0;
+  const { mode, maxId } = readBody(call, (fields) => {
+    const given = choice(fields["mode"], MODES, "invalidMode", "mode");
+    return { mode: given, maxId: (given === "IMPORT" && givenNumber(fields, "maxId")) || 0 };
+  });
   if (mode === undefined) throw refusal("invalidMode", 'The body needs "mode"');
   return call.store.change(call, (table) => {
     call.access.check("administer", subject);

@@ -1,5 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { ServedLog } from "../../../test/support/served-log.ts";
 import { decodeBatch, DEFAULT_TARGET, ProglogError } from "#base";
 import type { AppendOptions, RecordInput } from "#base";
@@ -35,6 +38,32 @@ test("a record with many headers is encoded while it waits, and is read unchange
     assert.equal(dated.timestampMs, 7);
   }
   assert.deepEqual(waiting, ["objects", "objects", "bytes", "bytes"]);
+});
+
+test("the decoded headers of waiting records can be garbage-collected", async () => {
+  const waiting: ((error: Error) => void)[] = [];
+  const stalled: Pick<Topics, "appendBatch"> = {
+    appendBatch: () => new Promise((_, reject) => void waiting.push(reject)),
+  };
+  const decoded: WeakRef<object>[] = [];
+  function* appends(): Generator<RecordAppend, void> {
+    for (let count = 0; count < 2; count++) {
+      const headers = Array.from({ length: 5 }, () => ({ key: "", value: null }));
+      decoded.push(new WeakRef(headers));
+      yield { record: { value: null, headers }, to: DEFAULT_TARGET };
+    }
+  }
+  const outcomes = appendRecords(stalled as Topics, appends(), undefined);
+  await nextTurn();
+  assert.equal(waiting.length, 2);
+  setFlagsFromString("--expose-gc");
+  (runInNewContext("gc") as () => void)();
+  assert.deepEqual(
+    decoded.map((headers) => headers.deref()),
+    [undefined, undefined],
+  );
+  for (const reject of waiting) reject(new ProglogError("UNAVAILABLE", "the log has stopped"));
+  await outcomes;
 });
 
 test("small records share a proposal for each partition, keep their order, and fail alone", async () => {

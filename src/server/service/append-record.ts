@@ -43,6 +43,7 @@ function hasManyHeaders({ headers }: RecordInput): boolean {
   return headers !== undefined && headers.length > HEADERS_AS_OBJECTS_MAX;
 }
 
+/** It has no `await`, because a suspended function would keep the decoded headers in memory. */
 async function appendEncoded(
   topics: Topics,
   record: RecordInput,
@@ -51,13 +52,15 @@ async function appendEncoded(
   const builder = new BatchBuilder({ capacityBytes: BATCH_OVERHEAD_BYTES + recordSize(record) });
   const nowMs = Date.now();
   builder.add(record, nowMs);
-  const answer = await topics.appendBatch(builder.finish({ stamp: options.stamp }), options);
-  const topic = answer.topicEpoch === undefined ? undefined : topics.withId(answer.topicEpoch);
-  if (topic !== undefined && hasAppendTimes(topic.settings)) return answer;
-  // The server assigned the time of a duplicate at the first attempt, shortly after that time.
-  const timestampMs = record.timestampMs || (answer.duplicate ? answer.timestampMs : nowMs);
-  const { baseOffset, recordCount, term, duplicate, topicEpoch } = answer;
-  return { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch };
+  const givenMs = record.timestampMs;
+  return topics.appendBatch(builder.finish({ stamp: options.stamp }), options).then((answer) => {
+    const topic = answer.topicEpoch === undefined ? undefined : topics.withId(answer.topicEpoch);
+    if (topic !== undefined && hasAppendTimes(topic.settings)) return answer;
+    // The server assigned the time of a duplicate at the first attempt, shortly after that time.
+    const timestampMs = givenMs || (answer.duplicate ? answer.timestampMs : nowMs);
+    const { baseOffset, recordCount, term, duplicate, topicEpoch } = answer;
+    return { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch };
+  });
 }
 
 /** The append of one record, as a protocol has decoded it. */
@@ -78,27 +81,31 @@ interface Run {
 /**
  * Carries out separate appends, and resolves with their outcomes in the same order. An error in place
  * of an append is its outcome. The appends to one partition are proposed in their order, and small
- * ones without conditions share a proposal.
+ * ones without conditions share a proposal. Like `appendRecord`, it keeps no record with many headers
+ * while it waits.
  */
 export async function appendRecords(
   topics: Topics,
-  appends: readonly (RecordAppend | ProglogError)[],
+  appends: Iterable<RecordAppend | ProglogError>,
   origin: AppendOrigin | undefined,
 ): Promise<AppendOutcome[]> {
-  const outcomes = new Array<AppendOutcome>(appends.length);
+  const outcomes: (AppendOutcome | undefined)[] = [];
   const proposed: Promise<void>[] = [];
   const runs = new Map<string, Run>();
   let run: Run | undefined;
 
-  const proposeAlone = async (append: RecordAppend, position: number): Promise<void> => {
+  const settle = async (answer: Promise<AppendAnswer>, position: number): Promise<void> => {
+    try {
+      outcomes[position] = await answer;
+    } catch (caught) {
+      outcomes[position] = failureOf(caught);
+    }
+  };
+  const proposeAlone = (append: RecordAppend, position: number): void => {
     const { record, to, expectedOffset, stamp } = append;
     try {
-      outcomes[position] = await appendRecord(topics, record, {
-        to,
-        expectedOffset,
-        stamp,
-        origin,
-      });
+      const answer = appendRecord(topics, record, { to, expectedOffset, stamp, origin });
+      proposed.push(settle(answer, position));
     } catch (caught) {
       outcomes[position] = failureOf(caught);
     }
@@ -106,7 +113,7 @@ export async function appendRecords(
   const proposeRun = async ({ to, records, positions }: Run): Promise<void> => {
     try {
       const ofRun = await topics.appendEach(records, { to, origin });
-      positions.forEach((position, at) => (outcomes[position] = ofRun[at] as AppendOutcome));
+      positions.forEach((position, at) => (outcomes[position] = ofRun[at]));
     } catch (caught) {
       const error = failureOf(caught);
       for (const position of positions) outcomes[position] = error;
@@ -118,10 +125,11 @@ export async function appendRecords(
     run = undefined;
   };
 
-  appends.forEach((append, position) => {
+  for (const append of appends) {
+    const position = outcomes.push(undefined) - 1;
     if (append instanceof ProglogError) {
       outcomes[position] = append;
-      return;
+      continue;
     }
     const { record, to, expectedOffset, stamp } = append;
     const bytes = recordSize(record);
@@ -129,8 +137,8 @@ export async function appendRecords(
     const isSmall = bytes <= limits.recordRunBytesMax && !hasManyHeaders(record);
     if (!isSmall || expectedOffset !== undefined || stamp !== undefined) {
       proposeRuns();
-      proposed.push(proposeAlone(append, position));
-      return;
+      proposeAlone(append, position);
+      continue;
     }
     if (run?.to.topic !== to.topic || run.to.partition !== to.partition) run = runs.get(keyOf(to));
     const isOver =
@@ -146,10 +154,9 @@ export async function appendRecords(
     run.records.push(record);
     run.positions.push(position);
     run.bytes += bytes;
-  });
+  }
   proposeRuns();
-  for (const each of proposed) await each;
-  return outcomes;
+  return Promise.all(proposed).then(() => outcomes as AppendOutcome[]);
 }
 
 function keyOf({ topic, partition }: AppendTarget): string {

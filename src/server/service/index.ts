@@ -92,4 +92,4 @@ export {
   partitionsFrom,
   topicDeleted,
 } from "./whole-topic.ts";
-export { isPoll, WorkCalls } from "./work-calls.ts";
+export { isPoll, workBudget, WorkCalls } from "./work-calls.ts";

@@ -114,3 +114,25 @@ test("polls that are all answered at once stay within the memory, and no connect
   nowMs += limits.workAnswerPatienceMs;
   assert.equal(await poll(), "answered", "memory that others hold does not stop workers for ever");
 });
+
+test("a decoded request counts against the memory until it is finished, even without a connection", async () => {
+  const finishers: (() => void)[] = [];
+  const calls = new WorkCalls({
+    meter: new Meter({ bytesMax: MiB }),
+    work: {
+      work: () => assert.fail(),
+      schedule: () => new Promise((resolve) => void finishers.push(() => resolve([]))),
+    },
+  });
+  const headers = Array.from({ length: 900 }, () => ({ key: "", value: null }));
+  const change = { record: { value: null, headers }, delayMs: 1 };
+  const request = { topic: "orders", create: false, changes: [change, change, change] };
+  for (let round = 0; round < 2; round++) {
+    const running = calls.schedule(request, callOf());
+    const rejected = calls.schedule(request, callOf());
+    assert.equal(finishers.length, 1);
+    await assert.rejects(rejected, { code: "RESOURCE_EXHAUSTED", notAppended: true });
+    finishers.pop()?.();
+    await running;
+  }
+});

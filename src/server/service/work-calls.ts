@@ -2,15 +2,18 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   checkSchedule,
+  ElementBudget,
   limitError,
   onAbort,
   ProglogError,
   reported,
+  requestElementLimit,
   silentObserver,
   systemClock,
 } from "#base";
 import type {
   Clock,
+  ElementLimit,
   Observer,
   ScheduleRequest,
   ScheduleResult,
@@ -57,6 +60,19 @@ export interface WorkCall<T> {
 /** The objects of a decoded result, output or header, or of a leased record. An estimate. */
 const OBJECT_BYTES = 200;
 
+let workLimit: ElementLimit | undefined;
+
+/**
+ * The budget of a `Work` request, whose outputs can have more headers than the default
+ * allows. The meter would close the connection of a larger request, but only after it is decoded.
+ */
+export function workBudget(): ElementBudget {
+  workLimit ??= requestElementLimit(
+    Math.min(baseLimits.workElementsMax, Math.floor(processMeter().bytesMax / OBJECT_BYTES)),
+  );
+  return new ElementBudget(workLimit);
+}
+
 /** Whether a call waits if there is no lease for it. */
 export function isPoll({ results, waitMs, maxLeases }: WorkRequest): boolean {
   return results.length === 0 && waitMs > 0 && maxLeases > 0;
@@ -73,6 +89,8 @@ export class WorkCalls {
   readonly #polls = new Set<AbortController>();
   #stopped: ProglogError | undefined;
   #largeAnswerAtMs = -Infinity;
+  /** The objects of the requests that the consumers have not finished. */
+  #runningBytes = 0;
 
   constructor({
     work,
@@ -99,7 +117,8 @@ export class WorkCalls {
   async answer<T>(request: WorkRequest, call: WorkCall<T>): Promise<T> {
     const { access, holding } = call;
     const control = this.#controlFor(request.topic, access);
-    holding?.hold(objectBytesOf(request));
+    const bytes = objectBytesOf(request);
+    holding?.hold(bytes);
     const hasOutputs = request.results.some(({ outputs }) => outputs !== undefined);
     const { allowed, denied } =
       access !== undefined && hasOutputs
@@ -109,7 +128,7 @@ export class WorkCalls {
     const subject = access?.caller.subject ?? "";
     const response = isPoll(request)
       ? await this.#poll(control, allowed, call, subject)
-      : await control.work(allowed, { subject });
+      : await this.#run(bytes, subject, () => control.work(allowed, { subject }));
     try {
       return await this.#deliver(request, shownTo(access, response, denied), call);
     } catch (error) {
@@ -127,8 +146,30 @@ export class WorkCalls {
     if (this.#stopped !== undefined) throw this.#stopped;
     let objects = 0;
     for (const { record } of request.changes) objects += 2 + (record?.headers?.length ?? 0);
-    holding?.hold(objects * OBJECT_BYTES);
-    return control.schedule(request, { subject: access?.caller.subject ?? "", signal: signal() });
+    const bytes = objects * OBJECT_BYTES;
+    holding?.hold(bytes);
+    const subject = access?.caller.subject ?? "";
+    return this.#run(bytes, subject, () =>
+      control.schedule(request, { subject, signal: signal() }),
+    );
+  }
+
+  /** The meter forgets a request when its connection closes, but the consumers keep it until it is finished. */
+  async #run<T>(bytes: number, subject: string, run: () => Promise<T>): Promise<T> {
+    if (this.#runningBytes + bytes > this.#meter.bytesMax) {
+      const message = "the server does not have enough memory for the request: retry it later";
+      throw reported(
+        this.#observer,
+        limitError("call_memory", message, { notAppended: true }),
+        subject,
+      );
+    }
+    this.#runningBytes += bytes;
+    try {
+      return await run();
+    } finally {
+      this.#runningBytes -= bytes;
+    }
   }
 
   #controlFor(topic: string, access: CallAccess | undefined): WorkControl {

@@ -4,8 +4,10 @@
  * conversions of the fields that programs get in another form. `plan.ts` joins both into a *plan*, which
  * `encoder.ts` and `decoder.ts` follow.
  */
+import { ElementBudget } from "#base";
 import type { Messages } from "#api/methods";
 import { ProtoReader } from "../protobuf.ts";
+import { countElements } from "./count.ts";
 import { MessageDecoder } from "./decoder.ts";
 import { MessageEncoder } from "./encoder.ts";
 import { planOf } from "./plan.ts";
@@ -21,12 +23,18 @@ type Encodable<T> = T extends Date | Error | Uint8Array | string | number | bool
 /** Throws `INVALID_ARGUMENT` for a value that its field cannot hold. */
 export type Encoder<Name extends keyof Messages> = (message: Encodable<Messages[Name]>) => Buffer;
 
-/** Throws `INVALID_ARGUMENT` for a malformed message, or one beyond a limit. Ranges of numbers are not checked. */
-export type Decoder<Name extends keyof Messages> = (bytes: Uint8Array) => Messages[Name];
+/**
+ * Throws `INVALID_ARGUMENT` for a malformed message, or one beyond a limit. Ranges of numbers are not checked.
+ * Without `budget`, a request has the default one. A response has none, because it grows with the stored data.
+ */
+export type Decoder<Name extends keyof Messages> = (
+  bytes: Uint8Array,
+  budget?: ElementBudget,
+) => Messages[Name];
 
 interface UntypedCodec {
   readonly encode: (message: object) => Buffer;
-  readonly decode: (bytes: Uint8Array) => unknown;
+  readonly decode: (bytes: Uint8Array, budget?: ElementBudget) => unknown;
 }
 
 export function codecOf<Name extends keyof Messages>(
@@ -39,11 +47,16 @@ export function codecOf<Name extends keyof Messages>(
 
 /** The plan is made at the first use, because a process uses few of the messages. */
 export function untypedCodecOf(message: string, rules: CodecRules): UntypedCodec {
+  const isRequest = message.endsWith("Request");
   let plan: MessagePlan | undefined;
   return {
     encode: (value) => new MessageEncoder().encode((plan ??= planOf(message, rules)), value),
-    decode(bytes) {
+    decode(bytes, budget = isRequest ? new ElementBudget() : undefined) {
       plan ??= planOf(message, rules);
+      // An element takes at least one byte, so a small message cannot exceed the budget.
+      if (budget !== undefined && bytes.length > budget.remaining) {
+        countElements(plan, new ProtoReader(bytes), budget);
+      }
       return new MessageDecoder(plan.isLenient).decode(plan, new ProtoReader(bytes));
     },
   };

@@ -9,7 +9,7 @@
 import { invalid } from "#base";
 import { setWithoutValue } from "#api/methods";
 import * as limits from "../limits.ts";
-import { missingField } from "./plan.ts";
+import { missingField, tooDeep } from "./plan.ts";
 import type { ListLimit, MessagePlan, PlannedField } from "./plan.ts";
 import { FIXED64, LENGTH_DELIMITED, type ProtoReader, VARINT } from "../protobuf.ts";
 import { asInput, emptyRecord, readRecord } from "../record-codec.ts";
@@ -64,7 +64,7 @@ export class MessageDecoder {
 
   /** Returns the raw values, by the positions of their fields. */
   #readRaws(plan: MessagePlan, reader: ProtoReader, earlier?: unknown[]): unknown[] {
-    if (++this.#depth > limits.messageDepthMax) throw invalid("malformed message: it is too deep");
+    if (++this.#depth > limits.messageDepthMax) throw tooDeep();
     const raws = earlier ?? new Array<unknown>(plan.fields.length);
     while (reader.next()) {
       const planned = plan.byNumber[reader.field];

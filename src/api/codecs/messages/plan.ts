@@ -1,6 +1,6 @@
 /** What the encoder and the decoder of a message follow: its shape, joined with the rules of its codec. */
 import { assert, invalid } from "#base";
-import type { ProglogError } from "#base";
+import type { ElementLimit, ProglogError } from "#base";
 import { fieldsOf } from "#api/methods";
 import type { Field, Plain, ValueOf, WireOf } from "#api/methods";
 import { describe } from "../json.ts";
@@ -20,11 +20,9 @@ export interface Conversion<Wire = unknown, Value = unknown> {
 export type ConversionOf<Key extends keyof WireOf> = Conversion<WireOf[Key], ValueOf[Key]>;
 
 /** A decoder refuses the item after the last allowed one before it reads that item. */
-export interface ListLimit {
-  readonly max: number;
+export interface ListLimit extends ElementLimit {
   /** It counts the items of all such lists in a message together. */
   readonly isTotal?: boolean;
-  readonly error: () => ProglogError;
 }
 
 /** By the keys of fields. */
@@ -192,6 +190,10 @@ export function bytesOf(value: unknown, field: Field): Uint8Array {
   if (bytes.byteLength <= baseLimits.recordBytesMax) return bytes as Uint8Array;
   const text = `"${field.json}" has ${bytes.byteLength} bytes, and a record has at most ${baseLimits.recordBytesMax}`;
   throw invalid(text);
+}
+
+export function tooDeep(): ProglogError {
+  return invalid("malformed message: it is too deep");
 }
 
 export function missingField({ json }: Field): ProglogError {

@@ -1,4 +1,10 @@
-import { decodeConfiguration, encodeConfiguration, ProglogError, withFields } from "#base";
+import {
+  decodeConfiguration,
+  encodeConfiguration,
+  parseBoundedJson,
+  ProglogError,
+  withFields,
+} from "#base";
 import type { Configuration } from "#base";
 import type { ConfigurationChange, ConfigurationOperation } from "../entry.ts";
 import { changeConfiguration } from "./configuration.ts";
@@ -47,7 +53,7 @@ export function decodeConfigurationEntry(payload: Uint8Array): ConfigurationChan
 function parse(payload: Uint8Array): Record<string, unknown> {
   let value: unknown;
   try {
-    value = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(payload));
+    value = parseBoundedJson(new TextDecoder("utf-8", { fatal: true }).decode(payload));
   } catch (cause) {
     throw unknownShape(cause);
   }

@@ -17,10 +17,12 @@
  */
 import {
   decodeError,
+  ElementBudget,
   encodeError,
   FieldReader,
   FieldWriter,
   ProglogError,
+  RecordCursor,
   UINT32_MAX,
   withFields,
 } from "#base";
@@ -30,6 +32,7 @@ import type {
   AppendTarget,
   ProducerIdentity,
   ProducerStamp,
+  RecordInput,
   TargetedBatch,
 } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
@@ -130,6 +133,7 @@ export function decodeForwardRequest(bytes: Uint8Array): ForwardRequest {
   const term = reader.u64();
   const timeoutMs = reader.u32();
   const count = reader.u32();
+  budgetOf(baseLimits.forwardAppendsMax).spend(count);
   const appends: ForwardedAppend[] = [];
   for (let read = 0; read < count; read++) appends.push(readAppend(reader));
   reader.end();
@@ -173,7 +177,9 @@ export function encodeTargetedBatches(batches: readonly TargetedBatch[]): Uint8A
 export function decodeTargetedBatches(body: Uint8Array): TargetedBatch[] {
   const reader = new FieldReader(body, malformed);
   const batches: TargetedBatch[] = [];
+  const budget = budgetOf(baseLimits.appendPartsMax);
   while (!reader.isAtEnd) {
+    budget.spend();
     const to = readTarget(reader);
     const hasExpected = reader.u8() === 1;
     const expected = reader.u64();
@@ -181,6 +187,17 @@ export function decodeTargetedBatches(body: Uint8Array): TargetedBatch[] {
     batches.push({ to, expectedOffset, batch: reader.bytes() });
   }
   return batches;
+}
+
+/** A single record is forwarded as a batch of one. A timestamp of 0 means that the leader's clock is used. */
+export function decodeForwardedRecord(body: Uint8Array): RecordInput {
+  const cursor = new RecordCursor();
+  cursor.open(body);
+  if (!cursor.next()) throw malformed();
+  budgetOf(baseLimits.recordHeadersMax).spend(cursor.headerCount);
+  const { value, key, headers, timestampMs } = cursor.record();
+  if (cursor.next()) throw malformed();
+  return { value, key, headers, timestampMs: timestampMs === 0 ? undefined : timestampMs };
 }
 
 /** The append as a leader without `PLACEMENT_LEVEL` can read it. */
@@ -234,12 +251,13 @@ export function encodeForwardResults(results: readonly ForwardResult[]): Uint8Ar
 export function decodeForwardResults(bytes: Uint8Array, count: number): ForwardResult[] {
   const reader = new FieldReader(bytes, malformed);
   const results: ForwardResult[] = [];
-  for (let read = 0; read < count; read++) results.push(readResult(reader));
+  const budget = budgetOf(baseLimits.requestElementsMax);
+  for (let read = 0; read < count; read++) results.push(readResult(reader, budget));
   reader.end();
   return results;
 }
 
-function readResult(reader: FieldReader): ForwardResult {
+function readResult(reader: FieldReader, budget: ElementBudget): ForwardResult {
   switch (reader.u8()) {
     case 0:
       return { kind: "appended", answer: readAnswer(reader, false) };
@@ -252,6 +270,7 @@ function readResult(reader: FieldReader): ForwardResult {
     case 3: {
       const batches: AppendedBatch[] = [];
       for (let left = reader.u32(); left > 0; left--) {
+        budget.spend();
         batches.push({ baseOffset: reader.u64(), topicEpoch: reader.u64() });
       }
       return { kind: "appendedAll", batches };
@@ -301,6 +320,10 @@ function readTarget(reader: FieldReader): AppendTarget {
   const create = (flags & TARGET_FLAG.create) !== 0;
   if ((flags & TARGET_FLAG.partitionCount) === 0) return { topic, partition, create };
   return { topic, partition, create, partitionCount: reader.u32() };
+}
+
+function budgetOf(max: number): ElementBudget {
+  return new ElementBudget({ max, error: malformed });
 }
 
 function malformed(): ProglogError {

@@ -1,10 +1,23 @@
-import { assert, decodeBatch, problemOf, ProglogError, reportLimit, spanErrorOf } from "#base";
-import type { AppendOptions, AppendOrigin, AppendStream, Clock, Observer, Span } from "#base";
+import { problemOf, ProglogError, reportLimit, spanErrorOf } from "#base";
+import type {
+  AppendOptions,
+  AppendOrigin,
+  AppendStream,
+  Clock,
+  Observer,
+  RecordInput,
+  Span,
+} from "#base";
 import type { ReplicaId } from "#cluster/raft";
 import { notAppended } from "../appends/checks.ts";
 import * as limits from "../limits.ts";
 import { SharedMap } from "../producers/shared-map.ts";
-import { decodeForwardRequest, decodeTargetedBatches, encodeForwardResults } from "./codec.ts";
+import {
+  decodeForwardedRecord,
+  decodeForwardRequest,
+  decodeTargetedBatches,
+  encodeForwardResults,
+} from "./codec.ts";
 import type { ForwardedAppend, ForwardRequest, ForwardResult } from "./codec.ts";
 import type { LocalReplica } from "./sender.ts";
 
@@ -165,21 +178,12 @@ export class ForwardedAppends {
   }
 }
 
-/** A timestamp of 0 means that the leader's clock is used. */
-function recordOf(body: Uint8Array) {
-  let records;
+function recordOf(body: Uint8Array): RecordInput {
   try {
-    records = decodeBatch(body);
+    return decodeForwardedRecord(body);
   } catch (error) {
     throw notAppended(ProglogError.from(error));
   }
-  const [record] = records;
-  assert(
-    record !== undefined && records.length === 1,
-    "a single record is forwarded as a batch of one",
-  );
-  const { value, key, headers, timestampMs } = record;
-  return { value, key, headers, timestampMs: timestampMs === 0 ? undefined : timestampMs };
 }
 
 function tooLate(): ProglogError {

@@ -10,6 +10,7 @@
 import {
   assert,
   decodeConfiguration,
+  ElementBudget,
   encodeConfiguration,
   getU32,
   getU64,
@@ -18,6 +19,7 @@ import {
   putU64,
   withFields,
 } from "#base";
+import type { ElementLimit } from "#base";
 import type { Entry, Message, RaftEnvelope, ReplicaId, Snapshot } from "#cluster/raft";
 import * as baseLimits from "../../../base/limits.ts";
 import * as raftLimits from "../../raft/limits.ts";
@@ -33,6 +35,11 @@ const AT = { code: 0, flags: 1, small: 2, count: 4, term: 8, freeBytes: 16 } as 
 const SMALL_MAX = 0xffff;
 /** Leaves space for headers and numbers. */
 const ENTRIES_BYTES_MAX = baseLimits.peerEntriesBytesMax - 1024;
+/** Fewer than half as many empty entries fit into these bytes. */
+const ENTRIES: ElementLimit = {
+  max: baseLimits.requestElementsMax,
+  error: () => corrupt("it has too many entries"),
+};
 
 /** Sender, receiver and log of all messages on a connection, from its handshake. */
 export interface Ends {
@@ -199,6 +206,7 @@ export class RaftCodec {
   #entries(reader: FrameBodyReader): readonly Entry[] {
     const { body, count } = reader;
     if (count * this.#wire.headerBytes > body.length - reader.at) throw corrupt("its entries");
+    new ElementBudget(ENTRIES).spend(count);
     const entries: Entry[] = [];
     for (let read = 0; read < count; read++) {
       const { entry, end } = this.#wire.read(body, reader.at);

@@ -1,7 +1,6 @@
 /** The topics for dead letters: which of them a group may use, and what happens to them after its deletion. */
 import {
   deadTopicOf,
-  decodeBatch,
   DEFAULT_TOPIC,
   expiryOf,
   isCompressed,
@@ -10,6 +9,7 @@ import {
   ownerOfDerived,
   plannedExpiryOf,
   ProglogError,
+  RecordCursor,
   recordLimitOf,
   relationOf,
   retentionOf,
@@ -86,8 +86,14 @@ export class DeadTopics {
       group.owner,
       signal,
     );
-    const records = batches.flatMap((batch) => (isCompressed(batch) ? [] : decodeBatch(batch)));
-    if (!records.some((record) => isLetterOf(group, record))) throw notOwn(group);
+    // The records are decoded one at a time, because a batch can have millions of headers.
+    const cursor = new RecordCursor();
+    for (const batch of batches) {
+      if (isCompressed(batch)) continue;
+      cursor.open(batch);
+      while (cursor.next()) if (isLetterOf(group, cursor.record())) return;
+    }
+    throw notOwn(group);
   }
 
   /** Whether a letter can be appended now. Otherwise, `prepare` is needed. */

@@ -12,8 +12,8 @@ import { ownTurn } from "../long-steps.ts";
 export const ANSWER_ELEMENTS_MAX: number = 3 * baseLimits.partitionsMax;
 
 /**
- * Returns the total length of lists of numbers, or throws if it is too large. They are not counted when a
- * request is read, but each number can cost as much as an element.
+ * Returns the total length of lists of numbers, or throws if it is too large. A number counts little when a
+ * request is decoded, but its response can cost as much as that of an element.
  */
 export function checkElementCount<List>(
   api: string,
