@@ -46,6 +46,16 @@ test("batches reach the log in their order, and no more than it has room for", a
   assert.deepEqual(log.begun, [...namesOf("large", 50), "small"]);
 });
 
+test("a small batch does not overtake the only waiting one", async () => {
+  const log = new Log();
+  const queue = new AppendQueue(log.pool);
+  log.send(queue, ["first", "second"], limits.kafkaAppendingBytesMax / 2);
+  assert.deepEqual(log.begun, ["first"], "exactly one batch waits");
+  log.send(queue, ["small"], 1);
+  await log.commit(2);
+  assert.deepEqual(log.begun, ["first", "second", "small"]);
+});
+
 test("another connection does not wait for the whole of a large request", async () => {
   const log = new Log();
   log.send(new AppendQueue(log.pool), namesOf("a", 50), MiB);

@@ -253,6 +253,18 @@ describe("a sweep", () => {
     assert.deepEqual(store.keys("packs/"), catalog.packs.map(keyOf));
   });
 
+  test("keeps unlisted packs after the last listed one if the archive is the only copy", async () => {
+    for (const isOnlyCopy of [false, true]) {
+      const { catalog, store, source } = await begun();
+      await catalog.update(() => ({ isOnlyCopy }));
+      for (const from of [catalog.head.packsEnd, catalog.head.packsEnd + 2])
+        catalog.release(await catalog.upload(await source.pack(from, from + 1)));
+      const all = store.keys("packs/");
+      await sweepAll(catalog);
+      assert.deepEqual(store.keys("packs/"), isOnlyCopy ? all : all.slice(0, -2));
+    }
+  });
+
   test("of a deposed writer deletes nothing", async () => {
     const former = await begun();
     await (await Writer.claiming(former.store, former.source)).pack(7, 9);

@@ -135,6 +135,22 @@ test("an erasure reaches former copies in a backup, and downloads no other pack"
   await assertPoints(withoutSecret);
 });
 
+test("erasures at both ends of a partition reach a copy that spans several packs", async () => {
+  const { server, prices, store } = await start();
+  await prices.write("abcdefghijklmnopqrstuvwxyz");
+  await prices.endSegment();
+  await prices.round();
+  await prices.endSegment();
+  await backUp(store, server);
+  const offsets = [0, 25];
+  const packsWithContent = (): string[] =>
+    offsets.flatMap((offset) => keysWith(store, priceAt(offset)));
+  assert.equal(new Set(packsWithContent()).size, 4, "each original and each copy has its own pack");
+  for (const offset of offsets) await prices.erase(offset);
+  await runBackup({ store, source: server.source() });
+  assert.deepEqual(packsWithContent(), []);
+});
+
 test("damage in the list of a pack's copies keeps an erasure pending, and fails the check", async () => {
   const { server, prices, store, note } = await start();
   await twoRounds(prices, note);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FaultDisk } from "../../../../sim/disk/index.ts";
+import { ManualClock } from "../../../../test/log/manual-clock.ts";
 import { PriceList } from "../../../../test/log/price-list.ts";
 import { openOn, prepare } from "../../../../test/log/workload.ts";
 import { seededRandom } from "#base";
@@ -34,4 +35,26 @@ test("a removal finds its size in a few side files, and passes over a damaged on
   await file.write(new Uint8Array(64), 0);
   await file.close();
   assert.deepEqual([await bytesBefore(1), await bytesBefore(SEGMENTS)], [sizes[1], sizes.at(-1)]);
+});
+
+test("a pass removes nothing by a retention time that is raised during its reads", async () => {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  await prepare(disk);
+  const clock = new ManualClock();
+  await using log = await openOn(disk, { segmentBytesMax: 8_000, clock });
+  const prices = await PriceList.create(log, { "retention.ms": "60000" });
+  await prices.write("a");
+  await prices.endSegment();
+  await prices.write("b");
+  const { nowMs } = prices;
+  // The first pass starts measuring the segment's age.
+  assert.deepEqual(await log.retention.planTopicRemovals(nowMs), []);
+  clock.advance(61_000);
+  assert.equal((await log.retention.planTopicRemovals(nowMs))[0]?.offset, 1);
+  const hold = disk.hold({ path: /\.side$/, nth: 1 });
+  const planning = log.retention.planTopicRemovals(nowMs);
+  await hold.arrived;
+  await prices.setSettings({ "retention.ms": "3600000" });
+  hold.release();
+  assert.deepEqual(await planning, []);
 });

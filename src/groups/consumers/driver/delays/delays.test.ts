@@ -155,6 +155,21 @@ test("a duplicate gets the first answer after an election, until its window ends
     assert.equal((await send(rig, [change]))[0]?.duplicate, false);
   }));
 
+test("within one call, the dedupeId identifies a duplicate, and the id does not", () =>
+  withRig(async (rig) => {
+    const results = await send(rig, [
+      later("first", { id: "a", dedupeId: "x", delayMs: 1 }),
+      later("duplicate", { id: "b", dedupeId: "x", delayMs: 2 }),
+      later("other", { id: "x", dedupeId: "y", delayMs: 3 }),
+    ]);
+    assert.deepEqual(
+      results.map(({ duplicate }) => duplicate),
+      [false, true, false],
+    );
+    rig.clock.advance(3);
+    assert.equal(await released(rig, 2), "first other");
+  }));
+
 for (const dedupeMs of [50, 2 * HOUR_MS]) {
   test(`a dedupeMs of ${dedupeMs} replaces the default window`, () =>
     withRig(async (rig) => {
@@ -266,4 +281,20 @@ test("a record that is erased between its read and its round is not released", (
     t.mock.method(store, "read", () => Promise.resolve(before));
     rig.clock.advance(5);
     assert.equal(await released(rig, 1), "kept");
+  }));
+
+test("a record that is replaced during its read is not released, and its replacement is", (t) =>
+  withRig(async (rig) => {
+    await send(rig, [later("old", { id: "a", delayMs: 5 }), later("other", { delayMs: 5 })]);
+    const store = storeOf(rig);
+    const read = store.read.bind(store);
+    const replaceAndRead: typeof read = async (...request) => {
+      await send(rig, [later("new", { id: "a", delayMs: 10 })]);
+      return read(...request);
+    };
+    t.mock.method(store, "read", replaceAndRead, { times: 1 });
+    rig.clock.advance(5);
+    assert.equal(await released(rig, 1), "other");
+    rig.clock.advance(10);
+    assert.equal(await released(rig, 2), "other new");
   }));

@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Deferred } from "#base";
 import type { ListPendingRequest } from "#base";
 import { bytes, type Rig, textOf, withRig } from "../testing/rig.ts";
 import { later, released, send, SMALL, storeOf } from "../testing/delays.ts";
+import { PendingLog } from "./pending-log.ts";
 
 const CALLER = { subject: "" };
 
@@ -51,6 +53,29 @@ test("records beyond the memory are found, moved and cancelled, and concurrent c
     rig.clock.advance(100);
     assert.match(await released(rig, 31), /^37 2 3 4 6 .* 34 36 39 1$/);
     assert.equal(await consumers.tryCancel("orders", "1", CALLER), false);
+  }));
+
+test("a lookup gets the last of several uncommitted writes", (t) =>
+  withRig(async (rig) => {
+    await send(rig, [later("committed", { id: "a", delayMs: 5 })]);
+    const proposed = new Deferred<void>();
+    const located = new Deferred<void>();
+    const appendAll = rig.topics.appendAll.bind(rig.topics);
+    const heldAppendAll: typeof appendAll = async (...request) => {
+      proposed.resolve();
+      await located.promise;
+      return appendAll(...request);
+    };
+    t.mock.method(rig.topics, "appendAll", heldAppendAll);
+    const waits = t.mock.method(PendingLog.prototype, "untilCommitted");
+    const changes = ["older", "newer"].map((value) => later(value, { id: "a", delayMs: 5 }));
+    const sending = send(rig, changes);
+    await proposed.promise;
+    const lookup = rig.consumers.pending("orders", "a", CALLER);
+    await rig.until(() => waits.mock.callCount() > 0);
+    located.resolve();
+    await sending;
+    assert.equal(textOf((await lookup)?.value), "newer");
   }));
 
 test("an erased record is not pending, and moving it does not bring it back", () =>
