@@ -59,6 +59,8 @@ export const ERASED = "erased";
 export class TransactionRig {
   log: Log;
   term = 1;
+  /** The earliest time of the next entry. */
+  nowMs: number = Date.UTC(2026, 5, 1);
   /** The change of the model by each entry. */
   #steps: { readonly index: number; readonly change: (model: Model) => void }[] = [];
   #records = 0;
@@ -68,6 +70,7 @@ export class TransactionRig {
     this.put(ENTRY_TYPE.featureLevel, Uint8Array.of(3, 0, 0, 0));
   }
 
+  /** An entry of `default` must have one record. */
   put(type: EntryType, payload: Uint8Array, change?: (model: Model) => void): void {
     const { log } = this;
     const index = log.lastIndex + 1;
@@ -77,14 +80,14 @@ export class TransactionRig {
       baseOffset: log.nextOffset,
       appendedAt: this.#nextTime,
     };
-    const entry = { ...place, type, recordCount: 0, payload };
+    const entry = { ...place, type, recordCount: type === ENTRY_TYPE.records ? 1 : 0, payload };
     assert.equal(log.entries.conflictWith(entry), undefined);
     log.append(entry);
     if (change !== undefined) this.#steps.push({ index, change });
   }
 
   get #nextTime(): number {
-    return Math.max(Date.UTC(2026, 5, 1), this.log.lastAppendedAt + 1);
+    return Math.max(this.nowMs, this.log.lastAppendedAt + 1);
   }
 
   async commit(index: number = this.log.lastIndex): Promise<void> {

@@ -48,6 +48,17 @@ test("a pass of retention during a truncation of the engine is repeated later", 
   await loop.ended;
 });
 
+test("small appends to another topic delete no record of default", async (t) => {
+  const { log, pass } = await overfullLog(t);
+  for (let passes = 0; passes < 5; passes++) await pass();
+  assert.equal(log.lowestOffset, 27, "three batches are needed for 2,000 bytes");
+  await log.createTopic("clicks");
+  for (let count = 0; count < 100; count++) await log.topic("clicks").append([{ value: "x" }]);
+  await pass();
+  assert.equal(log.lowestOffset, 27);
+  await log.close();
+});
+
 test("a deletion of segments ends with `CLOSED` when the engine is closed meanwhile", async (t) => {
   const { log, disk } = await overfullLog(t);
   // Segments go a tenth at a time, and with relaxed fsync each step first syncs the active one.

@@ -9,7 +9,8 @@ import {
   Time,
   viewOf,
 } from "../../../../test/archive/writer-rig.ts";
-import { getU32, ProglogError, seededRandom } from "#base";
+import { ENTRY_TYPE, getU32, ProglogError, seededRandom } from "#base";
+import { DEFAULT_PARTITION } from "#storage/log";
 import { takeOver } from "../catalog/claim.ts";
 import { decodeHead } from "../catalog/head.ts";
 import { rebuildHead } from "../catalog/rebuild.ts";
@@ -104,6 +105,22 @@ function spoilUploads(store: MemoryStore): void {
 }
 
 describe("an archive that is the only copy", () => {
+  test("knows the size of default in each pack", async (t) => {
+    const { program, cold, time, settle } = await tiered(t);
+    for (let round = 0; round < 30; round++) orders(2, program).append(DEFAULT_PARTITION, 2);
+    await settle();
+    const spans = await time.answer(cold.defaultSpans());
+    assert.ok(spans.filter(({ bytes }) => bytes > 0).length > 1);
+    const batches = program.entries.filter(({ type }) => type === ENTRY_TYPE.records);
+    for (const { from, to, bytes } of spans) {
+      const inPack = batches.filter(({ baseOffset }) => baseOffset >= from && baseOffset < to);
+      assert.equal(
+        bytes,
+        inPack.reduce((sum, { payload }) => sum + payload.length, 0),
+      );
+    }
+  });
+
   test("keeps version 1 and allows no eviction until all members support tiering", async (t) => {
     let isSupported = false;
     const { store, packs, covers, settle } = await tiered(t, { beginsTiering: () => isSupported });
