@@ -16,6 +16,7 @@ import { ProducerTable } from "../../src/cluster/replica/index.ts";
 import { untilArchived } from "../support/archived-server.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";
+import { mergedEndIn } from "../fixtures/level-6.ts";
 import {
   addFiller,
   commitOpen,
@@ -35,6 +36,11 @@ import { until } from "../support/until.ts";
 function withoutClusterId(state: unknown): unknown {
   const json = JSON.stringify(state);
   return JSON.parse(json.replaceAll(/"id":"[\da-f]{8}-[\da-f]{4}-[\da-f]{4}-/g, '"id":"'));
+}
+
+/** Schema ids jump after a restore, unless all schemas were stored by 0.4.0. */
+function schemaIdsJump(release: string): boolean {
+  return release !== "release-0.4.0";
 }
 
 function start(dataDir: string, settings: Partial<AgentConfig> = {}): Promise<Agent> {
@@ -130,7 +136,12 @@ test("an archive of version 1 restores whole, and its consumer and producers con
   assert.deepEqual(left.sort(), ["four", "three"]);
 });
 
-for (const release of ["release-0.3.0", "release-0.4.0"]) {
+test("the archives of release-0.5.0 have merged packs", async (t) => {
+  for (const name of ["archive", "tiered-archive"])
+    assert.ok((await mergedEndIn(copyOf(t, "release-0.5.0", name))) > 0, name);
+});
+
+for (const release of ["release-0.3.0", "release-0.4.0", "release-0.5.0"]) {
   for (const source of ["archive", "backup"]) {
     test(`the ${source} of ${release} restores whole, and its open transaction is aborted`, async (t) => {
       const { killed, restored } = expectedOf(release);
@@ -142,7 +153,7 @@ for (const release of ["release-0.3.0", "release-0.4.0"]) {
       await using server = await startRestored(t, store);
       assert.deepEqual(await stateOf(server), withoutClusterId(restored));
       await assertProducers(server, release);
-      await continueFeatures(server, "aborted", killed, setClock);
+      await continueFeatures(server, "aborted", killed, setClock, schemaIdsJump(release));
     });
   }
 
@@ -164,58 +175,58 @@ for (const release of ["release-0.3.0", "release-0.4.0"]) {
 
       await using restored = await startRestored(t, openStore(archive, { env: {} }));
       assert.deepEqual(await stateOf(restored), await stateOf(server));
-      await continueFeatures(restored, end, killed, setClock);
+      await continueFeatures(restored, end, killed, setClock, schemaIdsJump(release));
     });
   }
 }
 
-const TIERED_RELEASE = "release-0.4.0";
-
 /** A copy of the archive that is the only copy of most records. */
-function tieredFixture(t: TestContext) {
-  const { tiered = assert.fail(), tieredRestored } = expectedOf(TIERED_RELEASE);
-  const settings = { ...TIERED, archive: copyOf(t, TIERED_RELEASE, "tiered-archive") };
+function tieredFixture(t: TestContext, release: string) {
+  const { tiered = assert.fail(), tieredRestored } = expectedOf(release);
+  const settings = { ...TIERED, archive: copyOf(t, release, "tiered-archive") };
   const restored = withoutClusterId(tieredRestored);
   return { tiered, restored, settings, setClock: continueClock(t, tiered) };
 }
 
-test(`the tiered archive of ${TIERED_RELEASE} restores whole`, async (t) => {
-  const { tiered, restored, settings, setClock } = tieredFixture(t);
-  await using server = await startRestored(t, openStore(settings.archive, { env: {} }));
-  assert.deepEqual(await stateOf(server), restored);
-  await continueFeatures(server, "aborted", tiered, setClock);
-});
+for (const release of ["release-0.4.0", "release-0.5.0"]) {
+  test(`the tiered archive of ${release} restores whole`, async (t) => {
+    const { tiered, restored, settings, setClock } = tieredFixture(t, release);
+    await using server = await startRestored(t, openStore(settings.archive, { env: {} }));
+    assert.deepEqual(await stateOf(server), restored);
+    await continueFeatures(server, "aborted", tiered, setClock, schemaIdsJump(release));
+  });
 
-test(`a take-over of the tiered archive of ${TIERED_RELEASE} leaves its records cold`, async (t) => {
-  const { tiered, restored, settings, setClock } = tieredFixture(t);
-  const dataDir = join(makeFolder(t), "restored");
-  const restore = ["restore", settings.archive, "--take-over", "--force", "--data-dir", dataDir];
-  const { code, stderr } = await runCli(restore);
-  assert.equal(code, 0, stderr);
-  await using server = await start(dataDir, settings);
-  assert.deepEqual(await stateOf(server), restored);
-  assert.ok(server.replica.tiering.fetches > 0);
-  await using client = connect(server.rpcAddress);
-  await client.eraseKey("people", "0");
-  assert.equal((await client.topic("people").read(0)).value, null);
-  await continueFeatures(server, "aborted", tiered, setClock);
-});
+  test(`a take-over of the tiered archive of ${release} leaves its records cold`, async (t) => {
+    const { tiered, restored, settings, setClock } = tieredFixture(t, release);
+    const dataDir = join(makeFolder(t), "restored");
+    const restore = ["restore", settings.archive, "--take-over", "--force", "--data-dir", dataDir];
+    const { code, stderr } = await runCli(restore);
+    assert.equal(code, 0, stderr);
+    await using server = await start(dataDir, settings);
+    assert.deepEqual(await stateOf(server), restored);
+    assert.ok(server.replica.tiering.fetches > 0);
+    await using client = connect(server.rpcAddress);
+    await client.eraseKey("people", "0");
+    assert.equal((await client.topic("people").read(0)).value, null);
+    await continueFeatures(server, "aborted", tiered, setClock, schemaIdsJump(release));
+  });
 
-test(`a new server joins from the tiered archive of ${TIERED_RELEASE}, and continues as the leader`, async (t) => {
-  const { tiered, settings, setClock } = tieredFixture(t);
-  await using first = await start(copyOf(t, TIERED_RELEASE, "tiered"), settings);
-  const joining = { ...settings, nodeName: "b", startJoinAddrs: [first.gossipAddress] };
-  await using second = await start(join(makeFolder(t), "empty"), joining);
-  await until(() => first.replica.status.configuration.voters.length === 2);
-  await using operator = new ClusterClient(first.rpcAddress);
-  await operator.ask("TransferLeadership", { to: "b" });
-  await until(() => second.replica.isLeading);
-  await second.replica.readBarrier();
-  assert.deepEqual(await stateOf(second), withoutClusterId(tiered.state));
-  assert.ok(second.replica.tiering.fetches > 0);
-  await commitOpen(second, tiered);
-  await continueFeatures(second, "committed", tiered, setClock);
-});
+  test(`a new server joins from the tiered archive of ${release}, and continues as the leader`, async (t) => {
+    const { tiered, settings, setClock } = tieredFixture(t, release);
+    await using first = await start(copyOf(t, release, "tiered"), settings);
+    const joining = { ...settings, nodeName: "b", startJoinAddrs: [first.gossipAddress] };
+    await using second = await start(join(makeFolder(t), "empty"), joining);
+    await until(() => first.replica.status.configuration.voters.length === 2);
+    await using operator = new ClusterClient(first.rpcAddress);
+    await operator.ask("TransferLeadership", { to: "b" });
+    await until(() => second.replica.isLeading);
+    await second.replica.readBarrier();
+    assert.deepEqual(await stateOf(second), withoutClusterId(tiered.state));
+    assert.ok(second.replica.tiering.fetches > 0);
+    await commitOpen(second, tiered);
+    await continueFeatures(second, "committed", tiered, setClock);
+  });
+}
 
 for (const [release, directory, name] of [
   ["release-0.3.0", "killed", "archive"],
@@ -258,6 +269,6 @@ for (const [release, directory, name] of [
     await server.close();
     await using restored = await startRestored(t, openStore(archive, { env: {} }));
     assert.deepEqual(await stateOf(restored), state);
-    await continueFeatures(restored, "committed", expected, setClock);
+    await continueFeatures(restored, "committed", expected, setClock, schemaIdsJump(release));
   });
 }

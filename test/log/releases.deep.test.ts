@@ -6,6 +6,7 @@ import { connect } from "../../src/clients/node/index.ts";
 import { HEARTBEAT, SYNC_GROUP } from "../../src/protocols/kafka/messages/index.ts";
 import { offsetOf } from "../kafka/raw-producer.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
+import { sparseSegmentsIn } from "../fixtures/level-6.ts";
 import {
   commitOpen,
   continueClock,
@@ -57,7 +58,17 @@ async function continueProducers(kafka: KafkaClient, { batches }: StoredFixture)
   }
 }
 
-for (const release of ["release-0.2.0", "release-0.3.0", "release-0.4.0"]) {
+test("the directories of release-0.5.0 have local and cold sparse segments", (t) => {
+  for (const name of ["clean", "killed", "tiered"]) {
+    const sparse = sparseSegmentsIn(copyOf(t, "release-0.5.0", name));
+    assert.ok(
+      sparse.some(({ isCold }) => isCold === (name === "tiered")),
+      name,
+    );
+  }
+});
+
+for (const release of ["release-0.2.0", "release-0.3.0", "release-0.4.0", "release-0.5.0"]) {
   const fixtures = expectedOf(release);
   for (const [name, isMerged] of VARIANTS) {
     const expected = fixtures[name];

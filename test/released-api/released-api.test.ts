@@ -51,8 +51,10 @@ test("the OpenAPI document keeps its operations, schemas, fields and statuses", 
   assert.deepEqual(lostOf(openApi, observeOpenApi(OPENAPI)), []);
 });
 
-test("the flags, variables, routes, messages, codes, metrics and chart values of 0.4.0 remain", async () => {
-  const path = new URL("../fixtures/release-0.4.0/names.json", import.meta.url);
-  const released = JSON.parse(readFileSync(path, "utf8")) as Names;
-  assert.deepEqual(lostOf(released, await observeNames()), []);
-});
+for (const release of ["0.4.0", "0.5.0"]) {
+  test(`the flags, variables, routes, messages, codes, metrics and chart values of ${release} remain`, async () => {
+    const path = new URL(`../fixtures/release-${release}/names.json`, import.meta.url);
+    const released = JSON.parse(readFileSync(path, "utf8")) as Names;
+    assert.deepEqual(lostOf(released, await observeNames()), []);
+  });
+}

@@ -6,8 +6,6 @@
  * - Q3: the repetition is a duplicate, with the first id.
  * - Q4: a record that `tryCancel` has reported as pending never arrives; by Q1, any other arrives once.
  *   After `pending`, `reschedule` or `tryCancel` has denied that a record is pending, none reports it.
- *
- * Until the upgrade is finished, servers of the last release refuse these three calls.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { below, chance, limits, ProglogError } from "../../../src/base/index.ts";

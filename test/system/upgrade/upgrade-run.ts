@@ -39,7 +39,9 @@ export async function upgradeAndGoBack(
   plan: UpgradePlan,
 ): Promise<void> {
   const { released, isModern = false } = plan;
-  const upgraded = { ...plan.upgraded, flags: [...(plan.upgraded.flags ?? []), ...HOLD] };
+  // The rollback to 0.5.0 must work without a setting.
+  const hold = released.release === "0.5.0" ? [] : HOLD;
+  const upgraded = { ...plan.upgraded, flags: [...(plan.upgraded.flags ?? []), ...hold] };
   const { addresses, kafkaAddresses: servers } = cluster;
   await using program = await KafkaProgram.start("confluent");
   await using client = connect(addresses.join(","));

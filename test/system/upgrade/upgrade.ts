@@ -25,7 +25,7 @@ const EXPLAINING_LINES = 10;
 
 export const PRESENT: Version = { main: MAIN, client: join(root, "dist", "client", "index.js") };
 
-/** Without these flags, a leader of this version ends the way back as soon as segments are worth a merge. */
+/** Without these flags, a leader of this version ends the rollback to 0.4.0 as soon as segments are worth a merge. */
 export const HOLD: readonly string[] = ["--feature-level-max", "5"];
 
 /**
@@ -34,7 +34,7 @@ export const HOLD: readonly string[] = ["--feature-level-max", "5"];
  */
 export function installRelease(
   folder: string,
-  version: "0.1.0" | "0.2.0" | "0.3.0" | "0.4.0",
+  version: "0.1.0" | "0.2.0" | "0.3.0" | "0.4.0" | "0.5.0",
 ): Version {
   installOffline(folder, join(root, "test", "fixtures", `release-${version}`, "package.tar.gz"));
   const dist = join(folder, "node_modules", "proglog", "dist");
