@@ -1,5 +1,6 @@
 import { isUtf8 } from "node:buffer";
 import { ElementBudget, errorText, invalid, nearest, ProglogError } from "#base";
+import type { ElementLimit } from "#base";
 import * as limits from "./limits.ts";
 
 const QUOTE = 0x22;
@@ -32,16 +33,16 @@ export function scanJson(bytes: Buffer, depthMax: number, name: string, marksMax
   if (bytes.length === 0) throw invalid(`${name} is empty: it must be JSON`);
   if (!isUtf8(bytes)) throw invalid(`${name} is not UTF-8`);
   const scanner = new JsonScanner(bytes, depthMax, name);
-  const budget = jsonBudget(name, marksMax);
+  const budget = new ElementBudget(jsonLimit(name, marksMax));
   while (scanner.next(budget) >= 0);
   return bytes;
 }
 
-/** A budget whose elements are the brackets and commas of JSON. */
-export function jsonBudget(name: string, max: number = limits.jsonMarksMax): ElementBudget {
+/** A limit whose elements are the brackets and commas of JSON. */
+export function jsonLimit(name: string, max: number = limits.jsonMarksMax): ElementLimit {
   const error = (): ProglogError =>
     invalid(`${name} has too many values, or a record with too many headers`);
-  return new ElementBudget({ max, error });
+  return { max, error };
 }
 
 /** The second pass, for bytes that a `JsonScanner` has already checked. */

@@ -2,7 +2,7 @@ import { decodeProduceGroup, encodeProduceGroupResult } from "#api/codecs";
 import type { Group, ProduceResult } from "#api/codecs";
 import { ProglogError } from "#base";
 import { appendRecords, failureOf } from "#server/service";
-import type { Access, RecordAppend, Topics } from "#server/service";
+import type { Topics } from "#server/service";
 import { openCallOf } from "./open-call.ts";
 import { ProduceCall } from "./produce-call.ts";
 import type { DuplexCall, ProduceCallOptions } from "./produce-call.ts";
@@ -59,7 +59,11 @@ export class ProduceGroupsCall {
     this.#call.count(message.length);
     const { topics, statusOf } = this.#options;
     const { access, origin } = this.#call.caller;
-    const appends = appendsOf(parts, access, topics);
+    // The requests are decoded one at a time, because together they can have half a million headers.
+    const appends = {
+      length: parts.length,
+      at: (position: number) => recordAppendOf(parts[position] as Uint8Array, access, topics),
+    };
     void appendRecords(topics, appends, origin).then((outcomes) => {
       const results = outcomes.map((outcome) =>
         outcome instanceof ProglogError ? statusOf(outcome, this.#grpcCall) : outcome,
@@ -81,13 +85,4 @@ export class ProduceGroupsCall {
     // No other groups were read, so nothing else was appended.
     if (this.#call.unanswered === 0) this.#call.end(this.#error, true);
   }
-}
-
-/** Decodes the requests one at a time, because together they can have half a million headers. */
-function* appendsOf(
-  requests: readonly Uint8Array[],
-  access: Access,
-  topics: Topics,
-): Generator<RecordAppend | ProglogError, void> {
-  for (const request of requests) yield recordAppendOf(request, access, topics);
 }

@@ -1,15 +1,8 @@
 import { isUtf8 } from "node:buffer";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import {
-  asObject,
-  isJsonSpace,
-  jsonBudget,
-  JsonList,
-  JsonScanner,
-  parseChecked,
-} from "#api/codecs";
+import { asObject, isJsonSpace, jsonLimit, JsonList, JsonScanner, parseChecked } from "#api/codecs";
 import type { JsonObject } from "#api/codecs";
-import { invalid, ProglogError, Semaphore, sleep, systemClock } from "#base";
+import { ElementBudget, invalid, ProglogError, Semaphore, sleep, systemClock } from "#base";
 import type { Clock } from "#base";
 import * as apiLimits from "../../api/codecs/limits.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
@@ -107,8 +100,11 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
   const scanner = new JsonScanner(bytes, options.depthMax, name);
   // The entries of lists are parsed one at a time, so each has its own budget, and counts once in that of
   // the body. The second list is for a body that repeats a name.
-  const budget = jsonBudget(name, apiLimits.jsonMarksMax + 2 * options.entriesMax);
-  let entryBudget = jsonBudget(name);
+  const budget = new ElementBudget(
+    jsonLimit(name, apiLimits.jsonMarksMax + 2 * options.entriesMax),
+  );
+  const entryLimit = jsonLimit(name);
+  let entryBudget = new ElementBudget(entryLimit);
   const lists: number[][] = [];
   /** The body with `[0]`, `[1]`, … instead of its lists. */
   const frame: Buffer[] = [];
@@ -132,7 +128,7 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
       if (positions.length > 2 * options.entriesMax) throw tooMany(options.entriesMax);
       entryAt = at + 1;
       budget.spend();
-      entryBudget = jsonBudget(name);
+      entryBudget = new ElementBudget(entryLimit);
       if (byte === CLOSE_LIST) {
         lists.push(positions);
         positions = undefined;

@@ -46,14 +46,12 @@ test("the decoded headers of waiting records can be garbage-collected", async ()
     appendBatch: () => new Promise((_, reject) => void waiting.push(reject)),
   };
   const decoded: WeakRef<object>[] = [];
-  function* appends(): Generator<RecordAppend, void> {
-    for (let count = 0; count < 2; count++) {
-      const headers = Array.from({ length: 5 }, () => ({ key: "", value: null }));
-      decoded.push(new WeakRef(headers));
-      yield { record: { value: null, headers }, to: DEFAULT_TARGET };
-    }
-  }
-  const outcomes = appendRecords(stalled as Topics, appends(), undefined);
+  const at = (): RecordAppend => {
+    const headers = Array.from({ length: 5 }, () => ({ key: "", value: null }));
+    decoded.push(new WeakRef(headers));
+    return { record: { value: null, headers }, to: DEFAULT_TARGET };
+  };
+  const outcomes = appendRecords(stalled as Topics, { length: 2, at }, undefined);
   await nextTurn();
   assert.equal(waiting.length, 2);
   setFlagsFromString("--expose-gc");

@@ -86,10 +86,10 @@ interface Run {
  */
 export async function appendRecords(
   topics: Topics,
-  appends: Iterable<RecordAppend | ProglogError>,
+  appends: Pick<readonly (RecordAppend | ProglogError)[], "length" | "at">,
   origin: AppendOrigin | undefined,
 ): Promise<AppendOutcome[]> {
-  const outcomes: (AppendOutcome | undefined)[] = [];
+  const outcomes = new Array<AppendOutcome>(appends.length);
   const proposed: Promise<void>[] = [];
   const runs = new Map<string, Run>();
   let run: Run | undefined;
@@ -113,7 +113,7 @@ export async function appendRecords(
   const proposeRun = async ({ to, records, positions }: Run): Promise<void> => {
     try {
       const ofRun = await topics.appendEach(records, { to, origin });
-      positions.forEach((position, at) => (outcomes[position] = ofRun[at]));
+      positions.forEach((position, at) => (outcomes[position] = ofRun[at] as AppendOutcome));
     } catch (caught) {
       const error = failureOf(caught);
       for (const position of positions) outcomes[position] = error;
@@ -125,8 +125,8 @@ export async function appendRecords(
     run = undefined;
   };
 
-  for (const append of appends) {
-    const position = outcomes.push(undefined) - 1;
+  for (let position = 0; position < appends.length; position++) {
+    const append = appends.at(position) as RecordAppend | ProglogError;
     if (append instanceof ProglogError) {
       outcomes[position] = append;
       continue;
@@ -156,7 +156,7 @@ export async function appendRecords(
     run.bytes += bytes;
   }
   proposeRuns();
-  return Promise.all(proposed).then(() => outcomes as AppendOutcome[]);
+  return Promise.all(proposed).then(() => outcomes);
 }
 
 function keyOf({ topic, partition }: AppendTarget): string {
