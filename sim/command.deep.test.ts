@@ -7,7 +7,7 @@ describe("the command", () => {
   const sim = (...args: string[]): string =>
     execFileSync(
       process.execPath,
-      ["--import", "tsx", join(import.meta.dirname, "main.ts"), ...args],
+      ["--max-semi-space-size=32", "--import", "./scripts/typescript.mjs", "sim/main.ts", ...args],
       { cwd: join(import.meta.dirname, ".."), encoding: "utf8" },
     );
 

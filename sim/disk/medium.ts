@@ -35,7 +35,7 @@ export class Medium {
   names(directory: string, side: Side = "volatile"): string[] {
     const node = this.#node(directory, side);
     if (node?.kind !== "directory") return [];
-    return [...(side === "volatile" ? node.names : node.durableNames).keys()].sort();
+    return [...(side === "volatile" ? node.names : node.durableNames).sorted];
   }
 
   /** The last name in a directory that ends with `end`; undefined without one. */

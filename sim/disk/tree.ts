@@ -1,11 +1,35 @@
 import { diskError } from "./faults.ts";
 import { StoredFile } from "./stored-file.ts";
 
+/** The entries of a directory. Checkers list them far more often than they change. */
+export class Names extends Map<string, Node> {
+  #sorted: readonly string[] | undefined;
+
+  get sorted(): readonly string[] {
+    return (this.#sorted ??= [...this.keys()].sort());
+  }
+
+  override set(name: string, node: Node): this {
+    this.#sorted = undefined;
+    return super.set(name, node);
+  }
+
+  override delete(name: string): boolean {
+    this.#sorted = undefined;
+    return super.delete(name);
+  }
+
+  override clear(): void {
+    this.#sorted = undefined;
+    super.clear();
+  }
+}
+
 /** A directory: the names that processes see, and those that certainly survive a power failure. */
 export interface Directory {
   readonly kind: "directory";
-  readonly names: Map<string, Node>;
-  readonly durableNames: Map<string, Node>;
+  readonly names: Names;
+  readonly durableNames: Names;
 }
 
 export type Node = StoredFile | Directory;
@@ -30,7 +54,7 @@ export interface DirectoryOperation {
 }
 
 export function newDirectory(): Directory {
-  return { kind: "directory", names: new Map(), durableNames: new Map() };
+  return { kind: "directory", names: new Names(), durableNames: new Names() };
 }
 
 /** The names of a disk, and the changes of names that are not durable yet. */
@@ -229,11 +253,14 @@ export function applyDurably(operation: DirectoryOperation): void {
   }
 }
 
-function setName(names: Map<string, Node>, name: string, node: Node | undefined): void {
+function setName(names: Names, name: string, node: Node | undefined): void {
   if (node === undefined) names.delete(name);
   else names.set(name, node);
 }
 
 function partsOf(path: string): string[] {
-  return path.split(/[/\\]/).filter((part) => part !== "" && part !== ".");
+  return path
+    .replaceAll("\\", "/")
+    .split("/")
+    .filter((part) => part !== "" && part !== ".");
 }

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 
 function sweep(args: string) {
-  const main = ["--import", "tsx", join(import.meta.dirname, "main.ts")];
+  const main = ["--import", "./scripts/typescript.mjs", join(import.meta.dirname, "main.ts")];
   return spawnSync(process.execPath, [...main, ...args.split(" ")], { encoding: "utf8" });
 }
 
