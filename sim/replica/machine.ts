@@ -234,6 +234,7 @@ export class ReplicaMachine extends DiskMachine {
       clock,
       random,
       state: producers,
+      newState: () => new ProducerTable(),
       observer: this.observer,
       replicaId: this.replicaId,
       initial: { configuration: this.#initial, vote: 0 },

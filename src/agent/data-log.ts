@@ -94,6 +94,8 @@ export async function openDataLog(
     const log = await Log.open({
       directory: directory.logDirectory("default"),
       state: producers,
+      newState: () => new ProducerTable(),
+      toleratesMissingFiles: true,
       initial: clusterId === "" ? { configuration: NO_MEMBERS, vote: 0 } : alone,
       ifMissing: directory.fresh ? "make" : isShared ? "damaged" : "refuse",
       replicaId,

@@ -16,7 +16,7 @@ export interface ServerReportDeps {
   readonly config: AgentConfig;
   readonly version: string;
   readonly state: Pick<ServerState, "readiness">;
-  readonly log: Pick<DataLog["log"], "space">;
+  readonly log: Pick<DataLog["log"], "repairs" | "space">;
   readonly replica: Replica;
   /** Asks the leader for its status. */
   readonly methods: ClusterControl;
@@ -73,6 +73,7 @@ export class ServerReport {
       readiness,
       ofLeader: this.#leader.of(own),
       space: log.space,
+      damage: log.repairs,
       levelRefusal: replica.levels.refusal(replica.levels.wanted)?.message,
       readings,
       followers: speed.ofFollowers(),

@@ -488,7 +488,7 @@ describe("the report of a server", () => {
     const deps = {
       config: facts.config,
       state: facts,
-      log: { space: { ...facts.space, admission: () => undefined } },
+      log: { repairs: { damagedFiles: [] }, space: { ...facts.space, admission: () => undefined } },
       replica,
       methods: { ask: () => Promise.resolve(ofLeader) },
       clusterStatus: () => own,

@@ -5,6 +5,7 @@
  */
 import { CONSUMERS_TOPIC, LAST_COPY_ADVICE, remedyFor } from "#base";
 import type { ClusterStatus, SharedTable, StatusWarning } from "#base";
+import type { Log } from "#storage/log";
 import type { AgentConfig } from "../config/settings.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -26,6 +27,7 @@ export interface ServerFacts {
   /** On a follower: a recent answer of the leader to `GetStatus`, if there is one. */
   readonly ofLeader?: ClusterStatus | undefined;
   readonly space: { readonly freeBytes: number; readonly reserveBytes: number };
+  readonly damage?: Pick<Log["repairs"], "damagedFiles" | "orphanedFile"> | undefined;
   /** Why the log cannot get the feature level that waiting work needs. */
   readonly levelRefusal?: string | undefined;
   readonly readings: Pick<Readings, "series" | "sum" | "recent">;
@@ -157,13 +159,27 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
       "The repair is automatic. If this stays, look for replica.repair-failed in its log.",
     );
   }
-  const ranges = facts.readings.sum("log_scrub_damaged_ranges_total");
+  const { damagedFiles = [], orphanedFile } = facts.damage ?? {};
+  // The counter has only what the scrub found, and the list only what is not repaired yet.
+  const ranges = Math.max(
+    facts.readings.sum("log_scrub_damaged_ranges_total"),
+    damagedFiles.length,
+  );
   if (ranges > 0) {
+    const [file] = damagedFiles;
+    const unrepaired = file === undefined ? "" : ` The oldest unrepaired file is ${file}.`;
     const before = isTiered(views) ? ` ${LAST_COPY_ADVICE}.` : "";
     yield critical(
       "damage",
-      `${name} has found ${counted(ranges, "damaged range")} on its disk since its start.`,
+      `${name} has found ${counted(ranges, "damaged range")} on its disk since its start.${unrepaired}`,
       `The disk returns other bytes than were written: replace it. proglog log verify shows where.${before}`,
+    );
+  }
+  if (orphanedFile !== undefined) {
+    yield critical(
+      "damage-hides-records",
+      `${orphanedFile} on ${name} has intact records whose topic, partition or producer was created by a damaged entry. Merges and compaction are paused, so that these records are not deleted.`,
+      "Restore a backup from before the damage. Otherwise the pause ends when retention deletes that file.",
     );
   }
   if (facts.readings.sum("log_merge_proofs_failed_total") > 0) {

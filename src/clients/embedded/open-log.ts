@@ -24,7 +24,15 @@ import { EmbeddedWriter } from "./writer.ts";
 
 export interface OpenLogOptions extends Omit<
   LogOptions,
-  "directory" | "state" | "initial" | "ifMissing" | "replicaId" | "salvages" | "jobs"
+  | "directory"
+  | "state"
+  | "initial"
+  | "ifMissing"
+  | "replicaId"
+  | "salvages"
+  | "jobs"
+  | "newState"
+  | "toleratesMissingFiles"
 > {
   /** Delete old segments as long as at least this many bytes remain; `"unlimited"` or 0 keeps everything. */
   readonly retentionBytes?: RetentionLimit;
@@ -87,6 +95,7 @@ export async function openLog(
       ...options,
       initial,
       state: noProducers,
+      newState: () => noProducers,
       disk: data.disk,
       directory: data.logDirectory("default"),
       ifMissing: data.fresh ? "make" : "refuse",

@@ -73,6 +73,10 @@ export const scrubBytesPerSecond: number = 8 * MiB;
 /** The interval of the background check's reads, and its pause after checking the whole log. */
 export const scrubStepMs = 125;
 export const scrubPauseMs: number = 60 * 60 * 1000;
+/** The time after a start at which the check of the `.side` files begins. */
+export const scrubSideStartMs = 15_000;
+/** How long a sole voter waits for its archive to repair the active segment, before it seals that segment. */
+export const archiveRepairWaitMs = 60_000;
 /** The interval if threads verify what is read. A step then costs the event loop the same at any size. */
 export const scrubThreadStepMs = 500;
 /** After appends at this rate, threads verify the next steps. A burst of appends is usually not the last. */

@@ -137,6 +137,7 @@ export class Log implements AsyncDisposable {
       sync,
       onFailed,
       tiering: () => this.tiering,
+      committedEntries: () => this.entries.committed,
     });
     const tiering = new Tiering({
       options,

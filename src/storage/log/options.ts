@@ -27,6 +27,8 @@ export interface LogOptions {
   /** Runs the heavy steps of background work. Default: on the event loop. */
   readonly jobs?: JobRunner;
   readonly state?: SideState;
+  /** Creates an empty state of the same kind, which is needed to recompute a damaged `.side` file. */
+  readonly newState?: () => SideState | undefined;
   /** The initial state of a new log. */
   readonly initial?: { readonly configuration: Configuration; readonly vote: number };
   /**
@@ -35,6 +37,8 @@ export interface LogOptions {
    * - `damaged`: starts an empty log without a configuration, to be restored from other replicas.
    */
   readonly ifMissing?: "make" | "refuse" | "damaged";
+  /** Opens a segment whose `.log` file is missing as a damaged one, instead of throwing `DATA_LOSS`. */
+  readonly toleratesMissingFiles?: boolean;
   /** The replica that opens the log. Default: its first voter. */
   readonly replicaId?: number;
   /** Opens a damaged log also if its state then differs from that of other replicas for good. */
@@ -85,8 +89,10 @@ export function resolveLogOptions(options: LogOptions): Required<LogOptions> {
     observer: silentObserver,
     jobs: sameThread,
     state: noSideState,
+    newState: () => (options.state === undefined ? noSideState : undefined),
     initial: { configuration: soleVoter({ replicaId: 1, name: "local" }), vote: 1 },
     ifMissing: "make",
+    toleratesMissingFiles: false,
     replicaId: 0,
     salvages: false,
     segmentBytesMax: baseLimits.segmentBytesMax,

@@ -24,6 +24,9 @@ export interface RaftStorageDeps {
   readonly onAvailable: () => void;
 }
 
+/** Stands for the prefix marker among the indexes of entries, which begin at 1. */
+const MARKER_INDEX = 0;
+
 interface Chunk {
   readonly low: number;
   readonly entries: readonly Entry[];
@@ -55,6 +58,8 @@ export class RaftStorage implements Storage {
   readonly #loading = new Set<number>();
   #marker: PrefixMarker | undefined;
   #markerLoading = false;
+  /** The reads that hit damage and wait for their retry. Otherwise each Raft message would repeat them. */
+  readonly #damaged = new Set<number>();
   /** What this storage has added to `heldEntries`. */
   #largeBytes = 0;
   #cancelLargeDrop: (() => void) | undefined;
@@ -261,14 +266,14 @@ export class RaftStorage implements Storage {
   }
 
   async #load(low: number): Promise<void> {
-    if (this.#loading.has(low)) return;
+    if (this.#loading.has(low) || this.#damaged.has(low)) return;
     this.#loading.add(low);
     const generation = this.#generation;
     try {
       await this.#pause(low);
       if (generation === this.#generation) await this.#read(low);
     } catch (error) {
-      this.#retryLater(error);
+      this.#retryLater(error, low);
       return;
     } finally {
       this.#loading.delete(low);
@@ -339,7 +344,7 @@ export class RaftStorage implements Storage {
   }
 
   async #loadMarker(): Promise<void> {
-    if (this.#markerLoading) return;
+    if (this.#markerLoading || this.#damaged.has(MARKER_INDEX)) return;
     this.#markerLoading = true;
     const generation = this.#generation;
     try {
@@ -348,7 +353,7 @@ export class RaftStorage implements Storage {
         throw new ProglogError("DATA_LOSS", "the log's first .side file is missing or damaged");
       if (generation === this.#generation) this.#marker = marker;
     } catch (error) {
-      this.#retryLater(error);
+      this.#retryLater(error, MARKER_INDEX);
       return;
     } finally {
       this.#markerLoading = false;
@@ -357,10 +362,14 @@ export class RaftStorage implements Storage {
   }
 
   /** Retries a failed read after a delay; the data may be repaired by then. */
-  #retryLater(error: unknown): void {
+  #retryLater(error: unknown, index: number): void {
     if (!(error instanceof ProglogError)) throw error;
     this.#deps.observer.log("warn", "replica.read-for-follower-failed", { code: error.code });
-    this.#deps.clock.after(limits.raftReadRetryMs, () => this.#deps.onAvailable());
+    if (error.code === "DATA_LOSS") this.#damaged.add(index);
+    this.#deps.clock.after(limits.raftReadRetryMs, () => {
+      this.#damaged.delete(index);
+      this.#deps.onAvailable();
+    });
   }
 
   #cutRuns(fromIndex: number): void {

@@ -1,5 +1,6 @@
-import { AssertionError, BackgroundLoop, errorText, hasCode, isError } from "#base";
+import { AssertionError, BackgroundLoop, errorText, hasCode } from "#base";
 import type { ProglogError } from "#base";
+import { isMissingFile } from "../disk/disk-errors.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { changedMeanwhile } from "../recovery/repair-lock.ts";
@@ -122,8 +123,4 @@ export class CleanupLoop {
     else if (!hasCode(error, "UNAVAILABLE"))
       options.observer.log("warn", "log.rewrite-failed", { reason: errorText(error) });
   }
-}
-
-function isMissingFile(error: unknown): boolean {
-  return isError(error) && "code" in error && error.code === "ENOENT";
 }

@@ -2,9 +2,8 @@ import { TOPICS_LEVEL } from "#base";
 import type { ReclaimStatus } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
-import type { AppendedState } from "../recovery/appended-state.ts";
+import { SelfRepair, type SelfRepairDeps } from "../recovery/self-repair.ts";
 import type { Segment } from "../segment/segment.ts";
-import type { MergeDeps } from "../sparse/merge.ts";
 import { Merger } from "../sparse/merger.ts";
 import type { ErasedSegments } from "./erased-segments.ts";
 import { CleanupLoop } from "./cleanup-loop.ts";
@@ -17,10 +16,8 @@ import type { RewriterDeps } from "./rewriter.ts";
 import { outlookOf, urgentSavings } from "./shortage.ts";
 import type { ReclaimOutlook, Saving } from "./shortage.ts";
 
-export interface ReclaimDeps extends RewriterDeps, CleanupLoopDeps, MergeDeps {
+export interface ReclaimDeps extends RewriterDeps, CleanupLoopDeps, SelfRepairDeps {
   readonly erased: ErasedSegments;
-  /** The active segment must not end before its repair. */
-  readonly appended: Pick<AppendedState, "awaitsRepair">;
 }
 
 interface SegmentSaving extends Saving {
@@ -39,7 +36,7 @@ interface SegmentSaving extends Saving {
  *
  * Both kinds of work can take hours, so each has its own loop. Otherwise a large erasure would let the
  * disk fill, and a busy topic would delay erasures. Merges that download have a third loop, because the archive
- * can hang.
+ * can hang. So do the repairs of `SelfRepair`, whose damage the search for removed records finds.
  */
 export class Reclaim {
   /** Whether the committed topics are known. */
@@ -51,6 +48,8 @@ export class Reclaim {
   readonly #freeing: CleanupLoop;
   readonly #erasing: CleanupLoop;
   readonly #downloading: CleanupLoop;
+  readonly #repairing: CleanupLoop;
+  readonly #selfRepair: SelfRepair;
   #reclaimableBytes = 0;
   /** The results of the last search, and the `#removalCount` at its start. */
   #urgent: ReadonlySet<Segment> = new Set();
@@ -77,11 +76,19 @@ export class Reclaim {
       rewriter: this.#rewriter,
       onFetched,
     });
+    this.#selfRepair = new SelfRepair(deps, this.#merger);
+    this.#repairing = new CleanupLoop("log.self-repair", deps, () => this.#repair());
+  }
+
+  /** See `IncompleteTopics.orphanedSegment`. */
+  get orphanedSegment(): Segment | undefined {
+    return this.#selfRepair.orphanedSegment;
   }
 
   /** Whether segments would be merged if the log had `SPARSE_LEVEL`. */
   get needsSparseLevel(): boolean {
-    return this.#merger.needsLevel || (this.#deps.tiering().needsSparseLevel && !this.allowsSparse);
+    const isWanted = this.#deps.tiering().needsSparseLevel || this.#selfRepair.needsSparse;
+    return this.#merger.needsLevel || (isWanted && !this.allowsSparse);
   }
 
   /** Whether the log has committed that level. */
@@ -114,7 +121,7 @@ export class Reclaim {
   }
 
   async close(): Promise<void> {
-    const loops = [this.#erasing, this.#freeing, this.#downloading];
+    const loops = [this.#erasing, this.#freeing, this.#downloading, this.#repairing];
     await Promise.all([...loops.map((loop) => loop.close()), this.release(() => true)]);
   }
 
@@ -149,10 +156,25 @@ export class Reclaim {
       const [{ merges }, { hasCold }] = [this.#merger, this.#deps.segments];
       // An erasure can wait for a rewrite of the other loop, so that one must hurry from the start.
       await this.#freeing.run(() => this.#erasing.run());
+      if (rounds === 0 && this.#selfRepair.isDue) {
+        await this.#repairing.run();
+        continue;
+      }
       if (rounds === limits.mergeRoundsMax || !hasCold) return;
       await this.#downloading.run();
       if (this.#merger.merges === merges) return;
     }
+  }
+
+  async #repair(): Promise<number> {
+    if (await this.#selfRepair.pass(this.#repairing)) this.lookAgain();
+    // The first pass may have asked for the feature level.
+    const awaitsLevel = this.#selfRepair.needsSparse && !this.allowsSparse;
+    return awaitsLevel ? limits.reclaimBusyPauseMs : Infinity;
+  }
+
+  #repairIfDue(): void {
+    if (!this.#freeing.isHurried && this.#selfRepair.isDue) this.#repairing.start(0);
   }
 
   async #mergeCold(): Promise<number> {
@@ -170,10 +192,12 @@ export class Reclaim {
     if (space.isShort) await space.refresh();
     if (appender.control.featureLevel < TOPICS_LEVEL) {
       if (space.isShort || this.#outlook.bytes > 0) await this.#find();
+      this.#repairIfDue();
       return limits.reclaimPauseMs;
     }
     const begunAtMs = clock.monotonic();
     let found = await this.#find();
+    this.#repairIfDue();
     const searchMs = clock.monotonic() - begunAtMs;
     // One merge has a limit of inputs, so its result can be worth another one.
     for (let rounds = 0; rounds < limits.mergeRoundsMax; rounds++) {

@@ -246,5 +246,6 @@ function asUnreadable(error: unknown): never {
 }
 
 function damagedSide(segment: Segment): ProglogError {
-  return new ProglogError("DATA_LOSS", `${segment.path("side")} is damaged: use another server`);
+  const message = `${segment.path("side")} is damaged: try again after the server has repaired it, or use another server`;
+  return new ProglogError("DATA_LOSS", message);
 }

@@ -113,3 +113,7 @@ export function givenUp(from: number, to: number, more?: object): ProglogError {
   const what = `were lost in the archive, and an operator has given them up: continue at offset ${to}`;
   return recordsLost(from, to, what, { cold: "true", ...more });
 }
+
+export function isMissingFile(error: unknown): boolean {
+  return isError(error) && "code" in error && error.code === "ENOENT";
+}

@@ -360,9 +360,13 @@ function cursorOf(row: IndexRow, segment: Segment): Cursor {
 
 function dataLoss(segment: Segment, range: DamagedRange): ProglogError {
   const file = segment.path("log");
+  const what =
+    range.toOffset > range.fromOffset
+      ? `offsets ${range.fromOffset} to ${range.toOffset - 1}`
+      : `entries ${range.fromIndex} to ${range.toIndex}`;
   return new ProglogError(
     "DATA_LOSS",
-    `offsets ${range.fromOffset} to ${range.toOffset - 1} are damaged on this server's disk: ` +
+    `${what} are damaged on this server's disk: ` +
       `${file}, bytes ${range.position} to ${range.endPosition}`,
     {
       details: {

@@ -51,8 +51,13 @@ export class AppendedState {
    * A closing state would let the next start skip the scan that finds the damage.
    */
   get awaitsRepair(): boolean {
+    return this.wholeTopics === undefined && this.isShared;
+  }
+
+  /** Whether other replicas have the log. */
+  get isShared(): boolean {
     const { stateFile, options } = this.#deps;
-    return this.wholeTopics === undefined && isShared(stateFile.hard.configuration, options);
+    return isShared(stateFile.hard.configuration, options);
   }
 
   /** Computes the state at the end of the active segment, and drops later entries from the committed topics. */

@@ -15,14 +15,17 @@ import { openActive, sealedSegments, unreadableSide } from "../segment/open.ts";
 import type { Cursor } from "../segment/scan.ts";
 import {
   COLD_FILE,
+  COLD_FILES,
   findSegment,
   listFiles,
-  missingSegment,
+  MissingSegment,
+  readHead,
   removeSegmentFiles,
+  segmentPath,
   STATE_FILE,
   sweep,
 } from "../segment/segment-files.ts";
-import type { FoundFiles, FoundSegment } from "../segment/segment-files.ts";
+import type { FoundFiles, FoundSegment, SegmentExtension } from "../segment/segment-files.ts";
 import { createSegment, type Segment } from "../segment/segment.ts";
 import { finishCut, finishInstall } from "./truncation-steps.ts";
 import { finishInstallation, interruptedIn } from "../sparse/install.ts";
@@ -53,6 +56,39 @@ export type RecoveryReport = Pick<
  * closing state.
  */
 export async function recover(options: ResolvedLogOptions): Promise<Recovered> {
+  // Each repetition has created a file that was missing.
+  for (;;) {
+    try {
+      return await recoverOnce(options);
+    } catch (error) {
+      const isTolerated = error instanceof MissingSegment && options.toleratesMissingFiles;
+      if (!isTolerated || !(await replaceMissingFiles(options, error.firstIndex))) throw error;
+    }
+  }
+}
+
+/**
+ * Creates an empty `.log` file for a segment that has only lost that file, and for such segments before it. Their
+ * entries then count as damaged. Returns false if the segment's `.side` file is lost too, or if it may be cold.
+ */
+async function replaceMissingFiles(
+  { disk, directory }: ResolvedLogOptions,
+  firstIndex: number,
+): Promise<boolean> {
+  const names = new Set(await disk.list(directory));
+  let index = firstIndex;
+  const has = (extension: SegmentExtension): boolean =>
+    names.has(segmentPath("", index, extension));
+  while (!has("log") && !COLD_FILES.some(has)) {
+    const head = await readHead(disk, segmentPath(directory, index, "side"));
+    if (head?.firstIndex !== index || head.previousFirstIndex >= index) break;
+    await (await disk.open(segmentPath(directory, index, "log"), "replace")).close();
+    index = head.previousFirstIndex;
+  }
+  return index !== firstIndex;
+}
+
+async function recoverOnce(options: ResolvedLogOptions): Promise<Recovered> {
   const found = await listFiles(options.disk, options.directory);
   const opened = found.hasState ? await openState(options) : undefined;
   try {
@@ -103,7 +139,8 @@ async function recoverFrom(
   });
   if (isFrontMissing(chain[0] as ChainLink, active)) {
     await active.file.close();
-    throw missingSegment(directory, (chain[0] as ChainLink).firstIndex);
+    const { firstIndex, previousFirstIndex } = (chain[0] as ChainLink).head;
+    throw new MissingSegment(directory, previousFirstIndex, firstIndex);
   }
   const hard = lostHardState(active.control, active.segment.end.term);
   const kept = stateFile ?? (await createState(options, hard));
@@ -127,6 +164,10 @@ async function recoverFrom(
     await durably(kept.lowerMark(syncedMarkAt(end, firstIndex, sizeBytes)));
   }
   const sealed = await sealedSegments(options, chain);
+  // Other damage in sealed segments waits for a read or the scrub, but a lost file must be reported immediately.
+  for (const [at, segment] of sealed.entries())
+    if (chain[at]?.fileBytes === 0 && !segment.isCold)
+      segment.noteDamage((await segment.scan({})).damage);
   const known = Math.max(active.commitIndex, (afterCold?.firstIndex ?? 0) - 1);
   const maySkip =
     active.control.featureLevel >= SPARSE_LEVEL || sealed.some(({ head }) => head.followsSparse);
@@ -198,7 +239,7 @@ async function findChain(
   while (await dropUnbornSegment(options, found));
   const last = found[found.length - 1];
   if (mark !== undefined && mark.index > 0 && mark.segment > (last?.firstIndex ?? 0)) {
-    throw missingSegment(directory, mark.index + 1);
+    throw new MissingSegment(directory, mark.segment, mark.index + 1);
   }
   const chain: ChainLink[] = [];
   for (const link of found.reverse()) {
@@ -208,7 +249,7 @@ async function findChain(
     if (next !== undefined && !next.guessed && !precedes(head, next.head)) {
       if (link.cold !== undefined && next.head.previousFirstIndex === 0) break;
       if (next.firstIndex <= next.head.logStart.index) break;
-      throw missingSegment(directory, next.firstIndex);
+      throw new MissingSegment(directory, next.head.previousFirstIndex, next.firstIndex);
     }
     chain.push({ ...link, head });
   }

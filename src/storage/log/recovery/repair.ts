@@ -88,7 +88,7 @@ import type { TailCache } from "../read/tail-cache.ts";
 import type { VisibleStart } from "../read/visible-start.ts";
 import { lossesBefore, lossesIn } from "../segment/damage.ts";
 import type { DamagedRange } from "../segment/scan.ts";
-import { damagedFile } from "../segment/segment-files.ts";
+import { damagedFile, readReplaceable } from "../segment/segment-files.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import { markAsFollowingSparse } from "../sparse/install.ts";
@@ -121,7 +121,7 @@ export interface LogRepairDeps {
   readonly committedState: CommittedState;
   readonly appender: Pick<Appender, "commitIndex" | "endSegment" | "exclusively" | "restart">;
   readonly repairLock: RepairLock;
-  readonly reclaim: Pick<Reclaim, "lookAgain" | "release">;
+  readonly reclaim: Pick<Reclaim, "lookAgain" | "orphanedSegment" | "release">;
 }
 
 /** `log.repairs`: the known damage of a log, and its repair. */
@@ -152,6 +152,19 @@ export class LogRepair {
   get hiddenDamage(): readonly DamagedRange[] {
     const { segments, start } = this.#deps;
     return segments.sealed.flatMap((each) => lossesBefore(each, start.index));
+  }
+
+  /** The files with known damage, oldest first. */
+  get damagedFiles(): string[] {
+    return this.#deps.segments.all.flatMap((segment) => [
+      ...(segment.sideFault === "damaged" ? [segment.path("side")] : []),
+      ...(lossesIn(segment).length > 0 ? [segment.path("log")] : []),
+    ]);
+  }
+
+  /** The file with intact records that the topics cannot account for. See `incomplete-topics.ts`. */
+  get orphanedFile(): string | undefined {
+    return this.#deps.reclaim.orphanedSegment?.path("log");
   }
 
   /** Whether the segment must not be deleted now. */
@@ -191,7 +204,7 @@ export class LogRepair {
     });
   }
 
-  /** Reads all frames on the disk at full speed. Notes the damaged ranges, and returns them by file. */
+  /** Reads all frames and `.side` files on the disk at full speed. Notes the damaged ranges, and returns them by file. */
   verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
     return besideMerges(() => this.#verify(signal));
   }
@@ -199,6 +212,9 @@ export class LogRepair {
   async #verify(signal: AbortSignal | undefined): Promise<Map<string, readonly DamagedRange[]>> {
     const damaged = new Map<string, readonly DamagedRange[]>();
     for (const segment of [...this.#deps.segments.all]) {
+      await segment.readSide();
+      if (segment.sideFault === "damaged")
+        damaged.set(segment.path("side"), [await this.#wholeSideOf(segment)]);
       if (segment.isCold) continue;
       const { life } = segment;
       const { damage } = await segment.scan({ signal });
@@ -206,6 +222,14 @@ export class LogRepair {
       if (damage.length > 0) damaged.set(segment.path("log"), damage);
     }
     return damaged;
+  }
+
+  /** A range without entries, because the file has none. */
+  async #wholeSideOf(segment: Segment): Promise<DamagedRange> {
+    const { index, offset } = segment.start;
+    const bytes = await readReplaceable(this.#deps.options.disk, segment.path("side"));
+    const entries = { fromIndex: index, toIndex: index - 1, fromOffset: offset, toOffset: offset };
+    return { ...entries, position: 0, endPosition: bytes?.length ?? 0 };
   }
 
   /**

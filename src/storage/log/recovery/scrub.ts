@@ -24,13 +24,17 @@ interface Progress {
 
 /**
  * Continuously reads the sealed segments at a limited rate, so that damage is found while other
- * replicas still have the data. Damaged fences are rewritten immediately.
+ * replicas still have the data. It reads all `.side` files too. Damaged fences are rewritten immediately.
  */
 export class Scrub {
   readonly #options: ResolvedLogOptions;
   readonly #segments: SegmentList;
   readonly #repairLock: RepairLock;
   readonly #loop: BackgroundLoop;
+  /** Cold segments and the active one have a `.side` file too, so these files have rounds of their own. */
+  readonly #sideLoop: BackgroundLoop;
+  /** An index in the segment whose `.side` file is next. */
+  #sideIndex = 0;
   /** The end of the log at the last step. */
   #last: { readonly index: number; readonly atMs: number };
   /** The steps that still use the log's threads. */
@@ -46,6 +50,11 @@ export class Scrub {
     this.#last = { index: segments.active.end.index, atMs: options.clock.monotonic() };
     const step = (): Promise<number> => this.#stepAtRate();
     this.#loop = new BackgroundLoop({ name: "log.scrub", clock: options.clock, step });
+    this.#sideLoop = new BackgroundLoop({
+      name: "log.scrub-sides",
+      clock: options.clock,
+      step: () => this.#checkNextSide(),
+    });
   }
 
   /** A thread adds a third to the memory of a server at rest, and helps only if there are appends to delay. */
@@ -72,11 +81,27 @@ export class Scrub {
   }
 
   start(): void {
-    if (this.#options.scrubBytesPerSecond > 0) this.#loop.start(this.#stepMs);
+    if (!(this.#options.scrubBytesPerSecond > 0)) return;
+    this.#loop.start(this.#stepMs);
+    this.#sideLoop.start(limits.scrubSideStartMs);
   }
 
-  close(): Promise<void> {
-    return this.#loop.close();
+  async close(): Promise<void> {
+    await Promise.all([this.#loop.close(), this.#sideLoop.close()]);
+  }
+
+  /** Returns the pause before the next file. The segment keeps the result, and `SelfRepair` acts on it. */
+  async #checkNextSide(): Promise<number> {
+    const segments = this.#segments;
+    const segment = segments.forIndex(this.#sideIndex) ?? segments.first;
+    const isLast = segment === segments.active;
+    this.#sideIndex = isLast ? 0 : segment.end.index;
+    const side = await segment.readSide().catch((error: unknown) => {
+      if (error instanceof AssertionError) throw error;
+      return undefined;
+    });
+    const readMs = (1_000 * (side?.state.length ?? 0)) / this.#options.scrubBytesPerSecond;
+    return isLast ? limits.scrubPauseMs : Math.max(limits.scrubStepMs, readMs);
   }
 
   /** Checks the next part. Returns true after all sealed segments have been checked. */

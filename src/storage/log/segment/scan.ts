@@ -117,6 +117,9 @@ export interface ScanResult {
  * payload can look like a frame, but cannot contain the secret salt. If a fence names entries that
  * were not found, they were durable, so they are reported as damaged. Without such a fence, and if
  * `durable` does not contradict, the rest is an incomplete write.
+ *
+ * The frames between the invalid one and that fence are kept only if they begin where the invalid
+ * one claims to end, and lead exactly to the fence.
  */
 export async function scanSegment(options: ScanOptions): Promise<ScanResult> {
   return new Scan(options).run();
@@ -154,7 +157,10 @@ class Scan {
         const unpacked = this.#unpackedBefore + this.#unpackedBytes;
         this.#stopped ||= this.#position + unpacked >= until || (this.#options.enough?.() ?? false);
         if (this.#unpackedBytes >= limits.emptiedRunBytesMax) await this.#letOthersRun();
-      } else if (!(await this.#skipDamagedFence()) && !(await this.#resynchronise())) break;
+      } else if (!(await this.#skipDamagedFence()) && !(await this.#resynchronise())) {
+        const { durable } = this.#options;
+        if (durable === undefined || !(await this.#loseOneFrame(durable, sizeBytes))) break;
+      }
     }
     const { lastHole } = this.#window;
     const unreadableTail =
@@ -319,12 +325,53 @@ class Scan {
       const begin = hit - FENCE_SALT_AT;
       const fencePosition = from + (begin - here);
       if (this.#provesDamage(begin)) {
-        this.#lose(readFence(this.#window.bytes, begin), fencePosition);
+        const fence = readFence(this.#window.bytes, begin);
+        const last = { index: fence.index + fence.unsynced, nextOffset: fence.nextOffset };
+        if (!(await this.#loseOneFrame(last, fencePosition))) this.#lose(fence, fencePosition);
         return true;
       }
       from = fencePosition + 1;
     }
     return false;
+  }
+
+  /**
+   * Reports only the invalid frame as lost, if consecutive intact frames follow it up to `endPosition`, and end with
+   * the entry `last`. Returns false otherwise, and if a term may begin in the invalid frame.
+   */
+  async #loseOneFrame(
+    last: Pick<Fence, "index" | "nextOffset">,
+    endPosition: number,
+  ): Promise<boolean> {
+    const window = this.#window;
+    const claimedAt = async (position: number): Promise<number> =>
+      (await window.load(position, 4))
+        ? claimedFrameBytes(window.bytes, window.at(position))
+        : BAD_FRAME;
+    const lostBytes = await claimedAt(this.#position);
+    if (lostBytes === BAD_FRAME) return false;
+    const nextPosition = this.#position + lostBytes;
+    let next: Cursor | undefined;
+    let cursor: Cursor | undefined;
+    for (let position = nextPosition; position < endPosition;) {
+      const total = await claimedAt(position);
+      const fits = total !== BAD_FRAME && position + total <= endPosition;
+      if (!fits || !(await window.load(position, total))) return false;
+      const at = window.at(position);
+      if (!frameIsIntact(window.bytes, at, total) || isFence(window.bytes, at, total)) return false;
+      const frame = readFrame(window.bytes, at, total);
+      next ??= { ...this.#cursor, index: frame.index, offset: frame.baseOffset, term: frame.term };
+      if (!continues(frame, cursor ?? next)) return false;
+      for (const entry of frame.type === ENTRY_TYPE.emptied ? unpackRun(frame) : [frame])
+        cursor = cursorAfter(entry);
+      position += total;
+    }
+    const { index, offset, term, appendedAt } = this.#cursor;
+    if (next?.term !== term || next.index <= index || next.offset < offset) return false;
+    if (cursor?.index !== last.index + 1 || cursor.offset !== last.nextOffset) return false;
+    const lost = { index: next.index - 1, unsynced: 0, nextOffset: next.offset, term, appendedAt };
+    this.#lose(lost, nextPosition);
+    return true;
   }
 
   #provesDamage(at: number): boolean {

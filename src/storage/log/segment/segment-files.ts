@@ -199,12 +199,18 @@ export function damagedFile(file: string, what: string): ProglogError {
   return new ProglogError("DATA_LOSS", `${file} ${what}`, { details: { file } });
 }
 
-export function missingSegment(directory: string, before: number): ProglogError {
-  return new ProglogError(
-    "DATA_LOSS",
-    `a segment is missing in ${directory}: the one before index ${before}. Restore it from a backup`,
-    { details: { directory, before: String(before) } },
-  );
+export class MissingSegment extends ProglogError {
+  readonly firstIndex: number;
+
+  /** `before` is an index after the segment. */
+  constructor(directory: string, firstIndex: number, before: number) {
+    super(
+      "DATA_LOSS",
+      `a segment is missing in ${directory}: the one before index ${before}. Restore it from a backup`,
+      { details: { directory, before: String(before) } },
+    );
+    this.firstIndex = firstIndex;
+  }
 }
 
 /** Writes and fsyncs a `.side` file. The caller fsyncs the directory to make its name durable. */

@@ -1,7 +1,7 @@
 import { assert, ProglogError, putU32, TOPICS_LEVEL } from "#base";
 import type { Random } from "#base";
 import { KeptFile } from "../cold/kept-file.ts";
-import { durably, isDiskFull, isIoError } from "../disk/disk-errors.ts";
+import { durably, isDiskFull, isIoError, isMissingFile } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";
 import type { ColdRow } from "../format/cold-list.ts";
@@ -12,7 +12,7 @@ import type { Side, SideHead } from "../format/side-file.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { topicsIn } from "../topics/log-state.ts";
-import type { TopicRow } from "../topics/topic-table.ts";
+import { flagsOfTable, type TopicRow } from "../topics/topic-table.ts";
 import type { AbortedRanges } from "./aborted-ranges.ts";
 import { Indexes, writePieces } from "./indexes.ts";
 import { PartsFile, PartsIndex } from "./parts-index.ts";
@@ -57,6 +57,8 @@ export class Segment {
   hasSparsePack: boolean = false;
   /** The size of its batches of `default`, as `segment-sizes.ts` defines it; undefined until they are counted. */
   defaultBytes: number | undefined;
+  /** What the last read of its `.side` file found. `incomplete`: its topics were computed without damaged entries. */
+  sideFault: "damaged" | "incomplete" | undefined;
   readonly #disk: Disk;
   readonly #files: FilePool;
   readonly #paths: Partial<Record<SegmentExtension, string>> = {};
@@ -383,7 +385,12 @@ export class Segment {
   /** Reads the `.side` file; undefined if it is damaged. */
   async readSide(): Promise<Side | undefined> {
     const bytes = await this.#unlessReplaced(() => readReplaceable(this.#disk, this.path("side")));
-    return bytes === undefined ? undefined : decodeSide(bytes);
+    const side = bytes === undefined ? undefined : decodeSide(bytes);
+    // A server that joined while a pack was lost has never had that state.
+    if (side === undefined) this.sideFault = this.cold?.indexBytes === 0 ? undefined : "damaged";
+    else
+      this.sideFault = flagsOfTable(topicsIn(side.state)).isIncomplete ? "incomplete" : undefined;
+    return side;
   }
 
   /**
@@ -482,7 +489,7 @@ export class Segment {
         this.#files.use(this.path("side"), (file) => findTopicRow(file, id, hint)),
       );
     } catch (error) {
-      if (isIoError(error)) return undefined;
+      if (isIoError(error) || isMissingFile(error)) return undefined;
       throw error;
     }
   }

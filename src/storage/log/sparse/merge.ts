@@ -16,7 +16,7 @@
  * 3. A sparse segment is committed and never replayed. The state after it is in the `.side` file of the next one.
  *    That file says that everything before it is committed, so no start and no truncation goes back there.
  * 4. The last sealed segment is not merged. If the `.side` file of the active one is damaged, a start computes
- *    it from that segment.
+ *    it from that segment. A repair is the exception, because that segment could not be replayed anyway.
  * 5. No read continues across a merge (`SegmentReplaced`).
  * 6. A server that lacks the removals which a skip has used takes no missing record for lost, and no missing
  *    abort for a commit. Skips have that index as `needs`. Such a server has restarted, or has got the skip
@@ -64,6 +64,7 @@ import { SparseWriter } from "./sparse-writer.ts";
 /** What merges need of `Tiering`, which describes the members. */
 export interface MergedTiering {
   readonly evicts: boolean;
+  readonly hasArchive: boolean;
   readonly needsSparseLevel: boolean;
   readonly awaitsEvictions: boolean;
   readonly reader: Reader;
@@ -102,10 +103,19 @@ export class Merge {
   readonly #lives: readonly number[];
   readonly #cuts: number;
   readonly #removed: RemovalRules;
+  readonly #isRepair: boolean;
   #isBehind = false;
 
-  /** The inputs must be consecutive segments of the log, and committed. */
-  constructor(deps: Omit<MergeDeps, "hold">, inputs: readonly Segment[]) {
+  /**
+   * The inputs must be consecutive segments of the log, and committed. A repair passes over their damaged entries, and
+   * over damaged `.side` files between them.
+   */
+  constructor(
+    deps: Omit<MergeDeps, "hold">,
+    inputs: readonly Segment[],
+    { isRepair = false }: { readonly isRepair?: boolean } = {},
+  ) {
+    this.#isRepair = isRepair;
     const { options, segments, committed, start, repairLock } = deps;
     const last = inputs.at(-1) as Segment;
     this.#deps = deps;
@@ -163,19 +173,24 @@ export class Merge {
     let before = first;
     for (const [at, segment] of this.#inputs.entries()) {
       this.reading = segment;
-      const after = await statesBefore(this.#inputs[at + 1] ?? this.#next);
+      // A repair uses the outer states for each input. The ranges then include offsets of the other inputs.
+      const next = this.#isRepair ? undefined : this.#inputs[at + 1];
+      const after = await statesBefore(next ?? this.#next);
       const { needs, lastDamagedIndex } = await segment.reading(() => segment.abortedRanges());
       // Such indexes were built without some entries, so they can lack a term too.
-      if (lastDamagedIndex > 0) await this.#rebuildIndexes(segment);
+      const losses = this.#isRepair ? lossesIn(segment) : [];
+      if (lastDamagedIndex > 0 && losses.length === 0) await this.#rebuildIndexes(segment);
       if (needs > committed.index) {
         this.#isBehind = true;
         return undefined;
       }
-      await writer.enter(segment);
-      const ranges = await this.#liveIn({ start: segment.start, end: segment.end, before, after });
+      await writer.enter(segment, losses);
+      const span = { start: segment.start, end: segment.end, after };
+      const ranges = await this.#liveIn({ ...span, before: this.#isRepair ? first : before });
       const copy = new SegmentCopy(segment, {
         ...target,
         committed,
+        losses,
         reader: this.#readerOf(segment, pace),
       });
       let { writtenBytes } = file;

@@ -2,8 +2,9 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { hasCode, SPARSE_LEVEL, TOPICS_LEVEL } from "#base";
 import type { CleanupLoop } from "../cleanup/cleanup-loop.ts";
 import { WriteRate } from "../cleanup/pace.ts";
+import { removedBytesIn, removedFor } from "../cleanup/reclaimable.ts";
 import type { RemovedSegment } from "../cleanup/removed-segments.ts";
-import type { Rewriter } from "../cleanup/rewriter.ts";
+import type { RewriteJob, Rewriter } from "../cleanup/rewriter.ts";
 import type { Saving } from "../cleanup/shortage.ts";
 import * as limits from "../limits.ts";
 import { lossesIn } from "../segment/damage.ts";
@@ -14,9 +15,17 @@ import type { MergeDeps, MergeResult } from "./merge.ts";
 import { planMerges, resultBytesOf } from "./plan.ts";
 import type { MergeCandidate } from "./plan.ts";
 
-interface Candidate extends MergeCandidate {
-  readonly found: RemovedSegment;
+type Input = Pick<RemovedSegment, "bytes" | "hasKept" | "keptBytes" | "life" | "segment">;
+
+interface Candidate<T extends Input = RemovedSegment> extends MergeCandidate {
+  readonly found: T;
   readonly freedBytes: number;
+}
+
+interface MergeJob extends Pick<RewriteJob, "loop" | "rate"> {
+  /** Checked again when no other work has the inputs. */
+  readonly mayStart: () => boolean;
+  readonly isRepair?: boolean;
 }
 
 interface Running {
@@ -141,6 +150,32 @@ export class Merger {
     return this.#mergeAll(merges, loop);
   }
 
+  /**
+   * Merges segments for `SelfRepair`, even if that frees nothing. It ignores the hold, because the archive cannot get
+   * past the damage. Returns whether it has merged them.
+   */
+  async repair(inputs: readonly Segment[], loop: CleanupLoop): Promise<boolean> {
+    const candidates: Candidate<Input>[] = [];
+    for (const segment of inputs) candidates.push(this.#candidateOf(await this.#estimate(segment)));
+    const mayStart = (): boolean => candidates.every(({ found }) => this.#mayReplace(found, loop));
+    if (!this.isAllowed || !mayStart()) return false;
+    const rate = new WriteRate(this.#deps.options.clock, liveBytesOf(candidates));
+    return this.#merge(candidates, { loop, rate, mayStart, isRepair: true });
+  }
+
+  /** Without both states around a segment, all of it counts as live. */
+  async #estimate(segment: Segment): Promise<Input> {
+    const { life, sizeBytes } = segment;
+    const next = this.#deps.segments.after(segment) as Segment;
+    const before = await segment.topicsBefore();
+    const after = await next.topicsBefore();
+    const { removedBytes, keptBytes } =
+      before && after
+        ? await removedBytesIn({ segment, before, next, after }, removedFor(this.#deps))
+        : { removedBytes: 0, keptBytes: sizeBytes };
+    return { segment, life, bytes: removedBytes, keptBytes, hasKept: keptBytes > 0 };
+  }
+
   /** Adds a cold segment that seems worth its download, with what its indexes say about that. */
   async #addMeasured(
     found: RemovedSegment,
@@ -183,7 +218,8 @@ export class Merger {
       if (loop.signal.aborted || (downloads && tiering().awaitsEvictions)) break;
       // The later merges are larger. `Reclaim` reports the missing space.
       if (liveBytesOf(inputs) >= rewriter.roomBytes({ downloads })) break;
-      const merge = (): Promise<boolean> => this.#merge(inputs, loop, rate);
+      const mayStart = (): boolean => inputs.every(({ found }) => this.#mayMerge(found, loop));
+      const merge = (): Promise<boolean> => this.#merge(inputs, { loop, rate, mayStart });
       // The fetcher reports a failure of the archive.
       if (await loop.attempt(downloads ? () => merge().catch(ifUnavailable(false)) : merge))
         count += 1;
@@ -205,17 +241,27 @@ export class Merger {
   }
 
   #mayMerge(found: RemovedSegment, loop: CleanupLoop): boolean {
-    const { appender, committed, hold, tiering, options } = this.#deps;
+    const { segment } = found;
+    const isHeld = (): boolean =>
+      segment.end.index > this.#deps.hold.firstHeld() && !segment.isCold;
+    return (
+      this.takes(found) &&
+      lossesIn(segment).length === 0 &&
+      this.#mayReplace(found, loop) &&
+      !isHeld()
+    );
+  }
+
+  /** The conditions that apply to a repair too. */
+  #mayReplace(found: Input, loop: CleanupLoop): boolean {
+    const { appender, committed, tiering, options } = this.#deps;
     const { segment } = found;
     const { index: end } = segment.end;
     const retryAtMs = loop.isHurried ? undefined : this.#retryAtMs.get(segment);
     return (
-      this.takes(found) &&
       segment.life === found.life &&
       end > appender.control.logStart.index &&
       end <= committed.index + 1 &&
-      (end <= hold.firstHeld() || segment.isCold) &&
-      lossesIn(segment).length === 0 &&
       (!segment.isCold || this.#hasAllIndexes(segment)) &&
       !tiering().isMoving(segment) &&
       (!needsDownload(found) || tiering().mayDownload(segment)) &&
@@ -230,7 +276,7 @@ export class Merger {
     return !needsFile && next.head.featureLevel >= TOPICS_LEVEL;
   }
 
-  #candidateOf(found: RemovedSegment, bytesMin = 0): Candidate {
+  #candidateOf<T extends Input>(found: T, bytesMin = 0): Candidate<T> {
     const { segment, hasKept, bytes: removedBytes, keptBytes } = found;
     const { firstIndex, start, end, sizeBytes, isCold } = segment;
     const mergedBytes = this.#mergedBytes.get(segment);
@@ -253,9 +299,8 @@ export class Merger {
   }
 
   async #merge(
-    candidates: readonly Candidate[],
-    loop: CleanupLoop,
-    rate: WriteRate,
+    candidates: readonly Candidate<Input>[],
+    { loop, rate, mayStart, isRepair = false }: MergeJob,
   ): Promise<boolean> {
     const { rewriter, options, onFetched } = this.#deps;
     const inputs = candidates.map(({ found }) => found.segment);
@@ -263,8 +308,8 @@ export class Merger {
     const job = { loop, rate, bytes: liveBytesOf(candidates), downloads };
     const result = await rewriter.alone(inputs, job, async (pace) => {
       // The merges before this one have taken time.
-      if (!candidates.every(({ found }) => this.#mayMerge(found, loop))) return undefined;
-      const merge = new Merge(this.#deps, inputs);
+      if (!mayStart()) return undefined;
+      const merge = new Merge(this.#deps, inputs, { isRepair });
       const running = { inputs, atMs: options.clock.monotonic() };
       this.#running.add(running);
       // The next pass merges the segments around one that cannot be read, or lacks records. It can lack them for good:
@@ -308,7 +353,7 @@ export class Merger {
   }
 
   #refused(
-    candidates: readonly Candidate[],
+    candidates: readonly Candidate<Input>[],
     result: Exclude<MergeResult, { kind: "merged" }>,
   ): void {
     const { observer } = this.#deps.options;
@@ -355,7 +400,7 @@ function liveBytesOf(candidates: readonly MergeCandidate[]): number {
   return candidates.reduce((sum, { liveBytes }) => sum + liveBytes, 0);
 }
 
-function needsDownload({ segment, hasKept }: RemovedSegment): boolean {
+function needsDownload({ segment, hasKept }: Input): boolean {
   return segment.isCold && hasKept;
 }
 

@@ -13,6 +13,7 @@ import type { Chunk, Chunks, ChunkStart } from "../segment/chunks.ts";
 import { FramesInMemory } from "../segment/entry-writer.ts";
 import type { IndexRow } from "../segment/indexes.ts";
 import type { Pace, Replacement } from "../segment/replacement.ts";
+import type { DamagedRange } from "../segment/scan.ts";
 import type { Segment } from "../segment/segment.ts";
 import { batchesOf, Coverage } from "./coverage.ts";
 import type { LiveRange } from "./coverage.ts";
@@ -30,6 +31,8 @@ export interface SegmentCopyDeps {
   readonly reader: Pick<Reader, "entries">;
   readonly removed: RemovalRules;
   readonly committed: { readonly index: number };
+  /** The damaged entries to pass over. The proof of the merge shows whether they had live records. */
+  readonly losses: readonly DamagedRange[];
 }
 
 /**
@@ -61,6 +64,11 @@ export class SegmentCopy {
     for await (const read of liveReads(segment, ranges, this.#found, gapBytesMax)) {
       // A chunk can have had this read already.
       for (this.#next = Math.max(this.#next, read.from); this.#next < read.to;) {
+        const lost = this.#deps.losses.find(({ toIndex }) => toIndex >= this.#next);
+        if (lost !== undefined && lost.fromIndex <= this.#next) {
+          this.#next = lost.toIndex + 1;
+          continue;
+        }
         const stepBytes = pace.stepBytes();
         const readBytes =
           (await this.#copyChunk(read, stepBytes)) ?? (await this.#copyEntries(read, stepBytes));

@@ -8,7 +8,7 @@ import { EntryWriter } from "../segment/entry-writer.ts";
 import type { EntryWriterState, FrameSink } from "../segment/entry-writer.ts";
 import type { IndexRow } from "../segment/indexes.ts";
 import { cursorAfter } from "../segment/scan.ts";
-import type { Cursor } from "../segment/scan.ts";
+import type { Cursor, DamagedRange } from "../segment/scan.ts";
 import { entryWithoutErased, keeping } from "../topics/erasures.ts";
 import type { RemovalTable } from "../topics/removal-table.ts";
 import { batchesOf } from "./coverage.ts";
@@ -50,9 +50,9 @@ export class SparseWriter {
 
   /**
    * Call this before the entries of each segment. Raft compares logs by their terms, so a skip ends where
-   * a term does. The index has a row there.
+   * a term does. The index has a row there, unless it was rebuilt without the entries in `losses`.
    */
-  async enter(segment: Indexed): Promise<void> {
+  async enter(segment: Indexed, losses: readonly DamagedRange[] = []): Promise<void> {
     this.#segment = { start: segment.start, end: segment.end };
     let { term } = segment.start;
     if (segment.end.term === term) return;
@@ -62,6 +62,10 @@ export class SparseWriter {
       if (row.term !== term) this.#termStarts.push(row);
       term = row.term;
     }
+    const last = losses.at(-1);
+    if (last === undefined || term === segment.end.term) return;
+    const { fromIndex: index, fromOffset: baseOffset, position } = last;
+    this.#termStarts.push({ index, baseOffset, position, term: segment.end.term });
   }
 
   /** Takes entries of the present segment in order. It drops those without live records. */

@@ -41,12 +41,7 @@ export class LogState implements SideState {
     const topics = this.topics.encode();
     const above = this.#above.encode();
     if (!this.#hadTopics && this.topics.size === 0 && !hasTopics(above)) return above;
-    const bytes = new Uint8Array(STATE_HEAD_BYTES + topics.length + above.length);
-    putU32(bytes, 0, VERSION);
-    putU32(bytes, 4, topics.length);
-    bytes.set(topics, STATE_HEAD_BYTES);
-    bytes.set(above, STATE_HEAD_BYTES + topics.length);
-    return bytes;
+    return join(topics, above);
   }
 
   restore(bytes: Uint8Array): void {
@@ -69,6 +64,27 @@ export function hasTopics(state: Uint8Array): boolean {
 /** The encoded topics of an encoded state; empty if it has none. */
 export function topicsIn(state: Uint8Array): Uint8Array {
   return split(state).topics;
+}
+
+/** An encoded state with other topics. `change` gets its present ones. */
+export function withTopics(
+  state: Uint8Array,
+  change: (topics: TopicTable) => TopicTable,
+): Uint8Array {
+  if (!hasTopics(state)) return state;
+  const { topics, above } = split(state);
+  const table = new TopicTable();
+  table.restore(topics);
+  return join(change(table).encode(), above);
+}
+
+function join(topics: Uint8Array, above: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(STATE_HEAD_BYTES + topics.length + above.length);
+  putU32(bytes, 0, VERSION);
+  putU32(bytes, 4, topics.length);
+  bytes.set(topics, STATE_HEAD_BYTES);
+  bytes.set(above, STATE_HEAD_BYTES + topics.length);
+  return bytes;
 }
 
 function split(bytes: Uint8Array): { readonly topics: Uint8Array; readonly above: Uint8Array } {

@@ -461,6 +461,11 @@ export class TopicTable implements SideState {
     } else this.skipTo(ends);
   }
 
+  /** Undoes the mark of `lost`. `recovery/incomplete-topics.ts` decides when that is safe. */
+  markComplete(): void {
+    this.#isIncomplete = false;
+  }
+
   /** Raises the next offsets of partitions. */
   skipTo(ends: readonly LostEnd[]): void {
     const { bytes } = this.#rows;
