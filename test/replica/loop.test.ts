@@ -5,6 +5,7 @@ import type { AppendStream, Entry, ProglogError } from "../../src/base/index.ts"
 import { ENTRY_TYPE } from "../../src/storage/log/index.ts";
 import type { PeerMessage, RaftEnvelope } from "../../src/cluster/replica/index.ts";
 import { compressed } from "../support/compressed.ts";
+import { freeBytesSilentMs } from "../../src/cluster/replica/limits.ts";
 import { bytesOf, Cluster } from "./cluster.ts";
 import type { Server } from "./cluster.ts";
 
@@ -98,6 +99,19 @@ describe("appends", () => {
     assert.equal(await outcome(cluster, append()), "RESOURCE_EXHAUSTED, not appended");
     follower.disk.capacityBytes = Infinity;
     await cluster.run(2_500);
+    assert.equal(await outcome(cluster, append()), "ok");
+  });
+
+  test("do not wait for the full disk of a voter that is stopped", async () => {
+    await using cluster = await Cluster.start({ log: { freeBytesMin: 1 } });
+    const leader = await cluster.leader();
+    const [follower] = followersOf(cluster, leader);
+    const append = (): Promise<unknown> => leader.running.appends.append({ value: null });
+    follower.disk.capacityBytes = 4096;
+    await cluster.run(2_500);
+    cluster.crash(follower, { keep: "all" });
+    assert.equal(await outcome(cluster, append()), "RESOURCE_EXHAUSTED, not appended");
+    await cluster.run(2 * freeBytesSilentMs);
     assert.equal(await outcome(cluster, append()), "ok");
   });
 });

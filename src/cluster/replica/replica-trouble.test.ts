@@ -124,7 +124,7 @@ test("a learner added while the disk is full receives messages", async () => {
   assert.deepEqual(connected, [member]);
 });
 
-test("below the reserve, new data is refused, duplicates are answered, and log starts are accepted", async () => {
+test("below the reserve, new data is refused, duplicates are answered, and what frees space is accepted", async () => {
   const { log, disk, logClock, replica } = await startFixture();
   const setCapacity = async (bytes: number): Promise<void> => {
     disk.capacityBytes = bytes;
@@ -136,12 +136,19 @@ test("below the reserve, new data is refused, duplicates are answered, and log s
   const stamp = { ...(await replica.appends.createProducer("")), sequence: 0 };
   await replica.appends.append(record, { stamp });
   await replica.appends.append(record);
+  await replica.appends.changeTopic({ kind: "create", name: "clicks" });
   await setCapacity(logLimits.freeBytesMin);
   await rejects(replica.appends.append(record), "RESOURCE_EXHAUSTED", true);
   await rejects(replica.appends.createProducer("new"), "RESOURCE_EXHAUSTED", true);
   assert.equal((await replica.appends.append(record, { stamp })).duplicate, true);
   await replica.retention.removeBefore(DEFAULT_TARGET, 1);
   assert.equal(replica.partitions.default.lowestOffset, 1);
+  const settings = { "retention.ms": "1000" };
+  const create = replica.appends.changeTopic({ kind: "create", name: "new", settings });
+  await rejects(create, "RESOURCE_EXHAUSTED", true);
+  await replica.appends.changeTopic({ kind: "set", name: "clicks", partitions: 1, settings });
+  assert.equal(log.topics.named("clicks")?.settings["retention.ms"], "1000");
+  await replica.appends.changeTopic({ kind: "delete", name: "clicks" });
   await setCapacity(Infinity);
   assert.equal((await replica.appends.append(record)).baseOffset, 2);
 });

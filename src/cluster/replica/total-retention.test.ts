@@ -29,6 +29,30 @@ test("a failed rewrite of the groups is repeated until it succeeds", async () =>
   assert.equal(rewrites, 3);
 });
 
+test("a rewrite of the groups that fails on a full disk does not delay the next cut", async () => {
+  const lists = { removals: [], internalTopics: ["state"], compacted: [] };
+  const logStart = { index: 0, offset: 0 };
+  const planned: number[] = [];
+  const log = {
+    retention: {
+      planTotalCut: ({ cutIndex }: { cutIndex: number }) => {
+        planned.push(cutIndex);
+        return Promise.resolve({ index: cutIndex + 7, offset: 0, appendedAt: 0, ...lists });
+      },
+      topics: { findFirstNeededIndex: () => Promise.resolve() },
+      logStartAt: () => logStart,
+    },
+    entries: { sizeBytes: 0 },
+    committedTopics: { table: { named: () => undefined } },
+    control: { logStart },
+  };
+  const deps = { log, appends: { isLeading: true }, observer: silentObserver };
+  const options = { bytesMax: 1, rewriteGroups: () => Promise.resolve(false) };
+  const retention = new TotalRetention(deps as unknown as TotalRetentionDeps, options);
+  for (let pass = 0; pass < 3; pass++) await retention.pass();
+  assert.deepEqual(planned, [0, 7, 14]);
+});
+
 test("compacted partitions are moved only while all of them together are small", async () => {
   const [quiet, running, other] = [10, 10, 5].map((sizeBytes) => ({ sizeBytes }));
   const lists = { removals: [], internalTopics: [], compacted: [quiet, running] };

@@ -118,6 +118,8 @@ export const reclaimFullFractionMin = 0.001;
 export const reserveLentFractionMax: number = 7 / 8;
 /** Added to the space that an operator is asked to free for a rewrite, because its size is an estimate. */
 export const rewriteMarginBytes: number = 1 * MiB;
+/** On a full disk, the active segment is sealed if it has this size, and this much is free for its indexes. */
+export const earlySealBytesMin: number = 1 * MiB;
 /** A merge of several segments plans to use at most this part of the free space, for the same reason. */
 export const mergeRoomFractionMax = 0.5;
 /** The pause between two searches for such segments; and the same while they are being found. */

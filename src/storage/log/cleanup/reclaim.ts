@@ -190,10 +190,11 @@ export class Reclaim {
     const loop = this.#freeing;
     // Without appends, nothing else notices that space was freed.
     if (space.isShort) await space.refresh();
+    if (space.isFull) await this.#endActive();
     if (appender.control.featureLevel < TOPICS_LEVEL) {
       if (space.isShort || this.#outlook.bytes > 0) await this.#find();
       this.#repairIfDue();
-      return limits.reclaimPauseMs;
+      return space.isFull ? limits.reclaimBusyPauseMs : limits.reclaimPauseMs;
     }
     const begunAtMs = clock.monotonic();
     let found = await this.#find();
@@ -231,6 +232,17 @@ export class Reclaim {
         ? 0
         : Math.min(searchMs / limits.reclaimSearchTimeRatioMax, limits.reclaimSearchPauseMsMax);
     return Math.max(restMs, isBusy ? limits.reclaimBusyPauseMs : limits.reclaimPauseMs);
+  }
+
+  /** Only sealed segments can be freed, and without appends the active one would never be sealed. */
+  async #endActive(): Promise<void> {
+    const { segments, space, appended, appender, options } = this.#deps;
+    const { active } = segments;
+    const isWorth = Math.min(active.sizeBytes, space.freeBytes) >= limits.earlySealBytesMin;
+    if (!isWorth || appended.awaitsRepair || !this.#mayRewrite(active)) return;
+    await appender.endSegment();
+    if (segments.active === active)
+      this.#retryAtMs.set(active, options.clock.monotonic() + limits.reclaimPauseMs);
   }
 
   /** A small segment takes more disk calls to replace than to fill, so several are rewritten at a time. */
