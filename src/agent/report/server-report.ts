@@ -16,7 +16,7 @@ export interface ServerReportDeps {
   readonly config: AgentConfig;
   readonly version: string;
   readonly state: Pick<ServerState, "readiness">;
-  readonly log: Pick<DataLog["log"], "repairs" | "space">;
+  readonly log: Pick<DataLog["log"], "repairs" | "retention" | "space">;
   readonly replica: Replica;
   /** Asks the leader for its status. */
   readonly methods: ClusterControl;
@@ -74,6 +74,7 @@ export class ServerReport {
       ofLeader: this.#leader.of(own),
       space: log.space,
       damage: log.repairs,
+      reclaim: log.retention.reclaim.outlook,
       levelRefusal: replica.levels.refusal(replica.levels.wanted)?.message,
       readings,
       followers: speed.ofFollowers(),

@@ -20,15 +20,17 @@ export function isTiered({ own, leader }: Views): boolean {
   return (own.storage?.tiering ?? leader?.storage?.tiering) !== undefined;
 }
 
-/** The advice for a full disk. */
-export function roomAdvice(views: Views): string {
+/** The advice for a full disk. With `mayReclaim`, deleted records can still make room, so live ones should stay. */
+export function roomAdvice(views: Views, { mayReclaim }: { readonly mayReclaim: boolean }): string {
   const { tiering } = views.own.storage ?? {};
   if (tiering === undefined) {
     if (isTiered(views)) return "Give it --local-bytes as the leader has, or enlarge the disk.";
     // Any other server may have cold segments, which the leader's total retention would delete.
-    return views.own.archive === undefined
-      ? "Enlarge the disk, or keep fewer records with --retention-total-bytes."
-      : "Enlarge the disk, or keep older records only in the archive with --local-bytes.";
+    if (views.own.archive !== undefined)
+      return "Enlarge the disk, or keep older records only in the archive with --local-bytes.";
+    return mayReclaim
+      ? "If this stays, enlarge the disk, or remove other files from it."
+      : "Enlarge the disk, or keep fewer records with --retention-total-bytes.";
   }
   if (tiering.limitBytes === 0) {
     return "With local-bytes 0, the server downloads all its cold records from the archive. Enlarge the disk, or set --local-bytes again.";

@@ -59,6 +59,7 @@ function server() {
     config,
     readiness: { ready: true },
     space: { freeBytes: 100 * GiB, reserveBytes: GiB / 8 },
+    reclaim: { bytes: 0 },
     readings: new Readings(read, clock),
     get reached() {
       return limitLog.recent();
@@ -161,6 +162,31 @@ describe("warnings", () => {
     const problem = "packs/1 in the archive s3://a is frozen: InvalidObjectState";
     for (const state of ["archiving", "stopped"] as const)
       assert.match(said({ archive: { ...failing, state, problem } }), /^critical archive-frozen/);
+  });
+
+  test("of a full disk say what is missing, and spare live records while deleted ones can go", () => {
+    const MiB = 2 ** 20;
+    const bytes = 82 * MiB;
+    const cases: readonly (readonly [ServerFacts["reclaim"], RegExp, boolean])[] = [
+      [{ bytes: 0 }, /no deleted records/, true],
+      [undefined, /is searching/, false],
+      [{ bytes }, /reclaims 82 MiB/, false],
+      [{ bytes, obstacle: "no-room", missingBytes: 2.1 * MiB }, /82 MiB.* needs 3 MiB more/, false],
+      [{ bytes, obstacle: "held" }, /82 MiB.* not copied/, false],
+      [{ bytes, obstacle: "postponed" }, /82 MiB.* last attempt failed/, false],
+      [{ bytes, obstacle: "damaged" }, /82 MiB.* damaged/, true],
+      [{ bytes, obstacle: "whole-segments" }, /82 MiB.* whole segments/, true],
+    ];
+    for (const [reclaim, reason, advisesDeletion] of cases) {
+      const [full = assert.fail(), low = assert.fail()] = [8.5 * MiB, GiB].flatMap((freeBytes) => {
+        const space = { freeBytes, reserveBytes: 128 * MiB };
+        return warningsOf(HEALTHY, { ...server().facts, space, reclaim });
+      });
+      assert.match(full.message, /has 8 MiB free.* needs 120 MiB more/);
+      assert.match(full.message, reason);
+      for (const { advice } of [full, low])
+        assert.equal(/retention|fewer records/.test(advice), advisesDeletion, full.message);
+    }
   });
 
   describe("of a tiered server", () => {
@@ -488,7 +514,11 @@ describe("the report of a server", () => {
     const deps = {
       config: facts.config,
       state: facts,
-      log: { repairs: { damagedFiles: [] }, space: { ...facts.space, admission: () => undefined } },
+      log: {
+        repairs: { damagedFiles: [] },
+        space: { ...facts.space, admission: () => undefined },
+        retention: { reclaim: { outlook: facts.reclaim } },
+      },
       replica,
       methods: { ask: () => Promise.resolve(ofLeader) },
       clusterStatus: () => own,

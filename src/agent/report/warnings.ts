@@ -5,7 +5,7 @@
  */
 import { CONSUMERS_TOPIC, LAST_COPY_ADVICE, remedyFor } from "#base";
 import type { ClusterStatus, SharedTable, StatusWarning } from "#base";
-import type { Log } from "#storage/log";
+import type { Log, ReclaimOutlook } from "#storage/log";
 import type { AgentConfig } from "../config/settings.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -28,6 +28,8 @@ export interface ServerFacts {
   readonly ofLeader?: ClusterStatus | undefined;
   readonly space: { readonly freeBytes: number; readonly reserveBytes: number };
   readonly damage?: Pick<Log["repairs"], "damagedFiles" | "orphanedFile"> | undefined;
+  /** Undefined until the server has searched its full disk for deleted records. */
+  readonly reclaim: ReclaimOutlook | undefined;
   /** Why the log cannot get the feature level that waiting work needs. */
   readonly levelRefusal?: string | undefined;
   readonly readings: Pick<Readings, "series" | "sum" | "recent">;
@@ -138,17 +140,20 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
   const { answeredBy: name, damaged } = status;
   const { freeBytes, reserveBytes } = facts.space;
   const free = `The disk of ${name} has ${size(freeBytes)} free.`;
-  const makeRoom = roomAdvice(views);
+  const { reclaim } = facts;
+  const makeRoom = roomAdvice(views, { mayReclaim: mayReclaim(reclaim) });
   if (freeBytes < reserveBytes) {
+    const missing = size(reserveBytes - freeBytes, Math.ceil);
     yield critical(
       "disk-full",
-      `${free} Appends are rejected until it has ${size(reserveBytes)}.`,
+      `${free} Appends are rejected until it has ${size(reserveBytes)}. It needs ${missing} more. ${reclaimText(reclaim)}`,
       makeRoom,
     );
   } else if (freeBytes < Math.max(limits.diskLowBytes, 2 * reserveBytes)) {
+    const deleted = (reclaim?.bytes ?? 0) > 0 ? ` ${reclaimText(reclaim)}` : "";
     yield warning(
       "disk-low",
-      `${free} Below ${size(reserveBytes)}, appends are rejected.`,
+      `${free} Below ${size(reserveBytes)}, appends are rejected.${deleted}`,
       makeRoom,
     );
   }
@@ -196,6 +201,29 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
       "Remove --fsync relaxed, unless this is a test.",
     );
   }
+}
+
+/** Whether records that are already deleted may still make room, without the deletion of others. */
+function mayReclaim(outlook: ReclaimOutlook | undefined): boolean {
+  if (outlook === undefined) return true;
+  const { bytes, obstacle } = outlook;
+  return bytes > 0 && obstacle !== "damaged" && obstacle !== "whole-segments";
+}
+
+function reclaimText(outlook: ReclaimOutlook | undefined): string {
+  if (outlook === undefined) return "The server is searching for deleted records to reclaim.";
+  const { bytes, obstacle, missingBytes = 0 } = outlook;
+  if (bytes === 0) return "It has no deleted records to reclaim.";
+  const deleted = `${size(bytes)} of deleted records`;
+  if (obstacle === undefined) return `The server reclaims ${deleted} as it needs the space.`;
+  const reasons: Record<typeof obstacle, string> = {
+    "no-room": `rewriting their segments needs ${size(missingBytes, Math.ceil)} more free space`,
+    damaged: "their segments are damaged (see proglog log verify)",
+    held: "the archive or a backup has not copied them yet",
+    postponed: "their segments are in use, or the last attempt failed (see log.rewrite-failed)",
+    "whole-segments": "a log without topics frees only whole segments",
+  };
+  return `The server cannot reclaim ${deleted}, because ${reasons[obstacle]}.`;
 }
 
 function* ofLevel(status: ClusterStatus, { config, levelRefusal }: ServerFacts): Warnings {
@@ -524,9 +552,10 @@ function duration(ms: number): string {
   return counted(Math.floor(ms / 1_000), "second");
 }
 
-function size(bytes: number): string {
-  if (bytes < 2 ** 20) return `${Math.floor(bytes / 2 ** 10)} KiB`;
+/** An amount that the operator must provide is rounded up. */
+function size(bytes: number, round: (value: number) => number = Math.floor): string {
+  if (bytes < 2 ** 20) return `${round(bytes / 2 ** 10)} KiB`;
   return bytes >= 2 ** 30
-    ? `${(bytes / 2 ** 30).toFixed(1)} GiB`
-    : `${Math.floor(bytes / 2 ** 20)} MiB`;
+    ? `${(round((10 * bytes) / 2 ** 30) / 10).toFixed(1)} GiB`
+    : `${round(bytes / 2 ** 20)} MiB`;
 }

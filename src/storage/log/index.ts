@@ -43,6 +43,7 @@ export {
   topicBytesBetween,
 } from "./cleanup/reclaimable.ts";
 export { nextAppendedAt, SegmentAges } from "./cleanup/segment-ages.ts";
+export type { ReclaimOutlook } from "./cleanup/shortage.ts";
 export { emptiedTopics, isEmptied, removalOfAll, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
 export type { TotalCut } from "./cleanup/total-retention.ts";
 export type { Indexed } from "./cold/blocks.ts";
