@@ -4,6 +4,8 @@ import { shellWord } from "#storage/archive";
 import { invalid, misconfigured, ProglogError } from "#base";
 import { offsetsInWords } from "../output/words.ts";
 import type { Context } from "../run.ts";
+import { findTopicGaps, gapInWords, openOffline } from "./data-directory.ts";
+import type { TopicGap } from "./data-directory.ts";
 
 export interface RecoverOptions {
   readonly yes?: boolean;
@@ -33,10 +35,11 @@ function archiveSteps(directory: string): string[] {
 
 /** `proglog cluster recover`, for a data directory that no server has open. */
 export async function recover(
-  { print, json, terminal }: Context,
+  context: Context,
   directory: string,
   { yes = false }: RecoverOptions,
 ): Promise<void> {
+  const { print, json, terminal } = context;
   terminal.warn(...WARNING);
   if (!isDirectory(directory) && parseAddress(directory) !== undefined) {
     const text = `${directory} is an address: recover works on the directory of a stopped server, on its machine`;
@@ -55,13 +58,32 @@ export async function recover(
     damagedRecords === 0
       ? ""
       : `, of which ${damagedRecords} are damaged: reading them fails with DATA_LOSS`;
+  const topicGaps = await searchGaps(context, directory);
   print(
-    recovered,
+    { ...recovered, topicGaps },
     `${name} is the only voter now; removed: ${others.join(", ") || "none"}`,
     `the topic default has ${offsetsInWords(lowest, next)}${damage}; proglog log verify shows the other topics`,
+    ...(topicGaps ?? []).map(gapInWords),
     `the id of the new cluster is ${clusterId}`,
   );
   terminal.warn(...archiveSteps(directory));
+}
+
+/** Undefined if the search fails or is interrupted. The recovery is durable by then, so the command still succeeds. */
+async function searchGaps(context: Context, directory: string): Promise<TopicGap[] | undefined> {
+  const { terminal, signal } = context;
+  terminal.warn(
+    "The recovery is complete. Reading the log to list missing records; Ctrl-C skips this.",
+  );
+  try {
+    await using data = await openOffline(context, directory, "read");
+    return await findTopicGaps(data.log, signal);
+  } catch (error) {
+    if (signal.aborted) return undefined;
+    if (!(error instanceof ProglogError)) throw error;
+    terminal.warn(`The missing records cannot be listed: ${error.message}`);
+    return undefined;
+  }
 }
 
 function isDirectory(path: string): boolean {

@@ -3,11 +3,12 @@ import { openDataLog, SETTINGS } from "#agent";
 import type { DataLog } from "#agent";
 import {
   DEFAULT_TOPIC,
+  ENTRY_TYPE,
   isCompactedAway,
   isCompressed,
   isEmptiedBatch,
   ProglogError,
-  SPARSE_LEVEL,
+  TOPICS_LEVEL,
 } from "#base";
 import { inflateBatch, isUnreadable } from "#storage/compression";
 import { decodeSkip, indexAfter, isSkip, offsetsOf, partsIn, realLogOf } from "#storage/log";
@@ -101,7 +102,43 @@ export interface TopicGap {
   readonly toOffset: number;
   /** An operator has given up entries in the gap, so the disk has all that it can have. */
   readonly isGivenUp?: true;
+  /** The leader had removed the records before this follower got them, and the log lacks that removal. */
+  readonly isRemovedByLeader?: true;
 }
+
+/** The end of a sentence about the offsets of a gap. */
+function fateOf({ isGivenUp, isRemovedByLeader }: TopicGap): string {
+  if (isGivenUp) return "were given up";
+  return isRemovedByLeader
+    ? "are missing: the leader had removed them while this server was catching up"
+    : "are lost";
+}
+
+export function gapInWords(gap: TopicGap): string {
+  const { topic, partition, fromOffset, toOffset } = gap;
+  return `topic ${topic}, partition ${partition}: offsets ${fromOffset} to ${toOffset - 1} ${fateOf(gap)}`;
+}
+
+/** Joins adjacent gaps with the same cause, because each emptied batch is a gap. */
+class GapList {
+  readonly all: TopicGap[] = [];
+  /** The position of the last gap of each partition. */
+  readonly #lastAt = new Map<string, number>();
+
+  add(gap: TopicGap): void {
+    const key = `${gap.partition} ${gap.topic}`;
+    const at = this.#lastAt.get(key) ?? this.all.length;
+    const last = this.all[at];
+    if (last?.toOffset === gap.fromOffset && fateOf(last) === fateOf(gap))
+      this.all[at] = { ...last, toOffset: gap.toOffset };
+    else this.#lastAt.set(key, this.all.push(gap) - 1);
+  }
+}
+
+type GapCause = Pick<TopicGap, "isGivenUp" | "isRemovedByLeader">;
+
+const GIVEN_UP: GapCause = { isGivenUp: true };
+const REMOVED_BY_LEADER: GapCause = { isRemovedByLeader: true };
 
 /** The partition whose readers get the batches stored under an id; undefined for an unfinished copy. */
 function readersOf(topics: TopicTable, id: PartitionId): Partition | undefined {
@@ -112,11 +149,11 @@ function readersOf(topics: TopicTable, id: PartitionId): Partition | undefined {
 
 /**
  * Reads the whole log, and returns the gaps in the offsets of its present topics and their copies. `default` has a
- * gap only where entries were given up: its damage is known from a scan.
+ * gap only where entries were given up or removed by the leader: its damage is known from a scan.
  */
 export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<TopicGap[]> {
-  if (log.topics.size === 0 && log.control.featureLevel < SPARSE_LEVEL) return [];
-  const gaps: TopicGap[] = [];
+  if (log.topics.size === 0 && log.control.featureLevel < TOPICS_LEVEL) return [];
+  const gaps = new GapList();
   /** The next expected offsets. Removed records are not expected. */
   const expected = new Map<Partition, number>();
   /** The number of lost skips so far, and what it was at the last batch of each partition. */
@@ -124,24 +161,30 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
   const lostBefore = new Map<Partition, number>();
   let needsIndex = 0;
   let damagedRanges = 0;
-  const found = (stored: Partition, from: number, to: number): void => {
+  const missing = (stored: Partition, toOffset: number, cause: GapCause): void => {
     const fromOffset = expected.get(stored) ?? stored.ownLowestOffset;
-    const read = from > fromOffset ? readersOf(log.topics, stored) : undefined;
-    if (read !== undefined) {
-      const gap = { topic: read.topic.name, partition: read.partition, fromOffset, toOffset: from };
-      gaps.push(lostCount > (lostBefore.get(stored) ?? 0) ? { ...gap, isGivenUp: true } : gap);
-    }
-    expected.set(stored, Math.max(fromOffset, to));
+    const read = toOffset > fromOffset ? readersOf(log.topics, stored) : undefined;
+    if (read === undefined) return;
+    gaps.add({ topic: read.topic.name, partition: read.partition, fromOffset, toOffset, ...cause });
+    expected.set(stored, toOffset);
+  };
+  const found = (stored: Partition, from: number, to: number, isEmptied = false): void => {
+    missing(stored, from, lostCount > (lostBefore.get(stored) ?? 0) ? GIVEN_UP : {});
+    if (isEmptied) missing(stored, to, REMOVED_BY_LEADER);
+    expected.set(stored, Math.max(expected.get(stored) ?? stored.ownLowestOffset, to));
     lostBefore.set(stored, lostCount);
   };
-  const skipped = (entry: Entry): void => {
-    const { needs, isLost, nextOffset: toOffset } = decodeSkip(entry);
-    needsIndex = Math.max(needsIndex, needs);
-    if (!isLost) return;
-    lostCount += 1;
-    const fromOffset = Math.max(entry.baseOffset, log.records.lowestOffset);
+  const missingInDefault = ({ baseOffset }: Entry, toOffset: number, cause: GapCause): void => {
+    const fromOffset = Math.max(baseOffset, log.records.lowestOffset);
     if (fromOffset < toOffset)
-      gaps.push({ topic: DEFAULT_TOPIC, partition: 0, fromOffset, toOffset, isGivenUp: true });
+      gaps.add({ topic: DEFAULT_TOPIC, partition: 0, fromOffset, toOffset, ...cause });
+  };
+  const skipped = (entry: Entry): void => {
+    const { needs, isLost, nextOffset } = decodeSkip(entry);
+    needsIndex = Math.max(needsIndex, needs);
+    if (isLost) lostCount += 1;
+    if (isLost || needs > log.lastIndex)
+      missingInDefault(entry, nextOffset, isLost ? GIVEN_UP : REMOVED_BY_LEADER);
   };
   const skipCold = (after: TopicRows): void => {
     for (let at = 0; at < after.count; at++) {
@@ -154,13 +197,16 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
   for await (const entries of readableEntries(log, signal, onDamage, skipCold)) {
     for (const entry of entries) {
       if (isSkip(entry)) skipped(entry);
+      if (entry.type === ENTRY_TYPE.records && isEmptiedBatch(entry.payload))
+        missingInDefault(entry, entry.baseOffset + entry.recordCount, REMOVED_BY_LEADER);
       for (const part of partsIn(entry)) {
         const partition = log.topics.partition(part);
         const { from, to } = offsetsOf(part.batch);
         // A follower can lack the switch that has replaced them. Readers need them until then.
         const isCopy = log.topics.copyWithId(part.topicId) !== undefined;
         const isReplaced = isCopy ? isEmptiedBatch(part.batch) : isCompactedAway(part.batch);
-        if (partition !== undefined && !isReplaced) found(partition, from, to);
+        if (partition !== undefined && !isReplaced)
+          found(partition, from, to, isEmptiedBatch(part.batch));
       }
     }
   }
@@ -170,7 +216,10 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
   for (const copy of log.topics.copies) found(copy, copy.nextOffset, copy.nextOffset);
   // A follower has got a piece, and not yet the removals that explain its gaps.
   const isBehind = needsIndex > log.lastIndex && damagedRanges === 0;
-  return isBehind ? gaps.filter(({ isGivenUp }) => isGivenUp) : gaps;
+  if (!isBehind) return gaps.all;
+  const explained = new GapList();
+  for (const gap of gaps.all) explained.add(gap.isGivenUp ? gap : { ...gap, ...REMOVED_BY_LEADER });
+  return explained.all;
 }
 
 /** Records that are stored as their producer sent them, and cannot be decoded. */

@@ -148,7 +148,8 @@ export class DirectorySource implements ExportSource {
       .filter((each) => each.topic === topic && each.partition === partition)
       .find(({ fromOffset, toOffset }) => fromOffset <= offset && offset < toOffset);
     if (gap === undefined) return caught;
-    const what = gap.isGivenUp ? "were given up" : "are damaged";
+    const missing = gap.isRemovedByLeader ? "were removed by the leader" : "are damaged";
+    const what = gap.isGivenUp ? "were given up" : missing;
     const message = `offsets ${offset} to ${gap.toOffset - 1} of the topic ${topic} ${what}, in partition ${partition}`;
     const details = { from_offset: String(offset), to_offset: String(gap.toOffset) };
     return new ProglogError("DATA_LOSS", message, { details });

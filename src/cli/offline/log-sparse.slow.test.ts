@@ -4,9 +4,16 @@ import { copyFileSync, cpSync, readdirSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
-import { addTraffic, pieceOf, rigOf, SEGMENT_BYTES } from "../../../test/log/sparse-rig.ts";
+import {
+  addTraffic,
+  catchUp,
+  pieceOf,
+  rigOf,
+  SEGMENT_BYTES,
+} from "../../../test/log/sparse-rig.ts";
 import { makeFolder } from "../../../test/support/program.ts";
 import { runCli } from "../../../test/support/server.ts";
+import { openDataLog } from "#agent";
 import { SPARSE_LEVEL } from "#base";
 import { openLog } from "#clients/embedded";
 import type { EmbeddedLog } from "#clients/embedded";
@@ -15,6 +22,13 @@ import { cursorOfMarker, realLogOf, skipBetween } from "#storage/log";
 type Json = Record<string, unknown>;
 
 const OPTIONS = { segmentBytesMax: SEGMENT_BYTES, freeBytesMin: 0, fsync: false };
+const SETTINGS = {
+  nodeName: "b",
+  clusterName: "c",
+  fsync: "always",
+  segmentBytes: SEGMENT_BYTES,
+  scrubBytesPerSecond: 0,
+} as const;
 
 /** `kept` has two readable records, and `default` has the second of two. `before` is a copy from before the merge. */
 async function makeLog(t: TestContext, level = SPARSE_LEVEL) {
@@ -105,10 +119,55 @@ test("verify takes no record for lost whose removal a follower has yet to get, o
     assert.equal(code, 0, stdout);
     verdicts.push(stdout);
   }
-  assert.doesNotMatch(verdicts[0] ?? "", /partition 0/);
+  assert.doesNotMatch(verdicts[0] ?? "", /are lost|given up/);
   assert.match(verdicts[1] ?? "", /^topic default, partition 0: offsets 0 to 1 were given up$/m);
   assert.match(verdicts[1] ?? "", /^topic kept, partition 0: offsets 0 to \d+ were given up$/m);
 });
+
+for (const [what, level, fate] of [
+  ["skips", SPARSE_LEVEL, "were given up"],
+  ["emptied entries", SPARSE_LEVEL - 1, "are missing"],
+] as const) {
+  test(`verify and recover name the gaps of a follower that has ${what}, and not yet their removal`, async (t) => {
+    await using leader = await openLog(join(makeFolder(t), "data"), OPTIONS);
+    const source = realLogOf(leader.engine);
+    const rig = rigOf(source, level);
+    for (let n = 0; n < 3; n++) await leader.append([{ value: "removed" }]);
+    rig.produce(undefined, "kept/0");
+    for (let n = 0; n < 5; n++) rig.produce(undefined, "busy/0", 1, 500);
+    for (let n = 0; n < 40; n++) rig.produce(undefined, "kept/0", 1, 1_000);
+    const lastIndex = source.lastIndex;
+    for (let n = 0; n < 20; n++) rig.produce(undefined, "kept/0", 1, 1_000);
+    rig.removeBefore("busy/0", 5);
+    await leader.truncateFront(3);
+    await rig.commit();
+    await leader.reclaim();
+    assert.equal(source.entries.isSparseAt(1), level === SPARSE_LEVEL);
+
+    const dataDir = join(makeFolder(t), "data");
+    {
+      await using data = await openDataLog({ ...SETTINGS, dataDir }, { offline: true });
+      await data.directory.leaveCluster();
+      const log = realLogOf(data.log);
+      await catchUp(source, log, { lastIndex });
+      assert.equal(log.topics.named("busy")?.partitions[0]?.lowestOffset, 0);
+    }
+    const gapsIn = async (...args: string[]): Promise<string[]> => {
+      const { code, stdout, stderr } = await runCli(args);
+      assert.equal(code, 0, stdout + stderr);
+      return [...stdout.matchAll(/^topic \w+, partition 0: [^:\n]+/gm)]
+        .map(([line]) => line)
+        .sort();
+    };
+    const gaps = (end: string): string[] => [
+      `topic busy, partition 0: offsets 0 to 4 ${end}`,
+      `topic default, partition 0: offsets 0 to 2 ${end}`,
+    ];
+    assert.deepEqual(await gapsIn("log", "verify", dataDir), gaps("are missing"));
+    assert.deepEqual(await gapsIn("cluster", "recover", dataDir, "--yes"), gaps(fate));
+    assert.deepEqual(await gapsIn("log", "verify", dataDir), gaps(fate));
+  });
+}
 
 async function offsetsIn(log: EmbeddedLog, topic: string): Promise<number[]> {
   const offsets = [];

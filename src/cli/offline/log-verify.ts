@@ -2,7 +2,7 @@ import type { Log } from "#storage/log";
 import { EXIT } from "../exit-codes.ts";
 import { counted } from "../output/words.ts";
 import type { Context } from "../run.ts";
-import { findTopicGaps, findUnreadable, openOffline } from "./data-directory.ts";
+import { findTopicGaps, findUnreadable, gapInWords, openOffline } from "./data-directory.ts";
 
 /**
  * Reads the whole log, and prints each damaged range with its file, bytes and lost offsets, and the missing offsets of
@@ -18,7 +18,8 @@ export async function verify(context: Context, directory: string): Promise<numbe
   );
   const topicGaps = await findTopicGaps(log, signal);
   const unreadable = await findUnreadable(log, signal);
-  const isWhole = damage.length === 0 && topicGaps.every(({ isGivenUp }) => isGivenUp);
+  const isWhole =
+    damage.length === 0 && topicGaps.every((gap) => gap.isGivenUp ?? gap.isRemovedByLeader);
   const { lowestOffset } = log.records;
   const { syncedOffset: nextOffset, sizeBytes, segmentCount, firstIndex } = log.entries;
   const content = contentOf(log);
@@ -47,10 +48,7 @@ export async function verify(context: Context, directory: string): Promise<numbe
       const what = toOffset > fromOffset ? lost : none;
       out.line(`${file}: bytes ${position} to ${endPosition} are damaged: ${what}`);
     }
-    for (const { topic, partition, fromOffset, toOffset, isGivenUp } of topicGaps) {
-      const lost = `offsets ${fromOffset} to ${toOffset - 1} ${isGivenUp ? "were given up" : "are lost"}`;
-      out.line(`topic ${topic}, partition ${partition}: ${lost}`);
-    }
+    for (const gap of topicGaps) out.line(gapInWords(gap));
     for (const { topic, partition, reason } of unreadable) {
       out.line(`topic ${topic}, partition ${partition}: ${reason}`);
     }
