@@ -50,7 +50,8 @@ async function schemaAt({ rpcAddress }: Agent, body?: object): Promise<string> {
 
 /** Reads each offset of `old` from this server alone. */
 async function lostAt({ rpcAddress }: Agent): Promise<number[]> {
-  await using client = connect(rpcAddress);
+  // Without `dns:`, the client sends its reads to the followers.
+  await using client = connect(`dns:${rpcAddress}`);
   const reads = Array.from({ length: RECORDS }, async (_, offset) => {
     try {
       assert.equal((await client.topic("old").read(offset)).text().trim(), `${offset}`);
@@ -108,9 +109,9 @@ test("a cluster gives up one lost pack, and is healthy again", async (t) => {
   );
   await until(() => leader.archiveStatus()?.problem?.includes("archive give-up") === true);
   const follower = cluster.agents.find((agent) => agent !== leader) ?? assert.fail();
-  const lost = await lostAt(leader);
-  assert.notDeepEqual(lost, []);
+  // Before any read, which would reveal the loss too. The advice must work as soon as it is given.
   const { offsets, records } = await shownBy(follower);
+  const lost = await lostAt(leader);
   assert.deepEqual(offsets, lost);
   assert.ok(records > 1 && records < 10 && lost[0] !== 0);
 

@@ -78,7 +78,13 @@ export class Archiving {
       return this.#replica.readBarrier(signal);
     });
     const { localBytes } = config;
-    startTiering(data, { store, localBytes, held: heldEntries, signal: this.#closing.signal });
+    startTiering(data, {
+      store,
+      localBytes,
+      held: heldEntries,
+      signal: this.#closing.signal,
+      foundLost: () => this.#writer.lostEntries,
+    });
     const isSupported = (): boolean => this.#replica?.levels.refusal(TIERING_LEVEL) === undefined;
     this.#writer = new ArchiveWriter({
       store,

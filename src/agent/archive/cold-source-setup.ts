@@ -3,7 +3,13 @@
  * the right one. `storage/log/cold/tiering.ts` explains tiering, and does the evictions.
  */
 import { ColdPacks, peekHead, wrongArchive } from "#storage/archive";
-import type { CommandOptions, HeadSummary, ObjectStore, Reliance } from "#storage/archive";
+import type {
+  ColdPacksOptions,
+  CommandOptions,
+  HeadSummary,
+  ObjectStore,
+  Reliance,
+} from "#storage/archive";
 import { keepAlive, misconfigured, systemClock } from "#base";
 import type { Observer } from "#base";
 import type { DataDirectory, Log } from "#storage/log";
@@ -26,14 +32,15 @@ export function relianceOf({ log, directory }: TieredLog): Reliance {
   };
 }
 
+interface TieringSetup extends CommandOptions, Pick<ColdPacksOptions, "foundLost"> {
+  readonly localBytes: number;
+  readonly held?: { bytes: number };
+}
+
 /** With `localBytes` 0, the log fetches its cold segments back. With `Infinity`, it only reads them. */
 export function startTiering(
   data: TieredLog,
-  {
-    localBytes,
-    held = { bytes: 0 },
-    ...options
-  }: CommandOptions & { readonly localBytes: number; readonly held?: { bytes: number } },
+  { localBytes, held = { bytes: 0 }, ...options }: TieringSetup,
 ): void {
   const source = new ColdPacks({
     ...options,

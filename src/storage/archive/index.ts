@@ -64,4 +64,4 @@ export { lacksLastPack, listLastPack } from "./restore/left-out.ts";
 export { Survey } from "./restore/survey.ts";
 export { type ColdRestore, restoreLog } from "./restore/restore.ts";
 export { fillForJoin, planJoin } from "./cold-source/join-and-restore.ts";
-export { ColdPacks } from "./cold-source/cold-packs.ts";
+export { ColdPacks, type ColdPacksOptions } from "./cold-source/cold-packs.ts";

@@ -45,6 +45,8 @@ export interface ColdPacksOptions extends CommandOptions {
   readonly reliance: Reliance;
   /** Stores durably which archive has the cold segments; undefined if there are none. */
   readonly storeArchiveId: (archiveId: string | undefined) => Promise<void>;
+  /** The packs that this server's writer has found lost. It reports them at once, but `head` lists them later. */
+  readonly foundLost?: (() => readonly IndexRange[]) | undefined;
 }
 
 interface Step {
@@ -176,7 +178,11 @@ export class ColdPacks implements ColdSource {
     const listed = await this.#list().catch(unlessAbsent);
     const from = listed?.head.packsEnd ?? 0;
     const hasEvictedMore = this.#options.reliance.isCold(from, Infinity);
-    return [...(listed?.missing ?? []), ...(hasEvictedMore ? [{ from, to: Infinity }] : [])];
+    return [
+      ...(listed?.missing ?? []),
+      ...(this.#options.foundLost?.() ?? []),
+      ...(hasEvictedMore ? [{ from, to: Infinity }] : []),
+    ];
   }
 
   /** The state before the first entry that `read` passes, if that is after `index`. */

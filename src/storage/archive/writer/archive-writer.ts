@@ -8,7 +8,7 @@ import {
   throwIfAborted,
 } from "#base";
 import type { ArchiveStatus, BackgroundLoop, Clock, Observer, Random } from "#base";
-import type { KnownErasure } from "#storage/log";
+import type { IndexRange, KnownErasure } from "#storage/log";
 import { commandPorts, isDeposed } from "../catalog/catalog.ts";
 import type { CatalogPorts } from "../catalog/catalog.ts";
 import { checkOwner, claim, inspectForClaim, refusalOf } from "../catalog/claim.ts";
@@ -152,6 +152,13 @@ export class ArchiveWriter implements AsyncDisposable {
   /** Begins to erase now, and not only with the next maintenance. */
   hurryErasures(): void {
     this.#session?.hurryErasures();
+  }
+
+  /** The entries of the packs that this leader has found missing, damaged or frozen. */
+  get lostEntries(): IndexRange[] {
+    return (this.#session?.losses ?? []).flatMap(({ row }) =>
+      row?.kind === "pack" ? { from: row.before.index, to: row.after.index } : [],
+    );
   }
 
   /** Updates the gauges of its problems. */
