@@ -10,6 +10,7 @@ import { encodeParts, encodeRemovals, encodeTopicChange } from "../format/topic-
 import type { Log } from "../log.ts";
 import type { LogOptions } from "../options.ts";
 import type { Partition } from "../topics/topic-table.ts";
+import { removalOfAll } from "./topic-retention.ts";
 
 const OPTIONS = { segmentBytesMax: 20_000 } satisfies Partial<LogOptions>;
 
@@ -236,39 +237,60 @@ async function damage(disk: FaultDisk, text: string): Promise<void> {
   assert.fail(`no segment has "${text}"`);
 }
 
-test("records stay if the entry that created their topic is damaged", async () => {
+function textOfSegments({ medium }: FaultDisk): string {
+  const names = medium.names(DIRECTORY).filter((name) => name.endsWith(".log"));
+  return names
+    .map((name) => Buffer.from(medium.bytes(`${DIRECTORY}/${name}`)).toString("latin1"))
+    .join("");
+}
+
+async function endSegment(log: Log): Promise<void> {
+  for (const count = log.entries.segmentCount; log.entries.segmentCount === count;) {
+    appendBatch(log, [pad("filler")]);
+    await commit(log);
+  }
+}
+
+test("records stay if the entry that created their topic is damaged", async (t) => {
   const disk = new FaultDisk({ random: seededRandom(4) });
   await prepare(disk);
   const log = await openOn(disk, OPTIONS);
-  create(log, "early");
-  while (log.entries.segmentCount < 2) {
-    appendBatch(log, [pad("x")]);
-    await log.sync();
+  const [known, victim] = [create(log, "known"), create(log, "victim")];
+  // A damaged segment is never rewritten, so the records must be in the next one.
+  await endSegment(log);
+  const values = Array.from({ length: 8 }, (_, n) => pad(`value ${n}`));
+  for (const value of values) {
+    produce(log, [victim], value);
+    produce(log, [known], pad("expired"));
   }
-  const victim = create(log, "victim");
   await commit(log);
-  for (let i = 0; i < 60; i++) {
-    produce(log, [victim], pad(`${i}`));
-    await log.sync();
-  }
+  assert.equal(log.entries.segmentCount, 2);
   const left = disk.kill();
   await damage(left, "victim");
-  // The commit index on the disk is in the damaged segment, or before it.
-  const again = await openOn(left, OPTIONS);
-  await again.startAsOf(Math.min(again.commitIndex, again.lastIndex));
-  const segments = again.entries.segmentCount;
-  while (again.entries.segmentCount < segments + 1) {
-    appendBatch(again, [pad("y")]);
-    await again.sync();
-  }
-  again.setCommitIndex(again.lastIndex);
+  // The state before the second segment has the topic too.
+  const sides = left.medium.names(DIRECTORY).filter((name) => name.endsWith(".side"));
+  const side = `${DIRECTORY}/${sides.toSorted().at(-1)}`;
+  left.medium.flipBit(side, left.medium.bytes(side).length * 8 - 1);
+  await using again = await openOn(left, OPTIONS);
+  await again.startAsOf(again.lastIndex);
+  await endSegment(again);
+  const { table } = again.committedTopics;
+  assert.equal(table.named("victim"), undefined, "the topic looks as if it were deleted");
+  const missing = (): string[] => values.filter((value) => !textOfSegments(left).includes(value));
+  const opened = t.mock.method(left, "open");
+  const isRewritten = (): boolean =>
+    opened.mock.calls.some(({ arguments: [path] }) => path.includes("rewrite"));
   await again.retention.reclaim.run();
-  const text = left.medium
-    .names(DIRECTORY)
-    .filter((name) => name.endsWith(".log"))
-    .map((name) => Buffer.from(left.medium.bytes(`${DIRECTORY}/${name}`)).toString("latin1"))
-    .join("");
-  for (let i = 0; i < 60; i++) assert.ok(text.includes(pad(`${i}`)), `record ${i} is on the disk`);
+  assert.deepEqual(missing(), []);
+  assert.ok(!isRewritten(), "its records do not count as removed");
+
+  // Now the segment is rewritten for the sake of the other topic.
+  const removal = removalOfAll(table.named("known")?.partitions[0] ?? assert.fail());
+  put(again, ENTRY_TYPE.removal, encodeRemovals([removal]));
+  await commit(again);
+  await again.retention.reclaim.run();
+  assert.ok(isRewritten() && !textOfSegments(left).includes("expired"));
+  assert.deepEqual(missing(), []);
 });
 
 test("damage in a log without topics does not change the format of its state", async () => {
