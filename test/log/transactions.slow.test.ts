@@ -80,6 +80,16 @@ for (const tailCacheBytesMax of [0, 1e6]) {
   });
 }
 
+test("one read from the disk hides each of several aborted transactions of a producer", async () => {
+  const { rig } = await start({ segmentBytesMax: 1e6, tailCacheBytesMax: 0 });
+  for (const result of ["abort", "commit", "abort"] as const) {
+    rig.produce("x", "a/0", 1, 1);
+    rig.end("x", result);
+  }
+  await rig.commit();
+  assert.deepEqual(await rig.read("a/0", "committed"), [GAP, "abort", "1", "commit", GAP, "abort"]);
+});
+
 test("an abort that is truncated hides nothing", async () => {
   const { rig } = await start({ segmentBytesMax: 1e6 });
   rig.produce("x", "a/0", 1, 1);

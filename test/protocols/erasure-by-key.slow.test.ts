@@ -222,6 +222,14 @@ test("a tombstone does not delete a newer value in another partition", async (t)
   assert.deepEqual(seen, ["3"]);
 });
 
+test("a key whose present value is in another partition gets no tombstone", async (t) => {
+  const { operator, append, read } = await sceneOf(t, COMPACT);
+  for (const [at, partition] of [0, 0, 1].entries())
+    await append(partition, encodeBatch([recordOf(`ann=${at}`)], { nowMs: 1 + at }));
+  await operator.ask("EraseRecords", { from: 1, partition: 0 });
+  assert.deepEqual([await read(0), await read(1)], [["ann=0", "-"], ["ann=2"]]);
+});
+
 test("without a tombstone, the record is erased, and the command says what a table may show", async (t) => {
   const { agent, client, append, read, cli } = await sceneOf(t);
   await append(0, batchOf("ann=1", "ann=2", "ann=3"));

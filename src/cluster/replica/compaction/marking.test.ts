@@ -250,6 +250,19 @@ test("records of different periods do not share a batch, so that retention can r
   assert.deepEqual(times, [2, 5, 6]);
 });
 
+test("records of different terms do not share a batch, so that each keeps its leader epoch", () => {
+  const batches = batchesOf(distinct(5), 2);
+  const copied = copy(batches, mark(batches)).map(({ batch }) => [
+    readBatchHeader(batch).leaderEpoch,
+    decodeBatch(batch).map(({ offset }) => offset),
+  ]);
+  assert.deepEqual(copied, [
+    [1, [0, 1]],
+    [2, [2, 3]],
+    [3, [4]],
+  ]);
+});
+
 test("records with the time of their append keep it, and its type", () => {
   const batches = batchesOf(distinct(4));
   for (const [at, timeMs] of [50, 50, 60].entries())

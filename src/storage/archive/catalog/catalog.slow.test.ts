@@ -265,6 +265,19 @@ describe("a sweep", () => {
     }
   });
 
+  test("keeps an unlisted pack that fills a gap if the archive is the only copy", async () => {
+    for (const isOnlyCopy of [false, true]) {
+      const { catalog, store } = await begun();
+      const middle = catalog.packs[1] ?? assert.fail();
+      await catalog.update(({ packs }) => ({
+        isOnlyCopy,
+        packs: packs.filter((row) => row !== middle),
+      }));
+      await sweepAll(catalog);
+      assert.equal(store.objects.has(keyOf(middle)), isOnlyCopy);
+    }
+  });
+
   test("of a deposed writer deletes nothing", async () => {
     const former = await begun();
     await (await Writer.claiming(former.store, former.source)).pack(7, 9);

@@ -12,7 +12,7 @@ import {
 } from "../../../../test/log/price-list.ts";
 import { beginCopy, fillCopy, switchToCopy } from "../../../../test/log/rounds.ts";
 import { openOn, prepare } from "../../../../test/log/workload.ts";
-import { seededRandom } from "#base";
+import { compactionOf, seededRandom } from "#base";
 import type { TopicSettings } from "#base";
 import type { Log } from "../log.ts";
 import type { LogOptions } from "../options.ts";
@@ -208,6 +208,10 @@ describe("retention", () => {
     };
     const kept = await cut(COMPACT);
     assert.deepEqual([kept.removals, kept.compacted], [[], [prices.partition]]);
+    // A setting that stops the rounds must not cost the present values of the keys.
+    const invalid = { ...COMPACT, "segment.ms": "soon" };
+    assert.equal(compactionOf(invalid).state, "invalid");
+    assert.deepEqual((await cut(invalid)).removals, []);
     for (const settings of [BOTH, { "cleanup.policy": "compact" }, {}]) {
       const { removals, compacted } = await cut(settings);
       const { appendedBytes: removedBytes } = prices.partition.copy ?? assert.fail("no copy");

@@ -4,7 +4,7 @@ import { FaultDisk } from "../../../../sim/disk/index.ts";
 import { ManualClock } from "../../../../test/log/manual-clock.ts";
 import { PriceList } from "../../../../test/log/price-list.ts";
 import { openOn, prepare } from "../../../../test/log/workload.ts";
-import { seededRandom } from "#base";
+import { notesOfCreation, seededRandom, settingsOfExpiry } from "#base";
 
 const SEGMENTS = 30;
 
@@ -57,4 +57,25 @@ test("a pass removes nothing by a retention time that is raised during its reads
   await prices.setSettings({ "retention.ms": "3600000" });
   hold.release();
   assert.deepEqual(await planning, []);
+});
+
+test("a record that is appended after the start of an expiry is kept for the whole time", async () => {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  await prepare(disk);
+  const [atMs, keptMs] = [Date.UTC(2026, 5, 2), 60_000];
+  const clock = new ManualClock();
+  clock.advance(atMs - clock.now());
+  await using log = await openOn(disk, { segmentBytesMax: 8_000, clock });
+  const prices = await PriceList.create(log, {});
+  const expiry = settingsOfExpiry({ atMs, keptMs, term: 1 });
+  await prices.setSettings({ ...notesOfCreation("", atMs), ...expiry });
+  const removedAfter = async (ms: number): Promise<number[]> => {
+    clock.advance(ms);
+    return (await log.retention.planTopicRemovals(clock.now())).map(({ offset }) => offset);
+  };
+  clock.advance(30_000);
+  prices.nowMs = clock.now();
+  await prices.write("a");
+  assert.deepEqual(await removedAfter(59_000), []);
+  assert.deepEqual(await removedAfter(5_000), [1]);
 });

@@ -298,3 +298,19 @@ test("a record that is replaced during its read is not released, and its replace
     rig.clock.advance(10);
     assert.equal(await released(rig, 2), "other new");
   }));
+
+test("a record is not released early if the clock is set back during its read", (t) =>
+  withRig(async (rig) => {
+    await send(rig, [later("due", { delayMs: 1 }), later("not yet", { delayMs: 5 })]);
+    const store = storeOf(rig);
+    const read = store.read.bind(store);
+    const setBackAndRead: typeof read = (...request) => {
+      t.mock.method(rig.clock, "now", () => rig.clock.ms - 3);
+      return read(...request);
+    };
+    t.mock.method(store, "read", setBackAndRead, { times: 1 });
+    rig.clock.advance(5);
+    assert.equal(await released(rig, 1), "due");
+    rig.clock.advance(3);
+    assert.equal(await released(rig, 2), "due not yet");
+  }));
