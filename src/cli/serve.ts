@@ -6,9 +6,19 @@ import type { Terminal } from "./output/terminal.ts";
 import type { Context } from "./run.ts";
 import { version } from "./version.ts";
 
+/**
+ * Small buffers are slices of a pool, and one that is still in use keeps its whole pool in memory. Node 24 has raised
+ * the pool from 8 to 64 KiB. An unread response of 16 KB then also retains the garbage of its encoding, which doubles
+ * the memory that the server counts for it.
+ */
+const BUFFER_POOL_BYTES = 8 * 1024;
+
 /** Runs `serve` or `serveCluster`. A signal that ends them is a success, even during the start of a server. */
 export async function untilSignal(context: Context, work: () => Promise<void>): Promise<void> {
-  if (context.ownsProcess) letHeapGrow();
+  if (context.ownsProcess) {
+    letHeapGrow();
+    Buffer.poolSize = BUFFER_POOL_BYTES;
+  }
   try {
     await work();
   } catch (error) {

@@ -15,6 +15,9 @@ import type { BodyInFiles, NamedPack, Pack } from "./pack.ts";
 import { encodeRow, keyOf, objectBytes } from "./row.ts";
 import type { Row, RowFacts, RowName } from "./row.ts";
 
+/** Above the largest pool of any Node version. `Buffer.poolSize` does not cover pools from before a change of it. */
+const POOL_BYTES_MAX = 128 * 1024;
+
 export interface BuildInput {
   readonly entries: EntriesInFiles;
   /** The object ends early after this size of entries. */
@@ -214,9 +217,7 @@ async function putInThread(
   const input = { store: await threads.address(), row, sections: sections.splice(0) };
   // Small buffers can be Node's pool, if the job that built them has run on the event loop.
   const buffers = input.sections.map(({ buffer }) => buffer as ArrayBuffer);
-  const transfer = [...new Set(buffers)].filter(
-    ({ byteLength }) => byteLength > 2 * Buffer.poolSize,
-  );
+  const transfer = [...new Set(buffers)].filter(({ byteLength }) => byteLength > POOL_BYTES_MAX);
   const returned = await threads.jobs
     .run(putLentJob, input, { transfer, signal })
     .catch((cause: unknown) => {
