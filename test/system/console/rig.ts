@@ -11,7 +11,9 @@ import {
 } from "playwright-core";
 import { commandExists, skipUnless } from "../../support/require.ts";
 
-const PROGRAM = ["chromium", "chromium-browser", "google-chrome"].find(commandExists);
+/** The headless shell has the same engine, but does not build a browser window for each visitor. */
+const PROGRAMS = ["chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"];
+const PROGRAM = PROGRAMS.find(commandExists);
 const PATIENCE_MS = 60_000;
 
 export const needsBrowser: { skip?: string } = skipUnless(PROGRAM !== undefined, "chromium");
