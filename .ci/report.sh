@@ -36,7 +36,7 @@ tests() {
     (inside && lines++ < 60) || /^failed: .*MISSING/ { if (!seen++) print "--- " heading; print }
   ' "$log" >>"$results/failures"
   # At a low priority, a file's duration is mostly the wait for an idle CPU.
-  if (($(nice) < 19)); then
+  if [[ $1 != .ci/when-idle ]]; then
     sed -nE "s/^ +[0-9.]+ s [^ ]+\.ts$/& ($node)/p" "$log" >>"$results/files"
   fi
   line=$(grep -E '^[0-9]+ passed, [0-9]+ failed$' "$log" | tail -n 1 || true)
@@ -48,15 +48,25 @@ tests() {
   fi
 }
 
-# Usage: record_time LABEL START, where START is an earlier value of $SECONDS.
-record_time() { printf '%7d s %s\n' "$((SECONDS - $2))" "$1" >>"$results/times"; }
+# Prints the seconds of the run, and the machine's CPU seconds: normal priority, low priority, idle.
+clocks() {
+  awk -v now="$SECONDS" '$1 == "cpu" { printf "%d %d %d %d", now, ($2 + $4 + $7 + $8) / 100, $3 / 100, ($5 + $6) / 100 }' /proc/stat
+}
+RUN_START=$(clocks)
+
+# Usage: record_time LABEL START, where START is an earlier output of `clocks`.
+record_time() {
+  echo "$2 $(clocks)" | awk -v label="$1" '{
+    printf "%7d s %-24s CPU: %5d s busy, %5d s low priority, %5d s idle\n", $5 - $1, label, $6 - $2, $7 - $3, $8 - $4
+  }' >>"$results/times"
+}
 
 # The failures come last, because readers of a long log start at its end.
 print_summary() {
   say "slowest files"
   sort -rn "$results/files" | sed -n "1,${SLOWEST_FILES}p"
   say "stages"
-  record_time total 0
+  record_time total "$RUN_START"
   cat "$results/times"
   if [[ -s $results/failures ]]; then
     say "failures"

@@ -8,7 +8,7 @@
  *     npm test -- --tier portable         the tests for Windows and macOS: the packed file, and storage on real files
  *     npm test -- --list                  lists the files without running them
  *     npm test -- --verbose               prints a line for each test, and the slowest at the end
- *     npm test -- --workers 1             the number of processes
+ *     npm test -- --workers 1             the number of processes; by default, a spare one uses idle CPU time
  *     npm test -- --patience 10           seconds without a finished test after which a process is ended
  *     npm test -- --debug-telemetry       servers write metrics-*.log and traces-*.log, and the folder is printed
  *
@@ -24,6 +24,7 @@ import { availableParallelism, tmpdir } from "node:os";
 import { dirname, isAbsolute, join, relative, resolve, sep } from "node:path";
 import { parseArgs } from "node:util";
 
+import { untilCpuIsIdle } from "./runner/idle-cpu.ts";
 import { Progress } from "./runner/progress.ts";
 import { runFiles, type RunOptions } from "./runner/run-files.ts";
 import { emptyTally, type Tally, type TallyLine } from "./runner/tally.ts";
@@ -34,6 +35,8 @@ interface Tier {
   /** Those of them that run only if a part of their path is given. */
   readonly onlyIfNamed?: RegExp;
   readonly workers: number;
+  /** One more process starts files while the CPU is idle, from this end of the queue. */
+  readonly spare?: "front" | "back" | undefined;
   readonly filesPerProcess: number;
   /** The slowest files, which start first so that they do not delay the end. */
   readonly first: readonly string[];
@@ -61,6 +64,7 @@ const TIERS: Readonly<Record<string, Tier>> = {
     onlyIfNamed: /\.slow\./,
     // One more than there are processors, because many tests wait.
     workers: availableParallelism() + 1,
+    spare: "front",
     filesPerProcess: Infinity,
     first: ["sim/sim", "/kafkajs.", "test/cluster/", "test/access/", "test/replica/"],
     silentMsMax: 300_000,
@@ -69,8 +73,17 @@ const TIERS: Readonly<Record<string, Tier>> = {
   deep: {
     files: /\.(slow|deep)\.test\.ts$/,
     workers: availableParallelism() + 1,
+    spare: "front",
     filesPerProcess: Infinity,
-    first: ["sim/bugs/", "test/log/", "/readme.", "test/package/package", "sim/storms"],
+    first: [
+      "sim/bugs/",
+      "sim/command",
+      "sim/storms",
+      "test/log/",
+      "/readme.",
+      "test/package/package",
+      "/release.",
+    ],
     silentMsMax: 300_000,
     needsBuild: true,
   },
@@ -87,16 +100,21 @@ const TIERS: Readonly<Record<string, Tier>> = {
   system: {
     files: /\.system\.ts$/,
     workers: availableParallelism() + 1,
+    // The files at the front run for minutes, long after the idle period has ended.
+    spare: "back",
     filesPerProcess: 1,
     first: [
       "/image.",
       "/procedures.",
+      "/nodes.",
       "/package.system",
       "/kafka-tools.",
       "/runners.",
       "/console.system",
       "/upgrade",
       "/fresh-clone.",
+      "/runtimes.",
+      "/examples.",
       "/memory-kafka.",
       "/fsync.",
       "/kafka-groups.",
@@ -155,19 +173,24 @@ function byDepth(a: string, b: string): number {
 
 async function runAll(
   files: readonly string[],
-  { alone }: Tier,
-  workers: number,
+  { alone, workers, spare }: Tier,
   options: RunOptions,
 ): Promise<Tally> {
   const tally = emptyTally();
   const last = files.filter((name) => alone?.test(name) === true);
   const queue = files.filter((name) => !last.includes(name));
-  const work = async (): Promise<void> => {
-    while (queue.length > 0 && !options.signal.aborted) await runFiles(queue, tally, options);
+  const isOver = (): boolean => queue.length === 0 || options.signal.aborted;
+  const take = (): Promise<string | undefined> =>
+    Promise.resolve(isOver() ? undefined : queue.shift());
+  const takeWhenIdle = async (): Promise<string | undefined> => {
+    await untilCpuIsIdle(isOver);
+    return spare === "back" && !isOver() ? queue.pop() : await take();
   };
-  await Promise.all(Array.from({ length: Math.min(workers, files.length) }, work));
+  const takers = Array.from({ length: workers }, () => take);
+  if (spare !== undefined) takers.push(takeWhenIdle);
+  await Promise.all(takers.map((each) => runFiles(each, tally, options)));
   queue.push(...last);
-  await work();
+  await runFiles(take, tally, options);
   return tally;
 }
 
@@ -222,7 +245,6 @@ interface Arguments {
   readonly debugTelemetry: boolean;
   readonly list: boolean;
   readonly isVerbose: boolean;
-  readonly workers: number;
   readonly silentMsMax: number;
   /** The checkout whose tests are run; another one only in the runner's own test. */
   readonly root: string;
@@ -269,14 +291,13 @@ function readArguments(): Arguments {
   const patienceMs = Number(values.patience) * 1_000;
   const workers = Number(values.workers);
   return {
-    tier,
+    tier: workers > 0 ? { ...tier, workers, spare: undefined } : tier,
     selectors: positionals.length > 0 ? positionals : callersFolder(resolve(values.root)),
     excluded: values.exclude,
     debugTelemetry: values["debug-telemetry"],
     namePattern: values.name,
     list: values.list,
     isVerbose: values.verbose,
-    workers: workers > 0 ? workers : tier.workers,
     silentMsMax: patienceMs > 0 ? patienceMs : tier.silentMsMax,
     root: resolve(values.root),
   };
@@ -284,7 +305,7 @@ function readArguments(): Arguments {
 
 async function main(): Promise<number> {
   const given = readArguments();
-  const { tier, selectors, list, namePattern, workers, silentMsMax, root } = given;
+  const { tier, selectors, list, namePattern, silentMsMax, root } = given;
   const { debugTelemetry, excluded, isVerbose } = given;
   const files = findFiles(root, tier, selectors).filter(
     (name) => !excluded.some((part) => name.includes(part)),
@@ -306,7 +327,7 @@ async function main(): Promise<number> {
   const { signal } = interrupted;
   const progress = new Progress(files.length);
   const options = { namePattern, silentMsMax, root, filesPerProcess, signal, progress, isVerbose };
-  const tally = await runAll(files, tier, workers, options);
+  const tally = await runAll(files, tier, options);
   if (signal.aborted) return INTERRUPTED;
   if (tally.passed + tally.failed.length + tally.skipped.length === 0) {
     refuse(namePattern === undefined ? "no test was run" : `no test is named like ${namePattern}`);

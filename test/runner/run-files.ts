@@ -24,8 +24,11 @@ export interface RunOptions {
   readonly isVerbose: boolean;
 }
 
-/** The time limit for the start of Node and its loader on a busy machine. */
-const STARTING_MS_MAX = 60_000;
+/** Takes a file from the queue, possibly after a wait. Resolves with undefined if none is left. */
+export type TakeFile = () => Promise<string | undefined>;
+
+/** Node and its loader have at least this time to start on a busy machine. */
+const STARTING_MS_MIN = 60_000;
 
 /** Whether Node's test runner has the hook that `error-owner.ts` replaces. Node 22 loads the runner differently. */
 const HAS_HOOK = Number.parseInt(process.versions.node, 10) < 22;
@@ -37,13 +40,22 @@ function urlOf(name: string): string {
   return new URL(name, import.meta.url).href;
 }
 
-/**
- * Runs test files of the queue one after the other in one process. Prints and counts the results.
- * Resolves when the process has ended, which may be before the queue is empty.
- */
-export async function runFiles(queue: string[], tally: Tally, options: RunOptions): Promise<void> {
+/** Runs test files one after the other, until none is left. Prints and counts the results. */
+export async function runFiles(take: TakeFile, tally: Tally, options: RunOptions): Promise<void> {
+  for (let file = await take(); file !== undefined; file = await take()) {
+    await runProcess(file, take, tally, options);
+  }
+}
+
+/** Resolves when the process has ended, which may be before the queue is empty. */
+async function runProcess(
+  first: string,
+  take: TakeFile,
+  tally: Tally,
+  options: RunOptions,
+): Promise<void> {
   const child = startWorker(options);
-  const run = new Run(child, queue, tally, options);
+  const run = new Run(child, first, take, tally, options);
   const stop = (): void => killTree(child);
   options.signal.addEventListener("abort", stop);
   const how = await new Promise<string>((resolve, reject) => {
@@ -88,25 +100,35 @@ function workerEnvironment(): NodeJS.ProcessEnv {
 /** One process with its files and results. */
 class Run {
   readonly #child: ChildProcess;
-  readonly #queue: string[];
+  readonly #take: TakeFile;
   readonly #tally: Tally;
   readonly #options: RunOptions;
   #given = 0;
-  #file = "the start";
+  #file: string;
   /** Undefined while no file is running. */
   #fileStartedAtMs: number | undefined;
   #last = "the start";
   #failed = 0;
   #isHung = false;
   #isDone = false;
+  /** The process waits for its next file, so its silence is expected. */
+  #isWaiting = false;
+  #hasEnded = false;
   #watchdog: NodeJS.Timeout;
 
-  constructor(child: ChildProcess, queue: string[], tally: Tally, options: RunOptions) {
+  constructor(
+    child: ChildProcess,
+    first: string,
+    take: TakeFile,
+    tally: Tally,
+    options: RunOptions,
+  ) {
     this.#child = child;
-    this.#queue = queue;
+    this.#file = first;
+    this.#take = take;
     this.#tally = tally;
     this.#options = options;
-    this.#watchdog = setTimeout(this.#giveUp, STARTING_MS_MAX);
+    this.#watchdog = setTimeout(this.#giveUp, Math.max(STARTING_MS_MIN, options.silentMsMax));
     const lines = createInterface({ input: child.stdio[TALLY_FD] as Readable });
     lines.on("line", (text) => this.#heard(JSON.parse(text) as WorkerLine));
     // The process may end before it reads from the pipe.
@@ -118,11 +140,9 @@ class Run {
    * problem.
    */
   ended(how: string): string | undefined {
+    this.#hasEnded = true;
     clearTimeout(this.#watchdog);
     this.#endFile();
-    // Removes the file from the queue, so that a process that cannot start is not repeated for
-    // ever.
-    if (!this.#isDone && this.#given === 0) this.#file = this.#queue.shift() ?? this.#file;
     const seconds = this.#options.silentMsMax / 1_000;
     const [file, last] = [this.#file, this.#last];
     if (this.#isHung) {
@@ -140,13 +160,12 @@ class Run {
   };
 
   #heard(line: WorkerLine): void {
-    clearTimeout(this.#watchdog);
-    this.#watchdog = setTimeout(this.#giveUp, this.#options.silentMsMax);
     if (line.outcome === "ready") {
       this.#endFile();
-      this.#giveNext();
+      void this.#giveNext();
       return;
     }
+    if (!this.#isWaiting) this.#restartWatchdog();
     this.#last = `"${line.name}"`;
     if (line.outcome === "failed") this.#failed++;
     addToTally(this.#tally, line);
@@ -161,9 +180,24 @@ class Run {
     this.#fileStartedAtMs = undefined;
   }
 
-  #giveNext(): void {
-    const mayTake = this.#given < this.#options.filesPerProcess;
-    const file = mayTake ? this.#queue.shift() : undefined;
+  #restartWatchdog(): void {
+    clearTimeout(this.#watchdog);
+    this.#watchdog = setTimeout(this.#giveUp, this.#options.silentMsMax);
+  }
+
+  async #nextFile(): Promise<string | undefined> {
+    if (this.#given === 0) return this.#file;
+    return this.#given < this.#options.filesPerProcess ? await this.#take() : undefined;
+  }
+
+  async #giveNext(): Promise<void> {
+    clearTimeout(this.#watchdog);
+    this.#isWaiting = true;
+    const file = await this.#nextFile();
+    this.#isWaiting = false;
+    // `ended` has then failed the run.
+    if (this.#hasEnded) return;
+    this.#restartWatchdog();
     const answer = this.#child.stdio[FILES_FD] as Writable;
     if (file === undefined) {
       this.#isDone = true;

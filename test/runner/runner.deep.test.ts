@@ -27,7 +27,8 @@ function runnerArguments(t: TestContext, files: Readonly<Record<string, string>>
     mkdirSync(dirname(join(folder, name)), { recursive: true });
     writeFileSync(join(folder, name), `import { describe, test } from "node:test";\n${text}`);
   }
-  return ["--import", "tsx", join(root, "test", "all.ts"), "--root", folder];
+  const loader = new URL("../../scripts/typescript.mjs", import.meta.url).href;
+  return ["--import", loader, join(root, "test", "all.ts"), "--root", folder];
 }
 
 function runAll(
