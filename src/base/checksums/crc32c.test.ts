@@ -55,12 +55,13 @@ test("long input has the same result, at every length and alignment", () => {
 });
 
 test("where WebAssembly is forbidden, the table gives the result", async (t) => {
+  // Before the mock, because Node's type stripping uses WebAssembly too.
+  const again = "./fold.ts?forbidden";
+  const fresh = (await import(again)) as { Folder: typeof Folder };
   const { WebAssembly: engine } = globalThis as unknown as { WebAssembly: { Module: () => void } };
   const compile = t.mock.method(engine, "Module", function forbidden() {
     throw new Error("refused by the content security policy");
   });
-  const again = "./fold.ts?forbidden";
-  const fresh = (await import(again)) as { Folder: typeof Folder };
   t.mock.getter(Folder, "shared", () => fresh.Folder.shared);
   const bytes = noise(10_000);
   crc32c(bytes, 0, FOLD_BYTES_MIN - 1);
