@@ -22,7 +22,7 @@ const JOBS: Record<string, (fail: () => Promise<never>) => void> = {
     loop.start();
   },
   "the scrub": (fail) =>
-    Object.assign(new Scrub(options as never, segments as never, {} as never), {
+    Object.assign(new Scrub({ options, segments } as never), {
       step: fail,
     }).start(),
   "the retention of an embedded log": (fail) => {

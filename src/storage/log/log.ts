@@ -153,7 +153,7 @@ export class Log implements AsyncDisposable {
       sync,
       onFailed,
     });
-    this.#scrub = new Scrub(options, segments, repairLock);
+    this.#scrub = new Scrub({ options, segments, repairLock, tiering });
 
     // The parts for callers.
     const copied = new CommittedEntries(

@@ -13,7 +13,6 @@ import {
 } from "#base";
 import type { Entry } from "#base";
 import { durably } from "../disk/disk-errors.ts";
-import type { DiskFile } from "../disk/disk.ts";
 import type { ColdRow } from "../format/cold-list.ts";
 import { clippedToSegment, decodeSkip, indexAfter } from "../format/skip-entry.ts";
 import { encodeParts } from "../format/topic-entry.ts";
@@ -24,25 +23,18 @@ import { awaitsCopy } from "../read/awaited.ts";
 import type { BatchFinder, FoundBatch } from "../read/batch-finder.ts";
 import { changedMeanwhile, type RepairLock } from "../recovery/repair-lock.ts";
 import { lossesIn } from "../segment/damage.ts";
-import { Indexes } from "../segment/indexes.ts";
-import { PartsFile } from "../segment/parts-index.ts";
 import { EntryWriter } from "../segment/entry-writer.ts";
 import { Replacement } from "../segment/replacement.ts";
 import { cursorAfter } from "../segment/scan.ts";
-import {
-  damagedFile,
-  INDEX_FILES,
-  readReplaceable,
-  unlinkIfThere,
-  writeSide,
-} from "../segment/segment-files.ts";
+import { damagedFile, INDEX_FILES, unlinkIfThere, writeSide } from "../segment/segment-files.ts";
 import { headOnly, Segment } from "../segment/segment.ts";
+import { readStoredIndexes } from "../segment/stored-indexes.ts";
 import { entryWithoutErased, keeping } from "../topics/erasures.ts";
 import type { Partition } from "../topics/topic-table.ts";
 import { type Block, blocksOf, skipAt } from "./blocks.ts";
 import type { Fetcher } from "./fetcher.ts";
 import { isInternal, KeptFile, originOf, writeKept } from "./kept-file.ts";
-import { linkTo, type LogDirectory, unlessUnreadable, writeColdList } from "./list-file.ts";
+import { linkTo, type LogDirectory, writeColdList } from "./list-file.ts";
 import { writeNewest } from "./newest-file.ts";
 import { behindArchive } from "./reads.ts";
 import type { ColdSource } from "./source.ts";
@@ -195,8 +187,10 @@ export class Moves {
       const checked = await file.check(segment.end);
       if (checked === undefined) throw behindArchive();
       await install(async () => {
-        if ((checked.indexes.parts?.aborted.needs ?? 0) > 0)
-          await markAsFollowingSparse(options, segments.after(cold) as Segment, this);
+        const next = segments.after(cold) as Segment;
+        const hasSkips = (checked.indexes.parts?.aborted.needs ?? 0) > 0;
+        if (hasSkips && !(await markAsFollowingSparse(options, next, this)))
+          throw damagedFile(next.path("side"), "is damaged");
         if (side !== undefined) {
           await writeSide(disk, segment.path("side"), side);
           await durably(disk.syncDirectory(directory));
@@ -405,32 +399,22 @@ async function secureIndexes(
   featureLevel: number,
 ): Promise<Pick<ColdRow, "indexBytes" | "termRuns"> | undefined> {
   const { head, sizeBytes } = segment;
-  const index = await readReplaceable(disk, segment.path("index"));
-  const time = await readReplaceable(disk, segment.path("time"));
-  const indexes = Indexes.decode({ index, time }, head.previousTerm, sizeBytes);
-  if (indexes === undefined) return undefined;
+  const hasParts = featureLevel >= TOPICS_LEVEL;
+  const stored = await readStoredIndexes(disk, segment, { head, sizeBytes, hasParts });
+  if ("damagedFile" in stored || stored.lacksEntries) return undefined;
   let indexBytes = 0;
   for (const extension of [...INDEX_FILES, "side"] as const) {
-    if (extension === "parts" && featureLevel < TOPICS_LEVEL) continue;
+    if (extension === "parts" && !hasParts) continue;
     const file = await disk.open(segment.path(extension), "write").catch(() => undefined);
     if (file === undefined) return undefined;
     try {
-      const isWhole =
-        extension !== "parts" || (await hasAllParts(file, sizeBytes).catch(unlessUnreadable));
-      if (isWhole !== true) return undefined;
       if (extension !== "side") await durably(file.sync());
       indexBytes += await file.size();
     } finally {
       await file.close();
     }
   }
-  return { indexBytes, termRuns: indexes.offsets.termRuns() };
-}
-
-async function hasAllParts(file: DiskFile, segmentBytes: number): Promise<boolean> {
-  const parts = await PartsFile.open(file, segmentBytes);
-  if ((await parts?.allRows(file)) === undefined) return false;
-  return (await parts?.aborted(file))?.lastDamagedIndex === 0;
+  return { indexBytes, termRuns: stored.termRuns };
 }
 
 function intact<T>(segment: Segment, fromSide: T | undefined): T {

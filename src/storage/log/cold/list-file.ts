@@ -1,22 +1,29 @@
 /** Reads and writes `cold.list`, which names the cold segments. `format/cold-list.ts` has its bytes. */
 import { join } from "node:path";
-import { LAST_COPY_ADVICE } from "#base";
-import { durably, isIoError } from "../disk/disk-errors.ts";
+import { equalBytes, LAST_COPY_ADVICE, TOPICS_LEVEL } from "#base";
+import type { Observer, ProglogError } from "#base";
+import { durably, isDiskFull, isIoError } from "../disk/disk-errors.ts";
 import { decodeColdList, encodeColdList } from "../format/cold-list.ts";
 import type { ColdList, ColdRow } from "../format/cold-list.ts";
+import { decodeSideHead, type SideHead } from "../format/side-file.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
+import { indexedBytesOf } from "../segment/indexes.ts";
+import type { ChainLink } from "../segment/open.ts";
 import {
   COLD_FILE,
   COLD_FILES,
   damagedFile,
   readHead,
+  readReplaceable,
   removeSegmentFiles,
+  segmentFileIndex,
   segmentPath,
   unlinkIfThere,
   writeWhole,
 } from "../segment/segment-files.ts";
-import type { FoundFiles, FoundSegment } from "../segment/segment-files.ts";
+import type { FoundFiles, FoundSegment, SegmentExtension } from "../segment/segment-files.ts";
+import { readStoredIndexes } from "../segment/stored-indexes.ts";
 
 export type LogDirectory = Pick<ResolvedLogOptions, "disk" | "directory">;
 
@@ -36,9 +43,12 @@ export async function writeColdList(
   await durably(disk.syncDirectory(directory));
 }
 
-async function readColdList({ disk, directory }: LogDirectory): Promise<ColdList> {
-  const path = join(directory, COLD_FILE);
-  const file = await disk.open(path, "read");
+/** The first intact half of the file; undefined if it has none, or is missing. */
+async function readColdList({ disk, directory }: LogDirectory): Promise<ColdList | undefined> {
+  const file = await disk.open(join(directory, COLD_FILE), "read").catch((error: unknown) => {
+    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
+  });
+  if (file === undefined) return undefined;
   try {
     const half = new Uint8Array(Math.min((await file.size()) >>> 1, limits.sideFileBytesMax));
     for (const position of [0, half.length]) {
@@ -46,13 +56,70 @@ async function readColdList({ disk, directory }: LogDirectory): Promise<ColdList
       const list = decodeColdList(half);
       if (list !== undefined) return list;
     }
+    return undefined;
   } finally {
     await file.close();
   }
-  throw damagedFile(
-    path,
+}
+
+/** Whether the file exists, and both halves are intact. */
+export async function isListIntact({ disk, directory }: LogDirectory): Promise<boolean> {
+  const bytes = await readReplaceable(disk, join(directory, COLD_FILE));
+  if (bytes === undefined) return false;
+  const half = bytes.subarray(0, bytes.length >>> 1);
+  return equalBytes(half, bytes.subarray(half.length)) && decodeColdList(half) !== undefined;
+}
+
+function damagedList(directory: string): ProglogError {
+  return damagedFile(
+    join(directory, COLD_FILE),
     `is damaged: replace this server, or restore it from the archive. ${LAST_COPY_ADVICE}`,
   );
+}
+
+/**
+ * The rows of a lost list, from the `.side` and index files of segments without a `.log` file. It ends at the newest
+ * one that has a `.kept` or `.newest` file. That proves an eviction, and so that all entries up to there are committed.
+ * A later segment without a `.log` file may have lost it, and must not count as committed.
+ */
+async function rebuildRows(where: LogDirectory, files: FoundFiles): Promise<ColdRow[]> {
+  const local = new Set(files.firstIndexes);
+  const having = (extensions: readonly SegmentExtension[]): number[] =>
+    files.names
+      .filter((name) => extensions.some((extension) => name.endsWith(`.${extension}`)))
+      .flatMap((name) => segmentFileIndex(name) ?? [])
+      .filter((firstIndex) => !local.has(firstIndex))
+      .sort((a, b) => a - b);
+  const lastCold = having(COLD_FILES).at(-1) ?? 0;
+  const rows: ColdRow[] = [];
+  // An interrupted deletion leaves some files of a segment. If the log needs one without a row, the start fails.
+  for (const firstIndex of having(["side"]).filter((each) => each <= lastCold)) {
+    const row = await rebuildRow(where, firstIndex);
+    if (row !== undefined) rows.push(row);
+  }
+  return rows;
+}
+
+async function rebuildRow(
+  { disk, directory }: LogDirectory,
+  firstIndex: number,
+): Promise<ColdRow | undefined> {
+  const path = (extension: SegmentExtension): string =>
+    segmentPath(directory, firstIndex, extension);
+  const side = await readReplaceable(disk, path("side"));
+  const index = await readReplaceable(disk, path("index"));
+  const head = side && decodeSideHead(side);
+  if (side === undefined || index === undefined || head?.firstIndex !== firstIndex)
+    return undefined;
+  const sizeBytes = indexedBytesOf(index);
+  const hasParts = head.featureLevel >= TOPICS_LEVEL;
+  const stored = await readStoredIndexes(disk, { path }, { head, sizeBytes, hasParts });
+  if ("damagedFile" in stored) return undefined;
+  // As after a join (`join-segments.ts`): `Tiering` finds out whether the segment needs a `.kept` file.
+  const sizes = stored.lacksEntries
+    ? { indexBytes: 0, keptBytes: 0 }
+    : { indexBytes: stored.bytes + side.length, keptBytes: 1 };
+  return { head, sizeBytes, ...sizes, termRuns: stored.termRuns };
 }
 
 /** For `catch`: a file that the disk cannot read counts as damaged. */
@@ -62,7 +129,7 @@ export function unlessUnreadable(error: unknown): undefined {
 }
 
 /**
- * For a start: the rows of the list that are cold segments. The list is written before an eviction,
+ * For a start: the rows of the list that are cold segments. A lost list is rebuilt in memory. The list is written before an eviction,
  * and after the other changes, so it can have three kinds of rows that are not:
  *
  * - A row whose segment has a `.log` file, after an interrupted eviction or fetch back.
@@ -73,21 +140,68 @@ export async function findCold(where: LogDirectory, files: FoundFiles): Promise<
   const local = new Set(files.firstIndexes);
   const [firstLocal = 0] = files.firstIndexes;
   const lastLocal = files.firstIndexes.at(-1) ?? 0;
+  const hasList = files.names.includes(COLD_FILE);
+  const list = hasList ? await readColdList(where) : undefined;
+  const rows = list?.rows ?? (await rebuildRows(where, files));
+  if (hasList && list === undefined && rows.length === 0) throw damagedList(where.directory);
+  const names = new Set(files.names);
+  const isUnlisted = list === undefined;
   const found: FoundSegment[] = [];
-  for (const cold of (await readColdList(where)).rows) {
+  for (const cold of rows) {
     let { head } = cold;
     const { firstIndex } = head;
     if (local.has(firstIndex) || firstIndex > lastLocal) continue;
     if (found.length === 0 && firstIndex < firstLocal) {
-      if (!files.names.includes(segmentPath("", firstIndex, "side"))) continue;
+      if (!names.has(segmentPath("", firstIndex, "side"))) continue;
       // A truncation clears the first segment's link to its deleted predecessor. It does so in the
       // `.side` file only, so that file is newer than the row.
       const path = segmentPath(where.directory, firstIndex, "side");
       head = (await readHead(where.disk, path).catch(unlessUnreadable)) ?? head;
     }
-    found.push({ firstIndex, head, guessed: false, fileBytes: cold.sizeBytes, cold });
+    found.push({ firstIndex, head, guessed: false, fileBytes: cold.sizeBytes, cold, isUnlisted });
   }
   return found;
+}
+
+/**
+ * The cold segments between the log start and `first`. `findCold` takes them for deleted if their `.side` files are
+ * missing, because the log start is known only after the active segment was read.
+ */
+export async function findColdFront(
+  where: LogDirectory,
+  first: SideHead,
+  logStartIndex: number,
+): Promise<ChainLink[]> {
+  const front: ChainLink[] = [];
+  let next = first;
+  for (const cold of [...((await readColdList(where))?.rows ?? [])].reverse()) {
+    const { head, sizeBytes: fileBytes } = cold;
+    const { firstIndex } = head;
+    if (next.firstIndex <= logStartIndex || firstIndex !== next.previousFirstIndex) continue;
+    front.unshift({ firstIndex, head, guessed: false, fileBytes, cold });
+    next = head;
+  }
+  return front;
+}
+
+/** Stores a list that `findCold` has rebuilt. Call this when the start has accepted its segments. */
+export async function storeRebuiltList(
+  options: LogDirectory & Pick<ResolvedLogOptions, "observer">,
+  chain: readonly ChainLink[],
+): Promise<void> {
+  if (!chain.some(({ isUnlisted }) => isUnlisted === true)) return;
+  reportDamage(options.observer, join(options.directory, COLD_FILE));
+  const rows = chain.flatMap(({ cold }) => cold ?? []);
+  await writeColdList(options, { installIndex: 0, rows }).catch((error: unknown) => {
+    // The server must start to free space. `Tiering` writes the list later.
+    if (!isDiskFull(error)) throw error;
+  });
+}
+
+/** For the list, and for the indexes of cold segments. They were fsynced, so the disk has changed them. */
+export function reportDamage(observer: Observer, file: string): void {
+  observer.count("log_scrub_damaged_ranges_total");
+  observer.log("error", "log.cold-file-damaged", { file });
 }
 
 /**
@@ -97,6 +211,7 @@ export async function findCold(where: LogDirectory, files: FoundFiles): Promise<
  */
 export async function removeCold(where: LogDirectory, installIndex: number): Promise<boolean> {
   const list = await readColdList(where);
+  if (list === undefined) throw damagedList(where.directory);
   if (list.installIndex === installIndex) return false;
   for (const { head } of list.rows) {
     await removeSegmentFiles(where.disk, where.directory, head.firstIndex);

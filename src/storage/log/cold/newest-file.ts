@@ -98,17 +98,27 @@ function newestIn(batch: Uint8Array, records: Uint8Array | undefined): number {
   return Math.min(newestMs, UNKNOWN);
 }
 
+/** A missing file is not damage: a server that has joined from the archive has none. */
+export async function hasDamagedNewest(disk: Disk, segment: Segment): Promise<boolean> {
+  const bytes = await readReplaceable(disk, segment.path("newest"));
+  return bytes !== undefined && !isIntact(bytes);
+}
+
+function isIntact(bytes: Uint8Array): boolean {
+  const end = bytes.length - 4;
+  return end % ROW_BYTES === 0 && getU32(bytes, end) === crc32(bytes.subarray(0, end));
+}
+
 /** The spans of a partition, in order; none if the file is missing or damaged. */
 export async function readNewest(
   disk: Disk,
   segment: Segment,
   id?: PartitionId,
 ): Promise<ColdSpan[]> {
-  const bytes = (await readReplaceable(disk, segment.path("newest"))) ?? new Uint8Array(0);
-  const end = bytes.length - 4;
-  if (end % ROW_BYTES !== 0 || getU32(bytes, end) !== crc32(bytes.subarray(0, end))) return [];
+  const bytes = await readReplaceable(disk, segment.path("newest"));
+  if (bytes === undefined || !isIntact(bytes)) return [];
   const spans: ColdSpan[] = [];
-  for (let at = 0; at < end; at += ROW_BYTES) {
+  for (let at = 0; at < bytes.length - 4; at += ROW_BYTES) {
     if (getU64(bytes, at) !== id?.topicId || getU32(bytes, at + 8) !== id.partition) continue;
     const [from, to, ms] = [getU64(bytes, at + 12), getU64(bytes, at + 20), getU64(bytes, at + 28)];
     spans.push({ from, to, newestMs: ms < UNKNOWN ? ms : Infinity });

@@ -584,7 +584,8 @@ test("damage to the list, an index or a .kept file loses nothing", async () => {
     assert.deepEqual(await contentOf(again), content, end);
   }
   disk.medium.remove(`${DIRECTORY}/cold.list`);
-  await assert.rejects(open(disk), { code: "DATA_LOSS" });
+  disk.medium.remove(filesOf(disk, ".index")[1] as string);
+  await assert.rejects(open(disk), { code: "DATA_LOSS" }, "no row can be rebuilt without an index");
 });
 
 test("after a crash at each step of an eviction, the segment is whole or cold", async () => {

@@ -17,7 +17,7 @@
  *                 └─────► replaced ◄───────┘ a merge, whose result is a new local segment
  *
  * A read of a cold segment *fetches* entries into memory, and changes no file (`reads.ts`). A
- * segment is *fetched back* to the disk only if `localBytes` is 0, if it cannot be read while cold
+ * segment is *fetched back* to the disk only if `localBytes` is 0, if one of its local files is damaged
  * (`Segment.needsFile`), or if the archive has lost entries of it that another replica still has
  * (`lost-segments.ts`). If some entries are nowhere, the rest is *salvaged* as a sparse segment (`salvage.ts`):
  * at once if no live record is lost, and otherwise when an operator gives them up.
@@ -94,7 +94,7 @@
  * - The rename to `.merge`: the start completes the merge first, and installs the list without them.
  *
  * Retention
- * - The deletion of `.side`, which comes first: the segment is gone, and its row is ignored.
+ * - The deletion of `.side`, which comes first: the segment is gone, and its row is ignored because it is before the log start.
  *
  * Join (`join-segments.ts`)
  * - Indexes or the list: the log is still empty, and they are deleted.
@@ -304,6 +304,11 @@ export class Tiering {
     return this.#moves.listWithout(merged, next);
   }
 
+  /** Lets the job `fetch` write `cold.list` again. */
+  saveListSoon(): void {
+    this.#isListStale = true;
+  }
+
   /** See `Salvager.needsLevel`. */
   get needsSparseLevel(): boolean {
     return this.#salvager.needsLevel;
@@ -446,6 +451,7 @@ export class Tiering {
       segments.forIndex(each.firstIndex) === each &&
       each.end.index <= Math.min(committed.index, appender.commitIndex) &&
       lossesIn(each).length === 0 &&
+      each.sideFault !== "damaged" &&
       this.#mayMove(each);
     for (const segment of segments.all.slice(0, -limits.unevictedSegmentsMin).filter(isEvictable)) {
       if (!(await unlessAborted(source.covers(segment.start, segment.end), this.#stop.signal)))
@@ -508,6 +514,8 @@ export class Tiering {
     const isOff = this.#localBytes === 0;
     await this.#copyLost(source);
     if (await this.#salvager.step((each) => this.#mayFetch(each))) return true;
+    // `SelfRepair` rebuilds the `.side` files of local segments.
+    for (const each of segments.all) each.needsFile ||= each.isCold && each.sideFault === "damaged";
     const stale = segments.all.findLast(
       (each) => each.kept?.isCurrent(committed.table) === false && this.#mayMove(each),
     );

@@ -1,6 +1,6 @@
 /**
  * `cold.list` names the segments whose entries are only in the archive. It has all that a start needs to
- * know about them, so a start opens none of their files. Nothing can rebuild it, so it has its content twice:
+ * know about them, so a start opens none of their files. A rebuild reads all their indexes, so it has its content twice:
  *
  *     CRC-32 u32 of the rest · install index u64 · rows
  *     row: head of the `.side` file · size u64 · index bytes u64 · kept bytes u64 · term runs u32 ·

@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { NO_MEMBERS, ProglogError, SPARSE_LEVEL } from "#base";
 import type { Observer } from "#base";
-import { findCold } from "../cold/list-file.ts";
+import { findCold, findColdFront, storeRebuiltList } from "../cold/list-file.ts";
 import { durably } from "../disk/disk-errors.ts";
 import type { Hole } from "../disk/file-window.ts";
 import type { Control } from "../format/control-entries.ts";
@@ -137,6 +137,9 @@ async function recoverFrom(
     configuration,
     loseTail: (hole) => loseTail(stateFile, hole),
   });
+  const [first] = chain as [ChainLink];
+  if (isFrontMissing(first, active))
+    chain.unshift(...(await findColdFront(options, first.head, active.control.logStart.index)));
   if (isFrontMissing(chain[0] as ChainLink, active)) {
     await active.file.close();
     const { firstIndex, previousFirstIndex } = (chain[0] as ChainLink).head;
@@ -149,6 +152,7 @@ async function recoverFrom(
   const afterCold = chain.find(({ firstIndex }) => firstIndex > (cold.at(-1) ?? Infinity));
   // A killed process may have renamed a fetched file without making that durable.
   if (found.names.includes(COLD_FILE)) await durably(disk.syncDirectory(directory));
+  await storeRebuiltList(options, chain);
   await sweep(disk, directory, {
     cold: new Set(cold),
     firstIndexes: chain.map((each) => each.firstIndex),
@@ -232,10 +236,8 @@ async function findChain(
   const { disk, directory } = options;
   const found: FoundSegment[] = [];
   for (const first of files.firstIndexes) found.push(await findSegment(disk, directory, first));
-  if (files.names.includes(COLD_FILE)) {
-    for (const cold of await findCold(options, files)) found.push(cold);
-    found.sort((a, b) => a.firstIndex - b.firstIndex);
-  }
+  for (const cold of await findCold(options, files)) found.push(cold);
+  found.sort((a, b) => a.firstIndex - b.firstIndex);
   while (await dropUnbornSegment(options, found));
   const last = found[found.length - 1];
   if (mark !== undefined && mark.index > 0 && mark.segment > (last?.firstIndex ?? 0)) {

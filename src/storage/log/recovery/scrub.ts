@@ -10,6 +10,7 @@ import { rewriteFences } from "../segment/damage.ts";
 import type { Cursor, DamagedRange, ScanResult } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
+import { type IndexScrubDeps, scrubColdList, scrubIndexes } from "./index-scrub.ts";
 import { changedMeanwhile, type RepairLock } from "./repair-lock.ts";
 import { SegmentReplaced } from "../segment/replaced.ts";
 
@@ -24,9 +25,10 @@ interface Progress {
 
 /**
  * Continuously reads the sealed segments at a limited rate, so that damage is found while other
- * replicas still have the data. It reads all `.side` files too. Damaged fences are rewritten immediately.
+ * replicas still have the data. It checks their other files too. Damaged fences are rewritten immediately.
  */
 export class Scrub {
+  readonly #deps: IndexScrubDeps;
   readonly #options: ResolvedLogOptions;
   readonly #segments: SegmentList;
   readonly #repairLock: RepairLock;
@@ -43,7 +45,8 @@ export class Scrub {
   /** Kept only during a round. */
   #chunks: Chunks | undefined;
 
-  constructor(options: ResolvedLogOptions, segments: SegmentList, repairLock: RepairLock) {
+  constructor(deps: IndexScrubDeps) {
+    const { options, segments, repairLock } = (this.#deps = deps);
     this.#options = options;
     this.#segments = segments;
     this.#repairLock = repairLock;
@@ -96,11 +99,16 @@ export class Scrub {
     const segment = segments.forIndex(this.#sideIndex) ?? segments.first;
     const isLast = segment === segments.active;
     this.#sideIndex = isLast ? 0 : segment.end.index;
-    const side = await segment.readSide().catch((error: unknown) => {
+    let bytes = 0;
+    try {
+      bytes += (await segment.readSide())?.state.length ?? 0;
+      if (isLast) await scrubColdList(this.#deps);
+      else bytes += await scrubIndexes(this.#deps, segment);
+    } catch (error) {
+      // A merge or a truncation came first, or the disk has failed for a moment. The next round checks again.
       if (error instanceof AssertionError) throw error;
-      return undefined;
-    });
-    const readMs = (1_000 * (side?.state.length ?? 0)) / this.#options.scrubBytesPerSecond;
+    }
+    const readMs = (1_000 * bytes) / this.#options.scrubBytesPerSecond;
     return isLast ? limits.scrubPauseMs : Math.max(limits.scrubStepMs, readMs);
   }
 

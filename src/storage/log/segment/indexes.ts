@@ -527,6 +527,11 @@ export async function writePieces(
   }
 }
 
+/** The length of the segment to which a `.index` file belongs, unverified; 0 if the file is too short. */
+export function indexedBytesOf(index: Uint8Array): number {
+  return index.length < TRAILER_BYTES ? 0 : getU64(index, index.length - TRAILER_BYTES);
+}
+
 /**
  * The end of the rows; undefined if the file is damaged or belongs to a segment of another length.
  */

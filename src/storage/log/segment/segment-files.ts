@@ -52,6 +52,8 @@ export interface FoundSegment {
   readonly guessed: boolean;
   readonly fileBytes: number;
   readonly cold?: ColdRow;
+  /** Whether `cold` was rebuilt, because `cold.list` is lost. */
+  readonly isUnlisted?: boolean;
 }
 
 export interface FoundFiles {

@@ -51,7 +51,7 @@ export class Segment {
   /** Set while only the archive has its entries. No read inside `reading` sees `isCold` change. */
   cold: ColdRow | undefined;
   kept: KeptFile | undefined;
-  /** Whether it is cold, and a read cannot succeed until it is fetched back. */
+  /** Whether it is cold, and must be fetched back for a read or for the repair of its other files. */
   needsFile: boolean;
   /** Whether a read has got its entries from a sparse pack, although its own indexes may have no skip. */
   hasSparsePack: boolean = false;
