@@ -1,0 +1,53 @@
+/** The damage matrix: each kind of file of each kind of segment, with each kind of damage, on one server and on three. */
+import { describe, test } from "node:test";
+import { Cell, type Damage, type Finder, type Harm } from "./cell.ts";
+import { type History, historyOf, type Place } from "./history.ts";
+
+const HARMS: readonly Harm[] = ["a flipped bit", "truncated", "missing"];
+const SIDE_HARMS: readonly Harm[] = ["a flipped bit in its head", ...HARMS];
+const INDEXES = ["index", "time", "parts"] as const;
+
+function cross(
+  files: readonly Damage["file"][],
+  places: readonly Place[],
+  harms: readonly Harm[] = HARMS,
+): Damage[] {
+  return files.flatMap((file) =>
+    places.flatMap((place) => harms.map((harm) => ({ file, place, harm }))),
+  );
+}
+
+const LOCAL: readonly Damage[] = [
+  ...cross(["log"], ["first", "before a sparse one", "sparse", "plain"]),
+  ...cross(["log"], ["first", "plain"], ["a flipped bit in a deleted record"]),
+  ...cross(INDEXES, ["sparse", "plain"]),
+  ...cross(["side"], ["first", "sparse", "after a sparse one", "plain", "active"], SIDE_HARMS),
+];
+
+const TIERED: readonly Damage[] = [
+  ...cross(["log"], ["last closed"]),
+  ...cross([...INDEXES, "kept", "newest"], ["sparse", "plain"]),
+  ...cross(["side"], ["first", "sparse", "after a sparse one", "plain", "last closed"], SIDE_HARMS),
+  ...cross(["cold.list"], ["plain"]),
+];
+
+const FINDERS: readonly Finder[] = ["readers", "scrub"];
+
+for (const servers of [1, 3] as const) {
+  for (const isTiered of [false, true]) {
+    const shape = `${servers === 1 ? "one server" : "three servers"}, ${isTiered ? "tiered" : "local"}`;
+    describe("the damage matrix", () => {
+      let built: Promise<History> | undefined;
+      const history = (): Promise<History> => (built ??= historyOf({ servers, isTiered }));
+      test(`${shape}: no damage`, async () => new Cell(await history()).run("readers"));
+      for (const damage of isTiered ? TIERED : LOCAL) {
+        const { file, place, harm } = damage;
+        const name = file === "cold.list" ? file : `.${file} (${place})`;
+        for (const finder of FINDERS) {
+          test(`${shape}: ${name}, ${harm}, found by ${finder}`, async () =>
+            new Cell(await history(), damage).run(finder));
+        }
+      }
+    });
+  }
+}
