@@ -1,8 +1,8 @@
 import { totalmem } from "node:os";
-import { getHeapStatistics } from "node:v8";
 import { heldEntries, Quota, UsageBySubject } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
+import { usableHeapBytes } from "./heap-size.ts";
 
 /** The reason for closing a connection, as it is logged. */
 const REASON = "the memory held for callers exceeds the limit, and this connection holds the most";
@@ -306,7 +306,7 @@ export function processMeter(): Meter {
 /** The memory limit of a container may be lower than the memory of the machine. */
 function processMemory(): { readonly memory: number; readonly heap: number } {
   const memory = Math.min(process.constrainedMemory() || Infinity, totalmem());
-  return { memory, heap: getHeapStatistics().heap_size_limit };
+  return { memory, heap: usableHeapBytes(memory) };
 }
 
 function growthBytesMax(memory: number, heap: number): number {
