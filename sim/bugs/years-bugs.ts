@@ -11,15 +11,15 @@ export const YEARS_BUGS: readonly Mistake[] = [
   {
     name: "merge-uses-uncommitted-removal",
     file: MERGE,
-    find: "inputs: readonly Segment[]) {",
+    find: "this.#isRepair = isRepair;",
     replace:
-      "inputs: readonly Segment[]) { deps = { ...deps, committed: { index: deps.committed.index, table: deps.appended.topics } };",
+      "this.#isRepair = isRepair; deps = { ...deps, committed: { index: deps.committed.index, table: deps.appended.topics } };",
     why: "a merge drops records whose removal is truncated later",
   },
   {
     name: "merge-ignores-hold",
     file: "src/storage/log/sparse/merger.ts",
-    find: "end <= hold.firstHeld()",
+    find: "!isHeld()",
     replace: "true",
     why: "a merge drops records that the archive does not have yet",
   },
