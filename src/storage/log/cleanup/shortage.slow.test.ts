@@ -11,6 +11,7 @@ import * as limits from "../limits.ts";
 import type { Log } from "../log.ts";
 import { commit, produce, put, valuesOf } from "../testing/tiered-log.ts";
 import type { Partition } from "../topics/topic-table.ts";
+import type { ReclaimOutlook } from "./shortage.ts";
 
 const KiB = 1024;
 const TOPICS = ["a", "b", "c", "d", "e"];
@@ -120,15 +121,15 @@ for (const [how, level] of [
   test(`if ${how} do not fit, the log names the missing bytes, which are enough`, async () => {
     const rig = await Rig.with(level, 2_048 * KiB);
     const { retention, space } = rig.log;
+    const outlook = (): ReclaimOutlook | undefined => retention.reclaim.outlook;
     await rig.fill(13, Object.fromEntries(TOPICS.map((name) => [name, 100_000])));
     await rig.leaveFree(100 * KiB);
     await rig.run();
-    assert.equal(retention.reclaim.outlook?.bytes, 0);
+    assert.equal(outlook()?.bytes, 0);
     await rig.delete("a");
-    const isOutdated = retention.reclaim.outlook === undefined;
-    assert.ok(isOutdated, "the search before the deletion no longer counts");
+    assert.equal(outlook(), undefined, "the search before the deletion no longer counts");
     await rig.run();
-    const { bytes, obstacle, missingBytes = 0 } = retention.reclaim.outlook ?? assert.fail();
+    const { bytes, obstacle, missingBytes = 0 } = outlook() ?? assert.fail();
     assert.deepEqual([obstacle, space.isFull], ["no-room", true]);
     assert.ok(bytes > 1_000_000, `${bytes} bytes are deleted`);
 
