@@ -51,6 +51,8 @@ export async function scrubIndexes(deps: IndexScrubDeps, segment: Segment): Prom
     // `.newest` and the indexes of local segments are not fsynced, so a power failure can damage them on a sound disk.
     if (isDamaged) reportDamage(observer, stored.damagedFile);
     const { kept } = segment;
+    // An open descriptor would hide that the file was deleted.
+    await options.files.forget(segment.path("kept"));
     kept?.checkAgain();
     await kept?.load();
     return (segment.cold?.indexBytes ?? 0) + (kept?.sizeBytes ?? 0);

@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { NO_MEMBERS, ProglogError, SPARSE_LEVEL } from "#base";
+import { hasCode, NO_MEMBERS, ProglogError, SPARSE_LEVEL } from "#base";
 import type { Observer } from "#base";
 import { findCold, findColdFront, storeRebuiltList } from "../cold/list-file.ts";
 import { durably } from "../disk/disk-errors.ts";
@@ -10,6 +10,7 @@ import { markerAt, type SideHead } from "../format/side-file.ts";
 import { StateFile, syncedMarkAt } from "../format/state-file.ts";
 import type { HardState, SyncedMark } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
+import { isShared } from "../segment/damage.ts";
 import type { Active, ChainLink } from "../segment/open.ts";
 import { openActive, sealedSegments, unreadableSide } from "../segment/open.ts";
 import type { Cursor } from "../segment/scan.ts";
@@ -27,7 +28,7 @@ import {
 } from "../segment/segment-files.ts";
 import type { FoundFiles, FoundSegment, SegmentExtension } from "../segment/segment-files.ts";
 import { createSegment, type Segment } from "../segment/segment.ts";
-import { finishCut, finishInstall } from "./truncation-steps.ts";
+import { finishCut, finishInstall, forgetPredecessor } from "./truncation-steps.ts";
 import { finishInstallation, interruptedIn } from "../sparse/install.ts";
 import { provenCommitIndex } from "./history.ts";
 
@@ -172,6 +173,8 @@ async function recoverFrom(
   for (const [at, segment] of sealed.entries())
     if (chain[at]?.fileBytes === 0 && !segment.isCold)
       segment.noteDamage((await segment.scan({})).damage);
+  if (!isShared(configuration, options))
+    await acceptFront(options, sealed[0] ?? active.segment, active);
   const known = Math.max(active.commitIndex, (afterCold?.firstIndex ?? 0) - 1);
   const maySkip =
     active.control.featureLevel >= SPARSE_LEVEL || sealed.some(({ head }) => head.followsSparse);
@@ -271,6 +274,22 @@ function precedes({ firstIndex, previousFirstIndex }: SideHead, next: SideHead):
 function isFrontMissing({ head, guessed }: ChainLink, { control, damage }: Active): boolean {
   if (guessed || head.previousFirstIndex === 0 || damage.length > 0) return false;
   return head.firstIndex > control.logStart.index;
+}
+
+/**
+ * A sole voter may have lost the entry with its log start for good. Once the damaged segment is sealed, a start no
+ * longer sees that damage, and would take the deleted segments for missing ones.
+ */
+async function acceptFront(
+  options: ResolvedLogOptions,
+  first: Segment,
+  { control, damage }: Active,
+): Promise<void> {
+  if (damage.length === 0 || first.firstIndex <= control.logStart.index) return;
+  await forgetPredecessor(options, first).catch((error: unknown) => {
+    // A server with a full disk must start, so that space can be freed.
+    if (!hasCode(error, "RESOURCE_EXHAUSTED")) throw error;
+  });
 }
 
 /**
