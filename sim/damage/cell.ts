@@ -1,4 +1,4 @@
-/** One cell of the damage matrix: it damages one file of a stopped server, and then uses the cluster. */
+/** One cell of the damage matrix: it damages one file of a server, and then uses the cluster. */
 import assert from "node:assert/strict";
 import {
   decodeBatch,
@@ -20,6 +20,8 @@ import type { History, Place, Written } from "./history.ts";
 import { DIRECTORY, type Server, Site } from "./site.ts";
 
 const CELL_MS_MAX = 600_000;
+/** The work that follows a start has ended by then, and the scrub has not reached the small files. */
+const START_MS = 5_000;
 const SIDE_HEAD_BYTES = 144;
 const COLD_FILE = "cold.list";
 const READ_BYTES = 1 << 20;
@@ -40,8 +42,8 @@ export interface Damage {
   readonly place: Place;
   readonly file: Extension | typeof COLD_FILE;
   readonly harm: Harm;
-  /** Whether the server was killed. Its next start then computes its state from the active segment. */
-  readonly isAfterCrash?: boolean;
+  /** Default: after a graceful shutdown. */
+  readonly when?: "after a crash" | "while running";
 }
 
 /** What finds the damage: clients that read at once, or the checks in the background. */
@@ -63,7 +65,7 @@ export class Cell {
 
   constructor(history: History, damage?: Damage) {
     this.#history = history;
-    this.#site = new Site(damage?.isAfterCrash === true ? history.afterCrash : history.snapshot);
+    this.#site = new Site(damage?.when === "after a crash" ? history.afterCrash : history.snapshot);
     this.#damage = damage;
   }
 
@@ -72,8 +74,13 @@ export class Cell {
     const read = (): Promise<void> => this.#readAt(site.first);
     const settle = (): Promise<void> => this.#untilRepairedOrNamed();
     return site.play(async () => {
-      if (this.#damage !== undefined) this.#inflict(this.#damage);
+      const damage = this.#damage;
+      if (damage !== undefined && damage.when !== "while running") this.#inflict(damage);
       await this.#step("start", () => site.startAll());
+      if (damage?.when === "while running") {
+        await site.sleep(START_MS);
+        this.#inflict(damage);
+      }
       if (finder === "readers") await this.#step("first read", read);
       await this.#step("repair", settle);
       await this.#step("read", read);

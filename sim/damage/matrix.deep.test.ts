@@ -29,9 +29,25 @@ const TIERED: readonly Damage[] = [
   ...cross([...INDEXES, "kept", "newest"], ["sparse", "plain"]),
   ...cross(["side"], ["first", "sparse", "after a sparse one", "plain", "last closed"], SIDE_HARMS),
   ...cross(["cold.list"], ["plain"]),
+  // Each start checks or rewrites these two.
+  ...cross(["cold.list", "kept"], ["plain"]).map(at("while running")),
 ];
 
-const FINDERS: readonly Finder[] = ["readers", "scrub"];
+const ACTIVE: readonly Damage[] = [
+  ...cross(["log", ...INDEXES], ["active"]),
+  ...cross(["log"], ["active"]).map(at("after a crash")),
+  ...cross(["side"], ["active"], SIDE_HARMS).map(at("after a crash")),
+];
+
+function at(when: NonNullable<Damage["when"]>): (damage: Damage) => Damage {
+  return (damage) => ({ ...damage, when });
+}
+
+function findersOf(damage: Damage): Finder[] {
+  if (damage.when === "while running") return ["scrub"];
+  // The scrub checks the entries and indexes of a segment only after it is sealed.
+  return ACTIVE.includes(damage) ? ["readers"] : ["readers", "scrub"];
+}
 
 for (const servers of [1, 3] as const) {
   for (const isTiered of [false, true]) {
@@ -40,11 +56,12 @@ for (const servers of [1, 3] as const) {
       let built: Promise<History> | undefined;
       const history = (): Promise<History> => (built ??= historyOf({ servers, isTiered }));
       test(`${shape}: no damage`, async () => new Cell(await history()).run("readers"));
-      for (const damage of isTiered ? TIERED : LOCAL) {
-        const { file, place, harm } = damage;
+      for (const damage of [...(isTiered ? TIERED : LOCAL), ...ACTIVE]) {
+        const { file, place, harm, when } = damage;
         const name = file === "cold.list" ? file : `.${file} (${place})`;
-        for (const finder of FINDERS) {
-          test(`${shape}: ${name}, ${harm}, found by ${finder}`, async () =>
+        const how = when === undefined ? harm : `${harm} ${when}`;
+        for (const finder of findersOf(damage)) {
+          test(`${shape}: ${name}, ${how}, found by ${finder}`, async () =>
             new Cell(await history(), damage).run(finder));
         }
       }
