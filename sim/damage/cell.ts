@@ -76,6 +76,7 @@ export class Cell {
     return site.play(async () => {
       const damage = this.#damage;
       if (damage !== undefined && damage.when !== "while running") this.#inflict(damage);
+      if (this.#refusesToStart) return assert.rejects(site.startAll(), /a segment is missing/);
       await this.#step("start", () => site.startAll());
       if (damage?.when === "while running") {
         await site.sleep(START_MS);
@@ -96,6 +97,13 @@ export class Cell {
         await read();
       });
     }, CELL_MS_MAX);
+  }
+
+  /** Nothing shows how many entries the file had, so a single server must not hand out their offsets again. */
+  get #refusesToStart(): boolean {
+    const { file, harm, when } = this.#damage ?? {};
+    const isAlone = this.#history.snapshot.servers === 1;
+    return isAlone && file === "log" && harm === "missing" && when === "after a crash";
   }
 
   async #step(name: string, work: () => Promise<void>): Promise<void> {
@@ -143,8 +151,7 @@ export class Cell {
   async #untilRepairedOrNamed(): Promise<void> {
     const site = this.#site;
     const damage = this.#damage;
-    // A server that has joined from the archive has no `.newest` files either, so that is a valid state.
-    if (damage === undefined || (damage.file === "newest" && damage.harm === "missing")) return;
+    if (damage === undefined) return;
     if (this.#lost.length > 0) {
       return site.until(`the status names ${this.#path}`, () =>
         site.first.log.repairs.damagedFiles.includes(this.#path),
@@ -165,6 +172,8 @@ export class Cell {
       medium.has(`${DIRECTORY}/${fileName(index, extension)}`);
     // A merge has joined the segment with the previous one.
     if (!has("log") && !has("index") && !has("side")) return true;
+    // A server that has joined from the archive has no `.newest` files either, so that is a valid state.
+    if (file === "newest") return !medium.has(this.#path);
     // The active segment has its indexes in memory.
     if (place === "active" && file !== "log" && file !== "side") return !medium.has(this.#path);
     // An eviction can follow a repair at once.

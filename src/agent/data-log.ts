@@ -96,6 +96,7 @@ export async function openDataLog(
       state: producers,
       newState: () => new ProducerTable(),
       toleratesMissingFiles: true,
+      hasColdSegments: directory.meta.coldArchive !== undefined,
       initial: clusterId === "" ? { configuration: NO_MEMBERS, vote: 0 } : alone,
       ifMissing: directory.fresh ? "make" : isShared ? "damaged" : "refuse",
       replicaId,

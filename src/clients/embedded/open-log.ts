@@ -33,6 +33,7 @@ export interface OpenLogOptions extends Omit<
   | "jobs"
   | "newState"
   | "toleratesMissingFiles"
+  | "hasColdSegments"
 > {
   /** Delete old segments as long as at least this many bytes remain; `"unlimited"` or 0 keeps everything. */
   readonly retentionBytes?: RetentionLimit;

@@ -39,6 +39,8 @@ export interface LogOptions {
   readonly ifMissing?: "make" | "refuse" | "damaged";
   /** Opens a segment whose `.log` file is missing as a damaged one, instead of throwing `DATA_LOSS`. */
   readonly toleratesMissingFiles?: boolean;
+  /** Whether segments were evicted. Without an intact `cold.list`, a missing file may then be no damage. */
+  readonly hasColdSegments?: boolean;
   /** The replica that opens the log. Default: its first voter. */
   readonly replicaId?: number;
   /** Opens a damaged log also if its state then differs from that of other replicas for good. */
@@ -93,6 +95,7 @@ export function resolveLogOptions(options: LogOptions): Required<LogOptions> {
     initial: { configuration: soleVoter({ replicaId: 1, name: "local" }), vote: 1 },
     ifMissing: "make",
     toleratesMissingFiles: false,
+    hasColdSegments: false,
     replicaId: 0,
     salvages: false,
     segmentBytesMax: baseLimits.segmentBytesMax,

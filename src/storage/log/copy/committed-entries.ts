@@ -17,6 +17,7 @@ import type { Cursor } from "../segment/scan.ts";
 import type { Segment } from "../segment/segment.ts";
 import { entryWithoutErased, keeping, type KnownErasure } from "../topics/erasures.ts";
 import { onlyForgotten } from "../topics/forgetting.ts";
+import { isPlaceholder } from "../topics/log-state.ts";
 import type { EntriesInFiles, FilePart } from "./entries-in-files.ts";
 import { ReplayedState } from "./replayed-state.ts";
 
@@ -97,6 +98,7 @@ export class CommittedEntries {
   ): Promise<PrefixMarker | undefined> {
     const start = await besideMerges(() => this.#markerUpTo(index));
     if (start.firstIndex === index) return { ...start, commitIndex: index - 1 };
+    if (isPlaceholder(start)) return undefined;
     const state = new ReplayedState(start, above);
     while (state.cursor.index < index) {
       throwIfAborted(signal);

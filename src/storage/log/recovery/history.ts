@@ -9,7 +9,7 @@ import type { DamagedRange } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import { changesTopicTable, type PastTopics } from "../topics/committed-topics.ts";
-import { topicsIn } from "../topics/log-state.ts";
+import { isPlaceholder, topicsIn } from "../topics/log-state.ts";
 import { TopicTable } from "../topics/topic-table.ts";
 import { skipLostTopics } from "./lost-topics.ts";
 import { isSkip } from "../format/skip-entry.ts";
@@ -78,7 +78,7 @@ export async function topicsBefore(
   let side = await (all[first] as Segment).readSide();
   while (side === undefined && all[first - 1]?.isCold === false)
     side = await (all[--first] as Segment).readSide();
-  if (side === undefined) return undefined;
+  if (side === undefined || (isPlaceholder(side) && side.firstIndex <= upToIndex)) return undefined;
   const table = new TopicTable();
   table.restore(topicsIn(side.state));
   const later: Entry[] = [];

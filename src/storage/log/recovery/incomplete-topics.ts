@@ -38,7 +38,7 @@ export class IncompleteTopics {
   /** The segment whose orphans kept the mark in the last attempt. */
   orphanedSegment: Segment | undefined;
   readonly #deps: IncompleteTopicsDeps;
-  /** Only for sealed segments, which get no further batches. */
+  /** One search of a segment is enough, because appends are checked against the table, and so add no orphans. */
   readonly #orphans = new WeakMap<Segment, readonly Orphans[]>();
 
   constructor(deps: IncompleteTopicsDeps) {
@@ -55,7 +55,7 @@ export class IncompleteTopics {
   async clear(signal: AbortSignal): Promise<boolean> {
     const { appended, committed, options, repairLock, segments } = this.#deps;
     const { cuts } = repairLock;
-    // Only sealed segments are searched, and a start would skip these entries again.
+    // A start would skip these entries again, so the segment must be sealed first.
     if (await lacksEntries(segments.active)) return false;
     const all = [...segments.all];
     const known = this.orphanedSegment;
@@ -69,12 +69,11 @@ export class IncompleteTopics {
       const previous = all[at - 1];
       // A cold segment is in the archive, which accepts no damaged entries.
       if (previous === undefined || previous.isCold) continue;
-      const orphans = this.#orphans.get(previous) ?? (await findOrphans(previous, after, signal));
-      if (orphans === undefined) return false;
-      this.#orphans.set(previous, orphans);
-      if (this.#hasOrphans(previous)) this.orphanedSegment = previous;
-      if (this.orphanedSegment !== undefined) return false;
+      if (!(await this.#isFreeOfOrphans(previous, after, signal))) return false;
     }
+    const active = all.at(-1) as Segment;
+    if (marked.includes(active) && !(await this.#isFreeOfOrphans(active, undefined, signal)))
+      return false;
     // Oldest first, so that a start after a crash still finds the mark, and repeats this.
     for (const segment of marked) {
       await repairLock.change(cuts, async () => {
@@ -84,9 +83,21 @@ export class IncompleteTopics {
       });
     }
     if (repairLock.hasCutSince(cuts)) return false;
-    complete(appended.topics);
-    complete(committed.table);
+    appended.topics.markComplete();
+    committed.table.markComplete();
     return true;
+  }
+
+  async #isFreeOfOrphans(
+    segment: Segment,
+    after: TopicRows | undefined,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const orphans = this.#orphans.get(segment) ?? (await findOrphans(segment, after, signal));
+    if (orphans === undefined) return false;
+    this.#orphans.set(segment, orphans);
+    if (this.#hasOrphans(segment)) this.orphanedSegment = segment;
+    return this.orphanedSegment === undefined;
   }
 
   #hasOrphans(segment: Segment): boolean {
@@ -105,19 +116,20 @@ export async function lacksEntries(active: Segment): Promise<boolean> {
   return lossesIn(active).length > 0 || (await active.abortedRanges()).lastDamagedIndex > 0;
 }
 
-function complete(topics: TopicTable): TopicTable {
+function complete(topics: TopicTable): Uint8Array {
   topics.markComplete();
-  return topics;
+  return topics.encode();
 }
 
-/** Replays a sealed segment. Undefined if its `.side` file is damaged. */
+/** Replays a segment. `after` is the next state, if it is sealed. Undefined if its `.side` file is damaged. */
 async function findOrphans(
   segment: Segment,
-  after: TopicRows,
+  after: TopicRows | undefined,
   signal: AbortSignal,
 ): Promise<Orphans[] | undefined> {
   const before = await segment.topicsBefore();
   if (before === undefined) return undefined;
+  if (flagsOfTable(before.encoded).isPlaceholder) return [];
   const table = new TopicTable();
   table.restore(before.encoded);
   const orphans = new PartitionMap<Orphans>();
@@ -155,6 +167,7 @@ async function findOrphans(
   if (life === segment.life) segment.noteDamage(damage);
   if (doubtedCopy !== undefined && doubtedCopy === table.unfinishedCopy)
     add(doubtedCopy, Infinity, true);
+  if (after === undefined) return [...orphans];
   // The lost entries may have been repaired after the next state was stored without them.
   for (const { partitions } of table.all) {
     for (const each of partitions) {

@@ -5,7 +5,7 @@ import { hasDamagedNewest } from "../cold/newest-file.ts";
 import type { Tiering } from "../cold/tiering.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { lossesIn } from "../segment/damage.ts";
-import { COLD_FILE } from "../segment/segment-files.ts";
+import { COLD_FILE, unlinkIfThere } from "../segment/segment-files.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import { readStoredIndexes } from "../segment/stored-indexes.ts";
@@ -43,12 +43,14 @@ export async function scrubIndexes(deps: IndexScrubDeps, segment: Segment): Prom
   const stored = await readStoredIndexes(disk, segment, { head, sizeBytes, hasParts });
   const isNewestDamaged = segment.isCold && (await hasDamagedNewest(disk, segment));
   // A replacement deletes the indexes before the segment knows of it, and holds the lock meanwhile.
-  await repairLock.change(cuts, () => Promise.resolve());
+  await repairLock.untilChanged(cuts);
   if (life !== segment.life || segments.forIndex(segment.firstIndex) !== segment) return 0;
   const isDamaged = "damagedFile" in stored;
   if (segment.isCold) {
-    segment.needsFile ||= isDamaged || isNewestDamaged;
+    segment.needsFile ||= isDamaged;
     // `.newest` and the indexes of local segments are not fsynced, so a power failure can damage them on a sound disk.
+    // A search by time works without `.newest`, so that file is not worth a download.
+    if (isNewestDamaged) await unlinkIfThere(disk, segment.path("newest"));
     if (isDamaged) reportDamage(observer, stored.damagedFile);
     const { kept } = segment;
     // An open descriptor would hide that the file was deleted.

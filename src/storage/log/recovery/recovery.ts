@@ -16,21 +16,19 @@ import { openActive, sealedSegments, unreadableSide } from "../segment/open.ts";
 import type { Cursor } from "../segment/scan.ts";
 import {
   COLD_FILE,
-  COLD_FILES,
   findSegment,
   listFiles,
   MissingSegment,
-  readHead,
   removeSegmentFiles,
-  segmentPath,
   STATE_FILE,
   sweep,
 } from "../segment/segment-files.ts";
-import type { FoundFiles, FoundSegment, SegmentExtension } from "../segment/segment-files.ts";
+import type { FoundFiles, FoundSegment } from "../segment/segment-files.ts";
 import { createSegment, type Segment } from "../segment/segment.ts";
 import { finishCut, finishInstall, forgetPredecessor } from "./truncation-steps.ts";
 import { finishInstallation, interruptedIn } from "../sparse/install.ts";
 import { provenCommitIndex } from "./history.ts";
+import { replaceActiveFile, replaceSealedFiles } from "./missing-files.ts";
 
 /** The result of a recovery. All of it is durable. */
 export interface Recovered extends Omit<Active, "segment"> {
@@ -62,31 +60,10 @@ export async function recover(options: ResolvedLogOptions): Promise<Recovered> {
     try {
       return await recoverOnce(options);
     } catch (error) {
-      const isTolerated = error instanceof MissingSegment && options.toleratesMissingFiles;
-      if (!isTolerated || !(await replaceMissingFiles(options, error.firstIndex))) throw error;
+      const isSealed = error instanceof MissingSegment && error.sealedFirstIndex !== undefined;
+      if (!isSealed || !(await replaceSealedFiles(options, error.sealedFirstIndex))) throw error;
     }
   }
-}
-
-/**
- * Creates an empty `.log` file for a segment that has only lost that file, and for such segments before it. Their
- * entries then count as damaged. Returns false if the segment's `.side` file is lost too, or if it may be cold.
- */
-async function replaceMissingFiles(
-  { disk, directory }: ResolvedLogOptions,
-  firstIndex: number,
-): Promise<boolean> {
-  const names = new Set(await disk.list(directory));
-  let index = firstIndex;
-  const has = (extension: SegmentExtension): boolean =>
-    names.has(segmentPath("", index, extension));
-  while (!has("log") && !COLD_FILES.some(has)) {
-    const head = await readHead(disk, segmentPath(directory, index, "side"));
-    if (head?.firstIndex !== index || head.previousFirstIndex >= index) break;
-    await (await disk.open(segmentPath(directory, index, "log"), "replace")).close();
-    index = head.previousFirstIndex;
-  }
-  return index !== firstIndex;
 }
 
 async function recoverOnce(options: ResolvedLogOptions): Promise<Recovered> {
@@ -130,6 +107,9 @@ async function recoverFrom(
     isFresh || isLost
       ? await createState(options, isLost ? emptiedHardState(options) : freshHardState(options))
       : opened;
+  const isActiveReplaced =
+    opened !== undefined && (await replaceActiveFile(options, opened, found));
+  if (isActiveReplaced) found = await listFiles(disk, directory);
   const chain = await findChain(options, found, stateFile?.mark);
   if (chain.length === 0) chain.push(await createFirst(options, stateFile));
   const { configuration } = stateFile?.hard ?? freshHardState(options);
@@ -144,7 +124,7 @@ async function recoverFrom(
   if (isFrontMissing(chain[0] as ChainLink, active)) {
     await active.file.close();
     const { firstIndex, previousFirstIndex } = (chain[0] as ChainLink).head;
-    throw new MissingSegment(directory, previousFirstIndex, firstIndex);
+    throw new MissingSegment(directory, firstIndex, previousFirstIndex);
   }
   const hard = lostHardState(active.control, active.segment.end.term);
   const kept = stateFile ?? (await createState(options, hard));
@@ -173,6 +153,8 @@ async function recoverFrom(
   for (const [at, segment] of sealed.entries())
     if (chain[at]?.fileBytes === 0 && !segment.isCold)
       segment.noteDamage((await segment.scan({})).damage);
+  if (isActiveReplaced && active.clean)
+    active.segment.noteDamage((await active.segment.scan({})).damage);
   if (!isShared(configuration, options))
     await acceptFront(options, sealed[0] ?? active.segment, active);
   const known = Math.max(active.commitIndex, (afterCold?.firstIndex ?? 0) - 1);
@@ -244,7 +226,7 @@ async function findChain(
   while (await dropUnbornSegment(options, found));
   const last = found[found.length - 1];
   if (mark !== undefined && mark.index > 0 && mark.segment > (last?.firstIndex ?? 0)) {
-    throw new MissingSegment(directory, mark.segment, mark.index + 1);
+    throw new MissingSegment(directory, mark.index + 1);
   }
   const chain: ChainLink[] = [];
   for (const link of found.reverse()) {
@@ -254,7 +236,7 @@ async function findChain(
     if (next !== undefined && !next.guessed && !precedes(head, next.head)) {
       if (link.cold !== undefined && next.head.previousFirstIndex === 0) break;
       if (next.firstIndex <= next.head.logStart.index) break;
-      throw new MissingSegment(directory, next.head.previousFirstIndex, next.firstIndex);
+      throw new MissingSegment(directory, next.firstIndex, next.head.previousFirstIndex);
     }
     chain.push({ ...link, head });
   }

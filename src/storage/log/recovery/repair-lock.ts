@@ -37,6 +37,11 @@ export class RepairLock {
     }
   }
 
+  /** Resolves after the changes that are running or waiting. Throws like `change`. */
+  untilChanged(cuts: number): Promise<void> {
+    return this.change(cuts, () => Promise.resolve());
+  }
+
   /**
    * Changes the files of a segment, one at a time. Throws `UNAVAILABLE` if the log was truncated
    * since `cuts` was read, or if `cuts` is false because a new segment is active.

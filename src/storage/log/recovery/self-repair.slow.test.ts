@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { NO_MEMBERS } from "#base";
 import type { FaultDisk } from "../../../../sim/disk/index.ts";
 import { addTraffic, catchUp, newLog, reopen, rigOf } from "../../../../test/log/sparse-rig.ts";
 import type { TransactionRig } from "../../../../test/log/transaction-rig.ts";
@@ -9,6 +10,7 @@ import { DIRECTORY } from "../../../../test/log/workload.ts";
 import { decodeSide, encodeSide } from "../format/side-file.ts";
 import * as limits from "../limits.ts";
 import type { LogOptions } from "../options.ts";
+import { isPlaceholder } from "../topics/log-state.ts";
 
 function files(disk: FaultDisk, extension: string): string[] {
   const names = disk.medium.names(DIRECTORY).filter((name) => name.endsWith(extension));
@@ -231,6 +233,84 @@ test("a flipped bit loses only its own entry, not the rest of that write", async
   );
   assert.equal((await rig.read("kept/0")).length, 3);
   await rig.log.close();
+});
+
+describe("a missing active .log file", () => {
+  const TOLERANT = { toleratesMissingFiles: true };
+
+  async function withDeletion(options: Partial<LogOptions> = {}) {
+    const { disk, log } = await newLog(options);
+    const rig = rigOf(log);
+    await put(rig, "busy/0", 12);
+    rig.removeBefore("busy/0", 12);
+    await rig.commit();
+    return { disk, rig };
+  }
+
+  test("keeps the state of a clean stop, so deleted records stay deleted", async () => {
+    const { disk, rig } = await withDeletion();
+    await rig.log.close();
+    const path = files(disk, ".log").at(-1) as string;
+    disk.medium.remove(path);
+    await restart(rig, disk, TOLERANT);
+    assert.deepEqual(rig.log.repairs.damagedFiles, [path]);
+    await rig.check();
+    await rig.log.close();
+  });
+
+  test("stops the start of a sole voter after a crash, which would reuse offsets", async () => {
+    const { disk, rig } = await withDeletion();
+    const killed = disk.kill("all");
+    killed.medium.remove(files(killed, ".log").at(-1) as string);
+    await assert.rejects(restart(rig, killed, TOLERANT), { message: /is missing/ });
+  });
+
+  test("costs a replica its vote after a crash", async () => {
+    const voters = [1, 2, 3].map((replicaId) => ({ replicaId, name: `s${replicaId}` }));
+    const { disk, rig } = await withDeletion({
+      initial: { configuration: { ...NO_MEMBERS, voters }, vote: 0 },
+    });
+    const killed = disk.kill("all");
+    killed.medium.remove(files(killed, ".log").at(-1) as string);
+    assert.ok((await restart(rig, killed, TOLERANT)).hardState.damaged);
+    await rig.log.close();
+  });
+});
+
+test("records in the active segment stay if a rebuilt .side file lacks their topic", async () => {
+  const { disk, log } = await newLog();
+  const rig = rigOf(log);
+  await rig.commit();
+  rig.create("the-lost-name");
+  await put(rig, "busy/0", 12);
+  rig.produce(undefined, "the-lost-name/0");
+  await rig.commit();
+  await crash(rig, disk);
+  assert.equal(files(disk, ".log").length, 2);
+  damageText(disk, "the-lost-name");
+  disk.medium.flipBit(files(disk, ".side")[1] as string, 8 * 200);
+  await (await restart(rig, disk)).retention.reclaim.run();
+  assert.equal(rig.log.repairs.orphanedFile, files(disk, ".log")[1]);
+  await rig.log.close();
+});
+
+test("no start computes its state from a placeholder", async () => {
+  const { disk, log } = await newLog();
+  const rig = rigOf(log);
+  await put(rig, "busy/0", 22);
+  rig.removeBefore("busy/0", 22);
+  await rig.commit();
+  const [index] = log.entries.committed.segmentEnds(1);
+  await log.retention.startAt({ ...log.control.logStart, index: (index as number) + 1 });
+  await log.close();
+  assert.equal(files(disk, ".log").length, 2);
+  const [first, active] = files(disk, ".side") as [string, string];
+  disk.medium.remove(first);
+  await (await restart(rig, disk)).retention.reclaim.run();
+  assert.ok(isPlaceholder(decodeSide(disk.medium.bytes(first)) ?? assert.fail()));
+  await crash(rig, disk);
+  disk.medium.flipBit(active, 8 * 200);
+  await assert.rejects(restart(rig, disk), { message: /cannot be rebuilt/ });
 });
 
 test("a missing .log file is damage of its records only, if the log tolerates that", async () => {

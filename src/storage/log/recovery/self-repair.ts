@@ -85,9 +85,8 @@ export class SelfRepair {
     }
     const waitedMs = nowMs - (this.#activeDamagedSinceMs ??= nowMs);
     if (tiering().hasArchive && waitedMs < limits.archiveRepairWaitMs) return false;
-    this.#activeDamagedSinceMs = undefined;
     await appender.endSegment();
-    return true;
+    return segments.active !== active;
   }
 
   async #repairSide(segment: Segment, loop: CleanupLoop): Promise<boolean> {
@@ -102,6 +101,10 @@ export class SelfRepair {
     }
     let isRepaired = await recomputeSide(this.#deps, segment, loop.signal);
     if (!isRepaired) {
+      const previous = segments.forIndex(segment.firstIndex - 1);
+      // The replay succeeds once the other replicas have repaired that segment.
+      if (previous !== undefined && lossesIn(previous).length > 0 && this.#deps.appended.isShared)
+        return false;
       // Both remaining methods rely on the state after the segment.
       this.needsSparse = true;
       if (!this.#merger.isAllowed) return false;
@@ -144,6 +147,8 @@ export class SelfRepair {
       const live = await liveRangesInSlices(span, committed.table, start.committedOffset);
       if ((await intact.firstMissing(live)) !== undefined) return false;
     }
+    // The merge drops removed records that the archive may still want, so it waits until the archive is stuck here.
+    if (!first.isCold && this.#deps.hold.firstHeld() < first.firstIndex) return false;
     this.needsSparse = true;
     return this.#merger.repair(inputs, loop);
   }

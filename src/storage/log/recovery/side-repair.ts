@@ -22,7 +22,7 @@ import { headOnly, type Segment } from "../segment/segment.ts";
 import { markAsFollowingSparse } from "../sparse/install.ts";
 import type { MergeDeps } from "../sparse/merge.ts";
 import { withTopics } from "../topics/log-state.ts";
-import { TopicTable } from "../topics/topic-table.ts";
+import { asPlaceholder, TopicTable } from "../topics/topic-table.ts";
 import { changedMeanwhile } from "./repair-lock.ts";
 
 export interface SideRepairDeps extends Pick<
@@ -113,7 +113,7 @@ export async function writePlaceholderSide(deps: SideRepairDeps, first: Segment)
 }
 
 /** The topics that were created before an index, without their records. */
-function emptyTopicsBefore(index: number, later: TopicTable): TopicTable {
+function emptyTopicsBefore(index: number, later: TopicTable): Uint8Array {
   const table = new TopicTable();
   const header = { type: ENTRY_TYPE.topic, term: 0, baseOffset: 0, appendedAt: 0, recordCount: 0 };
   for (const { id, name, settings, partitionCount: partitions } of later.all) {
@@ -121,7 +121,7 @@ function emptyTopicsBefore(index: number, later: TopicTable): TopicTable {
     const payload = encodeTopicChange({ kind: "create", name, settings, partitions });
     table.apply({ ...header, index: id, payload });
   }
-  return table;
+  return asPlaceholder(table.encode());
 }
 
 async function replaceSide(deps: SideRepairDeps, segment: Segment, side: Side): Promise<void> {

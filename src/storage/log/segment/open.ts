@@ -14,6 +14,7 @@ import type { SyncedMark } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { replay } from "../recovery/history.ts";
 import { skipLostTopics } from "../recovery/lost-topics.ts";
+import { isPlaceholder } from "../topics/log-state.ts";
 import { isShared, lossesIn, rewriteFences } from "./damage.ts";
 import { Indexes } from "./indexes.ts";
 import { PartsIndex } from "./parts-index.ts";
@@ -272,7 +273,8 @@ async function sideFromSegmentBefore(
   configuration: Configuration,
 ): Promise<Side | undefined> {
   const before = (await sealedSegments(options, chain)).pop();
-  if (before?.isCold === true) return undefined;
+  const start = before?.isCold === false ? await before.readSide() : undefined;
+  if (start === undefined || isPlaceholder(start)) return undefined;
   const control = before && (await replay(before, options.state));
   if (before === undefined || control === undefined) return undefined;
   if (lossesIn(before).length > 0 && isShared(configuration, options) && !options.salvages) {

@@ -202,16 +202,17 @@ export function damagedFile(file: string, what: string): ProglogError {
 }
 
 export class MissingSegment extends ProglogError {
-  readonly firstIndex: number;
+  /** Undefined for the active segment. */
+  readonly sealedFirstIndex: number | undefined;
 
   /** `before` is an index after the segment. */
-  constructor(directory: string, firstIndex: number, before: number) {
+  constructor(directory: string, before: number, sealedFirstIndex?: number) {
     super(
       "DATA_LOSS",
       `a segment is missing in ${directory}: the one before index ${before}. Restore it from a backup`,
       { details: { directory, before: String(before) } },
     );
-    this.firstIndex = firstIndex;
+    this.sealedFirstIndex = sealedFirstIndex;
   }
 }
 

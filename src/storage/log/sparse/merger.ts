@@ -151,8 +151,7 @@ export class Merger {
   }
 
   /**
-   * Merges segments for `SelfRepair`, even if that frees nothing. It ignores the hold, because the archive cannot get
-   * past the damage. Returns whether it has merged them.
+   * Merges segments for `SelfRepair`, even if that frees nothing. The caller checks the hold. Returns whether it has merged them.
    */
   async repair(inputs: readonly Segment[], loop: CleanupLoop): Promise<boolean> {
     const candidates: Candidate<Input>[] = [];

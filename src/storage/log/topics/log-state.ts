@@ -66,16 +66,20 @@ export function topicsIn(state: Uint8Array): Uint8Array {
   return split(state).topics;
 }
 
-/** An encoded state with other topics. `change` gets its present ones. */
+/** An encoded state with other topics. `change` gets its present ones, and returns them encoded. */
 export function withTopics(
   state: Uint8Array,
-  change: (topics: TopicTable) => TopicTable,
+  change: (topics: TopicTable) => Uint8Array,
 ): Uint8Array {
   if (!hasTopics(state)) return state;
   const { topics, above } = split(state);
   const table = new TopicTable();
   table.restore(topics);
-  return join(change(table).encode(), above);
+  return join(change(table), above);
+}
+
+export function isPlaceholder({ state }: { readonly state: Uint8Array }): boolean {
+  return flagsOfTable(topicsIn(state)).isPlaceholder;
 }
 
 function join(topics: Uint8Array, above: Uint8Array): Uint8Array {

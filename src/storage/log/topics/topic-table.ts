@@ -701,7 +701,7 @@ export class TopicTable implements SideState {
 
 const VERSION = 1;
 const HEAD_BYTES = 16;
-const FLAGS = { incomplete: 1, erasures: 2, transactions: 4 } as const;
+const FLAGS = { incomplete: 1, erasures: 2, transactions: 4, placeholder: 8 } as const;
 const ROW_BYTES = 48;
 /** The positions of fields in a row. It begins with the topic's id. */
 const ROW = {
@@ -741,13 +741,27 @@ export function flagsOfTable(bytes: Uint8Array): {
   readonly isIncomplete: boolean;
   readonly hasErasures: boolean;
   readonly hasTransactions: boolean;
+  /** See `asPlaceholder`. */
+  readonly isPlaceholder: boolean;
 } {
   const flags = bytes.length < HEAD_BYTES ? 0 : getU32(bytes, 12);
   return {
     isIncomplete: (flags & FLAGS.incomplete) !== 0,
     hasErasures: (flags & FLAGS.erasures) !== 0,
     hasTransactions: (flags & FLAGS.transactions) !== 0,
+    isPlaceholder: (flags & FLAGS.placeholder) !== 0,
   };
+}
+
+/**
+ * Marks an encoded table as a stand-in for a lost state, from which nothing may be replayed. Earlier releases ignore
+ * the flag.
+ */
+export function asPlaceholder(encoded: Uint8Array): Uint8Array {
+  const bytes = encoded.length === 0 ? new Uint8Array(HEAD_BYTES) : encoded.slice();
+  putU32(bytes, 0, VERSION);
+  putU32(bytes, 12, getU32(bytes, 12) | FLAGS.placeholder);
+  return bytes;
 }
 
 /** The summary of the transactions in an encoded table. */

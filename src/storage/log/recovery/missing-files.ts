@@ -1,0 +1,72 @@
+/** Lets a log open without some of its `.log` files, if `toleratesMissingFiles` is set. Their entries count as damaged. */
+import { isListIntact } from "../cold/list-file.ts";
+import { durably } from "../disk/disk-errors.ts";
+import type { StateFile } from "../format/state-file.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import { isShared } from "../segment/damage.ts";
+import { COLD_FILES, readHead, segmentPath } from "../segment/segment-files.ts";
+import type { FoundFiles, SegmentExtension } from "../segment/segment-files.ts";
+
+/**
+ * Creates an empty `.log` file for a sealed segment that has only lost that file, and for such segments before it.
+ * Returns false if the segment's `.side` file is lost too, or if it may be cold.
+ */
+export async function replaceSealedFiles(
+  options: ResolvedLogOptions,
+  firstIndex: number,
+): Promise<boolean> {
+  const { disk, directory, toleratesMissingFiles, hasColdSegments } = options;
+  if (!toleratesMissingFiles || (hasColdSegments && !(await isListIntact(options)))) return false;
+  const names = new Set(await disk.list(directory));
+  let index = firstIndex;
+  const has = (extension: SegmentExtension): boolean =>
+    names.has(segmentPath("", index, extension));
+  while (!has("log") && !COLD_FILES.some(has)) {
+    const head = await readHead(disk, segmentPath(directory, index, "side"));
+    if (head?.firstIndex !== index || head.previousFirstIndex >= index) break;
+    await (await disk.open(segmentPath(directory, index, "log"), "replace")).close();
+    index = head.previousFirstIndex;
+  }
+  return index !== firstIndex;
+}
+
+/**
+ * Handles an active segment whose file is missing. Returns whether it has created or changed that file.
+ *
+ * After a crash, the synced mark can be a second behind, so nothing shows how many entries the file had. A replica with
+ * peers then starts as damaged. A sole voter does not start, because it would reuse offsets without any report.
+ *
+ * After a clean stop, the closing `.side` file has the exact state, including deletions and erasures. A sole voter keeps
+ * it by filling the file up with zeros, which it also does for a truncated one.
+ */
+export async function replaceActiveFile(
+  options: ResolvedLogOptions,
+  state: StateFile,
+  { firstIndexes }: FoundFiles,
+): Promise<boolean> {
+  const { disk, directory, toleratesMissingFiles } = options;
+  const { mark, hard } = state;
+  const lastFirstIndex = firstIndexes.at(-1) ?? 0;
+  if (!toleratesMissingFiles || mark === undefined || mark.segment < lastFirstIndex) return false;
+  const isMissing = mark.segment > lastFirstIndex;
+  const hasPeers = isShared(hard.configuration, options);
+  if (hasPeers ? !isMissing : !mark.clean) return false;
+  if (
+    isMissing &&
+    (await readHead(disk, segmentPath(directory, mark.segment, "side"))) === undefined
+  )
+    return false;
+  if (hasPeers) await durably(state.saveHard({ ...hard, damaged: true }));
+  const path = segmentPath(directory, mark.segment, "log");
+  const file = await disk.open(path, isMissing ? "replace" : "write");
+  try {
+    const isShort = !hasPeers && (await file.size()) < mark.segmentBytes;
+    if (!isShort && !isMissing) return false;
+    if (isShort) await file.truncate(mark.segmentBytes);
+    await durably(file.sync());
+  } finally {
+    await file.close();
+  }
+  await durably(disk.syncDirectory(directory));
+  return true;
+}
