@@ -1,6 +1,6 @@
 /** A round of compaction by hand, at the level of the log. It keeps all keys in memory. */
 import assert from "node:assert/strict";
-import { CopyBatchBuilder, ENTRY_TYPE, gapBatches } from "../../src/base/index.ts";
+import { CopyBatchBuilder, ENTRY_TYPE, gapBatches, withFetches } from "../../src/base/index.ts";
 import type { EntryType, RecordCursor } from "../../src/base/index.ts";
 import { openBatch } from "../../src/storage/compression/index.ts";
 import { checkCompaction, encodeCompaction, encodeParts } from "../../src/storage/log/index.ts";
@@ -100,9 +100,10 @@ async function visit(
 ): Promise<number> {
   let bytes = partition.removedBytes;
   for (let next = partition.lowestOffset; next < end;) {
-    const found = await log.records
-      .partition(partition)
-      .readFound(next, { maxBytes: 1e6, limitOffset: end });
+    const [records, offset] = [log.records.partition(partition), next];
+    const found = await withFetches(() =>
+      records.readFound(offset, { maxBytes: 1e6, limitOffset: end }),
+    );
     assert.ok(found.length > 0, "the end is not above the stable offset");
     for (const { batch, to, appendedAt, formerBytes, origin } of found) {
       const cursor = await openBatch(batch);

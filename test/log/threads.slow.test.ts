@@ -1,5 +1,8 @@
-/** Merges, rewrites and the scrub with the threads of a server. */
+/** Merges, rewrites, the scrub and shared reads with the threads of a server. */
 import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { after, test } from "node:test";
 import type { FaultDisk } from "../../sim/disk/index.ts";
 import { ThreadPool } from "../../src/agent/threads/pool.ts";
@@ -13,6 +16,7 @@ import {
 import type { JobRunner, Observer } from "../../src/base/index.ts";
 import { Extents, excerptOf, removedIn } from "../../src/storage/log/cleanup/table-excerpt.ts";
 import type { TableExcerpt } from "../../src/storage/log/cleanup/table-excerpt.ts";
+import { realDisk } from "../../src/storage/log/disk/real-disk.ts";
 import { encodeParts } from "../../src/storage/log/index.ts";
 import type { LogOptions } from "../../src/storage/log/index.ts";
 import * as limits from "../../src/storage/log/limits.ts";
@@ -21,7 +25,7 @@ import { packed } from "../support/compressed.ts";
 import { until } from "../support/until.ts";
 import { ManualClock } from "./manual-clock.ts";
 import { newLog, rigOf } from "./sparse-rig.ts";
-import { DIRECTORY } from "./workload.ts";
+import { DIRECTORY, openOn } from "./workload.ts";
 
 const failures: string[] = [];
 const pool = new ThreadPool({
@@ -340,3 +344,30 @@ test("the scrub does not keep the memory of a large entry", async () => {
   });
   assert.equal(isLarge.at(-1), false);
 });
+
+for (const isDying of [false, true]) {
+  test(`interleaved partitions are read whole if the thread that scans their file ${isDying ? "dies" : "works"}`, async (t) => {
+    const directory = mkdtempSync(join(tmpdir(), "proglog-windows-"));
+    t.after(() => rmSync(directory, { recursive: true }));
+    const scans = { started: 0, ended: 0 };
+    const jobs: JobRunner = {
+      async run(job, input, given) {
+        assert.equal(job.name, "log.scan-window");
+        scans.started += 1;
+        if (isDying) throw new ProglogError("UNAVAILABLE", "the thread has ended");
+        return pool.run(job, input, given).finally(() => (scans.ended += 1));
+      },
+    };
+    const log = await openOn(realDisk, { directory, jobs, segmentBytesMax: 1e8 });
+    const rig = rigOf(log);
+    rig.create("small", 8);
+    while (log.entries.sizeBytes < 1.5 * limits.windowBytes) {
+      for (let n = 0; n < 400; n++) rig.produce(undefined, `small/${n % 8}`, 1, 2_000);
+      await rig.commit();
+    }
+    await rig.check();
+    await log.close();
+    assert.ok(scans.started >= 2, "both windows were given to a thread");
+    assert.equal(scans.ended, isDying ? 0 : scans.started);
+  });
+}

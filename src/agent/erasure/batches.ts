@@ -1,6 +1,13 @@
 /** Reads and opens batches for erasures, without delaying the server's other work. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { batchEndOffset, isCompressed, ProglogError, Semaphore, withFetches } from "#base";
+import {
+  batchBaseOffset,
+  batchEndOffset,
+  isCompressed,
+  ProglogError,
+  Semaphore,
+  withFetches,
+} from "#base";
 import type { Isolation, RecordCursor } from "#base";
 import { isUnreadable, openBatch } from "#storage/compression";
 import type { OffsetRange, PartitionRecords } from "#storage/log";
@@ -32,34 +39,44 @@ export class Batches {
     isolation: Isolation | undefined,
     onUnreadable: (error: ProglogError) => void,
   ): AsyncGenerator<Uint8Array, void> {
-    const read = (offset: number, maxBytes: number): Promise<readonly Uint8Array[]> =>
+    for (let offset = from; offset < to;) {
+      const step = await this.readStep(records, { from: offset, to }, isolation, onUnreadable);
+      yield* step.batches;
+      offset = step.nextOffset;
+    }
+  }
+
+  /** The first batches of `read`, with one read of the log, and the offset at which to continue. */
+  async readStep(
+    records: PartitionRecords,
+    { from, to }: OffsetRange,
+    isolation: Isolation | undefined,
+    onUnreadable: (error: ProglogError) => void,
+  ): Promise<{ readonly batches: readonly Uint8Array[]; readonly nextOffset: number }> {
+    const start = Math.max(from, records.lowestOffset);
+    if (start >= to) return { batches: [], nextOffset: to };
+    const read = (maxBytes: number): Promise<readonly Uint8Array[]> =>
       withFetches(
-        () => this.#replica.reader(records).read(offset, maxBytes, this.#signal, isolation),
+        () => this.#replica.reader(records).read(start, maxBytes, this.#signal, isolation),
         "",
         this.#signal,
       );
-    for (let offset = Math.max(from, records.lowestOffset); offset < to;) {
-      const start = offset;
-      let batches: readonly Uint8Array[] = [];
-      try {
-        // A damaged batch must not hide the ones before it.
-        batches = await read(start, limits.searchReadBytes).catch(() => read(start, 1));
-        if (batches.length === 0) return;
-      } catch (error) {
-        if (!(error instanceof ProglogError)) throw error;
-        const { code, details } = error;
-        const isLost = code === "DATA_LOSS" || isUnreadable(error);
-        if (isLost) offset = Number(details["to_offset"]);
-        else if (code === "OFFSET_OUT_OF_RANGE") offset = records.lowestOffset;
-        if (!(offset > start)) throw error;
-        if (isLost) onUnreadable(error);
-      }
-      for (const batch of batches) {
-        if (offset >= to) return;
-        yield batch;
-        offset = batchEndOffset(batch);
-      }
-      offset = Math.max(offset, records.lowestOffset);
+    try {
+      // A damaged batch must not hide the ones before it.
+      const all = await read(limits.searchReadBytes).catch(() => read(1));
+      const batches = all.filter((batch) => batchBaseOffset(batch) < to);
+      const last = batches.at(-1);
+      return { batches, nextOffset: last === undefined ? to : batchEndOffset(last) };
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      const { code, details } = error;
+      const isLost = code === "DATA_LOSS" || isUnreadable(error);
+      let nextOffset = start;
+      if (isLost) nextOffset = Number(details["to_offset"]);
+      else if (code === "OFFSET_OUT_OF_RANGE") nextOffset = records.lowestOffset;
+      if (!(nextOffset > start)) throw error;
+      if (isLost) onUnreadable(error);
+      return { batches: [], nextOffset };
     }
   }
 

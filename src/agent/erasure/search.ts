@@ -99,25 +99,40 @@ export class Search {
 
   /** Searches what readers can get, with open and aborted transactions. A further call continues. */
   async searchReadable(topicIds: readonly number[] = this.#sought.topicIds): Promise<void> {
-    const { replica } = this.#deps;
-    for (const id of this.#partitionsOf(topicIds)) {
-      const { topicId, partition } = id;
-      const onUnreadable = (error: ProglogError): void => {
-        const { from_offset: from = 0, to_offset: to } = error.details;
-        this.#unread.push({ topicId, partition, from: Number(from), to: Number(to) });
-        this.#noteUnreadable(id, error);
-      };
-      try {
-        const records = replica.partitions.recordsOf(id);
-        const range = { from: this.#readTo.get(id) ?? 0, to: records.highWatermark };
-        for await (const batch of this.#batches.read(records, range, "uncommitted", onUnreadable))
-          await this.#take({ topicId, partition, batch }, records.lowestOffset);
-        this.#readTo.set(id, range.to);
-      } catch (error) {
-        const isDeletedCopy = topicId !== this.#sought.topicIds[0] && !this.#exists(topicId);
-        if (!(error instanceof ProglogError) || !isDeletedCopy) throw error;
+    /** The high watermark of each unfinished partition at its first read. */
+    const ends = new Map<PartitionId, number | undefined>(
+      this.#partitionsOf(topicIds).map((id) => [id, undefined]),
+    );
+    // Partitions take turns, so that they share one pass over the log.
+    while (ends.size > 0) {
+      for (const [id, end] of ends) {
+        const to = await this.#searchNext(id, end).catch((error: unknown) => {
+          const isDeletedCopy =
+            id.topicId !== this.#sought.topicIds[0] && !this.#exists(id.topicId);
+          if (!(error instanceof ProglogError) || !isDeletedCopy) throw error;
+          return 0;
+        });
+        if ((this.#readTo.get(id) ?? 0) >= to) ends.delete(id);
+        else ends.set(id, to);
       }
     }
+  }
+
+  /** Searches the next batches of a partition before `end`, or its high watermark. Returns that offset. */
+  async #searchNext(id: PartitionId, end: number | undefined): Promise<number> {
+    const { topicId, partition } = id;
+    const onUnreadable = (error: ProglogError): void => {
+      const { from_offset: from = 0, to_offset: to } = error.details;
+      this.#unread.push({ topicId, partition, from: Number(from), to: Number(to) });
+      this.#noteUnreadable(id, error);
+    };
+    const records = this.#deps.replica.partitions.recordsOf(id);
+    const range = { from: this.#readTo.get(id) ?? 0, to: end ?? records.highWatermark };
+    const step = await this.#batches.readStep(records, range, "uncommitted", onUnreadable);
+    for (const batch of step.batches)
+      await this.#take({ topicId, partition, batch }, records.lowestOffset);
+    this.#readTo.set(id, Math.min(step.nextOffset, range.to));
+    return range.to;
   }
 
   /**

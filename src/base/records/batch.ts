@@ -199,13 +199,13 @@ export function batchSizeAt(bytes: Uint8Array, at: number): number {
 }
 
 /** The offset of the first record of a batch. */
-export function batchBaseOffset(bytes: Uint8Array): number {
-  return getInt32(bytes, 0) * 4294967296 + getUint32(bytes, 4);
+export function batchBaseOffset(bytes: Uint8Array, at: number = 0): number {
+  return getInt32(bytes, at) * 4294967296 + getUint32(bytes, at + 4);
 }
 
 /** The offset after the last record of a batch. */
-export function batchEndOffset(bytes: Uint8Array): number {
-  return batchBaseOffset(bytes) + getInt32(bytes, 23) + 1;
+export function batchEndOffset(bytes: Uint8Array, at: number = 0): number {
+  return batchBaseOffset(bytes, at) + getInt32(bytes, at + 23) + 1;
 }
 
 /** −1 if the batch has no producer stamp. */

@@ -151,7 +151,7 @@ export {
 export type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
 export type { StoredBatch } from "./read/removed-batches.ts";
 export { awaitsCopy } from "./read/awaited.ts";
-export type { FoundBatch } from "./read/batch-finder.ts";
+export type { FoundBatch } from "./read/found-batches.ts";
 export type { ConfigurationAt } from "./read/log-entries.ts";
 export type { RecoveryReport } from "./recovery/recovery.ts";
 export type { EntrySource } from "./recovery/rebuild.ts";

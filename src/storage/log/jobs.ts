@@ -1,15 +1,17 @@
 import type { Job } from "#base";
 import { surveyChunk } from "./cleanup/chunk-copy.ts";
 import { rewriteChunk } from "./cleanup/rewrite.ts";
+import { scanWindow } from "./read/window-scan.ts";
 import { verifyChunk } from "./segment/chunks.ts";
 import { indexChunk } from "./segment/replacement.ts";
 import { mergeChunk } from "./sparse/segment-copy.ts";
 
-/** The steps of the scrub, of rewrites and of merges that `LogOptions.jobs` must be able to run. */
+/** The steps of the scrub, of rewrites, of merges and of shared reads that `LogOptions.jobs` must be able to run. */
 export const LOG_JOBS: readonly Job<never, unknown>[] = [
   verifyChunk,
   surveyChunk,
   rewriteChunk,
   mergeChunk,
   indexChunk,
+  scanWindow,
 ];

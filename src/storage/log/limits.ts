@@ -44,6 +44,32 @@ export const indexIntervalEntries = 1_000;
 export const indexCacheBytesMax: number = 64 * MiB;
 /** After this time, a server's read of a partition begins no further disk call if it has a batch. */
 export const partitionReadMs = 250;
+/** The range of a segment that readers of interleaved partitions load together, and its size with its last entry. */
+export const windowBytes: number = 4 * MiB;
+export const windowBytesMax: number = windowBytes + 1 * MiB;
+/** A window is read and verified in such steps, which fit into the processor's cache. */
+export const windowStepBytes: number = 256 * KiB;
+/** A smaller window is not worth a thread. */
+export const windowThreadBytesMin: number = 1 * MiB;
+/** Windows that are loaded at a time, and by one read. */
+export const windowLoadsMax = 2;
+export const windowsPerReadMax = 16;
+/** The batches that are kept of all windows, the number of those windows, and how long they stay unused. */
+export const windowCacheBytesMax: number = 32 * MiB;
+export const windowsMax = 256;
+export const windowIdleMs = 2_000;
+/** Loading this much of a window costs as much as reading one batch through the index. */
+export const windowBytesPerBatchMax: number = 128 * KiB;
+/** Larger batches are read through the index, which needs no copy. */
+export const windowBatchBytesMax: number = 16 * KiB;
+/** A smaller read is a lookup, and loads no window. */
+export const windowReadBytesMin: number = 1 * KiB;
+/** The number of partitions with which a first read expects to share its window, unless its topic has more. */
+export const windowReadersExpected = 16;
+/** In this many reads of a partition, windows keep its whole topic. Later they keep only the partitions that are read. */
+export const windowWholeTopicReadsMax = 4;
+/** A window keeps the batches of another topic's partition if its reader is within this many of its bytes. */
+export const windowNearBytes: number = 2 * MiB;
 /** Segment files that are open for reading. */
 export const openSegmentsMax = 64;
 /**

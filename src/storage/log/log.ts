@@ -20,6 +20,7 @@ import { BatchFinder } from "./read/batch-finder.ts";
 import { LogEntries } from "./read/log-entries.ts";
 import { LogRecords } from "./read/log-records.ts";
 import { Reader } from "./read/reader.ts";
+import { SharedWindows } from "./read/shared-windows.ts";
 import { TailCache } from "./read/tail-cache.ts";
 import { VisibleStart } from "./read/visible-start.ts";
 import { AppendedState } from "./recovery/appended-state.ts";
@@ -66,6 +67,7 @@ export class Log implements AsyncDisposable {
   readonly #appended: AppendedState;
   readonly #appender: Appender;
   readonly #committedState: CommittedState;
+  readonly #windows: SharedWindows;
   readonly #scrub: Scrub;
   readonly #reclaim: Reclaim;
   #closing: Promise<void> | undefined;
@@ -110,7 +112,8 @@ export class Log implements AsyncDisposable {
 
     // Work in the background. This reader and this finder read no cold segment, so it causes no download.
     const reader = new Reader(segments, tail);
-    const finder = new BatchFinder(segments, () => appender.isBusy);
+    this.#windows = new SharedWindows(segments, options);
+    const finder = new BatchFinder(segments, this.#windows, () => appender.isBusy);
     const sync = (): Promise<void> => appender.syncWritten();
     const onFailed = (error: ProglogError): void => {
       appender.fail("rewriting a segment failed", error);
@@ -350,6 +353,7 @@ export class Log implements AsyncDisposable {
     await this.tiering.close();
     await this.#scrub.close();
     await this.#reclaim.close();
+    this.#windows.close();
     await this.#appender.close();
     try {
       if (this.#appender.failure?.code === "CLOSED") await this.#writeClosingState();

@@ -519,5 +519,28 @@ class Read {
  * if they would keep much more memory in use than they have reserved.
  */
 function compacted(batches: readonly Uint8Array[], bytes: number): readonly Uint8Array[] {
-  return keptBytesOf(batches) > 2 * bytes ? [Buffer.concat(batches, bytes)] : batches;
+  const views = joined(batches);
+  return keptBytesOf(views) > 2 * bytes ? [Buffer.concat(views, bytes)] : views;
+}
+
+/** One view for each sequence of adjacent batches. The encoder would copy small ones. */
+function joined(batches: readonly Uint8Array[]): readonly Uint8Array[] {
+  const views: Uint8Array[] = [];
+  for (let at = 0; at < batches.length;) {
+    const first = batches[at++] as Uint8Array;
+    const { buffer, byteOffset } = first;
+    let end = byteOffset + first.length;
+    for (
+      let next = batches[at];
+      next?.byteOffset === end && next.buffer === buffer;
+      next = batches[++at]
+    )
+      end += next.length;
+    views.push(
+      end === byteOffset + first.length
+        ? first
+        : new Uint8Array(buffer, byteOffset, end - byteOffset),
+    );
+  }
+  return views;
 }

@@ -29,6 +29,8 @@ export interface Disk {
 }
 
 export interface DiskFile {
+  /** That of the operating system, with which another thread can read while the file is open. */
+  readonly descriptor?: number | undefined;
   /**
    * Fills `into` from `position`. Returns the number of bytes, which is smaller only at the end of
    * the file.
@@ -70,6 +72,7 @@ export function callsOf(file: DiskFile): DiskFile {
     truncate: (length) => file.truncate(length),
     sync: () => file.sync(),
     size: () => file.size(),
+    descriptor: file.descriptor,
     hasName: () => file.hasName?.() ?? Promise.resolve(true),
     openDurable: () => file.openDurable?.() ?? Promise.resolve(undefined),
     close: () => file.close(),

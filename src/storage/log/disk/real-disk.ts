@@ -143,7 +143,7 @@ export function hasDurableOverwrites(platform: string, fileSystemType: number): 
 
 class RealFile implements DiskFile {
   readonly #path: string;
-  readonly #descriptor: number;
+  readonly descriptor: number;
   readonly #isWritable: boolean;
   /**
    * The number of running system calls. The file is closed after them, because its descriptor may
@@ -155,7 +155,7 @@ class RealFile implements DiskFile {
 
   constructor(path: string, descriptor: number, isWritable: boolean) {
     this.#path = path;
-    this.#descriptor = descriptor;
+    this.descriptor = descriptor;
     this.#isWritable = isWritable;
   }
 
@@ -163,7 +163,7 @@ class RealFile implements DiskFile {
   read(into: Uint8Array, position: number): Promise<number> {
     return this.#call((end) => {
       const readFrom = (at: number): void => {
-        fs.read(this.#descriptor, into, at, into.length - at, position + at, (error, count) => {
+        fs.read(this.descriptor, into, at, into.length - at, position + at, (error, count) => {
           if (error !== null || count === 0 || at + count === into.length) end(error, at + count);
           else readFrom(at + count);
         });
@@ -176,7 +176,7 @@ class RealFile implements DiskFile {
   write(bytes: Uint8Array, position: number): Promise<void> {
     return this.#call((end) => {
       const writeFrom = (at: number): void => {
-        fs.write(this.#descriptor, bytes, at, bytes.length - at, position + at, (error, count) => {
+        fs.write(this.descriptor, bytes, at, bytes.length - at, position + at, (error, count) => {
           if (error !== null || at + count === bytes.length) end(error);
           else if (count === 0) end(this.#noProgress());
           else writeFrom(at + count);
@@ -187,14 +187,14 @@ class RealFile implements DiskFile {
   }
 
   truncate(length: number): Promise<void> {
-    return this.#call((end) => fs.ftruncate(this.#descriptor, length, end));
+    return this.#call((end) => fs.ftruncate(this.descriptor, length, end));
   }
 
   sync(): Promise<void> {
     // Windows can sync only files that are open for writing; other systems would not reveal the
     // bug.
     assert(this.#isWritable, `${this.#path} is open for writing`);
-    return this.#call((end) => fs.fdatasync(this.#descriptor, end));
+    return this.#call((end) => fs.fdatasync(this.descriptor, end));
   }
 
   size(): Promise<number> {
@@ -220,12 +220,12 @@ class RealFile implements DiskFile {
 
   /** With `bigint`, because the number of an inode can exceed 2^53. */
   #stats(): Promise<fs.BigIntStats> {
-    return this.#call((end) => fs.fstat(this.#descriptor, { bigint: true }, end));
+    return this.#call((end) => fs.fstat(this.descriptor, { bigint: true }, end));
   }
 
   /** Waits for running calls. Idempotent; no other call is allowed afterwards. */
   close(): Promise<void> {
-    this.#closed ??= this.#whenIdle().then(() => close(this.#descriptor));
+    this.#closed ??= this.#whenIdle().then(() => close(this.descriptor));
     return this.#closed;
   }
 

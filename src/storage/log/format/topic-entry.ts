@@ -197,7 +197,7 @@ export function partsOf(payload: Uint8Array, start = 0): TopicPart[] {
 }
 
 /** Separates a batch from the numbers that follow it. */
-function withoutTrailer({ topicId, partition, batch: bytes }: TopicPart): TopicPart {
+export function withoutTrailer({ topicId, partition, batch: bytes }: TopicPart): TopicPart {
   const formerAt = bytes.length - FORMER_BYTES;
   const former = getU32(bytes, formerAt);
   if (former < HAS_ORIGIN) {

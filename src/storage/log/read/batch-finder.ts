@@ -1,11 +1,4 @@
-import {
-  ENTRY_TYPE,
-  isCompactedAway,
-  isEmptiedBatch,
-  isTransactionalBatch,
-  offsetOutOfRange,
-  Semaphore,
-} from "#base";
+import { ENTRY_TYPE, isTransactionalBatch, offsetOutOfRange, Semaphore } from "#base";
 import type { Entry, Isolation, ProglogError } from "#base";
 import { behindArchive, type ColdReads } from "../cold/reads.ts";
 import { givenUp, lostInArchive, recordsLost } from "../disk/disk-errors.ts";
@@ -19,14 +12,7 @@ import {
   readEntry,
 } from "../format/entry.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
-import {
-  formerPartBytes,
-  hasParts,
-  offsetsOf,
-  PART_HEAD_BYTES,
-  partsIn,
-  readPartHead,
-} from "../format/topic-entry.ts";
+import { hasParts, PART_HEAD_BYTES, partsIn, readPartHead } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -34,11 +20,13 @@ import type { PartRow } from "../segment/parts-index.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
 import type { TopicRow } from "../topics/topic-table.ts";
+import { FoundBatches, foundBatch, ROW_READ_BYTES } from "./found-batches.ts";
+import type { FoundBatch, TopicReadOptions } from "./found-batches.ts";
 import { AheadBudget, SegmentsAhead } from "./read-ahead.ts";
 import type { TimedReadOptions } from "./reader.ts";
 import { SegmentStarts } from "./segment-starts.ts";
+import { interleavingOf, type SharedWindows, windowStart } from "./shared-windows.ts";
 import { TransactionFilter } from "./transaction-filter.ts";
-import type { PlacedBatch } from "./transaction-filter.ts";
 import { isSkip } from "../format/skip-entry.ts";
 import { lossesIn } from "../segment/damage.ts";
 import { besideMerges } from "../segment/replaced.ts";
@@ -55,26 +43,8 @@ const RUN_BYTES_MAX = 256 * 1024;
 const BULK_RUN_BYTES_MAX = 1024 * 1024;
 /** Runs of rows that are read concurrently. */
 const RUNS_MAX = 8;
-/** A larger batch does not fit into what is read behind a row if its size is not known. */
-const ROW_READ_BYTES = 2 * baseLimits.indexIntervalBytes;
 /** After this many segments without a batch, a binary search for the next one is cheaper. */
 const EMPTY_SEGMENTS_MAX = 8;
-
-export interface FoundBatch extends PlacedBatch {
-  /** That of its entry, and so an offset of `default`. */
-  readonly baseOffset: number;
-  /** In a copy, that of its newest source batch. */
-  readonly appendedAt: number;
-  /** Its size when it was appended. */
-  readonly formerBytes: number;
-  /** In a copy, the partition whose records it has. */
-  readonly origin?: PartitionId | undefined;
-}
-
-interface TopicReadOptions extends TimedReadOptions {
-  /** Gets the sizes of reads from the disk, which include batches of other partitions. */
-  readonly onRead?: ((bytes: number) => void) | undefined;
-}
 
 /**
  * Finds the batches of a partition among those of all topics. The state before each segment shows
@@ -85,13 +55,20 @@ interface TopicReadOptions extends TimedReadOptions {
  */
 export class BatchFinder {
   readonly #segments: SegmentList;
+  readonly #windows: SharedWindows;
   readonly #aheadBudget: AheadBudget;
   readonly #isWriting: () => boolean;
   readonly #cold: ColdReads | undefined;
   readonly #starts = new SegmentStarts();
 
   /** Without `cold`, reads of cold segments throw `notLocal`. */
-  constructor(segments: SegmentList, isWriting: () => boolean, cold?: ColdReads) {
+  constructor(
+    segments: SegmentList,
+    windows: SharedWindows,
+    isWriting: () => boolean,
+    cold?: ColdReads,
+  ) {
+    this.#windows = windows;
     this.#isWriting = isWriting;
     this.#cold = cold;
     this.#aheadBudget = new AheadBudget(isWriting);
@@ -99,7 +76,7 @@ export class BatchFinder {
   }
 
   withCold(cold: ColdReads): BatchFinder {
-    return new BatchFinder(this.#segments, this.#isWriting, cold);
+    return new BatchFinder(this.#segments, this.#windows, this.#isWriting, cold);
   }
 
   /**
@@ -129,7 +106,8 @@ export class BatchFinder {
 
   async #read(id: PartitionId, offset: number, options: TopicReadOptions): Promise<FoundBatch[]> {
     if (offset >= options.limitOffset) return [];
-    const found = new Found(offset, options);
+    const found = new FoundBatches(offset, options);
+    if (found.shape !== undefined && this.#windows.takeCached(id, found)) return found.batches;
     // The first batch usually follows the creation of its topic closely, and a search costs several reads.
     const first =
       offset === 0
@@ -158,7 +136,7 @@ export class BatchFinder {
   }
 
   /** Continues in later segments. While each has only a few batches, several are read at once. */
-  async #readAfter(first: Segment, id: PartitionId, found: Found): Promise<void> {
+  async #readAfter(first: Segment, id: PartitionId, found: FoundBatches): Promise<void> {
     const ahead = new SegmentsAhead(this.#segments, this.#aheadBudget, (segment) =>
       segment.reading(() => readSparse(segment, id, found)),
     );
@@ -183,14 +161,43 @@ export class BatchFinder {
     }
   }
 
-  async #readSegment(segment: Segment, id: PartitionId, found: Found): Promise<void> {
-    await segment.reading(() =>
-      segment.isCold ? this.#readCold(segment, id, found) : readSegment(segment, id, found),
-    );
+  async #readSegment(segment: Segment, id: PartitionId, found: FoundBatches): Promise<void> {
+    const windowRow = await segment.reading(() => this.#readUnlessInterleaved(segment, id, found));
+    if (windowRow !== undefined) {
+      const { next } = found;
+      // Another reader may have loaded the window during the search.
+      if (!this.#windows.takeCached(id, found))
+        await this.#windows.load(id, found, segment, windowRow.position);
+      if (found.next > next) found.end();
+      else await segment.reading(() => this.#readIndexed(segment, id, found));
+    }
     if (!segment.isCold) this.#segments.markIndexesUsed(segment);
   }
 
-  async #readCold(segment: Segment, id: PartitionId, found: Found): Promise<void> {
+  /** If windows are cheaper than the index, this reads nothing, and returns the row of the next batch. */
+  async #readUnlessInterleaved(
+    segment: Segment,
+    id: PartitionId,
+    found: FoundBatches,
+  ): Promise<PartRow | undefined> {
+    const rows = segment.isCold ? undefined : await segment.partRows(id, found.next, ROWS_MAX);
+    if (rows !== undefined && this.#windows.isWorthLoading(id, found, rows)) return rows[0];
+    await this.#readIndexed(segment, id, found, rows);
+    return undefined;
+  }
+
+  #readIndexed(
+    segment: Segment,
+    id: PartitionId,
+    found: FoundBatches,
+    rows?: readonly PartRow[],
+  ): Promise<void> {
+    return segment.isCold
+      ? this.#readCold(segment, id, found)
+      : readSegment(segment, id, found, rows);
+  }
+
+  async #readCold(segment: Segment, id: PartitionId, found: FoundBatches): Promise<void> {
     const cold = this.#cold;
     if (cold === undefined) {
       found.end();
@@ -207,6 +214,7 @@ export class BatchFinder {
       if (found.hasGap) kept.checkAgain();
       return;
     }
+    const endIndex = await coldWindowEnd(segment, id, found);
     const {
       isPaused,
       hasLost,
@@ -215,12 +223,14 @@ export class BatchFinder {
       id,
       next: () => found.next,
       limit: found.aheadLimit,
-      take: (entry) => !batchesIn(entry, id).every((batch) => found.take(batch, "copy")),
+      take: (entry) =>
+        (entry.index >= endIndex && found.batches.length > 0) ||
+        !batchesIn(entry, id).every((batch) => found.take(batch, "copy")),
       hasSome: () => found.batches.length > 0,
     });
     found.hasLost ||= hasLost;
     found.hasGivenUp ||= hasGivenUp;
-    if (isPaused) found.end();
+    if (isPaused || (endIndex < Infinity && found.batches.length > 0)) found.end();
   }
 
   /**
@@ -257,7 +267,7 @@ export class BatchFinder {
     const sparse: Segment[] = [];
     if (this.#cold !== undefined) start.kept?.checkAgain();
     for (const segment of all.slice(all.indexOf(start))) {
-      const found = new Found(offset, options);
+      const found = new FoundBatches(offset, { ...options, shape: undefined });
       await this.#readSegment(segment, id, found);
       hasLost ||= found.hasLost;
       if (segment.isCold && segment === start) [cold, hasGivenUp] = [segment, found.hasGivenUp];
@@ -335,129 +345,38 @@ async function lastThat(
   return all[low] as Segment;
 }
 
-/** Collects consecutive batches. */
-class Found {
-  readonly batches: FoundBatch[] = [];
-  readonly onRead: TopicReadOptions["onRead"];
-  readonly #maxBytes: number;
-  readonly #limitOffset: number;
-  readonly #isDue: TopicReadOptions["isDue"];
-  readonly #lastBatchBytes: number;
-  #bytes = 0;
-  #isFull = false;
-  /** The offset of the next record to find. */
-  next: number;
-  /** Whether damaged data was seen, or a batch is missing. */
-  hasGap = false;
-  /** The first offset after the missing ones, if a later batch was seen. */
-  gapEnd: number | undefined;
-  /** The offset after the wanted records, if they are removed. */
-  removedTo: number | undefined;
-  /** Whether some of those were compacted, so that a copy has their survivors. */
-  isCompacted = false;
-  /** Whether entries were passed over that the archive has lost. */
-  hasLost = false;
-  /** Whether the archive has answered with a lost skip. */
-  hasGivenUp = false;
-  /** Whether a scan has seen a skip. */
-  hasSkips = false;
-
-  constructor(offset: number, options: TopicReadOptions) {
-    const { maxBytes, limitOffset, onRead, isDue, lastBatchBytes = 0 } = options;
-    this.#lastBatchBytes = lastBatchBytes;
-    this.#isDue = isDue;
-    this.onRead = onRead;
-    this.#maxBytes = maxBytes;
-    this.#limitOffset = limitOffset;
-    this.next = offset;
-  }
-
-  get roomBytes(): number {
-    return this.#maxBytes - this.#bytes;
-  }
-
-  /** The size of the last batch if that was large, or 0. A busy producer fills each batch to the same size. */
-  get largeBytes(): number {
-    const bytes = this.batches.at(-1)?.batch.length ?? this.#lastBatchBytes;
-    return bytes > ROW_READ_BYTES && bytes <= baseLimits.batchBytesMax ? bytes : 0;
-  }
-
-  /** `largeBytes` if neighbouring batches of that size are read together, or 0. */
-  get bulkBytes(): number {
-    return this.#lastBatchBytes > 0 ? this.largeBytes : 0;
-  }
-
-  /** The offset at which the room ends, if further records are as large as those that were found. */
-  get expectedEnd(): number {
-    const [first] = this.batches;
-    if (first === undefined) return this.next;
-    return this.next + (this.roomBytes * (this.next - first.from)) / this.#bytes;
-  }
-
-  /** Whether there is room and time, and the next batch can continue those that were found. */
-  get wantsMore(): boolean {
-    return !this.#isFull && !this.hasGap && !this.isLate;
-  }
-
-  /** Whether no further read from the disk may begin. */
-  get isLate(): boolean {
-    return this.batches.length > 0 && this.#isDue?.() === true;
-  }
-
-  /** Returns false if no batch after this one is wanted. */
-  take(batch: FoundBatch, keeps: "view" | "copy" = "view"): boolean {
-    if (this.#isFull || this.gapEnd !== undefined) return false;
-    if (batch.to <= this.next) return true;
-    // A follower can get it before the entry that removes its records.
-    if (isEmptiedBatch(batch.batch)) {
-      this.removedTo = batch.to;
-      this.isCompacted ||= isCompactedAway(batch.batch);
-      return true;
-    }
-    if (batch.from > this.next) {
-      this.hasGap = true;
-      this.gapEnd = batch.from;
-      return false;
-    }
-    const { length } = batch.batch;
-    const isTooMuch = this.batches.length > 0 && this.#bytes + length > this.#maxBytes;
-    if (isTooMuch || batch.from >= this.#limitOffset) {
-      this.#isFull = true;
-      return false;
-    }
-    this.batches.push(keeps === "copy" ? { ...batch, batch: Buffer.from(batch.batch) } : batch);
-    this.#bytes += length;
-    this.next = batch.to;
-    // Another large batch would be read and checked only to find that it does not fit.
-    const hasRoom = this.roomBytes >= Math.max(1, this.largeBytes);
-    this.#isFull = this.next >= this.#limitOffset || !hasRoom;
-    return !this.#isFull;
-  }
-
-  /** The offset up to which batches are fetched ahead. A read of one batch is usually a step of a search. */
-  get aheadLimit(): number {
-    return this.#maxBytes > 1 ? this.#limitOffset : 0;
-  }
-
-  end(): void {
-    this.#isFull = true;
-  }
-
-  /** Forgets what was missing, to look for it again. */
-  retry(): void {
-    this.hasGap = false;
-    this.gapEnd = undefined;
-  }
-}
-
 /** A segment, or the `.kept` file of a cold one. */
 type BatchFile = Pick<Segment, "partRows" | "withFile" | "sizeBytes">;
 
-/** Adds the batches of a segment that its index leads to. */
-async function readSegment(segment: BatchFile, id: PartitionId, found: Found): Promise<void> {
-  for (;;) {
+/**
+ * The index at which a read of a cold segment ends; infinite unless the partition is interleaved with others. All such
+ * partitions end their reads at the same entries, so they use the downloaded ones before those leave the memory.
+ */
+async function coldWindowEnd(
+  segment: Segment,
+  id: PartitionId,
+  found: FoundBatches,
+): Promise<number> {
+  if (found.isProbe || found.shape === undefined || segment.needsFile) return Infinity;
+  const rows = (await segment.indexedPartRows(id, found.next, ROWS_MAX)) ?? [];
+  if ((interleavingOf(rows, found.shape) ?? Infinity) > limits.windowBytes) return Infinity;
+  const { offsets } = await segment.indexes();
+  const { position } = rows[0] as PartRow;
+  return (
+    windowStart(offsets, Math.floor(position / limits.windowBytes) + 1)?.index ?? segment.end.index
+  );
+}
+
+/** Adds the batches of a segment that its index leads to. `firstRows` are those from the next offset on, if known. */
+async function readSegment(
+  segment: BatchFile,
+  id: PartitionId,
+  found: FoundBatches,
+  firstRows?: readonly PartRow[],
+): Promise<void> {
+  for (let known = firstRows; ; known = undefined) {
     const before = found.next;
-    const rows = await segment.partRows(id, before, ROWS_MAX);
+    const rows = known ?? (await segment.partRows(id, before, ROWS_MAX));
     for (let at = 0; at < rows.length;) {
       const runs = runsOf(wantedOf(rows.slice(at), found), found.bulkBytes).slice(0, RUNS_MAX);
       const reads = runs.map((run, i) =>
@@ -487,7 +406,11 @@ interface SparseRead {
  * The batches of a segment that has only a few, as far as `found` has room now. It makes one disk
  * call at a time, and leaves damage and missing indexes to `readSegment`.
  */
-async function readSparse(segment: Segment, id: PartitionId, found: Found): Promise<SparseRead> {
+async function readSparse(
+  segment: Segment,
+  id: PartitionId,
+  found: FoundBatches,
+): Promise<SparseRead> {
   const batches: FoundBatch[] = [];
   if (segment.isCold) return { batches, isComplete: false };
   const rows = await segment.indexedPartRows(id, found.next, RUNS_MAX + 1);
@@ -509,7 +432,7 @@ async function readSparse(segment: Segment, id: PartitionId, found: Found): Prom
  * The first rows, as far as their batches probably fit; at least one. The index has no sizes. But
  * the batches before a row are at most as large as its distance, and usually as large as those before.
  */
-function wantedOf(rows: readonly PartRow[], found: Found): readonly PartRow[] {
+function wantedOf(rows: readonly PartRow[], found: FoundBatches): readonly PartRow[] {
   const { roomBytes, expectedEnd, largeBytes } = found;
   if (largeBytes > 0) return rows.slice(0, Math.max(1, Math.floor(roomBytes / largeBytes)));
   const end = (rows[0] as PartRow).position + roomBytes;
@@ -521,7 +444,7 @@ function wantedOf(rows: readonly PartRow[], found: Found): readonly PartRow[] {
  * Adds the batches of a segment by reading its frames in order. The first time, it reads all of them
  * and notes the damage, so that it is repaired.
  */
-async function scanWhole(segment: Segment, id: PartitionId, found: Found): Promise<void> {
+async function scanWhole(segment: Segment, id: PartitionId, found: FoundBatches): Promise<void> {
   found.retry();
   const { life } = segment;
   const isKnown = segment.damage.length > 0;
@@ -536,16 +459,9 @@ async function scanWhole(segment: Segment, id: PartitionId, found: Found): Promi
 }
 
 function batchesIn(entry: Entry, id: PartitionId): FoundBatch[] {
-  const { index, baseOffset } = entry;
   return partsIn(entry)
     .filter(({ topicId, partition }) => topicId === id.topicId && partition === id.partition)
-    .map((part) => {
-      const { from, to } = offsetsOf(part.batch);
-      const { batch, origin } = part;
-      const { appendedAt } = origin ?? entry;
-      const formerBytes = formerPartBytes(part);
-      return { from, to, index, baseOffset, appendedAt, batch, formerBytes, origin };
-    });
+    .map((part) => foundBatch(part, entry));
 }
 
 /** Rows that are read together. A batch of `bulkBytes` behind a row is not a part of the gap. */

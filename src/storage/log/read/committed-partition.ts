@@ -7,7 +7,8 @@ import { readTwice } from "./reader.ts";
 import type { ReadBatchesOptions, TimedReadOptions } from "./reader.ts";
 import type { TailCache } from "./tail-cache.ts";
 import { missingCopy, perhapsCompacted } from "./awaited.ts";
-import type { FoundBatch, BatchFinder } from "./batch-finder.ts";
+import type { BatchFinder } from "./batch-finder.ts";
+import type { FoundBatch, PartitionShape } from "./found-batches.ts";
 import { isUntracked } from "./transaction-filter.ts";
 
 /** How often one read begins again because of a switch. Only a replica that catches up has so many. */
@@ -173,7 +174,7 @@ export class CommittedPartition implements PartitionReads, PartitionId {
       const id = copy ?? this;
       const limitOffset = Math.min(options.limitOffset, copy?.nextOffset ?? Infinity);
       const { maxBytes, isDue, lastBatchBytes } = options;
-      const limited = { maxBytes, limitOffset, isDue, lastBatchBytes };
+      const limited = { maxBytes, limitOffset, isDue, lastBatchBytes, shape: this.#shape };
       const read = async (): Promise<T> => take(await this.#finder.read(id, offset, limited), id);
       const hasMoved = (): boolean => this.#copyWith(offset)?.topicId !== copy?.topicId;
       try {
@@ -186,6 +187,16 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     }
     const message = `the topic "${this.#name}" was compacted ${ROUTES_MAX} times during one read: try again`;
     throw new ProglogError("UNAVAILABLE", message);
+  }
+
+  get #shape(): PartitionShape | undefined {
+    const state = this.#topics.table.partition(this);
+    if (state === undefined) return undefined;
+    const { appendedBytes, nextOffset, topic } = state;
+    return {
+      recordBytes: appendedBytes / Math.max(1, nextOffset),
+      partitionCount: topic.partitionCount,
+    };
   }
 
   #copyWith(offset: number): Partition | undefined {

@@ -8,7 +8,7 @@ import type { LogParts } from "../parts.ts";
 import { SegmentReplaced } from "../segment/replaced.ts";
 import type { Segment } from "../segment/segment.ts";
 import { readRun } from "./batch-finder.ts";
-import type { FoundBatch } from "./batch-finder.ts";
+import type { FoundBatch } from "./found-batches.ts";
 
 /** Rows of a segment's index that are read in one step. Each can lead to a batch of the largest size. */
 const ROWS_PER_STEP = 8;

@@ -13,6 +13,10 @@ export class PartitionMap<Value> {
     return this.#topics.get(topicId)?.get(partition);
   }
 
+  hasTopic(topicId: number): boolean {
+    return this.#topics.has(topicId);
+  }
+
   set({ topicId, partition }: PartitionId, value: Value): void {
     let partitions = this.#topics.get(topicId);
     if (partitions === undefined) {

@@ -1,0 +1,171 @@
+import { isCompactedAway, isEmptiedBatch } from "#base";
+import type { Entry } from "#base";
+import { formerPartBytes, offsetsOf } from "../format/topic-entry.ts";
+import type { PartitionId, TopicPart } from "../format/topic-entry.ts";
+import * as baseLimits from "../../../base/limits.ts";
+import * as limits from "../limits.ts";
+import type { TimedReadOptions } from "./reader.ts";
+import type { PlacedBatch } from "./transaction-filter.ts";
+
+/** A larger batch does not fit into what is read behind a row if its size is not known. */
+export const ROW_READ_BYTES: number = 2 * baseLimits.indexIntervalBytes;
+
+/** What the topic table knows about a partition, for the choice between windows and the index. */
+export interface PartitionShape {
+  /** The average size of its records. */
+  readonly recordBytes: number;
+  /** The partitions of its topic. */
+  readonly partitionCount: number;
+}
+
+export interface FoundBatch extends PlacedBatch {
+  /** That of its entry, and so an offset of `default`. */
+  readonly baseOffset: number;
+  /** In a copy, that of its newest source batch. */
+  readonly appendedAt: number;
+  /** Its size when it was appended. */
+  readonly formerBytes: number;
+  /** In a copy, the partition whose records it has. */
+  readonly origin?: PartitionId | undefined;
+}
+
+export interface TopicReadOptions extends TimedReadOptions {
+  /** Gets the sizes of reads from the disk, which include batches of other partitions. */
+  readonly onRead?: ((bytes: number) => void) | undefined;
+  /** Without it, the read uses no window. */
+  readonly shape?: PartitionShape | undefined;
+}
+
+export function foundBatch(
+  part: TopicPart,
+  entry: Pick<Entry, "appendedAt" | "baseOffset" | "index">,
+): FoundBatch {
+  const { batch, origin } = part;
+  const { index, baseOffset } = entry;
+  const { from, to } = offsetsOf(batch);
+  const { appendedAt } = origin ?? entry;
+  const formerBytes = formerPartBytes(part);
+  return { from, to, index, baseOffset, appendedAt, batch, formerBytes, origin };
+}
+
+/** Collects consecutive batches. */
+export class FoundBatches {
+  readonly batches: FoundBatch[] = [];
+  readonly onRead: TopicReadOptions["onRead"];
+  readonly shape: TopicReadOptions["shape"];
+  readonly #maxBytes: number;
+  readonly #limitOffset: number;
+  readonly #isDue: TopicReadOptions["isDue"];
+  readonly #lastBatchBytes: number;
+  #bytes = 0;
+  #isFull = false;
+  /** The offset of the next record to find. */
+  next: number;
+  /** Whether damaged data was seen, or a batch is missing. */
+  hasGap = false;
+  /** The first offset after the missing ones, if a later batch was seen. */
+  gapEnd: number | undefined;
+  /** The offset after the wanted records, if they are removed. */
+  removedTo: number | undefined;
+  /** Whether some of those were compacted, so that a copy has their survivors. */
+  isCompacted = false;
+  /** Whether entries were passed over that the archive has lost. */
+  hasLost = false;
+  /** Whether the archive has answered with a lost skip. */
+  hasGivenUp = false;
+  /** Whether a scan has seen a skip. */
+  hasSkips = false;
+
+  constructor(offset: number, options: TopicReadOptions) {
+    const { maxBytes, limitOffset, onRead, isDue, lastBatchBytes = 0 } = options;
+    this.#lastBatchBytes = lastBatchBytes;
+    this.#isDue = isDue;
+    this.onRead = onRead;
+    this.shape = options.shape;
+    this.#maxBytes = maxBytes;
+    this.#limitOffset = limitOffset;
+    this.next = offset;
+  }
+
+  /** Whether the reader looks at a few records, and is not reading through the partition. */
+  get isProbe(): boolean {
+    return this.#maxBytes < limits.windowReadBytesMin;
+  }
+
+  get roomBytes(): number {
+    return this.#maxBytes - this.#bytes;
+  }
+
+  /** The size of the last batch if that was large, or 0. A busy producer fills each batch to the same size. */
+  get largeBytes(): number {
+    const bytes = this.batches.at(-1)?.batch.length ?? this.#lastBatchBytes;
+    return bytes > ROW_READ_BYTES && bytes <= baseLimits.batchBytesMax ? bytes : 0;
+  }
+
+  /** `largeBytes` if neighbouring batches of that size are read together, or 0. */
+  get bulkBytes(): number {
+    return this.#lastBatchBytes > 0 ? this.largeBytes : 0;
+  }
+
+  /** The offset at which the room ends, if further records are as large as those that were found. */
+  get expectedEnd(): number {
+    const [first] = this.batches;
+    if (first === undefined) return this.next;
+    return this.next + (this.roomBytes * (this.next - first.from)) / this.#bytes;
+  }
+
+  /** Whether there is room and time, and the next batch can continue those that were found. */
+  get wantsMore(): boolean {
+    return !this.#isFull && !this.hasGap && !this.isLate;
+  }
+
+  /** Whether no further read from the disk may begin. */
+  get isLate(): boolean {
+    return this.batches.length > 0 && this.#isDue?.() === true;
+  }
+
+  /** Returns false if no batch after this one is wanted. */
+  take(batch: FoundBatch, keeps: "view" | "copy" = "view"): boolean {
+    if (this.#isFull || this.gapEnd !== undefined) return false;
+    if (batch.to <= this.next) return true;
+    // A follower can get it before the entry that removes its records.
+    if (isEmptiedBatch(batch.batch)) {
+      this.removedTo = batch.to;
+      this.isCompacted ||= isCompactedAway(batch.batch);
+      return true;
+    }
+    if (batch.from > this.next) {
+      this.hasGap = true;
+      this.gapEnd = batch.from;
+      return false;
+    }
+    const { length } = batch.batch;
+    const isTooMuch = this.batches.length > 0 && this.#bytes + length > this.#maxBytes;
+    if (isTooMuch || batch.from >= this.#limitOffset) {
+      this.#isFull = true;
+      return false;
+    }
+    this.batches.push(keeps === "copy" ? { ...batch, batch: Buffer.from(batch.batch) } : batch);
+    this.#bytes += length;
+    this.next = batch.to;
+    // Another large batch would be read and checked only to find that it does not fit.
+    const hasRoom = this.roomBytes >= Math.max(1, this.largeBytes);
+    this.#isFull = this.next >= this.#limitOffset || !hasRoom;
+    return !this.#isFull;
+  }
+
+  /** The offset up to which batches are fetched ahead. A read of one batch is usually a step of a search. */
+  get aheadLimit(): number {
+    return this.#maxBytes > 1 ? this.#limitOffset : 0;
+  }
+
+  end(): void {
+    this.#isFull = true;
+  }
+
+  /** Forgets what was missing, to look for it again. */
+  retry(): void {
+    this.hasGap = false;
+    this.gapEnd = undefined;
+  }
+}

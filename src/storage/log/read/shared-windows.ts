@@ -1,0 +1,394 @@
+/**
+ * One pass over the log for all partitions that are being read.
+ *
+ * Services often write small batches to many partitions, so each entry has batches of dozens. Reading such a partition
+ * through its index would load and verify the same entries again for each of them. Instead, the first reader loads a
+ * *window*, an aligned range of the segment, and keeps the batches of every partition that is likely to be read there.
+ * The other readers find theirs in memory. They need not know each other, so this serves all protocols, and the members
+ * of a group on separate connections.
+ *
+ * ## Invariants
+ *
+ * - **Readers stay together.** A read that finds batches in memory returns those, and loads nothing. So a reader that is
+ *   behind catches up with the first one, which waits only for the disk, and never for a slow or paused reader.
+ * - **Memory has only what the file has.** A window is dropped when its segment is truncated or replaced. Erasures and
+ *   aborts are applied to the result of a read, as they are for batches from the disk.
+ * - **Nothing depends on a window.** A batch that is not found here is searched through the index, which reports errors.
+ */
+import { firstIndexWhere, freeBuffer, hasCode, heldEntries, sameThread, Semaphore } from "#base";
+import type { Clock, JobRunner } from "#base";
+import type { DiskFile } from "../disk/disk.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import type { Indexes, IndexRow } from "../segment/indexes.ts";
+import type { PartRow } from "../segment/parts-index.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import type { Segment } from "../segment/segment.ts";
+import { PartitionMap } from "../topics/partition-map.ts";
+import { BatchRun } from "./batch-run.ts";
+import type { FoundBatches, PartitionShape } from "./found-batches.ts";
+import { scanWindow } from "./window-scan.ts";
+import type { ScannedWindow, WantedPartition, WindowToScan } from "./window-scan.ts";
+
+/** An estimate of the heap that a run uses. */
+const RUN_MEMORY_BYTES = 300;
+
+interface Window {
+  readonly segment: Segment;
+  readonly life: number;
+  /** It begins at the first index row at or after `number * windowBytes`. */
+  readonly number: number;
+  /** The last window of the active segment grows. */
+  readonly segmentBytes: number;
+  readonly runs: PartitionMap<BatchRun>;
+  /** The partitions for which a load has found nothing. */
+  readonly lacks: PartitionMap<true>;
+  /** Readers get copies, so these can be freed at any time. */
+  readonly buffers: ArrayBufferLike[];
+  /** Whether it has a run for every partition, or cannot be loaded. */
+  isComplete: boolean;
+  loading: Promise<void> | undefined;
+  memoryBytes: number;
+  readonly usage: Usage;
+  usedInSweep: number;
+}
+
+/** Readers keep this after the window is dropped. */
+interface Usage {
+  /** The number of batches that readers must still take from the window before it is cheaper than the index. */
+  batchesUntilBreakEven: number;
+}
+
+/** A partition that was read recently. */
+interface Demand extends PartitionId {
+  nextOffset: number;
+  recordBytes: number;
+  /** Its reads that have needed a load. */
+  loads: number;
+  /** That of the window from which it last got batches. */
+  usage: Usage | undefined;
+  usedInSweep: number;
+}
+
+interface CachedRun {
+  readonly run: BatchRun;
+  readonly window: Window;
+}
+
+export class SharedWindows {
+  readonly #segments: SegmentList;
+  readonly #clock: Clock;
+  readonly #jobs: JobRunner;
+  /** Least recently used first. */
+  readonly #windows = new Set<Window>();
+  readonly #runs = new PartitionMap<Set<CachedRun>>();
+  readonly #demands = new PartitionMap<Demand>();
+  readonly #loads = new Semaphore(limits.windowLoadsMax);
+  #cachedBytes = 0;
+  #sweep = 0;
+  #cancelSweep: (() => void) | undefined;
+  #isClosed = false;
+
+  constructor(segments: SegmentList, { clock, jobs }: Pick<ResolvedLogOptions, "clock" | "jobs">) {
+    this.#jobs = jobs;
+    this.#segments = segments;
+    this.#clock = clock;
+  }
+
+  /** Adds the next batches of a partition that are in memory. Returns whether there were any. */
+  takeCached(id: PartitionId, found: FoundBatches): boolean {
+    const firstOffset = found.next;
+    while (found.wantsMore) {
+      const cached = this.#runWith(id, found.next);
+      if (cached === undefined) break;
+      const { run, window } = cached;
+      window.usage.batchesUntilBreakEven -= run.addTo(found);
+      this.#use(window);
+      if (!found.isProbe) this.#noteDemand(id, found).usage = window.usage;
+    }
+    return found.next > firstOffset;
+  }
+
+  /** Whether windows are cheaper than the index. `rows` are the partition's next ones in a local segment. */
+  isWorthLoading(id: PartitionId, found: FoundBatches, rows: readonly PartRow[]): boolean {
+    const spacing = found.isProbe ? undefined : interleavingOf(rows, found.shape);
+    if (spacing === undefined) return false;
+    const usage = this.#demands.get(id)?.usage;
+    if (usage !== undefined) return usage.batchesUntilBreakEven <= 0;
+    // A first read cannot know of other readers yet, so it expects some.
+    const readers = Math.max(limits.windowReadersExpected, found.shape?.partitionCount ?? 0);
+    return spacing <= readers * limits.windowBytesPerBatchMax;
+  }
+
+  /** Loads the window with a position and the following ones, and adds their batches. Do not call this in `reading`. */
+  async load(
+    id: PartitionId,
+    found: FoundBatches,
+    first: Segment,
+    position: number,
+  ): Promise<void> {
+    // The members of a group, and the partitions of one client, begin a moment apart.
+    const keepsTopic = ++this.#noteDemand(id, found).loads <= limits.windowWholeTopicReadsMax;
+    let segment: Segment | undefined = first;
+    let number = Math.floor(position / limits.windowBytes);
+    let loadedBytes = 0;
+    for (let count = 0; count < limits.windowsPerReadMax && segment?.isCold === false; count++) {
+      const window = await this.#windowFor(id, segment, number, keepsTopic);
+      // The batches of an index row can reach into the next window.
+      if (!this.takeCached(id, found) && count > 0) return;
+      loadedBytes += window.memoryBytes;
+      // The other readers must find their batches before these are evicted.
+      if (!found.wantsMore || (loadedBytes >= limits.windowBytes && found.batches.length > 0))
+        return;
+      number += 1;
+      if (number * limits.windowBytes < segment.sizeBytes) continue;
+      segment = this.#segments.after(segment);
+      number = 0;
+    }
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#cancelSweep?.();
+    this.#dropUnusedBefore(Infinity);
+  }
+
+  #runWith(id: PartitionId, offset: number): CachedRun | undefined {
+    for (const cached of this.#runs.get(id) ?? []) {
+      if (offset < cached.run.from || offset >= cached.run.to) continue;
+      if (this.#isCurrent(cached.window)) return cached;
+      this.#drop(cached.window);
+    }
+    return undefined;
+  }
+
+  #isCurrent({ segment, life }: Window): boolean {
+    return segment.life === life && this.#segments.forIndex(segment.firstIndex) === segment;
+  }
+
+  /** Resolves when the window has the partition's run, as far as that can be read. */
+  async #windowFor(
+    id: PartitionId,
+    segment: Segment,
+    number: number,
+    keepsTopic: boolean,
+  ): Promise<Window> {
+    const known = this.#find(segment, number);
+    const window = known ?? newWindow(segment, number);
+    // The loader reports its own error. Few further loads follow, because each keeps more.
+    while (window.loading !== undefined) await window.loading.catch(() => undefined);
+    if (window.isComplete || (window.runs.get(id) ?? window.lacks.get(id)) !== undefined)
+      return window;
+    // A second load shows that the readers here are unknown. It keeps this topic, or all if it is another one.
+    const keepsAll = known !== undefined && !window.runs.hasTopic(id.topicId);
+    const scan = (): Promise<void> =>
+      this.#scan(
+        window,
+        keepsAll ? undefined : this.#expectedBeside(id, keepsTopic || known !== undefined),
+      );
+    this.#use(window);
+    window.loading = this.#loads.run(() => segment.reading(scan));
+    try {
+      await window.loading;
+      window.isComplete ||= keepsAll;
+      // The window has no batch of this partition, or damage hides it.
+      if (window.runs.get(id) === undefined) window.lacks.set(id, true);
+    } finally {
+      window.loading = undefined;
+    }
+    return window;
+  }
+
+  #find(segment: Segment, number: number): Window | undefined {
+    for (const window of this.#windows) {
+      if (window.segment !== segment || window.number !== number) continue;
+      const isLast = (number + 1) * limits.windowBytes >= window.segmentBytes;
+      const hasGrown = isLast && segment.sizeBytes > window.segmentBytes;
+      if (this.#isCurrent(window) && (!hasGrown || window.loading !== undefined)) return window;
+      this.#drop(window);
+    }
+    return undefined;
+  }
+
+  /** The partitions that will probably be read soon, where this one is read. */
+  #expectedBeside({ topicId }: PartitionId, keepsTopic: boolean): WindowToScan["wanted"] {
+    const partitions = [...this.#demands].map((demand): WantedPartition => {
+      const near =
+        demand.topicId === topicId ? Infinity : limits.windowNearBytes / demand.recordBytes;
+      return {
+        topicId: demand.topicId,
+        partition: demand.partition,
+        offsetMin: demand.topicId === topicId ? 0 : demand.nextOffset,
+        offsetMax: demand.nextOffset + near,
+      };
+    });
+    return { partitions, wholeTopicId: keepsTopic ? topicId : undefined };
+  }
+
+  async #scan(window: Window, wanted: WindowToScan["wanted"]): Promise<void> {
+    const { segment, number, segmentBytes } = window;
+    if (!this.#isCurrent(window)) return;
+    const { offsets } = await segment.indexes();
+    this.#segments.markIndexesUsed(segment);
+    const startOf = (n: number): number =>
+      Math.min(segmentBytes, windowStart(offsets, n)?.position ?? Infinity);
+    const position = startOf(number);
+    const bytes = startOf(number + 1) - position;
+    // It ends with a large entry, which the index lets a reader skip.
+    if (bytes > limits.windowBytesMax || bytes === 0) {
+      window.isComplete = true;
+      return;
+    }
+    window.usage.batchesUntilBreakEven += Math.floor(bytes / limits.windowBytesPerBatchMax);
+    const range = { position, endPosition: position + bytes, wanted };
+    heldEntries.bytes += 2 * bytes;
+    try {
+      const scanned = await segment.withFile((file) => this.#run(file, range));
+      if (!this.#isClosed) this.#keep(window, scanned);
+    } finally {
+      heldEntries.bytes -= 2 * bytes;
+      this.#planSweep();
+    }
+  }
+
+  async #run(file: DiskFile, range: Omit<WindowToScan, "file">): Promise<ScannedWindow> {
+    const { descriptor } = file;
+    const isLarge = range.endPosition - range.position >= limits.windowThreadBytesMin;
+    if (descriptor !== undefined && isLarge && this.#jobs !== sameThread) {
+      try {
+        return await this.#jobs.run(scanWindow, { ...range, file: descriptor });
+      } catch (error) {
+        // The thread has died.
+        if (!hasCode(error, "UNAVAILABLE")) throw error;
+      }
+    }
+    return sameThread.run(scanWindow, { ...range, file });
+  }
+
+  #keep(window: Window, scanned: ScannedWindow): void {
+    this.#use(window);
+    const { bytes, batches, runs } = scanned;
+    window.buffers.push(bytes.buffer);
+    this.#count(
+      window,
+      bytes.buffer.byteLength + batches.byteLength + runs.length * RUN_MEMORY_BYTES,
+    );
+    for (const each of runs) {
+      if (window.runs.get(each) !== undefined) continue;
+      const run = new BatchRun(each, scanned);
+      window.runs.set(run, run);
+      const cached = this.#runs.get(run) ?? new Set();
+      this.#runs.set(run, cached.add({ run, window }));
+    }
+    for (const oldest of this.#windows) {
+      const isFull =
+        this.#cachedBytes > limits.windowCacheBytesMax || this.#windows.size > limits.windowsMax;
+      if (!isFull || oldest === window) return;
+      if (oldest.loading === undefined) this.#drop(oldest);
+    }
+  }
+
+  #drop(window: Window): void {
+    this.#windows.delete(window);
+    for (const run of window.runs) {
+      const cached = this.#runs.get(run) as Set<CachedRun>;
+      for (const each of cached) if (each.run === run) cached.delete(each);
+      if (cached.size === 0) this.#runs.delete(run);
+    }
+    window.runs.clear();
+    // Otherwise each 64 MB of dead buffers in the old generation cause a full garbage collection.
+    for (const buffer of window.buffers.splice(0)) freeBuffer(buffer);
+    this.#count(window, -window.memoryBytes);
+  }
+
+  #count(window: Window, bytes: number): void {
+    window.memoryBytes += bytes;
+    this.#cachedBytes += bytes;
+    heldEntries.bytes += bytes;
+  }
+
+  #use(window: Window): void {
+    this.#windows.delete(window);
+    this.#windows.add(window);
+    window.usedInSweep = this.#sweep;
+  }
+
+  #noteDemand(id: PartitionId, { next: nextOffset, shape }: FoundBatches): Demand {
+    const { topicId, partition } = id;
+    const demand = this.#demands.get(id) ?? {
+      topicId,
+      partition,
+      nextOffset,
+      recordBytes: 0,
+      loads: 0,
+      usage: undefined,
+      usedInSweep: 0,
+    };
+    demand.nextOffset = nextOffset;
+    demand.recordBytes = shape?.recordBytes ?? 0;
+    demand.usedInSweep = this.#sweep;
+    this.#demands.set(id, demand);
+    this.#planSweep();
+    return demand;
+  }
+
+  #planSweep(): void {
+    if (this.#isClosed) return;
+    this.#cancelSweep ??= this.#clock.after(limits.windowIdleMs, () => {
+      this.#cancelSweep = undefined;
+      this.#dropUnusedBefore(this.#sweep++);
+      if (this.#windows.size + this.#demands.size > 0) this.#planSweep();
+    });
+  }
+
+  #dropUnusedBefore(sweep: number): void {
+    for (const window of this.#windows) {
+      const isKept = window.loading !== undefined && !this.#isClosed;
+      if (window.usedInSweep < sweep && !isKept) this.#drop(window);
+    }
+    for (const demand of this.#demands)
+      if (demand.usedInSweep < sweep) this.#demands.delete(demand);
+  }
+}
+
+/** The row at which a window begins; undefined after the last row. */
+export function windowStart(offsets: Indexes["offsets"], number: number): IndexRow | undefined {
+  const isLater = (at: number): boolean =>
+    (offsets.row(at) as IndexRow).position >= number * limits.windowBytes;
+  return offsets.row(firstIndexWhere(offsets.rows, isLater));
+}
+
+function newWindow(segment: Segment, number: number): Window {
+  return {
+    segment,
+    life: segment.life,
+    number,
+    segmentBytes: segment.sizeBytes,
+    runs: new PartitionMap(),
+    lacks: new PartitionMap(),
+    buffers: [],
+    isComplete: false,
+    loading: undefined,
+    memoryBytes: 0,
+    usage: { batchesUntilBreakEven: 0 },
+    usedInSweep: 0,
+  };
+}
+
+/**
+ * The average distance of a partition's index rows, in bytes. Undefined unless it has small batches between those of
+ * other partitions: the index is the best way to large batches, and to a partition that fills the log by itself.
+ */
+export function interleavingOf(
+  rows: readonly PartRow[],
+  shape: PartitionShape | undefined,
+): number | undefined {
+  const first = rows[0];
+  const last = rows.at(-1);
+  if (shape === undefined || first === undefined || last === undefined || first === last)
+    return undefined;
+  const spacing = (last.position - first.position) / (rows.length - 1);
+  const ownBytes = (shape.recordBytes * (last.offset - first.offset)) / (rows.length - 1);
+  return ownBytes <= limits.windowBatchBytesMax && 2 * ownBytes <= spacing ? spacing : undefined;
+}

@@ -1,0 +1,260 @@
+/**
+ * The job that reads a range of a segment once, and extracts the batches of many partitions.
+ *
+ * In a thread, it reads synchronously and in small steps. The bytes then stay in the processor's cache between the read,
+ * the checksum and the copy, which halves the CPU time.
+ */
+import { readSync } from "node:fs";
+import { isMainThread } from "node:worker_threads";
+import {
+  BATCH_OVERHEAD_BYTES,
+  batchBaseOffset,
+  batchEndOffset,
+  freeBuffer,
+  getU32,
+  getU64,
+  isEmptiedBatch,
+} from "#base";
+import type { Entry, Job } from "#base";
+import { isDiskError } from "../disk/disk-errors.ts";
+import type { DiskFile } from "../disk/disk.ts";
+import { type Allocate, FileWindow, reusedMemory } from "../disk/file-window.ts";
+import {
+  BAD_FRAME,
+  claimedFrameBytes,
+  ENTRY_HEADER_BYTES,
+  frameIsIntact,
+  frameType,
+  readEntry,
+  readFrame,
+} from "../format/entry.ts";
+import { hasParts, PART_HEAD_BYTES, partsStart } from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import { grown } from "../segment/parts-index.ts";
+import { PartitionMap } from "../topics/partition-map.ts";
+
+/** A partition is wanted if its first batch in the window begins between these offsets. */
+export interface WantedPartition extends PartitionId {
+  readonly offsetMin: number;
+  readonly offsetMax: number;
+}
+
+export interface WindowToScan {
+  /** A descriptor only for a job in another thread. The caller keeps the file open. */
+  readonly file: Pick<DiskFile, "read"> | number;
+  /** The positions of two frames. */
+  readonly position: number;
+  readonly endPosition: number;
+  /** Undefined for all partitions. */
+  readonly wanted:
+    | { readonly partitions: readonly WantedPartition[]; readonly wholeTopicId: number | undefined }
+    | undefined;
+}
+
+/** Consecutive batches of one partition, from entries whose checksums were verified. */
+export interface ScannedRun extends PartitionId {
+  /** Its rows in `ScannedWindow.batches`. */
+  readonly firstRow: number;
+  readonly rowCount: number;
+}
+
+/** Columns, because an object for each batch would take longer to send than to read. */
+export interface ScannedWindow {
+  /** The batches of all runs in the order of the log, with their trailers. It is the only view of its buffer. */
+  readonly bytes: Uint8Array;
+  readonly runs: readonly ScannedRun[];
+  /** A row for each batch: see `BATCH_FIELD`. */
+  readonly batches: Float64Array;
+}
+
+/** The position is in `ScannedWindow.bytes`. The last three are from the batch's entry. */
+export const BATCH_FIELD = {
+  position: 0,
+  length: 1,
+  endOffset: 2,
+  index: 3,
+  baseOffset: 4,
+  appendedAt: 5,
+} as const;
+export const BATCH_FIELDS = 6;
+
+/**
+ * Returns a run for each wanted partition. Only entries with a wanted batch are verified, so damage in another one can
+ * hide a batch, which ends its run. The scan stops at the first damage that it sees, and reports none: a reader that
+ * lacks its batch uses the slower search.
+ */
+export const scanWindow: Job<WindowToScan, ScannedWindow> = {
+  name: "log.scan-window",
+  async run(input) {
+    const scan = new WindowScan(input, isMainThread ? reusedMemory() : threadMemory);
+    try {
+      await scan.run();
+    } catch (error) {
+      if (!isDiskError(error)) throw error;
+    }
+    return scan.finish();
+  },
+};
+
+/** For the steps of all scans in a thread. They read synchronously, so they never overlap. */
+const threadMemory: Allocate = reusedMemory();
+
+const ROWS_INITIAL = 256;
+/** If the batches fill less of their buffer, they are copied into a smaller one. */
+const USED_FRACTION_MIN = 0.75;
+
+/** A run during the scan. */
+interface OpenRun extends PartitionId {
+  /** The positions of its batches in `#rows`. */
+  readonly rows: number[];
+  endOffset: number;
+  /** Set by a missing batch, because no later one may follow. */
+  isClosed: boolean;
+}
+
+class WindowScan {
+  readonly #input: WindowToScan;
+  readonly #file: FileWindow;
+  readonly #wanted = new PartitionMap<WantedPartition>();
+  /** False for a partition that is not wanted. */
+  readonly #runs = new PartitionMap<OpenRun | false>();
+  /** Reused for each lookup. */
+  readonly #id = { topicId: 0, partition: 0 };
+  readonly #staged: Buffer;
+  #stagedBytes = 0;
+  /** The rows of the batches in the order of the log. */
+  #rows = new Float64Array(ROWS_INITIAL * BATCH_FIELDS);
+  #rowCount = 0;
+
+  constructor(input: WindowToScan, memory: Allocate) {
+    const { file, position, endPosition, wanted } = input;
+    const readable = typeof file === "number" ? readingSynchronously(file) : file;
+    this.#input = input;
+    this.#file = new FileWindow(readable, endPosition, limits.windowStepBytes, memory);
+    this.#staged = Buffer.allocUnsafeSlow(endPosition - position);
+    for (const each of wanted?.partitions ?? []) this.#wanted.set(each, each);
+  }
+
+  async run(): Promise<void> {
+    const file = this.#file;
+    for (let { position } = this.#input; position < this.#input.endPosition;) {
+      if (!file.has(position, 4) && !(await file.load(position, 4))) return;
+      const total = claimedFrameBytes(file.bytes, file.at(position));
+      if (total === BAD_FRAME) return;
+      if (!file.has(position, total) && !(await file.load(position, total))) return;
+      const at = file.at(position);
+      if (hasParts(frameType(file.bytes, at)) && !this.#takeParts(file.bytes, at, total)) return;
+      position += total;
+    }
+  }
+
+  finish(): ScannedWindow {
+    const batches = new Float64Array(this.#rowCount * BATCH_FIELDS);
+    const runs: ScannedRun[] = [];
+    let at = 0;
+    for (const run of this.#runs) {
+      if (run === false) continue;
+      const { topicId, partition, rows } = run;
+      runs.push({ topicId, partition, firstRow: at / BATCH_FIELDS, rowCount: rows.length });
+      for (const from of rows)
+        for (let field = 0; field < BATCH_FIELDS; field++)
+          batches[at++] = this.#rows[from + field] as number;
+    }
+    const { buffer } = this.#staged;
+    const used = new Uint8Array(buffer, 0, this.#stagedBytes);
+    if (used.length >= USED_FRACTION_MIN * buffer.byteLength) return { bytes: used, runs, batches };
+    const bytes = used.slice();
+    freeBuffer(buffer);
+    return { bytes, runs, batches };
+  }
+
+  /** Returns false if the frame is damaged. */
+  #takeParts(bytes: Buffer, frameAt: number, total: number): boolean {
+    const frameEnd = frameAt + total;
+    const start = unverifiedPartsStart(bytes, frameAt, total);
+    if (start === undefined) return false;
+    let entry: Entry | undefined;
+    for (let at = frameAt + ENTRY_HEADER_BYTES + start; at < frameEnd;) {
+      const batchAt = at + PART_HEAD_BYTES;
+      const end = batchAt + (batchAt <= frameEnd ? getU32(bytes, at + 12) : 0);
+      if (end > frameEnd || end - batchAt < BATCH_OVERHEAD_BYTES) return false;
+      const run = this.#runOf(bytes, at);
+      if (run !== false) {
+        if (entry === undefined && !frameIsIntact(bytes, frameAt, total)) return false;
+        entry ??= readEntry(bytes, frameAt, total);
+        this.#stage(run, bytes, batchAt, end, entry);
+      }
+      at = end;
+    }
+    return true;
+  }
+
+  #stage(run: OpenRun, bytes: Buffer, at: number, end: number, entry: Entry): void {
+    const length = end - at;
+    // The slower search explains why an emptied batch is missing.
+    if (
+      run.isClosed ||
+      (length === BATCH_OVERHEAD_BYTES && isEmptiedBatch(bytes.subarray(at, end)))
+    )
+      return;
+    run.isClosed = run.rows.length > 0 && batchBaseOffset(bytes, at) !== run.endOffset;
+    if (run.isClosed) return;
+    run.endOffset = batchEndOffset(bytes, at);
+    const row = this.#rowCount++ * BATCH_FIELDS;
+    if (row === this.#rows.length) this.#rows = grown(this.#rows, new Float64Array(2 * row));
+    const rows = this.#rows;
+    rows[row + BATCH_FIELD.position] = this.#stagedBytes;
+    rows[row + BATCH_FIELD.length] = length;
+    rows[row + BATCH_FIELD.endOffset] = run.endOffset;
+    rows[row + BATCH_FIELD.index] = entry.index;
+    rows[row + BATCH_FIELD.baseOffset] = entry.baseOffset;
+    rows[row + BATCH_FIELD.appendedAt] = entry.appendedAt;
+    run.rows.push(row);
+    this.#stagedBytes += bytes.copy(this.#staged, this.#stagedBytes, at, end);
+  }
+
+  #runOf(bytes: Buffer, at: number): OpenRun | false {
+    const id = this.#id;
+    id.topicId = getU64(bytes, at);
+    id.partition = getU32(bytes, at + 8);
+    let run = this.#runs.get(id);
+    if (run === undefined) {
+      const { topicId, partition } = id;
+      const isWanted = this.#isWanted(id, batchBaseOffset(bytes, at + PART_HEAD_BYTES));
+      run = isWanted && {
+        topicId,
+        partition,
+        rows: [],
+        endOffset: 0,
+        isClosed: false,
+      };
+      this.#runs.set(id, run);
+    }
+    return run;
+  }
+
+  #isWanted(id: PartitionId, offset: number): boolean {
+    const { wanted } = this.#input;
+    if (wanted === undefined || id.topicId === wanted.wholeTopicId) return true;
+    const range = this.#wanted.get(id);
+    return range !== undefined && range.offsetMin <= offset && offset <= range.offsetMax;
+  }
+}
+
+/** A short read of a regular file means that it ends there. */
+function readingSynchronously(descriptor: number): Pick<DiskFile, "read"> {
+  return {
+    read: (into, position) =>
+      new Promise((resolve) => resolve(readSync(descriptor, into, 0, into.length, position))),
+  };
+}
+
+/** Undefined if the head of a transaction is damaged. */
+function unverifiedPartsStart(bytes: Uint8Array, at: number, total: number): number | undefined {
+  try {
+    return partsStart(readFrame(bytes, at, total));
+  } catch {
+    return undefined;
+  }
+}
