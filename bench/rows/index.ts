@@ -27,6 +27,7 @@ export type RowName =
   | "kafka"
   | "kib-produce"
   | "kib-read"
+  | "backlog"
   | "kafka-start"
   | "kafka-groups"
   | "kafka-join"
@@ -55,6 +56,7 @@ export type RowName =
   | "archive-memory"
   | "background-compaction"
   | "background-replay"
+  | "background-backlog"
   | "background-archive"
   | "background-merges";
 
@@ -149,6 +151,12 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "Kafka's Java client reads 1 KiB from 12 partitions, against Apache Kafka",
     load: () => import("./kafka/kib-read.ts"),
     minutesMax: 5,
+  },
+  backlog: {
+    title:
+      "Kafka's Java client catches up on single records in 120 partitions, against Apache Kafka",
+    load: () => import("./kafka/backlog.ts"),
+    minutesMax: 6,
   },
   "kafka-start": {
     title: "the start and memory of our server, against Apache Kafka; a test server with kafkajs",
@@ -290,6 +298,12 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
   "background-replay": {
     title: "a cold replay: append p99 against a second server, and the event loop's time",
     load: () => import("./background/background-replay.ts"),
+    minutesMax: 6,
+  },
+  "background-backlog": {
+    title:
+      "a catch-up on single records: append p99 against a second server, and the event loop's time",
+    load: () => import("./background/background-backlog.ts"),
     minutesMax: 6,
   },
   "background-archive": {

@@ -61,7 +61,17 @@ export const USER_ROWS: readonly UserRow[] = [
   },
   {
     row: "Kafka's client, consume, 1 KiB, against Kafka",
-    what: "Kafka's Java client reads 1 KiB from 12 partitions",
+    what: "Kafka's Java client reads 1 KiB from 12 partitions, in large batches",
+    against: "Kafka",
+  },
+  {
+    row: "Kafka's client, backlog of single records, one of 10 topics",
+    what: "Kafka's Java client reads one of 10 topics, in batches of one record",
+    against: "Kafka",
+  },
+  {
+    row: "Kafka's client, backlog of single records, all topics",
+    what: "Kafka's Java client reads all 10 topics, in batches of one record",
     against: "Kafka",
   },
   {
