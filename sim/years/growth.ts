@@ -1,4 +1,5 @@
 /** Y3: what a cluster costs before and after its expired traffic doubles. */
+import { scrubSideStartMs } from "../../src/storage/log/limits.ts";
 import type { Server } from "../compaction/server.ts";
 import { DIRECTORY } from "../replica/machine.ts";
 import { ARCHIVE_RETENTION_MS, BUSY, type YearsSite } from "./site.ts";
@@ -10,6 +11,8 @@ const BURST_BATCHES = 12;
 const EXPIRED_BATCHES_MIN = 48;
 /** The archive's retention, and a round of its maintenance. */
 const REST_MS = ARCHIVE_RETENTION_MS + 1_000;
+/** Until the scrub has checked the indexes of all segments after a start. */
+const SCRUB_MS = 2 * scrubSideStartMs;
 
 /**
  * What may be added, however much has expired: the newest segments and packs are cut differently, and so are the
@@ -22,6 +25,8 @@ export async function checkGrowth(site: YearsSite): Promise<void> {
   const expired = (): number => site.stage.ledger.named(BUSY).records.length;
   await addExpired(site, EXPIRED_BATCHES_MIN - expired());
   await rest(site);
+  // Power cuts lose index files. If the scrub rebuilt them only later, that would look like growth.
+  await site.play.run(SCRUB_MS, () => site.members.every(hasIndexes));
   const before = { ...storedCosts(site), joinBytes: await join(site) };
 
   // One server misses the traffic, its merges, and erasures from their beginning to their end.
@@ -52,6 +57,15 @@ async function addExpired(site: YearsSite, batches: number): Promise<void> {
 async function rest(site: YearsSite): Promise<void> {
   if (site.storage !== "disks") await site.play.run(REST_MS);
   await site.reclaimAll();
+}
+
+function hasIndexes({ machine }: Server): boolean {
+  const { medium } = machine.disk;
+  const names = medium.names(DIRECTORY).toSorted();
+  const closed = names.filter((name) => name.endsWith(".log")).slice(0, -1);
+  return closed
+    .map((name) => name.replace(/log$/, "parts"))
+    .every((name) => names.includes(name) && medium.bytes(`${DIRECTORY}/${name}`).length > 0);
 }
 
 /** Of the member that has most. Live records can move between the disks and the archive, so cold ones count too. */
