@@ -1,15 +1,4 @@
-/**
- * Runs new seeds of every subject on all cores, and lists the failures last.
- *
- *     npm run sweep                                       30 seeds of each subject
- *     npm run sweep -- --count 100 --subject tiering,years
- *     npm run sweep -- --first-seed 4200                  the seeds of an earlier sweep
- *     npm run sweep -- --workers 1                        the number of processes
- *     npm run sweep -- --patience 600                     the seconds after which a storm counts as hung
- *
- * Even seeds run with 3 replicas, and odd seeds with 5. `--minutes` and `--bug` work as in `npm run sim`.
- * Exits with status 1 if a storm failed. After Ctrl-C, it reports the storms that have finished.
- */
+/** The command `npm run sweep`. */
 import { randomInt } from "node:crypto";
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
@@ -23,6 +12,17 @@ import {
 } from "../command-line.ts";
 import type { RunOptions, Subject } from "../outcome.ts";
 import { StormProcess } from "./storm-process.ts";
+
+const USAGE = `Runs new seeds of every subject on all cores, and lists the failures last.
+
+    npm run sweep                             30 seeds of each subject
+    npm run sweep -- --count 100 --subject tiering,years
+    npm run sweep -- --first-seed 4200        the seeds of an earlier sweep
+    npm run sweep -- --workers 1              the number of processes
+    npm run sweep -- --patience 600           the seconds after which a storm counts as hung
+
+Even seeds run with 3 replicas, and odd seeds with 5. --minutes and --bug work as in npm run sim.
+Exits with status 1 if a storm failed. After Ctrl-C, it reports the storms that have finished.`;
 
 /** Tests and proofs use the seeds below this one. */
 const RANDOM_SEED_MIN = 10_000_000;
@@ -58,8 +58,13 @@ function readArguments(): Arguments {
       bug: { type: "string" },
       workers: { type: "string", default: String(availableParallelism()) },
       patience: { type: "string", default: "1800" },
+      help: { type: "boolean" },
     },
   });
+  if (values.help === true) {
+    print(USAGE);
+    process.exit(0);
+  }
   const positive = (name: keyof typeof values): number => {
     const value = Number(values[name]);
     if (Number.isSafeInteger(value) && value > 0) return value;

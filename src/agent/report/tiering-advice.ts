@@ -29,8 +29,8 @@ export function roomAdvice(views: Views, { mayReclaim }: { readonly mayReclaim: 
     if (views.own.archive !== undefined)
       return "Enlarge the disk, or keep older records only in the archive with --local-bytes.";
     return mayReclaim
-      ? "If this stays, enlarge the disk, or remove other files from it."
-      : "Enlarge the disk, or keep fewer records with --retention-total-bytes.";
+      ? "If this persists, enlarge the disk, or remove other files from it."
+      : "Enlarge the disk, or keep fewer records: lower a topic's retention, delete a topic, or set --retention-total-bytes.";
   }
   if (tiering.limitBytes === 0) {
     return "With local-bytes 0, the server downloads all its cold records from the archive. Enlarge the disk, or set --local-bytes again.";

@@ -108,13 +108,13 @@ function* ofMembers(status: ClusterStatus, { readiness }: ServerFacts): Warnings
     yield critical(
       "no-leader",
       `${answeredBy} knows no leader, so it cannot append records.`,
-      "An election takes about a second. If this stays, start servers until a majority of the voters runs and is connected.",
+      "An election takes about a second. If this persists, start servers until a majority of the voters runs and is connected.",
     );
   } else if (!readiness.ready) {
     yield warning(
       "not-ready",
       `${answeredBy} is not ready: ${readiness.reason}.`,
-      "Use another server meanwhile. If this stays, read the last lines of its log.",
+      "Use another server meanwhile. If this persists, read the last lines of its log.",
     );
   }
   if (leader !== answeredBy) return;
@@ -161,7 +161,7 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
     yield warning(
       "repairing",
       `${name} has lost entries that it had acknowledged, and does not vote until they are repaired.`,
-      "The repair is automatic. If this stays, look for replica.repair-failed in its log.",
+      "The repair is automatic. If this persists, look for replica.repair-failed in its log.",
     );
   }
   const { damagedFiles = [], orphanedFile } = facts.damage ?? {};
@@ -177,7 +177,7 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
     yield critical(
       "damage",
       `${name} has found ${counted(ranges, "damaged range")} on its disk since its start.${unrepaired}`,
-      `The disk returns other bytes than were written: replace it. proglog log verify shows where.${before}`,
+      `The disk has corrupted data, so replace it. proglog log verify lists the damage that is not repaired yet.${before}`,
     );
   }
   if (orphanedFile !== undefined) {
@@ -400,7 +400,7 @@ function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts, views: 
     yield warning(
       "archive-failing",
       `The leader has a problem with the archive${reason}`,
-      "The leader retries. If this stays, check the store and its credentials.",
+      "The leader retries. If this persists, check the store and its credentials.",
     );
   } else if (state === "archiving" && problem !== null) {
     yield critical(

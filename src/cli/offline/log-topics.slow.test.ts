@@ -106,7 +106,7 @@ test("verify names the topics with lost records, and export continues after them
   assert.equal(code, 1);
   const topics = stdout.split("\n").filter((line) => line.startsWith("topic "));
   assert.deepEqual(topics, ["topic orders, partition 0: offsets 5 to 6 are lost"]);
-  assert.match(stdout, /are damaged: no record of default is lost/);
+  assert.match(stdout, /are damaged: see the missing offsets below/);
   const json = linesOf((await runCli(["log", "verify", dataDir, "--json"])).stdout);
   const gap = { topic: "orders", partition: 0, from_offset: 5, to_offset: 7 };
   assert.deepEqual(json[0]?.["topic_gaps"], [gap]);

@@ -44,7 +44,7 @@ export async function verify(context: Context, directory: string): Promise<numbe
   } else {
     for (const { file, position, endPosition, fromOffset, toOffset } of damage) {
       const lost = `offsets ${fromOffset} to ${toOffset - 1} are lost`;
-      const none = topicGaps.length === 0 ? "no record is lost" : "no record of default is lost";
+      const none = topicGaps.length === 0 ? "no record is lost" : "see the missing offsets below";
       const what = toOffset > fromOffset ? lost : none;
       out.line(`${file}: bytes ${position} to ${endPosition} are damaged: ${what}`);
     }
