@@ -12,6 +12,8 @@ test("large batches are decoded one at a time, and the meter counts that one", a
     builder.addChecked({ value: Buffer.alloc(bytes) }, 0);
     return builder.finish();
   });
+  // The count is shared with the logs of earlier tests in this process.
+  const before = heldEntries.bytes;
   const ends: (() => void)[] = [];
   const decode: SchemaFormats["decode"] = () =>
     new Promise((resolve) => ends.push(() => resolve({ end: 1, outcomes: [] })));
@@ -25,11 +27,11 @@ test("large batches are decoded one at a time, and the meter counts that one", a
   });
   await until(() => ends.length >= 2);
   assert.equal(ends.length, 2, "the small batch does not wait");
-  assert.equal(Math.round(heldEntries.bytes / 5_000_000), 5);
+  assert.equal(Math.round((heldEntries.bytes - before) / 5_000_000), 5);
   for (const end of ends) end();
   await Promise.all([first, small]);
   await until(() => ends.length === 3);
   ends[2]?.();
   assert.equal((await second)?.length, 1);
-  assert.equal(heldEntries.bytes, 0);
+  assert.equal(heldEntries.bytes, before);
 });
