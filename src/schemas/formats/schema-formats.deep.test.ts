@@ -13,6 +13,9 @@ import { schemaOf } from "./testing/direct.ts";
 import { Thread, Threads } from "./thread/threads.ts";
 
 test("the meter counts a thread until it ends, and the thread frees what a large record took", async () => {
+  // The count is shared with the logs of earlier tests in this process.
+  const before = heldEntries.bytes;
+  const held = (): number => heldEntries.bytes - before;
   const formats = new SchemaFormats();
   const schema = schemaOf("JSON", { type: "array" });
   const value = Buffer.from(
@@ -20,9 +23,9 @@ test("the meter counts a thread until it ends, and the thread frees what a large
   );
   for (let round = 0; round < 3; round++)
     assert.deepEqual(await formats.checkRecords([{ value }], ["value"], () => schema), []);
-  await until(() => heldEntries.bytes > 0 && heldEntries.bytes < 2 * limits.threadGarbageBytesMax);
+  await until(() => held() > 0 && held() < 2 * limits.threadGarbageBytesMax);
   await formats[Symbol.asyncDispose]();
-  assert.equal(heldEntries.bytes, 0);
+  assert.equal(held(), 0);
 });
 
 describe("SchemaFormats", () => {
