@@ -132,6 +132,11 @@ test("on a slow disk, reads of small topics beside a busy one end with what they
   }
   slowDownDisk(t, 100);
 
+  // Such small reads share no window, so each partition needs the disk, and the Fetch ends before the last one.
+  const reached = range(partitions).fill(0);
+  await fetch(client, "small", reached, { partitionMaxBytes: 1_000 });
+  assert.ok(Math.max(...reached) > 0 && reached.includes(0), reached.join());
+
   for (const [topic, offsets] of [
     ["small", range(partitions).fill(0)],
     ["default", [0]],
@@ -140,7 +145,6 @@ test("on a slow disk, reads of small topics beside a busy one end with what they
     const small = { partitionMaxBytes: 10_000 };
     await fetch(client, topic, next, small);
     assert.ok(Math.max(...next) > 0 && Math.max(...next) < count, next.join());
-    if (next.length > 1) assert.ok(next.includes(0), next.join());
     while (Math.min(...next) < count) await fetch(client, topic, next, small);
   }
 

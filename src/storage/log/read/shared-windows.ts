@@ -28,7 +28,7 @@ import type { Segment } from "../segment/segment.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
 import { BatchRun } from "./batch-run.ts";
 import type { FoundBatches, PartitionShape } from "./found-batches.ts";
-import { scanWindow } from "./window-scan.ts";
+import { scanWindow, withScanDeadline } from "./window-scan.ts";
 import type { ScannedWindow, WantedPartition, WindowToScan } from "./window-scan.ts";
 
 /** An estimate of the heap that a run uses. */
@@ -192,7 +192,7 @@ export class SharedWindows {
     try {
       await window.loading;
       window.isComplete ||= keepsAll;
-      // The window has no batch of this partition, or damage hides it.
+      // The window has no batch of this partition, or damage or the deadline has ended the scan before it.
       if (window.runs.get(id) === undefined) window.lacks.set(id, true);
     } finally {
       window.loading = undefined;
@@ -263,7 +263,7 @@ export class SharedWindows {
         if (!hasCode(error, "UNAVAILABLE")) throw error;
       }
     }
-    return sameThread.run(scanWindow, { ...range, file });
+    return sameThread.run(scanWindow, { ...range, file: withScanDeadline(file, this.#clock) });
   }
 
   #keep(window: Window, scanned: ScannedWindow): void {

@@ -15,7 +15,7 @@ import {
   getU64,
   isEmptiedBatch,
 } from "#base";
-import type { Entry, Job } from "#base";
+import type { Clock, Entry, Job } from "#base";
 import { isDiskError } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
 import { type Allocate, FileWindow, reusedMemory } from "../disk/file-window.ts";
@@ -242,12 +242,25 @@ class WindowScan {
   }
 }
 
+/** The file seems to end when a scan has used up its time, so that a slow disk does not delay a read for long. */
+export function withScanDeadline(
+  file: Pick<DiskFile, "read">,
+  clock: Pick<Clock, "monotonic">,
+): Pick<DiskFile, "read"> {
+  let endMs: number | undefined;
+  return {
+    read(into, position) {
+      endMs ??= clock.monotonic() + limits.partitionReadMs;
+      return clock.monotonic() > endMs ? Promise.resolve(0) : file.read(into, position);
+    },
+  };
+}
+
 /** A short read of a regular file means that it ends there. */
 function readingSynchronously(descriptor: number): Pick<DiskFile, "read"> {
-  return {
-    read: (into, position) =>
-      new Promise((resolve) => resolve(readSync(descriptor, into, 0, into.length, position))),
-  };
+  const read: DiskFile["read"] = (into, position) =>
+    new Promise((resolve) => resolve(readSync(descriptor, into, 0, into.length, position)));
+  return withScanDeadline({ read }, { monotonic: () => performance.now() });
 }
 
 /** Undefined if the head of a transaction is damaged. */
