@@ -17,6 +17,7 @@ import { until } from "../support/until.ts";
 
 const TIERED = { segmentBytes: 16_384, localBytes: 131_072, fsync: "relaxed" } as const;
 const RECORDS = 70;
+const RECORD_BYTES = 4_000;
 
 interface Shown {
   readonly ranges: readonly { topic: string; from: number; to: number }[];
@@ -27,7 +28,7 @@ async function fill(agent: Agent, topic: string): Promise<void> {
   await using client = connect(agent.rpcAddress);
   await client.createTopic(topic);
   for (let n = 0; n < RECORDS; n++)
-    await client.topic(topic).produce({ value: `${n}`.padEnd(4_000) });
+    await client.topic(topic).produce({ value: `${n}`.padEnd(RECORD_BYTES) });
 }
 
 function untilEvicted({ replica }: Agent, bytes = 100_000): Promise<void> {
@@ -174,7 +175,9 @@ test("a cluster gives up its emptied archive, and a server that was away follows
     assert.deepEqual(await lostAt(agent), offsets);
     assert.match(await schemaAt(agent), /string/);
   }
-  await untilEvicted(cluster.agents[2] ?? assert.fail(), 350_000);
+  // It evicts all but its newest segments again. The number of lost records depends on timing.
+  const liveBytes = (2 * RECORDS - offsets.length) * RECORD_BYTES;
+  await untilEvicted(cluster.agents[2] ?? assert.fail(), liveBytes - 3 * TIERED.segmentBytes);
 });
 
 test("a server gives up an archive that was deleted while it uploaded", async (t) => {
