@@ -111,7 +111,7 @@ export class Readers {
     const who = `a stream of ${reader.format.kind} of ${server.machine.name}`;
     const fromIndex = served.replica.consensus.commitIndex;
     const take = (span: Span): void => {
-      const toIndex = served.replica.consensus.commitIndex;
+      const toIndex = shownIndex(served);
       // The client of 0.2.0 would return them again.
       const repeats = span.records.some(({ offset }) => offset < begun.position);
       if (span.to <= begun.position || repeats) {
@@ -169,14 +169,14 @@ export class Readers {
 
   async #read(
     server: Server,
-    { replica }: Served,
+    served: Served,
     { log }: PartitionTails,
     offset: number,
     bytes: number,
     mayUseCache: boolean,
   ): Promise<Span[]> {
     const of = this.#stage.ledger.named(log);
-    const fromIndex = replica.consensus.commitIndex;
+    const fromIndex = served.replica.consensus.commitIndex;
     const cached = mayUseCache ? log.readCached(offset, bytes) : undefined;
     const who = `a read of ${server.machine.name} (${cached ? "memory" : "disk"})`;
     const read = () => log.read(offset, bytes);
@@ -186,7 +186,7 @@ export class Readers {
         if (offset <= log.highWatermark) this.#checkError(error, who, server, of, offset);
         throw error;
       }));
-    const reading = { who, of, fromIndex, toIndex: replica.consensus.commitIndex };
+    const reading = { who, of, fromIndex, toIndex: shownIndex(served) };
     let position = offset;
     return batches.map((batch) => {
       const span = spanOf(batch);
@@ -255,6 +255,11 @@ export class Readers {
       this.#stage.report("L2", `${what}, instead of the record at ${last.offset}`);
     }
   }
+}
+
+/** Readers see the state after a piece before Raft learns that the piece is installed. */
+function shownIndex({ replica, log }: Served): number {
+  return Math.max(replica.consensus.commitIndex, log.committedTopics.index);
 }
 
 async function open({ tails }: Served, target: TopicPartition): Promise<PartitionTails> {
