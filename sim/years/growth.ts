@@ -27,7 +27,10 @@ export async function checkGrowth(site: YearsSite): Promise<void> {
   await rest(site);
   // Power cuts lose index files. If the scrub rebuilt them only later, that would look like growth.
   await site.play.run(SCRUB_MS, () => site.members.every(hasIndexes));
-  const before = { ...storedCosts(site), joinBytes: await join(site) };
+  const before = {
+    ...storedCosts(site),
+    joinBytes: (await join(site)) + leaderAdvantageBytes(site),
+  };
 
   // One server misses the traffic, its merges, and erasures from their beginning to their end.
   const { machine } = site.follower;
@@ -83,6 +86,17 @@ function storedCosts({ members, objects }: YearsSite): Costs {
     packs: packs.length,
     packBytes: packs.reduce((sum, [, bytes]) => sum + bytes.length, 0),
   };
+}
+
+/** Each server cuts its segments differently, and the next join may come from the one that has most to send. */
+function leaderAdvantageBytes({ members, stage }: YearsSite): number {
+  const sentBytes = ({ machine }: Server): number => {
+    const { medium } = machine.disk;
+    const sent = medium.names(DIRECTORY).filter((name) => /\.(?:log|side)$/.test(name));
+    return sent.reduce((sum, name) => sum + medium.bytes(`${DIRECTORY}/${name}`).length, 0);
+  };
+  const { leader } = stage;
+  return leader === undefined ? 0 : Math.max(...members.map(sentBytes)) - sentBytes(leader);
 }
 
 function excessOf(now: Costs, before: Costs): string | undefined {
