@@ -7,7 +7,7 @@ import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ReplicaPartition } from "../../src/cluster/replica/replica-partition.ts";
-import { encodeBatch } from "../../src/base/index.ts";
+import { encodeBatch, heldEntries } from "../../src/base/index.ts";
 import * as limits from "../../src/protocols/kafka/limits.ts";
 import {
   CREATE_TOPICS,
@@ -27,6 +27,9 @@ import { requestFrame } from "../support/kafka-frames.ts";
 
 const MiB = 2 ** 20;
 const memory = processKafkaMemory();
+
+/** Without the caches of the process. Earlier test files leave those of the logs whose crash they simulate. */
+const requestBytes = (): number => memory.meter.bytesMax - memory.meter.free - heldEntries.bytes;
 
 const batchOf = (bytes: number): Uint8Array =>
   encodeBatch([{ value: Buffer.alloc(bytes) }], { nowMs: 1 });
@@ -187,9 +190,9 @@ test("Produce requests keep their order while one waits, also if the client has 
 test("a waiting fetch is answered early when another request needs its room", async (t) => {
   await using server = await startTestServer();
   using client = await withBatches(server, [[]]);
-  const { free } = memory.meter;
+  const before = requestBytes();
   const answer = fetched(client, fetchOf(1, MiB));
-  await until(() => memory.meter.free < free - limits.kafkaRequestCostBytes);
+  await until(() => requestBytes() > before + limits.kafkaRequestCostBytes);
   crowd(t, memory.work);
   assert.deepEqual(await Promise.race([answer, until(() => false)]), [0]);
 });
@@ -217,22 +220,21 @@ test("a JoinGroup that waits holds no room", async (t) => {
     protocols: [{ name: "p", metadata: Buffer.alloc(100_000) }],
   };
   assert.equal((await first.ask(JOIN_GROUP, 3, join)).errorCode, 0);
-  await until(() => memory.meter.free === memory.meter.bytesMax);
+  await until(() => requestBytes() === 0);
   const { changes } = memory.meter;
   openSocket(t, server).write(requestFrame(JOIN_GROUP, 3, join));
-  await until(() => memory.meter.changes > changes && memory.meter.free === memory.meter.bytesMax);
+  await until(() => memory.meter.changes > changes && requestBytes() === 0);
 });
 
 test("connections that stall are closed while others wait, and return all memory", async (t) => {
   await using server = await startTestServer();
   using client = await withBatches(server, [[1e6, 1e6, 1e6, 1e6]]);
-  const { meter } = memory;
   const unsent = openSocket(t, server).resume();
   unsent.write(requestFrame(PRODUCE, 9, produceOf(0, 1e6)).subarray(0, 1_000));
   const unread = openSocket(t, server);
   for (let count = 0; count < 20; count++)
     unread.write(requestFrame(FETCH, 12, fetchOf(1, 8 * MiB)));
-  await until(() => meter.bytesMax - meter.free > 4e6);
+  await until(() => requestBytes() > 4e6);
   crowd(t, memory.requests);
   crowd(t, memory.answers);
   await once(unsent, "close");
@@ -240,7 +242,7 @@ test("connections that stall are closed while others wait, and return all memory
   const timer = setInterval(() => unread.write(Buffer.alloc(1)), limits.kafkaCrowdedCheckMs);
   t.after(() => clearInterval(timer));
   await new Promise((resolve) => unread.on("close", resolve));
-  await until(() => meter.free === meter.bytesMax);
+  await until(() => requestBytes() === 0);
   assert.equal((await client.ask(METADATA, 9, { topics: [] })).errorCode, 0);
 });
 
