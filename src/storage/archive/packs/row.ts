@@ -227,3 +227,9 @@ function getCursor(bytes: Uint8Array, at: number): Cursor {
     appendedAt: getU64(bytes, at + 24),
   };
 }
+
+/** Whether only a restore to the past needs one of the `packs`. The last one has the state of the archive's end. */
+export function isBelowLogStart(row: Row, packs: readonly Row[]): boolean {
+  const last = packs.at(-1);
+  return last !== undefined && row !== last && row.after.index <= last.logStartAfter;
+}

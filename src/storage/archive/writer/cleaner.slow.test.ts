@@ -62,6 +62,60 @@ test("a frozen pack keeps removed records only in itself and the pack before it"
   assert.deepEqual(packsWithRemoved(rig), keys.slice(1, 3));
 });
 
+for (const harm of ["damaged", "missing"]) {
+  for (const beginsTiering of [() => false, () => true]) {
+    const archive = beginsTiering() ? "an only copy" : "an archive";
+    test(`a ${harm} pack of ${archive} leaves only if it is below the log start and blocks an erasure`, async (t) => {
+      const limits = { ...ROUNDS, checkIntervalMs: 1_000, scrubRoundMs: 2_000 };
+      const options = { limits, beginsTiering, scrubBytesPerSecond: 1_000 * scrubRequestBytes };
+      const rig = await leader(t, { ...options, program: orders(60) });
+      const { program, store, time, writer } = rig;
+      await rig.purge();
+      await rig.append(30).then(() => rig.catchUp());
+      await rig.server.clean();
+      const [key = ""] = keysWith(store, valueAt(ORDERS, 20));
+      const intact = store.objects.get(key) ?? assert.fail();
+      const harmPack = async (): Promise<void> => {
+        const at = intact.length >> 1;
+        if (harm === "missing") store.objects.delete(key);
+        else store.objects.set(key, intact.with(at, intact[at] ^ 1));
+        await time.until(() => /restores to the past/.test(writer.status.problem ?? ""), 60_000);
+      };
+      const isListed = async () => (await viewOf(store)).packs.map(keyOf).includes(key);
+      await harmPack();
+      await time.pass(5_000);
+      assert.ok(await isListed(), "it can still be put back");
+
+      program.erase(ORDERS, 20, 21);
+      await rig.append(1).then(() => rig.catchUp());
+      await time.until(() => rig.events.includes("archive.erased"), 60_000);
+      assert.deepEqual([await isListed(), keysWith(store, valueAt(ORDERS, 20))], [false, []]);
+      assert.ok(rig.events.includes("archive.gap"));
+      assert.equal(keysWith(store, valueAt(ORDERS, 2)).length, 1, "the other packs stay");
+      await time.until(() => writer.status.state === "archiving", 60_000);
+    });
+  }
+}
+
+test("a lost pack with live records stays listed, and its erasure stays pending", async (t) => {
+  const limits = { ...ROUNDS, checkIntervalMs: 1_000 };
+  const rig = await leader(t, { limits, program: orders(60) });
+  const { program, store, time } = rig;
+  const [key = ""] = keysWith(store, valueAt(ORDERS, 20));
+  // No repair can upload it again.
+  store.intercept = ({ method, key: each }, carryOut) =>
+    method === "put" && each.startsWith(key.split("-")[0])
+      ? Promise.reject(new ProglogError("CONFIGURATION", "denied"))
+      : Promise.resolve(carryOut());
+  store.objects.delete(key);
+  await time.until(() => rig.events.includes("archive.damaged"), 60_000);
+  program.erase(ORDERS, 20, 21);
+  await rig.append(1).then(() => rig.catchUp());
+  await time.pass(30_000);
+  const { packs, erasures } = await viewOf(store);
+  assert.deepEqual([packs.map(keyOf).includes(key), erasures.length], [true, 1]);
+});
+
 test("a leader whose objects are frozen makes a pack of its tail, for restores and new servers", async (t) => {
   const limits = { checkIntervalMs: 5_000 };
   const options = { limits, scrubBytesPerSecond: 100 * scrubRequestBytes };

@@ -14,6 +14,9 @@
  * In an archive that is the only copy, 4 comes before 3. The sweep can refuse to delete a pack
  * there, and the erasure must then stay pending.
  *
+ * A lost pack cannot be rewritten, so its erasures wait for its repair. If it has only entries below the log start,
+ * no repair will come and no live record needs it, so step 2 unlists it instead.
+ *
  * Retention replaces packs by the steps 1, 2 and 4, or only unlists and sweeps them. From feature level 6 on, it
  * merges neighbours into one sparse pack (`pack-merger.ts`). Below that level, it rewrites each pack on its own.
  *
@@ -29,6 +32,7 @@ import { isDeposed } from "../catalog/catalog.ts";
 import { erasuresInKept, sweepAll } from "../catalog/sweep.ts";
 import { packsWithErased, packsWithRemoved, rewritePack, stateAfter } from "../packs/cleanup.ts";
 import type { Pack } from "../packs/pack.ts";
+import { isBelowLogStart } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { Chain } from "../restore/chain.ts";
 import { isFrozen } from "../stores/object-store.ts";
@@ -47,6 +51,8 @@ export interface CleanerOptions extends PackMergerOptions {
   readonly onErased?: (count: number) => void;
   /** This number of packs has left the catalog. */
   readonly onExpired: (count: number) => void;
+  /** A lost pack has left the catalog, because it may have erased records. */
+  readonly onDropped?: (row: Row) => void;
 }
 
 /** Some consecutive packs, and a function that makes the one to replace them, if any. */
@@ -101,6 +107,7 @@ export class Cleaner {
     const pending = catalog.head.erasures;
     const found = await ports.retry(() => packsWithErased(ports, packs, pending));
     const failures = await this.#rewriteAll(found.keys(), undefined);
+    await this.#dropObsolete(failures);
     // Only the erasures with records in a failed pack stay pending. If one bad pack kept them all,
     // `head` would grow until it has no room for more.
     const done = new Set(pending);
@@ -121,6 +128,22 @@ export class Cleaner {
     }
     throwFirst(failures);
     if (blocked !== undefined) throw blocked;
+  }
+
+  /** Unlists the lost packs below the log start, and takes them out of `failures`. */
+  async #dropObsolete(failures: Map<Row, ProglogError>): Promise<void> {
+    const { catalog, lostPacks, onDropped } = this.#options;
+    // A known loss is not enough: an operator may have put the pack back since the scrub read it.
+    const dropped = (lostPacks?.() ?? []).filter(
+      (row) => failures.get(row)?.code === "DATA_LOSS" && isBelowLogStart(row, catalog.packs),
+    );
+    if (dropped.length === 0) return;
+    catalog.hasGarbage = true;
+    await catalog.update(({ packs }) => ({ packs: packs.filter((row) => !dropped.includes(row)) }));
+    for (const row of dropped) {
+      failures.delete(row);
+      onDropped?.(row);
+    }
   }
 
   /** The sweep of an only copy keeps some packs. This takes their erasures out of `done`, and returns the reason. */

@@ -6,7 +6,7 @@ import { PAGE_PREFIX, pageKey } from "../catalog/keys.ts";
 import { readPage } from "../catalog/pages.ts";
 import type { Page } from "../catalog/pages.ts";
 import { inParallel } from "../catalog/view.ts";
-import { objectOf, PACK_PREFIX, ROW_BYTES, TAIL_PREFIX } from "../packs/row.ts";
+import { isBelowLogStart, objectOf, PACK_PREFIX, ROW_BYTES, TAIL_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { checkInThread, isMissingObject, readObject, readRow } from "../packs/stored.ts";
 import { isFrozen, type ListedObject } from "../stores/object-store.ts";
@@ -213,13 +213,16 @@ export class Scrubber {
 
 /** The losses in words. `lasting` has those that the leader cannot repair. */
 export function damageOf(
-  { ports, head }: Catalog,
+  { ports, head, packs }: Catalog,
   all: readonly Loss[],
   lasting: readonly Loss[],
 ): ProglogError {
   const { location } = ports.store;
+  const isObsolete = ({ row }: Loss): boolean => row !== undefined && isBelowLogStart(row, packs);
   const [{ key, row, error }, ...more] = (lasting.length > 0 ? lasting : all).toSorted(
-    (a, b) => Number(isFrozen(a.error)) - Number(isFrozen(b.error)),
+    (a, b) =>
+      Number(isFrozen(a.error)) - Number(isFrozen(b.error)) ||
+      Number(isObsolete(a)) - Number(isObsolete(b)),
   ) as [Loss, ...Loss[]];
   const frozenCount = more.filter((loss) => isFrozen(loss.error)).length;
   const others = Object.entries({ lost: more.length - frozenCount, frozen: frozenCount })
@@ -234,12 +237,14 @@ export function damageOf(
   if (lasting.length === 0 || row === undefined)
     return new ProglogError("DATA_LOSS", `${what}. The leader uploads the entries again`);
   const end = new Date(row.after.appendedAt).toISOString();
-  const [failing, otherwise] = head.isOnlyCopy
-    ? [
-        "reads and restores",
-        'wait for the repair if another server has the entries. Otherwise run "proglog archive give-up"',
-      ]
-    : ["restores", "use another location"];
+  const [failing, otherwise] = isBelowLogStart(row, packs)
+    ? ["restores to the past", "wait until the archive's retention or an erasure removes it"]
+    : head.isOnlyCopy
+      ? [
+          "reads and restores",
+          'wait for the repair if another server has the entries. Otherwise run "proglog archive give-up"',
+        ]
+      : ["restores", "use another location"];
   return new ProglogError(
     "DATA_LOSS",
     `${what}. The leader no longer has its entries, which end at ${end}, so ${failing} that need them fail. ` +

@@ -248,6 +248,8 @@ export class Session {
         observer.count("log_merge_proofs_failed_total");
         observer.log("error", "archive.merge-proof-failed", { ...where, fromOffset, toOffset });
       },
+      onDropped: ({ before, after }) =>
+        this.#reportGap({ fromIndex: before.index, toIndex: after.index - 1 }, LOST_REASON),
       onErased: (ranges) => observer.log("info", "archive.erased", { ranges }),
       onExpired: (packs) => observer.log("info", "archive.packs-expired", { packs }),
     });
