@@ -9,6 +9,12 @@ export const exportMarkBytesMax: number = 8 * topicSettingsBytesMax;
 export const exportPartitionsMax: number = 2 * partitionsMax;
 /** The reads of one partition, while rounds of compaction pass the end of its export. */
 export const exportReadsMax = 8;
+/** The partitions that an export reads at once. */
+export const exportConcurrentPartitionsMax = 32;
+/** Their waiting output: in memory, and in a temporary file, which takes at most this fraction of the free space. */
+export const exportSpoolMemoryBytesMax: number = 16 * 2 ** 20;
+export const exportSpoolFileBytesMax: number = 16 * 2 ** 30;
+export const exportSpoolFreeFraction = 0.25;
 
 /** Partitions of a topic that `mirror` follows with a stream each. It visits the others round robin. */
 export const mirrorStreamsMax = 16;

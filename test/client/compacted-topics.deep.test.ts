@@ -139,11 +139,12 @@ test("a live export has a key that a round replaces beyond its end", async () =>
   await cli(server, "produce t -K :", "a:1\nb:1\n");
   const lines: string[] = [];
   const out = { line: (text: string) => lines.push(text) };
-  await using source = new ClusterSource({ out } as unknown as Context, server.client());
+  const context = { out } as unknown as Context;
+  await using source = new ClusterSource(context, server.client());
   const range = await source.range({ topic: "t", partition: 0 }, "start");
   await cli(server, "produce t -K :", "a:2\n");
   await compact(server);
-  assert.equal(await source.write(range), 2);
+  assert.equal(await source.write(range, context), 2);
   assert.deepEqual(
     lines.map((line) => (JSON.parse(line) as { offset: number }).offset),
     [1, 2],

@@ -39,6 +39,9 @@ export interface PartitionRange extends TopicPartition {
   readonly end: number;
 }
 
+/** Where the records of a partition go, and the signal that ends their reading. */
+type Writing = Pick<Context, "out" | "signal">;
+
 export interface ExportSource extends AsyncDisposable {
   /** Records were left out, and reported on standard error. */
   readonly isDamaged: boolean;
@@ -49,9 +52,9 @@ export interface ExportSource extends AsyncDisposable {
   /** The delayed records of a topic in words; undefined if it has none. */
   pending(topic: TopicShape): Promise<string | undefined>;
   /** From a position to the present end. Throws `UNKNOWN_LOG`. */
-  range(of: TopicPartition, from: Position): Promise<PartitionRange>;
-  /** Writes the records to standard output; resolves to their number. */
-  write(range: PartitionRange): Promise<number>;
+  range(of: TopicPartition, from: Position, signal?: AbortSignal): Promise<PartitionRange>;
+  /** Resolves to the number of the records. Calls can overlap. */
+  write(range: PartitionRange, to: Writing): Promise<number>;
   /** Call it after the last `write` of a topic. Throws `UNKNOWN_LOG` if the topic was deleted meanwhile. */
   checkSame(topic: string): Promise<void>;
 }
@@ -65,7 +68,7 @@ export class DirectorySource implements ExportSource {
   readonly #context: Context;
   readonly #data: OfflineLog;
   readonly #format: ExportFormat;
-  #gaps: readonly TopicGap[] | undefined;
+  #gaps: Promise<readonly TopicGap[]> | undefined;
   isDamaged = false;
 
   constructor(context: Context, data: OfflineLog, format: ExportFormat) {
@@ -109,8 +112,8 @@ export class DirectorySource implements ExportSource {
     return { topic, partition, from, end: stableOffset };
   }
 
-  async write(range: PartitionRange): Promise<number> {
-    const { out, signal } = this.#context;
+  async write(range: PartitionRange, to: Writing): Promise<number> {
+    const { out, signal } = to;
     const records = new Partitions(this.#data.log).find(range);
     const options = { maxBytes: READ_BYTES, limitOffset: range.end };
     let count = 0;
@@ -118,8 +121,8 @@ export class DirectorySource implements ExportSource {
       signal.throwIfAborted();
       try {
         for (const batch of await records.readBatches(offset, options)) {
-          if (this.#format === "json") count += await writeRecords(this.#context, batch, offset);
-          else count += await writeBatches(this.#context, batch, offset);
+          if (this.#format === "json") count += await writeRecords(to, batch, offset);
+          else count += await writeBatches(to, batch, offset);
           offset = batchEndOffset(batch);
         }
       } catch (caught) {
@@ -143,8 +146,8 @@ export class DirectorySource implements ExportSource {
     offset: number,
   ): Promise<unknown> {
     if (topic === DEFAULT_TOPIC || ProglogError.from(caught).code !== "DATA_LOSS") return caught;
-    this.#gaps ??= await findTopicGaps(this.#data.log, this.#context.signal);
-    const gap = this.#gaps
+    this.#gaps ??= findTopicGaps(this.#data.log, this.#context.signal);
+    const gap = (await this.#gaps)
       .filter((each) => each.topic === topic && each.partition === partition)
       .find(({ fromOffset, toOffset }) => fromOffset <= offset && offset < toOffset);
     if (gap === undefined) return caught;
@@ -171,7 +174,7 @@ function skipDamage(caught: unknown, context: Context): number {
 }
 
 /** Resolves to the number of records from `from` on. */
-async function writeBatches({ out }: Context, batch: Uint8Array, from: number): Promise<number> {
+async function writeBatches({ out }: Writing, batch: Uint8Array, from: number): Promise<number> {
   let count = 0;
   for (const each of batchHasGaps(batch) ? await splitAtGaps(batch, from) : [toExport(batch)]) {
     out.write(each);
@@ -184,7 +187,7 @@ function toExport(batch: Uint8Array): Uint8Array {
   return hasErasedRecords(batch) || isTransactionalBatch(batch) ? portableBatch(batch) : batch;
 }
 
-async function writeRecords({ out }: Context, batch: Uint8Array, from: number): Promise<number> {
+async function writeRecords({ out }: Writing, batch: Uint8Array, from: number): Promise<number> {
   const cursor = await openBatch(batch);
   cursor.skipTo(from);
   let count = 0;
@@ -236,8 +239,11 @@ export class ClusterSource implements ExportSource {
     return pending && pendingInWords(pending);
   }
 
-  async range({ topic, partition }: TopicPartition, position: Position): Promise<PartitionRange> {
-    const { signal } = this.#context;
+  async range(
+    { topic, partition }: TopicPartition,
+    position: Position,
+    signal: AbortSignal = this.#context.signal,
+  ): Promise<PartitionRange> {
     if (topic !== DEFAULT_TOPIC && !this.#ids.has(topic)) await this.topic(topic);
     const timestampMs = position instanceof Date ? position.getTime() : undefined;
     const { lowest, next, stable, atTimestamp } = await this.#client
@@ -256,13 +262,13 @@ export class ClusterSource implements ExportSource {
   }
 
   /** Continues after the end if compaction has meanwhile replaced records by later ones, whose keys would be missing. */
-  async write(first: PartitionRange): Promise<number> {
+  async write(first: PartitionRange, to: Writing): Promise<number> {
     let range = first;
     let count = 0;
     for (let reads = 0; reads < limits.exportReadsMax; reads++) {
-      count += await this.#writeRecords(range);
+      count += await this.#writeRecords(range, to);
       if (!(await this.#isOvertaken(range))) return count;
-      range = await this.range(range, range.end);
+      range = await this.range(range, range.end, to.signal);
     }
     const message = `compaction overtakes the export of "${first.topic}", which would lack keys: raise min.compaction.lag.ms of the topic, and export again`;
     throw new ProglogError("UNAVAILABLE", message);
@@ -275,8 +281,10 @@ export class ClusterSource implements ExportSource {
     return state !== undefined && compactedEndOf(state) > end;
   }
 
-  async #writeRecords({ topic, partition, from, end }: PartitionRange): Promise<number> {
-    const { out, signal } = this.#context;
+  async #writeRecords(
+    { topic, partition, from, end }: PartitionRange,
+    { out, signal }: Writing,
+  ): Promise<number> {
     if (from === end) return 0;
     const range = { from, limit: end - from, minOffset: end - 1, signal, ...MAY_BE_INCOMPLETE };
     let count = 0;

@@ -1,3 +1,4 @@
+import { setMaxListeners } from "node:events";
 import {
   ALL_PARTITIONS,
   DEFAULT_TOPIC,
@@ -6,10 +7,12 @@ import {
   SCHEMAS_TOPIC,
   sourceIdOfDelayed,
 } from "#base";
+import type { TopicPartition } from "#base";
 import type { Position } from "#clients/node";
 import { connectTo } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { EXIT } from "../exit-codes.ts";
+import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
 import { counted, partitionsInWords } from "../output/words.ts";
 import type { Context } from "../run.ts";
@@ -19,6 +22,7 @@ import { openOffline } from "./data-directory.ts";
 import type { Mark } from "./export-marks.ts";
 import { ClusterSource, DirectorySource } from "./export-source.ts";
 import type { ExportFormat, ExportSource } from "./export-source.ts";
+import { Spool, SpoolStore } from "./export-spool.ts";
 
 export interface ExportOptions extends ClientOptions, PartitionsChoice {
   readonly allTopics?: boolean;
@@ -37,7 +41,7 @@ export async function exportLog(
   const topics = await wholeTopics(context, source, options);
   if (topics === undefined) {
     const of = { topic, partition: typeof partition === "number" ? partition : 0 };
-    await source.write(await source.range(of, from));
+    await source.write(await source.range(of, from), context);
     await source.checkSame(topic);
   } else {
     await writeTopics(context, source, topics, from);
@@ -104,11 +108,12 @@ async function wholeTopics(
 }
 
 async function writeTopics(
-  { out, json, terminal }: Context,
+  context: Context,
   source: ExportSource,
   topics: readonly TopicShape[],
   from: Position,
 ): Promise<void> {
+  const { out, json, terminal } = context;
   const write = async (mark: Mark): Promise<void> => {
     out.json(mark);
     if (out.isFull) await out.flush();
@@ -116,18 +121,60 @@ async function writeTopics(
   for (const { name, partitions, settings } of topics) {
     await write({ export: "topic", name, partitions, settings });
   }
-  for (const { name: topic, partitions } of topics) {
-    let records = 0;
-    for (let partition = 0; partition < partitions; partition++) {
-      const range = await source.range({ topic, partition }, from);
-      await write({ export: "partition", topic, partition, firstOffset: range.from });
-      records += await source.write(range);
+  const all = topics.flatMap(({ name: topic, partitions }) =>
+    Array.from({ length: partitions }, (_, partition) => ({ topic, partition, partitions })),
+  );
+  let records = 0;
+  for (let at = 0; at < all.length; at += limits.exportConcurrentPartitionsMax) {
+    const group = all.slice(at, at + limits.exportConcurrentPartitionsMax);
+    for await (const [of, count] of writePartitions(context, source, group, from)) {
+      records += count;
+      if (of.partition < of.partitions - 1) continue;
+      await source.checkSame(of.topic);
+      const what = `${partitionsInWords(of.partitions)}, ${counted(records, "record")}`;
+      if (!json) terminal.say(`exported ${of.topic}: ${what}`);
+      records = 0;
     }
-    await source.checkSame(topic);
-    const what = `${partitionsInWords(partitions)}, ${counted(records, "record")}`;
-    if (!json) terminal.say(`exported ${topic}: ${what}`);
   }
   await write(source.isDamaged ? { export: "end", damaged: true } : { export: "end" });
+}
+
+/** Reads partitions at once, and writes them in their order. Yields each one with the number of its records. */
+async function* writePartitions<Of extends TopicPartition>(
+  context: Context,
+  source: ExportSource,
+  partitions: readonly Of[],
+  from: Position,
+): AsyncGenerator<readonly [Of, number], void> {
+  await using store = new SpoolStore(context.env);
+  const ending = new AbortController();
+  const signal = AbortSignal.any([context.signal, ending.signal]);
+  setMaxListeners(0, signal);
+  const spooled = async ({ topic, partition }: Of, { out }: Spool): Promise<number> => {
+    try {
+      const range = await source.range({ topic, partition }, from, signal);
+      out.json({ export: "partition", topic, partition, firstOffset: range.from } satisfies Mark);
+      return await source.write(range, { out, signal });
+    } finally {
+      await out.flush();
+    }
+  };
+  const exports = partitions.map((of) => {
+    const spool = new Spool(store);
+    return { of, spool, count: spooled(of, spool) };
+  });
+  // An error is thrown in the turn of its partition.
+  const ended = Promise.allSettled(exports.map(({ count }) => count));
+  try {
+    for (const { of, spool, count } of exports) {
+      await spool.passTo(context.out);
+      yield [of, await count];
+    }
+  } finally {
+    ending.abort();
+    for (const { spool } of exports) spool.discard();
+    await ended;
+  }
 }
 
 function whyLeftOut(name: string): string {

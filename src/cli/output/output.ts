@@ -90,11 +90,13 @@ export class Output {
     const chunk = Buffer.concat(this.#parts, this.#partsBytes);
     this.#parts = [];
     this.#partsBytes = 0;
-    this.#unwritten += chunk.length;
+    // The stream can free the chunk.
+    const { length } = chunk;
+    this.#unwritten += length;
     this.#stream.write(chunk, (error) => {
       // The event comes later, and `flush` must not look like a success until then.
       if (error) this.#close(error);
-      this.#unwritten -= chunk.length;
+      this.#unwritten -= length;
       if (this.#unwritten === 0) this.#wakeAll();
     });
   }

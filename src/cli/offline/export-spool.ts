@@ -1,0 +1,141 @@
+/**
+ * An export lists its partitions one after the other, but the log has them interleaved. So it reads several at once, in
+ * one pass, and spools the output of those whose turn has not come.
+ */
+import { randomBytes } from "node:crypto";
+import { type FileHandle, open, rm, statfs } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { Writable } from "node:stream";
+import { Deferred, freeChunk, ProglogError } from "#base";
+import type { Host } from "../host.ts";
+import * as limits from "../limits.ts";
+import { Output } from "../output/output.ts";
+
+/** The `type` of Linux's tmpfs, whose files are memory. */
+const TMPFS = 0x01021994;
+
+type Stored = Buffer | { readonly position: number; readonly length: number };
+
+interface SpoolFile {
+  readonly handle: FileHandle;
+  readonly bytesMax: number;
+}
+
+/** Stores chunks in memory, and further ones in a temporary file without a name. */
+export class SpoolStore implements AsyncDisposable {
+  readonly #env: Host["env"];
+  readonly #memoryBytesMax: number;
+  #memoryBytes = 0;
+  #file: Promise<SpoolFile | undefined> | undefined;
+  #fileBytes = 0;
+
+  constructor(env: Host["env"], memoryBytesMax: number = limits.exportSpoolMemoryBytesMax) {
+    this.#env = env;
+    this.#memoryBytesMax = memoryBytesMax;
+  }
+
+  /** Takes over the chunk, unless there is no room. Never rejects, because an export also works without a spool. */
+  async put(chunk: Buffer): Promise<Stored | undefined> {
+    const { length } = chunk;
+    if (this.#memoryBytes + length <= this.#memoryBytesMax) {
+      this.#memoryBytes += length;
+      return chunk;
+    }
+    const file = await (this.#file ??= openSpoolFile(this.#env).catch(() => undefined));
+    const position = this.#fileBytes;
+    if (file === undefined || position + length > file.bytesMax) return undefined;
+    this.#fileBytes += length;
+    const written = await file.handle.write(chunk, 0, length, position).catch(() => undefined);
+    if (written?.bytesWritten !== length) return undefined;
+    // Buffers that wait for the disk reach the old generation, and would cause full garbage collections.
+    freeChunk(chunk);
+    return { position, length };
+  }
+
+  async take(stored: Stored): Promise<Buffer> {
+    if (Buffer.isBuffer(stored)) {
+      this.#memoryBytes -= stored.length;
+      return stored;
+    }
+    const { position, length } = stored;
+    const chunk = Buffer.allocUnsafe(length);
+    const read = await (await this.#file)?.handle.read(chunk, 0, length, position);
+    if (read?.bytesRead === length) return chunk;
+    const message = "the temporary file of the export is truncated: export again";
+    throw new ProglogError("STORAGE_FAILED", message);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await (await this.#file)?.handle.close();
+  }
+}
+
+async function openSpoolFile(env: Host["env"]): Promise<SpoolFile | undefined> {
+  // A pod is evicted if it exceeds its limit of ephemeral storage, which `statfs` does not show.
+  if (env["KUBERNETES_SERVICE_HOST"] !== undefined) return undefined;
+  const directory = env["TMPDIR"] || tmpdir();
+  const { type, bavail, bsize } = await statfs(directory);
+  if (type === TMPFS) return undefined;
+  const path = join(directory, `proglog-export-${randomBytes(8).toString("hex")}`);
+  const handle = await open(path, "wx+", 0o600);
+  try {
+    // The records then leave the disk with the process, even if it is killed.
+    await rm(path);
+  } catch (error) {
+    await handle.close();
+    throw error;
+  }
+  const freeBytes = limits.exportSpoolFreeFraction * bavail * bsize;
+  return { handle, bytesMax: Math.min(limits.exportSpoolFileBytesMax, freeBytes) };
+}
+
+/** The output of one partition. If the store is full, its writer waits for its turn. */
+export class Spool {
+  readonly out: Output;
+  readonly #store: SpoolStore;
+  readonly #stored: Promise<Stored | undefined>[] = [];
+  #hasTurn = false;
+  /** Resolves when the stored chunks are written, or with undefined if the export has failed. */
+  readonly #target = new Deferred<Output | undefined>();
+
+  constructor(store: SpoolStore) {
+    this.#store = store;
+    const stream = new Writable({
+      write: (chunk: Buffer, _, done) => void this.#write(chunk).then(() => done()),
+    });
+    this.out = new Output(stream, () => undefined);
+  }
+
+  /** Writes the stored chunks. Later ones go straight to the target. */
+  async passTo(target: Output): Promise<void> {
+    this.#hasTurn = true;
+    for (const each of this.#stored.splice(0)) {
+      const stored = await each;
+      if (stored === undefined || target.isClosed) break;
+      await writeTo(target, await this.#store.take(stored));
+    }
+    this.#target.resolve(target);
+  }
+
+  /** Drops later chunks, so that a waiting writer can end. It changes nothing after `passTo`. */
+  discard(): void {
+    this.#hasTurn = true;
+    this.#target.resolve(undefined);
+  }
+
+  async #write(chunk: Buffer): Promise<void> {
+    if (!this.#hasTurn) {
+      const storing = this.#store.put(chunk);
+      this.#stored.push(storing);
+      if ((await storing) !== undefined) return;
+    }
+    const target = await this.#target.promise;
+    if (target !== undefined) await writeTo(target, chunk);
+  }
+}
+
+async function writeTo(target: Output, chunk: Buffer): Promise<void> {
+  target.write(chunk);
+  if (target.isFull) await target.flush();
+}
