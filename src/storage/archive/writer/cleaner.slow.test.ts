@@ -78,7 +78,7 @@ for (const harm of ["damaged", "missing"]) {
       const harmPack = async (): Promise<void> => {
         const at = intact.length >> 1;
         if (harm === "missing") store.objects.delete(key);
-        else store.objects.set(key, intact.with(at, intact[at] ^ 1));
+        else store.objects.set(key, intact.with(at, (intact[at] ?? 0) ^ 1));
         await time.until(() => /restores to the past/.test(writer.status.problem ?? ""), 60_000);
       };
       const isListed = async () => (await viewOf(store)).packs.map(keyOf).includes(key);
@@ -104,7 +104,7 @@ test("a lost pack with live records stays listed, and its erasure stays pending"
   const [key = ""] = keysWith(store, valueAt(ORDERS, 20));
   // No repair can upload it again.
   store.intercept = ({ method, key: each }, carryOut) =>
-    method === "put" && each.startsWith(key.split("-")[0])
+    method === "put" && each.startsWith(key.slice(0, key.indexOf("-")))
       ? Promise.reject(new ProglogError("CONFIGURATION", "denied"))
       : Promise.resolve(carryOut());
   store.objects.delete(key);
