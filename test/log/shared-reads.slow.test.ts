@@ -16,9 +16,10 @@ import {
 } from "../../src/base/index.ts";
 import type { Random } from "../../src/base/index.ts";
 import { encodeParts, offsetsOf } from "../../src/storage/log/index.ts";
-import type { LogOptions } from "../../src/storage/log/index.ts";
+import type { LogOptions, PartitionId } from "../../src/storage/log/index.ts";
 import * as limits from "../../src/storage/log/limits.ts";
 import { BatchRun } from "../../src/storage/log/read/batch-run.ts";
+import { scanWindow } from "../../src/storage/log/read/window-scan.ts";
 import { MemoryArchive, settle } from "../../src/storage/log/testing/tiered-log.ts";
 import { ManualClock } from "./manual-clock.ts";
 import { compactByHand } from "./rounds.ts";
@@ -134,12 +135,17 @@ class Services {
   }
 
   /** Reads once, compares the result with the model, and returns the next offset. */
-  async read(place: Place, from: number, maxBytes: number): Promise<number> {
+  async read(
+    place: Place,
+    from: number,
+    maxBytes: number,
+    companions?: readonly PartitionId[],
+  ): Promise<number> {
     const reads = this.rig.reads(place);
     const offset = Math.max(from, reads.lowestOffset);
     if (offset >= reads.stableOffset) return offset;
     const records = this.recordsOf(place);
-    const options = { maxBytes, limitOffset: reads.highWatermark };
+    const options = { maxBytes, limitOffset: reads.highWatermark, companions };
     let batches: Uint8Array[];
     try {
       batches = await withFetches(() => reads.readBatches(offset, options));
@@ -163,11 +169,15 @@ class Services {
   }
 
   /** Reads partitions in turns until they end. */
-  async readAll(places: readonly Place[], maxBytes: number): Promise<void> {
+  async readAll(
+    places: readonly Place[],
+    maxBytes: number,
+    companions?: readonly PartitionId[],
+  ): Promise<void> {
     const offsets = new Map(places.map((place) => [place, 0]));
     while (offsets.size > 0) {
       for (const [place, offset] of offsets) {
-        const next = await this.read(place, offset, maxBytes);
+        const next = await this.read(place, offset, maxBytes, companions);
         if (next === offset) offsets.delete(place);
         else offsets.set(place, next);
       }
@@ -193,11 +203,14 @@ function pick<T>(random: Random, all: readonly T[]): T {
 test("concurrent readers of interleaved partitions get what the model has", async (t) => {
   const reached = new Set<string>();
   const served = mock.method(BatchRun.prototype, "addTo");
+  const scans = t.mock.method(scanWindow, "run");
   t.after(() => served.mock.restore());
   for (let seed = 1; seed <= SEEDS; seed++) {
     await t.test(`seed ${seed}`, async () => {
       const random = seededRandom(seed);
-      const services = await Services.start({ segmentBytesMax: 60_000 });
+      // Only large segments have enough index rows for a row scan.
+      const isLarge = seed > SEEDS - 3;
+      const services = await Services.start({ segmentBytesMax: isLarge ? 1_200_000 : 60_000 });
       const { rig } = services;
       const { log } = rig;
       const archive = await MemoryArchive.of(log);
@@ -209,7 +222,9 @@ test("concurrent readers of interleaved partitions get what the model has", asyn
         if (below(random, 4) === 0) offsets.clear();
         for (const place of some()) {
           const maxBytes = pick(random, [1, 2_000, 100_000]);
-          offsets.set(place, await services.read(place, offsets.get(place) ?? 0, maxBytes));
+          const companions = pick(random, [undefined, undefined, [], [rig.at("b/1")]]);
+          const from = offsets.get(place) ?? 0;
+          offsets.set(place, await services.read(place, from, maxBytes, companions));
         }
       };
       served.mock.resetCalls();
@@ -225,7 +240,7 @@ test("concurrent readers of interleaved partitions get what the model has", asyn
         else if (choice === 4) {
           for (const each of PLACES.slice(PARTITIONS))
             rig.removeBefore(each, rig.at(each).stableOffset);
-        } else for (let left = 10; left > 0; left--) services.append(some());
+        } else for (let left = isLarge ? 30 : 10; left > 0; left--) services.append(some());
         await rig.commit();
         while (archive.endIndex <= log.lastIndex) {
           const added = await log.entries.read(archive.endIndex, { maxBytes: 1e6 });
@@ -241,11 +256,14 @@ test("concurrent readers of interleaved partitions get what the model has", asyn
       for (let left = 40; left > 0; left--) services.append(PLACES);
       await rig.commit();
       if (services.damage("a/0", rig.at("a/0").nextOffset - 20)) reached.add("damaged");
+      if (isLarge) await services.readAll(PLACES, 100_000, []);
       await services.readAll(PLACES, 100_000);
+      if (scans.mock.calls.some(({ arguments: [input] }) => input.rows)) reached.add("row scan");
+      scans.mock.resetCalls();
       await log.close();
     });
   }
-  assert.deepEqual(reached, new Set(["merged", "cold", "damaged"]));
+  assert.deepEqual(reached, new Set(["merged", "cold", "damaged", "row scan"]));
 });
 
 /** Three windows in one segment, and one in the next. */
@@ -273,6 +291,67 @@ test("the partitions of all topics share one pass over the log, and the memory i
   for (let sweeps = 0; sweeps < 3; sweeps++) clock.advance(limits.windowIdleMs);
   assert.equal(heldEntries.bytes, heldBytes);
   await log.close();
+});
+
+test("while readers work on a window, the next one is loaded", async () => {
+  const services = await backlog();
+  const offsets = new Map(PLACES.map((place) => [place, 0]));
+  const round = async (): Promise<void> => {
+    for (const [place, from] of offsets) offsets.set(place, await services.read(place, from, 2e4));
+  };
+  await round();
+  // These reads stay within the first window.
+  const bytes = await services.bytesReadBy(async () => {
+    await round();
+    await services.rig.log.close();
+  });
+  assert.ok(bytes > 0 && bytes < 2 * limits.windowBytes, `${bytes} bytes`);
+});
+
+test("a lone reader visits only the entries of its partition, and skips large ones of others", async () => {
+  const services = await Services.start({ clock: new ManualClock(), segmentBytesMax: 1e8 });
+  const { rig } = services;
+  while (rig.log.entries.sizeBytes < 8 * limits.windowBytes) {
+    services.append(["a/0", "a/1"]);
+    services.append(["b/0"], { bytes: 40_000 });
+    await rig.commit();
+  }
+  const end = rig.at("a/0").nextOffset;
+  let next = 0;
+  // The first read loads windows, for readers that may follow.
+  while (next < end / 2) next = await services.read("a/0", next, 20_000);
+  const bytes = await services.bytesReadBy(() => services.read("a/0", next, 1e6));
+  const bytesPerRecord = bytes / (end - next);
+  assert.ok(bytesPerRecord > 100 && bytesPerRecord < 10_000, `${bytesPerRecord} bytes`);
+  await rig.log.close();
+});
+
+test("a row scan on a slow disk ends early, and the read continues with a window", async (t) => {
+  const clock = new ManualClock();
+  const services = await backlog(clock);
+  const scans = t.mock.method(scanWindow, "run");
+  const next = await services.read("a/0", 0, 1e6);
+  scans.mock.resetCalls();
+  services.disk.onCall = () => clock.advance(2);
+  assert.ok((await services.read("a/0", next, 1e6)) > next + limits.rowScanRowsMin);
+  const kinds = scans.mock.calls.map(({ arguments: [input] }) => (input.rows ? "rows" : "window"));
+  assert.deepEqual(kinds.slice(0, 2), ["rows", "window"]);
+  services.disk.onCall = undefined;
+  await services.rig.log.close();
+});
+
+test("partitions that are read one after the other share a pass if they name each other", async () => {
+  const services = await backlog();
+  const { rig } = services;
+  const places: Place[] = ["a/0", "b/3", "c/5", "a/2"];
+  const bytes = await services.bytesReadBy(async () => {
+    for (const [at, place] of places.entries()) {
+      const companions = places.slice(at + 1).map((each) => rig.at(each));
+      await services.readAll([place], 1e6, companions);
+    }
+  });
+  assert.ok(bytes > 0 && bytes < 1.1 * rig.log.entries.sizeBytes, `${bytes} bytes`);
+  await rig.log.close();
 });
 
 test("a lookup loads no window", async () => {

@@ -56,7 +56,7 @@ export const windowLoadsMax = 2;
 export const windowsPerReadMax = 16;
 /** The batches that are kept of all windows, the number of those windows, and how long they stay unused. */
 export const windowCacheBytesMax: number = 32 * MiB;
-export const windowsMax = 256;
+export const windowsMax = 1_024;
 export const windowIdleMs = 2_000;
 /** Loading this much of a window costs as much as reading one batch through the index. */
 export const windowBytesPerBatchMax: number = 128 * KiB;
@@ -70,6 +70,19 @@ export const windowReadersExpected = 16;
 export const windowWholeTopicReadsMax = 4;
 /** A window keeps the batches of another topic's partition if its reader is within this many of its bytes. */
 export const windowNearBytes: number = 2 * MiB;
+/** While readers work on a window, the next ones are loaded: about this many bytes of batches, in at most this many windows. */
+export const windowAheadBytes: number = 4 * MiB;
+export const windowsAheadMax = 4;
+/** The index rows that one scan follows for a lone reader. Fewer are not worth a job. */
+export const rowScanRowsMin = 64;
+export const rowScanRowsMax = 1_024;
+/**
+ * Such a scan reads one entry at a time, which is fast only in the page cache. It ends when it has taken longer than
+ * this allowance, which grows with each read and with its size.
+ */
+export const rowScanAllowanceMs = 5;
+export const rowScanMsPerRead = 0.05;
+export const rowScanBytesPerMs: number = 512 * KiB;
 /** Segment files that are open for reading. */
 export const openSegmentsMax = 64;
 /**

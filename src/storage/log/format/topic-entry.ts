@@ -23,6 +23,7 @@ import {
   utf8Length,
 } from "#base";
 import type { Entry, TopicSettings } from "#base";
+import { ENTRY_HEADER_BYTES, frameType } from "./entry.ts";
 import type { OffsetRange } from "./erased-batch.ts";
 
 /** The partition of a topic, as entries name it. */
@@ -96,6 +97,26 @@ export function readPartHead(
     partition: getU32(bytes, at + 8),
     batchBytes: getU32(bytes, at + 12),
   };
+}
+
+/** What `isForOthers` needs of a frame. */
+export const FRAME_HEAD_BYTES: number = ENTRY_HEADER_BYTES + PART_HEAD_BYTES;
+
+/**
+ * Whether a frame claims to have no batch of this partition. It is then not read as a whole, because
+ * it can be a thousand times as large as the wanted one. If the claim is wrong, a batch is missing.
+ */
+export function isForOthers(
+  bytes: Uint8Array,
+  at: number,
+  total: number,
+  id: PartitionId,
+): boolean {
+  const type = frameType(bytes, at);
+  if (type !== ENTRY_TYPE.topicRecords) return !hasParts(type);
+  const { topicId, partition, batchBytes } = readPartHead(bytes, at + ENTRY_HEADER_BYTES);
+  const isOnly = total === FRAME_HEAD_BYTES + batchBytes;
+  return isOnly && (topicId !== id.topicId || partition !== id.partition);
 }
 
 export const FORMER_BYTES = 4;

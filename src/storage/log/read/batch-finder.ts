@@ -1,4 +1,4 @@
-import { ENTRY_TYPE, isTransactionalBatch, offsetOutOfRange, Semaphore } from "#base";
+import { isTransactionalBatch, offsetOutOfRange, Semaphore } from "#base";
 import type { Entry, Isolation, ProglogError } from "#base";
 import { behindArchive, type ColdReads } from "../cold/reads.ts";
 import { givenUp, lostInArchive, recordsLost } from "../disk/disk-errors.ts";
@@ -6,13 +6,12 @@ import { FileWindow } from "../disk/file-window.ts";
 import {
   BAD_FRAME,
   claimedFrameBytes,
-  ENTRY_HEADER_BYTES,
   frameIsIntact,
   frameType,
   readEntry,
 } from "../format/entry.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
-import { hasParts, PART_HEAD_BYTES, partsIn, readPartHead } from "../format/topic-entry.ts";
+import { FRAME_HEAD_BYTES, hasParts, isForOthers, partsIn } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
@@ -24,6 +23,7 @@ import { FoundBatches, foundBatch, ROW_READ_BYTES } from "./found-batches.ts";
 import type { FoundBatch, TopicReadOptions } from "./found-batches.ts";
 import { AheadBudget, SegmentsAhead } from "./read-ahead.ts";
 import type { TimedReadOptions } from "./reader.ts";
+import { scanRows } from "./row-scan.ts";
 import { SegmentStarts } from "./segment-starts.ts";
 import { interleavingOf, type SharedWindows, windowStart } from "./shared-windows.ts";
 import { TransactionFilter } from "./transaction-filter.ts";
@@ -180,8 +180,14 @@ export class BatchFinder {
     id: PartitionId,
     found: FoundBatches,
   ): Promise<PartRow | undefined> {
-    const rows = segment.isCold ? undefined : await segment.partRows(id, found.next, ROWS_MAX);
-    if (rows !== undefined && this.#windows.isWorthLoading(id, found, rows)) return rows[0];
+    const windows = this.#windows;
+    let rows = segment.isCold ? undefined : await segment.partRows(id, found.next, ROWS_MAX);
+    if (rows !== undefined && windows.isWorthScanningRows(id, found, segment, rows)) {
+      if (await scanRows(windows.ports, segment, id, found)) found.end();
+      if (!found.wantsMore) return undefined;
+      rows = await segment.partRows(id, found.next, ROWS_MAX);
+    }
+    if (rows !== undefined && windows.isWorthLoading(id, found, rows)) return rows[0];
     await this.#readIndexed(segment, id, found, rows);
     return undefined;
   }
@@ -484,20 +490,6 @@ function runsOf(rows: readonly PartRow[], bulkBytes = 0): PartRow[][] {
   return runs;
 }
 
-const HEAD_BYTES = ENTRY_HEADER_BYTES + PART_HEAD_BYTES;
-
-/**
- * Whether a frame claims to have no batch of this partition. It is then not read as a whole, because
- * it can be a thousand times as large as the wanted one. If the claim is wrong, a batch is missing.
- */
-function isForOthers(bytes: Uint8Array, at: number, total: number, id: PartitionId): boolean {
-  const type = frameType(bytes, at);
-  if (type !== ENTRY_TYPE.topicRecords) return !hasParts(type);
-  const { topicId, partition, batchBytes } = readPartHead(bytes, at + ENTRY_HEADER_BYTES);
-  const isOnly = total === HEAD_BYTES + batchBytes;
-  return isOnly && (topicId !== id.topicId || partition !== id.partition);
-}
-
 export interface RunRead {
   readonly batches: readonly FoundBatch[];
   /** Whether there are more batches behind a damaged frame. */
@@ -535,7 +527,7 @@ export function readRun(
         const total = (await window.load(position, 4))
           ? claimedFrameBytes(window.bytes, window.at(position))
           : BAD_FRAME;
-        const hasHead = total !== BAD_FRAME && (await window.load(position, HEAD_BYTES));
+        const hasHead = total !== BAD_FRAME && (await window.load(position, FRAME_HEAD_BYTES));
         if (hasHead && isForOthers(window.bytes, window.at(position), total, id)) {
           position += total;
           continue;

@@ -173,8 +173,9 @@ export class CommittedPartition implements PartitionReads, PartitionId {
       const copy = this.#copyWith(offset);
       const id = copy ?? this;
       const limitOffset = Math.min(options.limitOffset, copy?.nextOffset ?? Infinity);
-      const { maxBytes, isDue, lastBatchBytes } = options;
-      const limited = { maxBytes, limitOffset, isDue, lastBatchBytes, shape: this.#shape };
+      const { maxBytes, isDue, lastBatchBytes, companions } = options;
+      const shape = this.#shape;
+      const limited = { maxBytes, limitOffset, isDue, lastBatchBytes, companions, shape };
       const read = async (): Promise<T> => take(await this.#finder.read(id, offset, limited), id);
       const hasMoved = (): boolean => this.#copyWith(offset)?.topicId !== copy?.topicId;
       try {

@@ -53,8 +53,9 @@ export class FoundBatches {
   readonly batches: FoundBatch[] = [];
   readonly onRead: TopicReadOptions["onRead"];
   readonly shape: TopicReadOptions["shape"];
+  readonly companions: TopicReadOptions["companions"];
+  readonly limitOffset: number;
   readonly #maxBytes: number;
-  readonly #limitOffset: number;
   readonly #isDue: TopicReadOptions["isDue"];
   readonly #lastBatchBytes: number;
   #bytes = 0;
@@ -82,8 +83,9 @@ export class FoundBatches {
     this.#isDue = isDue;
     this.onRead = onRead;
     this.shape = options.shape;
+    this.companions = options.companions;
     this.#maxBytes = maxBytes;
-    this.#limitOffset = limitOffset;
+    this.limitOffset = limitOffset;
     this.next = offset;
   }
 
@@ -141,7 +143,7 @@ export class FoundBatches {
     }
     const { length } = batch.batch;
     const isTooMuch = this.batches.length > 0 && this.#bytes + length > this.#maxBytes;
-    if (isTooMuch || batch.from >= this.#limitOffset) {
+    if (isTooMuch || batch.from >= this.limitOffset) {
       this.#isFull = true;
       return false;
     }
@@ -150,13 +152,13 @@ export class FoundBatches {
     this.next = batch.to;
     // Another large batch would be read and checked only to find that it does not fit.
     const hasRoom = this.roomBytes >= Math.max(1, this.largeBytes);
-    this.#isFull = this.next >= this.#limitOffset || !hasRoom;
+    this.#isFull = this.next >= this.limitOffset || !hasRoom;
     return !this.#isFull;
   }
 
   /** The offset up to which batches are fetched ahead. A read of one batch is usually a step of a search. */
   get aheadLimit(): number {
-    return this.#maxBytes > 1 ? this.#limitOffset : 0;
+    return this.#maxBytes > 1 ? this.limitOffset : 0;
   }
 
   end(): void {

@@ -9,7 +9,7 @@ import {
 import type { Entry, Isolation } from "#base";
 import { behindArchive, type ColdReads } from "../cold/reads.ts";
 import { givenUp, lostInArchive, unreadable } from "../disk/disk-errors.ts";
-import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
+import { DEFAULT_PARTITION, type PartitionId } from "../format/topic-entry.ts";
 import type { IndexRow } from "../segment/indexes.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor, DamagedRange } from "../segment/scan.ts";
@@ -37,6 +37,11 @@ export interface TimedReadOptions extends ReadBatchesOptions {
   readonly isDue?: (() => boolean) | undefined;
   /** For a reader of a whole partition: the size of its last batch. If that is large, one disk call gets several. */
   readonly lastBatchBytes?: number | undefined;
+  /**
+   * For a reader that takes partitions one after the other: those that it reads next. The log keeps their batches if it
+   * passes them, so together they must fit into `windowCacheBytesMax`.
+   */
+  readonly companions?: readonly PartitionId[] | undefined;
 }
 
 export interface ReadEntriesOptions {

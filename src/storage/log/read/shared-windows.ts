@@ -5,7 +5,7 @@
  * through its index would load and verify the same entries again for each of them. Instead, the first reader loads a
  * *window*, an aligned range of the segment, and keeps the batches of every partition that is likely to be read there.
  * The other readers find theirs in memory. They need not know each other, so this serves all protocols, and the members
- * of a group on separate connections.
+ * of a group on separate connections. While they work on one window, a thread loads the next ones.
  *
  * ## Invariants
  *
@@ -15,12 +15,9 @@
  *   aborts are applied to the result of a read, as they are for batches from the disk.
  * - **Nothing depends on a window.** A batch that is not found here is searched through the index, which reports errors.
  */
-import { firstIndexWhere, freeBuffer, hasCode, heldEntries, sameThread, Semaphore } from "#base";
-import type { Clock, JobRunner } from "#base";
-import type { DiskFile } from "../disk/disk.ts";
+import { firstIndexWhere, freeBuffer, heldEntries, Semaphore } from "#base";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
-import type { ResolvedLogOptions } from "../options.ts";
 import type { Indexes, IndexRow } from "../segment/indexes.ts";
 import type { PartRow } from "../segment/parts-index.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
@@ -28,8 +25,8 @@ import type { Segment } from "../segment/segment.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
 import { BatchRun } from "./batch-run.ts";
 import type { FoundBatches, PartitionShape } from "./found-batches.ts";
-import { scanWindow, withScanDeadline } from "./window-scan.ts";
-import type { ScannedWindow, WantedPartition, WindowToScan } from "./window-scan.ts";
+import { runScan, wholePartition } from "./window-scan.ts";
+import type { ScannedWindow, ScanPorts, WantedPartition, WindowToScan } from "./window-scan.ts";
 
 /** An estimate of the heap that a run uses. */
 const RUN_MEMORY_BYTES = 300;
@@ -49,6 +46,8 @@ interface Window {
   /** Whether it has a run for every partition, or cannot be loaded. */
   isComplete: boolean;
   loading: Promise<void> | undefined;
+  /** Whether the loads of the following windows have begun. */
+  isReadAhead: boolean;
   memoryBytes: number;
   readonly usage: Usage;
   usedInSweep: number;
@@ -62,6 +61,8 @@ interface Usage {
 
 /** A partition that was read recently. */
 interface Demand extends PartitionId {
+  /** The first index of the segment in which it was last read. */
+  segmentIndex: number;
   nextOffset: number;
   recordBytes: number;
   /** Its reads that have needed a load. */
@@ -76,28 +77,31 @@ interface CachedRun {
   readonly window: Window;
 }
 
+/** What a load keeps beside its own partition: those that are being read, also its whole topic, or only the named ones. */
+type Kept = "demanded" | "topic" | readonly PartitionId[];
+
 export class SharedWindows {
+  readonly ports: ScanPorts;
   readonly #segments: SegmentList;
-  readonly #clock: Clock;
-  readonly #jobs: JobRunner;
   /** Least recently used first. */
   readonly #windows = new Set<Window>();
   readonly #runs = new PartitionMap<Set<CachedRun>>();
   readonly #demands = new PartitionMap<Demand>();
   readonly #loads = new Semaphore(limits.windowLoadsMax);
+  readonly #loadsAhead = new Set<Promise<unknown>>();
   #cachedBytes = 0;
   #sweep = 0;
   #cancelSweep: (() => void) | undefined;
   #isClosed = false;
 
-  constructor(segments: SegmentList, { clock, jobs }: Pick<ResolvedLogOptions, "clock" | "jobs">) {
-    this.#jobs = jobs;
+  constructor(segments: SegmentList, ports: ScanPorts) {
     this.#segments = segments;
-    this.#clock = clock;
+    this.ports = ports;
   }
 
   /** Adds the next batches of a partition that are in memory. Returns whether there were any. */
   takeCached(id: PartitionId, found: FoundBatches): boolean {
+    let last: Window | undefined;
     const firstOffset = found.next;
     while (found.wantsMore) {
       const cached = this.#runWith(id, found.next);
@@ -105,15 +109,43 @@ export class SharedWindows {
       const { run, window } = cached;
       window.usage.batchesUntilBreakEven -= run.addTo(found);
       this.#use(window);
-      if (!found.isProbe) this.#noteDemand(id, found).usage = window.usage;
+      last = window;
+    }
+    if (last !== undefined && !found.isProbe && found.companions === undefined) {
+      const demand = this.#noteDemand(id, found, last.segment);
+      // A first read can be the only one.
+      if (demand.usage !== undefined) this.#loadAhead(demand, last);
+      demand.usage = last.usage;
     }
     return found.next > firstOffset;
+  }
+
+  /** Whether the reader would have windows for itself, and has enough rows for `scanRows`. */
+  isWorthScanningRows(
+    id: PartitionId,
+    found: FoundBatches,
+    segment: Segment,
+    rows: readonly PartRow[],
+  ): boolean {
+    if (found.isProbe || rows.length < limits.rowScanRowsMin) return false;
+    if (interleavingOf(rows, found.shape) === undefined) return false;
+    if (!this.isWorthLoading(id, found, rows)) return true;
+    if (found.companions !== undefined) return found.companions.length === 0;
+    const demand = this.#noteDemand(id, found, segment);
+    // Other readers get the time of one load to appear.
+    return demand.loads > 0 && this.#isAlone(demand, segment);
   }
 
   /** Whether windows are cheaper than the index. `rows` are the partition's next ones in a local segment. */
   isWorthLoading(id: PartitionId, found: FoundBatches, rows: readonly PartRow[]): boolean {
     const spacing = found.isProbe ? undefined : interleavingOf(rows, found.shape);
     if (spacing === undefined) return false;
+    const { companions } = found;
+    if (companions !== undefined) {
+      // They would find no window if the range has more than are kept.
+      const isKept = bytesLeftIn(rows, found) <= limits.windowsMax * limits.windowBytes;
+      return isKept && spacing <= (1 + companions.length) * limits.windowBytesPerBatchMax;
+    }
     const usage = this.#demands.get(id)?.usage;
     if (usage !== undefined) return usage.batchesUntilBreakEven <= 0;
     // A first read cannot know of other readers yet, so it expects some.
@@ -129,29 +161,80 @@ export class SharedWindows {
     position: number,
   ): Promise<void> {
     // The members of a group, and the partitions of one client, begin a moment apart.
-    const keepsTopic = ++this.#noteDemand(id, found).loads <= limits.windowWholeTopicReadsMax;
-    let segment: Segment | undefined = first;
-    let number = Math.floor(position / limits.windowBytes);
+    const kept =
+      found.companions ??
+      (++this.#noteDemand(id, found, first).loads <= limits.windowWholeTopicReadsMax
+        ? "topic"
+        : "demanded");
     let loadedBytes = 0;
-    for (let count = 0; count < limits.windowsPerReadMax && segment?.isCold === false; count++) {
-      const window = await this.#windowFor(id, segment, number, keepsTopic);
+    let count = 0;
+    for (const [segment, number] of this.#placesFrom(
+      first,
+      Math.floor(position / limits.windowBytes),
+    )) {
+      const window = await this.#windowFor(id, segment, number, kept);
       // The batches of an index row can reach into the next window.
       if (!this.takeCached(id, found) && count > 0) return;
       loadedBytes += window.memoryBytes;
       // The other readers must find their batches before these are evicted.
       if (!found.wantsMore || (loadedBytes >= limits.windowBytes && found.batches.length > 0))
         return;
-      number += 1;
-      if (number * limits.windowBytes < segment.sizeBytes) continue;
+      if (++count === limits.windowsPerReadMax) return;
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#cancelSweep?.();
+    this.#dropUnusedBefore(Infinity);
+    await Promise.all(this.#loadsAhead);
+  }
+
+  /** The segments and numbers of the windows from one on, up to a cold segment or the end of the log. */
+  *#placesFrom(first: Segment, firstNumber: number): Generator<readonly [Segment, number], void> {
+    let segment: Segment | undefined = first;
+    for (let number = firstNumber; segment?.isCold === false;) {
+      yield [segment, number];
+      if (++number * limits.windowBytes < segment.sizeBytes) continue;
       segment = this.#segments.after(segment);
       number = 0;
     }
   }
 
-  close(): void {
-    this.#isClosed = true;
-    this.#cancelSweep?.();
-    this.#dropUnusedBefore(Infinity);
+  /** Begins to load the windows after one, so that a thread scans them while the event loop sends this one. */
+  #loadAhead(demand: Demand, window: Window): void {
+    const isThreaded = window.segmentBytes >= limits.windowThreadBytesMin;
+    if (window.isReadAhead || !isThreaded || window.usage.batchesUntilBreakEven > 0) return;
+    if (this.#isAlone(demand, window.segment)) return;
+    window.isReadAhead = true;
+    const fitting = Math.max(1, Math.floor(limits.windowAheadBytes / window.memoryBytes));
+    let left = Math.min(fitting, limits.windowsAheadMax);
+    const places = this.#placesFrom(window.segment, window.number);
+    places.next();
+    for (const [segment, number] of places) {
+      const isGrowing =
+        segment === this.#segments.active && (number + 1) * limits.windowBytes > segment.sizeBytes;
+      if (left-- === 0 || isGrowing) return;
+      if (this.#find(segment, number) !== undefined) continue;
+      // A reader that needs the window reports the error.
+      const loading = this.#windowFor(demand, segment, number, "demanded").catch(() => undefined);
+      this.#loadsAhead.add(loading);
+      void loading.then(() => this.#loadsAhead.delete(loading));
+    }
+  }
+
+  /** Whether no other partition of the topic is being read, and none of another topic in or beside this segment. */
+  #isAlone(own: Demand, segment: Segment): boolean {
+    for (const other of this.#demands) {
+      if (other === own) continue;
+      const there = this.#segments.forIndex(other.segmentIndex);
+      const isBeside =
+        there === segment ||
+        there === this.#segments.after(segment) ||
+        (there !== undefined && this.#segments.after(there) === segment);
+      if (isBeside || other.topicId === own.topicId) return false;
+    }
+    return true;
   }
 
   #runWith(id: PartitionId, offset: number): CachedRun | undefined {
@@ -168,12 +251,7 @@ export class SharedWindows {
   }
 
   /** Resolves when the window has the partition's run, as far as that can be read. */
-  async #windowFor(
-    id: PartitionId,
-    segment: Segment,
-    number: number,
-    keepsTopic: boolean,
-  ): Promise<Window> {
+  async #windowFor(id: PartitionId, segment: Segment, number: number, kept: Kept): Promise<Window> {
     const known = this.#find(segment, number);
     const window = known ?? newWindow(segment, number);
     // The loader reports its own error. Few further loads follow, because each keeps more.
@@ -181,11 +259,12 @@ export class SharedWindows {
     if (window.isComplete || (window.runs.get(id) ?? window.lacks.get(id)) !== undefined)
       return window;
     // A second load shows that the readers here are unknown. It keeps this topic, or all if it is another one.
-    const keepsAll = known !== undefined && !window.runs.hasTopic(id.topicId);
+    const isSecond = known !== undefined && typeof kept === "string";
+    const keepsAll = isSecond && !window.runs.hasTopic(id.topicId);
     const scan = (): Promise<void> =>
       this.#scan(
         window,
-        keepsAll ? undefined : this.#expectedBeside(id, keepsTopic || known !== undefined),
+        keepsAll ? undefined : this.#expectedBeside(id, isSecond ? "topic" : kept),
       );
     this.#use(window);
     window.loading = this.#loads.run(() => segment.reading(scan));
@@ -212,7 +291,10 @@ export class SharedWindows {
   }
 
   /** The partitions that will probably be read soon, where this one is read. */
-  #expectedBeside({ topicId }: PartitionId, keepsTopic: boolean): WindowToScan["wanted"] {
+  #expectedBeside(id: PartitionId, kept: Kept): WindowToScan["wanted"] {
+    if (typeof kept !== "string")
+      return { partitions: [id, ...kept].map(wholePartition), wholeTopicId: undefined };
+    const { topicId } = id;
     const partitions = [...this.#demands].map((demand): WantedPartition => {
       const near =
         demand.topicId === topicId ? Infinity : limits.windowNearBytes / demand.recordBytes;
@@ -223,12 +305,12 @@ export class SharedWindows {
         offsetMax: demand.nextOffset + near,
       };
     });
-    return { partitions, wholeTopicId: keepsTopic ? topicId : undefined };
+    return { partitions, wholeTopicId: kept === "topic" ? topicId : undefined };
   }
 
   async #scan(window: Window, wanted: WindowToScan["wanted"]): Promise<void> {
     const { segment, number, segmentBytes } = window;
-    if (!this.#isCurrent(window)) return;
+    if (this.#isClosed || !this.#isCurrent(window)) return;
     const { offsets } = await segment.indexes();
     this.#segments.markIndexesUsed(segment);
     const startOf = (n: number): number =>
@@ -244,26 +326,12 @@ export class SharedWindows {
     const range = { position, endPosition: position + bytes, wanted };
     heldEntries.bytes += 2 * bytes;
     try {
-      const scanned = await segment.withFile((file) => this.#run(file, range));
+      const scanned = await segment.withFile((file) => runScan(this.ports, file, range));
       if (!this.#isClosed) this.#keep(window, scanned);
     } finally {
       heldEntries.bytes -= 2 * bytes;
       this.#planSweep();
     }
-  }
-
-  async #run(file: DiskFile, range: Omit<WindowToScan, "file">): Promise<ScannedWindow> {
-    const { descriptor } = file;
-    const isLarge = range.endPosition - range.position >= limits.windowThreadBytesMin;
-    if (descriptor !== undefined && isLarge && this.#jobs !== sameThread) {
-      try {
-        return await this.#jobs.run(scanWindow, { ...range, file: descriptor });
-      } catch (error) {
-        // The thread has died.
-        if (!hasCode(error, "UNAVAILABLE")) throw error;
-      }
-    }
-    return sameThread.run(scanWindow, { ...range, file: withScanDeadline(file, this.#clock) });
   }
 
   #keep(window: Window, scanned: ScannedWindow): void {
@@ -314,17 +382,23 @@ export class SharedWindows {
     window.usedInSweep = this.#sweep;
   }
 
-  #noteDemand(id: PartitionId, { next: nextOffset, shape }: FoundBatches): Demand {
+  #noteDemand(
+    id: PartitionId,
+    { next: nextOffset, shape }: FoundBatches,
+    segment: Segment,
+  ): Demand {
     const { topicId, partition } = id;
     const demand = this.#demands.get(id) ?? {
       topicId,
       partition,
+      segmentIndex: 0,
       nextOffset,
       recordBytes: 0,
       loads: 0,
       usage: undefined,
       usedInSweep: 0,
     };
+    demand.segmentIndex = segment.firstIndex;
     demand.nextOffset = nextOffset;
     demand.recordBytes = shape?.recordBytes ?? 0;
     demand.usedInSweep = this.#sweep;
@@ -335,7 +409,7 @@ export class SharedWindows {
 
   #planSweep(): void {
     if (this.#isClosed) return;
-    this.#cancelSweep ??= this.#clock.after(limits.windowIdleMs, () => {
+    this.#cancelSweep ??= this.ports.clock.after(limits.windowIdleMs, () => {
       this.#cancelSweep = undefined;
       this.#dropUnusedBefore(this.#sweep++);
       if (this.#windows.size + this.#demands.size > 0) this.#planSweep();
@@ -370,10 +444,17 @@ function newWindow(segment: Segment, number: number): Window {
     buffers: [],
     isComplete: false,
     loading: undefined,
+    isReadAhead: false,
     memoryBytes: 0,
     usage: { batchesUntilBreakEven: 0 },
     usedInSweep: 0,
   };
+}
+
+/** An estimate of the range of the log that has the rest of a read's partition. There are at least two rows. */
+function bytesLeftIn(rows: readonly PartRow[], { next, limitOffset }: FoundBatches): number {
+  const [first, last] = [rows[0] as PartRow, rows.at(-1) as PartRow];
+  return ((limitOffset - next) * (last.position - first.position)) / (last.offset - first.offset);
 }
 
 /**

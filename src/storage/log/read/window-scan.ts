@@ -13,9 +13,12 @@ import {
   freeBuffer,
   getU32,
   getU64,
+  hasCode,
   isEmptiedBatch,
+  sameThread,
 } from "#base";
 import type { Clock, Entry, Job } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import { isDiskError } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
 import { type Allocate, FileWindow, reusedMemory } from "../disk/file-window.ts";
@@ -28,9 +31,16 @@ import {
   readEntry,
   readFrame,
 } from "../format/entry.ts";
-import { hasParts, PART_HEAD_BYTES, partsStart } from "../format/topic-entry.ts";
+import {
+  FRAME_HEAD_BYTES,
+  hasParts,
+  isForOthers,
+  PART_HEAD_BYTES,
+  partsStart,
+} from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
+import type { ResolvedLogOptions } from "../options.ts";
 import { grown } from "../segment/parts-index.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
 
@@ -39,6 +49,12 @@ export interface WantedPartition extends PartitionId {
   readonly offsetMin: number;
   readonly offsetMax: number;
 }
+
+export function wholePartition({ topicId, partition }: PartitionId): WantedPartition {
+  return { topicId, partition, offsetMin: 0, offsetMax: Infinity };
+}
+
+export type ScanPorts = Pick<ResolvedLogOptions, "clock" | "jobs">;
 
 export interface WindowToScan {
   /** A descriptor only for a job in another thread. The caller keeps the file open. */
@@ -50,6 +66,12 @@ export interface WindowToScan {
   readonly wanted:
     | { readonly partitions: readonly WantedPartition[]; readonly wholeTopicId: number | undefined }
     | undefined;
+  /** Limits the scan to the entries at these index rows of one partition, and its result to this size. */
+  readonly rows?: {
+    readonly of: PartitionId;
+    readonly positions: readonly number[];
+    readonly bytesMax: number;
+  };
 }
 
 /** Consecutive batches of one partition, from entries whose checksums were verified. */
@@ -97,6 +119,25 @@ export const scanWindow: Job<WindowToScan, ScannedWindow> = {
   },
 };
 
+/** Runs a scan in a thread, unless it is too small for that or the file has no descriptor. */
+export async function runScan(
+  { clock, jobs }: ScanPorts,
+  file: DiskFile,
+  range: Omit<WindowToScan, "file">,
+): Promise<ScannedWindow> {
+  const { descriptor } = file;
+  const isLarge = range.endPosition - range.position >= limits.windowThreadBytesMin;
+  if (descriptor !== undefined && isLarge && jobs !== sameThread) {
+    try {
+      return await jobs.run(scanWindow, { ...range, file: descriptor });
+    } catch (error) {
+      // The thread has died.
+      if (!hasCode(error, "UNAVAILABLE")) throw error;
+    }
+  }
+  return sameThread.run(scanWindow, { ...range, file: withDeadline(file, clock, range) });
+}
+
 /** For the steps of all scans in a thread. They read synchronously, so they never overlap. */
 const threadMemory: Allocate = reusedMemory();
 
@@ -126,27 +167,57 @@ class WindowScan {
   /** The rows of the batches in the order of the log. */
   #rows = new Float64Array(ROWS_INITIAL * BATCH_FIELDS);
   #rowCount = 0;
+  #usualFrameBytes = 0;
+  /** A batch did not fit into `#staged`. */
+  #isFull = false;
 
   constructor(input: WindowToScan, memory: Allocate) {
-    const { file, position, endPosition, wanted } = input;
-    const readable = typeof file === "number" ? readingSynchronously(file) : file;
+    const { file, position, endPosition, wanted, rows } = input;
+    const readable = typeof file === "number" ? readingSynchronously(file, input) : file;
+    const stepBytes = rows === undefined ? limits.windowStepBytes : baseLimits.indexIntervalBytes;
     this.#input = input;
-    this.#file = new FileWindow(readable, endPosition, limits.windowStepBytes, memory);
-    this.#staged = Buffer.allocUnsafeSlow(endPosition - position);
+    this.#file = new FileWindow(readable, endPosition, stepBytes, memory);
+    this.#staged = Buffer.allocUnsafeSlow(rows?.bytesMax ?? endPosition - position);
     for (const each of wanted?.partitions ?? []) this.#wanted.set(each, each);
   }
 
   async run(): Promise<void> {
+    const { position, endPosition, rows } = this.#input;
+    if (rows === undefined) await this.#scanFrames(position, endPosition);
+    for (const [at, start] of rows?.positions.entries() ?? []) {
+      const end = rows?.positions[at + 1] ?? endPosition;
+      const rowEnd = Math.min(end, start + baseLimits.indexIntervalBytes);
+      if (this.#isFull || !(await this.#scanFrames(start, rowEnd))) return;
+    }
+  }
+
+  /** Takes the batches of the frames that begin in a range. Returns false if the scan cannot continue. */
+  async #scanFrames(from: number, to: number): Promise<boolean> {
     const file = this.#file;
-    for (let { position } = this.#input; position < this.#input.endPosition;) {
-      if (!file.has(position, 4) && !(await file.load(position, 4))) return;
+    const { endPosition, rows } = this.#input;
+    for (let position = from; position < to;) {
+      // Neighbouring entries have similar sizes, so one read usually gets the whole frame.
+      const guess = Math.max(4, Math.min(this.#usualFrameBytes, endPosition - position));
+      if (!file.has(position, 4) && !(await file.load(position, guess))) return false;
       const total = claimedFrameBytes(file.bytes, file.at(position));
-      if (total === BAD_FRAME) return;
-      if (!file.has(position, total) && !(await file.load(position, total))) return;
+      if (total === BAD_FRAME) return false;
+      if (rows !== undefined && !file.has(position, total)) {
+        if (!(await file.load(position, Math.min(total, FRAME_HEAD_BYTES)))) return false;
+        if (isForOthers(file.bytes, file.at(position), total, rows.of)) {
+          position += total;
+          continue;
+        }
+      }
+      if (total > limits.windowBytesMax) return false;
+      if (!file.has(position, total) && !(await file.load(position, total))) return false;
       const at = file.at(position);
-      if (hasParts(frameType(file.bytes, at)) && !this.#takeParts(file.bytes, at, total)) return;
+      if (hasParts(frameType(file.bytes, at)) && !this.#takeParts(file.bytes, at, total))
+        return false;
+      const decayed = this.#usualFrameBytes - (this.#usualFrameBytes >> 3);
+      this.#usualFrameBytes = Math.min(limits.windowStepBytes, Math.max(total, decayed));
       position += total;
     }
+    return true;
   }
 
   finish(): ScannedWindow {
@@ -198,7 +269,9 @@ class WindowScan {
       (length === BATCH_OVERHEAD_BYTES && isEmptiedBatch(bytes.subarray(at, end)))
     )
       return;
-    run.isClosed = run.rows.length > 0 && batchBaseOffset(bytes, at) !== run.endOffset;
+    this.#isFull ||= this.#stagedBytes + length > this.#staged.length;
+    run.isClosed =
+      this.#isFull || (run.rows.length > 0 && batchBaseOffset(bytes, at) !== run.endOffset);
     if (run.isClosed) return;
     run.endOffset = batchEndOffset(bytes, at);
     const row = this.#rowCount++ * BATCH_FIELDS;
@@ -243,24 +316,28 @@ class WindowScan {
 }
 
 /** The file seems to end when a scan has used up its time, so that a slow disk does not delay a read for long. */
-export function withScanDeadline(
+function withDeadline(
   file: Pick<DiskFile, "read">,
   clock: Pick<Clock, "monotonic">,
+  { rows }: Pick<WindowToScan, "rows">,
 ): Pick<DiskFile, "read"> {
-  let endMs: number | undefined;
+  let startMs: number | undefined;
+  let allowedMs = rows === undefined ? Infinity : limits.rowScanAllowanceMs;
   return {
     read(into, position) {
-      endMs ??= clock.monotonic() + limits.partitionReadMs;
-      return clock.monotonic() > endMs ? Promise.resolve(0) : file.read(into, position);
+      startMs ??= clock.monotonic();
+      const isLate = clock.monotonic() - startMs > Math.min(allowedMs, limits.partitionReadMs);
+      allowedMs += limits.rowScanMsPerRead + into.length / limits.rowScanBytesPerMs;
+      return isLate ? Promise.resolve(0) : file.read(into, position);
     },
   };
 }
 
 /** A short read of a regular file means that it ends there. */
-function readingSynchronously(descriptor: number): Pick<DiskFile, "read"> {
+function readingSynchronously(descriptor: number, scan: WindowToScan): Pick<DiskFile, "read"> {
   const read: DiskFile["read"] = (into, position) =>
     new Promise((resolve) => resolve(readSync(descriptor, into, 0, into.length, position)));
-  return withScanDeadline({ read }, { monotonic: () => performance.now() });
+  return withDeadline({ read }, { monotonic: () => performance.now() }, scan);
 }
 
 /** Undefined if the head of a transaction is damaged. */

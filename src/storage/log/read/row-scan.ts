@@ -1,0 +1,46 @@
+/**
+ * Reads the small batches of one partition for a reader that would share no window. One job visits only the
+ * entries that the index names, so it neither scans the rest of the log nor waits for a promise for each batch.
+ */
+import { freeBuffer, heldEntries } from "#base";
+import type { PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { Segment } from "../segment/segment.ts";
+import { BatchRun } from "./batch-run.ts";
+import type { FoundBatches } from "./found-batches.ts";
+import { runScan, type ScanPorts, wholePartition } from "./window-scan.ts";
+
+/**
+ * Adds the next batches. Returns false if it got less than half of those that it expected, because the disk is slow or
+ * an entry is damaged. The caller then continues in another way, which also reports errors.
+ */
+export async function scanRows(
+  ports: ScanPorts,
+  segment: Segment,
+  id: PartitionId,
+  found: FoundBatches,
+): Promise<boolean> {
+  const rows = await segment.partRows(id, found.next, limits.rowScanRowsMax);
+  const [first] = rows;
+  if (first === undefined) return false;
+  const bytesMax = Math.min(found.roomBytes, limits.windowBytes) + limits.windowBatchBytesMax;
+  // A plain copy, because it is sent to a thread.
+  const of = wholePartition(id);
+  const range = {
+    position: first.position,
+    endPosition: segment.sizeBytes,
+    wanted: { partitions: [of], wholeTopicId: undefined },
+    rows: { of, positions: rows.map(({ position }) => position), bytesMax },
+  };
+  heldEntries.bytes += 2 * bytesMax;
+  try {
+    const scanned = await segment.withFile((file) => runScan(ports, file, range));
+    const run = scanned.runs[0] && new BatchRun(scanned.runs[0], scanned);
+    // Otherwise `found` would take the start of the run for the end of a gap.
+    if (run !== undefined && run.from <= found.next && found.next < run.to) run.addTo(found);
+    freeBuffer(scanned.bytes.buffer);
+  } finally {
+    heldEntries.bytes -= 2 * bytesMax;
+  }
+  return found.next > (rows[rows.length >> 1] ?? first).offset && found.batches.length > 0;
+}
