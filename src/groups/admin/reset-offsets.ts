@@ -1,10 +1,13 @@
 /** The offsets that a reset gives to a group. */
-import { ProglogError } from "#base";
+import { ProglogError, Semaphore } from "#base";
 import type { GroupPosition } from "#base";
 import { findPartition, firstAtTime } from "#server/service";
 import type { PartitionReader, Topics } from "#server/service";
 import { searchTooLong } from "./errors.ts";
 import type { CommandContext } from "./group-source.ts";
+
+/** The searches by time that share a pass over the log. */
+const PARTITIONS_AT_ONCE = 256;
 
 export interface NewOffset {
   readonly topicId: number;
@@ -19,9 +22,17 @@ export async function offsetsAt(
   command: CommandContext,
 ): Promise<NewOffset[]> {
   const offsets: NewOffset[] = [];
-  for (const log of partitions) {
-    const { topic, topicId, partition } = log;
-    offsets.push({ topicId, partition, offset: await offsetAt(log, to, command) });
+  const turns = new Semaphore(1);
+  for (let at = 0; at < partitions.length; at += PARTITIONS_AT_ONCE) {
+    const some = partitions.slice(at, at + PARTITIONS_AT_ONCE);
+    const searches = some.map(async (log) => {
+      const { topicId, partition } = log;
+      return { topicId, partition, offset: await offsetAt(log, to, command, turns) };
+    });
+    // The error of the first partition counts, because callers retry while its text changes.
+    await Promise.allSettled(searches);
+    for (const search of searches) offsets.push(await search);
+    const { topic, partition } = some.at(-1) as PartitionReader;
     if (to instanceof Date && performance.now() > command.searchEndMs)
       throw searchTooLong(topic, partition);
   }
@@ -45,6 +56,7 @@ async function offsetAt(
   log: PartitionReader,
   to: GroupPosition,
   { access, searchEndMs: endMs }: CommandContext,
+  turns: Semaphore,
 ): Promise<number> {
   if (to === "start") return log.lowestOffset;
   if (to === "end") return log.stableOffset;
@@ -55,6 +67,7 @@ async function offsetAt(
       subject: access?.caller.subject ?? "",
       isolation: "committed",
       endMs,
+      turns,
     } as const;
     return (await firstAtTime(log, to.getTime(), search))?.offset ?? end;
   }

@@ -46,6 +46,11 @@ export interface TimeSearch {
    */
   readonly endMs: number;
   readonly signal?: AbortSignal | undefined;
+  /**
+   * Has one slot, and is shared by the searches of one call. They take their steps in turns, so they get no more slots
+   * than one search, and share one pass over interleaved partitions.
+   */
+  readonly turns?: Semaphore | undefined;
   /** Hears if a limit refuses the search. */
   readonly observer?: Observer | undefined;
 }
@@ -127,8 +132,10 @@ async function firstBefore(
       },
       search.observer,
     );
+  const step = (): Promise<TimedOffset | undefined> =>
+    withFetches(stepInSlot, search.subject, search.signal);
   while (mustRead()) {
-    const found = await withFetches(stepInSlot, search.subject, search.signal);
+    const found = await (search.turns?.run(step) ?? step());
     if (found !== undefined) return found;
   }
   return undefined;

@@ -6,7 +6,7 @@ import * as limits from "../limits.ts";
 import type { Allowance } from "./allowance.ts";
 import type { CompactedTopic, CompactedTopics } from "./compacted-topics.ts";
 import type { CompactorDeps } from "./dependencies.ts";
-import { causeOf, lagMsOf, REST_FACTOR, tombstoneState } from "./due.ts";
+import { causeOf, lagMsOf, REST_FACTOR, sharingPasses, tombstoneState } from "./due.ts";
 import type { Cause, Skipped, Waiting } from "./due.ts";
 import type { Pace } from "./pace.ts";
 import { RunningCompactionRound } from "./round.ts";
@@ -113,11 +113,18 @@ export class Compactor {
     const due = await this.#findDue(relocates, pace);
     if (due === undefined) return;
     this.#late = this.#lateNow;
+    const ready: Candidate[] = [];
     for (const partition of [...this.#dueSince.keys()]) {
-      if (!this.#mayContinue) return;
       const candidate = due.get(partition);
       if (candidate === undefined) this.#dueSince.delete(partition);
-      else if (!this.#isWaiting(candidate)) await this.#compact(candidate, pace);
+      else ready.push(candidate);
+    }
+    for (const group of sharingPasses(ready)) {
+      for (const [at, candidate] of group.entries()) {
+        if (!this.#mayContinue) return;
+        const companions = group.slice(at + 1).map(({ partition }) => partition);
+        if (!this.#isWaiting(candidate)) await this.#compact(candidate, companions, pace);
+      }
     }
   }
 
@@ -354,14 +361,18 @@ export class Compactor {
 
   // --- rounds --------------------------------------------------------------------------------------
 
-  async #compact(candidate: Candidate, pace: Pace): Promise<void> {
+  async #compact(
+    candidate: Candidate,
+    companions: readonly PartitionId[],
+    pace: Pace,
+  ): Promise<void> {
     const { clock, observer } = this.#deps;
     const { partition } = candidate;
     // Earlier rounds can have taken hours.
     const plan = await this.#tryPlan(candidate, pace);
     if (plan === undefined || !this.#mayContinue) return;
     const startedAt = clock.monotonic();
-    const round = (this.#round = new RunningCompactionRound(this.#deps, plan, pace));
+    const round = (this.#round = new RunningCompactionRound(this.#deps, plan, companions, pace));
     const result = await round.run().finally(() => (this.#round = undefined));
     const durationMs = clock.monotonic() - startedAt;
     observer.count("compaction_rounds_total", 1, OUTCOME(result.outcome));

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CompactionRule } from "#base";
-import { causeOf, isWorthCopying, lagMsOf, tombstoneState } from "./due.ts";
+import * as limits from "../limits.ts";
+import { causeOf, isWorthCopying, lagMsOf, sharingPasses, tombstoneState } from "./due.ts";
 import type { Skipped, Waiting } from "./due.ts";
 
 const DAY_MS = 86_400_000;
@@ -86,4 +87,18 @@ test("tombstones expire only by a trusted clock, and an implausible time starts 
   );
   assert.deepEqual(states, ["kept", "expired", "doubtful", "doubtful"]);
   assert.equal(tombstoneState(old.from, { from: old.from, to: -Infinity }, nowMs), "kept");
+});
+
+test("due partitions share a pass as far as they fit, and keep their order", () => {
+  const groups = (fractions: number[]): number[][] => {
+    const all = fractions.map((fraction) => ({
+      fraction,
+      partition: { ownBytes: fraction * limits.compactionSharedBytesMax },
+    }));
+    return [...sharingPasses(all)].map((group) => group.map(({ fraction }) => fraction));
+  };
+  assert.deepEqual(groups([]), []);
+  assert.deepEqual(groups([2, 0.5, 0.25, 0.5, 3]), [[2], [0.5, 0.25], [0.5], [3]]);
+  const empty = Array.from({ length: limits.compactionSharedPartitionsMax + 1 }, () => 0);
+  assert.deepEqual(groups(empty).at(-1), [0]);
 });

@@ -58,6 +58,30 @@ export function causeOf(
   return hasDoubled && isDirty && bytes >= rule.segmentBytes ? "size" : undefined;
 }
 
+/**
+ * Divides due partitions into groups, in their order. Small batches of many partitions lie in the same entries, so the
+ * first round of a group loads those of the others too.
+ */
+export function* sharingPasses<Due extends { readonly partition: { readonly ownBytes: number } }>(
+  all: readonly Due[],
+): Generator<readonly Due[], void> {
+  let group: Due[] = [];
+  let bytes = 0;
+  for (const due of all) {
+    const { ownBytes } = due.partition;
+    const isFull =
+      bytes + ownBytes > limits.compactionSharedBytesMax ||
+      group.length === limits.compactionSharedPartitionsMax;
+    if (isFull && group.length > 0) {
+      yield group;
+      [group, bytes] = [[], 0];
+    }
+    group.push(due);
+    bytes += ownBytes;
+  }
+  if (group.length > 0) yield group;
+}
+
 /** What a round would change. */
 export interface Gain {
   readonly bytes: number;

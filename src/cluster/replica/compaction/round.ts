@@ -110,7 +110,7 @@ export class RunningCompactionRound {
   readonly #deps: CompactorDeps;
   readonly #plan: RoundPlan;
   readonly #pace: Pace;
-  readonly #records: CommittedPartition;
+  readonly #records: Pick<CommittedPartition, "readFound">;
   /** Those of the pace. A pause throws if the round cannot succeed. */
   readonly #steps: Steps;
   readonly #feeder: Feeder;
@@ -132,13 +132,22 @@ export class RunningCompactionRound {
   /** The first proposal that failed. */
   #refusal: ProglogError | undefined;
 
-  constructor(deps: CompactorDeps, plan: RoundPlan, pace: Pace) {
+  /** `companions` are the partitions of the next rounds that share a pass over the log with this one. */
+  constructor(
+    deps: CompactorDeps,
+    plan: RoundPlan,
+    companions: readonly PartitionId[],
+    pace: Pace,
+  ) {
     const { partition } = plan;
     this.of = { topicId: partition.topicId, partition: partition.partition };
     this.#deps = deps;
     this.#plan = plan;
     this.#pace = pace;
-    this.#records = deps.log.records.partition(partition);
+    const records = deps.log.records.partition(partition);
+    this.#records = {
+      readFound: (offset, options) => records.readFound(offset, { ...options, companions }),
+    };
     this.#steps = pace.checkedBy(() => this.#check());
     this.#feeder = new Feeder(deps, this.#steps);
     this.#term = deps.consensus.term;

@@ -51,9 +51,8 @@ export async function listOffsets(
     isolation: isolationOf(isolationLevel),
     endMs: performance.now() + serviceLimits.kafkaSearchMs,
     signal: call.ending,
+    turns: new Semaphore(1),
   };
-  // A request for many partitions gets no more slots than a request for one.
-  const oneAtATime = new Semaphore(1);
   const { term } = call.topics.servers();
   const answers = await answerPartitions(call, topics, async (asked, { name }) => {
     const { partitionIndex, currentLeaderEpoch, timestamp } = asked;
@@ -69,9 +68,7 @@ export async function listOffsets(
     }
     try {
       const found =
-        (await oneAtATime.run(
-          async () => special?.find(log, search) ?? firstAtTime(log, timestamp, search),
-        )) ?? NOTHING;
+        (await (special?.find(log, search) ?? firstAtTime(log, timestamp, search))) ?? NOTHING;
       const leaderEpoch = found.offset === NOTHING.offset ? NO_EPOCH : term;
       return { partitionIndex, errorCode: KAFKA_ERROR.none, ...found, leaderEpoch };
     } catch (error) {
