@@ -20,11 +20,11 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   {
     name: "round-passes-stable-offset",
     file: "src/cluster/replica/compaction/round.ts",
-    find: "this.#records = deps.log.records.partition(partition);",
-    replace: `const records = deps.log.records.partition(partition);
+    find: "const records = deps.log.records.partition(partition);",
+    replace: `const stable = deps.log.records.partition(partition);
     this.#plan = { ...plan, endOffset: partition.nextOffset };
     const beyond = (offset, { limitOffset }) => offset >= plan.endOffset ? { isolation: "uncommitted" } : { limitOffset: Math.min(limitOffset, plan.endOffset) };
-    this.#records = { readFound: (offset, options) => records.readFound(offset, { ...options, ...beyond(offset, options) }) };`,
+    const records = { readFound: (offset, options) => stable.readFound(offset, { ...options, ...beyond(offset, options) }) };`,
     why: "a round copies the records of an open transaction",
   },
   {

@@ -146,7 +146,7 @@ export class RunningCompactionRound {
     this.#pace = pace;
     const records = deps.log.records.partition(partition);
     this.#records = {
-      readFound: (offset, options) => records.readFound(offset, { ...options, companions }),
+      readFound: (at, options) => records.readFound(at, withFields(options, { companions })),
     };
     this.#steps = pace.checkedBy(() => this.#check());
     this.#feeder = new Feeder(deps, this.#steps);

@@ -247,6 +247,7 @@ export class SharedWindows {
   }
 
   #isCurrent({ segment, life }: Window): boolean {
+    if (this.#isClosed) return false;
     return segment.life === life && this.#segments.forIndex(segment.firstIndex) === segment;
   }
 
@@ -310,7 +311,7 @@ export class SharedWindows {
 
   async #scan(window: Window, wanted: WindowToScan["wanted"]): Promise<void> {
     const { segment, number, segmentBytes } = window;
-    if (this.#isClosed || !this.#isCurrent(window)) return;
+    if (!this.#isCurrent(window)) return;
     const { offsets } = await segment.indexes();
     this.#segments.markIndexesUsed(segment);
     const startOf = (n: number): number =>
