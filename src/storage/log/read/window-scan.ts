@@ -5,7 +5,6 @@
  * the checksum and the copy, which halves the CPU time.
  */
 import { readSync } from "node:fs";
-import { isMainThread } from "node:worker_threads";
 import {
   BATCH_OVERHEAD_BYTES,
   batchBaseOffset,
@@ -109,12 +108,15 @@ export const BATCH_FIELDS = 6;
 export const scanWindow: Job<WindowToScan, ScannedWindow> = {
   name: "log.scan-window",
   async run(input) {
-    const scan = new WindowScan(input, isMainThread ? reusedMemory() : threadMemory);
+    const isThreaded = typeof input.file === "number";
+    const memory = (isThreaded ? spareMemory.pop() : undefined) ?? reusedMemory();
+    const scan = new WindowScan(input, memory);
     try {
       await scan.run();
     } catch (error) {
       if (!isDiskError(error)) throw error;
     }
+    if (isThreaded) spareMemory[0] = memory;
     return scan.finish();
   },
 };
@@ -138,8 +140,8 @@ export async function runScan(
   return sameThread.run(scanWindow, { ...range, file: withDeadline(file, clock, range) });
 }
 
-/** For the steps of all scans in a thread. They read synchronously, so they never overlap. */
-const threadMemory: Allocate = reusedMemory();
+/** The memory of a thread's last scan, for its next one. A scan takes it out, so overlapping scans never share it. */
+const spareMemory: Allocate[] = [];
 
 const ROWS_INITIAL = 256;
 /** If the batches fill less of their buffer, they are copied into a smaller one. */
