@@ -73,8 +73,8 @@ test("readers of a topic with interleaved partitions", { skip }, async (t) => {
     assert.equal(stdout.match(new RegExp(` ${RECORDS - 1}$`, "gm"))?.length, PARTITIONS, stdout);
   });
 
-  await sharesPasses("an export, which still lists one partition after the other", async () => {
-    const { stdout } = await runCli(["log", "export", "--topic", "first", ...address]);
+  const checkExport = async (env = {}): Promise<void> => {
+    const { stdout } = await runCli(["log", "export", "--topic", "first", ...address], { env });
     const lines = stdout.trimEnd().split("\n").slice(1, -1);
     const found = lines.map((line) => /"partition":\d+|"offset":\d+/.exec(line)?.[0]);
     const offsets = Array.from({ length: RECORDS }, (_, offset) => `"offset":${offset}`);
@@ -82,7 +82,11 @@ test("readers of a topic with interleaved partitions", { skip }, async (t) => {
       found,
       partitions.flatMap((partition) => [`"partition":${partition}`, ...offsets]),
     );
-  });
+  };
+  await sharesPasses("an export, which still lists one partition after the other", checkExport);
+  await t.test("an export without a temporary file has the same records", () =>
+    checkExport({ KUBERNETES_SERVICE_HOST: "any" }),
+  );
 
   await sharesPasses("compaction", async () => {
     await agent.replica.changeTopic({ kind: "set", name: "first", settings: COMPACT_AT_ONCE });

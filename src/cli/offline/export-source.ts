@@ -40,7 +40,7 @@ export interface PartitionRange extends TopicPartition {
 }
 
 /** Where the records of a partition go, and the signal that ends their reading. */
-type Writing = Pick<Context, "out" | "signal">;
+export type Writing = Pick<Context, "out" | "signal">;
 
 export interface ExportSource extends AsyncDisposable {
   /** Records were left out, and reported on standard error. */

@@ -1,62 +1,78 @@
 import assert from "node:assert/strict";
-import { readdirSync } from "node:fs";
+import { readdirSync, statfsSync } from "node:fs";
 import { Writable } from "node:stream";
 import { test } from "node:test";
 import { makeFolder } from "../../../test/support/program.ts";
 import { Output } from "../output/output.ts";
-import { Spool, SpoolStore } from "./export-spool.ts";
+import { Spool, SpoolStore, TMPFS } from "./export-spool.ts";
 
 const LINES = 300;
-const lineOf = (name: string, at: number): string => `${name}${at}`.padEnd(2_000);
+const NEVER = new AbortController().signal;
+const linesOf = (name: string): string[] =>
+  Array.from({ length: LINES }, (_, at) => `${name}${at}`.padEnd(2_000));
 
 async function fill({ out }: Spool, name: string): Promise<void> {
-  for (let at = 0; at < LINES; at++) {
-    out.line(lineOf(name, at));
+  for (const line of linesOf(name)) {
+    out.line(line);
     if (out.isFull) await out.flush();
   }
   await out.flush();
 }
 
-const STORES = {
-  "in memory": () => new SpoolStore({}),
-  "mostly in a file": (TMPDIR: string) => new SpoolStore({ TMPDIR }, 100_000),
-  "without a directory": (folder: string) => new SpoolStore({ TMPDIR: `${folder}/none` }, 100_000),
-  "without room": () => new SpoolStore({ KUBERNETES_SERVICE_HOST: "a pod has no file" }, 100_000),
-};
+function slowTarget(onWrite = (): void => undefined) {
+  const chunks: Buffer[] = [];
+  const write = (chunk: Buffer, _: unknown, done: () => void): void => {
+    chunks.push(chunk);
+    onWrite();
+    setImmediate(done);
+  };
+  const target = new Output(new Writable({ write }), () => undefined);
+  return { target, text: () => target.flush().then(() => Buffer.concat(chunks).toString()) };
+}
 
-for (const [where, open] of Object.entries(STORES)) {
-  test(`spools ${where} pass their output on whole and in order`, async (t) => {
-    const folder = makeFolder(t);
-    await using store = open(folder);
-    const chunks: Buffer[] = [];
-    const write = (chunk: Buffer, _: unknown, done: () => void): void => {
-      chunks.push(chunk);
-      setImmediate(done);
-    };
-    const target = new Output(new Writable({ write }), () => undefined);
-    const names = ["a", "b", "c"];
-    const writers = names.map((name) => {
-      const spool = new Spool(store);
-      return { spool, filled: fill(spool, name) };
-    });
-    for (const { spool, filled } of writers) {
-      await spool.passTo(target);
-      await filled;
-    }
-    assert.deepEqual(readdirSync(folder), []);
-    await target.flush();
-    const lines = names.flatMap((name) =>
-      Array.from({ length: LINES }, (_, at) => `${lineOf(name, at)}\n`),
-    );
-    assert.ok(Buffer.concat(chunks).toString() === lines.join(""));
+test("spools pass their output on whole and in order, and leave no file", async (t) => {
+  const TMPDIR = makeFolder(t);
+  await using store = new SpoolStore({ TMPDIR }, 100_000);
+  const { target, text } = slowTarget();
+  const names = ["a", "b", "c"];
+  const writers = names.map((name) => {
+    const spool = new Spool(store, NEVER);
+    return { spool, filled: fill(spool, name) };
+  });
+  const passed: string[] = [];
+  for (const [at, { spool, filled }] of writers.entries()) {
+    if (await spool.passTo(target)) passed.push(names[at] ?? "");
+    await filled;
+  }
+  // The temporary directory can be a tmpfs, which is not used.
+  if (statfsSync(TMPDIR).type !== TMPFS) assert.deepEqual(passed, names);
+  assert.ok((await text()) === [...passed.flatMap(linesOf), ""].join("\n"));
+  assert.deepEqual(readdirSync(TMPDIR), []);
+});
+
+for (const [where, env] of Object.entries({
+  "in a pod": { KUBERNETES_SERVICE_HOST: "any" },
+  "without a temporary directory": { TMPDIR: "no such directory" },
+})) {
+  test(`${where}, a large spool overflows, writes nothing, and leaves its room to others`, async () => {
+    await using store = new SpoolStore(env, 200_000);
+    const { target, text } = slowTarget();
+    const [large, small] = [new Spool(store, NEVER), new Spool(store, NEVER)];
+    await fill(large, "a");
+    assert.deepEqual([large.signal.aborted, await large.passTo(target)], [true, false]);
+    small.out.line("b".repeat(150_000));
+    await small.out.flush();
+    assert.equal(await small.passTo(target), true);
+    assert.equal((await text()).length, 150_001);
   });
 }
 
-test("a writer that waits for room ends when its spool is discarded", async () => {
-  await using store = STORES["without room"]();
-  const spool = new Spool(store);
-  const filled = fill(spool, "a");
-  assert.ok(spool.out.isFull);
-  spool.discard();
-  await filled;
+test("a signal ends the writing of the stored chunks", async () => {
+  await using store = new SpoolStore({});
+  const interrupt = new AbortController();
+  const spool = new Spool(store, interrupt.signal);
+  await fill(spool, "a");
+  const { target, text } = slowTarget(() => interrupt.abort());
+  await assert.rejects(spool.passTo(target), { name: "AbortError" });
+  assert.ok((await text()).length < 1_000 * LINES);
 });

@@ -13,7 +13,7 @@ import * as limits from "../limits.ts";
 import { Output } from "../output/output.ts";
 
 /** The `type` of Linux's tmpfs, whose files are memory. */
-const TMPFS = 0x01021994;
+export const TMPFS = 0x01021994;
 
 type Stored = Buffer | { readonly position: number; readonly length: number };
 
@@ -53,11 +53,13 @@ export class SpoolStore implements AsyncDisposable {
     return { position, length };
   }
 
+  drop(stored: Stored | undefined): void {
+    if (Buffer.isBuffer(stored)) this.#memoryBytes -= stored.length;
+  }
+
   async take(stored: Stored): Promise<Buffer> {
-    if (Buffer.isBuffer(stored)) {
-      this.#memoryBytes -= stored.length;
-      return stored;
-    }
+    this.drop(stored);
+    if (Buffer.isBuffer(stored)) return stored;
     const { position, length } = stored;
     const chunk = Buffer.allocUnsafe(length);
     const read = await (await this.#file)?.handle.read(chunk, 0, length, position);
@@ -90,45 +92,60 @@ async function openSpoolFile(env: Host["env"]): Promise<SpoolFile | undefined> {
   return { handle, bytesMax: Math.min(limits.exportSpoolFileBytesMax, freeBytes) };
 }
 
-/** The output of one partition. If the store is full, its writer waits for its turn. */
+/**
+ * The output of one partition. If the store is full, the spool overflows, and the partition is read again in its turn.
+ * A reader that waited instead could lose its next records to retention.
+ */
 export class Spool {
   readonly out: Output;
+  /** Aborted when the output is no longer needed. */
+  readonly signal: AbortSignal;
+  readonly #ending = new AbortController();
   readonly #store: SpoolStore;
   readonly #stored: Promise<Stored | undefined>[] = [];
-  #hasTurn = false;
-  /** Resolves when the stored chunks are written, or with undefined if the export has failed. */
+  #isStoring = true;
+  /** Resolves when the stored chunks are written; with undefined if they are discarded. */
   readonly #target = new Deferred<Output | undefined>();
 
-  constructor(store: SpoolStore) {
+  constructor(store: SpoolStore, signal: AbortSignal) {
     this.#store = store;
+    this.signal = AbortSignal.any([signal, this.#ending.signal]);
     const stream = new Writable({
       write: (chunk: Buffer, _, done) => void this.#write(chunk).then(() => done()),
     });
     this.out = new Output(stream, () => undefined);
   }
 
-  /** Writes the stored chunks. Later ones go straight to the target. */
-  async passTo(target: Output): Promise<void> {
-    this.#hasTurn = true;
-    for (const each of this.#stored.splice(0)) {
-      const stored = await each;
-      if (stored === undefined || target.isClosed) break;
-      await writeTo(target, await this.#store.take(stored));
+  /** Writes the stored chunks, and passes later ones straight on. After an overflow, writes nothing and returns false. */
+  async passTo(target: Output): Promise<boolean> {
+    this.#isStoring = false;
+    await this.#stored.at(-1);
+    if (this.#ending.signal.aborted) return false;
+    for (const stored of this.#stored.splice(0)) {
+      this.signal.throwIfAborted();
+      await writeTo(target, await this.#store.take((await stored) as Stored));
     }
     this.#target.resolve(target);
+    return true;
   }
 
-  /** Drops later chunks, so that a waiting writer can end. It changes nothing after `passTo`. */
+  /** Ends the writer, and drops what it has written. */
   discard(): void {
-    this.#hasTurn = true;
+    this.#isStoring = false;
+    this.#ending.abort();
     this.#target.resolve(undefined);
+    for (const stored of this.#stored.splice(0)) void stored.then((each) => this.#store.drop(each));
   }
 
   async #write(chunk: Buffer): Promise<void> {
-    if (!this.#hasTurn) {
-      const storing = this.#store.put(chunk);
+    if (this.#isStoring) {
+      const storing = this.#store.put(chunk).then((stored) => {
+        if (stored === undefined) this.discard();
+        return stored;
+      });
       this.#stored.push(storing);
-      if ((await storing) !== undefined) return;
+      await storing;
+      return;
     }
     const target = await this.#target.promise;
     if (target !== undefined) await writeTo(target, chunk);

@@ -1,4 +1,3 @@
-import { setMaxListeners } from "node:events";
 import {
   ALL_PARTITIONS,
   DEFAULT_TOPIC,
@@ -21,7 +20,7 @@ import type { TopicShape } from "../topic-shape.ts";
 import { openOffline } from "./data-directory.ts";
 import type { Mark } from "./export-marks.ts";
 import { ClusterSource, DirectorySource } from "./export-source.ts";
-import type { ExportFormat, ExportSource } from "./export-source.ts";
+import type { ExportFormat, ExportSource, Writing } from "./export-source.ts";
 import { Spool, SpoolStore } from "./export-spool.ts";
 
 export interface ExportOptions extends ClientOptions, PartitionsChoice {
@@ -147,31 +146,33 @@ async function* writePartitions<Of extends TopicPartition>(
   from: Position,
 ): AsyncGenerator<readonly [Of, number], void> {
   await using store = new SpoolStore(context.env);
-  const ending = new AbortController();
-  const signal = AbortSignal.any([context.signal, ending.signal]);
-  setMaxListeners(0, signal);
-  const spooled = async ({ topic, partition }: Of, { out }: Spool): Promise<number> => {
+  const write = async ({ topic, partition }: Of, to: Writing): Promise<number> => {
     try {
-      const range = await source.range({ topic, partition }, from, signal);
-      out.json({ export: "partition", topic, partition, firstOffset: range.from } satisfies Mark);
-      return await source.write(range, { out, signal });
+      const range = await source.range({ topic, partition }, from, to.signal);
+      to.out.json({
+        export: "partition",
+        topic,
+        partition,
+        firstOffset: range.from,
+      } satisfies Mark);
+      return await source.write(range, to);
     } finally {
-      await out.flush();
+      await to.out.flush();
     }
   };
   const exports = partitions.map((of) => {
-    const spool = new Spool(store);
-    return { of, spool, count: spooled(of, spool) };
+    const spool = new Spool(store, context.signal);
+    return { of, spool, counting: write(of, spool) };
   });
   // An error is thrown in the turn of its partition.
-  const ended = Promise.allSettled(exports.map(({ count }) => count));
+  const ended = Promise.allSettled(exports.map(({ counting }) => counting));
   try {
-    for (const { of, spool, count } of exports) {
-      await spool.passTo(context.out);
-      yield [of, await count];
+    for (const { of, spool, counting } of exports) {
+      const count = await ((await spool.passTo(context.out)) ? counting : write(of, context));
+      context.signal.throwIfAborted();
+      yield [of, count];
     }
   } finally {
-    ending.abort();
     for (const { spool } of exports) spool.discard();
     await ended;
   }
