@@ -200,8 +200,8 @@ export const compactionWaitMsMax: number = 7 * 24 * 60 * 60_000;
 export const compactionMemoryFraction = 0.25;
 /** The table of keys that estimates the gain of a round, from about 25,000 keys. */
 export const compactionSampleBytes: number = 1 * MiB;
-/** Due partitions of this total size share one pass over the log. It must fit into the log's cache of windows. */
-export const compactionSharedBytesMax: number = 24 * MiB;
+/** Due partitions of this total size share one pass over the log. In the log's cache, tiny batches take twice their size. */
+export const compactionSharedBytesMax: number = 16 * MiB;
 export const compactionSharedPartitionsMax = 256;
 /** Clients count as active for this time after an append. */
 export const compactionBusyMs = 1_000;

@@ -7,7 +7,7 @@ import { searchTooLong } from "./errors.ts";
 import type { CommandContext } from "./group-source.ts";
 
 /** The searches by time that share a pass over the log. */
-const PARTITIONS_AT_ONCE = 256;
+const CONCURRENT_SEARCHES_MAX = 256;
 
 export interface NewOffset {
   readonly topicId: number;
@@ -23,8 +23,8 @@ export async function offsetsAt(
 ): Promise<NewOffset[]> {
   const offsets: NewOffset[] = [];
   const turns = new Semaphore(1);
-  for (let at = 0; at < partitions.length; at += PARTITIONS_AT_ONCE) {
-    const some = partitions.slice(at, at + PARTITIONS_AT_ONCE);
+  for (let at = 0; at < partitions.length; at += CONCURRENT_SEARCHES_MAX) {
+    const some = partitions.slice(at, at + CONCURRENT_SEARCHES_MAX);
     const searches = some.map(async (log) => {
       const { topicId, partition } = log;
       return { topicId, partition, offset: await offsetAt(log, to, command, turns) };

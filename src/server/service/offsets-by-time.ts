@@ -47,8 +47,8 @@ export interface TimeSearch {
   readonly endMs: number;
   readonly signal?: AbortSignal | undefined;
   /**
-   * Has one slot, and is shared by the searches of one call. They take their steps in turns, so they get no more slots
-   * than one search, and share one pass over interleaved partitions.
+   * A mutex for the searches of one call. They take their steps in turns, so they get no more slots than one search, and
+   * share one pass over interleaved partitions.
    */
   readonly turns?: Semaphore | undefined;
   /** Hears if a limit refuses the search. */

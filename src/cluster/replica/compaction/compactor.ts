@@ -6,7 +6,7 @@ import * as limits from "../limits.ts";
 import type { Allowance } from "./allowance.ts";
 import type { CompactedTopic, CompactedTopics } from "./compacted-topics.ts";
 import type { CompactorDeps } from "./dependencies.ts";
-import { causeOf, lagMsOf, REST_FACTOR, sharingPasses, tombstoneState } from "./due.ts";
+import { causeOf, lagMsOf, REST_FACTOR, groupsForOneScan, tombstoneState } from "./due.ts";
 import type { Cause, Skipped, Waiting } from "./due.ts";
 import type { Pace } from "./pace.ts";
 import { RunningCompactionRound } from "./round.ts";
@@ -117,9 +117,9 @@ export class Compactor {
     for (const partition of [...this.#dueSince.keys()]) {
       const candidate = due.get(partition);
       if (candidate === undefined) this.#dueSince.delete(partition);
-      else ready.push(candidate);
+      else if (!this.#isWaiting(candidate)) ready.push(candidate);
     }
-    for (const group of sharingPasses(ready)) {
+    for (const group of groupsForOneScan(ready)) {
       for (const [at, candidate] of group.entries()) {
         if (!this.#mayContinue) return;
         const companions = group.slice(at + 1).map(({ partition }) => partition);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CompactionRule } from "#base";
 import * as limits from "../limits.ts";
-import { causeOf, isWorthCopying, lagMsOf, sharingPasses, tombstoneState } from "./due.ts";
+import { causeOf, isWorthCopying, lagMsOf, groupsForOneScan, tombstoneState } from "./due.ts";
 import type { Skipped, Waiting } from "./due.ts";
 
 const DAY_MS = 86_400_000;
@@ -95,7 +95,7 @@ test("due partitions share a pass as far as they fit, and keep their order", () 
       fraction,
       partition: { ownBytes: fraction * limits.compactionSharedBytesMax },
     }));
-    return [...sharingPasses(all)].map((group) => group.map(({ fraction }) => fraction));
+    return [...groupsForOneScan(all)].map((group) => group.map(({ fraction }) => fraction));
   };
   assert.deepEqual(groups([]), []);
   assert.deepEqual(groups([2, 0.5, 0.25, 0.5, 3]), [[2], [0.5, 0.25], [0.5], [3]]);

@@ -62,9 +62,9 @@ export function causeOf(
  * Divides due partitions into groups, in their order. Small batches of many partitions lie in the same entries, so the
  * first round of a group loads those of the others too.
  */
-export function* sharingPasses<Due extends { readonly partition: { readonly ownBytes: number } }>(
-  all: readonly Due[],
-): Generator<readonly Due[], void> {
+export function* groupsForOneScan<
+  Due extends { readonly partition: { readonly ownBytes: number } },
+>(all: readonly Due[]): Generator<readonly Due[], void> {
   let group: Due[] = [];
   let bytes = 0;
   for (const due of all) {

@@ -228,7 +228,7 @@ function getCursor(bytes: Uint8Array, at: number): Cursor {
   };
 }
 
-/** Whether only a restore to the past needs one of the `packs`. The last one has the state of the archive's end. */
+/** Whether all entries of `row` are below the log start. False for the last pack, which has the newest state. */
 export function isBelowLogStart(row: Row, packs: readonly Row[]): boolean {
   const last = packs.at(-1);
   return last !== undefined && row !== last && row.after.index <= last.logStartAfter;

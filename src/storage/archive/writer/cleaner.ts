@@ -51,7 +51,7 @@ export interface CleanerOptions extends PackMergerOptions {
   readonly onErased?: (count: number) => void;
   /** This number of packs has left the catalog. */
   readonly onExpired: (count: number) => void;
-  /** A lost pack has left the catalog, because it may have erased records. */
+  /** A lost pack has left the catalog, because it may contain erased records. */
   readonly onDropped?: (row: Row) => void;
 }
 

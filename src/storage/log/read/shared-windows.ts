@@ -40,7 +40,7 @@ interface Window {
   readonly segmentBytes: number;
   readonly runs: PartitionMap<BatchRun>;
   /** The partitions for which a load has found nothing. */
-  readonly lacks: PartitionMap<true>;
+  readonly missingPartitions: PartitionMap<true>;
   /** Readers get copies, so these can be freed at any time. */
   readonly buffers: ArrayBufferLike[];
   /** Whether it has a run for every partition, or cannot be loaded. */
@@ -67,25 +67,20 @@ interface Demand extends PartitionId {
   recordBytes: number;
   /** Its reads that have needed a load. */
   loads: number;
-  /** That of the window from which it last got batches. */
+  /** The usage of the window that last served it. */
   usage: Usage | undefined;
   usedInSweep: number;
 }
 
-interface CachedRun {
-  readonly run: BatchRun;
-  readonly window: Window;
-}
-
 /** What a load keeps beside its own partition: those that are being read, also its whole topic, or only the named ones. */
-type Kept = "demanded" | "topic" | readonly PartitionId[];
+type PartitionsToKeep = "demanded" | "topic" | readonly PartitionId[];
 
 export class SharedWindows {
   readonly ports: ScanPorts;
   readonly #segments: SegmentList;
   /** Least recently used first. */
   readonly #windows = new Set<Window>();
-  readonly #runs = new PartitionMap<Set<CachedRun>>();
+  readonly #runs = new PartitionMap<Map<BatchRun, Window>>();
   readonly #demands = new PartitionMap<Demand>();
   readonly #loads = new Semaphore(limits.windowLoadsMax);
   readonly #loadsAhead = new Set<Promise<unknown>>();
@@ -106,7 +101,7 @@ export class SharedWindows {
     while (found.wantsMore) {
       const cached = this.#runWith(id, found.next);
       if (cached === undefined) break;
-      const { run, window } = cached;
+      const [run, window] = cached;
       window.usage.batchesUntilBreakEven -= run.addTo(found);
       this.#use(window);
       last = window;
@@ -132,7 +127,7 @@ export class SharedWindows {
     if (!this.isWorthLoading(id, found, rows)) return true;
     if (found.companions !== undefined) return found.companions.length === 0;
     const demand = this.#noteDemand(id, found, segment);
-    // Other readers get the time of one load to appear.
+    // The first read loads a window, because other readers may start soon.
     return demand.loads > 0 && this.#isAlone(demand, segment);
   }
 
@@ -142,7 +137,7 @@ export class SharedWindows {
     if (spacing === undefined) return false;
     const { companions } = found;
     if (companions !== undefined) {
-      // They would find no window if the range has more than are kept.
+      // If the range needs more than `windowsMax` windows, the first are evicted before the companions read them.
       const isKept = bytesLeftIn(rows, found) <= limits.windowsMax * limits.windowBytes;
       return isKept && spacing <= (1 + companions.length) * limits.windowBytesPerBatchMax;
     }
@@ -237,11 +232,13 @@ export class SharedWindows {
     return true;
   }
 
-  #runWith(id: PartitionId, offset: number): CachedRun | undefined {
-    for (const cached of this.#runs.get(id) ?? []) {
-      if (offset < cached.run.from || offset >= cached.run.to) continue;
-      if (this.#isCurrent(cached.window)) return cached;
-      this.#drop(cached.window);
+  #runWith(id: PartitionId, offset: number): readonly [BatchRun, Window] | undefined {
+    const cached = this.#runs.get(id);
+    for (const run of cached?.keys() ?? []) {
+      if (offset < run.from || offset >= run.to) continue;
+      const window = cached?.get(run) as Window;
+      if (this.#isCurrent(window)) return [run, window];
+      this.#drop(window);
     }
     return undefined;
   }
@@ -252,12 +249,20 @@ export class SharedWindows {
   }
 
   /** Resolves when the window has the partition's run, as far as that can be read. */
-  async #windowFor(id: PartitionId, segment: Segment, number: number, kept: Kept): Promise<Window> {
+  async #windowFor(
+    id: PartitionId,
+    segment: Segment,
+    number: number,
+    kept: PartitionsToKeep,
+  ): Promise<Window> {
     const known = this.#find(segment, number);
     const window = known ?? newWindow(segment, number);
-    // The loader reports its own error. Few further loads follow, because each keeps more.
+    // The loader reports its own error. A further load keeps the whole topic or all topics, so few can follow.
     while (window.loading !== undefined) await window.loading.catch(() => undefined);
-    if (window.isComplete || (window.runs.get(id) ?? window.lacks.get(id)) !== undefined)
+    if (
+      window.isComplete ||
+      (window.runs.get(id) ?? window.missingPartitions.get(id)) !== undefined
+    )
       return window;
     // A second load shows that the readers here are unknown. It keeps this topic, or all if it is another one.
     const isSecond = known !== undefined && typeof kept === "string";
@@ -265,7 +270,7 @@ export class SharedWindows {
     const scan = (): Promise<void> =>
       this.#scan(
         window,
-        keepsAll ? undefined : this.#expectedBeside(id, isSecond ? "topic" : kept),
+        keepsAll ? undefined : this.#partitionsToKeep(id, isSecond ? "topic" : kept),
       );
     this.#use(window);
     window.loading = this.#loads.run(() => segment.reading(scan));
@@ -273,7 +278,7 @@ export class SharedWindows {
       await window.loading;
       window.isComplete ||= keepsAll;
       // The window has no batch of this partition, or damage or the deadline has ended the scan before it.
-      if (window.runs.get(id) === undefined) window.lacks.set(id, true);
+      if (window.runs.get(id) === undefined) window.missingPartitions.set(id, true);
     } finally {
       window.loading = undefined;
     }
@@ -292,7 +297,7 @@ export class SharedWindows {
   }
 
   /** The partitions that will probably be read soon, where this one is read. */
-  #expectedBeside(id: PartitionId, kept: Kept): WindowToScan["wanted"] {
+  #partitionsToKeep(id: PartitionId, kept: PartitionsToKeep): WindowToScan["wanted"] {
     if (typeof kept !== "string")
       return { partitions: [id, ...kept].map(wholePartition), wholeTopicId: undefined };
     const { topicId } = id;
@@ -347,8 +352,8 @@ export class SharedWindows {
       if (window.runs.get(each) !== undefined) continue;
       const run = new BatchRun(each, scanned);
       window.runs.set(run, run);
-      const cached = this.#runs.get(run) ?? new Set();
-      this.#runs.set(run, cached.add({ run, window }));
+      const cached = this.#runs.get(run) ?? new Map<BatchRun, Window>();
+      this.#runs.set(run, cached.set(run, window));
     }
     for (const oldest of this.#windows) {
       const isFull =
@@ -361,8 +366,8 @@ export class SharedWindows {
   #drop(window: Window): void {
     this.#windows.delete(window);
     for (const run of window.runs) {
-      const cached = this.#runs.get(run) as Set<CachedRun>;
-      for (const each of cached) if (each.run === run) cached.delete(each);
+      const cached = this.#runs.get(run) as Map<BatchRun, Window>;
+      cached.delete(run);
       if (cached.size === 0) this.#runs.delete(run);
     }
     window.runs.clear();
@@ -441,7 +446,7 @@ function newWindow(segment: Segment, number: number): Window {
     number,
     segmentBytes: segment.sizeBytes,
     runs: new PartitionMap(),
-    lacks: new PartitionMap(),
+    missingPartitions: new PartitionMap(),
     buffers: [],
     isComplete: false,
     loading: undefined,
