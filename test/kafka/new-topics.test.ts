@@ -7,7 +7,9 @@ import {
   METADATA,
 } from "../../src/protocols/kafka/messages/index.ts";
 import { startTestServer } from "../../src/clients/test-server/index.ts";
+import { hearing } from "../support/heard.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
+import { startServer } from "../support/server.ts";
 
 const RESOURCE = { topic: 2, broker: 4 };
 const settings = {
@@ -43,6 +45,24 @@ test("all clients that ask for a new topic at once see it with the server's defa
   const broker = String(answers[0]?.controllerId);
   const keys = ["num.partitions", "log.retention.bytes", "log.retention.ms"];
   assert.deepEqual(await valuesOf(client, RESOURCE.broker, broker, keys), ["3", "4096", "60000"]);
+});
+
+test("only internal names are not created on first use, and each is logged once", async (t) => {
+  const { observer, events } = hearing();
+  const agent = await startServer(t, { kafkaPort: "auto", kafkaCreateTopics: true }, { observer });
+  using client = await KafkaClient.open(agent.kafkaAddress ?? "");
+  const errorsOf = async (names: readonly string[]): Promise<number[]> => {
+    const request = { topics: names.map((name) => ({ name })), allowAutoTopicCreation: true };
+    return (await client.ask(METADATA, 12, request)).topics.map(({ errorCode }) => errorCode);
+  };
+  assert.deepEqual(await errorsOf(["__debezium-heartbeat.shop", "_own"]), [0, 0]);
+  const reserved = ["__consumer_offsets", "__transaction_state", "__proglog_schemas"];
+  assert.deepEqual(await errorsOf(reserved), [3, 3, 3]);
+  assert.deepEqual(await errorsOf(reserved), [3, 3, 3]);
+  const logged = events
+    .filter(({ event }) => event === "kafka.topic-not-created")
+    .map(({ fields }) => String(fields["reason"]).split('"')[1]);
+  assert.deepEqual(logged, reserved);
 });
 
 test("the list of all topics has default only once it has records", async () => {

@@ -68,6 +68,8 @@ export const kafkaChangeWaitMsMax = 10_000;
 export const kafkaWaitMsMax = 60_000;
 /** Different causes of closed connections that are logged; each is logged once. */
 export const kafkaRefusalsLoggedMax = 100;
+/** Reserved names of topics that are logged when clients ask for their creation; each is logged once. */
+export const kafkaReservedNamesLoggedMax = 100;
 /** The size of the requests of a Kafka client until it has authenticated. */
 export const kafkaLoginBytesMax: number = 64 * KiB;
 

@@ -1,24 +1,39 @@
 /** Topics that are created because a client asks for them. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { isTopicName, ProglogError } from "#base";
+import type { Observer } from "#base";
 import { createByAppend } from "#server/service";
 import type { KafkaCall } from "../call.ts";
 import { inheritedSettings } from "../default-retention.ts";
+import * as limits from "../limits.ts";
 import { answerEach } from "./elements.ts";
+
+const OWN_PREFIX = "__proglog_";
+/** Tools would take a topic with such a name for the state of a Kafka broker. */
+const KAFKA_INTERNAL: ReadonlySet<string> = new Set([
+  "__cluster_metadata",
+  "__consumer_offsets",
+  "__share_group_state",
+  "__transaction_state",
+]);
+
+/** The reserved names that each server has logged. */
+const loggedNames = new WeakMap<Observer, Set<string>>();
 
 /** Creates the topics that do not exist, if the server does that, and if the client may produce to them. */
 export async function createMissing(names: ReadonlySet<string>, call: KafkaCall): Promise<void> {
   if (!call.services.createsTopics) return;
   const access = call.access("Produce");
   const isMissing = (name: string): boolean =>
-    call.topics.named(name) === undefined &&
-    isTopicName(name) &&
-    // Kafka's tools create these themselves, with settings that they depend on.
-    !name.startsWith("_") &&
-    access?.allows(name) !== false;
+    call.topics.named(name) === undefined && isTopicName(name) && access?.allows(name) !== false;
   let ended: Promise<boolean> | undefined;
   const wereMissing = await answerEach(call, names, async (name) => {
-    if (!isMissing(name) || (await (ended ??= hasEnded(call)))) return false;
+    if (!isMissing(name)) return false;
+    if (name.startsWith(OWN_PREFIX) || KAFKA_INTERNAL.has(name)) {
+      reportReserved(name, call.services.observer);
+      return false;
+    }
+    if (await (ended ??= hasEnded(call))) return false;
     await create(name, call).catch((error: unknown) => report(ProglogError.from(error), call));
     return true;
   });
@@ -66,4 +81,13 @@ async function create(name: string, call: KafkaCall): Promise<void> {
 function report({ code, message }: ProglogError, call: KafkaCall): void {
   if (code === "TOPIC_EXISTS") return;
   call.services.observer.log("warn", "kafka.topic-not-created", { code, reason: message });
+}
+
+/** Clients retry without end, so each name is logged only once. */
+function reportReserved(name: string, observer: Observer): void {
+  const logged = loggedNames.get(observer) ?? new Set();
+  if (logged.has(name) || logged.size >= limits.kafkaReservedNamesLoggedMax) return;
+  loggedNames.set(observer, logged.add(name));
+  const reason = `"${name}" is not created on first use, because the name is reserved for internal topics: use another name`;
+  observer.log("warn", "kafka.topic-not-created", { code: "INVALID_ARGUMENT", reason });
 }
