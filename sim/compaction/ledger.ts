@@ -6,13 +6,13 @@
  *   stream rise strictly, also across servers (`readers.ts`).
  * - L2: reading from the start gives the latest value of each key, on every replica, or an error.
  * - L3: a record is missing only if it was aborted, erased, removed, replaced by a committed one, or an
- *   expired tombstone. Topics that have not enabled compaction lose no record.
+ *   expired tombstone before the last record. Topics that have not enabled compaction lose no record.
  * - L4: records younger than the minimum lag are all there.
  * - L5: replicas return equal bytes at equal commit indexes, and no dropped record (`readers.ts`).
  * - L6: after an erasure, no read and no new copy has the content. After `reclaim()`, no file has it
  *   (`operator.ts`).
  * - L7: a copy has at most one record for each key. Without writes and faults, each key ends with one
- *   record, and each deleted key with none (`run.ts`).
+ *   record, and each deleted key with none, unless its tombstone is the last record (`run.ts`).
  *
  * W1 to W5 judge the consumers (`workers.ts`), and T4 compares the tables of replicas, with their copies.
  */
@@ -276,6 +276,7 @@ export class Ledger extends CommittedChain<EntryFacts> {
       return undefined;
     }
     if (record.key === null || record.value !== null) return ["L3", "lacks the record"];
+    if (record === lastRecordOf(of)) return ["L3", "lacks the last record"];
     this.#count("expiredTombstones");
     const isExpired = nowMs - record.copiedAt >= this.#ages.deleteRetentionMs;
     return isExpired ? undefined : ["L3", "lacks a tombstone that has not expired"];
@@ -307,6 +308,11 @@ function problemOfKept(record: Stored, kept: RecordFacts, later: Stored | undefi
 /** An erased record in a batch. */
 export function isBlank({ key, value }: RecordFacts): boolean {
   return key === null && value === null;
+}
+
+/** The last committed record, even if it is gone. */
+export function lastRecordOf({ records }: Partition): Stored | undefined {
+  return records.findLast(({ state }) => state === "committed");
 }
 
 /** The records that readers get now. */

@@ -5,7 +5,7 @@
 import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
 import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
 import { Ambush } from "./ambush.ts";
-import { nameOf, survivorsOf, isCompacted } from "./ledger.ts";
+import { lastRecordOf, nameOf, survivorsOf, isCompacted } from "./ledger.ts";
 import { drawMixture } from "./mixture.ts";
 import { Operator } from "./operator.ts";
 import { Readers } from "./readers.ts";
@@ -161,9 +161,11 @@ export class CompactionRun {
       if (of.open.size > 0) return ["K5", `a transaction in ${nameOf(of)} stays open`];
       if (!isCompacted(of)) continue;
       const keys = new Set<string>();
-      for (const { key, value } of survivorsOf(of)) {
+      const lastOffset = lastRecordOf(of)?.offset;
+      for (const { offset, key, value } of survivorsOf(of)) {
         if (key === null) continue;
-        if (value === null) return ["L7", `${nameOf(of)} keeps a tombstone of ${key}`];
+        if (value === null && offset !== lastOffset)
+          return ["L7", `${nameOf(of)} keeps a tombstone of ${key}`];
         if (keys.has(key)) return ["L7", `${nameOf(of)} keeps two records of ${key}`];
         keys.add(key);
       }

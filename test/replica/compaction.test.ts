@@ -8,6 +8,7 @@ import {
   COMPACTION_LEVEL,
   decodeBatch,
   delayedTopicOf,
+  delayedTopicSettings,
   encodeBatch,
   ProglogError,
   silentObserver,
@@ -165,6 +166,30 @@ class Rig implements AsyncDisposable {
   }
 }
 
+interface Transactions {
+  /** Appends one record. A transaction takes only one. */
+  readonly send: (text: string) => Promise<unknown>;
+  readonly end: (commit: boolean) => Promise<void>;
+}
+
+async function transactionsOf(rig: Rig): Promise<Transactions> {
+  const { running } = rig.leader;
+  const id = { transactionalId: "t" };
+  let producer = await rig.cluster.wait(
+    running.transactions.init({ ...id, timeoutMs: 60_000 }, {}),
+  );
+  const send = (text: string): Promise<unknown> => {
+    const batch = encodeBatch([recordOf(text)], { stamp: { ...producer, sequence: 0 }, nowMs: 1 });
+    const options = { to: TO, transaction: { ...id, addsPartition: true }, adoptsProducer: true };
+    return rig.cluster.wait(running.appends.appendBatch(asTransactional(batch), options));
+  };
+  const end = async (commit: boolean): Promise<void> => {
+    const request = { ...id, producer, commit, raisesEpoch: true };
+    producer = await rig.cluster.wait(running.transactions.end(request, {}));
+  };
+  return { send, end };
+}
+
 /** Ten keys, twice. */
 const TWICE = Array.from({ length: 20 }, (_, n) => `k${n % 10}=${n}`);
 const ALL = TWICE.map((text, offset) => `${offset}:${text}`).join(" ");
@@ -231,29 +256,86 @@ test("a round ends at its limit of records, and says so if that cannot help", as
 
 test("the time of tombstones runs from their first switch, and newer ones wait for the next", async () => {
   await using rig = await Rig.start({ settings: { "delete.retention.ms": "100" } });
-  await rig.write("a=1 b=1 c=1 a");
+  await rig.write("a=1 b=1 a c=1");
   await rig.look(150);
-  await rig.write("b");
+  await rig.write("b c=2");
   await rig.look();
-  assert.equal(await rig.read(), "2:c=1 3:a 4:b");
+  assert.equal(await rig.read(), "2:a 4:b 5:c=2");
   await rig.look(100);
-  assert.equal(await rig.read(), "2:c=1 4:b");
+  assert.equal(await rig.read(), "4:b 5:c=2");
   await rig.look(50);
-  assert.equal(await rig.read(), "2:c=1 4:b");
+  assert.equal(await rig.read(), "4:b 5:c=2");
   await rig.look(55);
-  assert.equal(await rig.read(), "2:c=1");
+  assert.equal(await rig.read(), "5:c=2");
   rig.events();
   await rig.look(110);
   assert.deepEqual(rig.events(), []);
 });
 
+test("a tombstone stays while it is the last record, and causes no further rounds", async () => {
+  await using rig = await Rig.start({ settings: { "delete.retention.ms": "100" } });
+  await rig.write("a=1 b=1 c=1 a b");
+  await rig.look();
+  await rig.look(110);
+  assert.equal(await rig.read(), "2:c=1 4:b");
+  rig.events();
+  await rig.look(110);
+  assert.deepEqual(rig.events(), []);
+  // This record replaces nothing, so only the tombstone makes the round worth a copy.
+  await rig.write("d=1");
+  await rig.look();
+  assert.equal(await rig.read(), "2:c=1 4:b 5:d=1");
+  await rig.look(110);
+  assert.equal(await rig.read(), "2:c=1 5:d=1");
+});
+
+test("a tombstone is the last record if only markers and aborted records follow", async () => {
+  await using rig = await Rig.start({ settings: { "delete.retention.ms": "100" } });
+  const { send, end } = await transactionsOf(rig);
+  await rig.write("a=1 b=1 a");
+  await send("b");
+  await end(true);
+  await send("c=aborted");
+  await end(false);
+  await rig.look();
+  await rig.look(110);
+  assert.equal(await rig.read(), "3:b");
+});
+
+test("an internal topic does not keep its last tombstone", async () => {
+  await using rig = await Rig.start();
+  const { running } = rig.leader;
+  const to = { topic: delayedTopicOf(1), partition: 0 };
+  const settings = {
+    ...delayedTopicSettings(""),
+    ...COMPACT_AT_ONCE,
+    "delete.retention.ms": "100",
+  };
+  await rig.cluster.wait(
+    running.appends.changeTopic({ kind: "create", name: to.topic, settings, isOfServer: true }),
+  );
+  const batch = encodeBatch(["a=1", "a"].map(recordOf), { nowMs: 1 });
+  await rig.cluster.wait(running.appends.appendBatch(batch, { to, isOfServer: true }));
+  await rig.look();
+  await rig.look(110);
+  assert.deepEqual(rig.events("kept_count"), ["finished 1", "finished 0"]);
+});
+
+test("an erased tombstone is dropped even if it is the last record", async () => {
+  await using rig = await Rig.start();
+  await rig.write("a=1 b=1 b");
+  await rig.cluster.wait(rig.leader.running.eraser.eraseRecords(TO, { from: 1, to: 3 }));
+  await rig.look();
+  assert.equal(await rig.read(), "0:a=1");
+});
+
 test("tombstones stay when the clock jumps ahead", async () => {
   await using rig = await Rig.start({ settings: { "delete.retention.ms": "3600000" } });
-  await rig.write("a=1 a");
+  await rig.write("a=1 a b=1");
   await rig.look();
   rig.cluster.clock.wallOffsetMs = 86_400_000;
   await rig.look();
-  assert.equal(await rig.read(), "1:a");
+  assert.equal(await rig.read(), "1:a 2:b=1");
 });
 
 test("records within the minimum lag stay, and replace nothing", async () => {
@@ -313,20 +395,7 @@ test("pending records are marked exactly only if a sample shows a gain", async (
 
 test("aborted and open records replace nothing, and a round ends before an open transaction", async () => {
   await using rig = await Rig.start();
-  const { running } = rig.leader;
-  const id = { transactionalId: "t" };
-  let producer = await rig.cluster.wait(
-    running.transactions.init({ ...id, timeoutMs: 60_000 }, {}),
-  );
-  const send = (text: string): Promise<unknown> => {
-    const batch = encodeBatch([recordOf(text)], { stamp: { ...producer, sequence: 0 }, nowMs: 1 });
-    const options = { to: TO, transaction: { ...id, addsPartition: true }, adoptsProducer: true };
-    return rig.cluster.wait(running.appends.appendBatch(asTransactional(batch), options));
-  };
-  const end = async (commit: boolean): Promise<void> => {
-    const request = { ...id, producer, commit, raisesEpoch: true };
-    producer = await rig.cluster.wait(running.transactions.end(request, {}));
-  };
+  const { send, end } = await transactionsOf(rig);
   await rig.write("a=1 b=1");
   await send("a=aborted");
   await end(false);

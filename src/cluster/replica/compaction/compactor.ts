@@ -1,4 +1,4 @@
-import { backoffMs, labelsBy, problemOf, ProglogError } from "#base";
+import { backoffMs, isInternalTopic, labelsBy, problemOf, ProglogError } from "#base";
 import type { CompactionRule, Fields } from "#base";
 import type { Partition, PartitionId } from "#storage/log";
 import { basisOf } from "../appends/compaction-rules.ts";
@@ -289,6 +289,8 @@ export class Compactor {
       appendedBefore,
       keptTombstones: state === "kept" ? tombstones : undefined,
       expiredOffset: state === "expired" ? (tombstones?.offset ?? 0) : 0,
+      // Only the server reads its internal topics, and it waits for no record.
+      lastOffset: isInternalTopic(partition.topic) ? Infinity : partition.visibleEnd - 1,
       waiting: due?.waiting ?? { bytes: 0, endOffset },
     };
   }

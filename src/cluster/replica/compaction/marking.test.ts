@@ -33,6 +33,7 @@ const RULES: MarkingRules = {
   lowestOffset: 0,
   ownLowestOffset: 0,
   expiredOffset: 0,
+  newTombstonesOffset: 0,
   erased: [],
   stepBytes: 64,
 };
@@ -166,6 +167,7 @@ test("a copy has exactly the survivors, unchanged, with any size of the table", 
       ownLowestOffset: 0,
       stepBytes: RULES.stepBytes,
       expiredOffset: below(random, records.length),
+      newTombstonesOffset: 0,
       erased: [first, second].map((from) => ({ from, to: from + 1 + below(random, 4) })),
     };
     const limits = { ...LIMITS, keyTableBytesMax: 64 << below(random, 6) };

@@ -14,6 +14,8 @@ export interface MarkingRules extends Pick<CompactionLimits, "stepBytes"> {
   readonly ownLowestOffset: number;
   /** Tombstones below it are removed. */
   readonly expiredOffset: number;
+  /** Tombstones from it on need a copy, so that their time begins. */
+  readonly newTombstonesOffset: number;
   /** Sorted. */
   readonly erased: readonly OffsetRange[];
 }
@@ -136,7 +138,7 @@ export class Marking {
   /** Returns false, and changes nothing, if the table needs room for the key. */
   #mark(cursor: RecordCursor, record: number, bytes: number): boolean {
     const { offset, keyStart } = cursor;
-    const { lowestOffset, ownLowestOffset, expiredOffset } = this.#rules;
+    const { lowestOffset, ownLowestOffset, expiredOffset, newTombstonesOffset } = this.#rules;
     const { tally } = this.#state;
     const isFirstPass = tally.passes === 1;
     if (offset < lowestOffset || this.#isErased(offset)) {
@@ -153,7 +155,7 @@ export class Marking {
       if (earlier === TABLE_FULL) return false;
       if (earlier >= 0) this.#removed.add(earlier);
       if (isExpired) this.#removed.add(record);
-      if (isTombstone && offset >= ownLowestOffset) tally.hasNewTombstone = true;
+      if (isTombstone && offset >= newTombstonesOffset) tally.hasNewTombstone = true;
     }
     if (isFirstPass) tally.recordBytes += bytes;
     return true;

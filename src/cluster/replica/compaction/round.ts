@@ -62,6 +62,11 @@ export interface RoundPlan {
   readonly keptTombstones: Tombstones | undefined;
   /** Tombstones below it are removed. */
   readonly expiredOffset: number;
+  /**
+   * The partition's last committed record, which markers and aborted records can follow. As in Kafka, it stays
+   * even if it is a tombstone, because readers such as Faust wait for it. It is dropped only if it is erased.
+   */
+  readonly lastOffset: number;
 }
 
 export type RoundResult =
@@ -244,11 +249,14 @@ export class RunningCompactionRound {
 
   async #mark(limitOffset: number, extent: Extent): Promise<Marked> {
     const { log, limits, random } = this.#deps;
+    const { partition, expiredOffset, lastOffset } = this.#plan;
     const range = { from: this.#lowestOffset, to: limitOffset };
     const rules = {
       lowestOffset: this.#lowestOffset,
       ownLowestOffset: this.#ownLowestOffset,
-      expiredOffset: this.#plan.expiredOffset,
+      expiredOffset: Math.min(expiredOffset, lastOffset),
+      // A copy without a time can have a tombstone that was the last record.
+      newTombstonesOffset: partition.copy?.state.tombstones ? this.#ownLowestOffset : 0,
       erased: log.committedTopics.table.erasures.within(this.of, range),
       stepBytes: limits.stepBytes,
     };
@@ -463,7 +471,7 @@ export class RunningCompactionRound {
     firstTombstone: number,
   ): Promise<void> {
     this.#check();
-    const { keptTombstones } = this.#plan;
+    const { keptTombstones, lastOffset } = this.#plan;
     const partition = this.#deps.log.committedTopics.table.partition(this.of);
     assert(partition !== undefined, "the check has found the partition");
     const { appendedBytes, nextOffset } = partition;
@@ -474,7 +482,9 @@ export class RunningCompactionRound {
         : Math.min(appendedBytes, partition.removedBytes + ownBytes);
     // A copy has one time. Newer tombstones get theirs when the older ones are gone.
     const tombstones = firstTombstone < (keptTombstones?.offset ?? 0) ? keptTombstones : undefined;
-    const startsTombstones = tombstones === undefined && firstTombstone < endOffset;
+    // The last record starts none, or a quiet partition would get a round after each expiry.
+    const startsTombstones =
+      tombstones === undefined && firstTombstone < Math.min(endOffset, lastOffset);
     const fields = { copyId, offset: endOffset, removedBytes, removedRecords, tombstones };
     await this.#propose({ step: { kind: "switch", ...this.of, ...fields }, startsTombstones });
   }

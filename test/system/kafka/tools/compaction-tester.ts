@@ -57,9 +57,13 @@ export async function runCompactionTester(
     for (const name of topics) await client.changeTopic(name, { settings: SETTINGS });
     await tester.prints(/Sleeping/);
     tester.signal("SIGSTOP");
+    let tombstones = 0;
     if (canCompact(codec)) {
       for (const name of topics) await untilCompacted(client, name);
-      for (const name of topics) await until(`${name} has no tombstone`, () => hasOnlyValues(name));
+      for (const name of topics) {
+        const left = await until(`${name} has no expired tombstone`, () => lastTombstone(name));
+        tombstones += left.count;
+      }
     } else {
       await cluster.server(await cluster.leader()).says(/compaction\.stopped/);
     }
@@ -70,13 +74,18 @@ export async function runCompactionTester(
     await tester.prints(/Data verification is completed/);
     const [produced, consumed] = [Number(counts[1]), Number(counts[2])];
     assert.equal(produced, TOPICS * records);
-    assert.equal(consumed, canCompact(codec) ? Number(keys) : produced);
+    assert.equal(consumed, canCompact(codec) ? Number(keys) + tombstones : produced);
     assert.ok(Number(keys) > 0 && Number(keys) < produced);
     return { produced, removed: produced - consumed };
   });
 
-  async function hasOnlyValues(name: string): Promise<true | undefined> {
-    for await (const { value } of client.topic(name).records()) if (value === null) return;
-    return true;
+  /** Undefined while a record follows a tombstone. The last record stays in any case. */
+  async function lastTombstone(name: string): Promise<{ count: number } | undefined> {
+    let count = 0;
+    for await (const { value } of client.topic(name).records()) {
+      if (count > 0) return;
+      if (value === null) count += 1;
+    }
+    return { count };
   }
 }
