@@ -60,6 +60,13 @@ export function hasAppendTimes(settings: TopicSettings): boolean {
   return settingOf(settings, "message.timestamp.type") === "LogAppendTime";
 }
 
+export const ERASED_RECORDS = "erased.records";
+
+/** Whether Kafka's consumers get no erased records. Earlier releases have stored any text under this name. */
+export function skipsErased(settings: TopicSettings | undefined): boolean {
+  return settings?.[ERASED_RECORDS] === "skip";
+}
+
 export const SCHEMA_VALIDATION = "schema.validation";
 
 /**
@@ -104,6 +111,7 @@ type EffectiveSettingName =
   | "cleanup.policy"
   | "message.timestamp.type"
   | "delete.when.empty"
+  | "erased.records"
   | "schema.validation"
   | CompactionSettingName;
 
@@ -258,6 +266,12 @@ export const EFFECTIVE_SETTINGS: Readonly<Record<EffectiveSettingName, Effective
     parse: truth,
     what: '"true" or "false"',
   },
+  [ERASED_RECORDS]: {
+    type: "string",
+    fallback: "empty",
+    parse: (value) => oneOf(value, ["empty", "skip"]),
+    what: '"empty" or "skip"',
+  },
   [SCHEMA_VALIDATION]: {
     type: "list",
     fallback: "none",
@@ -334,9 +348,13 @@ function checkValue(name: string, value: unknown): string {
     );
   }
   const setting = BY_NAME.get(name);
-  if (setting === undefined || isCompactionSetting(name) || name === SCHEMA_VALIDATION)
-    return value;
+  if (setting === undefined || isCompactionSetting(name) || isCheckedWhenNew(name)) return value;
   return parseOrThrow(name, value, setting);
+}
+
+/** A topic can have any text under these names, from a release in which they had no effect. */
+function isCheckedWhenNew(name: string): name is typeof SCHEMA_VALIDATION | typeof ERASED_RECORDS {
+  return name === SCHEMA_VALIDATION || name === ERASED_RECORDS;
 }
 
 /** Throws `INVALID_ARGUMENT` for a value that the setting does not accept. */
@@ -395,7 +413,7 @@ export function checkNewTopicSettings(settings: TopicSettings, present: TopicSet
   for (const [name, value] of Object.entries(settings)) {
     if (value === "" || present[name] === value) continue;
     if (isCompactionSetting(name)) checkNewCompactionSetting(settings, name);
-    if (name === SCHEMA_VALIDATION) parseOrThrow(name, value, EFFECTIVE_SETTINGS[name]);
+    if (isCheckedWhenNew(name)) parseOrThrow(name, value, EFFECTIVE_SETTINGS[name]);
     if (KNOWN_NAMES.has(name) || Object.hasOwn(present, name)) continue;
     const letters = nearest(lettersOf(name), EFFECTIVE_BY_LETTERS.keys(), 1);
     const meant = EFFECTIVE_BY_LETTERS.get(letters ?? "");

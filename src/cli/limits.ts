@@ -44,6 +44,8 @@ export const describeTransactionsTimeoutMs = 10_000;
 
 /** A command that mentions them waits so long for the delayed records, which only the leader knows. */
 export const describeDelayedTimeoutMs = 10_000;
+/** After an erasure, the command waits so long for the groups that read the topic. */
+export const erasureReadersTimeoutMs = 10_000;
 /** A file of `schema`, or an answer of another registry. An export repeats a schema for each of its subjects. */
 export const schemaInputBytesMax: number = 256 * 1024 * 1024;
 

@@ -1,6 +1,6 @@
 import { abortError, offsetOutOfRange, ProglogError } from "#base";
 import type { Clock, Isolation, Labels, Observer } from "#base";
-import { awaitsCopy, topicWithId } from "#storage/log";
+import { awaitsCopy, skipErased, topicWithId } from "#storage/log";
 import type { Log, OffsetRange, PartitionRecords } from "#storage/log";
 import { checkOffset } from "./appends/checks.ts";
 import * as logLimits from "../../storage/log/limits.ts";
@@ -84,6 +84,10 @@ export class ReplicaPartition {
   isErased(offset: number): boolean {
     const { erasures } = this.#deps.topics.table;
     return erasures.within(this, { from: offset, to: offset + 1 }).length > 0;
+  }
+
+  skipErased(batches: readonly Uint8Array[], offset: number): Promise<readonly Uint8Array[]> {
+    return skipErased(this, batches, offset, this.#deps.topics.table.erasures);
   }
 
   async read(

@@ -99,6 +99,7 @@ const STORED: Readonly<Record<StoredSettingName, TopicConfig>> = {
 const UNLISTED: ReadonlySet<string> = new Set([
   COMPACTION_ENABLED,
   "delete.when.empty",
+  "erased.records",
   "schema.validation",
   "internal.segment.bytes",
 ]);

@@ -225,6 +225,9 @@ export interface PartitionReader extends TopicPartition {
   /** The number of erased offsets in a range. */
   erasedIn?(range: { readonly from: number; readonly to: number }): number;
 
+  /** The batches of a read at `offset`, or the first of them, with gaps in place of the erased records. */
+  skipErased?(batches: readonly Uint8Array[], offset: number): Promise<readonly Uint8Array[]>;
+
   /** The index of the latest erasure in this partition, the same on all servers; undefined without one. */
   readonly lastErasure?: number | undefined;
 

@@ -170,6 +170,7 @@ export {
   Erasures,
   type KnownErasure,
   tryErasure,
+  skipErased,
 } from "./topics/erasures.ts";
 export { goneErasures } from "./topics/forgetting.ts";
 export { erasuresIn, forgottenIndexIn, topicsIn } from "./topics/log-state.ts";

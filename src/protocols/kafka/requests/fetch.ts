@@ -7,10 +7,11 @@ import {
   needsFetch,
   onAbort,
   ProglogError,
+  skipsErased,
 } from "#base";
 import type { Isolation } from "#base";
 import { failureOf } from "#server/service";
-import type { CallAccess, PartitionReader } from "#server/service";
+import type { CallAccess, PartitionReader, Topics } from "#server/service";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { epochError } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
@@ -44,6 +45,7 @@ const TOPIC_IDS_SINCE = 13;
  * partition is served within one round, even if the client always asks in the same order.
  *
  * With `read_committed`, aborted batches are left out, so the list of aborted transactions is empty.
+ * With `erased.records=skip`, erased records are left out at both isolation levels.
  *
  * A partition with cold records counts as empty until they are fetched, so that it delays no other one.
  */
@@ -126,7 +128,11 @@ class Reads {
   static async open(request: Request, call: KafkaCall): Promise<Reads> {
     const access = call.access();
     const { term } = call.topics.servers();
-    const view = { ahead: call.connection.ahead, isolation: isolationOf(request.isolationLevel) };
+    const view = {
+      topics: call.topics,
+      ahead: call.connection.ahead,
+      isolation: isolationOf(request.isolationLevel),
+    };
     const asked = request.topics.map(({ topic: name, topicId, partitions }) => {
       const topic = call.version < TOPIC_IDS_SINCE ? name : call.topicWithId(topicId);
       return { topic, topicId, partitions };
@@ -295,6 +301,7 @@ function errorOf({ currentLeaderEpoch, fetchOffset }: Asked, term: number): numb
 }
 
 interface View {
+  readonly topics: Pick<Topics, "withId">;
   readonly ahead: ReadAhead;
   readonly isolation: Isolation;
 }
@@ -303,6 +310,7 @@ interface View {
 class Read {
   readonly #partition: number;
   readonly #log: PartitionReader | undefined;
+  readonly #topics: View["topics"];
   readonly #ahead: ReadAhead;
   readonly #isolation: Isolation;
   readonly #bytesMax: number;
@@ -325,6 +333,7 @@ class Read {
   archiveErrorCode: number = KAFKA_ERROR.none;
 
   constructor(asked: Asked, log: PartitionReader | undefined, errorCode: number, view: View) {
+    this.#topics = view.topics;
     this.#ahead = view.ahead;
     this.#isolation = view.isolation;
     this.#from = asked.fetchOffset;
@@ -408,8 +417,13 @@ class Read {
         cached ??
         (await this.#ahead.take(log, this.#next, isolation)) ??
         (await readAt(this.#next));
-      if (isolation === "uncommitted" && read.some(isGapBatch))
-        read = await pastGaps(read, log.highWatermark, readAt);
+      if (this.#mustSkip(read)) read = await this.#skipErased(read, this.#next);
+      if (isolation === "uncommitted" && read.some(isGapBatch)) {
+        read = await pastGaps(read, log.highWatermark, async (offset) => {
+          const more = await readAt(offset);
+          return this.#mustSkip(more) ? this.#skipErased(more, offset) : more;
+        });
+      }
       if (this.#repeats(read)) {
         this.close();
         return [];
@@ -435,6 +449,22 @@ class Read {
       if (isShown) this.errorCode = dataErrorOf(ProglogError.from(error));
       return [];
     }
+  }
+
+  /** Whether the batches have erased records, and the topic leaves those out. */
+  #mustSkip(batches: readonly Uint8Array[]): boolean {
+    const log = this.#log as PartitionReader;
+    const last = batches.at(-1);
+    if (last === undefined || !skipsErased(this.#topics.withId(log.topicId)?.settings))
+      return false;
+    return (log.erasedIn?.({ from: this.#next, to: batchEndOffset(last) }) ?? 0) > 0;
+  }
+
+  async #skipErased(
+    batches: readonly Uint8Array[],
+    offset: number,
+  ): Promise<readonly Uint8Array[]> {
+    return (await this.#log?.skipErased?.(batches, offset)) ?? batches;
   }
 
   /** Waits for the batches in the archive. Never rejects. */

@@ -9,10 +9,13 @@ import {
   batchBaseOffset,
   batchEndOffset,
   concatBytes,
+  gapBatch,
+  gapInPlaceOf,
   isCompressed,
   isMarkerBatch,
   ProglogError,
   putVarint,
+  readBatchHeader,
   replaceRecords,
   Semaphore,
   VarintReader,
@@ -35,6 +38,9 @@ const STEP_BYTES = 256 * 1024;
 const NO_CONTENT = new Uint8Array([1, 1, 0]);
 /** Pieces below this size are joined for gzip, because each write goes through the thread pool. */
 const WRITE_BYTES_MIN = 64 * 1024;
+/** Positions in the header of a batch. */
+const LAST_OFFSET_DELTA_AT = 23;
+const RECORD_COUNT_AT = 57;
 
 /** One large batch at a time is in memory for this, in the whole process. */
 const largeSlot = new Semaphore(1);
@@ -71,6 +77,62 @@ export async function eraseRecords(
  */
 export function isErasable(batch: Uint8Array): boolean {
   return batch.length > BATCH_OVERHEAD_BYTES && !isMarkerBatch(batch);
+}
+
+/**
+ * What a reader at `offset` gets of a batch if it skips the records in `ranges`, which are sorted and do not
+ * touch. The result is never stored. The other records keep their offsets, and a gap batch covers the offsets after
+ * the last of them: some of Kafka's clients continue after the last record, whatever the header says.
+ */
+export async function dropRecords(
+  batch: Uint8Array,
+  ranges: readonly OffsetRange[],
+  offset: number,
+): Promise<Uint8Array[]> {
+  const from = Math.max(offset, batchBaseOffset(batch));
+  const to = batchEndOffset(batch);
+  if (ranges.some((range) => range.from <= from && range.to >= to)) return [gapInPlaceOf(batch)];
+  const dropIn = async (records: Uint8Array): Promise<Uint8Array[]> => {
+    const { pieces, count, endOffset } = await recordsOutside(batch, records, ranges, from);
+    if (count === 0) return [gapInPlaceOf(batch)];
+    const { baseOffset, leaderEpoch } = readBatchHeader(batch);
+    const header = new Uint8Array(batch.subarray(0, BATCH_OVERHEAD_BYTES));
+    const view = new DataView(header.buffer);
+    view.setInt32(LAST_OFFSET_DELTA_AT, endOffset - 1 - baseOffset);
+    view.setInt32(RECORD_COUNT_AT, count);
+    const kept = isCompressed(batch)
+      ? await withGzip(header, pieces, baseLimits.largeBatchBytesMax)
+      : replaceRecords(header, concatBytes(pieces), BATCH_ATTRIBUTES.erased | BATCH_CODEC.none);
+    return endOffset === to ? [kept] : [kept, gapBatch(endOffset, to, leaderEpoch)];
+  };
+  if (!isCompressed(batch)) return dropIn(batch.subarray(BATCH_OVERHEAD_BYTES));
+  const small = await inflateSmallBatch(batch);
+  if (small !== undefined) return dropIn(small.records);
+  return largeSlot.run(async () => dropIn((await inflateBatch(batch)).records));
+}
+
+/** The records from the offset `from` on that are in no range, their number, and the offset after the last one. */
+async function recordsOutside(
+  batch: Uint8Array,
+  records: Uint8Array,
+  ranges: readonly OffsetRange[],
+  from: number,
+): Promise<{ pieces: Uint8Array[]; count: number; endOffset: number }> {
+  const pieces: Uint8Array[] = [];
+  let copiedTo = 0;
+  let count = 0;
+  let endOffset = from;
+  await visitRecords(batch, records, ranges, ({ offset }, isInRange, at, end) => {
+    if (isInRange || offset < from) {
+      if (at > copiedTo) pieces.push(records.subarray(copiedTo, at));
+      copiedTo = end;
+    } else {
+      count += 1;
+      endOffset = offset + 1;
+    }
+  });
+  pieces.push(records.subarray(copiedTo));
+  return { pieces, count, endOffset };
 }
 
 /** Undefined if there is nothing to erase. */
@@ -115,11 +177,18 @@ function dropOldResults(): void {
   }
 }
 
-/** The batch with other records. Stops as soon as they are too large. */
-async function withGzip(batch: Uint8Array, pieces: readonly Uint8Array[]): Promise<Uint8Array> {
-  // Only a large batch shows that the log has the level for one.
+/** Only a large batch shows that the log has the level for one. */
+function storedBytesMax(batch: Uint8Array): number {
   const { batchBytesMax, largeBatchBytesMax } = baseLimits;
-  const bytesMax = batch.length > batchBytesMax ? largeBatchBytesMax : batchBytesMax;
+  return batch.length > batchBytesMax ? largeBatchBytesMax : batchBytesMax;
+}
+
+/** The batch with other records. Stops as soon as they are too large. */
+async function withGzip(
+  batch: Uint8Array,
+  pieces: readonly Uint8Array[],
+  bytesMax: number = storedBytesMax(batch),
+): Promise<Uint8Array> {
   const block: Uint8Array[] = [];
   let bytes = BATCH_OVERHEAD_BYTES;
   await pipeline(joinShort(pieces), createGzip(), async (packed: AsyncIterable<Uint8Array>) => {
@@ -175,9 +244,26 @@ async function piecesWithout(
   records: Uint8Array,
   ranges: readonly OffsetRange[],
 ): Promise<Uint8Array[] | undefined> {
-  const cursor = cursorIn(batch, records);
   const pieces: Uint8Array[] = [];
   let copiedTo = 0;
+  await visitRecords(batch, records, ranges, (cursor, isErased, at, end) => {
+    if (!isErased || !hasContent(cursor)) return;
+    pieces.push(records.subarray(copiedTo, at), withoutContent(records, at, end));
+    copiedTo = end;
+  });
+  if (copiedTo === 0) return undefined;
+  pieces.push(records.subarray(copiedTo));
+  return pieces;
+}
+
+/** `visit` gets each record with its start and end in `records`. */
+async function visitRecords(
+  batch: Uint8Array,
+  records: Uint8Array,
+  ranges: readonly OffsetRange[],
+  visit: (cursor: RecordCursor, isInRange: boolean, at: number, end: number) => void,
+): Promise<void> {
+  const cursor = cursorIn(batch, records);
   let pauseAt = STEP_BYTES;
   let range = 0;
   for (let at = 0; cursor.next(); at = records.length - cursor.unreadBytes) {
@@ -189,14 +275,8 @@ async function piecesWithout(
     const { offset } = cursor;
     // Both are sorted.
     while (range < ranges.length && (ranges[range] as OffsetRange).to <= offset) range += 1;
-    const isErased = offset >= (ranges[range]?.from ?? Infinity);
-    if (!isErased || !hasContent(cursor)) continue;
-    pieces.push(records.subarray(copiedTo, at), withoutContent(records, at, end));
-    copiedTo = end;
+    visit(cursor, offset >= (ranges[range]?.from ?? Infinity), at, end);
   }
-  if (copiedTo === 0) return undefined;
-  pieces.push(records.subarray(copiedTo));
-  return pieces;
 }
 
 function hasContent({ keyStart, valueStart, headerCount }: RecordCursor): boolean {

@@ -16,7 +16,7 @@ import {
 import type { Entry, Isolation } from "#base";
 import { isUnreadable } from "#storage/compression";
 import { withPayload } from "../format/entry.ts";
-import { eraseRecords, isErasable } from "../format/erased-batch.ts";
+import { dropRecords, eraseRecords, isErasable } from "../format/erased-batch.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import {
   comparePartitions,
@@ -362,6 +362,36 @@ export async function withoutErased(
     left.push(erased);
     const isLarge = claimedInflatedBytes(batch) > baseLimits.smallInflatedBytesMax;
     if (isCompressed(batch) && (erased !== batch || isLarge)) break;
+  }
+  return left;
+}
+
+/**
+ * The batches of a read at `offset`, with gaps in place of the erased records. It ends early when it has
+ * decompressed as much as a small batch can have, but covers at least the first batch.
+ */
+export async function skipErased(
+  id: PartitionId,
+  batches: readonly Uint8Array[],
+  offset: number,
+  erasures: Erasures,
+): Promise<readonly Uint8Array[]> {
+  // Before any wait, because ranges can be forgotten meanwhile.
+  const erased = batches.map((batch) => {
+    const { from, to } = offsetsOf(batch);
+    return isErasable(batch) ? erasures.within(id, { from: Math.max(from, offset), to }) : [];
+  });
+  const left: Uint8Array[] = [];
+  let inflatedBytes = 0;
+  for (const [at, batch] of batches.entries()) {
+    const ranges = erased[at] ?? [];
+    if (ranges.length === 0) {
+      left.push(batch);
+      continue;
+    }
+    left.push(...(await dropRecords(batch, ranges, offset)));
+    if (isCompressed(batch)) inflatedBytes += claimedInflatedBytes(batch);
+    if (inflatedBytes >= baseLimits.smallInflatedBytesMax) break;
   }
   return left;
 }

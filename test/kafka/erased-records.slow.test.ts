@@ -1,0 +1,178 @@
+/** What Kafka's consumers get of erased records, with and without `erased.records=skip`. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { TestContext } from "node:test";
+import kafkajs from "kafkajs";
+import {
+  BATCH_CRC_START,
+  batchEndOffset,
+  batchSizeAt,
+  crc32c,
+  isMarkerBatch,
+} from "../../src/base/index.ts";
+import type { TopicSettings } from "../../src/base/index.ts";
+import { ClusterClient } from "../../src/clients/node/index.ts";
+import {
+  CREATE_TOPICS,
+  DESCRIBE_CONFIGS,
+  FETCH,
+  OFFSET_COMMIT,
+} from "../../src/protocols/kafka/messages/index.ts";
+import { openBatch } from "../../src/storage/compression/index.ts";
+import { KafkaClient } from "../support/kafka-client.ts";
+import { runCli, startServer } from "../support/server.ts";
+
+const { CompressionTypes, Kafka, logLevel } = kafkajs;
+const topic = "orders";
+const SKIP = { "erased.records": "skip" };
+const ISOLATION = { uncommitted: 0, committed: 1 };
+
+async function sceneOf(t: TestContext, settings: TopicSettings) {
+  const agent = await startServer(t, { kafkaPort: "auto", kafkaGroupDelay: 0, fsync: "relaxed" });
+  const address = agent.kafkaAddress ?? "";
+  const operator = new ClusterClient(agent.rpcAddress);
+  // The server closes a connection whose first request is late, so each use opens its own.
+  const connect = (): Promise<KafkaClient> => KafkaClient.open(address);
+  const kafka = new Kafka({ brokers: [address], logLevel: logLevel.NOTHING });
+  await operator.ask("CreateTopic", { name: topic, partitions: 1, settings });
+  const erase = async (...offsets: number[]): Promise<void> => {
+    for (const from of offsets)
+      await operator.ask("EraseRecords", { log: topic, from, to: from + 1 });
+  };
+  /** Sends a batch with a record for each key. */
+  const send = async (keys: string, { gzip = false, commit = false, bytes = 1 } = {}) => {
+    const producer = kafka.producer(commit ? { transactionalId: "t", maxInFlightRequests: 1 } : {});
+    await producer.connect();
+    const transaction = commit ? await producer.transaction() : undefined;
+    const messages = keys.split(" ").map((key) => ({ key, value: "v".repeat(bytes) }));
+    const compression = gzip ? CompressionTypes.GZIP : CompressionTypes.None;
+    await (transaction ?? producer).send({ topic, messages, compression });
+    await transaction?.commit();
+    await producer.disconnect();
+  };
+  /** The records up to the end as "offset:key", for a client that continues after the last record or marker. */
+  const read = async (from: number, isolationLevel: number, partitionMaxBytes = 2 ** 20) => {
+    using client = await connect();
+    const found: string[] = [];
+    for (let next = from, end = Infinity; next < end;) {
+      const fetchOffset = next;
+      const topics = [{ topic, partitions: [{ partition: 0, fetchOffset, partitionMaxBytes }] }];
+      const { responses } = await client.ask(FETCH, 12, { isolationLevel, topics });
+      const answer = responses[0]?.partitions[0] ?? assert.fail("no partition");
+      end = answer.highWatermark;
+      for (let rest = Buffer.from(answer.records ?? []); rest.length > 0;) {
+        const batch = rest.subarray(0, batchSizeAt(rest, 0));
+        rest = rest.subarray(batch.length);
+        assert.equal(batch.readUInt32BE(17), crc32c(batch, BATCH_CRC_START));
+        for (const cursor = await openBatch(batch); cursor.next();) {
+          const { offset, bytes, keyStart, keyEnd } = cursor;
+          if (offset < next) continue;
+          next = offset + 1;
+          const key = keyStart < 0 ? null : Buffer.from(bytes.subarray(keyStart, keyEnd));
+          if (!isMarkerBatch(batch)) found.push(`${offset}:${key?.toString() ?? "null"}`);
+        }
+        assert.equal(next, batchEndOffset(batch));
+      }
+      assert.ok(next > fetchOffset, `no progress at offset ${fetchOffset}`);
+    }
+    return found;
+  };
+  const dispose = (): void => operator.close();
+  return { agent, kafka, connect, operator, send, erase, read, [Symbol.dispose]: dispose };
+}
+
+test("erased records are skipped in all kinds of batches, from every offset", async (t) => {
+  using scene = await sceneOf(t, SKIP);
+  await scene.send("x a x b x");
+  await scene.send("x c x", { gzip: true });
+  await scene.send("x x");
+  await scene.send("d x", { commit: true });
+  await scene.send("x e x", { commit: true, gzip: true });
+  await scene.send("f x x");
+  // The marker at offset 12 stays.
+  await scene.erase(0, 2, 4, 5, 7, 8, 9, 11, 12, 13, 15, 18, 19);
+  const kept = ["1:a", "3:b", "6:c", "10:d", "14:e", "17:f"];
+  for (const isolation of Object.values(ISOLATION)) {
+    for (let from = 0; from < 20; from++) {
+      const expected = kept.filter((text) => Number.parseInt(text) >= from);
+      assert.deepEqual(await scene.read(from, isolation), expected);
+      assert.deepEqual(await scene.read(from, isolation, 1), expected);
+    }
+  }
+});
+
+test("a batch that is large after decompression loses its erased records too", async (t) => {
+  using scene = await sceneOf(t, SKIP);
+  await scene.send("a b c x d e f x", { gzip: true, bytes: 900_000 });
+  await scene.erase(3, 7);
+  const kept = ["0:a", "1:b", "2:c", "4:d", "5:e", "6:f"];
+  assert.deepEqual(await scene.read(0, ISOLATION.uncommitted), kept);
+});
+
+test("kafkajs reaches the end of a partition whose last records are erased", async (t) => {
+  using scene = await sceneOf(t, SKIP);
+  await scene.send("a x b x x");
+  await scene.erase(1, 3, 4);
+  for (const readUncommitted of [false, true]) {
+    const groupId = String(readUncommitted);
+    const consumer = scene.kafka.consumer({ groupId, readUncommitted, maxWaitTimeInMs: 50 });
+    const ended = new Promise<void>((resolve) => {
+      consumer.on(consumer.events.END_BATCH_PROCESS, ({ payload }) => {
+        if (payload.lastOffset === "4") resolve();
+      });
+    });
+    const keys: string[] = [];
+    await consumer.subscribe({ topic, fromBeginning: true });
+    await consumer.run({
+      eachMessage: ({ message }) => Promise.resolve(void keys.push(String(message.key))),
+    });
+    await ended;
+    await consumer.disconnect();
+    assert.deepEqual(keys, ["a", "b"]);
+  }
+});
+
+test("by default erased records are empty, and the command names the setting for Kafka groups", async (t) => {
+  using scene = await sceneOf(t, {});
+  const warnings = async (...words: string[]): Promise<string> => {
+    const args = ["cluster", "erase", ...words, "-t", topic, "--address", scene.agent.rpcAddress];
+    const { code, stderr } = await runCli(args);
+    assert.equal(code, 0, stderr);
+    return stderr;
+  };
+  await scene.send("a b c d e");
+  assert.doesNotMatch(await warnings("--key", "a"), /erased\.records/);
+  const topics = [{ name: topic, partitions: [{ partitionIndex: 0, committedOffset: 0 }] }];
+  using client = await scene.connect();
+  await client.ask(OFFSET_COMMIT, 8, { groupId: "billing", topics });
+  for (const words of [["--key", "b"], ["2"]])
+    assert.match(await warnings(...words), /billing.* topic set orders --set erased\.records=skip/);
+  const all = ["0:null", "1:null", "2:null", "3:d", "4:e"];
+  assert.deepEqual(await scene.read(0, ISOLATION.committed), all);
+
+  await scene.operator.ask("SetTopic", { name: topic, partitions: 0, settings: SKIP });
+  assert.doesNotMatch(await warnings("--key", "d"), /erased\.records/);
+  assert.deepEqual(await scene.read(0, ISOLATION.committed), ["4:e"]);
+});
+
+test("Kafka's tools set and see the setting, and an unknown value is rejected", async (t) => {
+  using scene = await sceneOf(t, {});
+  const name = "erased.records";
+  const topics = ["skip", "drop"].map((value) => ({
+    name: value,
+    numPartitions: 1,
+    replicationFactor: -1,
+    configs: [{ name, value }],
+  }));
+  using client = await scene.connect();
+  const created = await client.ask(CREATE_TOPICS, 7, { topics, timeoutMs: 30_000 });
+  assert.deepEqual(
+    created.topics.map(({ errorCode }) => errorCode),
+    [0, 40],
+  );
+  const resources = [{ resourceType: 2, resourceName: "skip", configurationKeys: [name] }];
+  const { results } = await client.ask(DESCRIBE_CONFIGS, 4, { resources });
+  assert.equal(results[0]?.configs[0]?.value, "skip");
+  const change = { name: topic, partitions: 0, settings: { [name]: "drop" } };
+  await assert.rejects(scene.operator.ask("SetTopic", change), /must be "empty" or "skip"/);
+});
