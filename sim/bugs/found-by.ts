@@ -113,6 +113,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "resigns-among-slow-disks": { rule: "B4", by: "sim", subject: "slow", minutes: 0.1, seed: 2, replicas: 5 },
   "stalled-leader-stays": { rule: "B4", by: "sim", subject: "slow", minutes: 0.1, seed: 3, replicas: 3 },
   "cut-off-leader-stays": { rule: "B4", by: "scenario", name: "cut-off-leader" },
+  "muted-leader-stays": { rule: "B4", by: "scenario", name: "muted-leader" },
   "impatient-bootstrap": { rule: "I11", by: "scenario", name: "slow-bootstrap" },
   "commit-answered-before-log": { rule: "C3", by: "sim", subject: "groups", minutes: 1, seed: 1, replicas: 3 },
   "assignment-answered-before-log": { rule: "C2", by: "sim", subject: "groups", minutes: 1, seed: 6, replicas: 3 },

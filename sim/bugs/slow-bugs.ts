@@ -31,6 +31,13 @@ export const SLOW_BUGS: readonly Mistake[] = [
     why: "a leader stays although no large append reaches it",
   },
   {
+    name: "muted-leader-stays",
+    file: "src/cluster/transport/peers/link.ts",
+    find: "this.#channels.control.hasOutlived(silentMs)",
+    replace: "false",
+    why: "after one slow write, a leader whose entries do not arrive stays for a minute",
+  },
+  {
     name: "impatient-bootstrap",
     file: "src/agent/cluster/bootstrapper.ts",
     find: "? limits.bootstrapGrantTimeoutMs",

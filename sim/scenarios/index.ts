@@ -143,6 +143,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "two-bootstraps": () => onServers((scripts) => scripts.twoBootstraps()),
   "slow-bootstrap": () => onServers((scripts) => scripts.slowBootstrap()),
   "cut-off-leader": () => onServers((scripts) => scripts.cutOffLeader()),
+  "muted-leader": () => onServers((scripts) => scripts.mutedLeader()),
   "called-failed": () => onServers((scripts) => scripts.calledFailed()),
   "removed-comes-back": () => onServers((scripts) => scripts.removedComesBack()),
   "ex-leader-is-asked": () => onServers((scripts) => scripts.exLeaderIsAsked()),

@@ -202,6 +202,26 @@ export async function cutOffLeader(): Promise<readonly Violation[]> {
   return lab.violations;
 }
 
+/**
+ * The links from the leader drop large messages, and one write of the leader is slow, as when it begins a
+ * segment. Four times that write would explain the stalled commit for longer than clients wait.
+ */
+export async function mutedLeader(): Promise<readonly Violation[]> {
+  const lab = new FleetLab({ hosts: 3, expect: 3 });
+  await lab.until("all servers agree", () => lab.cluster.hasConverged());
+  const leader = await lab.leader();
+  lab.cluster.network.dropsLarge = (from) => from === leader.number;
+  lab.cluster.addedSyncMs = () => 15_000;
+  const append = lab.services(leader).log.append({ value: new Uint8Array(3_000) });
+  append.catch(() => undefined);
+  await lab.run(1_000);
+  lab.cluster.addedSyncMs = () => 0;
+  const isReplaced = (): boolean => ![leader, undefined].includes(lab.cluster.leader());
+  await lab.run(30_000, isReplaced);
+  lab.expect("B4", isReplaced(), "the leader stays while its links drop its entries");
+  return lab.violations;
+}
+
 /** An idempotent producer sends a record through a follower, and retries it there and at the leader. */
 export async function forwardedRetry(): Promise<readonly Violation[]> {
   const lab = new FleetLab({ hosts: 3, expect: 3 });

@@ -108,6 +108,7 @@ export class Links {
       dial,
       random,
       onUnreachable: ({ replicaId }) => this.#replica?.consensus.unreachable(replicaId),
+      onHung: ({ replicaId }) => this.#replica?.consensus.hung(replicaId),
       onAnswer: (member, answer) => {
         if (answer.kind === "welcome") {
           this.#noteRelease(answer.from);

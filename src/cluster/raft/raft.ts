@@ -246,7 +246,7 @@ export class Raft {
     if (role.name === "leader") leader.reportUnreachable(role, peer);
   }
 
-  /** Reports that large messages from a peer do not arrive, although small ones do. */
+  /** Reports that large messages to or from a peer do not arrive, although small ones do. */
   reportHung(peer: ReplicaId): void {
     const { role, settings } = this.#core;
     if (role.name !== "leader" || !role.progress.has(peer)) return;

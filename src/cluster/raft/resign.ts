@@ -66,9 +66,10 @@ export function isCommitStalled(core: Core, role: LeaderState): boolean {
 }
 
 /**
- * Large messages to this leader do not arrive, so its log has nothing that could stall. One hung
- * connection may be the fault of its sender. If no quorum is left without such senders, the leader
- * is what they have in common.
+ * Large messages to or from this leader do not arrive. In the first case, its log has nothing that
+ * could stall. In the second, one slow write or commit can explain a stall for a minute, whereas no
+ * disk explains a hung connection. One such connection may be the fault of the peer. If no quorum is
+ * left without such peers, the leader is what they have in common.
  */
 export function isCutOff(core: Core, role: LeaderState): boolean {
   const { hungTicks } = role.commits;

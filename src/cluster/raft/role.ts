@@ -34,7 +34,7 @@ export interface CommitWatch {
   stalledTicks: number;
   /** The longest task of the leader's own storage in that time. */
   storingTicks: number;
-  /** The members whose large messages do not arrive, with the ticks for which that report still counts. */
+  /** The members to or from which no large messages arrive, with the ticks for which that report still counts. */
   readonly hungTicks: Map<ReplicaId, number>;
 }
 

@@ -271,7 +271,7 @@ export class Consensus {
     this.wake();
   }
 
-  /** The entries or calls of a replica did not arrive, although its heartbeats did. */
+  /** Entries or calls to or from a replica did not arrive, although heartbeats did. */
   hung(peer: ReplicaId): void {
     if (!this.#isStopped) this.#core.reportHung(peer);
   }

@@ -16,8 +16,8 @@ export interface ChannelDeps {
   readonly onAnswer: (answer: HelloAnswer) => void;
   /** Called when a message was dropped. */
   readonly onUnreachable: () => void;
-  /** Called when an open connection has ended. */
-  readonly onEnded: () => void;
+  /** Called when an open connection has ended, with the time for which its pings were unanswered. */
+  readonly onEnded: (silentMs: number) => void;
   readonly clock: Clock;
   readonly random: Random;
   readonly observer: Observer;
@@ -59,6 +59,13 @@ export class PeerChannel {
 
   get isOpen(): boolean {
     return this.#state === "open";
+  }
+
+  /** Whether the open connection got pongs for `peerHungMs` while another one was silent for `silentMs`. */
+  hasOutlived(silentMs: number): boolean {
+    if (!this.isOpen || this.#openedAt === undefined) return false;
+    const openMs = this.#deps.clock.monotonic() - this.#openedAt;
+    return Math.min(openMs, silentMs) - this.#silentMs() >= limits.peerHungMs;
   }
 
   send(frame: Frame): void {
@@ -134,6 +141,10 @@ export class PeerChannel {
     for (const { onLost } of frames) onLost?.();
   }
 
+  #silentMs(): number {
+    return (this.#connection?.pingsUnanswered ?? 0) * limits.peerPingIntervalMs;
+  }
+
   #pump(): void {
     const connection = this.#connection;
     let sent = 0;
@@ -152,6 +163,7 @@ export class PeerChannel {
       this.#openedAt = undefined;
       this.#wasRefused = false;
       const reason = await this.#connect();
+      const silentMs = this.#silentMs();
       this.#connection = undefined;
       // Nothing was sent, so the queue waits for the next attempt.
       if (this.#takeOutdated()) continue;
@@ -160,7 +172,7 @@ export class PeerChannel {
       this.#queue = [];
       this.#queueBytes = 0;
       this.#lost(lost);
-      if (this.#wasOpen()) this.#deps.onEnded();
+      if (this.#wasOpen()) this.#deps.onEnded(silentMs);
       if (this.#hasEnded()) break;
       this.#deps.observer.count("peer_connections_failed_total");
       this.#deps.complaints.ended(this.#deps.hello().to.name, reason, this.#wasOpen());

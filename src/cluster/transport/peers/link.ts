@@ -44,6 +44,11 @@ export interface PeerLinkOptions {
   readonly onUnreachable?: ((member: ConfigurationMember) => void) | undefined;
   /** Called when an open data connection has ended. Messages in flight may be lost. */
   readonly onEnded?: ((member: ConfigurationMember) => void) | undefined;
+  /**
+   * Called when a data connection has ended that was silent while the control connection was not. With a
+   * wrong MTU, a connection hangs at its first large packet. The peer needs no disk for a pong.
+   */
+  readonly onHung?: ((member: ConfigurationMember) => void) | undefined;
   /** Called with the peer's answer to the hello: its identity, or the reason for a refusal. */
   readonly onAnswer?: ((member: ConfigurationMember, answer: HelloAnswer) => void) | undefined;
   readonly clock?: Clock | undefined;
@@ -94,8 +99,10 @@ export class PeerLink implements AsyncDisposable {
           onAnswer?.(member, answer);
         },
         onUnreachable: () => onUnreachable?.(member),
-        onEnded: () => {
-          if (channel === "data") onEnded?.(member);
+        onEnded: (silentMs) => {
+          if (channel !== "data") return;
+          onEnded?.(member);
+          if (this.#channels.control.hasOutlived(silentMs)) options.onHung?.(member);
         },
         clock,
         random,

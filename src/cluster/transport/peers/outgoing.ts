@@ -61,6 +61,11 @@ export class OutgoingConnection {
     return this.#deps.socket.writableLength;
   }
 
+  /** The pings since the last pong. One may be on its way. */
+  get pingsUnanswered(): number {
+    return this.#pingsUnanswered;
+  }
+
   /** Frames of the same event loop turn are sent with one write. */
   write({ parts }: Frame): void {
     const { socket } = this.#deps;
