@@ -53,7 +53,10 @@ export const leavingPassedOverMs = 2_000;
 export const refusedAttemptsMax = 5;
 /** The timeout of a server list request. */
 export const serversTimeoutMs = 2_000;
-/** The interval of health checks of the servers that reads use, and the time limit of one. */
+/**
+ * The interval of health checks of the servers that reads use or appends wait for, and the time limit of
+ * one. A frozen leader is noticed after their sum.
+ */
 export const healthIntervalMs = 1_000;
 export const healthTimeoutMs = 1_000;
 /**

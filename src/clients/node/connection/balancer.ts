@@ -2,6 +2,7 @@ import { type ChannelOptions, connectivityState, type experimental } from "@grpc
 import * as limits from "../limits.ts";
 import { withFields } from "#base";
 import { formatHostPort, type HostPort } from "./addresses.ts";
+import { AppendWatch } from "./append-watch.ts";
 import { Directory } from "./directory.ts";
 import { Discovery } from "./discovery.ts";
 import { ClusterPicker, type OnDoubt, type Rotation } from "./picker.ts";
@@ -34,6 +35,7 @@ export class ClusterBalancer implements LoadBalancer {
   readonly #directory = new Directory();
   readonly #discovery: Discovery;
   readonly #health: ServerHealth;
+  readonly #watch: AppendWatch;
   readonly #rotation: Rotation = { next: Math.floor(Math.random() * 1_000) };
   #seeds: ReadonlyMap<string, HostPort> = new Map();
   #options: ChannelOptions = {};
@@ -45,12 +47,18 @@ export class ClusterBalancer implements LoadBalancer {
     const ready = (): ServerConnection[] =>
       [...this.#connections.values()].filter(({ isReady }) => isReady);
     this.#health = new ServerHealth({ ready, changed: () => this.#update() });
+    this.#watch = new AppendWatch({
+      ready,
+      responds: (server) => this.#health.responds(server),
+      silent: (server) => this.#discovery.silent(server),
+    });
     this.#discovery = new Discovery({
       ready,
-      hasLeader: () => this.#leader()?.isReady === true,
+      isSilent: (server) => this.#watch.isSilent(server),
+      hasLeader: () => this.#responsiveLeader() !== undefined,
       intervalMs: () => Number(this.#options[SERVERS_INTERVAL_OPTION] ?? limits.serversIntervalMs),
       answered: (listings) => this.#directory.learn(listings, this.#leader()?.isReady === true),
-      asked: () => this.#update(),
+      asked: () => this.#asked(),
     });
   }
 
@@ -84,6 +92,7 @@ export class ClusterBalancer implements LoadBalancer {
     this.#isClosed = true;
     this.#discovery.close();
     this.#health.close();
+    this.#watch.close();
     for (const connection of this.#connections.values()) connection.close();
     this.#connections.clear();
   }
@@ -127,6 +136,13 @@ export class ClusterBalancer implements LoadBalancer {
     this.#connections.set(address, connection);
   }
 
+  /** The picker is replaced first, so that the retries of abandoned calls reach the new leader. */
+  #asked(): void {
+    this.#update();
+    const leader = this.#responsiveLeader();
+    if (leader !== undefined) this.#watch.abandonAllBut(leader);
+  }
+
   #changed(server: ServerConnection): void {
     if (this.#isClosed) return;
     this.#health.forget(server);
@@ -153,6 +169,11 @@ export class ClusterBalancer implements LoadBalancer {
     return leader === undefined ? undefined : this.#connections.get(leader);
   }
 
+  #responsiveLeader(): ServerConnection | undefined {
+    const leader = this.#leader();
+    return leader?.isReady === true && !this.#watch.isSilent(leader) ? leader : undefined;
+  }
+
   #publish(): void {
     const { servers } = this.#directory;
     const all = [...this.#connections.values()];
@@ -162,7 +183,7 @@ export class ClusterBalancer implements LoadBalancer {
     );
     const isAsking = !this.#discovery.isInformed;
     const picker = new ClusterPicker(
-      { isAsking, leader, followers, all, health: this.#health },
+      { isAsking, leader, followers, all, health: this.#health, watch: this.#watch },
       this.#rotation,
       this.#doubt,
     );

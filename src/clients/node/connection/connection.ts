@@ -33,7 +33,7 @@ import {
   withAuthorization,
 } from "./credentials.ts";
 import { registerSchemeWithLoaded } from "./proglog-scheme.ts";
-import { type Route, type Routing, setRouting } from "./route.ts";
+import { type Route, routeOf, type Routing, setRouting } from "./route.ts";
 import { CERTIFICATE_OPTION, PLAINTEXT_OPTION, RENEWED_OPTION } from "./server-connection.ts";
 import { TlsFiles } from "./tls-files.ts";
 
@@ -156,12 +156,16 @@ export class Connection {
         call.cancel();
       };
       const onUnready = LEAVE_UNREADY_SERVERS.has(name) ? leave : undefined;
+      const onAbandoned = (): void => {
+        reject(abandonedError(call));
+        call.cancel();
+      };
       const call = this.#grpc.makeUnaryRequest(
         path,
         requestSerialize,
         responseDeserialize,
         request,
-        setRouting(callMetadata(), { route: options.route, onUnready }),
+        setRouting(callMetadata(), { route: options.route, onUnready, onAbandoned }),
         { deadline: Date.now() + options.timeoutMs },
         (error, response) => {
           release();
@@ -201,12 +205,15 @@ export class Connection {
   duplex(name: LogMethodName | "Backup"): OpenCall<DuplexCall> {
     this.#assertOpen();
     const { path, requestSerialize, responseDeserialize } = METHODS[name];
-    const call = this.#grpc.makeBidiStreamRequest(
+    const routing: Routing = { onAbandoned: () => void call.destroy(abandonedError(call)) };
+    const call: DuplexCall = this.#grpc.makeBidiStreamRequest(
       path,
       requestSerialize,
       responseDeserialize,
-      streamMetadata(),
+      setRouting(streamMetadata(), routing),
     );
+    // A listener starts the flow, so other streams, which rely on backpressure, get none.
+    if (routeOf(path) === "leader") call.on("data", () => routing.heard?.());
     return { call, release: this.#trackStream(call) };
   }
 
@@ -298,6 +305,12 @@ function isBrokenOff(error: ProglogError): boolean {
 export function wasRefused({ code, message, notAppended }: ProglogError): boolean {
   const isRefusal = NEVER_BEGAN.test(message) || message === "the server is shutting down";
   return code === "UNAVAILABLE" && notAppended && isRefusal;
+}
+
+/** The outcome is unknown: the server may have replicated an append before it froze. */
+function abandonedError(call: { getPeer(): string }): ProglogError {
+  const message = `${serverOf(call)} has stopped responding, and another server is the leader`;
+  return new ProglogError("UNAVAILABLE", message);
 }
 
 function closedError(cause?: unknown): ProglogError {

@@ -8,7 +8,9 @@ import { queryServers } from "./server-query.ts";
 export interface DiscoveryHost {
   /** Connected servers, in no order. */
   readonly ready: () => readonly ServerConnection[];
-  /** Whether the known leader is connected. */
+  /** Whether a connected server has stopped responding. */
+  readonly isSilent: (server: ServerConnection) => boolean;
+  /** Whether the known leader is connected and not silent. */
   readonly hasLeader: () => boolean;
   /** The interval between requests while there is a leader. */
   readonly intervalMs: () => number;
@@ -21,7 +23,7 @@ export interface DiscoveryHost {
 /**
  * Keeps the list of servers up to date with `GetServers`. It tries one server after the other until
  * one answers. It repeats that at an interval, soon after a sign that the list is wrong, and often
- * while no leader is connected. Only one request runs at a time.
+ * while no leader is connected. It waits for one request at a time, and asks silent servers last.
  */
 export class Discovery {
   readonly #host: DiscoveryHost;
@@ -29,6 +31,8 @@ export class Discovery {
    * Addresses in the order of their last request, so that the next request goes to another server.
    */
   readonly #askedLast: string[] = [];
+  /** The request that the current round waits for. */
+  #awaited: { readonly server: ServerConnection; readonly skip: () => void } | undefined;
   #timer: NodeJS.Timeout | undefined;
   #dueMs = 0;
   #isAsking = false;
@@ -59,6 +63,12 @@ export class Discovery {
     else this.#schedule(limits.serversRetryMsMin);
   }
 
+  /** A server has stopped responding: asks the others soon, without waiting for its response. */
+  silent(server: ServerConnection): void {
+    if (this.#awaited?.server === server) this.#awaited.skip();
+    this.doubt();
+  }
+
   close(): void {
     this.#isClosed = true;
     clearTimeout(this.#timer);
@@ -74,6 +84,7 @@ export class Discovery {
     this.#isAsking = true;
     this.#isDoubted = false;
     await this.#askOneOf(candidates);
+    this.#awaited = undefined;
     this.#isAsking = false;
     // After `close`, the host and `#schedule` ignore these calls.
     this.#isInformed = true;
@@ -86,7 +97,12 @@ export class Discovery {
       if (this.#isClosed) return;
       this.#remember(server.address);
       try {
-        this.#host.answered(await queryServers(server));
+        const listings = await new Promise<ServerListings | undefined>((resolve, reject) => {
+          this.#awaited = { server, skip: () => resolve(undefined) };
+          queryServers(server).then(resolve, reject);
+        });
+        if (listings === undefined) continue;
+        this.#host.answered(listings);
         return;
       } catch {
         // The server may be unreachable, deny the request, or be too old for this method: try the
@@ -121,7 +137,8 @@ export class Discovery {
 
   #rotated(): ServerConnection[] {
     const rank = ({ address }: ServerConnection): number => this.#askedLast.indexOf(address);
-    return this.#host.ready().toSorted((a, b) => rank(a) - rank(b));
+    const silence = (server: ServerConnection): number => Number(this.#host.isSilent(server));
+    return this.#host.ready().toSorted((a, b) => silence(a) - silence(b) || rank(a) - rank(b));
   }
 
   #remember(address: string): void {

@@ -1,6 +1,7 @@
-import { experimental, type Metadata } from "@grpc/grpc-js";
+import { experimental, type Metadata, status } from "@grpc/grpc-js";
 import { fromServiceError, GRPC_STATUS, toServiceError } from "#api/codecs";
 import { NOT_RETRYABLE, ProglogError } from "#base";
+import type { AppendWatch, WatchedCall } from "./append-watch.ts";
 import { type Route, ROUTE_KEY, routingOf } from "./route.ts";
 import type { ServerConnection } from "./server-connection.ts";
 import type { ServerHealth } from "./server-health.ts";
@@ -20,6 +21,7 @@ export interface Servers {
   readonly followers: readonly ServerConnection[];
   readonly all: readonly ServerConnection[];
   readonly health: Pick<ServerHealth, "stateOf" | "track">;
+  readonly watch: Pick<AppendWatch, "track">;
 }
 
 /**
@@ -65,11 +67,19 @@ export class ClusterPicker implements experimental.Picker {
     if (choice === "none") return unavailable(this.#servers.all);
     if (routing !== undefined) routing.avoidServer = () => this.#onDoubt(choice, "leaving");
     let untrack: (() => void) | undefined;
+    let watched: WatchedCall | undefined;
     const onCallStarted = (): void => {
-      if (route !== "leader") untrack = this.#servers.health.track(choice, routing?.onUnready);
+      if (route !== "leader") {
+        untrack = this.#servers.health.track(choice, routing?.onUnready);
+        return;
+      }
+      watched = this.#servers.watch.track(choice, routing?.onAbandoned);
+      if (routing !== undefined) routing.heard = watched.heard;
     };
     const onCallEnded: PickResult["onCallEnded"] = (code, _details, trailers) => {
       untrack?.();
+      if (code === status.OK) watched?.heard();
+      watched?.ended();
       const doubt = doubtOf(code, trailers, route, choice === this.#servers.leader);
       if (doubt !== undefined) this.#onDoubt(choice, doubt);
     };

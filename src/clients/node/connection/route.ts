@@ -30,6 +30,10 @@ export interface Routing {
   readonly route?: Route | undefined;
   /** Called repeatedly while the server of the call is not ready, and another one is. */
   readonly onUnready?: (() => void) | undefined;
+  /** Called on the route `leader` if the server of the call is silent, and another one leads. */
+  readonly onAbandoned?: (() => void) | undefined;
+  /** Set by the picker on the route `leader`: a stream reports each response. */
+  heard?: () => void;
   /** Set by the picker: the next calls avoid the server of this one. */
   avoidServer?: () => void;
 }

@@ -1,6 +1,6 @@
 import * as limits from "../limits.ts";
 import type { ServerConnection } from "./server-connection.ts";
-import { isServing } from "./server-query.ts";
+import { checkHealth, type CheckResult } from "./server-query.ts";
 
 /** The connections, as `ServerHealth` needs them. */
 export interface HealthHost {
@@ -16,7 +16,8 @@ export type HealthState = "serving" | "not-serving" | "unknown";
 interface Health {
   isServing: boolean;
   checkedMs: number;
-  isChecking: boolean;
+  /** The running check. */
+  check: Promise<CheckResult> | undefined;
   /** A call has used the server since the last tick. */
   isUsed: boolean;
   /** The running calls. Each function asks its call to leave the server. */
@@ -63,6 +64,12 @@ export class ServerHealth {
     return () => void health.calls.delete(call);
   }
 
+  /** Whether a server responds to a check in time, with any result. */
+  async responds(server: ServerConnection): Promise<boolean> {
+    const health = this.#healthOf(server);
+    return (await (health.check ??= this.#run(server, health))) !== "silent";
+  }
+
   /** The last result says nothing about the server: it has a new connection, or has refused a call. */
   forget(server: ServerConnection): void {
     this.#healthOf(server).checkedMs = -Infinity;
@@ -76,7 +83,7 @@ export class ServerHealth {
   #healthOf(server: ServerConnection): Health {
     let health = this.#servers.get(server);
     if (health === undefined) {
-      const unchecked = { isServing: true, checkedMs: -Infinity, isChecking: false };
+      const unchecked = { isServing: true, checkedMs: -Infinity, check: undefined };
       health = { isUsed: false, calls: new Set(), ...unchecked };
       this.#servers.set(server, health);
     }
@@ -115,14 +122,19 @@ export class ServerHealth {
   /** Resolves with undefined if another check of the server is running. */
   async #check(server: ServerConnection): Promise<boolean | undefined> {
     const health = this.#healthOf(server);
-    if (health.isChecking || this.#isClosed) return undefined;
-    health.isChecking = true;
-    const result = await isServing(server);
+    if (health.check !== undefined || this.#isClosed) return undefined;
+    health.check = this.#run(server, health);
+    return (await health.check) === "serving";
+  }
+
+  async #run(server: ServerConnection, health: Health): Promise<CheckResult> {
+    const result = await checkHealth(server);
+    const isServing = result === "serving";
     const nowMs = performance.now();
     const isNews =
-      result !== health.isServing || nowMs - health.checkedMs >= limits.healthResultMsMax;
-    health.isChecking = false;
-    health.isServing = result;
+      isServing !== health.isServing || nowMs - health.checkedMs >= limits.healthResultMsMax;
+    health.check = undefined;
+    health.isServing = isServing;
     health.checkedMs = nowMs;
     if (isNews) this.#host.changed();
     return result;

@@ -24,13 +24,19 @@ export async function queryServers(server: ServerConnection): Promise<ServerList
   return decodeGetServersResponse(answer);
 }
 
+/** `silent`: there was no response in time. */
+export type CheckResult = "serving" | "not-serving" | "silent";
+
 /** The result of gRPC's health check. A server or proxy that does not offer it counts as serving. */
-export async function isServing(server: ServerConnection): Promise<boolean> {
+export async function checkHealth(server: ServerConnection): Promise<CheckResult> {
   try {
     const { path } = HEALTH_METHODS.Check;
-    return decodeIsServing(await query(server, path, Buffer.alloc(0), limits.healthTimeoutMs));
+    const answer = await query(server, path, Buffer.alloc(0), limits.healthTimeoutMs);
+    return decodeIsServing(answer) ? "serving" : "not-serving";
   } catch (caught) {
-    return !ProglogError.from(caught).retryable && server.isReady;
+    const { code, retryable } = ProglogError.from(caught);
+    if (code === "DEADLINE_EXCEEDED") return "silent";
+    return !retryable && server.isReady ? "serving" : "not-serving";
   }
 }
 
