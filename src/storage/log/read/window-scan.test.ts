@@ -15,7 +15,15 @@ test("overlapping scans of two files get only their own batches", async (t) => {
       const batch = encodeBatch([{ value }], { nowMs: 1, baseOffset: at, leaderEpoch: 1 });
       const payload = encodeParts([{ topicId: 5, partition: 0, batch }]);
       const type = ENTRY_TYPE.topicRecords;
-      return { type, index: at + 10, term: 1, baseOffset: 0, appendedAt: 1, payload };
+      return {
+        type,
+        index: at + 10,
+        term: 1,
+        baseOffset: 0,
+        recordCount: 0,
+        appendedAt: 1,
+        payload,
+      };
     });
     const { bytes } = encodeFrames(entries);
     writeFileSync(join(folder, name), bytes);
