@@ -103,10 +103,12 @@ export class Load {
   }
 }
 
-/** Rewrites segments sooner than the log would. */
-export function reclaim(log: Log): Promise<void> {
+/** Rewrites segments sooner than the log would. A merge can be the first to find the damage that a fault has made. */
+export function reclaim(log: Log, machine?: Pick<ReplicaMachine, "wasDamaged">): Promise<void> {
   return log.retention.reclaim.run().catch((error: unknown) => {
-    if (REWRITE_CODES.includes((error as { readonly code?: unknown }).code)) return;
+    const { code } = error as { readonly code?: unknown };
+    if (REWRITE_CODES.includes(code)) return;
+    if (code === "DATA_LOSS" && machine?.wasDamaged === true) return;
     // Not a `ProglogError`, which `ask` would allow.
     throw error instanceof ProglogError ? new Error(`${error.code}: ${error.message}`) : error;
   });

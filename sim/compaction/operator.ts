@@ -98,7 +98,7 @@ export class Operator {
   reclaim(server: Server): Promise<true | undefined> {
     const work = async ({ replica, log }: Served): Promise<true | undefined> => {
       const index = replica.consensus.commitIndex;
-      await reclaim(log);
+      await reclaim(log, server.machine);
       if (log.retention.reclaimStatus.pendingErasures > 0 || log.repairs.damage.length > 0)
         return undefined;
       this.#searchFiles(server, index);

@@ -47,7 +47,7 @@ export class Operator {
       world.every(random, 60, () => void this.#commitOffset()),
       world.every(random, mixture.removals, () => {
         const { machine } = brokers[below(random, brokers.length)] as Broker;
-        ask(machine, (_, log) => reclaim(log));
+        ask(machine, (_, log) => reclaim(log, machine));
       }),
     ];
   }
