@@ -14,6 +14,8 @@ import type { StepResult } from "./result.ts";
 export function acceptAppend(core: Core, message: AppendEntries): StepResult {
   const { log } = core;
   const { from, previousIndex, previousTerm, entries } = message;
+  core.divergedIndex ||= contradictedIndex(core, message);
+  if (core.divergedIndex > 0) return core.refuse(message.kind, from, "diverged");
   if (previousIndex < log.committed) {
     cureBy(core, message, log.committed);
     core.acknowledgeAppend(from, log.committed);
@@ -35,6 +37,28 @@ export function acceptAppend(core: Core, message: AppendEntries): StepResult {
   cureBy(core, message, matched);
   core.acknowledgeAppend(from, matched);
   return ACCEPTED;
+}
+
+/**
+ * The index of a committed entry that the leader's log contradicts, or 0. Raft rules that out (paper 5.4), unless a
+ * disk was reverted to an earlier state and its server then elected a leader that lacks committed entries.
+ *
+ * Only the term of the last committed entry is used, because earlier ones can be compacted. Terms never fall, so the
+ * leader's entries up to that one cannot have a higher term.
+ */
+function contradictedIndex({ log, damage }: Core, message: AppendEntries): number {
+  const { committed } = log;
+  const { previousIndex, previousTerm, entries } = message;
+  // A damaged log may have lost the term.
+  if (previousIndex > committed || damage !== undefined) return 0;
+  const ownTerm = log.term(committed);
+  if (ownTerm === undefined) return 0;
+  if (previousIndex === committed) return previousTerm === ownTerm ? 0 : committed;
+  if (previousTerm > ownTerm) return previousIndex;
+  const contradicting = entries.find(({ index, term }) =>
+    index === committed ? term !== ownTerm : index < committed && term > ownTerm,
+  );
+  return contradicting?.index ?? 0;
 }
 
 /**
@@ -84,6 +108,8 @@ export function acceptHeartbeat(core: Core, message: Heartbeat): StepResult {
  */
 export function acceptSnapshot(core: Core, message: InstallSnapshot): StepResult {
   const { index, term } = message.snapshot;
+  // The snapshot would replace entries of which this replica may have the last copy.
+  if (core.divergedIndex > 0) return core.refuse(message.kind, message.from, "diverged");
   if (restore(core, message)) {
     if (message.snapshot.pieceAfter === undefined)
       core.emit({ kind: "snapshotRestored", index, term });

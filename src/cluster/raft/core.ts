@@ -39,6 +39,8 @@ export class Core {
   membership: SortedConfiguration;
   configurationIndex: number;
   damage: Damage | undefined;
+  /** Above 0: the index of a committed entry that a leader's log contradicts (`accept.ts`). */
+  divergedIndex = 0;
   /**
    * Ticks since the last message from the leader, the start of the campaign, or the last quorum
    * check. Negative after a slow write of the vote (`timing.ts`).
@@ -111,6 +113,7 @@ export class Core {
       this.membership.isVoter(this.id) &&
       this.log.unstable.snapshot === undefined &&
       this.damage === undefined &&
+      this.divergedIndex === 0 &&
       !this.storageStalled
     );
   }

@@ -16,6 +16,8 @@ export type RefusalReason =
   | "brokenChain"
   /** The commit index is beyond the local log: acknowledged entries were lost. */
   | "commitBeyondLog"
+  /** The leader's log contradicts an entry that this replica has committed. */
+  | "diverged"
   /** A configuration without voters, or with one replica in two roles. */
   | "badConfiguration"
   | "noLeader"

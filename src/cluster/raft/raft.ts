@@ -85,6 +85,11 @@ export class Raft {
     return this.#core.configurationIndex;
   }
 
+  /** Above 0: the index of a committed entry that a leader's log contradicts. The replica then accepts no entries. */
+  get divergedIndex(): number {
+    return this.#core.divergedIndex;
+  }
+
   get damaged(): boolean {
     return this.#core.damage !== undefined;
   }

@@ -53,6 +53,8 @@ export interface ReplicaStatus {
    * not count.
    */
   readonly damaged: boolean;
+  /** Only if a leader's log contradicts the entry that this replica has committed at this index. */
+  readonly divergedIndex?: number;
 }
 
 /** Timers of a replica, in ticks. */

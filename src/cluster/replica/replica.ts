@@ -228,7 +228,9 @@ export class Replica implements AsyncDisposable {
 
   get status(): ReplicaStatus {
     const { role, term, leader, commitIndex, lastIndex, configuration, damaged } = this.#consensus;
-    return { role, term, leader, commitIndex, lastIndex, configuration, damaged };
+    const status = { role, term, leader, commitIndex, lastIndex, configuration, damaged };
+    const { divergedIndex } = this.#consensus;
+    return divergedIndex === 0 ? status : Object.assign(status, { divergedIndex });
   }
 
   /** Whether this replica leads and can decide appends and membership changes. */

@@ -176,9 +176,28 @@ describe("invalid messages are refused, reported, and change nothing", () => {
     const entries = [{ ...entry, index: 2, term: 2 }];
     cluster.raft(1).step({ ...append, previousIndex: 1, previousTerm: 1, entries, commit: 2 });
     assert.deepEqual(cluster.log(1), ["1:", "1:a"]);
-    const lower = cluster.raft(1).step({ ...append, entries: [{ ...entry, term: 2 }] });
-    assert.equal(lower.kind, "accepted", "the response carries the commit index");
+    assert.equal(cluster.raft(1).divergedIndex, 2);
   });
+
+  const CONTRADICTIONS = {
+    "an earlier entry with a higher term": [{ entries: [{ ...entry, term: 2 }] }, 1],
+    "a higher term before the entries": [{ previousIndex: 1, previousTerm: 2 }, 1],
+    "another term of the last committed entry": [{ previousIndex: 2, previousTerm: 2 }, 2],
+    "a repeated append": [{ entries: [entry] }, 0],
+    "a probe beyond the committed entries": [{ previousIndex: 3, previousTerm: 2 }, 0],
+  } as const;
+  for (const [what, [fields, index]] of Object.entries(CONTRADICTIONS)) {
+    test(`${what} ${index > 0 ? "shows" : "does not show"} that the logs have diverged`, () => {
+      const cluster = new RaftCluster([1, 2, 3]);
+      cluster.elect(2);
+      cluster.propose(2, "a");
+      const raft = cluster.raft(1);
+      const { kind } = raft.step({ ...append, ...fields });
+      assert.deepEqual([kind, raft.divergedIndex], [index > 0 ? "refused" : "accepted", index]);
+      const installed = raft.step({ kind: "installSnapshot", ...head, snapshot });
+      assert.deepEqual([installed.kind, raft.lastIndex], [kind, index > 0 ? 2 : 5]);
+    });
+  }
 
   test("messages for leaders are refused by followers, and messages from leaders by the leader", () => {
     const cluster = new RaftCluster([1, 2, 3]);

@@ -180,6 +180,9 @@ export class Consensus {
   get configuration(): Configuration {
     return this.#core.configuration;
   }
+  get divergedIndex(): number {
+    return this.#core.divergedIndex;
+  }
   get damaged(): boolean {
     return this.#core.damaged;
   }

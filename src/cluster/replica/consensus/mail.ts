@@ -155,8 +155,12 @@ export class Mail {
   }
 
   #step(message: Message): void {
-    const result = this.#deps.core().step(message);
+    const core = this.#deps.core();
+    const hadDiverged = core.divergedIndex > 0;
+    const result = core.step(message);
     if (result.kind !== "refused") return;
+    if (result.reason === "diverged" && !hadDiverged)
+      this.#deps.observer.log("error", "replica.diverged", { index: core.divergedIndex });
     this.#refused(result.reason);
     if (result.reason === "commitBeyondLog") this.#deps.onStateLost();
   }
