@@ -22,7 +22,9 @@ export const leaderlessWaitMsMax = 10_000;
 export const leaderlessReadsAfterMs = 3_000;
 /** A follower that needs this long to get what the leader has committed is not ready, and refuses reads. */
 export const readLagMsMax = 1_000;
-/** The interval at which a follower measures that. The three times above are multiples of it. */
+/** After this time of refusing clients, Kafka's clients see a server as down, and its replicas as out of sync. */
+export const outOfServiceAfterMs = 5_000;
+/** The interval at which a follower measures that. The four times above are multiples of it. */
 export const readinessTickMs = 250;
 /** The timeout of one attempt to transfer the leadership, unless the election timeout is longer. */
 export const transferTimeoutMs = 750;
@@ -93,6 +95,15 @@ export const archiveAdmissionMsMax = 5_000;
 /** How long the status of a follower waits for that of the leader, and how old that may be. */
 export const leaderStatusWaitMs = 200;
 export const leaderStatusAgeMsMax = 3_000;
+/** How long a request waits for the reports of the other servers. The leader's wait must fit into that of a follower. */
+export const peerReportWaitMs = 100;
+/** A server that makes no report in this time counts as out of service. */
+export const peerReportTimeoutMs = 5_000;
+/** Requests of Kafka's clients use a good report for this long. */
+export const peerReportAgeMsMax = 1_000;
+/** The status warns if less than this fraction of the file descriptors, or fewer than this many inodes, are free. */
+export const descriptorsLowFraction = 0.1;
+export const inodesLow = 1_000;
 /** The part of the time in which requests for the status may update the gauges of groups. */
 export const statusGroupsTimeRatio = 0.01;
 /** How long a request waits for that update. Below `leaderStatusWaitMs`, because followers wait for it too. */

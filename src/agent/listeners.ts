@@ -6,6 +6,7 @@ import { GrpcServer } from "#protocols/grpc";
 import { CONSOLE_PATH, HttpGateway } from "#protocols/http";
 import type { HttpGatewayOptions } from "#protocols/http";
 import { KafkaServer, sniffKafka } from "#protocols/kafka";
+import type { Availability } from "#protocols/kafka";
 import type {
   BackupControl,
   ClusterControl,
@@ -64,8 +65,7 @@ interface ListenersOptions extends Required<
   readonly gate: Gate | undefined;
   /** A `host:port` that another server has announced. */
   readonly clientAddressOf: (name: string, kind: ClientAddress) => string | undefined;
-  /** Whether this server is connected to another one. */
-  readonly reaches: (name: string) => boolean;
+  readonly availability: Availability;
   readonly kafkaListener?: KafkaListener | undefined;
   readonly registryListener?: KafkaListener | undefined;
   /** Coordinates while there is a port for the members of consumer groups. */
@@ -180,7 +180,7 @@ export class Listeners {
       name,
       addressOf: brokers("kafkaAddress"),
       external: this.#external("kafkaExternalPort", brokers("kafkaExternalAddress")),
-      isDown: (each) => each !== name && !options.reaches(each),
+      availability: options.availability,
       control,
       createsTopics: config.kafkaCreateTopics,
       newTopics: { partitions: config.kafkaTopicPartitions, settings: kafkaTopicSettings(config) },

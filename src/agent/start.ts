@@ -43,11 +43,14 @@ import { transactionMethods } from "./methods/transaction-methods.ts";
 import { AppendSpans, hearingSyncs, startObservation } from "./observation.ts";
 import type { Observation } from "./observation.ts";
 import { ReleasedReplica } from "./released/replica.ts";
-import { clusterStatusOf } from "./report/cluster-status.ts";
+import * as limits from "./limits.ts";
+import { clusterStatusOf, membersWithout } from "./report/cluster-status.ts";
 import { logGauges } from "./report/gauges.ts";
+import { PeerReports } from "./report/peer-reports.ts";
 import { Readings } from "./report/readings.ts";
 import { ServerReport } from "./report/server-report.ts";
 import { SpeedWatch } from "./report/speed.ts";
+import { systemResourcesOf } from "./report/system-resources.ts";
 import { tieringCollector } from "./report/tiering.ts";
 import { Security } from "./security.ts";
 import { ServerState } from "./server-state.ts";
@@ -82,9 +85,9 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   const services = startServices(startup, storage, cluster);
   const groups = startBothKindsOfGroups(startup, cluster, services);
   startEraser(startup, storage, cluster, services, groups);
-  const report = startReport(startup, storage, cluster, services, groups);
+  const reports = startReport(startup, storage, cluster, services, groups);
   services.methods.assertComplete();
-  const listeners = createListeners(startup, storage, cluster, services, groups, report);
+  const listeners = createListeners(startup, storage, cluster, services, groups, reports);
   collectGauges(startup, storage, cluster, services, listeners);
   const addresses = await openPorts(startup, cluster, listeners);
   const gossip = await joinOthers(startup, storage, cluster, listeners, addresses);
@@ -364,20 +367,34 @@ function startEraser(
   methods.register(erasureMethods(eraser, observer));
 }
 
-/** The status and the warnings of this server. */
+interface Reports {
+  readonly report: ServerReport;
+  readonly peers: PeerReports;
+}
+
+/** The status and the warnings of this server, and those of the others. */
 function startReport(
   { config, options, stops, telemetry, state }: Startup,
   { data, archiving }: Storage,
   cluster: Cluster,
   { methods }: Services,
   groups: AgentGroups,
-): ServerReport {
+): Reports {
   const { clusterName } = data.directory.meta;
   const { replica, links } = cluster;
   const readings = new Readings(telemetry.read, systemClock);
   const { observer } = telemetry;
   const speed = new SpeedWatch({ replica, calls: links.calls, readings, observer });
   stops.started(() => speed.close());
+  const peers: PeerReports = new PeerReports({
+    replica,
+    calls: links.calls,
+    isConnected: (replicaId) => links.links.isOpen(replicaId),
+    own: async () => ({
+      isOutOfService: cluster.readiness.isOutOfService,
+      status: replica.decides ? undefined : await report.localStatus(),
+    }),
+  });
   const report = new ServerReport({
     config,
     version: options.version ?? "",
@@ -388,11 +405,14 @@ function startReport(
     clusterStatus: () => clusterStatusOf(cluster, clusterName, archiving?.status),
     readings,
     speed,
+    peers,
+    system: () => systemResourcesOf(data.directory.path),
+    withoutListener: (flag) => membersWithout(cluster, flag),
     reached: () => telemetry.limitLog.recent(),
     updateGroups: groups.updateMetrics,
   });
   methods.register({ GetStatus: () => report.ownStatus() });
-  return report;
+  return { report, peers };
 }
 
 /** The servers of all protocols. No request reaches them before `openPorts`. */
@@ -402,7 +422,7 @@ function createListeners(
   cluster: Cluster,
   { topics, gate, registry, tails, methods }: Services,
   { groups, work }: AgentGroups,
-  report: ServerReport,
+  { report, peers }: Reports,
 ): Listeners {
   const { observer, observesCalls, metrics } = telemetry;
   const listeners = new Listeners(config, {
@@ -416,7 +436,12 @@ function createListeners(
     gate,
     peers: cluster.links.protocol,
     clientAddressOf: cluster.servers.clientAddressOf,
-    reaches: (server) => cluster.links.reaches(server),
+    availability: {
+      isConnected: (server) => cluster.links.reaches(server),
+      isAvailable: (server) => peers.isAvailable(server),
+      refresh: () => peers.refresh(limits.peerReportAgeMsMax),
+      isCutOff: () => cluster.readiness.isCutOff,
+    },
     kafkaListener: options.kafkaListener,
     registryListener: options.registryListener,
     registry,

@@ -1,7 +1,7 @@
 /** Kafka's clients in a cluster, where the leader coordinates all groups. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LIST_GROUPS, METADATA } from "../../src/protocols/kafka/messages/index.ts";
+import { API_VERSIONS, LIST_GROUPS, METADATA } from "../../src/protocols/kafka/messages/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { commitOffsets } from "../support/consumer-groups.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
@@ -30,9 +30,11 @@ test("Metadata leaves out a server that is down, unless there is no leader", asy
   const [second, third] = servers.agents.filter((agent) => agent !== leader);
   assert.ok(second !== undefined && third !== undefined);
   const all = [leader, second, third].map(({ kafkaAddress = "" }) => kafkaAddress);
-  const untilListed = (expected: readonly string[], version = 13): Promise<void> =>
+  const untilListed = (expected: readonly string[], version = 13, software = ""): Promise<void> =>
     until(async () => {
       using client = await KafkaClient.open(third.kafkaAddress ?? "");
+      const named = { clientSoftwareName: software, clientSoftwareVersion: "1" };
+      if (software !== "") await client.ask(API_VERSIONS, 3, named).catch(() => undefined);
       // A new leader closes its connections.
       const answer = await client.ask(METADATA, version, { topics: [] }).catch(() => undefined);
       const listed = answer?.brokers.map(({ host, port }) => `${host}:${port}`);
@@ -41,7 +43,17 @@ test("Metadata leaves out a server that is down, unless there is no leader", asy
   await untilListed(all);
   await leader.close();
   await untilListed(all.slice(1));
+  await untilListed(all.slice(1), 6);
+  await untilListed(all.slice(1), 12, "apache-kafka-java");
+  // This client crashes if its former coordinator is not listed. It names itself only on its first connection.
+  await untilListed(all, 12, "platformatic-kafka");
   await untilListed(all, 12);
   await second.close();
   await untilListed(all);
+
+  // The other servers might have a leader, and clients try them only if this one closes the connection.
+  await until(async () => {
+    using client = await KafkaClient.open(third.kafkaAddress ?? "");
+    return (await client.ask(METADATA, 6, { topics: [] }).catch(() => undefined)) === undefined;
+  }, "a server without a leader keeps its clients");
 });

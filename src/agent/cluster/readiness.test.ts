@@ -23,6 +23,7 @@ function watched(configuration = membersWith([OWN, OTHER, THIRD])) {
     isEstablished: false,
     isIncomplete: false,
     lacksTopics: false,
+    divergedIndex: 0,
   };
   let changed = (): void => undefined;
   let barrier: { confirm(): void; resolve(): void; reject(error: Error): void } | undefined;
@@ -88,6 +89,36 @@ test("a server without a cluster refuses reads for as long as it has none", () =
   assert.deepEqual(server.state(), ["the server has not joined a cluster yet", "refuses"]);
   const { code, notAppended } = server.readiness.readRefusal ?? {};
   assert.deepEqual({ code, notAppended }, { code: "UNAVAILABLE", notAppended: true });
+});
+
+test("a follower that hears its leader, but gets no barrier confirmed, is behind", async () => {
+  const server = await follower();
+  server.pass(limits.readinessTickMs);
+  await server.timeOut();
+  server.pass(limits.readinessTickMs);
+  assert.deepEqual([server.state(), server.readiness.isOutOfService], [BEHIND, false]);
+  server.pass(limits.outOfServiceAfterMs);
+  assert.equal(server.readiness.isOutOfService, true);
+  await server.apply();
+  assert.deepEqual([server.state(), server.readiness.isOutOfService], [READY, false]);
+});
+
+test("a barrier that times out during an election does not make a follower refuse reads", async () => {
+  const server = await follower();
+  server.pass(limits.readinessTickMs);
+  server.set({ leader: 0 });
+  await server.timeOut();
+  server.pass(limits.readinessTickMs);
+  assert.deepEqual([server.state()[1], server.readiness.isCutOff], ["answers", false]);
+  server.pass(limits.leaderlessReadsAfterMs);
+  assert.deepEqual([server.state()[1], server.readiness.isCutOff], ["answers", true]);
+});
+
+test("a diverged server refuses reads, even without a leader", async () => {
+  const server = await follower();
+  server.set({ divergedIndex: 7, leader: 0 });
+  server.pass(limits.leaderlessWaitMsMax);
+  assert.match(server.state().join(), /differ from those of the leader.*,refuses$/);
 });
 
 test("a server that is alone answers at once", () => {

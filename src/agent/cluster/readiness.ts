@@ -11,6 +11,9 @@ const INCOMPLETE =
 const REPAIRING =
   "the server is repairing damaged entries, without which its topics are incomplete";
 
+const DIVERGED =
+  "the server has committed entries that differ from those of the leader, so it serves nothing";
+
 type WatchedReplica = Pick<
   Replica,
   "replicaId" | "status" | "isLeading" | "peerEntries" | "repair" | "onChange" | "readBarrier"
@@ -25,6 +28,8 @@ type WatchedReplica = Pick<
  * A server that is not ready still answers reads during an election, and a voter does so without a majority. It refuses
  * them if it has no cluster, has not caught up since its start, or is behind its leader. It always refuses them while
  * its topics lack damaged entries: an old state of the log is of use without a majority, but one that never existed is not.
+ *
+ * A follower that hears its leader, but gets no barrier confirmed, counts as behind: its own messages may be blocked.
  *
  * Times are counted in ticks, so a pause of the process counts as one tick and does not look like a lag.
  */
@@ -42,6 +47,8 @@ export class ClusterReadiness {
   #isBehind = true;
   #barrier: { readonly leader: number; isConfirmed: boolean; lagMs: number } | undefined;
   #leaderlessMs = 0;
+  /** For how long it has refused reads or been cut off. Infinite until it first serves. */
+  #unservedMs = Infinity;
   #cancelTick: (() => void) | undefined;
 
   /** `onChange` gets the reason why the server is not ready, or undefined; at once and after each change. */
@@ -66,6 +73,16 @@ export class ClusterReadiness {
     });
   }
 
+  /** Whether it has known no leader for longer than an election takes. The other servers may have one. */
+  get isCutOff(): boolean {
+    return this.#leaderlessMs >= limits.leaderlessReadsAfterMs;
+  }
+
+  /** Whether it has been of no use to clients since its start, or for more than a moment. */
+  get isOutOfService(): boolean {
+    return this.#unservedMs >= limits.outOfServiceAfterMs;
+  }
+
   /** Calls back when the reads that wait for new records should end, so that their clients continue with another server. */
   onDismissal(listener: (error: ProglogError) => void): void {
     this.#dismissalListeners.push(listener);
@@ -84,7 +101,7 @@ export class ClusterReadiness {
   /** Returns the reason why the server is not ready. */
   #update(): string | undefined {
     if (this.#ended.signal.aborted) return undefined;
-    const { configuration, leader } = this.#replica.status;
+    const { configuration, leader, divergedIndex = 0 } = this.#replica.status;
     const isOwn = ({ replicaId }: { replicaId: number }): boolean =>
       replicaId === this.#replica.replicaId;
     const members = membersOf(configuration);
@@ -99,16 +116,18 @@ export class ClusterReadiness {
     const { lacksTopics } = this.#replica.repair;
     let reason: string | undefined;
     if (!isMember) reason = NOT_JOINED;
+    else if (divergedIndex > 0) reason = DIVERGED;
     else if (lacksTopics) reason = REPAIRING;
     else if (!isAlone && leader === 0) reason = NO_LEADER;
     else if (!this.#isCaughtUp) reason = CATCHING_UP;
     else if (this.#replica.peerEntries.isIncomplete) reason = INCOMPLETE;
     // Without a majority, an operator needs the records that the remaining voters have.
-    const isLastResort =
-      this.#leaderlessMs >= limits.leaderlessReadsAfterMs && !configuration.learners.some(isOwn);
+    const isLastResort = this.isCutOff && !configuration.learners.some(isOwn);
     const refuses = !isMember || (this.#isBehind && !isLastResort);
     // A leader has all committed entries, but knows which they are only when one of its own is committed.
-    this.#refusal = lacksTopics || (refuses && !isLeading) ? reason : undefined;
+    const isUnusable = lacksTopics || divergedIndex > 0;
+    this.#refusal = isUnusable || (refuses && !isLeading) ? reason : undefined;
+    if (this.#refusal === undefined && !this.isCutOff) this.#unservedMs = 0;
     this.#onChange(reason);
     return reason;
   }
@@ -118,6 +137,7 @@ export class ClusterReadiness {
     const { leader } = this.#replica.status;
     const isLeader = leader === this.#replica.replicaId;
     if (leader === 0) this.#leaderlessMs += limits.readinessTickMs;
+    this.#unservedMs += limits.readinessTickMs;
     const barrier = this.#barrier;
     if (barrier?.isConfirmed === true) barrier.lagMs += limits.readinessTickMs;
     if (!isLeader && barrier !== undefined && barrier.lagMs >= limits.readLagMsMax) {
@@ -151,6 +171,9 @@ export class ClusterReadiness {
       await this.#replica.readBarrier(this.#ended.signal, () => (barrier.isConfirmed = true));
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
+      const isSameLeader = this.#barrier === barrier && this.#replica.status.leader === leader;
+      if (isSameLeader && leader !== this.#replica.replicaId)
+        [this.#isCaughtUp, this.#isBehind] = [false, true];
       return;
     } finally {
       if (this.#barrier === barrier) this.#barrier = undefined;

@@ -2,7 +2,9 @@
 import { membersOf } from "#base";
 import type { ArchiveStatus, ClusterMember, ClusterStatus, ConfigurationMember } from "#base";
 import type { Cluster } from "../cluster/cluster.ts";
+import type { ClientAddress } from "../cluster/gossip-tags.ts";
 import { tieringOf } from "./tiering.ts";
+import type { ListenerFlag } from "./warnings.ts";
 
 type ClusterParts = Pick<Cluster, "replica" | "servers" | "links">;
 
@@ -45,6 +47,20 @@ export function clusterStatusOf(
     ...(archive !== undefined && { archive }),
     members: isNew ? [] : members.map((member) => clusterMemberOf(cluster, member)),
   };
+}
+
+const ANNOUNCED: Readonly<Record<ListenerFlag, ClientAddress>> = {
+  "kafka-port": "kafkaAddress",
+  "kafka-external-port": "kafkaExternalAddress",
+  "external-port": "externalAddress",
+};
+
+/** The members that lack a listener which others have. Those that gossip does not know count for neither side. */
+export function membersWithout({ replica, servers }: ClusterParts, flag: ListenerFlag): string[] {
+  const known = membersOf(replica.status.configuration).filter((each) => servers.describe(each));
+  const names = [...new Set(known.map(({ name }) => name))];
+  const missing = names.filter((name) => !servers.clientAddressOf(name, ANNOUNCED[flag]));
+  return missing.length === names.length ? [] : missing;
 }
 
 export function clusterMemberOf(

@@ -1,4 +1,4 @@
-import { ProglogError, systemClock } from "#base";
+import { ProglogError, systemClock, withFields } from "#base";
 import type { Clock, ClusterStatus, MemberStatus, ServerStatus, StatusWarning } from "#base";
 import type { Replica } from "#cluster/replica";
 import type { ClusterControl } from "#server/service";
@@ -8,9 +8,12 @@ import * as limits from "../limits.ts";
 import type { ServerState } from "../server-state.ts";
 import { LeaderStatus } from "./leader-status.ts";
 import type { ReachedLimit } from "./limit-log.ts";
+import type { PeerReports } from "./peer-reports.ts";
 import type { Readings } from "./readings.ts";
 import type { SpeedWatch } from "./speed.ts";
-import { differencesOf, furtherOf, warningsOf } from "./warnings.ts";
+import type { SystemResources } from "./system-resources.ts";
+import { differencesOf, forwardedFrom, furtherOf, warningsOf } from "./warnings.ts";
+import type { ServerFacts } from "./warnings.ts";
 
 export interface ServerReportDeps {
   readonly config: AgentConfig;
@@ -24,6 +27,9 @@ export interface ServerReportDeps {
   readonly clusterStatus: () => ClusterStatus;
   readonly readings: Readings;
   readonly speed: Pick<SpeedWatch, "ofFollowers">;
+  readonly peers?: Pick<PeerReports, "refresh" | "statuses"> | undefined;
+  readonly system?: (() => Promise<SystemResources>) | undefined;
+  readonly withoutListener?: ServerFacts["withoutListener"];
   readonly reached: () => readonly ReachedLimit[];
   /** Updates the gauges of consumer groups. */
   readonly updateGroups: () => Promise<void>;
@@ -51,8 +57,19 @@ export class ServerReport {
     this.#recordsAtStart = this.#committedRecords;
   }
 
-  /** The answer to `GetStatus` as this server knows it. */
+  /** The answer to `GetStatus` as this server knows it. Followers get the warnings of the others from their leader. */
   async ownStatus(): Promise<ClusterStatus> {
+    const { replica, peers } = this.#deps;
+    const asksPeers = replica.decides || replica.leader === undefined;
+    if (asksPeers) await peers?.refresh();
+    const status = await this.localStatus();
+    const forwarded = asksPeers ? forwardedFrom(peers?.statuses ?? [], status) : [];
+    if (forwarded.length === 0) return status;
+    return withFields(status, { warnings: [...(status.warnings ?? []), ...forwarded] });
+  }
+
+  /** The same without asking other servers. */
+  async localStatus(): Promise<ClusterStatus> {
     const status = this.#deps.clusterStatus();
     const warnings = await this.warnings(status);
     return warnings.length === 0 ? status : { ...status, warnings };
@@ -66,11 +83,15 @@ export class ServerReport {
     replica.appends.reportTables();
     replica.compaction.collect();
     if (own.leader === own.answeredBy) await this.#refreshGroups();
+    const system = await this.#deps.system?.();
     const { readiness } = state;
     const nowMs = this.#clock.now();
     return warningsOf(own, {
       config,
       readiness,
+      divergedIndex: replica.status.divergedIndex,
+      system,
+      withoutListener: this.#deps.withoutListener,
       ofLeader: this.#leader.of(own),
       space: log.space,
       damage: log.repairs,
@@ -94,7 +115,8 @@ export class ServerReport {
     const ofLeader = isLeader ? own : this.#leader.of(own);
     const warnings = [...(own.warnings ?? [])];
     if (!isLeader && ofLeader !== undefined) {
-      warnings.push(...furtherOf(own, ofLeader), ...differencesOf(own, ofLeader));
+      warnings.push(...differencesOf(own, ofLeader));
+      warnings.push(...furtherOf(withFields(own, { warnings }), ofLeader));
     }
     const tiering = own.storage?.tiering;
     return {

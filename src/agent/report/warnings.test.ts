@@ -14,7 +14,7 @@ import { ServerReport } from "./server-report.ts";
 import type { ServerReportDeps } from "./server-report.ts";
 import { SpeedWatch } from "./speed.ts";
 import type { SpeedWatchDeps } from "./speed.ts";
-import { differencesOf, furtherOf, warningsOf } from "./warnings.ts";
+import { differencesOf, forwardedFrom, furtherOf, warningsOf } from "./warnings.ts";
 import type { ServerFacts } from "./warnings.ts";
 
 const GiB = 2 ** 30;
@@ -72,6 +72,40 @@ function server() {
       .join("\n");
   return { observer, read, clock, facts, said, events };
 }
+
+test("scarce inodes and file descriptors are named", () => {
+  const { said } = server();
+  const supply = (free: number, total = 100_000) => ({ free, total });
+  assert.equal(said({}, { system: { inodes: supply(5_000), descriptors: supply(20_000) } }), "");
+  assert.equal(said({}, { system: { inodes: supply(500, 1_000) } }), "");
+  assert.match(
+    said({}, { system: { inodes: supply(0) } }),
+    /^critical inodes-low: .* a has 0 free/,
+  );
+  assert.match(
+    said({}, { system: { descriptors: supply(50, 1_024) } }),
+    /^warning descriptors-low: a has 50 of its 1,024/,
+  );
+});
+
+test("the warnings of members are forwarded once", () => {
+  const warned = (
+    answeredBy: string,
+    ...all: [code: string, message: string][]
+  ): ClusterStatus => ({
+    ...HEALTHY,
+    answeredBy,
+    warnings: all.map(([code, message]) => ({ code, message, severity: "warning", advice: "" })),
+  });
+  const leader = warned("a", ["member-fsync-slow", "of b."], ["elections-frequent", "a has"]);
+  const others = ["b", "c"].map((name) =>
+    warned(name, ["fsync-slow", `of ${name}.`], ["elections-frequent", `${name} has`]),
+  );
+  assert.deepEqual(
+    forwardedFrom(others, leader).map(({ code, message }) => [code, message]),
+    [["member-fsync-slow", "of c."]],
+  );
+});
 
 describe("a limit that is reached", () => {
   test("is counted each time, and logged once a minute for each subject", () => {
@@ -503,6 +537,7 @@ describe("the report of a server", () => {
     const replica = {
       leader: { name: "a" },
       consensus: { term: 1 },
+      status: {},
       decides: own.answeredBy === "a",
       partitions: { default: { highWatermark: 7 } },
       topicTable: { appliedRecords: 5 },

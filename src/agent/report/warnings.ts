@@ -3,7 +3,7 @@
  * as far as one server can see them without a history. Messages name their server, because followers
  * pass on those of the leader.
  */
-import { CONSUMERS_TOPIC, LAST_COPY_ADVICE, remedyFor } from "#base";
+import { CONSUMERS_TOPIC, LAST_COPY_ADVICE, remedyFor, withFields } from "#base";
 import type { ClusterStatus, SharedTable, StatusWarning } from "#base";
 import type { Log, ReclaimOutlook } from "#storage/log";
 import type { AgentConfig } from "../config/settings.ts";
@@ -14,6 +14,7 @@ import type { ReachedLimit } from "./limit-log.ts";
 import type { Readings } from "./readings.ts";
 import { isOften, slownessOf, speedOf } from "./speed.ts";
 import type { Slowness, Speed } from "./speed.ts";
+import type { SystemResources } from "./system-resources.ts";
 import { evictionAdvice, isAboveLimit, isTiered, roomAdvice } from "./tiering-advice.ts";
 import type { Views } from "./tiering-advice.ts";
 
@@ -24,6 +25,11 @@ export interface ServerFacts {
     "fsync" | "featureLevelMax" | "archiveInterval" | "httpAllowOrigin" | "serverTlsCaFile"
   >;
   readonly readiness: Readiness;
+  /** See `ReplicaStatus.divergedIndex`. */
+  readonly divergedIndex?: number | undefined;
+  readonly system?: SystemResources | undefined;
+  /** The members that lack a listener which others have. */
+  readonly withoutListener?: ((flag: ListenerFlag) => readonly string[]) | undefined;
   /** On a follower: a recent answer of the leader to `GetStatus`, if there is one. */
   readonly ofLeader?: ClusterStatus | undefined;
   readonly space: { readonly freeBytes: number; readonly reserveBytes: number };
@@ -40,11 +46,18 @@ export interface ServerFacts {
   readonly nowMs: number;
 }
 
+/** The listeners that clients need on every server, because any server can lead. */
+const LISTENER_FLAGS = ["kafka-port", "kafka-external-port", "external-port"] as const;
+export type ListenerFlag = (typeof LISTENER_FLAGS)[number];
+
 type Warnings = Generator<StatusWarning, void>;
 
 const DAY_MS = 86_400_000;
 const KEEP_DISKS =
   "Until then, empty or replace no server's disk, because it may have the last copy.";
+
+/** All servers notice these, so one warning is enough. */
+const OF_THE_CLUSTER: ReadonlySet<string> = new Set(["no-leader", "elections-frequent"]);
 
 /** The files that a server loads again, by the beginning of their metrics and log events. */
 const RELOADED: Readonly<Record<string, string>> = {
@@ -61,6 +74,7 @@ export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWar
   return [
     ...ofMembers(status, facts),
     ...ofDisk(status, facts, views),
+    ...ofSystem(name, facts),
     ...ofLevel(status, facts),
     ...ofTiering(status, views),
     ...ofProgress(status, facts),
@@ -68,16 +82,40 @@ export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWar
     ...ofLimits(name, facts),
     ...ofFiles(name, facts),
     ...ofOrigins(name, facts),
-    ...(leads ? [...ofArchive(status, facts, views), ...ofClients(facts, views)] : []),
+    ...(leads
+      ? [...ofListeners(facts), ...ofArchive(status, facts, views), ...ofClients(facts, views)]
+      : []),
   ];
 }
 
 /** The warnings of the leader, without those that repeat what this follower has reported to it. */
 export function furtherOf(own: ClusterStatus, leader: ClusterStatus): StatusWarning[] {
-  const reported = new Set(own.warnings?.map(({ code }) => `member-${code}`));
   return (leader.warnings ?? []).filter(
-    ({ code, message }) => !(reported.has(code) && message.split(" ").includes(own.answeredBy)),
+    (each) => own.warnings?.some(({ code }) => isAbout(each, own, code)) !== true,
   );
+}
+
+/** Whether a warning of the leader stands for one of a member. */
+function isAbout(forwarded: StatusWarning, member: ClusterStatus, code: string): boolean {
+  const words = forwarded.message.split(/[.,:]?(?: |$)/);
+  return forwarded.code === `member-${code}` && words.includes(member.answeredBy);
+}
+
+/** The warnings of other servers, with `member-` before their codes, without those that `own` has already. */
+export function forwardedFrom(
+  others: readonly ClusterStatus[],
+  own: ClusterStatus,
+): StatusWarning[] {
+  const known = new Set(own.warnings?.map(({ code }) => code));
+  return others.flatMap((other) => {
+    const differences = own.leader === own.answeredBy ? [...differencesOf(other, own)] : [];
+    // A slow follower also sends its figures by itself, because it may not respond in time.
+    const isSent = (code: string): boolean =>
+      own.warnings?.some((each) => isAbout(each, other, code)) === true;
+    return [...(other.warnings ?? []), ...differences]
+      .filter(({ code }) => !(OF_THE_CLUSTER.has(code) && known.has(code)) && !isSent(code))
+      .map((each) => withFields(each, { code: `member-${each.code}` }));
+  });
 }
 
 /** Settings of a follower that differ from those of the leader, and should not. */
@@ -102,9 +140,15 @@ export function* differencesOf(own: ClusterStatus, leader: ClusterStatus): Warni
   }
 }
 
-function* ofMembers(status: ClusterStatus, { readiness }: ServerFacts): Warnings {
+function* ofMembers(status: ClusterStatus, { readiness, divergedIndex }: ServerFacts): Warnings {
   const { answeredBy, leader, members, commitIndex } = status;
-  if (leader === "" && members.length > 0) {
+  if (divergedIndex !== undefined) {
+    yield critical(
+      "diverged",
+      `${answeredBy} has committed another entry ${divergedIndex} than the leader, so it serves nothing. A disk was probably reverted to a snapshot, and acknowledged records may exist only on ${answeredBy} now.`,
+      `Stop ${answeredBy}, and save its records with proglog log export --all-topics on its data directory. Then replace it.`,
+    );
+  } else if (leader === "" && members.length > 0) {
     yield critical(
       "no-leader",
       `${answeredBy} knows no leader, so it cannot append records.`,
@@ -199,6 +243,37 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
       "fsync-relaxed",
       `${name} acknowledges records before they are on its disk, so a power failure can lose them.`,
       "Remove --fsync relaxed, unless this is a test.",
+    );
+  }
+}
+
+function* ofSystem(name: string, { system = {} }: ServerFacts): Warnings {
+  const { inodes, descriptors } = system;
+  // A small file system has few inodes from the start.
+  if (inodes !== undefined && inodes.free < Math.min(limits.inodesLow, inodes.total / 10)) {
+    yield (inodes.free === 0 ? critical : warning)(
+      "inodes-low",
+      `The file system of ${name} has ${counted(inodes.free, "free inode")}. Without any, it cannot create segments, even if it has free space.`,
+      "Delete other files there, or raise --segment-bytes. df -i shows the inodes.",
+    );
+  }
+  if (descriptors && descriptors.free < limits.descriptorsLowFraction * descriptors.total) {
+    yield (descriptors.free === 0 ? critical : warning)(
+      "descriptors-low",
+      `${name} has ${descriptors.free} of its ${counted(descriptors.total, "file descriptor")} left. Without any, it cannot accept connections or open segments.`,
+      "Raise its limit of open files (ulimit -n, LimitNOFILE), or let clients reuse their connections.",
+    );
+  }
+}
+
+function* ofListeners({ withoutListener }: ServerFacts): Warnings {
+  for (const flag of LISTENER_FLAGS) {
+    const missing = withoutListener?.(flag) ?? [];
+    if (missing.length === 0) continue;
+    yield warning(
+      "listeners-differ",
+      `Only some servers have --${flag}. Its clients cannot work while a server without it leads: ${missing.join(", ")}.`,
+      "Give all servers the same listeners.",
     );
   }
 }

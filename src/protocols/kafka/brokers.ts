@@ -12,12 +12,33 @@ export interface Broker extends HostPort {
   readonly nodeId: number;
 }
 
+/** What a server knows about the state of the others. */
+export interface Availability {
+  /** Whether this server has a connection to another one. */
+  readonly isConnected: (name: string) => boolean;
+  /** Whether another server is connected and serves clients. One that is catching up does not. */
+  readonly isAvailable: (name: string) => boolean;
+  /** Brings `isAvailable` up to date, and waits only briefly. */
+  readonly refresh: () => Promise<void>;
+  /** Whether this server has known no leader for longer than an election takes. */
+  readonly isCutOff: () => boolean;
+}
+
 /**
+ * The one view of the cluster that all responses use. Each id occurs once.
+ *
  * The servers with an address for the client's port, and the leader, which leads all partitions. As in Kafka, the
  * others are left out: in the client's network, an address of another network may lead to another cluster.
  */
 export interface Brokers {
-  readonly list: readonly Broker[];
+  readonly all: readonly Broker[];
+  /**
+   * Without those that are unavailable, as in Kafka: admin clients ask each listed broker for its groups, and franz-go
+   * keeps its coordinator for as long as that is listed. A server without a leader may be cut off itself, so it lists all.
+   */
+  readonly live: readonly Broker[];
+  /** The ids of the servers that are down or out of service. Their replicas are not in sync. */
+  readonly unavailable: ReadonlySet<number>;
   /** The ids of all voters, also of those that are left out. */
   readonly voters: readonly number[];
   /** −1 if there is no leader, or if clients cannot reach it. */
@@ -46,20 +67,42 @@ export function absentBrokerId(index: number): number {
   return ID_MASK + 1 + index;
 }
 
+interface BrokerSources {
+  /** The name of this server. */
+  readonly name: string;
+  readonly addressOf: (name: string) => HostPort | undefined;
+  readonly availability?: Availability | undefined;
+}
+
 export function brokersOf(
   { servers, term, clusterId }: ServersInfo,
-  addressOf: (name: string) => HostPort | undefined,
+  { name: ownName, addressOf, availability }: BrokerSources,
 ): Brokers {
-  const list: Broker[] = [];
-  const voters: number[] = [];
+  // While a replaced server catches up, it is a learner beside the voter with its name.
+  const all = new Map<number, Broker>();
+  const voters = new Set<number>();
+  const unavailable = new Set<number>();
   let leaderId = -1;
   for (const { id: name, role, isLeader } of servers) {
     const nodeId = brokerId(name);
     const address = addressOf(name);
-    if (role === "voter") voters.push(nodeId);
+    if (role === "voter") voters.add(nodeId);
+    if (name !== ownName && availability?.isAvailable(name) === false) unavailable.add(nodeId);
     if (address === undefined) continue;
-    list.push({ nodeId, ...address });
+    all.set(nodeId, { nodeId, ...address });
     if (isLeader) leaderId = nodeId;
   }
-  return { list, voters, leaderId, term, clusterId };
+  unavailable.delete(leaderId);
+  const live = [...all.values()].filter(
+    ({ nodeId }) => leaderId === -1 || !unavailable.has(nodeId),
+  );
+  return {
+    all: [...all.values()],
+    live,
+    unavailable,
+    voters: [...voters],
+    leaderId,
+    term,
+    clusterId,
+  };
 }

@@ -14,7 +14,7 @@ import type {
 } from "#server/service";
 import type { AppendQueue } from "./append-queue.ts";
 import { brokersOf } from "./brokers.ts";
-import type { Brokers, HostPort } from "./brokers.ts";
+import type { Availability, Brokers, HostPort } from "./brokers.ts";
 import { KAFKA_ERROR } from "./errors.ts";
 import type { Authentication, KafkaLogin } from "./login.ts";
 import type { ProducerOrder } from "./producer-order.ts";
@@ -31,8 +31,8 @@ export interface KafkaServices {
   readonly name: string;
   /** Where the clients of this port reach a server; undefined if it has no such port. */
   readonly addressOf: (name: string) => HostPort | undefined;
-  /** Whether this server has no connection to another one. */
-  readonly isDown?: ((name: string) => boolean) | undefined;
+  /** Default: all servers are available. */
+  readonly availability?: Availability | undefined;
   /** Changes topics. */
   readonly control: ClusterControl;
   /** Create unknown topics when a client asks for them. */
@@ -69,6 +69,8 @@ export interface ConnectionState {
   readonly fetchStarts: Set<PartitionReader>;
   /** Resolves when the group has got the latest OffsetCommit. */
   lastCommit: Promise<void> | undefined;
+  /** The library that the client has named in ApiVersions on this connection. */
+  software?: string | undefined;
   /** The client sends nothing more. */
   hasEnded: boolean;
 }
@@ -125,7 +127,13 @@ export class KafkaCall {
   }
 
   get brokers(): Brokers {
-    return brokersOf(this.topics.servers(), this.services.addressOf);
+    return brokersOf(this.topics.servers(), this.services);
+  }
+
+  /** The same after the other servers were asked how they are, for responses that list them. */
+  async currentBrokers(): Promise<Brokers> {
+    await this.services.availability?.refresh();
+    return this.brokers;
   }
 
   /** Empty if clients have no names. */

@@ -61,6 +61,7 @@ type Attempt =
   | { readonly hasRoom: true; readonly answer: Promise<WriteAnswer | undefined> }
   | { readonly hasRoom: false; readonly workBytes: number };
 
+const CUT_OFF = "the server knows no leader, but the other servers may have one";
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
 const kinds = new Map<Handler, CallKind>(
@@ -332,11 +333,12 @@ export class KafkaConnection {
     const { handler, header } = last;
     // Offsets must not be committed before the records that the client has sent ahead of them.
     if (this.#exchanges.peek()?.handler !== handler) return false;
-    const refusal = this.#options.services.topics.readRefusal?.();
+    const { topics, availability } = this.#options.services;
+    const refusal = availability?.isCutOff() === true ? CUT_OFF : topics.readRefusal?.()?.message;
     if (refusal !== undefined) {
       // Metadata has no error that makes all clients ask another server, and kafkajs tries its next
       // bootstrap server only after a reset. Node cannot reset a connection with TLS.
-      this.#options.onRefused(refusal.message, this.#clientId);
+      this.#options.onRefused(refusal, this.#clientId);
       if ("encrypted" in this.#socket) this.#socket.destroy();
       else this.#socket.resetAndDestroy();
       return false;

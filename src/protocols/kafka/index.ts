@@ -21,7 +21,7 @@
 import * as limits from "./limits.ts";
 
 export { decodeAssignment } from "./assignment.ts";
-export type { HostPort } from "./brokers.ts";
+export type { Availability, HostPort } from "./brokers.ts";
 export type { Authentication } from "./login.ts";
 export { KafkaServer } from "./kafka-server.ts";
 

@@ -46,11 +46,14 @@ export interface Replicas {
  * The leader is the first replica, which Kafka calls the preferred one. If the cluster has fewer voters
  * than the factor, the rest is offline, as after the loss of a broker in Kafka.
  */
-export function replicasOf(factor: number, { leaderId, voters }: Brokers): Replicas {
+export function replicasOf(factor: number, brokers: Brokers): Replicas {
+  const { leaderId, voters, unavailable } = brokers;
   const servers = leaderId === -1 ? voters : [leaderId, ...voters.filter((id) => id !== leaderId)];
-  const isrNodes = servers.slice(0, factor);
-  const offlineReplicas = Array.from({ length: factor - isrNodes.length }, (_, at) =>
-    absentBrokerId(at),
-  );
-  return { replicaNodes: [...isrNodes, ...offlineReplicas], isrNodes, offlineReplicas };
+  const present = servers.slice(0, factor);
+  const absent = Array.from({ length: factor - present.length }, (_, at) => absentBrokerId(at));
+  return {
+    replicaNodes: [...present, ...absent],
+    isrNodes: present.filter((id) => !unavailable.has(id)),
+    offlineReplicas: [...present.filter((id) => unavailable.has(id)), ...absent],
+  };
 }

@@ -240,14 +240,8 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("connections_cut_total", "Connections that were closed because they exceeded a limit."),
   ...["policy", "server_tls", "peer_tls", "kafka_users"].flatMap((name) => [
     counter(`${name}_reloads_total`, "Reloads of changed files."),
-    counter(
-      `${name}_reload_failures_total`,
-      "Reloads that failed because the changed files are invalid.",
-    ),
-    gauge(
-      `${name}_reload_failed`,
-      "1 while the files on disk are invalid and the previous ones are in use, else 0.",
-    ),
+    counter(`${name}_reload_failures_total`, "Reloads that found invalid files."),
+    gauge(`${name}_reload_failed`, "1 while invalid files keep the previous ones in use."),
   ]),
 
   // Other replicas.

@@ -45,6 +45,8 @@ export const PEER_METHODS = {
   schedule: 22,
   /** A slow follower tells the leader why, for the status. */
   slowness: 23,
+  /** Asks whether a server is in service, and for its warnings. */
+  report: 24,
 } as const;
 export type PeerMethod = keyof typeof PEER_METHODS;
 

@@ -49,9 +49,11 @@ export function processSlots(): ConnectionSlots {
   return (shared ??= new ConnectionSlots(descriptorsMax()));
 }
 
+let knownDescriptorsMax: number | undefined;
+
 /** The soft limit. Node raises it to the hard limit at startup. */
-function descriptorsMax(): number | undefined {
-  return descriptorsMaxOfLinux() ?? descriptorsMaxOfReport();
+export function descriptorsMax(): number | undefined {
+  return (knownDescriptorsMax ??= descriptorsMaxOfLinux() ?? descriptorsMaxOfReport());
 }
 
 function descriptorsMaxOfLinux(): number | undefined {

@@ -15,10 +15,10 @@ const ENDPOINT = { brokers: 1, controllers: 2 } as const;
 /** Stands for the data directory, whose path clients do not get. */
 const LOG_DIRECTORY = "/proglog";
 
-export function describeCluster(
+export async function describeCluster(
   { includeClusterAuthorizedOperations, endpointType }: RequestOf<typeof DESCRIBE_CLUSTER>,
   call: KafkaCall,
-): ResponseOf<typeof DESCRIBE_CLUSTER> {
+): Promise<ResponseOf<typeof DESCRIBE_CLUSTER>> {
   const refuse = (errorCode: number, errorMessage: string): ResponseOf<typeof DESCRIBE_CLUSTER> => {
     return { errorCode, errorMessage, clusterId: "", brokers: [] };
   };
@@ -31,12 +31,12 @@ export function describeCluster(
   if (endpointType !== ENDPOINT.brokers) {
     return refuse(KAFKA_ERROR.unsupportedEndpointType, `there is no endpoint type ${endpointType}`);
   }
-  const { clusterId, list } = call.brokers;
+  const { clusterId, live } = await call.currentBrokers();
   return {
     errorCode: KAFKA_ERROR.none,
     clusterId,
     controllerId: controllerOf(call),
-    brokers: list.map(({ nodeId, ...address }) => ({ brokerId: nodeId, ...address })),
+    brokers: live.map(({ nodeId, ...address }) => ({ brokerId: nodeId, ...address })),
     clusterAuthorizedOperations: includeClusterAuthorizedOperations
       ? clusterOperations(call)
       : undefined,

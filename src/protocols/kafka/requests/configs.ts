@@ -118,7 +118,7 @@ export async function listConfigResources(
   }
   const kinds = call.version > 0 && resourceTypes.length === 0 ? KINDS : new Set(resourceTypes);
   const topics = kinds.has(RESOURCE.topic) ? await shownNames(call) : [];
-  const brokers = kinds.has(RESOURCE.broker) ? call.brokers.list : [];
+  const brokers = kinds.has(RESOURCE.broker) ? (await call.currentBrokers()).live : [];
   const configResources = [
     ...topics.map((resourceName) => ({ resourceType: RESOURCE.topic, resourceName })),
     ...brokers.map(({ nodeId }) => ({ resourceType: RESOURCE.broker, resourceName: `${nodeId}` })),

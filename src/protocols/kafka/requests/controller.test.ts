@@ -11,19 +11,22 @@ import { metadata } from "./metadata.ts";
 function callWith(cluster: { leader: string }, arrivedAtMs = Infinity): KafkaCall {
   const names = ["dead", "next", "own"];
   const servers = () => names.map((id) => ({ id, isLeader: id === cluster.leader }));
+  const isAlive = (name: string): boolean => name !== "dead";
   const services = {
     name: "own",
     topics: { servers: () => ({ servers: servers() }) },
     addressOf: (host: string) => ({ host, port: 1 }),
-    isDown: (name: string) => name === "dead",
+    availability: { isConnected: isAlive, isAvailable: isAlive, refresh: () => Promise.resolve() },
   };
-  const request = { version: 3, ending: new AbortController().signal, memory: { arrivedAtMs } };
+  const ending = new AbortController().signal;
+  const request = { version: 3, ending, memory: { arrivedAtMs }, connection: {} };
   return new KafkaCall(services as never, {} as never, request as never);
 }
 
 async function controllersOf(call: KafkaCall): Promise<unknown[]> {
   const listed = await metadata({ topics: [] } as never, call);
-  return [listed.controllerId, describeCluster({ endpointType: 1 } as never, call).controllerId];
+  const described = await describeCluster({ endpointType: 1 } as never, call);
+  return [listed.controllerId, described.controllerId];
 }
 
 for (const first of ["dead", "unknown"]) {

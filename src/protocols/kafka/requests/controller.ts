@@ -9,11 +9,11 @@ import * as limits from "../limits.ts";
  * again after −1 or after the id of a dead server, so its calls would time out long after the election.
  */
 export function controllerOf(call: KafkaCall): number {
-  const { list, leaderId } = call.brokers;
+  const { live, leaderId } = call.brokers;
   if (leaderId !== -1 && reachesLeader(call)) return leaderId;
   const ownId = brokerId(call.services.name);
   // A server that joins, or is removed, is not in the list.
-  return (list.find(({ nodeId }) => nodeId === ownId) ?? list[0])?.nodeId ?? -1;
+  return (live.find(({ nodeId }) => nodeId === ownId) ?? live[0])?.nodeId ?? -1;
 }
 
 /** Lets a change wait for a leader, at most for the timeout of its request. */
@@ -40,5 +40,6 @@ export async function untilLeaderReached(call: KafkaCall, ms: number): Promise<v
 /** A follower loses its connection to a dead leader before the election begins. */
 function reachesLeader({ topics, services }: KafkaCall): boolean {
   const leader = topics.servers().servers.find(({ isLeader }) => isLeader);
-  return leader !== undefined && services.isDown?.(leader.id) !== true;
+  if (leader === undefined) return false;
+  return leader.id === services.name || services.availability?.isConnected(leader.id) !== false;
 }

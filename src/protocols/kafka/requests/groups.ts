@@ -82,8 +82,8 @@ function coordinatorOf(keyType: number, call: KafkaCall): Found {
   } else if (!call.isAllowedSomewhere) {
     return refuse(KAFKA_ERROR.groupDenied, "the client may not consume");
   }
-  const { list, leaderId } = call.brokers;
-  const leader = list.find(({ nodeId }) => nodeId === leaderId);
+  const { live, leaderId } = call.brokers;
+  const leader = live.find(({ nodeId }) => nodeId === leaderId);
   if (leader === undefined) {
     const reason = call.topics.servers().servers.some(({ isLeader }) => isLeader)
       ? "the leader has announced no address for the clients of this port: check that all servers have it"

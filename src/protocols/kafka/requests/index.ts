@@ -204,6 +204,7 @@ function apiVersions(
   request: RequestOf<typeof apis.API_VERSIONS>,
   call: KafkaCall,
 ): ResponseOf<typeof apis.API_VERSIONS> {
+  call.connection.software = request.clientSoftwareName;
   const errorCode = identityError(request, call);
   return errorCode === 0 ? supportedVersions() : { errorCode, apiKeys: [] };
 }

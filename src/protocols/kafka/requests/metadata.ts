@@ -4,7 +4,7 @@ import { findPartition, NO_TOPIC_ID } from "#server/service";
 import type { Topics } from "#server/service";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
-import type { Broker, Brokers } from "../brokers.ts";
+import type { Brokers } from "../brokers.ts";
 import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
@@ -19,11 +19,8 @@ import { answerEach } from "./elements.ts";
 type Response = ResponseOf<typeof METADATA>;
 export type Topic = Response["topics"][number];
 
-/**
- * Clients of this version return to their first addresses if no listed server answers (KIP-1102). Of the
- * older ones, `@platformatic/kafka` throws a TypeError if its former coordinator is not listed.
- */
-const LIVE_BROKERS_SINCE = 13;
+/** The versions that `@platformatic/kafka` 1.x uses, and its name in ApiVersions. */
+const PLATFORMATIC = { versionMin: 9, versionMax: 12, software: "platformatic-kafka" } as const;
 
 /** The servers, and the topics with the leader of their partitions. Creates topics if it may. */
 export async function metadata(
@@ -34,7 +31,7 @@ export async function metadata(
   const isAll = topics === null || (call.version === 0 && topics.length === 0);
   const asked = isAll ? undefined : await askedFor(topics, call);
   if (asked !== undefined && allowAutoTopicCreation) await createMissing(asked.names, call);
-  const { brokers } = call;
+  const brokers = await call.currentBrokers();
   const found =
     asked === undefined
       ? await allTopics(call, brokers)
@@ -44,8 +41,9 @@ export async function metadata(
     : found;
   // Clients report a denial only if they have a server to send their requests to.
   const own = call.access()?.allowsSomething === false ? brokerId(call.services.name) : undefined;
+  const listed = needsDeadBrokers(call) ? brokers.all : brokers.live;
   return {
-    brokers: liveBrokers(call, brokers).filter(({ nodeId }) => own === undefined || nodeId === own),
+    brokers: listed.filter(({ nodeId }) => own === undefined || nodeId === own),
     clusterId: brokers.clusterId,
     controllerId: own ?? controllerOf(call),
     topics: [...described, ...(asked?.refused ?? [])],
@@ -56,16 +54,13 @@ export async function metadata(
 }
 
 /**
- * Leaves out the servers that are down, as Kafka does: franz-go sends ConsumerGroupHeartbeat to its
- * former coordinator for as long as that is listed. A server without a leader may be cut off itself, so
- * it lists all.
+ * `@platformatic/kafka` 1.x crashes the process with a TypeError if its former coordinator is not listed. It sends
+ * ApiVersions only on its first connection, while other clients of these versions send it on each.
  */
-function liveBrokers(call: KafkaCall, { list, leaderId }: Brokers): readonly Broker[] {
-  const { isDown } = call.services;
-  if (call.version < LIVE_BROKERS_SINCE || leaderId === -1 || isDown === undefined) return list;
-  const { servers } = call.topics.servers();
-  const down = new Set(servers.filter(({ id }) => isDown(id)).map(({ id }) => brokerId(id)));
-  return list.filter(({ nodeId }) => nodeId === leaderId || !down.has(nodeId));
+function needsDeadBrokers({ version, connection }: KafkaCall): boolean {
+  const { versionMin, versionMax, software } = PLATFORMATIC;
+  const mayBeIt = (connection.software ?? software) === software;
+  return mayBeIt && version >= versionMin && version <= versionMax;
 }
 
 export function withOperations(topics: readonly Topic[], call: KafkaCall): Promise<Topic[]> {

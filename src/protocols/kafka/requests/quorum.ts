@@ -49,7 +49,7 @@ export async function describeQuorum(
   return {
     errorCode: KAFKA_ERROR.none,
     topics: [{ topicName: RAFT_TOPIC, partitions: [quorumOf(status)] }],
-    nodes: call.brokers.list.map(({ nodeId, host, port }) => ({
+    nodes: call.brokers.all.map(({ nodeId, host, port }) => ({
       nodeId,
       listeners: [{ name, host, port }],
     })),
@@ -71,13 +71,16 @@ function quorumOf({ leader, term, commitIndex, lastIndex, members }: ClusterStat
       lastCaughtUpTimestamp: logEndOffset >= commitIndex ? heardAtMs : -1,
     };
   };
+  const voters = members.filter(({ role }) => role === "voter");
+  const voterNames = new Set(voters.map(({ name }) => name));
   return {
     partitionIndex: 0,
     errorCode: KAFKA_ERROR.none,
     leaderId: brokerId(leader),
     leaderEpoch: term,
     highWatermark: commitIndex,
-    currentVoters: members.filter(({ role }) => role === "voter").map(stateOf),
-    observers: members.filter(({ role }) => role !== "voter").map(stateOf),
+    currentVoters: [...new Map(voters.map((each) => [each.name, each])).values()].map(stateOf),
+    // The successor of a replaced server has the id of that voter.
+    observers: members.filter(({ name }) => !voterNames.has(name)).map(stateOf),
   };
 }

@@ -24,7 +24,7 @@ export async function describeTopicPartitions(
     asked.length > 0 ? asked : await shownNames(call),
     firstName,
   );
-  const { brokers } = call;
+  const brokers = await call.currentBrokers();
   const page: Topic[] = [];
   let left = Math.max(1, Math.min(responsePartitionLimit, limits.kafkaPagePartitionsMax));
   let nextCursor: Response["nextCursor"];
