@@ -21,7 +21,7 @@ export interface ClusterOptions {
   readonly fronts?: readonly Front[];
   /** Runs each server on its own simulated host with a permanent address. Default: loopback. */
   readonly network?: Network;
-  /** Each server has a port for Kafka's clients. Only on loopback. */
+  /** Each server has a port for Kafka's clients. */
   readonly hasKafka?: boolean;
   /** Additional environment variables for every server. */
   readonly env?: Readonly<Record<string, string>>;
@@ -42,7 +42,8 @@ interface Place {
 
 const LOOPBACK: NetworkHost = { address: "127.0.0.1", under: [] };
 /** The ports on a simulated host, where no other program listens. */
-const [OWN_PORT, OWN_GOSSIP_PORT] = [8400, 8401];
+export const OWN_PORT = 8400;
+const [OWN_GOSSIP_PORT, OWN_KAFKA_PORT] = [8401, 9092];
 /** The interval for requests of the leader while there is none. */
 const LOOK_MS = 20;
 const PATIENCE_MS = 60_000;
@@ -76,14 +77,8 @@ export class ClusterProcesses implements AsyncDisposable {
   static async start(options: ClusterOptions): Promise<ClusterProcesses> {
     const { folder, count = 3, network, main } = options;
     const cluster = new ClusterProcesses(options);
-    for (let at = 0; at < count; at++) {
-      const name = `server-${at}`;
-      const host = network === undefined ? LOOPBACK : (network.hosts[at] ?? assert.fail());
-      const [port, bindAddr] = [OWN_PORT, `${host.address}:${OWN_GOSSIP_PORT}`];
-      const dataDir = join(folder, name);
-      const own = { name, dataDir, host, main, flags: [] };
-      cluster.#places.push({ ...own, port, kafkaPort: 0, bindAddr, server: undefined });
-    }
+    for (let at = 0; at < count; at++)
+      cluster.addPlace(folder, network ? (network.hosts[at] ?? assert.fail()) : LOOPBACK, main);
     if (network === undefined) await cluster.move();
     try {
       for (let at = 0; at < count; at++) await cluster.run(at);
@@ -93,6 +88,21 @@ export class ClusterProcesses implements AsyncDisposable {
       throw error;
     }
     return cluster;
+  }
+
+  /** Adds a server that `run` can start. On loopback, it has no ports before `move`. */
+  addPlace(folder: string, host: NetworkHost, main?: string): void {
+    const name = `server-${this.count}`;
+    const own = { name, dataDir: join(folder, name), host, main, flags: [], server: undefined };
+    const kafkaPort = this.#hasKafka ? OWN_KAFKA_PORT : 0;
+    const bindAddr = `${host.address}:${OWN_GOSSIP_PORT}`;
+    this.#places.push({ ...own, port: OWN_PORT, kafkaPort, bindAddr });
+  }
+
+  /** Forgets the last server, which was removed from the cluster, when it has exited. */
+  async removePlace(): Promise<void> {
+    await this.server(this.count - 1).ended;
+    this.#places.pop();
   }
 
   get count(): number {
@@ -106,7 +116,7 @@ export class ClusterProcesses implements AsyncDisposable {
 
   /** The addresses for Kafka's clients, separated by commas. */
   get kafkaAddresses(): string {
-    return this.#places.map(({ kafkaPort }) => `127.0.0.1:${kafkaPort}`).join(",");
+    return this.#places.map(({ host, kafkaPort }) => `${host.address}:${kafkaPort}`).join(",");
   }
 
   /** A client of one server, which does not look for others. */

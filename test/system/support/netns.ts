@@ -74,6 +74,12 @@ export class Network implements Disposable {
     if (ways === "both") this.cut(to, from, "one");
   }
 
+  /** Drops the packets that one host sends to a port of the other, as a firewall does. Other connections work. */
+  block(from: number, to: number, port: number): void {
+    const blocked = `ip saddr ${this.#host(from).address} tcp dport ${port}`;
+    this.#filter(to, `add rule inet links chance ${blocked} drop`);
+  }
+
   /** Drops the large packets that one host sends to the other, and tells neither. */
   dropLarge(from: number, to: number): void {
     const large = `ip saddr ${this.#host(from).address} meta length > ${PACKET_BYTES_MAX}`;

@@ -48,7 +48,12 @@ const HERE = import.meta.dirname;
 /** Enough for the first build on a busy machine. */
 const PATIENCE_MS = 600_000;
 
-const JAVA_SOURCES = ["Client.java", "groups/Member.java", "first/First.java"];
+const JAVA_SOURCES = [
+  "Client.java",
+  "groups/Member.java",
+  "first/First.java",
+  "services/Service.java",
+];
 
 const JAVA: Toolchain = {
   programs: ["java", "javac", "mvn"],
@@ -222,6 +227,16 @@ export async function installFirst(client: KafkaFirstName): Promise<CommandLine>
   const first = FIRST[client];
   if (typeof first === "string") return [process.execPath, first];
   return first.command(await installed(first.of));
+}
+
+export type ServiceName = "java" | "confluent" | "kafkajs" | "proglog";
+
+/** The same for an application with a producer, a group and an admin client, see `runbooks.ts`. */
+export async function installService(client: ServiceName): Promise<CommandLine> {
+  if (client === "java") return java(await installed(JAVA), "Service");
+  if (client === "confluent")
+    return python(await installed(PYTHON), "services/confluent_service.py");
+  return [process.execPath, join(HERE, "services", "node-service.mjs"), client];
 }
 
 const running = new Map<Toolchain, Promise<string>>();
