@@ -20,11 +20,14 @@ export const promotedSilentMs = 1_000;
 export const leaderlessWaitMsMax = 10_000;
 /** After this time without a leader, a voter answers reads from what it has, even if it is behind. */
 export const leaderlessReadsAfterMs = 3_000;
+/** A follower repeats its comparison with a new leader, which may not have committed an entry yet. */
+export const historyCheckRetryMs = 250;
+export const historyCheckAttemptsMax = 240;
 /** A follower that needs this long to get what the leader has committed is not ready, and refuses reads. */
 export const readLagMsMax = 1_000;
 /** After this time of refusing clients, Kafka's clients see a server as down, and its replicas as out of sync. */
 export const outOfServiceAfterMs = 5_000;
-/** The interval at which a follower measures that. The four times above are multiples of it. */
+/** The interval at which a follower measures that. The limits of its readiness are multiples of it. */
 export const readinessTickMs = 250;
 /** The timeout of one attempt to transfer the leadership, unless the election timeout is longer. */
 export const transferTimeoutMs = 750;
@@ -93,14 +96,19 @@ export const archiveFlushMsMax = 10_000;
 export const archiveAdmissionMsMax = 5_000;
 
 /** How long the status of a follower waits for that of the leader, and how old that may be. */
-export const leaderStatusWaitMs = 200;
+export const leaderStatusWaitMs = 600;
 export const leaderStatusAgeMsMax = 3_000;
 /** How long a request waits for the reports of the other servers. The leader's wait must fit into that of a follower. */
-export const peerReportWaitMs = 100;
+export const peerReportWaitMs: Readonly<Record<"health" | "status", number>> = {
+  health: 100,
+  status: 400,
+};
 /** A server that makes no report in this time counts as out of service. */
 export const peerReportTimeoutMs = 5_000;
 /** Requests of Kafka's clients use a good report for this long. */
-export const peerReportAgeMsMax = 1_000;
+export const peerHealthAgeMsMax = 1_000;
+/** How long the status waits for the count of inodes and file descriptors. */
+export const systemProbeWaitMs = 50;
 /** The status warns if less than this fraction of the file descriptors, or fewer than this many inodes, are free. */
 export const descriptorsLowFraction = 0.1;
 export const inodesLow = 1_000;

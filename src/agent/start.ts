@@ -43,14 +43,14 @@ import { transactionMethods } from "./methods/transaction-methods.ts";
 import { AppendSpans, hearingSyncs, startObservation } from "./observation.ts";
 import type { Observation } from "./observation.ts";
 import { ReleasedReplica } from "./released/replica.ts";
-import * as limits from "./limits.ts";
+import { HistoryCheck } from "./cluster/history-check.ts";
 import { clusterStatusOf, membersWithout } from "./report/cluster-status.ts";
 import { logGauges } from "./report/gauges.ts";
 import { PeerReports } from "./report/peer-reports.ts";
 import { Readings } from "./report/readings.ts";
 import { ServerReport } from "./report/server-report.ts";
 import { SpeedWatch } from "./report/speed.ts";
-import { systemResourcesOf } from "./report/system-resources.ts";
+import { SystemProbe } from "./report/system-resources.ts";
 import { tieringCollector } from "./report/tiering.ts";
 import { Security } from "./security.ts";
 import { ServerState } from "./server-state.ts";
@@ -386,15 +386,16 @@ function startReport(
   const { observer } = telemetry;
   const speed = new SpeedWatch({ replica, calls: links.calls, readings, observer });
   stops.started(() => speed.close());
+  const history = new HistoryCheck(replica, links.calls);
+  stops.started(() => history.close());
   const peers: PeerReports = new PeerReports({
     replica,
     calls: links.calls,
     isConnected: (replicaId) => links.links.isOpen(replicaId),
-    own: async () => ({
-      isOutOfService: cluster.readiness.isOutOfService,
-      status: replica.decides ? undefined : await report.localStatus(),
-    }),
+    isOutOfService: () => cluster.readiness.isOutOfService,
+    status: async () => (replica.decides ? undefined : await report.localStatus()),
   });
+  const system = new SystemProbe(data.directory.path);
   const report = new ServerReport({
     config,
     version: options.version ?? "",
@@ -406,7 +407,7 @@ function startReport(
     readings,
     speed,
     peers,
-    system: () => systemResourcesOf(data.directory.path),
+    system: () => system.read(),
     withoutListener: (flag) => membersWithout(cluster, flag),
     reached: () => telemetry.limitLog.recent(),
     updateGroups: groups.updateMetrics,
@@ -439,7 +440,7 @@ function createListeners(
     availability: {
       isConnected: (server) => cluster.links.reaches(server),
       isAvailable: (server) => peers.isAvailable(server),
-      refresh: () => peers.refresh(limits.peerReportAgeMsMax),
+      refresh: () => peers.refreshHealth(),
       isCutOff: () => cluster.readiness.isCutOff,
     },
     kafkaListener: options.kafkaListener,

@@ -39,7 +39,7 @@ const OWN: readonly Mistake[] = [
   {
     name: "empty-server-answers-kafka",
     file: "src/protocols/kafka/connection.ts",
-    find: "const refusal = this.#options.services.topics.readRefusal?.();",
+    find: "const refusal = this.#refusalOf(header);",
     replace: "const refusal = undefined;",
     why: "a server without a cluster tells Kafka's clients that there are no topics",
   },

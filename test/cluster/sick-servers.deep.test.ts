@@ -75,40 +75,52 @@ test("each server names the problems of a follower", async (t) => {
   await cluster.lead(a);
   for (const agent of [a, b]) await untilWarned(agent, "member-fsync-relaxed", /^c acknowledges/);
   await untilWarned(c, "fsync-relaxed", /^c acknowledges/);
-  await untilWarned(c, "listeners-differ", /--kafka-port.*: c\.$/);
+  await untilWarned(c, "listeners-differ", /--kafka-port.* missing on c,/);
   assert.ok(!(await warningsAt(c)).some(({ code }) => code === "member-fsync-relaxed"));
 });
 
-test("a server whose records a reverted disk has cost the cluster keeps them, and warns", async (t) => {
-  const cluster = await startCluster(t, 3);
-  const dataOf = (name: string): string => join(cluster.folder, name);
-  const produce = async (at: number, value: string): Promise<void> => {
-    await using client = connect(cluster.agents[at]?.rpcAddress ?? "");
-    await client.produce({ value });
-  };
-  // The disk of `a` is copied, and `c` goes away. Then `a` and `b` commit records.
-  for (const at of [2, 0]) await cluster.agents[at]?.close();
-  cpSync(dataOf("a"), dataOf("snapshot"), { recursive: true });
-  await cluster.start(0);
-  for (let count = 0; count < 20; count++) await produce(1, "only on b");
-  await until(() => cluster.agents[1]?.commitLog.highWatermark === 20, "b has not committed them");
-  const formerTerm = cluster.agents[1]?.replica.status.term ?? assert.fail();
-  for (const at of [1, 0]) await cluster.agents[at]?.close();
+for (const term of ["a later", "the same"]) {
+  test(`a server keeps the records that a reverted disk has lost, and warns of a leader in ${term} term`, async (t) => {
+    const cluster = await startCluster(t, 3);
+    const dataOf = (name: string): string => join(cluster.folder, name);
+    const produce = async (at: number, value: string): Promise<void> => {
+      await using client = connect(cluster.agents[at]?.rpcAddress ?? "");
+      await client.produce({ value });
+    };
+    // The disk of `a` is copied, and `c` goes away. Then `a` and `b` commit records.
+    for (const at of [2, 0]) await cluster.agents[at]?.close();
+    cpSync(dataOf("a"), dataOf("snapshot"), { recursive: true });
+    await cluster.start(0);
+    // The other servers need several elections to reach this term, so they do not pass it by chance.
+    for (const at of [0, 1, 0, 1]) await cluster.lead(cluster.agents[at] ?? assert.fail());
+    for (let count = 0; count < 20; count++) await produce(1, "only on b");
+    await until(
+      () => cluster.agents[1]?.commitLog.highWatermark === 20,
+      "b has not committed them",
+    );
+    const formerTerm = cluster.agents[1]?.replica.status.term ?? assert.fail();
+    // The follower stops first, or the leader would hand over and raise the term.
+    for (const at of [0, 1]) await cluster.agents[at]?.close();
 
-  rmSync(dataOf("a"), { recursive: true });
-  renameSync(dataOf("snapshot"), dataOf("a"));
-  const a = await cluster.start(0, { startJoinAddrs: [] });
-  await cluster.start(2, { startJoinAddrs: [a.gossipAddress] });
-  await produce(0, "new");
-  // Entries with the same index and term look alike, so the leader needs a later term than that of `b`.
-  for (let round = 0; round < formerTerm; round++)
-    for (const at of [2, 0]) await cluster.lead(cluster.agents[at] ?? assert.fail());
-  const b = await cluster.start(1, { startJoinAddrs: [a.gossipAddress] });
+    rmSync(dataOf("a"), { recursive: true });
+    renameSync(dataOf("snapshot"), dataOf("a"));
+    const a = await cluster.start(0, { startJoinAddrs: [] });
+    await cluster.start(2, { startJoinAddrs: [a.gossipAddress] });
+    await produce(0, "new");
+    const termMin = term === "a later" ? formerTerm + 1 : formerTerm;
+    for (let round = 0; round < termMin && a.replica.status.term < termMin; round++)
+      await cluster.lead(cluster.agents[a.replica.isLeading ? 2 : 0] ?? assert.fail());
+    const b = await cluster.start(1, { startJoinAddrs: [a.gossipAddress] });
 
-  await untilWarned(b, "diverged", /^b has committed another entry/);
-  await untilWarned(a, "member-diverged", /^b has committed another entry/);
-  for (const path of ["/readyz", "/v1/records?offset=0"])
-    assert.equal((await fetch(`http://${b.httpAddress}${path}`)).status, 503, path);
-  await b.close();
-  assert.match((await runCli(["log", "export", dataOf("b")])).stdout, /"only on b"/);
-});
+    await untilWarned(b, "diverged", /^The committed entry \d+ of b differs/);
+    await untilWarned(
+      cluster.leader ?? assert.fail(),
+      "member-diverged",
+      /^The committed entry \d+ of b differs/,
+    );
+    for (const path of ["/readyz", "/v1/records?offset=0"])
+      assert.equal((await fetch(`http://${b.httpAddress}${path}`)).status, 503, path);
+    await b.close();
+    assert.match((await runCli(["log", "export", dataOf("b")])).stdout, /"only on b"/);
+  });
+}

@@ -51,6 +51,9 @@ test("Metadata leaves out a server that is down, unless there is no leader", asy
   await second.close();
   await untilListed(all);
 
+  // kafkajs would never try its next bootstrap server.
+  using kafkajs = await KafkaClient.open(third.kafkaAddress ?? "");
+  await assert.rejects(kafkajs.ask(API_VERSIONS, 2, {}));
   // The other servers might have a leader, and clients try them only if this one closes the connection.
   await until(async () => {
     using client = await KafkaClient.open(third.kafkaAddress ?? "");

@@ -78,7 +78,7 @@ export class ClusterReadiness {
     return this.#leaderlessMs >= limits.leaderlessReadsAfterMs;
   }
 
-  /** Whether it has been of no use to clients since its start, or for more than a moment. */
+  /** Whether it has refused reads or been cut off since its start, or for `outOfServiceAfterMs`. */
   get isOutOfService(): boolean {
     return this.#unservedMs >= limits.outOfServiceAfterMs;
   }

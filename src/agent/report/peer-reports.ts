@@ -5,10 +5,9 @@ import type { PeerCalls } from "#cluster/transport";
 import * as limits from "../limits.ts";
 
 /** What a server says about itself. It is sent as JSON. */
-export interface PeerReport {
+interface PeerReport {
   /** See `ClusterReadiness.isOutOfService`. */
   readonly isOutOfService: boolean;
-  /** With its own warnings. The leader leaves it out, because followers get its status by `GetStatus`. */
   readonly status?: ClusterStatus | undefined;
 }
 
@@ -17,22 +16,26 @@ export interface PeerReportsDeps {
   readonly calls: Pick<PeerCalls, "call" | "handle">;
   /** Whether this server's connections to a replica are open. */
   readonly isConnected: (replicaId: number) => boolean;
-  readonly own: () => Promise<PeerReport>;
+  readonly isOutOfService: () => boolean;
+  /** With this server's own warnings. Undefined on the leader, whose status followers get by `GetStatus`. */
+  readonly status: () => Promise<ClusterStatus | undefined>;
   readonly clock?: Clock | undefined;
 }
 
+/** The one byte of a request. A status costs much more than the health. */
+const KIND = { health: 0, status: 1 } as const;
+type Kind = keyof typeof KIND;
+
 interface Peer {
-  /** Resolves with the response to the open call, or when callers have waited long enough. */
-  patience?: Promise<void> | undefined;
-  last?: { readonly report: PeerReport; readonly atMs: number } | undefined;
+  /** Each resolves with the response to an open call, or when callers have waited long enough. */
+  readonly pending: Partial<Record<Kind, Promise<void> | undefined>>;
+  readonly last: Partial<Record<Kind, { readonly report: PeerReport; readonly atMs: number }>>;
 }
 
-const EMPTY = new Uint8Array(0);
-
 /**
- * Asks the other servers how they are, for the status and for the brokers that Kafka's clients see. It asks only when
- * a caller needs to know. A frozen server does not respond for seconds, so callers wait briefly, and then get its
- * previous report.
+ * Requests the health of the other servers, for the brokers that Kafka's clients see, and their warnings, for the status.
+ * It asks only when a caller needs to know. A frozen server does not respond for seconds, so callers wait briefly, and
+ * then get its previous report.
  */
 export class PeerReports {
   readonly #deps: PeerReportsDeps;
@@ -43,21 +46,20 @@ export class PeerReports {
   constructor(deps: PeerReportsDeps) {
     this.#deps = deps;
     this.#clock = deps.clock ?? systemClock;
-    deps.calls.handle("report", async () => Buffer.from(JSON.stringify(await deps.own())));
+    deps.calls.handle("report", async ([kind]) => {
+      const status = kind === KIND.status ? await deps.status() : undefined;
+      const report: PeerReport = { isOutOfService: deps.isOutOfService(), status };
+      return Buffer.from(JSON.stringify(report));
+    });
   }
 
-  /** Asks all servers, except those that were in service within `ageMsMax`. */
-  async refresh(ageMsMax = 0): Promise<void> {
-    const others = this.#others;
-    this.#peers = new Map(others.map(({ replicaId: id }) => [id, this.#peers.get(id) ?? {}]));
-    const nowMs = this.#clock.monotonic();
-    const waits = others.flatMap((member) => {
-      const peer = this.#peers.get(member.replicaId) as Peer;
-      const { last } = peer;
-      if (last?.report.isOutOfService === false && nowMs - last.atMs < ageMsMax) return [];
-      return [(peer.patience ??= this.#ask(member, peer))];
-    });
-    await Promise.all(waits);
+  /** Brings `isAvailable` up to date. */
+  refreshHealth(): Promise<void> {
+    const sinceMs = this.#clock.monotonic() - limits.peerHealthAgeMsMax;
+    return this.#refresh(
+      "health",
+      ({ last: { health } }) => health?.report.isOutOfService !== false || health.atMs < sinceMs,
+    );
   }
 
   /** Whether the other server with this name is connected and in service. A replaced one shares its name for a while. */
@@ -66,15 +68,16 @@ export class PeerReports {
       ({ name: each, replicaId }) =>
         each === name &&
         this.#deps.isConnected(replicaId) &&
-        this.#peers.get(replicaId)?.last?.report.isOutOfService !== true,
+        this.#peers.get(replicaId)?.last.health?.report.isOutOfService !== true,
     );
   }
 
-  /** The recent statuses of the followers. */
-  get statuses(): ClusterStatus[] {
+  /** The statuses of the followers that have responded now or recently. */
+  async statuses(): Promise<ClusterStatus[]> {
+    await this.#refresh("status", () => true);
     const sinceMs = this.#clock.monotonic() - limits.leaderStatusAgeMsMax;
-    return [...this.#peers.values()].flatMap(({ last }) =>
-      last !== undefined && last.atMs >= sinceMs ? (last.report.status ?? []) : [],
+    return [...this.#peers.values()].flatMap(({ last: { status } }) =>
+      status !== undefined && status.atMs >= sinceMs ? (status.report.status ?? []) : [],
     );
   }
 
@@ -83,17 +86,30 @@ export class PeerReports {
     return membersOf(status.configuration).filter(({ replicaId }) => replicaId !== ownId);
   }
 
-  #ask(member: ConfigurationMember, peer: Peer): Promise<void> {
+  async #refresh(kind: Kind, isDue: (peer: Peer) => boolean): Promise<void> {
+    const known = this.#peers;
+    this.#peers = new Map();
+    const waits = this.#others.flatMap((member) => {
+      const peer = known.get(member.replicaId) ?? { pending: {}, last: {} };
+      this.#peers.set(member.replicaId, peer);
+      return isDue(peer) ? [(peer.pending[kind] ??= this.#ask(member, peer, kind))] : [];
+    });
+    await Promise.all(waits);
+  }
+
+  #ask(member: ConfigurationMember, peer: Peer, kind: Kind): Promise<void> {
     return new Promise((resolve, reject) => {
-      const cancel = this.#clock.after(limits.peerReportWaitMs, resolve);
+      const cancel = this.#clock.after(limits.peerReportWaitMs[kind], resolve);
       const end = (report: PeerReport): void => {
         cancel();
-        peer.patience = undefined;
-        peer.last = { report, atMs: this.#clock.monotonic() };
+        peer.pending[kind] = undefined;
+        peer.last[kind] = { report, atMs: this.#clock.monotonic() };
         resolve();
       };
       this.#deps.calls
-        .call(member, "report", EMPTY, { timeoutMs: limits.peerReportTimeoutMs })
+        .call(member, "report", Uint8Array.of(KIND[kind]), {
+          timeoutMs: limits.peerReportTimeoutMs,
+        })
         .then((bytes) => JSON.parse(Buffer.from(bytes).toString()) as PeerReport)
         .then(end, (error: unknown) => {
           if (!(error instanceof ProglogError)) reject(ProglogError.from(error));

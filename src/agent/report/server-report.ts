@@ -27,7 +27,7 @@ export interface ServerReportDeps {
   readonly clusterStatus: () => ClusterStatus;
   readonly readings: Readings;
   readonly speed: Pick<SpeedWatch, "ofFollowers">;
-  readonly peers?: Pick<PeerReports, "refresh" | "statuses"> | undefined;
+  readonly peers?: Pick<PeerReports, "statuses"> | undefined;
   readonly system?: (() => Promise<SystemResources>) | undefined;
   readonly withoutListener?: ServerFacts["withoutListener"];
   readonly reached: () => readonly ReachedLimit[];
@@ -61,9 +61,9 @@ export class ServerReport {
   async ownStatus(): Promise<ClusterStatus> {
     const { replica, peers } = this.#deps;
     const asksPeers = replica.decides || replica.leader === undefined;
-    if (asksPeers) await peers?.refresh();
+    const others = asksPeers ? await peers?.statuses() : undefined;
     const status = await this.localStatus();
-    const forwarded = asksPeers ? forwardedFrom(peers?.statuses ?? [], status) : [];
+    const forwarded = forwardedFrom(others ?? [], status);
     if (forwarded.length === 0) return status;
     return withFields(status, { warnings: [...(status.warnings ?? []), ...forwarded] });
   }

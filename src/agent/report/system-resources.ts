@@ -1,31 +1,53 @@
 /** What a server can run out of besides disk space and memory. */
 import { readdir, statfs } from "node:fs/promises";
-import { isOutOfDescriptors } from "#base";
+import { isOutOfDescriptors, systemClock } from "#base";
 import { descriptorsMax } from "#cluster/transport";
+import * as limits from "../limits.ts";
 
-export interface Supply {
+export interface Capacity {
   readonly free: number;
   readonly total: number;
 }
 
 /** Each is undefined if the system has no such limit, or does not show it. */
 export interface SystemResources {
-  readonly inodes?: Supply | undefined;
-  readonly descriptors?: Supply | undefined;
+  readonly inodes?: Capacity | undefined;
+  readonly descriptors?: Capacity | undefined;
 }
 
-export async function systemResourcesOf(dataDir: string): Promise<SystemResources> {
-  const [inodes, descriptors] = await Promise.all([inodesOf(dataDir), ownDescriptors()]);
-  return { inodes, descriptors };
+/** Its calls can hang with the disk, just when the status must say so. So one runs at a time, and callers wait briefly. */
+export class SystemProbe {
+  readonly #dataDir: string;
+  #last: SystemResources = {};
+  #running: Promise<void> | undefined;
+
+  constructor(dataDir: string) {
+    this.#dataDir = dataDir;
+  }
+
+  async read(): Promise<SystemResources> {
+    await (this.#running ??= new Promise((resolve) => {
+      const cancel = systemClock.after(limits.systemProbeWaitMs, resolve);
+      void Promise.all([inodesOf(this.#dataDir), ownDescriptors()]).then(
+        ([inodes, descriptors]) => {
+          cancel();
+          this.#last = { inodes, descriptors };
+          this.#running = undefined;
+          resolve();
+        },
+      );
+    }));
+    return this.#last;
+  }
 }
 
-async function inodesOf(directory: string): Promise<Supply | undefined> {
+async function inodesOf(directory: string): Promise<Capacity | undefined> {
   const stats = await statfs(directory).catch(() => undefined);
   // File systems such as Btrfs report no total.
   return stats && stats.files > 0 ? { free: stats.ffree, total: stats.files } : undefined;
 }
 
-async function ownDescriptors(): Promise<Supply | undefined> {
+async function ownDescriptors(): Promise<Capacity | undefined> {
   let used: number;
   try {
     used = (await readdir("/proc/self/fd")).length;

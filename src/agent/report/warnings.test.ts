@@ -88,7 +88,7 @@ test("scarce inodes and file descriptors are named", () => {
   );
 });
 
-test("the warnings of members are forwarded once", () => {
+test("the warnings of members are forwarded once, and the name a is not taken for an article", () => {
   const warned = (
     answeredBy: string,
     ...all: [code: string, message: string][]
@@ -105,6 +105,9 @@ test("the warnings of members are forwarded once", () => {
     forwardedFrom(others, leader).map(({ code, message }) => [code, message]),
     [["member-fsync-slow", "of c."]],
   );
+  const ofOther = warned("c", ["member-reload-failed", "b has rejected a change."]);
+  const own = warned("a", ["reload-failed", "a has rejected a change."]);
+  assert.equal(furtherOf(own, ofOther).length, 1);
 });
 
 describe("a limit that is reached", () => {

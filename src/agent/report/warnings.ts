@@ -57,7 +57,7 @@ const KEEP_DISKS =
   "Until then, empty or replace no server's disk, because it may have the last copy.";
 
 /** All servers notice these, so one warning is enough. */
-const OF_THE_CLUSTER: ReadonlySet<string> = new Set(["no-leader", "elections-frequent"]);
+const CLUSTER_WIDE_CODES: ReadonlySet<string> = new Set(["no-leader", "elections-frequent"]);
 
 /** The files that a server loads again, by the beginning of their metrics and log events. */
 const RELOADED: Readonly<Record<string, string>> = {
@@ -91,14 +91,18 @@ export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWar
 /** The warnings of the leader, without those that repeat what this follower has reported to it. */
 export function furtherOf(own: ClusterStatus, leader: ClusterStatus): StatusWarning[] {
   return (leader.warnings ?? []).filter(
-    (each) => own.warnings?.some(({ code }) => isAbout(each, own, code)) !== true,
+    (each) => own.warnings?.some((original) => repeats(each, original, own.answeredBy)) !== true,
   );
 }
 
-/** Whether a warning of the leader stands for one of a member. */
-function isAbout(forwarded: StatusWarning, member: ClusterStatus, code: string): boolean {
-  const words = forwarded.message.split(/[.,:]?(?: |$)/);
-  return forwarded.code === `member-${code}` && words.includes(member.answeredBy);
+/** Whether a warning of the leader stands for one of the named member. Their figures can be of different times. */
+function repeats(forwarded: StatusWarning, original: StatusWarning, name: string): boolean {
+  const withoutFigures = ({ message }: StatusWarning): string => message.replaceAll(/\d+/g, "");
+  return (
+    forwarded.code === `member-${original.code}` &&
+    forwarded.message.split(/[.,:]?(?: |$)/).includes(name) &&
+    withoutFigures(forwarded) === withoutFigures(original)
+  );
 }
 
 /** The warnings of other servers, with `member-` before their codes, without those that `own` has already. */
@@ -106,14 +110,18 @@ export function forwardedFrom(
   others: readonly ClusterStatus[],
   own: ClusterStatus,
 ): StatusWarning[] {
-  const known = new Set(own.warnings?.map(({ code }) => code));
+  const { warnings: known = [] } = own;
   return others.flatMap((other) => {
     const differences = own.leader === own.answeredBy ? [...differencesOf(other, own)] : [];
     // A slow follower also sends its figures by itself, because it may not respond in time.
-    const isSent = (code: string): boolean =>
-      own.warnings?.some((each) => isAbout(each, other, code)) === true;
+    const isKnown = (original: StatusWarning): boolean =>
+      known.some(
+        (each) =>
+          repeats(each, original, other.answeredBy) ||
+          (each.code === original.code && CLUSTER_WIDE_CODES.has(each.code)),
+      );
     return [...(other.warnings ?? []), ...differences]
-      .filter(({ code }) => !(OF_THE_CLUSTER.has(code) && known.has(code)) && !isSent(code))
+      .filter((each) => !isKnown(each))
       .map((each) => withFields(each, { code: `member-${each.code}` }));
   });
 }
@@ -145,8 +153,8 @@ function* ofMembers(status: ClusterStatus, { readiness, divergedIndex }: ServerF
   if (divergedIndex !== undefined) {
     yield critical(
       "diverged",
-      `${answeredBy} has committed another entry ${divergedIndex} than the leader, so it serves nothing. A disk was probably reverted to a snapshot, and acknowledged records may exist only on ${answeredBy} now.`,
-      `Stop ${answeredBy}, and save its records with proglog log export --all-topics on its data directory. Then replace it.`,
+      `The committed entry ${divergedIndex} of ${answeredBy} differs from the leader's, so that server serves nothing. A disk was probably reverted to a snapshot, and acknowledged records may exist only on ${answeredBy} now.`,
+      `Stop ${answeredBy}, and save its records with proglog log export --all-topics on its data directory. Then replace it. Do not restart it before, because the leader could overwrite them.`,
     );
   } else if (leader === "" && members.length > 0) {
     yield critical(
@@ -272,7 +280,7 @@ function* ofListeners({ withoutListener }: ServerFacts): Warnings {
     if (missing.length === 0) continue;
     yield warning(
       "listeners-differ",
-      `Only some servers have --${flag}. Its clients cannot work while a server without it leads: ${missing.join(", ")}.`,
+      `Only some servers have --${flag}. It is missing on ${missing.join(", ")}, and its clients cannot work while such a server leads.`,
       "Give all servers the same listeners.",
     );
   }

@@ -90,6 +90,11 @@ export class Raft {
     return this.#core.divergedIndex;
   }
 
+  /** The driver has found that a committed entry differs from the leader's, although their terms are equal. */
+  markDiverged(index: number): void {
+    this.#core.divergedIndex ||= index;
+  }
+
   get damaged(): boolean {
     return this.#core.damage !== undefined;
   }

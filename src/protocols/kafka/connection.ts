@@ -61,7 +61,8 @@ type Attempt =
   | { readonly hasRoom: true; readonly answer: Promise<WriteAnswer | undefined> }
   | { readonly hasRoom: false; readonly workBytes: number };
 
-const CUT_OFF = "the server knows no leader, but the other servers may have one";
+const KAFKAJS_API_VERSIONS_MAX = 2;
+const NO_LEADER = "the server knows no leader, but the other servers may have one";
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
 const kinds = new Map<Handler, CallKind>(
@@ -333,9 +334,10 @@ export class KafkaConnection {
     const { handler, header } = last;
     // Offsets must not be committed before the records that the client has sent ahead of them.
     if (this.#exchanges.peek()?.handler !== handler) return false;
-    const { topics, availability } = this.#options.services;
-    const refusal = availability?.isCutOff() === true ? CUT_OFF : topics.readRefusal?.()?.message;
+    const refusal = this.#refusalOf(header);
     if (refusal !== undefined) {
+      // Earlier appends get their outcome first.
+      if (this.#exchanges.length > 1) return false;
       // Metadata has no error that makes all clients ask another server, and kafkajs tries its next
       // bootstrap server only after a reset. Node cannot reset a connection with TLS.
       this.#options.onRefused(refusal, this.#clientId);
@@ -359,6 +361,18 @@ export class KafkaConnection {
     API_VERSIONS.encodeResponse(writer, supportedVersions(KAFKA_ERROR.unsupportedVersion), 0);
     finish(last, framed(writer));
     return true;
+  }
+
+  /** Why the client should use another server. */
+  #refusalOf(header: RequestHeader | undefined): string | undefined {
+    const { topics, availability } = this.#options.services;
+    if (availability?.isCutOff() === true) return NO_LEADER;
+    // kafkajs keeps the first server that answers ApiVersions, until that has given it metadata with a leader.
+    const mayBeKafkajs =
+      header?.apiKey === API_VERSIONS.key && header.apiVersion <= KAFKAJS_API_VERSIONS_MAX;
+    if (mayBeKafkajs && !topics.servers().servers.some(({ isLeader }) => isLeader))
+      return NO_LEADER;
+    return topics.readRefusal?.()?.message;
   }
 
   async #run(exchange: KafkaExchange): Promise<void> {

@@ -213,7 +213,7 @@ export async function followRunbooks(
     const missing = new Set(acknowledged);
     const topic = client.topic(name, { partition: "all" });
     for await (const record of topic.records({ from: "start", consistency: "linearizable" }))
-      missing.delete(record.text() ?? "");
+      missing.delete(record.text());
     assert.deepEqual([...missing], [], `the log lacks records of ${name}`);
   }
   return {

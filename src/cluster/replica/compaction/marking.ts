@@ -14,7 +14,7 @@ export interface MarkingRules extends Pick<CompactionLimits, "stepBytes"> {
   readonly ownLowestOffset: number;
   /** Tombstones below it are removed. */
   readonly expiredOffset: number;
-  /** Tombstones from it on need a copy, so that their time begins. */
+  /** Tombstones from it on need a copy, which starts their `delete.retention.ms` timer. */
   readonly newTombstonesOffset: number;
   /** Sorted. */
   readonly erased: readonly OffsetRange[];

@@ -255,7 +255,7 @@ export class RunningCompactionRound {
       lowestOffset: this.#lowestOffset,
       ownLowestOffset: this.#ownLowestOffset,
       expiredOffset: Math.min(expiredOffset, lastOffset),
-      // A copy without a time can have a tombstone that was the last record.
+      // A copy whose `delete.retention.ms` timer is not running can have a tombstone that was the last record.
       newTombstonesOffset: partition.copy?.state.tombstones ? this.#ownLowestOffset : 0,
       erased: log.committedTopics.table.erasures.within(this.of, range),
       stepBytes: limits.stepBytes,
@@ -482,7 +482,7 @@ export class RunningCompactionRound {
         : Math.min(appendedBytes, partition.removedBytes + ownBytes);
     // A copy has one time. Newer tombstones get theirs when the older ones are gone.
     const tombstones = firstTombstone < (keptTombstones?.offset ?? 0) ? keptTombstones : undefined;
-    // The last record starts none, or a quiet partition would get a round after each expiry.
+    // The last record starts no timer, or a quiet partition would get a round after each expiry.
     const startsTombstones =
       tombstones === undefined && firstTombstone < Math.min(endOffset, lastOffset);
     const fields = { copyId, offset: endOffset, removedBytes, removedRecords, tombstones };

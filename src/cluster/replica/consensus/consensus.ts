@@ -183,6 +183,11 @@ export class Consensus {
   get divergedIndex(): number {
     return this.#core.divergedIndex;
   }
+  /** See `Raft.markDiverged`. */
+  markDiverged(index: number): void {
+    if (this.divergedIndex === 0) this.#deps.observer.log("error", "replica.diverged", { index });
+    this.#core.markDiverged(index);
+  }
   get damaged(): boolean {
     return this.#core.damaged;
   }

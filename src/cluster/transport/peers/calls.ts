@@ -47,6 +47,8 @@ export const PEER_METHODS = {
   slowness: 23,
   /** Asks whether a server is in service, and for its warnings. */
   report: 24,
+  /** A follower asks a new leader for the time of a committed entry. */
+  fingerprint: 25,
 } as const;
 export type PeerMethod = keyof typeof PEER_METHODS;
 

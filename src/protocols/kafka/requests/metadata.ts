@@ -59,8 +59,8 @@ export async function metadata(
  */
 function needsDeadBrokers({ version, connection }: KafkaCall): boolean {
   const { versionMin, versionMax, software } = PLATFORMATIC;
-  const mayBeIt = (connection.software ?? software) === software;
-  return mayBeIt && version >= versionMin && version <= versionMax;
+  const mayBePlatformatic = (connection.software ?? software) === software;
+  return mayBePlatformatic && version >= versionMin && version <= versionMax;
 }
 
 export function withOperations(topics: readonly Topic[], call: KafkaCall): Promise<Topic[]> {

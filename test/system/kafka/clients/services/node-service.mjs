@@ -5,7 +5,7 @@ const PAUSE_MS = 20;
 const ADMIN_PAUSE_MS = 500;
 const [library, servers, topic] = process.argv.slice(2);
 
-const say = (line) => console.log(line.replaceAll("\n", " "));
+const say = (line) => process.stdout.write(`${line.replaceAll("\n", " ")}\n`);
 
 async function withKafkajs() {
   const { Kafka, logLevel } = (await import("kafkajs")).default;

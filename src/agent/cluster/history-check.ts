@@ -1,0 +1,101 @@
+import { ENTRY_TYPE, ProglogError, sleep, systemClock } from "#base";
+import type { Clock, ConfigurationMember, Entry } from "#base";
+import type { Replica } from "#cluster/replica";
+import type { PeerCalls } from "#cluster/transport";
+import * as limits from "../limits.ts";
+
+/** What tells an entry from another one with the same index. Rewrites and erasures keep it. It is sent as JSON. */
+type Fingerprint = Pick<Entry, "index" | "term" | "appendedAt">;
+
+/**
+ * Compares the last committed entry of a follower with that of each new leader.
+ *
+ * A server whose disk was reverted has forgotten its votes, so it can elect a second leader for a term. Raft then takes
+ * different entries with the same index and term for equal, and only their times show the difference. Raft's core
+ * detects the cases with different terms.
+ */
+export class HistoryCheck {
+  readonly #replica: Replica;
+  readonly #calls: Pick<PeerCalls, "call" | "handle">;
+  readonly #clock: Clock;
+  readonly #unsubscribe: () => void;
+  #leadership = "";
+  #running: AbortController | undefined;
+  /** The commit index before the first leader that is not checked yet. Later entries are that leader's own. */
+  #uncheckedIndex: number | undefined;
+
+  constructor(replica: Replica, calls: Pick<PeerCalls, "call" | "handle">, clock = systemClock) {
+    this.#replica = replica;
+    this.#calls = calls;
+    this.#clock = clock;
+    calls.handle("fingerprint", async (payload) => {
+      if (!replica.isLeading) throw new ProglogError("UNAVAILABLE", "this server does not lead");
+      const index = Math.min(Number(decode(payload)), replica.status.commitIndex);
+      return encode((await this.#fingerprintAt(index)) ?? null);
+    });
+    this.#unsubscribe = replica.onChange(() => this.#changed());
+    this.#changed();
+  }
+
+  close(): void {
+    this.#unsubscribe();
+    this.#running?.abort();
+  }
+
+  #changed(): void {
+    const { leader, decides, status } = this.#replica;
+    const leadership = `${status.leader} ${status.term}`;
+    if (leadership === this.#leadership) return;
+    this.#leadership = leadership;
+    this.#running?.abort();
+    if (leader === undefined || leader.replicaId === this.#replica.replicaId || decides) return;
+    this.#uncheckedIndex ??= status.commitIndex;
+    this.#running = new AbortController();
+    void this.#check(leader, this.#uncheckedIndex, this.#running.signal);
+  }
+
+  async #check(leader: ConfigurationMember, index: number, signal: AbortSignal): Promise<void> {
+    for (let attempt = 0; attempt < limits.historyCheckAttemptsMax; attempt++) {
+      try {
+        if (attempt > 0) await sleep(this.#clock, limits.historyCheckRetryMs, signal);
+        await this.#compare(leader, index, signal);
+        break;
+      } catch (error) {
+        if (signal.aborted) return;
+        if (!(error instanceof ProglogError)) throw error;
+        // A leader before 0.6.0 has no such method.
+        if (error.code === "UNKNOWN_METHOD") break;
+      }
+    }
+    if (!signal.aborted) this.#uncheckedIndex = undefined;
+  }
+
+  async #compare(leader: ConfigurationMember, index: number, signal: AbortSignal): Promise<void> {
+    const options = { timeoutMs: limits.peerReportTimeoutMs, signal };
+    const response = await this.#calls.call(leader, "fingerprint", encode(index), options);
+    const theirs = decode(response) as Fingerprint | null;
+    if (theirs === null || theirs.index > index) return;
+    const own = await this.#fingerprintAt(theirs.index);
+    if (own?.term === theirs.term && own.appendedAt !== theirs.appendedAt && !signal.aborted)
+      this.#replica.consensus.markDiverged(theirs.index);
+  }
+
+  /** Undefined if the entry is deleted, merged away, damaged or cold. */
+  async #fingerprintAt(wanted: number): Promise<Fingerprint | undefined> {
+    const { entries } = this.#replica.log;
+    if (!(wanted >= entries.firstIndex) || this.#replica.log.tiering.isCold(wanted, wanted))
+      return undefined;
+    const [entry] = await entries.read(wanted, { maxBytes: 1, toIndex: wanted }).catch(() => []);
+    if (entry?.index !== wanted || entry.type === ENTRY_TYPE.skip) return undefined;
+    const { index, term, appendedAt } = entry;
+    return { index, term, appendedAt };
+  }
+}
+
+function encode(value: unknown): Uint8Array {
+  return Buffer.from(JSON.stringify(value));
+}
+
+function decode(bytes: Uint8Array): unknown {
+  return JSON.parse(Buffer.from(bytes).toString());
+}
