@@ -293,21 +293,6 @@ test("the partitions of all topics share one pass over the log, and the memory i
   await log.close();
 });
 
-test("while readers work on a window, the next one is loaded", async () => {
-  const services = await backlog();
-  const offsets = new Map(PLACES.map((place) => [place, 0]));
-  const round = async (): Promise<void> => {
-    for (const [place, from] of offsets) offsets.set(place, await services.read(place, from, 2e4));
-  };
-  await round();
-  // These reads stay within the first window.
-  const bytes = await services.bytesReadBy(async () => {
-    await round();
-    await services.rig.log.close();
-  });
-  assert.ok(bytes > 0 && bytes < 2 * limits.windowBytes, `${bytes} bytes`);
-});
-
 test("a lone reader visits only the entries of its partition, and skips large ones of others", async () => {
   const services = await Services.start({ clock: new ManualClock(), segmentBytesMax: 1e8 });
   const { rig } = services;

@@ -70,9 +70,6 @@ export const windowReadersExpected = 16;
 export const windowWholeTopicReadsMax = 4;
 /** A window keeps the batches of another topic's partition if its reader is within this many of its bytes. */
 export const windowNearBytes: number = 2 * MiB;
-/** While readers work on a window, the next ones are loaded: about this many bytes of batches, in at most this many windows. */
-export const windowAheadBytes: number = 4 * MiB;
-export const windowsAheadMax = 4;
 /** The index rows that one scan follows for a lone reader. Fewer are not worth a job. */
 export const rowScanRowsMin = 64;
 export const rowScanRowsMax = 1_024;

@@ -353,7 +353,7 @@ export class Log implements AsyncDisposable {
     await this.tiering.close();
     await this.#scrub.close();
     await this.#reclaim.close();
-    await this.#windows.close();
+    this.#windows.close();
     await this.#appender.close();
     try {
       if (this.#appender.failure?.code === "CLOSED") await this.#writeClosingState();

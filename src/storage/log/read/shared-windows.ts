@@ -5,7 +5,7 @@
  * through its index would load and verify the same entries again for each of them. Instead, the first reader loads a
  * *window*, an aligned range of the segment, and keeps the batches of every partition that is likely to be read there.
  * The other readers find theirs in memory. They need not know each other, so this serves all protocols, and the members
- * of a group on separate connections. While they work on one window, a thread loads the next ones.
+ * of a group on separate connections.
  *
  * ## Invariants
  *
@@ -46,8 +46,6 @@ interface Window {
   /** Whether it has a run for every partition, or cannot be loaded. */
   isComplete: boolean;
   loading: Promise<void> | undefined;
-  /** Whether the loads of the following windows have begun. */
-  isReadAhead: boolean;
   memoryBytes: number;
   readonly usage: Usage;
   usedInSweep: number;
@@ -83,7 +81,6 @@ export class SharedWindows {
   readonly #runs = new PartitionMap<Map<BatchRun, Window>>();
   readonly #demands = new PartitionMap<Demand>();
   readonly #loads = new Semaphore(limits.windowLoadsMax);
-  readonly #loadsAhead = new Set<Promise<unknown>>();
   #cachedBytes = 0;
   #sweep = 0;
   #cancelSweep: (() => void) | undefined;
@@ -106,12 +103,8 @@ export class SharedWindows {
       this.#use(window);
       last = window;
     }
-    if (last !== undefined && !found.isProbe && found.companions === undefined) {
-      const demand = this.#noteDemand(id, found, last.segment);
-      // A first read can be the only one.
-      if (demand.usage !== undefined) this.#loadAhead(demand, last);
-      demand.usage = last.usage;
-    }
+    if (last !== undefined && !found.isProbe && found.companions === undefined)
+      this.#noteDemand(id, found, last.segment).usage = last.usage;
     return found.next > firstOffset;
   }
 
@@ -178,11 +171,10 @@ export class SharedWindows {
     }
   }
 
-  async close(): Promise<void> {
+  close(): void {
     this.#isClosed = true;
     this.#cancelSweep?.();
     this.#dropUnusedBefore(Infinity);
-    await Promise.all(this.#loadsAhead);
   }
 
   /** The segments and numbers of the windows from one on, up to a cold segment or the end of the log. */
@@ -193,28 +185,6 @@ export class SharedWindows {
       if (++number * limits.windowBytes < segment.sizeBytes) continue;
       segment = this.#segments.after(segment);
       number = 0;
-    }
-  }
-
-  /** Begins to load the windows after one, so that a thread scans them while the event loop sends this one. */
-  #loadAhead(demand: Demand, window: Window): void {
-    const isThreaded = window.segmentBytes >= limits.windowThreadBytesMin;
-    if (window.isReadAhead || !isThreaded || window.usage.batchesUntilBreakEven > 0) return;
-    if (this.#isAlone(demand, window.segment)) return;
-    window.isReadAhead = true;
-    const fitting = Math.max(1, Math.floor(limits.windowAheadBytes / window.memoryBytes));
-    let left = Math.min(fitting, limits.windowsAheadMax);
-    const places = this.#placesFrom(window.segment, window.number);
-    places.next();
-    for (const [segment, number] of places) {
-      const isGrowing =
-        segment === this.#segments.active && (number + 1) * limits.windowBytes > segment.sizeBytes;
-      if (left-- === 0 || isGrowing) return;
-      if (this.#find(segment, number) !== undefined) continue;
-      // A reader that needs the window reports the error.
-      const loading = this.#windowFor(demand, segment, number, "demanded").catch(() => undefined);
-      this.#loadsAhead.add(loading);
-      void loading.then(() => this.#loadsAhead.delete(loading));
     }
   }
 
@@ -450,7 +420,6 @@ function newWindow(segment: Segment, number: number): Window {
     buffers: [],
     isComplete: false,
     loading: undefined,
-    isReadAhead: false,
     memoryBytes: 0,
     usage: { batchesUntilBreakEven: 0 },
     usedInSweep: 0,
