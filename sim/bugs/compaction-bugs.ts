@@ -58,14 +58,14 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   },
   {
     name: "former-copy-keeps-erased",
-    file: "src/storage/log/cleanup/erased-segments.ts",
+    file: "src/storage/log/reclaim/erased-segments.ts",
     find: "table.withId(id) === undefined",
     replace: "table.copyWithId(id) !== undefined",
     why: "the content of an erased record stays on the disk in a former copy",
   },
   {
     name: "follower-raises-lowest",
-    file: "src/storage/log/cleanup/reclaimable.ts",
+    file: "src/storage/log/reclaim/removed-bytes.ts",
     find: ' && "compacted";',
     replace: ";",
     why: "a read from the start of a server that is behind a switch misses keys",

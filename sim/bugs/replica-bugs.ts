@@ -169,7 +169,7 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   },
   {
     name: "retention-undoes-deletion",
-    file: "src/storage/log/cleanup/retention.ts",
+    file: "src/storage/log/retention/default-retention.ts",
     find: "next = { ...start, index };",
     replace: "next = { ...start, index, offset: segment.end.offset };",
     why: "retention by size makes deleted records readable again",

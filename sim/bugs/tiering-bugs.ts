@@ -39,7 +39,7 @@ export const TIERING_BUGS: readonly Mistake[] = [
   },
   {
     name: "loss-without-asking",
-    file: "src/storage/log/cold/lost-segments.ts",
+    file: "src/storage/log/tiering/lost-segments.ts",
     find: "this.others?.exist() !== true",
     replace: "true",
     why: "readers skip the records of a lost pack that another server has",
@@ -53,7 +53,7 @@ export const TIERING_BUGS: readonly Mistake[] = [
   },
   {
     name: "unlink-before-mark",
-    file: "src/storage/log/cold/evict-and-fetch-back.ts",
+    file: "src/storage/log/tiering/evict-and-fetch-back.ts",
     find: "await this.#writeList([row]);",
     replace:
       "await segment.makeCold(row, kept, rename); this.#listed.push(segment); return this.#writeList([]);",
@@ -61,14 +61,14 @@ export const TIERING_BUGS: readonly Mistake[] = [
   },
   {
     name: "fetch-skips-erasure",
-    file: "src/storage/log/cold/evict-and-fetch-back.ts",
+    file: "src/storage/log/tiering/evict-and-fetch-back.ts",
     find: "entryWithoutErased(entry, committed.table.erasures)?.catch(keeping(entry))",
     replace: "undefined",
     why: "a segment that is fetched back has erased content",
   },
   {
     name: "fetch-ignores-needs",
-    file: "src/storage/log/cold/evict-and-fetch-back.ts",
+    file: "src/storage/log/tiering/evict-and-fetch-back.ts",
     find: "needs > appender.syncedIndex",
     replace: "false",
     why: "a server that is behind fetches back a segment without records that it still serves",
@@ -97,7 +97,7 @@ export const TIERING_BUGS: readonly Mistake[] = [
   },
   {
     name: "group-state-evicted",
-    file: "src/storage/log/cold/evict-and-fetch-back.ts",
+    file: "src/storage/log/tiering/evict-and-fetch-back.ts",
     find: "internal.length === 0",
     replace: "true",
     why: "a new leader needs the store to load its groups",

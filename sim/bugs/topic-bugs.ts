@@ -26,7 +26,7 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   },
   {
     name: "front-goes-with-default",
-    file: "src/storage/log/cleanup/topic-retention.ts",
+    file: "src/storage/log/retention/topic-retention.ts",
     find: "    return table.size === 0 ? index + 1 : Math.min(index + 1, this.#firstNeededIndex);",
     replace: "    return index + 1 + table.size * 0;",
     why: "segments are deleted with the records of `default`, although topics need them",
@@ -48,7 +48,7 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   },
   {
     name: "records-removed-before-the-commit",
-    file: "src/storage/log/cleanup/reclaimable.ts",
+    file: "src/storage/log/reclaim/removed-bytes.ts",
     find: "topics: committed.table,",
     replace: "topics: arguments[0].appended.topics,",
     why: "a segment is rewritten without records whose removal is not committed",
@@ -62,21 +62,21 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   },
   {
     name: "rewritten-segment-not-synced",
-    file: "src/storage/log/segment/replacement.ts",
+    file: "src/storage/log/replace/replacement.ts",
     find: "    await this.#file.sync();\n    const { head, start }",
     replace: "    const { head, start }",
     why: "a rewritten segment replaces the old one before it is on the disk",
   },
   {
     name: "repair-brings-removed-records-back",
-    file: "src/storage/log/cleanup/removed-segments.ts",
+    file: "src/storage/log/reclaim/removed-segments.ts",
     find: "if (settled?.life === life) return",
     replace: "if (settled !== undefined) return",
     why: "removed records that came back with a repair stay on the disk",
   },
   {
     name: "repair-brings-erased-records-back",
-    file: "src/storage/log/cleanup/reclaim.ts",
+    file: "src/storage/log/reclaim/reclaim.ts",
     find: "    this.#deps.erased.lookAgain();\n",
     replace: "",
     why: "erased records that came back with a repair stay on the disk",

@@ -128,7 +128,7 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   },
   {
     name: "retention-passes-open",
-    file: "src/storage/log/cleanup/topic-retention.ts",
+    file: "src/storage/log/retention/topic-retention.ts",
     find: "if (isOld && partition.stableOffset === partition.nextOffset) {",
     replace: "if (isOld) {",
     why: "retention deletes records that readers could not get yet",

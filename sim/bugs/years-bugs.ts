@@ -1,7 +1,7 @@
 import type { Mistake } from "./bug.ts";
 
 const MERGE = "src/storage/log/sparse/merge.ts";
-const ERASED_SEGMENTS = "src/storage/log/cleanup/erased-segments.ts";
+const ERASED_SEGMENTS = "src/storage/log/reclaim/erased-segments.ts";
 const FORGETTING = "src/storage/log/topics/forgetting.ts";
 const RANGES = "(ranges, pace)";
 const WITHOUT_LAST_RANGE = "(ranges.slice(0, -1), pace)";
@@ -18,7 +18,7 @@ export const YEARS_BUGS: readonly Mistake[] = [
   },
   {
     name: "merge-ignores-hold",
-    file: "src/storage/log/sparse/merger.ts",
+    file: "src/storage/log/reclaim/merger.ts",
     find: "!isHeld()",
     replace: "true",
     why: "a merge drops records that the archive does not have yet",

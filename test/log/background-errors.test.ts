@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { AssertionError, BackgroundLoop, silentObserver } from "../../src/base/index.ts";
 import { EmbeddedRetention } from "../../src/clients/embedded/retention.ts";
-import { CleanupLoop } from "../../src/storage/log/cleanup/cleanup-loop.ts";
-import { Scrub } from "../../src/storage/log/recovery/scrub.ts";
+import { CleanupLoop } from "../../src/storage/log/reclaim/cleanup-loop.ts";
+import { Scrub } from "../../src/storage/log/repair/scrub.ts";
 import { ManualClock } from "./manual-clock.ts";
 
 const options = { clock: new ManualClock(), observer: silentObserver, scrubBytesPerSecond: 1 };

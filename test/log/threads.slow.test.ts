@@ -14,8 +14,8 @@ import {
   SPARSE_LEVEL,
 } from "../../src/base/index.ts";
 import type { JobRunner, Observer } from "../../src/base/index.ts";
-import { Extents, excerptOf, removedIn } from "../../src/storage/log/cleanup/table-excerpt.ts";
-import type { TableExcerpt } from "../../src/storage/log/cleanup/table-excerpt.ts";
+import { Extents, excerptOf, removedIn } from "../../src/storage/log/replace/table-excerpt.ts";
+import type { TableExcerpt } from "../../src/storage/log/replace/table-excerpt.ts";
 import { realDisk } from "../../src/storage/log/disk/real-disk.ts";
 import { encodeParts } from "../../src/storage/log/index.ts";
 import type { LogOptions } from "../../src/storage/log/index.ts";

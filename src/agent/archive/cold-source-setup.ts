@@ -1,6 +1,6 @@
 /**
  * Gives a server's log its archive as the source of cold entries, and checks at a start that it is
- * the right one. `storage/log/cold/tiering.ts` explains tiering, and does the evictions.
+ * the right one. `storage/log/tiering/tiering.ts` explains tiering, and does the evictions.
  */
 import { ColdPacks, peekHead, wrongArchive } from "#storage/archive";
 import type {

@@ -1,4 +1,4 @@
-/** The method of operators that gives up lost cold records. `storage/log/cold/salvage.ts` does the work. */
+/** The method of operators that gives up lost cold records. `storage/log/tiering/salvage.ts` does the work. */
 import type { ControlRequest } from "#api/methods";
 import { invalid, ProglogError, sourcesOf, SPARSE_LEVEL } from "#base";
 import type { TopicLookup } from "#base";

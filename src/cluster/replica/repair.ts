@@ -3,7 +3,7 @@
  * copy to ask, and what the replica must not do meanwhile. Three other files do the rest:
  *
  *     peer-entries.ts                  gets the entries from another replica
- *     storage/log/recovery/repair.ts   writes a second file for the segment, and renames it
+ *     storage/log/repair/repair.ts   writes a second file for the segment, and renames it
  *     cluster/raft/damage.ts           gives a damaged replica its vote back (the _cure_)
  *
  * ## States

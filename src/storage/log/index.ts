@@ -41,13 +41,13 @@ export {
   type Removed,
   fractionBelow,
   topicBytesBetween,
-} from "./cleanup/reclaimable.ts";
-export { nextAppendedAt, SegmentAges } from "./cleanup/segment-ages.ts";
-export type { ReclaimOutlook } from "./cleanup/shortage.ts";
-export { emptiedTopics, isEmptied, removalOfAll, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
-export type { TotalCut } from "./cleanup/total-retention.ts";
+} from "./reclaim/removed-bytes.ts";
+export { nextAppendedAt, SegmentAges } from "./retention/segment-ages.ts";
+export type { ReclaimOutlook } from "./reclaim/shortage.ts";
+export { emptiedTopics, isEmptied, removalOfAll, REMOVALS_MAX } from "./retention/topic-retention.ts";
+export type { TotalCut } from "./retention/total-retention.ts";
 export type { Indexed } from "./cold/blocks.ts";
-export type { ReplicaEntries } from "./cold/lost-segments.ts";
+export type { ReplicaEntries } from "./tiering/lost-segments.ts";
 export type {
   ColdPack,
   ColdSource,
@@ -130,7 +130,7 @@ export {
   NEW_PRODUCER_ID,
 } from "./format/transaction-entry.ts";
 export { clipped, decodeSkip, indexAfter, isSkip, skipBetween } from "./format/skip-entry.ts";
-export { Coverage, type LiveRange, liveRanges, type Span } from "./sparse/coverage.ts";
+export { Coverage, type LiveRange, liveRanges, type Span } from "./replace/coverage.ts";
 export { liveEntries } from "./sparse/live-entries.ts";
 export type { Piece } from "./sparse/piece.ts";
 export { type MergeCandidate, planMerges, resultBytesOf } from "./sparse/plan.ts";
@@ -149,13 +149,13 @@ export {
   topicWithId,
 } from "./read/partitions.ts";
 export type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
-export type { StoredBatch } from "./read/removed-batches.ts";
+export type { StoredBatch } from "./copy/removed-batches.ts";
 export { awaitsCopy } from "./read/awaited.ts";
 export type { FoundBatch } from "./read/found-batches.ts";
-export type { ConfigurationAt } from "./read/log-entries.ts";
+export type { ConfigurationAt } from "./copy/log-entries.ts";
 export type { RecoveryReport } from "./recovery/recovery.ts";
-export type { EntrySource } from "./recovery/rebuild.ts";
-export type { Exclusively } from "./recovery/repair.ts";
+export type { EntrySource } from "./repair/rebuild.ts";
+export type { Exclusively } from "./repair/repair.ts";
 export { type InTurn, realLogOf, ReleasedLog, releasedLogOf } from "./released-log.ts";
 export { Indexes, OffsetIndex, type TermRun } from "./segment/indexes.ts";
 export { PartsFile } from "./segment/parts-index.ts";

@@ -1,9 +1,9 @@
 import type { Job } from "#base";
-import { surveyChunk } from "./cleanup/chunk-copy.ts";
-import { rewriteChunk } from "./cleanup/rewrite.ts";
+import { surveyChunk } from "./replace/chunk-copy.ts";
+import { rewriteChunk } from "./replace/rewrite.ts";
 import { scanWindow } from "./read/window-scan.ts";
 import { verifyChunk } from "./segment/chunks.ts";
-import { indexChunk } from "./segment/replacement.ts";
+import { indexChunk } from "./replace/replacement.ts";
 import { mergeChunk } from "./sparse/segment-copy.ts";
 
 /** The steps of the scrub, of rewrites, of merges and of shared reads that `LogOptions.jobs` must be able to run. */

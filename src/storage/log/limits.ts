@@ -147,7 +147,7 @@ export const emptiedRunBytesMax: number = 128 * KiB;
 export const emptiedRunBytesWanted: number = 16 * KiB;
 /** A segment is rewritten if it has at least this fraction of removed records. */
 export const reclaimFractionMin = 0.25;
-/** The same while the disk is filling up, and while appends are rejected (`cleanup/shortage.ts`). */
+/** The same while the disk is filling up, and while appends are rejected (`reclaim/shortage.ts`). */
 export const reclaimShortFractionMin = 0.05;
 export const reclaimFullFractionMin = 0.001;
 /** The part of the reserve that rewrites can use without causing rejected appends. The rest is for appends in flight. */

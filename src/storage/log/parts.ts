@@ -1,5 +1,5 @@
 import type { Appender } from "./appender.ts";
-import type { Hold } from "./copy/hold.ts";
+import type { Hold } from "./segment/hold.ts";
 import type { Reader } from "./read/reader.ts";
 import type { VisibleStart } from "./read/visible-start.ts";
 import type { SegmentList } from "./segment/segment-list.ts";

@@ -1,6 +1,6 @@
 /**
  * The archive's side of tiering: it answers a log's questions about packs, and reads entries from
- * them. `storage/log/cold/tiering.ts` explains tiering, and does the evictions.
+ * them. `storage/log/tiering/tiering.ts` explains tiering, and does the evictions.
  */
 import {
   assert,

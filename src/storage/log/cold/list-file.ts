@@ -9,7 +9,7 @@ import { decodeSideHead, type SideHead } from "../format/side-file.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { indexedBytesOf } from "../segment/indexes.ts";
-import type { ChainLink } from "../segment/open.ts";
+import type { ChainLink } from "../recovery/open-segments.ts";
 import {
   COLD_FILE,
   COLD_FILES,

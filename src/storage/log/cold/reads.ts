@@ -11,7 +11,7 @@ import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { type Block, skipAt } from "./blocks.ts";
 import { newDemand } from "./fetcher.ts";
 import type { Chunk, Demand, Fetcher, Span } from "./fetcher.ts";
-import { isInternal, type KeptFile } from "./kept-file.ts";
+import { isInternal, type KeptFile } from "../segment/kept-file.ts";
 import { RecentBlocks } from "./recent-blocks.ts";
 
 /** The factor by which the read-ahead grows while a reader uses it, and the requests into which it is divided. */

@@ -1,6 +1,6 @@
 import { assert, ProglogError, throwIfAborted } from "#base";
 import type { Entry } from "#base";
-import { isRemovedIn, removedFor } from "../cleanup/reclaimable.ts";
+import { isRemovedIn, removedFor } from "../reclaim/removed-bytes.ts";
 import { isDiskError, unreadable } from "../disk/disk-errors.ts";
 import type { SideState } from "../format/control-entries.ts";
 import { withoutRemoved } from "../format/emptied-entries.ts";
@@ -9,8 +9,8 @@ import type { PrefixMarker } from "../format/side-file.ts";
 import { isSkip } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
 import type { LogParts } from "../parts.ts";
-import { removedBatches } from "../read/removed-batches.ts";
-import type { StoredBatch } from "../read/removed-batches.ts";
+import { removedBatches } from "./removed-batches.ts";
+import type { StoredBatch } from "./removed-batches.ts";
 import { besideMerges } from "../segment/replaced.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";

@@ -1,5 +1,5 @@
 import { ProglogError } from "#base";
-import type { TopicRetention } from "../cleanup/topic-retention.ts";
+import type { TopicRetention } from "../retention/topic-retention.ts";
 import type { Control } from "../format/control-entries.ts";
 import type { StateFile } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";

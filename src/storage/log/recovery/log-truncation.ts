@@ -1,11 +1,11 @@
 import { join } from "node:path";
 import { assert, SPARSE_LEVEL } from "#base";
 import type { Appender } from "../appender.ts";
-import type { Reclaim } from "../cleanup/reclaim.ts";
-import type { TopicRetention } from "../cleanup/topic-retention.ts";
+import type { Reclaim } from "../reclaim/reclaim.ts";
+import type { TopicRetention } from "../retention/topic-retention.ts";
 import { stageCold } from "../cold/join-segments.ts";
 import type { ColdPacks } from "../cold/source.ts";
-import type { Tiering } from "../cold/tiering.ts";
+import type { Tiering } from "../tiering/tiering.ts";
 import { diskFull, durably, isDiskFull } from "../disk/disk-errors.ts";
 import type { ColdRow } from "../format/cold-list.ts";
 import { decodeSide, encodeSide, type PrefixMarker } from "../format/side-file.ts";
@@ -23,7 +23,7 @@ import { type CheckedPiece, Piece } from "../sparse/piece.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 import type { AppendedState } from "./appended-state.ts";
-import { changedMeanwhile, type RepairLock } from "./repair-lock.ts";
+import { changedMeanwhile, type RepairLock } from "../segment/owners.ts";
 import { forgetPredecessor, installMarker, writeBeforeCut } from "./truncation-steps.ts";
 
 export interface LogTruncationDeps {

@@ -11,8 +11,8 @@ import { StateFile, syncedMarkAt } from "../format/state-file.ts";
 import type { HardState, SyncedMark } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { isShared } from "../segment/damage.ts";
-import type { Active, ChainLink } from "../segment/open.ts";
-import { openActive, sealedSegments, unreadableSide } from "../segment/open.ts";
+import type { Active, ChainLink } from "./open-segments.ts";
+import { openActive, sealedSegments, unreadableSide } from "./open-segments.ts";
 import type { Cursor } from "../segment/scan.ts";
 import {
   COLD_FILE,

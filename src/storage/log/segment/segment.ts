@@ -1,6 +1,6 @@
 import { assert, ProglogError, putU32, TOPICS_LEVEL } from "#base";
 import type { Random } from "#base";
-import { KeptFile } from "../cold/kept-file.ts";
+import { KeptFile } from "./kept-file.ts";
 import { durably, isDiskFull, isIoError, isMissingFile } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";

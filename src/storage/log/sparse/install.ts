@@ -17,7 +17,7 @@ import { decodeSideHead, encodeSide, followingSparse } from "../format/side-file
 import type { SideHead } from "../format/side-file.ts";
 import { type StateFile, syncedMarkAt } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
-import type { Replacement } from "../segment/replacement.ts";
+import type { Replacement } from "../replace/replacement.ts";
 import {
   COLD_FILES,
   INDEX_FILES,

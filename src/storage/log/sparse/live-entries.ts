@@ -10,9 +10,9 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { Reader } from "../read/reader.ts";
 import { sortedInTurns } from "../segment/parts-index.ts";
-import type { Pace } from "../segment/replacement.ts";
-import { Coverage } from "./coverage.ts";
-import type { LiveRange } from "./coverage.ts";
+import type { Pace } from "../replace/replacement.ts";
+import { Coverage } from "../replace/coverage.ts";
+import type { LiveRange } from "../replace/coverage.ts";
 
 /** A block with batches of a partition up to the offset `end`. */
 type Wanted = Block & { readonly id: PartitionId | undefined };

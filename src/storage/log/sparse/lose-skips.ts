@@ -1,8 +1,8 @@
 import type { Disk } from "../disk/disk.ts";
 import { decodeSkip, isSkip, skipBetween } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
-import { EntryWriter } from "../segment/entry-writer.ts";
-import { Replacement } from "../segment/replacement.ts";
+import { EntryWriter } from "../replace/entry-writer.ts";
+import { Replacement } from "../replace/replacement.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { ScanResult } from "../segment/scan.ts";
 import type { Segment } from "../segment/segment.ts";

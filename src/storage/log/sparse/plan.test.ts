@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentObserver } from "#base";
-import { SegmentAges } from "../cleanup/segment-ages.ts";
+import { SegmentAges } from "../retention/segment-ages.ts";
 import { planMerges } from "./plan.ts";
 import type { MergeCandidate, MergeRule } from "./plan.ts";
 

@@ -1,22 +1,22 @@
 import { DEFAULT_TOPIC_ID, isEmptiedBatch } from "#base";
 import type { Entry, Job } from "#base";
-import { copyChunk, groupsIn, stretchRows, surveyChunk } from "../cleanup/chunk-copy.ts";
-import type { ChunkToCopy, ChunkToSurvey } from "../cleanup/chunk-copy.ts";
-import { isRemovedIn } from "../cleanup/reclaimable.ts";
-import type { RemovalRules } from "../cleanup/reclaimable.ts";
-import { removedIn } from "../cleanup/table-excerpt.ts";
+import { copyChunk, groupsIn, stretchRows, surveyChunk } from "../replace/chunk-copy.ts";
+import type { ChunkToCopy, ChunkToSurvey } from "../replace/chunk-copy.ts";
+import { isRemovedIn } from "../reclaim/removed-bytes.ts";
+import type { RemovalRules } from "../reclaim/removed-bytes.ts";
+import { removedIn } from "../replace/table-excerpt.ts";
 import { decodeSkip, isSkip } from "../format/skip-entry.ts";
 import { offsetsOf } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { Reader } from "../read/reader.ts";
 import type { Chunk, Chunks, ChunkStart } from "../segment/chunks.ts";
-import { FramesInMemory } from "../segment/entry-writer.ts";
+import { FramesInMemory } from "../replace/entry-writer.ts";
 import type { IndexRow } from "../segment/indexes.ts";
-import type { Pace, Replacement } from "../segment/replacement.ts";
+import type { Pace, Replacement } from "../replace/replacement.ts";
 import type { DamagedRange } from "../segment/scan.ts";
 import type { Segment } from "../segment/segment.ts";
-import { batchesOf, Coverage } from "./coverage.ts";
-import type { LiveRange } from "./coverage.ts";
+import { batchesOf, Coverage } from "../replace/coverage.ts";
+import type { LiveRange } from "../replace/coverage.ts";
 import { indexAfterAll, liveReads } from "./live-entries.ts";
 import type { LiveRead } from "./live-entries.ts";
 import { SparseWriter } from "./sparse-writer.ts";
@@ -37,7 +37,7 @@ export interface SegmentCopyDeps {
 
 /**
  * Copies the live entries of one input of a merge. Jobs copy the intact chunks of a local segment
- * (`cleanup/chunk-copy.ts`). The reader gets all other entries: it fetches cold ones, rebuilds a wrong index, and
+ * (`replace/chunk-copy.ts`). The reader gets all other entries: it fetches cold ones, rebuilds a wrong index, and
  * reports damage.
  */
 export class SegmentCopy {

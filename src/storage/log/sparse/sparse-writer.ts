@@ -4,14 +4,14 @@ import type { Indexed } from "../cold/blocks.ts";
 import { withoutRemoved } from "../format/emptied-entries.ts";
 import type { IsRemoved } from "../format/emptied-entries.ts";
 import { clipped, decodeSkip, isSkip, skipBetween } from "../format/skip-entry.ts";
-import { EntryWriter } from "../segment/entry-writer.ts";
-import type { EntryWriterState, FrameSink } from "../segment/entry-writer.ts";
+import { EntryWriter } from "../replace/entry-writer.ts";
+import type { EntryWriterState, FrameSink } from "../replace/entry-writer.ts";
 import type { IndexRow } from "../segment/indexes.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor, DamagedRange } from "../segment/scan.ts";
 import { entryWithoutErased, keeping } from "../topics/erasures.ts";
-import type { RemovalTable } from "../topics/removal-table.ts";
-import { batchesOf } from "./coverage.ts";
+import type { RemovalTable } from "../topics/removed.ts";
+import { batchesOf } from "../replace/coverage.ts";
 
 interface Committed {
   readonly index: number;

@@ -16,7 +16,7 @@ import type { IsRemoved } from "../format/emptied-entries.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import { DELETED_TOPICS } from "./erasures.ts";
 import type { ErasedRecords, KnownErasure } from "./erasures.ts";
-import type { RemovalTable } from "./removal-table.ts";
+import type { RemovalTable } from "./removed.ts";
 import type { TopicTable } from "./topic-table.ts";
 
 /**

@@ -461,7 +461,7 @@ export class TopicTable implements SideState {
     } else this.skipTo(ends);
   }
 
-  /** Undoes the mark of `lost`. `recovery/incomplete-topics.ts` decides when that is safe. */
+  /** Undoes the mark of `lost`. `repair/incomplete-topics.ts` decides when that is safe. */
   markComplete(): void {
     this.#isIncomplete = false;
   }

@@ -1,0 +1,186 @@
+import { decodeConfiguration, ENTRY_TYPE } from "#base";
+import type { Configuration, Entry } from "#base";
+import type { Appender } from "../appender.ts";
+import type { CommittedEntries } from "./committed-entries.ts";
+import { markerOf, type PrefixMarker } from "../format/side-file.ts";
+import type { TermRun } from "../segment/indexes.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import { topicsIn } from "../topics/log-state.ts";
+import { flagsOfTable, type TopicTable } from "../topics/topic-table.ts";
+import { type ReadEntriesOptions, type Reader, readTwice } from "../read/reader.ts";
+import type { VisibleStart } from "../read/visible-start.ts";
+import { besideMerges } from "../segment/replaced.ts";
+import { damagedFile } from "../segment/segment-files.ts";
+
+export interface ConfigurationAt {
+  readonly index: number;
+  readonly configuration: Configuration;
+}
+
+export interface LogEntriesDeps {
+  readonly segments: SegmentList;
+  readonly appender: Pick<Appender, "commitIndex" | "isTruncating" | "syncedIndex" | "written">;
+  readonly appendedTopics: TopicTable;
+  readonly start: VisibleStart;
+  /** Also reads cold segments. */
+  readonly reader: Reader;
+  readonly committed: CommittedEntries;
+}
+
+/** `log.entries`: the entries that are written to the segments, by index. Raft and copies of the log read them. */
+export class LogEntries {
+  /** For backups and archives. */
+  readonly committed: CommittedEntries;
+  readonly #segments: SegmentList;
+  readonly #appender: LogEntriesDeps["appender"];
+  readonly #appendedTopics: TopicTable;
+  readonly #start: VisibleStart;
+  readonly #reader: Reader;
+
+  constructor(deps: LogEntriesDeps) {
+    this.committed = deps.committed;
+    this.#segments = deps.segments;
+    this.#appender = deps.appender;
+    this.#appendedTopics = deps.appendedTopics;
+    this.#start = deps.start;
+    this.#reader = deps.reader;
+  }
+
+  get firstIndex(): number {
+    return this.#segments.first.firstIndex;
+  }
+  /** The last index that `Log.sync` has confirmed. */
+  get syncedIndex(): number {
+    return this.#appender.syncedIndex;
+  }
+  /** The offset after the last record of `default` that `Log.sync` has confirmed. */
+  get syncedOffset(): number {
+    return this.#appender.written.offset;
+  }
+  /** The size of all segments, also of cold ones. */
+  get sizeBytes(): number {
+    return this.#segments.all.reduce((sum, segment) => sum + segment.sizeBytes, 0);
+  }
+  get segmentCount(): number {
+    return this.#segments.all.length;
+  }
+
+  /**
+   * Why an entry from another replica does not continue the partitions of topics here; undefined if
+   * it does. `default` is checked by the entry's own offset.
+   */
+  conflictWith(entry: Entry): string | undefined {
+    // After a full disk, the topics are incomplete for a moment, and `append` rejects every entry.
+    return this.#appender.isTruncating ? undefined : this.#appendedTopics.conflictWith(entry);
+  }
+
+  /** Written entries from `fromIndex`. Waits for those of cold segments. See `Reader.entries` for skips. */
+  async read(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
+    const lowestOffset = (): number => this.#start.lowestOffset;
+    return readTwice(lowestOffset(), lowestOffset, () => this.#reader.entries(fromIndex, options));
+  }
+
+  /** The term of an entry in the log, or of the entry before the first one; otherwise undefined. */
+  termAt(index: number): Promise<number | undefined> {
+    return besideMerges(() => this.#termAt(index));
+  }
+
+  async #termAt(index: number): Promise<number | undefined> {
+    const segment = this.#segments.forIndex(index);
+    if (segment === undefined) {
+      const { first } = this.#segments;
+      return index === first.firstIndex - 1 ? first.head.previousTerm : undefined;
+    }
+    if (index >= segment.end.index) return undefined;
+    return (await segment.indexes()).offsets.rowForIndex(index)?.term;
+  }
+
+  /**
+   * The terms of the whole log, oldest first, starting with the term of the entry before the first one.
+   * Segment heads show most changes; only segments with a change inside need their index, so the cost
+   * does not depend on the length of the log.
+   */
+  termRuns(): Promise<TermRun[]> {
+    return besideMerges(() => this.#termRuns());
+  }
+
+  async #termRuns(): Promise<TermRun[]> {
+    const segments = this.#segments;
+    const { head } = segments.first;
+    const runs: TermRun[] = [{ fromIndex: head.firstIndex - 1, term: head.previousTerm }];
+    let term = head.previousTerm;
+    for (const segment of [...segments.all]) {
+      if (segment.end.term === term) continue;
+      for (const run of segment.cold?.termRuns ?? (await segment.indexes()).offsets.termRuns()) {
+        if (run.term !== term) runs.push(run);
+        term = run.term;
+      }
+      if (!segment.isCold) segments.markIndexesUsed(segment);
+    }
+    return runs;
+  }
+
+  /**
+   * The last configuration set by an entry in (`afterIndex`, `upToIndex`]. Reads backwards and stops
+   * early, because the `.side` file of a segment has the configuration before it.
+   */
+  async lastConfiguration(
+    afterIndex: number,
+    upToIndex: number,
+  ): Promise<ConfigurationAt | undefined> {
+    const segments = this.#segments;
+    for (const segment of [...segments.all].reverse()) {
+      // If `upToIndex` ends a segment, the next one has the state there. A cold or sparse one has it nowhere else.
+      if (segment.firstIndex > upToIndex + 1) continue;
+      let found: ConfigurationAt | undefined;
+      await segment.scan({
+        onEntry: ({ index, type, payload }) => {
+          if (index > upToIndex) return true;
+          if (type !== ENTRY_TYPE.configuration || index <= afterIndex) return undefined;
+          found = { index, configuration: decodeConfiguration(payload) };
+          return undefined;
+        },
+      });
+      if (found !== undefined) return found;
+      const side = await segment.readSide();
+      const before = segments.forIndex(upToIndex);
+      if (side === undefined && before !== segment && before?.isCold === false) continue;
+      if (side === undefined || side.configurationIndex <= afterIndex) return undefined;
+      if (side.configurationIndex <= upToIndex) {
+        return { index: side.configurationIndex, configuration: side.configuration };
+      }
+    }
+    return undefined;
+  }
+
+  /** The state before the first entry; undefined if its file is damaged. */
+  async prefixMarker(): Promise<PrefixMarker | undefined> {
+    const side = await besideMerges(() => this.#segments.first.readSide());
+    return side && markerOf(side);
+  }
+
+  /** Whether the segment with this entry is sparse. See `SegmentList.isSparse`. */
+  isSparseAt(index: number): boolean {
+    const segment = this.#segments.forIndex(index);
+    return segment !== undefined && this.#segments.isSparse(segment);
+  }
+
+  /**
+   * The first state after an entry at which a piece can end: that before a later segment, if it is committed, intact
+   * and complete. Undefined if the entry is deleted. Throws `DATA_LOSS` if there is no such state.
+   */
+  markerAfter(index: number): Promise<PrefixMarker | undefined> {
+    return besideMerges(async () => {
+      const segments = this.#segments;
+      const first = segments.forIndex(index);
+      if (first === undefined) return undefined;
+      for (let next = segments.after(first); next !== undefined; next = segments.after(next)) {
+        if (next.firstIndex - 1 > this.#appender.commitIndex) break;
+        const side = await next.readSide();
+        if (index < segments.first.firstIndex) return undefined;
+        if (side && !flagsOfTable(topicsIn(side.state)).isIncomplete) return markerOf(side);
+      }
+      throw damagedFile(first.path("log"), "has skips, and no intact .side file follows it");
+    });
+  }
+}

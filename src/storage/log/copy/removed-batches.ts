@@ -1,0 +1,129 @@
+/** The batches that readers no longer get, as far as this disk still has them. An erasure must find them. */
+import { batchEndOffset, DEFAULT_TOPIC_ID, isEmptiedBatch, ProglogError } from "#base";
+import { isDiskError, unreadable } from "../disk/disk-errors.ts";
+import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
+import type { PartitionId, TopicPart } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { LogParts } from "../parts.ts";
+import { SegmentReplaced } from "../segment/replaced.ts";
+import type { Segment } from "../segment/segment.ts";
+import { readRun } from "../read/batch-finder.ts";
+import type { FoundBatch } from "../read/found-batches.ts";
+
+/** Rows of a segment's index that are read in one step. Each can lead to a batch of the largest size. */
+const ROWS_PER_STEP = 8;
+
+/** A batch, and the partition whose records it has: for a copy, the origin. */
+export interface StoredBatch extends Pick<TopicPart, "topicId" | "partition" | "batch"> {
+  /** A copy lacks the records that compaction has removed between its offsets. */
+  readonly isCopy: boolean;
+}
+
+type RemovedBatchesDeps = Pick<LogParts, "committed" | "reader" | "segments" | "start">;
+
+/**
+ * The deleted and compacted batches of some topics, those of their copies, and optionally those of deleted
+ * topics, in no order, and some twice. Damaged batches are left out. A batch can have records that are not removed.
+ */
+export async function* removedBatches(
+  deps: RemovedBatchesDeps,
+  topicIds: readonly number[],
+  withDeleted: boolean,
+): AsyncGenerator<StoredBatch, void> {
+  const { segments } = deps;
+  if (topicIds.includes(DEFAULT_TOPIC_ID)) yield* removedOfDefault(deps);
+  // By index, so that a merge repeats only the search of its own segments.
+  for (let index = 0, attempts = 1; ;) {
+    const segment = segments.forIndex(index) ?? segments.first;
+    const isLast = segment === segments.active;
+    try {
+      if (!segment.isCold) yield* removedIn(segment, deps, topicIds, withDeleted);
+    } catch (error) {
+      if (error instanceof SegmentReplaced && attempts++ < limits.mergedReadsMax) {
+        await error.untilInstalled();
+        continue;
+      }
+      if (error instanceof SegmentReplaced || !(segment.isCold || isDiskError(error))) throw error;
+      // Otherwise, it was evicted or retention has deleted it meanwhile.
+      if (!segment.isCold && segments.all.includes(segment)) throw unreadable(error);
+    }
+    if (isLast) return;
+    index = segment.end.index;
+    attempts = 1;
+  }
+}
+
+async function* removedIn(
+  segment: Segment,
+  { committed }: RemovedBatchesDeps,
+  topicIds: readonly number[],
+  withDeleted: boolean,
+): AsyncGenerator<StoredBatch, void> {
+  for (const { partitions } of topicIds.flatMap((id) => committed.table.withId(id) ?? [])) {
+    for (const partition of partitions) {
+      if (partition.topicId >= segment.end.index) break;
+      yield* batchesIn(segment, partition, partition.ownLowestOffset);
+      const { copy, lowestOffset } = partition;
+      if (copy !== undefined) yield* batchesIn(segment, copy, lowestOffset);
+    }
+  }
+  if (!withDeleted) return;
+  for (const topicId of await segment.reading(() => segment.topicIds())) {
+    const { table, index } = committed;
+    const exists = (table.withId(topicId) ?? table.copyWithId(topicId)) !== undefined;
+    if (exists || topicId > index) continue;
+    for await (const found of batchesIn(segment, { topicId, partition: 0 }, Infinity)) {
+      if (found.isCopy && !topicIds.includes(found.topicId)) break;
+      yield found;
+    }
+  }
+}
+
+async function* removedOfDefault(deps: RemovedBatchesDeps): AsyncGenerator<StoredBatch, void> {
+  const { start, segments, reader } = deps;
+  const limitOffset = start.lowestOffset;
+  for (let offset = 0; ;) {
+    const { first } = segments;
+    offset = Math.max(offset, first.start.offset);
+    if (offset >= limitOffset) return;
+    try {
+      const batches = await reader.batches(offset, { maxBytes: limits.copyStepBytes, limitOffset });
+      if (batches.length === 0) return;
+      for (const batch of batches) {
+        yield { ...DEFAULT_PARTITION, batch, isCopy: false };
+        offset = batchEndOffset(batch);
+      }
+    } catch (error) {
+      if (isDiskError(error) && segments.first !== first) continue;
+      if (!(error instanceof ProglogError)) throw isDiskError(error) ? unreadable(error) : error;
+      // The batches there are emptied, skipped, damaged or cold.
+      const next = Number(error.details["to_offset"] ?? error.details["lowest"]);
+      if (!(next > offset)) throw error;
+      offset = next;
+    }
+  }
+}
+
+/** Each step finds its position by offset, so the segment may be rewritten between two. */
+async function* batchesIn(
+  segment: Segment,
+  id: PartitionId,
+  endOffset: number,
+): AsyncGenerator<StoredBatch, void> {
+  for (let offset = 0; offset < endOffset;) {
+    const from = offset;
+    const found: FoundBatch[] = [];
+    offset = await segment.reading(async () => {
+      const rows = await segment.partRows(id, from, ROWS_PER_STEP + 1);
+      for (const row of rows.slice(0, ROWS_PER_STEP)) {
+        if (row.offset < endOffset) found.push(...(await readRun(segment, [row], id)).batches);
+      }
+      return Math.max(from + 1, rows[ROWS_PER_STEP]?.offset ?? Infinity);
+    });
+    for (const { batch, origin, from: first } of found) {
+      if (first >= endOffset || isEmptiedBatch(batch)) continue;
+      const { topicId, partition } = origin ?? id;
+      yield { topicId, partition, batch, isCopy: origin !== undefined };
+    }
+  }
+}

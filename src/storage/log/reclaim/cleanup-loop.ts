@@ -1,0 +1,126 @@
+import { AssertionError, BackgroundLoop, errorText, hasCode } from "#base";
+import type { ProglogError } from "#base";
+import { isMissingFile } from "../disk/disk-errors.ts";
+import * as limits from "../limits.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import { changedMeanwhile } from "../segment/owners.ts";
+import type { RepairLock } from "../segment/owners.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import { SegmentReplaced } from "../segment/replaced.ts";
+
+export interface CleanupLoopDeps {
+  readonly options: ResolvedLogOptions;
+  readonly segments: SegmentList;
+  readonly repairLock: RepairLock;
+  /** Called after a failed fsync of the log's directory. */
+  readonly onFailed: (error: ProglogError) => void;
+}
+
+/** Runs the passes of one kind of cleanup, one after another: in the background, or for a caller. */
+export class CleanupLoop {
+  readonly #deps: CleanupLoopDeps;
+  /** Resolves with the pause until the next pass in the background. */
+  readonly #pass: () => Promise<number>;
+  readonly #loop: BackgroundLoop;
+  #callers = 0;
+  /** Whether the running pass is that of a caller, which gets its errors. */
+  #isForCaller = false;
+
+  constructor(name: string, deps: CleanupLoopDeps, pass: () => Promise<number>) {
+    this.#deps = deps;
+    this.#pass = pass;
+    this.#loop = new BackgroundLoop({ name, clock: deps.options.clock, step: () => this.#step() });
+  }
+
+  get signal(): AbortSignal {
+    return this.#loop.signal;
+  }
+
+  /** Whether a caller waits. A pass in the background then hurries too: timers do not keep the process alive. */
+  get isHurried(): boolean {
+    return this.#callers > 0;
+  }
+
+  /** Plans a pass in the background, unless one is planned. */
+  start(afterMs: number = limits.reclaimPauseMs): void {
+    this.#loop.start(afterMs);
+  }
+
+  /** Runs a pass without pauses, after `first` if that is given. */
+  async run(first?: () => Promise<void>): Promise<void> {
+    this.#callers += 1;
+    this.#loop.endPauses();
+    try {
+      await first?.();
+      await this.#loop.run(() => this.#passBesideDeletions({ isForCaller: true }));
+    } finally {
+      this.#callers -= 1;
+    }
+  }
+
+  close(): Promise<void> {
+    return this.#loop.close();
+  }
+
+  /** Ends early if a caller waits, or if the signal is aborted. */
+  async pause(ms: number, signal?: AbortSignal): Promise<void> {
+    if (ms > 0 && !this.isHurried) await this.#loop.pause(ms, signal);
+  }
+
+  /** Runs the part of a pass that concerns one segment. In the background, its failure does not stop the others. */
+  async attempt(work: () => Promise<boolean>): Promise<boolean> {
+    const { segments } = this.#deps;
+    const { first } = segments;
+    try {
+      return await work();
+    } catch (error) {
+      if (isMissingFile(error) && segments.first !== first) return false;
+      if (this.#isForCaller || hasCode(error, "STORAGE_FAILED")) throw error;
+      this.#report(error);
+      return false;
+    }
+  }
+
+  async #step(): Promise<number> {
+    try {
+      return await this.#passBesideDeletions({ isForCaller: false });
+    } catch (error) {
+      this.#report(error);
+      return limits.reclaimPauseMs;
+    }
+  }
+
+  /**
+   * Deletions wait only for a rewrite that has begun, not for the search that comes before it. Each
+   * repetition follows the deletion of a segment, or a merge.
+   */
+  async #passBesideDeletions({ isForCaller }: { isForCaller: boolean }): Promise<number> {
+    const { segments, repairLock } = this.#deps;
+    this.#isForCaller = isForCaller;
+    for (let attempts = 1; !this.signal.aborted; attempts++) {
+      const { first } = segments;
+      const { cuts } = repairLock;
+      try {
+        return await this.#pass();
+      } catch (error) {
+        if (error instanceof SegmentReplaced) {
+          await error.untilInstalled();
+          if (attempts < limits.mergedReadsMax) continue;
+        }
+        if (!isMissingFile(error)) throw error;
+        if (segments.first !== first) continue;
+        throw repairLock.hasCutSince(cuts) ? changedMeanwhile() : error;
+      }
+    }
+    return limits.reclaimPauseMs;
+  }
+
+  #report(error: unknown): void {
+    const { options, onFailed } = this.#deps;
+    if (error instanceof AssertionError) throw error;
+    if (hasCode(error, "STORAGE_FAILED")) onFailed(error);
+    // Otherwise the segment was changed or deleted meanwhile. The next pass looks at it again.
+    else if (!hasCode(error, "UNAVAILABLE"))
+      options.observer.log("warn", "log.rewrite-failed", { reason: errorText(error) });
+  }
+}

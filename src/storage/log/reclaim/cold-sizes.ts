@@ -1,0 +1,56 @@
+import { DEFAULT_TOPIC_ID } from "#base";
+import type { RemovedSegment } from "./removed-segments.ts";
+import { frameBytes } from "../format/entry.ts";
+import { SKIP_PAYLOAD_BYTES } from "../format/skip-entry.ts";
+import type { LogParts } from "../parts.ts";
+import type { Segment } from "../segment/segment.ts";
+import { liveRangesInSlices } from "../replace/coverage.ts";
+import { liveBlockBytes } from "../sparse/live-entries.ts";
+import { EMPTY_BYTES } from "../sparse/plan.ts";
+
+type ColdSizesDeps = Pick<LogParts, "committed" | "segments" | "start">;
+
+/**
+ * Checks from the indexes whether the merge of a cold segment frees as much as the states around it suggest.
+ *
+ * The states count neither the frames of a sparse segment nor the bytes of `default`. After a start or a join, a
+ * segment whose records are all live can therefore seem mostly removed, and would be downloaded each time. The
+ * blocks with live records are an upper bound, and in the result of a merge they are the whole file.
+ */
+export class ColdSizes {
+  readonly #deps: ColdSizesDeps;
+  /** Valid until more of the segment is removed. */
+  readonly #measured = new WeakMap<Segment, { readonly key: string; readonly bytes: number }>();
+
+  constructor(deps: ColdSizesDeps) {
+    this.#deps = deps;
+  }
+
+  /** The bytes that a merge is expected to keep at least; 0 if the states can be trusted. Reads no entry. */
+  async measure({ segment, bytes, keptBytes }: RemovedSegment): Promise<number> {
+    const key = `${bytes} ${keptBytes}`;
+    let known = this.#measured.get(segment);
+    if (known?.key !== key) {
+      known = { key, bytes: await this.#measure(segment).finally(() => segment.dropIndexes()) };
+      this.#measured.set(segment, known);
+    }
+    return known.bytes;
+  }
+
+  async #measure(segment: Segment): Promise<number> {
+    const { committed, segments, start: visible } = this.#deps;
+    const { start, end, sizeBytes, cold } = segment;
+    const next = segments.after(segment) as Segment;
+    const [before, after] = [await segment.topicsBefore(), await next.topicsBefore()];
+    if (before === undefined || after === undefined) return sizeBytes;
+    const span = { start, end, before, after };
+    const ranges = await liveRangesInSlices(span, committed.table, visible.committedOffset);
+    const { needs } = await segment.reading(() => segment.abortedRanges());
+    const isSparse = needs > 0 || next.head.followsSparse === true;
+    if (!isSparse && ranges[0]?.topicId !== DEFAULT_TOPIC_ID) return 0;
+    // A wrong guess about a dense segment costs only one download, because the result is sparse.
+    const { bytes, stretches } = await liveBlockBytes(segment, ranges, isSparse ? Infinity : 0);
+    const skips = stretches + (cold?.termRuns.length ?? 0);
+    return Math.min(sizeBytes, EMPTY_BYTES + bytes + skips * frameBytes(SKIP_PAYLOAD_BYTES));
+  }
+}

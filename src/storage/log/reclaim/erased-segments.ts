@@ -1,0 +1,353 @@
+import {
+  batchBaseOffset,
+  COMPACTION_LEVEL,
+  DEFAULT_TOPIC_ID,
+  isEmptiedBatch,
+  ProglogError,
+} from "#base";
+import { eraseRecords } from "../format/erased-batch.ts";
+import type { OffsetRange } from "../format/erased-batch.ts";
+import { offsetsOf } from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import type { LogParts } from "../parts.ts";
+import { readRun } from "../read/batch-finder.ts";
+import type { BatchFinder } from "../read/batch-finder.ts";
+import type { ReadBatchesOptions } from "../read/reader.ts";
+import { besideMerges } from "../segment/replaced.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { KnownErasure } from "../topics/erasures.ts";
+import { DELETED_TOPICS, Erasures } from "../topics/erasures.ts";
+import { onlyForgotten } from "../topics/forgetting.ts";
+import { isRemovedIn, removedFor } from "./removed-bytes.ts";
+
+/** Reads begin with one batch, and grow to this size while the erased records are close together. */
+const READ_BYTES_MAX = 256 * 1024;
+/** Errors of reads after which the rest of a range can still be looked at. */
+const SKIPPED: ReadonlySet<string> = new Set(["OFFSET_OUT_OF_RANGE", "DATA_LOSS"]);
+
+export interface ErasedSegmentsDeps extends Pick<
+  LogParts,
+  "appender" | "committed" | "reader" | "segments" | "start"
+> {
+  readonly batchFinder: BatchFinder;
+}
+
+/** Both are sorted. `topics/forgetting.ts` explains the spans. */
+export interface Pending {
+  readonly ranges: readonly KnownErasure[];
+  readonly spans: readonly KnownErasure[];
+}
+
+export interface FoundErased {
+  /** The segments to rewrite, oldest first. */
+  readonly segments: readonly Segment[];
+  /** Whether the content of all ranges has left the disk. */
+  readonly isComplete: boolean;
+}
+
+/**
+ * Finds the segments that still have the content of erased records. It reads the records, because a
+ * repair can bring them back, and nothing else shows whether a segment was rewritten after an erasure.
+ * In a span of forgotten ranges, each batch that is still there counts as content.
+ *
+ * It passes over cold segments, whose packs the archive rewrites.
+ */
+export class ErasedSegments {
+  readonly #deps: ErasedSegmentsDeps;
+  #clean = new WeakSet<KnownErasure>();
+  readonly #withoutCopies = new WeakMap<Segment, number>();
+
+  constructor(deps: ErasedSegmentsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Call this after a repair. */
+  lookAgain(): void {
+    this.#clean = new WeakSet();
+  }
+
+  /** The ranges whose content may still be on the disk. */
+  get pending(): Pending {
+    const { all, forgotten } = this.#deps.committed.table.erasures;
+    const isPending = (each: KnownErasure): boolean => !this.#clean.has(each);
+    return { ranges: all.filter(isPending), spans: forgotten.all.filter(isPending) };
+  }
+
+  /** Searches for these ranges of `pending`. Those without content are no longer pending afterwards. */
+  async find(pending: Pending, signal: AbortSignal): Promise<FoundErased> {
+    const deps = this.#deps;
+    const { segments, appender } = deps;
+    // After a repair during the search, its results go to a set that is no longer used.
+    const clean = this.#clean;
+    // A leader can commit entries before it has written them.
+    const isSought = (each: KnownErasure): boolean =>
+      !clean.has(each) && each.index < segments.active.end.index;
+    const [ranges, spans] = [pending.ranges.filter(isSought), pending.spans.filter(isSought)];
+    const erased = new ErasedOriginals(deps, new Erasures(ranges), hasErased);
+    const own = spans.filter(({ topicId }) => topicId !== DELETED_TOPICS.topicId);
+    const forgotten = new ErasedOriginals(deps, new Erasures(own), () => Promise.resolve(true));
+    await erased.search(signal);
+    await forgotten.search(signal);
+    const mayBeCopied = ({ topicId }: KnownErasure): boolean =>
+      topicId !== DEFAULT_TOPIC_ID && appender.control.featureLevel >= COMPACTION_LEVEL;
+    const copied = { ranges: ranges.filter(mayBeCopied), spans: spans.filter(mayBeCopied) };
+    const copies = await new ErasedCopies(deps, copied, this.#withoutCopies).search(signal);
+    if (signal.aborted) return { segments: [], isComplete: false };
+    const firstCopyIndex = copies[0]?.firstIndex ?? Infinity;
+    for (const each of ranges.concat(spans)) {
+      const isInCopy = mayBeCopied(each) && each.index >= firstCopyIndex;
+      const isUnfinished = erased.unfinished.has(each) || forgotten.unfinished.has(each);
+      if (!isInCopy && !isUnfinished) clean.add(each);
+    }
+    const found = [...new Set([...erased.found, ...forgotten.found, ...copies])];
+    found.sort((a, b) => a.firstIndex - b.firstIndex);
+    const isComplete = pending.ranges.concat(pending.spans).every((each) => clean.has(each));
+    return { segments: found, isComplete };
+  }
+}
+
+/** Whether a batch has content in these ranges, of which there is at least one. */
+type HasContent = typeof hasErased;
+
+async function hasErased(batch: Uint8Array, ranges: readonly OffsetRange[]): Promise<boolean> {
+  return (await eraseRecords(batch, ranges)) !== batch;
+}
+
+/** What one read has shown about the offsets of a partition up to `end`. */
+interface Looked {
+  readonly end: number;
+  readonly isClean: boolean;
+  readonly readBytes: number;
+}
+
+/**
+ * One search for erased records in their own partitions. It looks at each batch once, with all its
+ * ranges. After the first batch with content, it leaves the segment, because a rewrite erases them all.
+ */
+class ErasedOriginals {
+  readonly found = new Set<Segment>();
+  /** Ranges that may still have content. */
+  readonly unfinished = new Set<KnownErasure>();
+  readonly #deps: ErasedSegmentsDeps;
+  readonly #ranges: Erasures;
+  readonly #hasContent: HasContent;
+
+  constructor(deps: ErasedSegmentsDeps, ranges: Erasures, hasContent: HasContent) {
+    this.#deps = deps;
+    this.#ranges = ranges;
+    this.#hasContent = hasContent;
+  }
+
+  async search(signal: AbortSignal): Promise<void> {
+    for (const ranges of this.#ranges.byPartition()) await this.#searchPartition(ranges, signal);
+  }
+
+  async #searchPartition(erasures: readonly KnownErasure[], signal: AbortSignal): Promise<void> {
+    const limitOffset = (erasures.at(-1) as KnownErasure).to;
+    let last: Looked & { readonly from: number } = { from: 0, end: 0, isClean: true, readBytes: 0 };
+    for (const erasure of erasures) {
+      if (!last.isClean && erasure.from < last.end) this.unfinished.add(erasure);
+      while (last.end < erasure.to && !signal.aborted) {
+        const from = Math.max(last.end, erasure.from);
+        const isClose = from - last.end <= 2 * (last.end - last.from);
+        const maxBytes = Math.max(1, isClose ? Math.min(4 * last.readBytes, READ_BYTES_MAX) : 0);
+        const looked = await this.#look(erasure, from, { maxBytes, limitOffset });
+        last = { ...looked, from };
+        if (!last.isClean) this.unfinished.add(erasure);
+      }
+    }
+  }
+
+  /** Looks at the batches from an offset of a range on, up to the first one with content. */
+  async #look(erasure: KnownErasure, from: number, options: ReadBatchesOptions): Promise<Looked> {
+    let end = from;
+    let readBytes = 0;
+    try {
+      for (const { batch, segment } of await this.#read(erasure, from, options)) {
+        const offsets = offsetsOf(batch);
+        const { to } = offsets;
+        // The newest batches are in memory, also after their eviction.
+        const ranges = segment?.isCold ? [] : this.#ranges.within(erasure, offsets);
+        if (ranges.length > 0 && (await this.#hasContent(batch, ranges))) {
+          // The next look begins with this batch, so that the ranges before it count as clean.
+          if (end > from) break;
+          if (segment === undefined) return { end: to, isClean: false, readBytes: 0 };
+          this.found.add(segment);
+          const segmentEnd = await this.#endIn(segment, erasure);
+          return { end: Math.max(to, segmentEnd), isClean: false, readBytes: 0 };
+        }
+        end = to;
+        readBytes += batch.length;
+      }
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      if (end === from) return afterError(error, { from, to: erasure.to });
+    }
+    return { end: end > from ? end : erasure.to, isClean: true, readBytes };
+  }
+
+  /** The batches from an offset on as they are on the disk. */
+  async #read(
+    id: PartitionId,
+    from: number,
+    options: ReadBatchesOptions,
+  ): Promise<{ readonly batch: Uint8Array; readonly segment: Segment | undefined }[]> {
+    const { segments, reader, batchFinder } = this.#deps;
+    if (id.topicId === DEFAULT_TOPIC_ID) {
+      const batches = await reader.batches(from, options);
+      return batches.map((batch) => ({
+        batch,
+        segment: segments.forOffset(batchBaseOffset(batch)),
+      }));
+    }
+    const batches = await batchFinder.read(id, from, options);
+    return batches.map(({ batch, index }) => ({ batch, segment: segments.forIndex(index) }));
+  }
+
+  /**
+   * The offset at which a partition ends in a segment; 0 if it is unknown. It needs no checksum: ranges
+   * that are passed over stay pending.
+   */
+  async #endIn(segment: Segment, id: PartitionId): Promise<number> {
+    if (id.topicId === DEFAULT_TOPIC_ID) return segment.end.offset;
+    const next = this.#deps.segments.after(segment);
+    return next === undefined ? Infinity : ((await next.rowBefore(id))?.nextOffset ?? 0);
+  }
+}
+
+/** Where a search continues after it has failed at the start of a range. */
+function afterError({ code, details }: ProglogError, { from, to }: OffsetRange): Looked {
+  // Damaged records are looked at again after their repair.
+  const isSkipped = SKIPPED.has(code) || ("cold" in details && "to_offset" in details);
+  const next = Number(details["to_offset"] ?? details["lowest"]);
+  return { end: next > from ? next : to, isClean: isSkipped, readBytes: 0 };
+}
+
+/**
+ * One search for erased records in the copies that compaction has made. No table remembers former
+ * copies, but their batches stay on the disk like other removed ones, and name their origin. So this
+ * looks at each topic in a segment's index that is no topic of clients now. For the span of deleted
+ * topics, those that are no copy count too.
+ */
+class ErasedCopies {
+  readonly #deps: ErasedSegmentsDeps;
+  readonly #ranges: Erasures;
+  readonly #spans: Erasures;
+  /** Sealed segments in which earlier searches have found no copy, with their `life` at that time. */
+  readonly #withoutCopies: WeakMap<Segment, number>;
+  /** The origins of the topics that were seen; undefined for one that is no copy. */
+  readonly #origins = new Map<number, PartitionId | undefined>();
+
+  constructor(deps: ErasedSegmentsDeps, sought: Pending, withoutCopies: WeakMap<Segment, number>) {
+    this.#deps = deps;
+    this.#ranges = new Erasures([...sought.ranges]);
+    this.#spans = new Erasures([...sought.spans]);
+    this.#withoutCopies = withoutCopies;
+  }
+
+  /** The segments with content, oldest first. */
+  async search(signal: AbortSignal): Promise<Segment[]> {
+    const { segments } = this.#deps;
+    const all = this.#ranges.all.concat(this.#spans.all);
+    const firstIndex =
+      this.#deletedIndex > 0
+        ? 0
+        : all.reduce((first, { topicId }) => Math.min(first, topicId), Infinity);
+    // A copy that begins after an erasure does not get its content.
+    const endIndex = all.reduce((last, { index }) => Math.max(last, index), 0);
+    const found: Segment[] = [];
+    // By index, so that a merge repeats only the look at its own segments.
+    for (let index = firstIndex; index < endIndex && !signal.aborted;) {
+      const from = index;
+      index = await besideMerges(async () => {
+        const segment = segments.forIndex(from) ?? segments.first;
+        const next = segments.forIndex(segment.end.index);
+        const sealed = next === segment ? undefined : next;
+        if (await segment.reading(() => this.#hasContent(segment, sealed))) found.push(segment);
+        return sealed?.firstIndex ?? Infinity;
+      });
+    }
+    return found;
+  }
+
+  /** Deleted topics must have no batch before this entry. */
+  get #deletedIndex(): number {
+    return this.#spans.lastIndexIn(DELETED_TOPICS);
+  }
+
+  async #hasContent(segment: Segment, next: Segment | undefined): Promise<boolean> {
+    const { segments, committed } = this.#deps;
+    const { table } = committed;
+    const { life, firstIndex } = segment;
+    const isBeforeCopies = next !== undefined && next.head.featureLevel < COMPACTION_LEVEL;
+    const lacksCopies = isBeforeCopies || this.#withoutCopies.get(segment) === life;
+    const seeksDeleted = firstIndex < this.#deletedIndex;
+    if (segment.isCold || (lacksCopies && !seeksDeleted)) return false;
+    // Retention has deleted it during the search.
+    if (firstIndex < segments.first.firstIndex) return false;
+    const ids = (await segment.topicIds()).filter((id) => table.withId(id) === undefined);
+    for (const id of ids) {
+      if (await this.#copyHasContent(segment, id)) return true;
+      if (this.#spans.count > 0 && (await this.#hasForgotten(segment, id))) return true;
+    }
+    const hasCopies = ids.some((id) => this.#origins.get(id) !== undefined);
+    if (next !== undefined && !hasCopies) this.#withoutCopies.set(segment, life);
+    return false;
+  }
+
+  /** Whether a copy or a deleted topic has a batch in the segment that a span concerns. */
+  async #hasForgotten(segment: Segment, topicId: number): Promise<boolean> {
+    const { table } = this.#deps.committed;
+    const id = { topicId, partition: 0 };
+    const origin = this.#origins.get(topicId);
+    if (origin === undefined) {
+      const isDeleted = table.copyWithId(topicId) === undefined && !table.isIncomplete;
+      return isDeleted && Math.max(topicId, segment.firstIndex) < this.#deletedIndex;
+    }
+    const deletedIndex = table.withId(origin.topicId) === undefined ? this.#deletedIndex : 0;
+    if (Math.max(deletedIndex, this.#spans.lastIndexIn(origin)) <= topicId) return false;
+    const isRemoved = isRemovedIn(removedFor(this.#deps));
+    const lowestOffset = table.copyWithId(topicId)?.ownLowestOffset ?? Infinity;
+    for (const row of await segment.partRows(id, 0, Infinity)) {
+      if (row.offset >= lowestOffset) break;
+      for (const { batch, index, to } of (await readRun(segment, [row], id)).batches) {
+        const isForgotten = onlyForgotten(isRemoved, table, index)({ ...id, origin }, to);
+        if (isForgotten !== false && !isEmptiedBatch(batch)) return true;
+      }
+    }
+    return false;
+  }
+
+  /** Reads only the first batch of a topic, and those with erased offsets. */
+  async #copyHasContent(segment: Segment, topicId: number): Promise<boolean> {
+    const id = { topicId, partition: 0 };
+    const rows = await segment.partRows(id, 0, Infinity);
+    for (const [at, row] of rows.entries()) {
+      if (this.#origins.has(topicId)) {
+        const origin = this.#origins.get(topicId);
+        if (origin === undefined) return false;
+        const range = { from: row.offset, to: rows[at + 1]?.offset ?? Infinity };
+        if (this.#ranges.within(origin, range).length === 0) continue;
+      }
+      // Damaged batches are looked at after their repair.
+      for (const found of (await readRun(segment, [row], id)).batches) {
+        const { origin, batch } = found;
+        if (isEmptiedBatch(batch)) continue;
+        this.#origins.set(topicId, origin);
+        if (origin === undefined) return false;
+        if (await mayHaveErased(batch, this.#ranges.within(origin, found))) return true;
+      }
+    }
+    return false;
+  }
+}
+
+/** If a batch cannot be decoded, the rewrite fails too, and reports it. */
+async function mayHaveErased(batch: Uint8Array, ranges: readonly OffsetRange[]): Promise<boolean> {
+  try {
+    return ranges.length > 0 && (await hasErased(batch, ranges));
+  } catch (error) {
+    if (error instanceof ProglogError) return true;
+    throw error;
+  }
+}

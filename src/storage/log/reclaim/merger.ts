@@ -1,0 +1,412 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { hasCode, SPARSE_LEVEL, TOPICS_LEVEL } from "#base";
+import type { CleanupLoop } from "./cleanup-loop.ts";
+import { WriteRate } from "./pace.ts";
+import { removedBytesIn, removedFor } from "./removed-bytes.ts";
+import type { RemovedSegment } from "./removed-segments.ts";
+import type { RewriteJob, Rewriter } from "./rewriter.ts";
+import type { Saving } from "./shortage.ts";
+import * as limits from "../limits.ts";
+import { lossesIn } from "../segment/damage.ts";
+import type { Segment } from "../segment/segment.ts";
+import { ColdSizes } from "./cold-sizes.ts";
+import { Merge } from "../sparse/merge.ts";
+import type { MergeDeps, MergeResult } from "../sparse/merge.ts";
+import { planMerges, resultBytesOf } from "../sparse/plan.ts";
+import type { MergeCandidate } from "../sparse/plan.ts";
+
+type Input = Pick<RemovedSegment, "bytes" | "hasKept" | "keptBytes" | "life" | "segment">;
+
+interface Candidate<T extends Input = RemovedSegment> extends MergeCandidate {
+  readonly found: T;
+  readonly freedBytes: number;
+}
+
+interface MergeJob extends Pick<RewriteJob, "loop" | "rate"> {
+  /** Checked again when no other work has the inputs. */
+  readonly mayStart: () => boolean;
+  readonly isRepair?: boolean;
+}
+
+interface Running {
+  readonly inputs: readonly Segment[];
+  /** The monotonic time at which it began. */
+  readonly atMs: number;
+}
+
+export interface MergerDeps extends MergeDeps {
+  readonly rewriter: Rewriter;
+  /** Called after a merge of cold segments. Records that were erased during it can be on the disk now. */
+  readonly onFetched: () => void;
+}
+
+/**
+ * Chooses the merges of a log, and runs them. `merge.ts` explains a merge.
+ *
+ * A cold segment without live records is merged like a local one, from its indexes. Merges that download live
+ * entries have a pass of their own, so that the others continue while the archive is down or hangs.
+ */
+export class Merger {
+  /** The merges that it has made. */
+  merges: number = 0;
+  readonly #deps: MergerDeps;
+  readonly #coldSizes: ColdSizes;
+  /** At most one of each pass. */
+  readonly #running = new Set<Running>();
+  /** Whether the last pass of each kind has found merges. */
+  readonly #hasWork = { local: false, cold: false };
+  #ready: readonly RemovedSegment[] = [];
+  /** An index at or after the entry that has raised the feature level. */
+  #levelIndex: number | undefined;
+  /** The bytes of live batches that were expected in each segment that this process has merged. */
+  readonly #mergedBytes = new WeakMap<Segment, number>();
+  /** The monotonic times before which segments are left out, because their merge has failed. */
+  readonly #retryAtMs = new WeakMap<Segment, number>();
+  /** The monotonic times since which cold segments wait for retention, and since which their proof fails. */
+  readonly #passingSinceMs = new WeakMap<Segment, number>();
+  readonly #unprovenSinceMs = new WeakMap<Segment, number>();
+
+  constructor(deps: MergerDeps) {
+    this.#deps = deps;
+    this.#coldSizes = new ColdSizes(deps);
+  }
+
+  /** Whether the last passes have found merges that the feature level does not allow. */
+  get needsLevel(): boolean {
+    const { local, cold } = this.#hasWork;
+    return (local || (cold && this.#deps.segments.hasCold)) && !this.isAllowed;
+  }
+
+  /**
+   * Whether the committed feature level allows sparse segments. An embedded log shows its readers entries that no
+   * server has committed, and can truncate them. A merge would make them final.
+   */
+  get isAllowed(): boolean {
+    const { appender, committed } = this.#deps;
+    if (appender.control.featureLevel < SPARSE_LEVEL) this.#levelIndex = undefined;
+    else this.#levelIndex ??= appender.lastIndex;
+    const { index } = committed;
+    return index >= (this.#levelIndex ?? Infinity) && index <= appender.commitIndex;
+  }
+
+  /** Whether a merge can take the segment once the level allows it. Otherwise only a rewrite frees its space. */
+  takes({ segment, isComplete }: RemovedSegment): boolean {
+    const { segments, committed } = this.#deps;
+    const isLastSealed = segment.end.index >= segments.active.firstIndex;
+    return !isLastSealed && isComplete && !committed.table.isIncomplete && !committed.awaitsEntries;
+  }
+
+  /** Whether a running merge has this segment, and an eviction or a fetch back should let it finish. */
+  holds(segment: Segment): boolean {
+    const sinceMs = this.#deps.options.clock.monotonic() - limits.mergeHoldMsMax;
+    return [...this.#running].some(
+      ({ inputs, atMs }) => atMs > sinceMs && inputs.includes(segment),
+    );
+  }
+
+  /** The effect of merging a local segment on its own. */
+  savingOf(found: RemovedSegment, loop: CleanupLoop): Saving {
+    const { freedBytes, liveBytes } = this.#candidateOf(found);
+    const isBlocked = freedBytes > 0 && !this.#mayMerge(found, loop);
+    return { freedBytes, writtenBytes: liveBytes, obstacle: isBlocked ? "postponed" : undefined };
+  }
+
+  /**
+   * Makes the merges that are worth it among these segments, and need no download. An `urgent` segment is always
+   * worth it. Resolves with the number of merges that it made.
+   */
+  async pass(
+    ready: readonly RemovedSegment[],
+    urgent: ReadonlySet<Segment>,
+    loop: CleanupLoop,
+  ): Promise<number> {
+    this.#ready = ready;
+    const candidates = ready
+      .filter((each) => !needsDownload(each) && this.#mayMerge(each, loop))
+      .map((each) => this.#candidateOf(each))
+      .map((each) => (urgent.has(each.found.segment) ? { ...each, isWorthAlone: true } : each));
+    const merges = this.#plan(candidates, { downloads: false });
+    this.#hasWork.local = merges.length > 0;
+    return this.#mergeAll(merges, loop);
+  }
+
+  /** The same for the other merges among the segments of the last `pass`. It can wait for the archive. */
+  async coldPass(loop: CleanupLoop): Promise<number> {
+    const candidates: Candidate[] = [];
+    const ready = this.#ready;
+    this.#ready = [];
+    for (const [at, found] of ready.entries()) {
+      if (at % limits.looksPerTurn === limits.looksPerTurn - 1) await nextTurn();
+      if (loop.signal.aborted) return 0;
+      if (!this.#mayMerge(found, loop)) continue;
+      const candidate = this.#candidateOf(found);
+      if (!needsDownload(found) || !candidate.isWorthAlone) candidates.push(candidate);
+      else await loop.attempt(() => this.#addMeasured(found, loop, candidates));
+    }
+    const merges = this.#plan(candidates, { downloads: true }).filter((inputs) =>
+      inputs.some(({ found }) => needsDownload(found)),
+    );
+    this.#hasWork.cold = merges.length > 0;
+    return this.#mergeAll(merges, loop);
+  }
+
+  /**
+   * Merges segments for `SelfRepair`, even if that frees nothing. The caller checks the hold. Returns whether it has merged them.
+   */
+  async repair(inputs: readonly Segment[], loop: CleanupLoop): Promise<boolean> {
+    const candidates: Candidate<Input>[] = [];
+    for (const segment of inputs) candidates.push(this.#candidateOf(await this.#estimate(segment)));
+    const mayStart = (): boolean => candidates.every(({ found }) => this.#mayReplace(found, loop));
+    if (!this.isAllowed || !mayStart()) return false;
+    const rate = new WriteRate(this.#deps.options.clock, liveBytesOf(candidates));
+    return this.#merge(candidates, { loop, rate, mayStart, isRepair: true });
+  }
+
+  /** Without both states around a segment, all of it counts as live. */
+  async #estimate(segment: Segment): Promise<Input> {
+    const { life, sizeBytes } = segment;
+    const next = this.#deps.segments.after(segment) as Segment;
+    const before = await segment.topicsBefore();
+    const after = await next.topicsBefore();
+    const { removedBytes, keptBytes } =
+      before && after
+        ? await removedBytesIn({ segment, before, next, after }, removedFor(this.#deps))
+        : { removedBytes: 0, keptBytes: sizeBytes };
+    return { segment, life, bytes: removedBytes, keptBytes, hasKept: keptBytes > 0 };
+  }
+
+  /** Adds a cold segment that seems worth its download, with what its indexes say about that. */
+  async #addMeasured(
+    found: RemovedSegment,
+    loop: CleanupLoop,
+    candidates: Candidate[],
+  ): Promise<boolean> {
+    const { segment, isPassing } = found;
+    const bytesMin = this.#mergedBytes.has(segment)
+      ? 0
+      : await this.#coldSizes.measure(found).catch(ifUnavailable(Infinity));
+    const candidate = this.#candidateOf(found, bytesMin);
+    // Servers have different boundaries, so retention often stops inside a cold segment until its next step.
+    if (isPassing && candidate.liveBytes >= limits.mergeSmallBytes && !loop.isHurried) {
+      const nowMs = this.#deps.options.clock.monotonic();
+      const sinceMs = this.#passingSinceMs.get(segment) ?? nowMs;
+      this.#passingSinceMs.set(segment, sinceMs);
+      if (nowMs - sinceMs < limits.mergeColdWaitMs) return false;
+    }
+    candidates.push(candidate);
+    return true;
+  }
+
+  /** Those that need the least room and the fewest writes come first. */
+  #plan(candidates: readonly Candidate[], kind: { readonly downloads: boolean }): Candidate[][] {
+    const { options, segments, tiering, rewriter } = this.#deps;
+    const newestMs = tiering().evicts ? segments.active.end.appendedAt : undefined;
+    const { segmentBytesMax } = options;
+    const roomBytes = rewriter.roomBytes(kind);
+    const merges = planMerges(candidates, { segmentBytesMax, newestMs, roomBytes });
+    return merges.sort((a, b) => liveBytesOf(a) - liveBytesOf(b));
+  }
+
+  async #mergeAll(merges: readonly Candidate[][], loop: CleanupLoop): Promise<number> {
+    const { options, tiering, rewriter } = this.#deps;
+    if (!this.isAllowed) return 0;
+    const rate = new WriteRate(options.clock, liveBytesOf(merges.flat()));
+    let count = 0;
+    for (const inputs of merges) {
+      const downloads = inputs.some(({ found }) => needsDownload(found));
+      if (loop.signal.aborted || (downloads && tiering().awaitsEvictions)) break;
+      // The later merges are larger. `Reclaim` reports the missing space.
+      if (liveBytesOf(inputs) >= rewriter.roomBytes({ downloads })) break;
+      const mayStart = (): boolean => inputs.every(({ found }) => this.#mayMerge(found, loop));
+      const merge = (): Promise<boolean> => this.#merge(inputs, { loop, rate, mayStart });
+      // The fetcher reports a failure of the archive.
+      if (await loop.attempt(downloads ? () => merge().catch(ifUnavailable(false)) : merge))
+        count += 1;
+    }
+    this.merges += count;
+    return count;
+  }
+
+  /**
+   * Whether another merge has the segment or a neighbour. A merge changes the head of the segment after it, so one of
+   * the two would fail after all its work.
+   */
+  #isBesideMerge({ firstIndex, end }: Segment): boolean {
+    for (const running of this.#running) {
+      const [first, last] = [running.inputs[0], running.inputs.at(-1)] as [Segment, Segment];
+      if (firstIndex <= last.end.index && first.firstIndex <= end.index) return true;
+    }
+    return false;
+  }
+
+  #mayMerge(found: RemovedSegment, loop: CleanupLoop): boolean {
+    const { segment } = found;
+    const isHeld = (): boolean =>
+      segment.end.index > this.#deps.hold.firstHeld() && !segment.isCold;
+    return (
+      this.takes(found) &&
+      lossesIn(segment).length === 0 &&
+      this.#mayReplace(found, loop) &&
+      !isHeld()
+    );
+  }
+
+  /** The conditions that apply to a repair too. */
+  #mayReplace(found: Input, loop: CleanupLoop): boolean {
+    const { appender, committed, tiering, options } = this.#deps;
+    const { segment } = found;
+    const { index: end } = segment.end;
+    const retryAtMs = loop.isHurried ? undefined : this.#retryAtMs.get(segment);
+    return (
+      segment.life === found.life &&
+      end > appender.control.logStart.index &&
+      end <= committed.index + 1 &&
+      (!segment.isCold || this.#hasAllIndexes(segment)) &&
+      !tiering().isMoving(segment) &&
+      (!needsDownload(found) || tiering().mayDownload(segment)) &&
+      !this.#isBesideMerge(segment) &&
+      options.clock.monotonic() >= (retryAtMs ?? -Infinity)
+    );
+  }
+
+  /** A segment from before the first topic has no `.parts` file. No topic holds it, so it goes with the log start. */
+  #hasAllIndexes({ needsFile, end }: Segment): boolean {
+    const next = this.#deps.segments.forIndex(end.index) as Segment;
+    return !needsFile && next.head.featureLevel >= TOPICS_LEVEL;
+  }
+
+  #candidateOf<T extends Input>(found: T, bytesMin = 0): Candidate<T> {
+    const { segment, hasKept, bytes: removedBytes, keptBytes } = found;
+    const { firstIndex, start, end, sizeBytes, isCold } = segment;
+    const mergedBytes = this.#mergedBytes.get(segment);
+    const estimated = resultBytesOf({ sizeBytes, removedBytes, keptBytes, mergedBytes });
+    const resultBytes = Math.min(sizeBytes, Math.max(estimated, bytesMin));
+    const fractionMin = isCold ? limits.mergeColdFractionMin : limits.reclaimFractionMin;
+    return {
+      found,
+      firstIndex,
+      endIndex: end.index,
+      sizeBytes,
+      liveBytes: hasKept ? resultBytes : 0,
+      freedBytes: sizeBytes - resultBytes,
+      isWorthAlone: sizeBytes - resultBytes >= sizeBytes * fractionMin,
+      isCold,
+      // No entry precedes the first segment of a log.
+      fromMs: start.appendedAt || end.appendedAt,
+      toMs: end.appendedAt,
+    };
+  }
+
+  async #merge(
+    candidates: readonly Candidate<Input>[],
+    { loop, rate, mayStart, isRepair = false }: MergeJob,
+  ): Promise<boolean> {
+    const { rewriter, options, onFetched } = this.#deps;
+    const inputs = candidates.map(({ found }) => found.segment);
+    const downloads = candidates.some(({ found }) => needsDownload(found));
+    const job = { loop, rate, bytes: liveBytesOf(candidates), downloads };
+    const result = await rewriter.alone(inputs, job, async (pace) => {
+      // The merges before this one have taken time.
+      if (!mayStart()) return undefined;
+      const merge = new Merge(this.#deps, inputs, { isRepair });
+      const running = { inputs, atMs: options.clock.monotonic() };
+      this.#running.add(running);
+      // The next pass merges the segments around one that cannot be read, or lacks records. It can lack them for good:
+      // a cluster that is recovered from a server that was behind never gets their removal.
+      const leaveOutInput = (): void =>
+        this.#leaveOut(merge.reading ? [merge.reading] : [], limits.mergeRetryMs);
+      try {
+        const ended = await merge.run(pace);
+        if (ended.kind === "behind") leaveOutInput();
+        return ended;
+      } catch (error) {
+        leaveOutInput();
+        throw error;
+      } finally {
+        this.#running.delete(running);
+      }
+    });
+    if (typeof result !== "object") return false;
+    if (result.kind !== "merged") {
+      this.#refused(candidates, result);
+      return false;
+    }
+    const { segment } = result;
+    const keptBytes = candidates.reduce((sum, { found }) => sum + found.keptBytes, 0);
+    this.#mergedBytes.set(segment, keptBytes);
+    if (candidates.some(({ isCold }) => isCold)) onFetched();
+    const localBytes = candidates.reduce(
+      (sum, each) => sum + (each.isCold ? 0 : each.sizeBytes),
+      0,
+    );
+    const savedBytes = Math.max(0, localBytes - segment.sizeBytes);
+    options.observer.count("log_reclaimed_bytes_total", savedBytes);
+    options.observer.count("log_merges_total");
+    options.observer.log("info", "log.segments-merged", {
+      file: segment.path("log"),
+      segments: inputs.length,
+      bytes: segment.sizeBytes,
+      savedBytes,
+    });
+    return true;
+  }
+
+  #refused(
+    candidates: readonly Candidate<Input>[],
+    result: Exclude<MergeResult, { kind: "merged" }>,
+  ): void {
+    const { observer } = this.#deps.options;
+    const inputs = candidates.map(({ found }) => found.segment);
+    const cold = candidates
+      .filter(({ found }) => needsDownload(found))
+      .map(({ found }) => found.segment);
+    if (result.kind === "behind" || (result.kind === "unproven" && this.#mayBeBehind(cold))) {
+      this.#leaveOut(cold, limits.mergeRetryMs);
+      return;
+    }
+    this.#leaveOut(inputs, limits.mergeRefusedRetryMs);
+    if (result.kind !== "unproven") return;
+    const { topicId, partition, from, to } = result.missing;
+    observer.count("log_merge_proofs_failed_total");
+    observer.log("error", "log.merge-proof-failed", {
+      file: (inputs[0] as Segment).path("log"),
+      segments: inputs.length,
+      topicId,
+      partition,
+      fromOffset: from,
+      toOffset: to,
+    });
+  }
+
+  /**
+   * The indexes of a cold segment can lack batches that were emptied by a removal which this replica has not got yet,
+   * and no scan can show that. So its failed proof counts only if it still fails after the time to catch up.
+   */
+  #mayBeBehind(cold: readonly Segment[]): boolean {
+    const nowMs = this.#deps.options.clock.monotonic();
+    const times = cold.map((segment) => this.#unprovenSinceMs.get(segment) ?? nowMs);
+    cold.forEach((segment, at) => this.#unprovenSinceMs.set(segment, times[at] as number));
+    return cold.length > 0 && nowMs - Math.min(...times) < limits.mergeRefusedRetryMs;
+  }
+
+  #leaveOut(segments: readonly Segment[], ms: number): void {
+    const atMs = this.#deps.options.clock.monotonic() + ms;
+    for (const segment of segments) this.#retryAtMs.set(segment, atMs);
+  }
+}
+
+function liveBytesOf(candidates: readonly MergeCandidate[]): number {
+  return candidates.reduce((sum, { liveBytes }) => sum + liveBytes, 0);
+}
+
+function needsDownload({ segment, hasKept }: Input): boolean {
+  return segment.isCold && hasKept;
+}
+
+/** For `catch`. */
+function ifUnavailable<T>(result: T): (error: unknown) => T {
+  return (error) => {
+    if (!hasCode(error, "UNAVAILABLE")) throw error;
+    return result;
+  };
+}

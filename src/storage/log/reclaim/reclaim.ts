@@ -1,0 +1,405 @@
+import { TOPICS_LEVEL } from "#base";
+import type { ReclaimStatus } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
+import * as limits from "../limits.ts";
+import { SelfRepair, type SelfRepairDeps } from "../repair/self-repair.ts";
+import type { Segment } from "../segment/segment.ts";
+import { Merger } from "./merger.ts";
+import type { ErasedSegments } from "./erased-segments.ts";
+import { CleanupLoop } from "./cleanup-loop.ts";
+import type { CleanupLoopDeps } from "./cleanup-loop.ts";
+import { WriteRate } from "./pace.ts";
+import { RemovedSegments, savedIn } from "./removed-segments.ts";
+import type { RemovedSegment } from "./removed-segments.ts";
+import { Rewriter } from "./rewriter.ts";
+import type { RewriterDeps } from "./rewriter.ts";
+import { outlookOf, urgentSavings } from "./shortage.ts";
+import type { ReclaimOutlook, Saving } from "./shortage.ts";
+
+export interface ReclaimDeps extends RewriterDeps, CleanupLoopDeps, SelfRepairDeps {
+  readonly erased: ErasedSegments;
+}
+
+interface SegmentSaving extends Saving {
+  readonly segment: Segment;
+}
+
+/**
+ * Frees the space of removed records, and rewrites segments with erased ones. All topics share the
+ * segments, so a segment is deleted only when no topic has records in it. Until then, it is merged with
+ * its neighbours (`sparse/`). If the feature level or its position does not allow that, it is rewritten without
+ * its removed records if they are a large part of it. While the disk is filling up, a small part is enough
+ * (`shortage.ts`).
+ *
+ * Only committed removals count, and only sealed segments are rewritten. Each replica does this for
+ * itself: entries keep everything that other replicas compare or compute.
+ *
+ * Both kinds of work can take hours, so each has its own loop. Otherwise a large erasure would let the
+ * disk fill, and a busy topic would delay erasures. Merges that download have a third loop, because the archive
+ * can hang. So do the repairs of `SelfRepair`, whose damage the search for removed records finds.
+ */
+export class Reclaim {
+  /** Whether the committed topics are known. */
+  isStarted: boolean = false;
+  readonly #deps: ReclaimDeps;
+  readonly #rewriter: Rewriter;
+  readonly #merger: Merger;
+  readonly #removed: RemovedSegments;
+  readonly #freeing: CleanupLoop;
+  readonly #erasing: CleanupLoop;
+  readonly #downloading: CleanupLoop;
+  readonly #repairing: CleanupLoop;
+  readonly #selfRepair: SelfRepair;
+  #reclaimableBytes = 0;
+  /** The results of the last search, and the `#removalCount` at its start. */
+  #urgent: ReadonlySet<Segment> = new Set();
+  #outlook: ReclaimOutlook = { bytes: 0 };
+  #searchedCount: number | undefined;
+  /** The monotonic times from which segments are rewritten that wait for retention, or have failed. */
+  readonly #dueAtMs = new WeakMap<Segment, number>();
+  readonly #retryAtMs = new WeakMap<Segment, number>();
+  /** Until this monotonic time, more removals are expected. */
+  #busyUntilMs = -Infinity;
+  /** Each round of erasing moves this monotonic time `erasingPauseMs` into the future. */
+  #erasingPaidAtMs = -Infinity;
+
+  constructor(deps: ReclaimDeps) {
+    this.#deps = deps;
+    this.#rewriter = new Rewriter(deps);
+    this.#removed = new RemovedSegments(deps);
+    this.#freeing = new CleanupLoop("log.reclaim", deps, () => this.#free());
+    this.#erasing = new CleanupLoop("log.erasure", deps, () => this.#erase());
+    this.#downloading = new CleanupLoop("log.cold-merges", deps, () => this.#mergeCold());
+    const onFetched = (): void => deps.erased.lookAgain();
+    this.#merger = new Merger({
+      ...deps,
+      rewriter: this.#rewriter,
+      onFetched,
+    });
+    this.#selfRepair = new SelfRepair(deps, this.#merger);
+    this.#repairing = new CleanupLoop("log.self-repair", deps, () => this.#repair());
+  }
+
+  /** See `IncompleteTopics.orphanedSegment`. */
+  get orphanedSegment(): Segment | undefined {
+    return this.#selfRepair.orphanedSegment;
+  }
+
+  /** Whether segments would be merged if the log had `SPARSE_LEVEL`. */
+  get needsSparseLevel(): boolean {
+    const isWanted = this.#deps.tiering().needsSparseLevel || this.#selfRepair.needsSparse;
+    return this.#merger.needsLevel || (isWanted && !this.allowsSparse);
+  }
+
+  /** Whether the log has committed that level. */
+  get allowsSparse(): boolean {
+    return this.#merger.isAllowed;
+  }
+
+  /** Call this when the committed topics are known. */
+  start(): void {
+    this.isStarted = true;
+    if (!(this.#deps.options.reclaimBytesPerSecond > 0)) return;
+    this.#erasing.start();
+    this.#freeing.start();
+  }
+
+  /** Call this after a repair, which may have brought removed and erased records back. */
+  lookAgain(): void {
+    this.#removed.lookAgain();
+    this.#deps.erased.lookAgain();
+  }
+
+  /** Ends the rewriting of segments that are to be deleted or repaired. */
+  release(isWanted: (segment: Segment) => boolean): Promise<void> {
+    return this.#rewriter.release(isWanted);
+  }
+
+  /** See `Merger.holds`. */
+  isMerging(segment: Segment): boolean {
+    return this.#merger.holds(segment);
+  }
+
+  async close(): Promise<void> {
+    const loops = [this.#erasing, this.#freeing, this.#downloading, this.#repairing];
+    await Promise.all([...loops.map((loop) => loop.close()), this.release(() => true)]);
+  }
+
+  get status(): ReclaimStatus {
+    const { all } = this.#deps.segments;
+    let reclaimedBytes = 0;
+    for (let at = 1; at < all.length; at++) {
+      reclaimedBytes += savedIn(all[at - 1] as Segment, all[at] as Segment);
+    }
+    const reclaimableBytes = Math.max(0, Math.round(this.#reclaimableBytes));
+    const { ranges, spans } = this.#deps.erased.pending;
+    return { reclaimableBytes, reclaimedBytes, pendingErasures: ranges.length + spans.length };
+  }
+
+  /** Undefined if the disk is full, and the next search may find something to free. */
+  get outlook(): ReclaimOutlook | undefined {
+    const isFreeing = this.#outlook.bytes > 0 && this.#outlook.obstacle === undefined;
+    const isOutdated = this.#deps.space.isFull && this.#searchedCount !== this.#removalCount;
+    return isOutdated && !isFreeing ? undefined : this.#outlook;
+  }
+
+  /** Grows with each removal from a topic or from `default`. */
+  get #removalCount(): number {
+    return this.#deps.committed.removals + this.#deps.start.lowestOffset;
+  }
+
+  /** Does all that can be done now, without pauses. */
+  async run(): Promise<void> {
+    // Also what could not be rewritten before.
+    this.lookAgain();
+    for (let rounds = 0; ; rounds++) {
+      const [{ merges }, { hasCold }] = [this.#merger, this.#deps.segments];
+      // An erasure can wait for a rewrite of the other loop, so that one must hurry from the start.
+      await this.#freeing.run(() => this.#erasing.run());
+      if (rounds === 0 && this.#selfRepair.isDue) {
+        await this.#repairing.run();
+        continue;
+      }
+      if (rounds === limits.mergeRoundsMax || !hasCold) return;
+      await this.#downloading.run();
+      if (this.#merger.merges === merges) return;
+    }
+  }
+
+  async #repair(): Promise<number> {
+    if (await this.#selfRepair.pass(this.#repairing)) this.lookAgain();
+    // The first pass may have asked for the feature level.
+    const awaitsLevel = this.#selfRepair.needsSparse && !this.allowsSparse;
+    return awaitsLevel ? limits.reclaimBusyPauseMs : Infinity;
+  }
+
+  #repairIfDue(): void {
+    if (!this.#freeing.isHurried && this.#selfRepair.isDue) this.#repairing.start(0);
+  }
+
+  async #mergeCold(): Promise<number> {
+    if ((await this.#merger.coldPass(this.#downloading)) > 0)
+      this.#busyUntilMs = this.#deps.options.clock.monotonic() + 2 * baseLimits.retentionIntervalMs;
+    return Infinity;
+  }
+
+  /** Rewrites the segments that are worth it. Resolves with the pause until the next pass. */
+  async #free(): Promise<number> {
+    const { appender, options, hold, space } = this.#deps;
+    const { clock } = options;
+    const loop = this.#freeing;
+    // Without appends, nothing else notices that space was freed.
+    if (space.isShort) await space.refresh();
+    if (space.isFull) await this.#endActive();
+    if (appender.control.featureLevel < TOPICS_LEVEL) {
+      if (space.isShort || this.#outlook.bytes > 0) await this.#find();
+      this.#repairIfDue();
+      return space.isFull ? limits.reclaimBusyPauseMs : limits.reclaimPauseMs;
+    }
+    const begunAtMs = clock.monotonic();
+    let found = await this.#find();
+    this.#repairIfDue();
+    const searchMs = clock.monotonic() - begunAtMs;
+    // One merge has a limit of inputs, so its result can be worth another one.
+    for (let rounds = 0; rounds < limits.mergeRoundsMax; rounds++) {
+      const merger = this.#merger;
+      const ready = found.filter((each) => merger.takes(each) && this.#hasWaited(each));
+      if ((await merger.pass(ready, this.#urgent, loop)) === 0) break;
+      this.#busyUntilMs = clock.monotonic() + 2 * baseLimits.retentionIntervalMs;
+      found = await this.#find();
+    }
+    if (!loop.isHurried && this.#deps.segments.hasCold) this.#downloading.start(0);
+    const held = hold.firstHeld();
+    const due = found.filter((each) => each.segment.end.index <= held && this.#isDue(each));
+    // Those that need the least room and the fewest writes come first.
+    due.sort((a, b) => keptBytesOf(a) - keptBytesOf(b));
+    const backlogBytes = due.reduce((sum, each) => sum + keptBytesOf(each), 0);
+    const rate = new WriteRate(clock, backlogBytes);
+    const waiting = due.values();
+    const work = async (): Promise<void> => {
+      for (const each of waiting) {
+        if (loop.signal.aborted || keptBytesOf(each) >= this.#rewriter.roomBytes()) break;
+        if (await loop.attempt(() => this.#freeIn(each, rate)))
+          this.#busyUntilMs = clock.monotonic() + 2 * baseLimits.retentionIntervalMs;
+      }
+    };
+    const ended = await Promise.allSettled(Array.from({ length: this.#concurrencyOf(due) }, work));
+    for (const each of ended) if (each.status === "rejected") throw each.reason;
+    if (space.isFull) return limits.reclaimBusyPauseMs;
+    const isBusy = space.isShort || clock.monotonic() < this.#busyUntilMs;
+    const restMs =
+      due.length > 0
+        ? 0
+        : Math.min(searchMs / limits.reclaimSearchTimeRatioMax, limits.reclaimSearchPauseMsMax);
+    return Math.max(restMs, isBusy ? limits.reclaimBusyPauseMs : limits.reclaimPauseMs);
+  }
+
+  /** Only sealed segments can be freed, and without appends the active one would never be sealed. */
+  async #endActive(): Promise<void> {
+    const { segments, space, appended, appender, options } = this.#deps;
+    const { active } = segments;
+    const isWorth = Math.min(active.sizeBytes, space.freeBytes) >= limits.earlySealBytesMin;
+    if (!isWorth || appended.awaitsRepair || !this.#mayRewrite(active)) return;
+    await appender.endSegment();
+    if (segments.active === active)
+      this.#retryAtMs.set(active, options.clock.monotonic() + limits.reclaimPauseMs);
+  }
+
+  /** A small segment takes more disk calls to replace than to fill, so several are rewritten at a time. */
+  #concurrencyOf(due: readonly RemovedSegment[]): number {
+    if (this.#deps.space.isShort) return 1;
+    const largestBytes = due.reduce((most, { segment }) => Math.max(most, segment.sizeBytes), 1);
+    return Math.min(limits.rewritesMax, Math.ceil(limits.rewriteStepMax.bytes / largestBytes));
+  }
+
+  async #find(): Promise<RemovedSegment[]> {
+    const { space, hold } = this.#deps;
+    const removalCount = this.#removalCount;
+    const found = await this.#removed.find(this.#freeing.signal);
+    const local = found.filter(({ segment }) => !segment.isCold);
+    this.#reclaimableBytes = local.reduce((sum, { bytes }) => sum + bytes, 0);
+    const heldIndex = hold.firstHeld();
+    const savings = local.map((each) => this.#savingOf(each, heldIndex));
+    this.#urgent = new Set(urgentSavings(savings, space).map(({ segment }) => segment));
+    this.#setOutlook(outlookOf(savings, space));
+    this.#searchedCount = removalCount;
+    return found;
+  }
+
+  #savingOf(removed: RemovedSegment, heldIndex: number): SegmentSaving {
+    const { segment } = removed;
+    const saving: Saving = this.#isMerged(removed)
+      ? this.#merger.savingOf(removed, this.#freeing)
+      : {
+          freedBytes: removed.bytes,
+          writtenBytes: keptBytesOf(removed),
+          obstacle: this.#mayRewrite(segment) ? undefined : "postponed",
+        };
+    let { obstacle } = saving;
+    if (this.#deps.appender.control.featureLevel < TOPICS_LEVEL) obstacle = "whole-segments";
+    else if (segment.end.index > heldIndex) obstacle = "held";
+    else if (obstacle !== undefined && segment.damage.length > 0) obstacle = "damaged";
+    return { ...saving, obstacle, segment };
+  }
+
+  #setOutlook(outlook: ReclaimOutlook): void {
+    const { bytes, obstacle, missingBytes } = outlook;
+    if (obstacle === "no-room" && this.#outlook.obstacle !== obstacle) {
+      const reason = `reclaiming ${bytes} bytes of deleted records needs ${missingBytes} more free bytes: enlarge the disk, or delete other files`;
+      this.#deps.options.observer.log("warn", "log.rewrite-failed", { reason });
+    }
+    this.#outlook = outlook;
+  }
+
+  /** Whether a merge frees the segment, and not a rewrite. */
+  #isMerged(removed: RemovedSegment): boolean {
+    return this.#merger.isAllowed && this.#merger.takes(removed);
+  }
+
+  #mayRewrite(segment: Segment): boolean {
+    if (segment.isCold || segment.damage.length > 0) return false;
+    const nowMs = this.#deps.options.clock.monotonic();
+    return this.#freeing.isHurried || nowMs >= (this.#retryAtMs.get(segment) ?? -Infinity);
+  }
+
+  /** Whether a segment is due for a rewrite, which reads all its entries and keeps a trace of each. */
+  #isDue(removed: RemovedSegment): boolean {
+    const { segment, bytes } = removed;
+    const isWorth = bytes > 0 && bytes >= segment.sizeBytes * limits.reclaimFractionMin;
+    if (!isWorth && !this.#urgent.has(segment)) return false;
+    if (!this.#mayRewrite(segment) || this.#isMerged(removed)) return false;
+    const { isAllowed } = this.#merger;
+    // A merge takes the last sealed segment once another one follows it, and needs no rewrite before.
+    return this.#hasWaited(isAllowed ? { segment, isPassing: true } : removed);
+  }
+
+  /** Work on a segment waits if retention may soon make it unnecessary. */
+  #hasWaited({ segment, isPassing }: Pick<RemovedSegment, "segment" | "isPassing">): boolean {
+    if (!isPassing || this.#freeing.isHurried || this.#deps.space.isShort) return true;
+    const nowMs = this.#deps.options.clock.monotonic();
+    const dueAtMs = this.#dueAtMs.get(segment) ?? nowMs + limits.reclaimWaitMs;
+    this.#dueAtMs.set(segment, dueAtMs);
+    return nowMs >= dueAtMs;
+  }
+
+  /** Returns whether the segment was rewritten. */
+  async #freeIn(removed: RemovedSegment, rate: WriteRate): Promise<boolean> {
+    const { appender, hold, options } = this.#deps;
+    const { segment, life } = removed;
+    // The rewrites before this one have taken time.
+    const { index: end } = segment.end;
+    if (segment.life !== life || end <= appender.control.logStart.index || end > hold.firstHeld())
+      return false;
+    this.#retryAtMs.set(segment, options.clock.monotonic() + limits.reclaimPauseMs);
+    const job = { loop: this.#freeing, rate, bytes: keptBytesOf(removed) };
+    const result = await this.#rewriter.rewrite(segment, job, false);
+    this.#retryAtMs.delete(segment);
+    if (result === "no-room") return false;
+    removed.settle();
+    this.#dueAtMs.delete(segment);
+    this.#reclaimableBytes -= removed.bytes;
+    return result === "rewritten";
+  }
+
+  /**
+   * One round through all pending erasures: it rewrites each segment with their content once. A round can
+   * end the active segment, and rewrite a large one for a single record. So after a burst of rounds,
+   * erasures are collected. Resolves with the pause until the next round.
+   */
+  async #erase(): Promise<number> {
+    const { erased, options } = this.#deps;
+    const loop = this.#erasing;
+    const { pending } = erased;
+    if (pending.ranges.length + pending.spans.length === 0) return limits.reclaimPauseMs;
+    const begunAtMs = options.clock.monotonic();
+    let found = await erased.find(pending, loop.signal);
+    const { segments } = found;
+    for (let left = limits.mergedReadsMax; found.segments.length > 0 && left > 0; left--) {
+      const tried = found.segments;
+      await this.#eraseIn(tried);
+      // Only what the files have now shows that an erasure is complete.
+      found = await erased.find(pending, loop.signal);
+      // A merge that began before the erasure has copied its content into a segment that was not tried.
+      if (found.segments.every((each) => tried.includes(each))) break;
+    }
+    if (loop.isHurried || (segments.length === 0 && found.isComplete)) return limits.reclaimPauseMs;
+    const { erasingPauseMs, erasingBurstRounds } = limits;
+    this.#erasingPaidAtMs = Math.max(this.#erasingPaidAtMs, begunAtMs) + erasingPauseMs;
+    const nextAtMs = this.#erasingPaidAtMs - (erasingBurstRounds - 1) * erasingPauseMs;
+    return Math.max(limits.reclaimPauseMs, nextAtMs - options.clock.monotonic());
+  }
+
+  async #eraseIn(found: readonly Segment[]): Promise<void> {
+    const { segments, options, appended, appender } = this.#deps;
+    const loop = this.#erasing;
+    if (found.includes(segments.active) && !appended.awaitsRepair) await appender.endSegment();
+    const backlogBytes = found.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+    const rate = new WriteRate(options.clock, backlogBytes);
+    let reason: string | undefined;
+    for (const segment of found) {
+      if (loop.signal.aborted) return;
+      if (segment === segments.active) continue;
+      if (!(await this.#untilCommitted(segment))) break;
+      const job = { loop, rate, bytes: segment.sizeBytes };
+      await loop.attempt(async () => {
+        const result = await this.#rewriter.rewrite(segment, job, true);
+        if (result === "no-room")
+          reason ??= `erasing records in ${segment.path("log")} needs ${job.bytes} free bytes: free some space`;
+        return result === "rewritten";
+      });
+    }
+    if (reason !== undefined) options.observer.log("warn", "log.rewrite-failed", { reason });
+  }
+
+  /** A segment that has just ended can have entries that are still being replicated. */
+  async #untilCommitted(segment: Segment): Promise<boolean> {
+    const isCommitted = (): boolean => segment.end.index <= this.#deps.committed.index + 1;
+    for (let looks = 0; looks < limits.erasureCommitChecksMax && !isCommitted(); looks++)
+      await this.#erasing.pause(limits.erasureCommitCheckMs);
+    return isCommitted();
+  }
+}
+
+function keptBytesOf({ segment, bytes }: RemovedSegment): number {
+  return Math.max(0, segment.sizeBytes - bytes);
+}

@@ -1,0 +1,139 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { DEFAULT_TOPIC_ID } from "#base";
+import type { IsRemoved } from "../format/emptied-entries.ts";
+import { comparePartitions } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { LogParts } from "../parts.ts";
+import { sizesOf } from "../segment/segment-sizes.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { TopicRows } from "../segment/side-search.ts";
+import type { RemovalTable } from "../topics/removed.ts";
+import type { Partition, TopicTable } from "../topics/topic-table.ts";
+
+/** What is removed: records of topics as the table says, and those of `default` below an offset. */
+export interface RemovalRules {
+  readonly topics: RemovalTable;
+  readonly lowestOffset: number;
+}
+
+export interface Removed extends RemovalRules {
+  readonly topics: TopicTable;
+}
+
+/** What a rewrite may drop. Uncommitted removals and deletions may be truncated. */
+export function removedFor({ committed, start }: Pick<LogParts, "committed" | "start">): Removed {
+  return { topics: committed.table, lowestOffset: start.lowestOffset };
+}
+
+export function isRemovedIn({ topics, lowestOffset }: RemovalRules): IsRemoved {
+  return (id, endOffset) => {
+    if (id.topicId === DEFAULT_TOPIC_ID) return endOffset <= lowestOffset;
+    const partition = topics.partition(id);
+    if (partition !== undefined) {
+      if (endOffset <= partition.lowestOffset) return true;
+      return endOffset <= partition.ownLowestOffset && "compacted";
+    }
+    // A deleted topic or a former copy, unless the entry that created it is damaged.
+    return !topics.isIncomplete && topics.withId(id.topicId) === undefined;
+  };
+}
+
+/** A segment and the next one, with the topics before each. */
+export interface SegmentStates {
+  readonly segment: Segment;
+  readonly before: TopicRows;
+  readonly next: Segment;
+  readonly after: TopicRows;
+}
+
+/** Gets each partition with kept records between two states, and whether it also has removed ones there. */
+type OnKept = (partition: Partition, hasRemoved: boolean) => void;
+
+/**
+ * About how many bytes of a sealed segment belonged to removed and to other records when the segment ended,
+ * without reading it: the states around it show how much each partition had.
+ */
+export async function removedBytesIn(
+  { segment, before, next, after }: SegmentStates,
+  { topics, lowestOffset }: Removed,
+  onKept?: OnKept,
+): Promise<{ readonly removedBytes: number; readonly keptBytes: number }> {
+  const { topicBytes: inTopics, defaultBytesHigh: inDefault } = sizesOf(segment, next.head);
+  const fraction = fractionBelow(lowestOffset, segment.start.offset, next.start.offset);
+  const { knownBytes, keptBytes } = await topicBytesBetween(before, after, topics, onKept);
+  // Topics that are missing from an incomplete table may exist.
+  const inHeads = after.transactions.headBytes - before.transactions.headBytes;
+  const mayGo = topics.isIncomplete ? knownBytes : inTopics - inHeads;
+  return {
+    removedBytes: inDefault * fraction + Math.max(0, mayGo - keptBytes),
+    keptBytes: keptBytes + inDefault * (1 - fraction),
+  };
+}
+
+/** The batches of a partition or a copy between two states. */
+export interface PartitionBytes {
+  readonly partition: Partition;
+  readonly isCopy: boolean;
+  readonly bytes: number;
+  /** The fraction of their offsets that are removed. */
+  readonly removedFraction: number;
+  /** Their kept bytes by the partition's `removedBytes`, which can lack a part of one segment. */
+  readonly unremovedBytes: number;
+}
+
+/** The size of the batches between two states: of all present topics and copies, and those not removed. */
+export function topicBytesBetween(
+  before: TopicRows,
+  after: TopicRows,
+  topics: TopicTable,
+  onKept?: OnKept,
+): ReturnType<typeof sumBetween> {
+  return sumBetween(before, after, topics, (each) => {
+    // The offsets of a copy have large gaps, so they say little about its bytes.
+    const kept = each.isCopy ? each.unremovedBytes : each.bytes * (1 - each.removedFraction);
+    if (kept > 0) onKept?.(each.partition, kept < each.bytes);
+    return kept;
+  });
+}
+
+/** The same with any estimate of the bytes that a partition keeps. */
+export async function sumBetween(
+  before: TopicRows,
+  after: TopicRows,
+  topics: TopicTable,
+  keptBytesOf: (each: PartitionBytes) => number,
+): Promise<{ readonly knownBytes: number; readonly keptBytes: number }> {
+  let knownBytes = 0;
+  let keptBytes = 0;
+  let former = 0;
+  for (let row = 0; row < after.count; row++) {
+    if (row % limits.rowsPerSlice === limits.rowsPerSlice - 1) await nextTurn();
+    const { nextOffset, appendedBytes, ...id } = after.at(row);
+    // Both are sorted.
+    while (former < before.count && comparePartitions(before.at(former), id) < 0) former += 1;
+    const partition = topics.partition(id);
+    if (partition === undefined) continue;
+    const found = former < before.count ? before.at(former) : undefined;
+    const isSame = found !== undefined && comparePartitions(found, id) === 0;
+    const bytes = appendedBytes - (isSame ? found.appendedBytes : 0);
+    knownBytes += bytes;
+    keptBytes += keptBytesOf({
+      partition,
+      isCopy: topics.copyWithId(id.topicId) !== undefined,
+      bytes,
+      removedFraction: fractionBelow(
+        partition.ownLowestOffset,
+        isSame ? found.nextOffset : 0,
+        nextOffset,
+      ),
+      unremovedBytes: Math.max(0, Math.min(bytes, appendedBytes - partition.removedBytes)),
+    });
+  }
+  return { knownBytes, keptBytes };
+}
+
+/** The fraction of the offsets from `from` to `to` that are below `lowest`. */
+export function fractionBelow(lowest: number, from: number, to: number): number {
+  if (lowest <= from) return 0;
+  return lowest >= to ? 1 : (lowest - from) / (to - from);
+}

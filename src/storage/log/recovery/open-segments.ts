@@ -1,0 +1,292 @@
+/** Opens the segments that recovery has found: sealed ones by their sizes, the active one by its closing state or a scan. */
+
+import { assert, LAST_COPY_ADVICE, type ProglogError, TOPICS_LEVEL } from "#base";
+import type { Configuration } from "#base";
+import { durably } from "../disk/disk-errors.ts";
+import type { DiskFile } from "../disk/disk.ts";
+import { readAround } from "../disk/file-window.ts";
+import type { Hole } from "../disk/file-window.ts";
+import { controlAfter, controlOf } from "../format/control-entries.ts";
+import type { Control } from "../format/control-entries.ts";
+import { cursorOfMarker, decodeSide } from "../format/side-file.ts";
+import type { Side } from "../format/side-file.ts";
+import type { SyncedMark } from "../format/state-file.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import { replay } from "./history.ts";
+import { skipLostTopics } from "./lost-topics.ts";
+import { isPlaceholder } from "../topics/log-state.ts";
+import { isShared, lossesIn, rewriteFences } from "../segment/damage.ts";
+import { Indexes } from "../segment/indexes.ts";
+import { PartsIndex } from "../segment/parts-index.ts";
+import type { DamagedRange, ScanResult } from "../segment/scan.ts";
+import {
+  damagedFile,
+  lastFence,
+  readReplaceable,
+  segmentPath,
+  writeSide,
+} from "../segment/segment-files.ts";
+import type { FoundSegment } from "../segment/segment-files.ts";
+import { defaultBytesOf } from "../segment/segment-sizes.ts";
+import { Segment } from "../segment/segment.ts";
+
+export type ChainLink = FoundSegment & { readonly head: NonNullable<FoundSegment["head"]> };
+
+export function unreadableSide(directory: string, firstIndex: number): ProglogError {
+  const path = segmentPath(directory, firstIndex, "side");
+  return damagedFile(path, "is damaged and cannot be rebuilt");
+}
+
+/** All segments except the last. Each ends where the next one starts. */
+export async function sealedSegments(
+  options: ResolvedLogOptions,
+  chain: readonly ChainLink[],
+): Promise<Segment[]> {
+  const sealed: Segment[] = [];
+  for (const [i, link] of chain.slice(0, -1).entries()) {
+    const next = chain[i + 1] as ChainLink;
+    const sizeBytes = link.cold?.sizeBytes ?? (await sealedBytes(options, link, next));
+    const segment = new Segment(
+      options,
+      link.head,
+      sizeBytes,
+      cursorOfMarker(next.head),
+      link.cold,
+    );
+    if (next.head.previousFirstIndex === link.firstIndex)
+      segment.defaultBytes ??= next.head.previousDefaultBytes;
+    sealed.push(segment);
+  }
+  return sealed;
+}
+
+/**
+ * The size of a sealed segment. The next one knows it, unless this one was rewritten later: then it
+ * is complete, which its last fence confirms.
+ */
+async function sealedBytes(
+  { disk, directory }: ResolvedLogOptions,
+  { firstIndex, fileBytes, head }: ChainLink,
+  next: ChainLink,
+): Promise<number> {
+  const { previousBytes } = next.head;
+  // The former size of a sparse segment can be terabytes. If its file lacks the end, a scan reports that.
+  if (next.guessed || next.head.followsSparse === true || fileBytes === previousBytes)
+    return fileBytes;
+  const fence = await lastFence(disk, segmentPath(directory, firstIndex, "log"), {
+    fileBytes,
+    salt: head.salt,
+  });
+  return fence?.index === next.firstIndex - 1 ? fileBytes : previousBytes;
+}
+
+interface ActiveOptions {
+  readonly mark: SyncedMark | undefined;
+  readonly configuration: Configuration;
+  /** Called before an unreadable end is truncated. */
+  readonly loseTail: (hole: Hole) => Promise<void>;
+}
+
+/** The active segment, and what was found in it. */
+export interface Active {
+  readonly segment: Segment;
+  /** Its file, open for writing. */
+  readonly file: DiskFile;
+  readonly control: Control;
+  readonly commitIndex: number;
+  /** The number of truncated bytes of an incomplete write. */
+  readonly tornBytes: number;
+  /** The end of the log was unreadable and was truncated; its content is unknown. */
+  readonly tailLost: boolean;
+  readonly damage: readonly DamagedRange[];
+  /** The log was closed cleanly, so nothing had to be scanned. */
+  readonly clean: boolean;
+}
+
+export async function openActive(
+  options: ResolvedLogOptions,
+  chain: readonly ChainLink[],
+  known: ActiveOptions,
+): Promise<Active> {
+  const link = chain[chain.length - 1] as ChainLink;
+  const { mark, configuration } = known;
+  const { disk, directory } = options;
+  const path = segmentPath(directory, link.firstIndex, "log");
+  const file = await disk.open(path, "write");
+  try {
+    const clean =
+      mark?.clean === true &&
+      mark.segment === link.firstIndex &&
+      mark.segmentBytes === link.fileBytes
+        ? await openClean(options, link, mark)
+        : undefined;
+    if (clean !== undefined) return { ...clean, file };
+    const side = await activeSide(options, chain, configuration);
+    return { ...(await openUnclean(options, link, { ...known, side, file })), file };
+  } catch (error) {
+    await file.close();
+    throw error;
+  }
+}
+
+/** Opens the log after a clean stop, from the closing `.side` file and the indexes. */
+async function openClean(
+  options: ResolvedLogOptions,
+  link: ChainLink,
+  mark: SyncedMark,
+): Promise<Omit<Active, "file"> | undefined> {
+  const { disk, directory } = options;
+  const sidePath = segmentPath(directory, mark.index + 1, "side");
+  const sideBytes = await readReplaceable(disk, sidePath);
+  const side = sideBytes && decodeSide(sideBytes);
+  if (side?.firstIndex !== mark.index + 1 || side.nextOffset !== mark.nextOffset) return undefined;
+  const index = await readReplaceable(disk, segmentPath(directory, link.firstIndex, "index"));
+  const time = await readReplaceable(disk, segmentPath(directory, link.firstIndex, "time"));
+  const parts =
+    side.featureLevel < TOPICS_LEVEL ? new PartsIndex() : await loadParts(options, link);
+  if (parts === undefined) return undefined;
+  const indexes = Indexes.decode({ index, time, parts }, link.head.previousTerm, link.fileBytes);
+  if (indexes === undefined) return undefined;
+  const segment = new Segment(options, link.head, link.fileBytes, cursorOfMarker(side));
+  segment.defaultBytes ??= side.previousDefaultBytes;
+  segment.useIndexes(indexes);
+  options.state.restore(side.state);
+  const { commitIndex } = side;
+  return {
+    segment,
+    control: controlOf(side),
+    commitIndex,
+    tornBytes: 0,
+    tailLost: false,
+    damage: [],
+    clean: true,
+  };
+}
+
+async function loadParts(
+  { disk, directory }: ResolvedLogOptions,
+  { firstIndex, fileBytes }: ChainLink,
+): Promise<PartsIndex | undefined> {
+  try {
+    const file = await disk.open(segmentPath(directory, firstIndex, "parts"), "read");
+    return await PartsIndex.load(file, fileBytes).finally(() => file.close());
+  } catch {
+    // The segment is scanned instead.
+    return undefined;
+  }
+}
+
+/** Scans the whole active segment and makes its valid part durable. */
+async function openUnclean(
+  options: ResolvedLogOptions,
+  link: ChainLink,
+  { side, file, mark, loseTail }: ActiveOptions & { readonly side: Side; readonly file: DiskFile },
+): Promise<Omit<Active, "file">> {
+  const durable = mark?.segment === link.firstIndex ? mark : undefined;
+  const segment = new Segment(options, side, link.fileBytes, cursorOfMarker(side));
+  const indexes = new Indexes(side.previousTerm);
+  let control = controlOf(side);
+  let defaultBytes = 0;
+  options.state.restore(side.state);
+  const result = await segment.scan({
+    durable: durable ?? { index: 0, term: 0, nextOffset: 0 },
+    onEntry: (entry, position) => {
+      control = controlAfter(control, entry);
+      options.state.apply(entry);
+      indexes.note(entry, position);
+      defaultBytes += defaultBytesOf(entry);
+    },
+  });
+  indexes.parts?.aborted.noteDamage(result.damage);
+  await skipLostTopics(segment, result.damage, options.state);
+  if (result.unreadableTail !== undefined) await loseTail(result.unreadableTail);
+  await settle(file, result, side.salt);
+  segment.useIndexes(indexes);
+  segment.shrink(result.endPosition, result.cursor);
+  const commitIndex = Math.max(side.commitIndex, result.commitIndex);
+  const { tornBytes } = result;
+  const damage = result.damage.filter((range) => range.fence === undefined);
+  segment.noteDamage(damage);
+  if (damage.length === 0) segment.defaultBytes = defaultBytes;
+  const tailLost = result.unreadableTail !== undefined;
+  return { segment, control, commitIndex, tornBytes, tailLost, damage, clean: false };
+}
+
+/**
+ * Truncates an incomplete write, repairs damaged fences, then rewrites and fsyncs everything after
+ * the last valid fence. After a failed fsync, the page cache can contain bytes that the disk does
+ * not have; rewriting them makes both equal.
+ */
+async function settle(file: DiskFile, result: ScanResult, salt: Uint8Array): Promise<void> {
+  if (result.tornBytes > 0) await file.truncate(result.endPosition);
+  await rewriteFences(file, result.damage, salt);
+  const from = result.lastFencePosition;
+  const bytes = new Uint8Array(result.endPosition - from);
+  let holes: readonly Hole[] = [];
+  let read: number;
+  try {
+    read = await file.read(bytes, from);
+  } catch (error) {
+    ({ length: read, holes } = await readAround(error, file, bytes, from));
+  }
+  assert(read === bytes.length, "the scanned bytes can be read again");
+  // Unreadable ranges are not overwritten, because they may become readable again.
+  let at = from;
+  for (const hole of [...holes, { position: result.endPosition, endPosition: 0 }]) {
+    if (hole.position > at) {
+      await file.write(bytes.subarray(at - from, hole.position - from), at);
+    }
+    at = hole.endPosition;
+  }
+  await durably(file.sync());
+}
+
+/** The `.side` file of the active segment; rebuilt if it is damaged. */
+async function activeSide(
+  options: ResolvedLogOptions,
+  chain: readonly ChainLink[],
+  configuration: Configuration,
+): Promise<Side> {
+  const { disk, directory } = options;
+  const link = chain[chain.length - 1] as ChainLink;
+  const path = segmentPath(directory, link.firstIndex, "side");
+  const bytes = await readReplaceable(disk, path);
+  const side = bytes && decodeSide(bytes);
+  if (side !== undefined) return side;
+  const rebuilt =
+    link.firstIndex === 1
+      ? { ...link.head, configuration, configurationIndex: 0, state: new Uint8Array(0) }
+      : await sideFromSegmentBefore(options, chain, configuration);
+  if (rebuilt === undefined) throw unreadableSide(directory, link.firstIndex);
+  await writeSide(disk, path, rebuilt);
+  await durably(disk.syncDirectory(directory));
+  return rebuilt;
+}
+
+/**
+ * Computes the state before a segment from the previous segment. If that lacks entries too, the state
+ * would differ from that of other replicas for good.
+ */
+async function sideFromSegmentBefore(
+  options: ResolvedLogOptions,
+  chain: readonly ChainLink[],
+  configuration: Configuration,
+): Promise<Side | undefined> {
+  const before = (await sealedSegments(options, chain)).pop();
+  const start = before?.isCold === false ? await before.readSide() : undefined;
+  if (start === undefined || isPlaceholder(start)) return undefined;
+  const control = before && (await replay(before, options.state));
+  if (before === undefined || control === undefined) return undefined;
+  if (lossesIn(before).length > 0 && isShared(configuration, options) && !options.salvages) {
+    const what = "and the .side file after it are both damaged: replace this server";
+    const isTiered = chain.some(({ cold }) => cold !== undefined);
+    throw damagedFile(before.path("log"), isTiered ? `${what}. ${LAST_COPY_ADVICE}` : what);
+  }
+  return {
+    ...(chain[chain.length - 1] as ChainLink).head,
+    ...control,
+    previousFirstIndex: before.firstIndex,
+    previousBytes: before.sizeBytes,
+    state: options.state.encode(),
+  };
+}

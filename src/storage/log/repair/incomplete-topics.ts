@@ -1,0 +1,179 @@
+/**
+ * A start that skips damaged entries marks the topic table as incomplete, and every later `.side` file inherits the
+ * mark. It protects *orphans*: intact batches that the table cannot account for, because a lost entry created their
+ * topic, partition or producer. They would look deleted or committed. The mark also stops merges and compaction, so it
+ * is cleared once the log has no orphans.
+ */
+import { batchProducerId, isEmptiedBatch, isTransactionalBatch } from "#base";
+import type { Entry } from "#base";
+import { isSkip } from "../format/skip-entry.ts";
+import { offsetsOf, partsIn } from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import { lossesIn } from "../segment/damage.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { TopicRows } from "../segment/side-search.ts";
+import type { MergeDeps } from "../sparse/merge.ts";
+import { withTopics } from "../topics/log-state.ts";
+import { PartitionMap } from "../topics/partition-map.ts";
+import { flagsOfTable, TopicTable } from "../topics/topic-table.ts";
+import type { AppendedState } from "../recovery/appended-state.ts";
+import { changedMeanwhile } from "../segment/owners.ts";
+import { overwriteSide } from "./side-repair.ts";
+
+export interface IncompleteTopicsDeps extends Pick<
+  MergeDeps,
+  "committed" | "options" | "repairLock" | "segments"
+> {
+  readonly appended: Pick<AppendedState, "topics">;
+}
+
+/** The orphans of one partition in one segment. */
+interface Orphans extends PartitionId {
+  readonly endOffset: number;
+  /** Whether the table had their topic. If so, deleting or truncating that topic removes them. */
+  readonly hadTopic: boolean;
+}
+
+export class IncompleteTopics {
+  /** The segment whose orphans kept the mark in the last attempt. */
+  orphanedSegment: Segment | undefined;
+  readonly #deps: IncompleteTopicsDeps;
+  /** One search of a segment is enough, because appends are checked against the table, and so add no orphans. */
+  readonly #orphans = new WeakMap<Segment, readonly Orphans[]>();
+
+  constructor(deps: IncompleteTopicsDeps) {
+    this.#deps = deps;
+  }
+
+  get isMarked(): boolean {
+    const { appended, committed, segments } = this.#deps;
+    if (appended.topics.isIncomplete || committed.table.isIncomplete) return true;
+    return segments.all.some(({ sideFault }) => sideFault === "incomplete");
+  }
+
+  /** Returns whether it has cleared the mark. */
+  async clear(signal: AbortSignal): Promise<boolean> {
+    const { appended, committed, options, repairLock, segments } = this.#deps;
+    const { cuts } = repairLock;
+    // A start would skip these entries again, so the segment must be sealed first.
+    if (await lacksEntries(segments.active)) return false;
+    const all = [...segments.all];
+    const known = this.orphanedSegment;
+    if (known !== undefined && all.includes(known) && this.#hasOrphans(known)) return false;
+    this.orphanedSegment = undefined;
+    const marked: Segment[] = [];
+    for (const [at, segment] of all.entries()) {
+      const after = await segment.topicsBefore();
+      if (after === undefined || !flagsOfTable(after.encoded).isIncomplete) continue;
+      marked.push(segment);
+      const previous = all[at - 1];
+      // A cold segment is in the archive, which accepts no damaged entries.
+      if (previous === undefined || previous.isCold) continue;
+      if (!(await this.#isFreeOfOrphans(previous, after, signal))) return false;
+    }
+    const active = all.at(-1) as Segment;
+    if (marked.includes(active) && !(await this.#isFreeOfOrphans(active, undefined, signal)))
+      return false;
+    // Oldest first, so that a start after a crash still finds the mark, and repeats this.
+    for (const segment of marked) {
+      await repairLock.change(cuts, async () => {
+        const side = await segment.readSide();
+        if (side === undefined) throw changedMeanwhile();
+        await overwriteSide(options, segment, { ...side, state: withTopics(side.state, complete) });
+      });
+    }
+    if (repairLock.hasCutSince(cuts)) return false;
+    appended.topics.markComplete();
+    committed.table.markComplete();
+    return true;
+  }
+
+  async #isFreeOfOrphans(
+    segment: Segment,
+    after: TopicRows | undefined,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const orphans = this.#orphans.get(segment) ?? (await findOrphans(segment, after, signal));
+    if (orphans === undefined) return false;
+    this.#orphans.set(segment, orphans);
+    if (this.#hasOrphans(segment)) this.orphanedSegment = segment;
+    return this.orphanedSegment === undefined;
+  }
+
+  #hasOrphans(segment: Segment): boolean {
+    const { table } = this.#deps.committed;
+    const isRemoved = (orphans: Orphans): boolean => {
+      const partition = table.partition(orphans);
+      if (partition !== undefined) return orphans.endOffset <= partition.ownLowestOffset;
+      return orphans.hadTopic && table.withId(orphans.topicId) === undefined;
+    };
+    return !(this.#orphans.get(segment) ?? []).every(isRemoved);
+  }
+}
+
+/** After a clean restart, only the index remembers the damage. */
+export async function lacksEntries(active: Segment): Promise<boolean> {
+  return lossesIn(active).length > 0 || (await active.abortedRanges()).lastDamagedIndex > 0;
+}
+
+function complete(topics: TopicTable): Uint8Array {
+  topics.markComplete();
+  return topics.encode();
+}
+
+/** Replays a segment. `after` is the next state, if it is sealed. Undefined if its `.side` file is damaged. */
+async function findOrphans(
+  segment: Segment,
+  after: TopicRows | undefined,
+  signal: AbortSignal,
+): Promise<Orphans[] | undefined> {
+  const before = await segment.topicsBefore();
+  if (before === undefined) return undefined;
+  if (flagsOfTable(before.encoded).isPlaceholder) return [];
+  const table = new TopicTable();
+  table.restore(before.encoded);
+  const orphans = new PartitionMap<Orphans>();
+  const add = ({ topicId, partition }: PartitionId, endOffset: number, hadTopic: boolean): void =>
+    orphans.set({ topicId, partition }, { topicId, partition, endOffset, hadTopic });
+  /** The copy whose switch may be among the lost entries. It then has the only intact records of its partition. */
+  let doubtedCopy: PartitionId | undefined;
+  let isSparse = false as boolean;
+  const onEntry = (entry: Entry): boolean => {
+    isSparse = isSkip(entry);
+    if (isSparse) return true;
+    for (const part of partsIn(entry)) {
+      if (part.topicId === doubtedCopy?.topicId) doubtedCopy = undefined;
+      if (isEmptiedBatch(part.batch)) continue;
+      const lacksProducer =
+        part.origin === undefined &&
+        isTransactionalBatch(part.batch) &&
+        table.transactions.ofProducer(batchProducerId(part.batch)) === undefined;
+      if (lacksProducer || table.partition(part) === undefined)
+        add(part, offsetsOf(part.batch).to, table.withId(part.topicId) !== undefined);
+    }
+    table.apply(entry);
+    return false;
+  };
+  const { life } = segment;
+  const { damage } = await segment.scan({
+    signal,
+    onEntry,
+    onDamage: ({ fence }) => {
+      if (fence === undefined) doubtedCopy = table.unfinishedCopy;
+    },
+  });
+  // Only segments between complete states are merged.
+  if (isSparse) return [];
+  if (life === segment.life) segment.noteDamage(damage);
+  if (doubtedCopy !== undefined && doubtedCopy === table.unfinishedCopy)
+    add(doubtedCopy, Infinity, true);
+  if (after === undefined) return [...orphans];
+  // The lost entries may have been repaired after the next state was stored without them.
+  for (const { partitions } of table.all) {
+    for (const each of partitions) {
+      if (each.nextOffset > (after.find(each)?.nextOffset ?? 0))
+        add(each, each.nextOffset, after.find(each) !== undefined);
+    }
+  }
+  return [...orphans];
+}

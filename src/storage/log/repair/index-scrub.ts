@@ -1,0 +1,72 @@
+import { join } from "node:path";
+import { TOPICS_LEVEL } from "#base";
+import { isListIntact, reportDamage } from "../cold/list-file.ts";
+import { hasDamagedNewest } from "../tiering/newest-file.ts";
+import type { Tiering } from "../tiering/tiering.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import { lossesIn } from "../segment/damage.ts";
+import { COLD_FILE, unlinkIfThere } from "../segment/segment-files.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import type { Segment } from "../segment/segment.ts";
+import { readStoredIndexes } from "../segment/stored-indexes.ts";
+import { changedMeanwhile, type RepairLock } from "../segment/owners.ts";
+
+export interface IndexScrubDeps {
+  readonly options: ResolvedLogOptions;
+  readonly segments: SegmentList;
+  readonly repairLock: RepairLock;
+  readonly tiering: Pick<Tiering, "saveListSoon">;
+}
+
+/** Replaces a damaged `cold.list` before a start needs it. The file is too small to count for the rate of the scrub. */
+export async function scrubColdList({ options, segments, tiering }: IndexScrubDeps): Promise<void> {
+  if (!segments.hasCold || (await isListIntact(options))) return;
+  // The list is deleted with the last cold segment.
+  if (!(segments.hasCold as boolean)) return;
+  reportDamage(options.observer, join(options.directory, COLD_FILE));
+  tiering.saveListSoon();
+}
+
+/**
+ * Checks the files of a sealed segment that are derived from its entries, and returns about the bytes that it has read.
+ * The indexes of a local segment are rebuilt here. A cold segment is marked, and `Tiering` repairs it.
+ */
+export async function scrubIndexes(deps: IndexScrubDeps, segment: Segment): Promise<number> {
+  const { options, segments, repairLock } = deps;
+  const { disk, observer } = options;
+  const next = segments.after(segment);
+  if (next === undefined || segment.needsFile) return 0;
+  const { cuts } = repairLock;
+  const { life, head, sizeBytes } = segment;
+  const { featureLevel } = next.head;
+  const hasParts = featureLevel >= TOPICS_LEVEL;
+  const stored = await readStoredIndexes(disk, segment, { head, sizeBytes, hasParts });
+  const isNewestDamaged = segment.isCold && (await hasDamagedNewest(disk, segment));
+  // A replacement deletes the indexes before the segment knows of it, and holds the lock meanwhile.
+  await repairLock.untilChanged(cuts);
+  if (life !== segment.life || segments.forIndex(segment.firstIndex) !== segment) return 0;
+  const isDamaged = "damagedFile" in stored;
+  if (segment.isCold) {
+    segment.needsFile ||= isDamaged;
+    // `.newest` and the indexes of local segments are not fsynced, so a power failure can damage them on a sound disk.
+    // A search by time works without `.newest`, so that file is not worth a download.
+    if (isNewestDamaged) await unlinkIfThere(disk, segment.path("newest"));
+    if (isDamaged) reportDamage(observer, stored.damagedFile);
+    const { kept } = segment;
+    // An open descriptor would hide that the file was deleted.
+    await options.files.forget(segment.path("kept"));
+    kept?.checkAgain();
+    await kept?.load();
+    return (segment.cold?.indexBytes ?? 0) + (kept?.sizeBytes ?? 0);
+  }
+  if (!isDamaged) return stored.bytes;
+  if (lossesIn(segment).length === 0) await segment.reading(() => segment.rebuildIndexes());
+  segments.markIndexesUsed(segment);
+  // Indexes from a damaged segment lack rows. Its repair replaces them.
+  if (lossesIn(segment).length > 0) return sizeBytes;
+  await repairLock.change(cuts, () =>
+    life === segment.life ? segment.writeIndexes(featureLevel) : Promise.reject(changedMeanwhile()),
+  );
+  observer.log("info", "log.indexes-rebuilt", { file: stored.damagedFile });
+  return sizeBytes;
+}

@@ -1,0 +1,215 @@
+import { ENTRY_TYPE } from "#base";
+import type { Entry, ProglogError } from "#base";
+import type { Disk } from "../disk/disk.ts";
+import type { IsRemoved } from "../format/emptied-entries.ts";
+import { FENCE_BYTES, frameOf } from "../format/entry.ts";
+import { clipped, indexAfter, isSkip, skipBetween } from "../format/skip-entry.ts";
+import { offsetsOf } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import { Replacement } from "../replace/replacement.ts";
+import type { CheckedFile } from "../replace/replacement.ts";
+import { continues, cursorAfter } from "../segment/scan.ts";
+import type { Cursor, DamagedRange, ScanResult } from "../segment/scan.ts";
+import { damagedFile } from "../segment/segment-files.ts";
+import type { Segment } from "../segment/segment.ts";
+import { batchesOf } from "../replace/coverage.ts";
+
+/**
+ * Returns entries from another replica, from `fromIndex` up to at most `toIndex`; empty if it has
+ * none. Skips are whole, so they can reach beyond both ends.
+ */
+export type EntrySource = (fromIndex: number, toIndex: number) => Promise<readonly Entry[]>;
+
+export interface RebuildOptions {
+  readonly sealed: boolean;
+  readonly source: EntrySource;
+  /** The copy ends before the first damaged entry above this index. */
+  readonly keepIndex: number;
+  /** The received entries are added to this list. */
+  readonly kept?: Entry[] | undefined;
+  /** Whether no state depends on the lost entries, so that skips may take their place. */
+  readonly takesSkips: boolean;
+  /**
+   * For a sparse segment: what is removed by the commit index `needs`. The source can still have all that the lost
+   * skips stood for, which need not fit into a segment. Entries with nothing else become skips again.
+   */
+  readonly removed?: { readonly isRemoved: IsRemoved; readonly needs: () => number } | undefined;
+}
+
+interface Gap {
+  readonly range: DamagedRange;
+  readonly before: Cursor;
+}
+
+/**
+ * Rebuilds a damaged segment in a second file. Intact data is copied, and lost entries come from
+ * another replica.
+ *
+ * The lost range consisted of entries and fences, so the same entries and as many fences fill it
+ * exactly, and a sealed segment keeps its length. It gets another one if the other replica no longer
+ * has removed records, or if either has merged the range.
+ */
+export class Rebuild {
+  readonly #segment: Segment;
+  readonly #sealed: boolean;
+  readonly #file: Replacement;
+  /** The position up to which the old file was copied. */
+  #copiedTo = 0;
+  #cut: Cursor | undefined;
+  #hasSkips = false;
+  /** Set by `prepare` for a sealed segment, which cannot grow. So the lock is not held during its check. */
+  #checked: CheckedFile | undefined;
+
+  private constructor(segment: Segment, sealed: boolean, file: Replacement) {
+    this.#segment = segment;
+    this.#sealed = sealed;
+    this.#file = file;
+  }
+
+  /**
+   * Fills all damaged ranges of the segment. Throws `DATA_LOSS` if the received entries do not fit,
+   * and errors of the source. After the first damaged entry above `keepIndex`, everything is
+   * dropped.
+   */
+  static async prepare(disk: Disk, segment: Segment, options: RebuildOptions): Promise<Rebuild> {
+    const gaps = await findGaps(segment);
+    const file = await Replacement.open(disk, segment, "repair");
+    const rebuild = new Rebuild(segment, options.sealed, file);
+    try {
+      for (const gap of gaps) {
+        if (rebuild.#cut !== undefined) break;
+        await rebuild.#copyTo(gap.range.position);
+        await rebuild.#fill(gap, options);
+      }
+      if (options.sealed) rebuild.#checked = await rebuild.#complete();
+      // Entries written meanwhile are copied in `install`, when nothing is appended.
+      else if (rebuild.#cut === undefined) await rebuild.#copyTo(segment.sizeBytes);
+      return rebuild;
+    } catch (error) {
+      await rebuild.drop();
+      throw error;
+    }
+  }
+
+  /** The new end of the segment if it had to be truncated. */
+  get cut(): Cursor | undefined {
+    return this.#cut;
+  }
+
+  /** Whether a gap was filled with skips. The segment is sparse then. */
+  get hasSkips(): boolean {
+    return this.#hasSkips;
+  }
+
+  /** Copies what was appended since, and replaces the old file. Durable when it resolves. */
+  async install(): Promise<ScanResult> {
+    const checked = this.#checked ?? (await this.#complete());
+    await this.#segment.replaceFile(checked, () => this.#file.install());
+    return checked.result;
+  }
+
+  async #complete(): Promise<CheckedFile> {
+    const { sizeBytes, end } = this.#segment;
+    if (this.#cut === undefined) await this.#copyTo(sizeBytes);
+    // The next segment's `.side` file has the former length. A start accepts another one only if the
+    // file ends with a fence that confirms its last entry.
+    if (this.#sealed && this.#file.writtenBytes !== sizeBytes) await this.#file.writeFences(end);
+    const checked = await this.#file.check(this.#cut ?? end);
+    if (checked === undefined) throw lost(this.#segment, "the copy is incomplete");
+    return checked;
+  }
+
+  /** Deletes the new file, unless it has replaced the old one. */
+  drop(): Promise<void> {
+    return this.#file.drop();
+  }
+
+  async #copyTo(position: number): Promise<void> {
+    await this.#segment.withFile(async (old) => {
+      while (this.#copiedTo < position) {
+        const bytes = new Uint8Array(Math.min(limits.scanChunkBytes, position - this.#copiedTo));
+        const read = await old.read(bytes, this.#copiedTo);
+        if (read === 0) throw lost(this.#segment, "the file became shorter");
+        await this.#file.write(bytes.subarray(0, read));
+        this.#copiedTo += read;
+      }
+    });
+  }
+
+  async #fill({ range, before }: Gap, options: RebuildOptions): Promise<void> {
+    const { source, keepIndex, kept, takesSkips, removed } = options;
+    const start = this.#file.writtenBytes;
+    const last = Math.min(range.toIndex, keepIndex);
+    let cursor: Cursor = before;
+    // The time in a skip is only a lower bound.
+    const end = { ...before, index: range.toIndex + 1, offset: range.toOffset };
+    /** Where the entries before the cursor begin that have been dropped, and have no skip yet. */
+    let dropped: Cursor | undefined;
+    const endSkip = async (): Promise<void> => {
+      if (dropped === undefined || removed === undefined) return;
+      await this.#write(skipBetween(dropped, cursor, { needs: removed.needs(), isLost: false }));
+      dropped = undefined;
+    };
+    while (cursor.index <= last) {
+      const entries = await source(cursor.index, last);
+      if (entries.length === 0)
+        throw lost(this.#segment, "no other server has the missing entries");
+      for (const received of entries) {
+        if (isSkip(received) && !takesSkips)
+          throw lost(this.#segment, "the other copy has merged entries that this server needs");
+        const entry = clipped(received, cursor, end);
+        if (!continues(entry, cursor) || indexAfter(entry) > end.index)
+          throw lost(this.#segment, "the received entries do not continue the log");
+        const isDropped = removed !== undefined && isAllRemoved(entry, removed.isRemoved);
+        if (!isDropped || entry.term !== cursor.term) await endSkip();
+        if (isDropped) dropped ??= cursor;
+        else await this.#write(entry);
+        kept?.push(entry);
+        cursor = cursorAfter(entry);
+      }
+    }
+    await endSkip();
+    const whole = last === range.toIndex;
+    if (whole && cursor.offset !== range.toOffset) {
+      throw lost(this.#segment, "the received entries do not end where the next ones start");
+    }
+    if (!whole) this.#cut = cursor;
+    // Fences fill the rest up to the next intact frame; a single one if the length changes.
+    const restBytes = range.endPosition - range.position - (this.#file.writtenBytes - start);
+    const fits = whole && !this.#hasSkips && restBytes >= 0 && restBytes % FENCE_BYTES === 0;
+    await this.#file.writeFences(cursor, fits ? restBytes / FENCE_BYTES : 1);
+    this.#copiedTo = range.endPosition;
+  }
+
+  #write(entry: Entry): Promise<void> {
+    this.#hasSkips ||= isSkip(entry);
+    return this.#file.write(frameOf(entry));
+  }
+}
+
+/** A skip stays, because it can stand for removals that this replica does not know yet. */
+function isAllRemoved(entry: Entry, isRemoved: IsRemoved): boolean {
+  if (isSkip(entry)) return false;
+  const isDefault = entry.type === ENTRY_TYPE.records;
+  return batchesOf(entry).every((part) => {
+    const end = isDefault ? entry.baseOffset + entry.recordCount : offsetsOf(part.batch).to;
+    return isRemoved(part, end) !== false;
+  });
+}
+
+async function findGaps(segment: Segment): Promise<Gap[]> {
+  const gaps: Gap[] = [];
+  let cursor = segment.start;
+  await segment.scan({
+    onEntry: (entry) => (cursor = cursorAfter(entry)),
+    onDamage: (range) => {
+      const { fromIndex: index, fromOffset: offset } = range;
+      gaps.push({ range, before: { ...cursor, index, offset } });
+    },
+  });
+  return gaps;
+}
+
+function lost(segment: Segment, why: string): ProglogError {
+  return damagedFile(segment.path("log"), `could not be repaired: ${why}`);
+}

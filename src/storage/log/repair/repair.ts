@@ -1,0 +1,359 @@
+/**
+ * The repair of a log on its disk. Entries that were durable can be damaged later, by a bad sector for
+ * example. A repair writes a second file for the segment, with the intact bytes of the first and the lost
+ * entries from another copy of the log, and renames it over the first. `cluster/replica` decides when
+ * to repair and which copy to ask.
+ *
+ * ## States of a segment
+ *
+ * ```text
+ *  intact ──► damaged, unknown ──► damaged, known ──► copying ──► checked ──► installed (intact)
+ *                    ▲        a scan     ▲       `run`   │   fsync,   │    rename,
+ *                    │        finds it   └── any error ──┴── scan ────┘    fsync of the directory
+ *                    └── a restart, from any state before "installed"
+ * ```
+ *
+ * A scan is a read, the scrub, `verify`, or a start. What is known is only in memory (`Segment.damage`).
+ *
+ * A sealed segment is repaired beside appends. The active one is copied beside them too, but is
+ * checked and installed while nothing is appended: the copy must have the last entry, and the appender
+ * must continue in the new file.
+ *
+ * ## Invariants
+ *
+ * - **A repair loses no intact entry up to `keepIndex`.** The old file is only read. The new one gets its
+ *   name after an fsync, and after a scan that has found no damage and the expected last entry.
+ * - **Received entries fill the gap exactly.** Each must continue the one before it, and the last must end at
+ *   the offset where the intact entries continue (`Rebuild`). That they are the same entries follows from
+ *   Raft: the source returns only committed ones, and all replicas have the same at an index.
+ * - **Skips fill a gap only if no state depends on its entries.** The source may have merged them. They are then
+ *   accepted in a sealed segment that is applied, because the next `.side` file has the state after it. That file
+ *   is first made to say that it follows a sparse segment, so that no start goes back into it (`sparse/merge.ts`).
+ *   For other segments, `cluster/replica/repair.ts` decides what to do.
+ * - **An outdated copy is never installed.** It would bring truncated entries back, or undo a rewrite.
+ *   `RepairLock` refuses it after a truncation. For a sealed segment, `Segment.life` shows whether the file
+ *   was replaced meanwhile. The active segment is not rewritten, so it is enough that it is still active.
+ * - **The segment is not deleted during its repair.** Retention skips it (`isRepairing`). Otherwise the
+ *   rename could create a file for a segment that the log no longer has.
+ * - **A state without the lost entries is not stored** while other replicas have them: see
+ *   `AppendedState.awaitsRepair`. So a replay of the repaired active segment gives the right state.
+ * - **The topics include the repaired entries.** A start that skips damaged entries computes wrong topics,
+ *   and `CommittedTopics.lacksEntries` says so. A repair reads them again (`CommittedState`).
+ *
+ * ## A worked failure
+ *
+ * The active segment of a follower has the entries 101 to 140, and the commit index is 130. The power
+ * fails, and the 4,096 bytes with the entries 117 and 118 are destroyed. Entry 118 deleted a topic.
+ *
+ * 1. The start scans the segment. A later fence says that 117 and 118 were durable, so they are damage
+ *    and not an incomplete write. They are skipped: the topic still exists, and `lacksEntries` is true.
+ * 2. The replica is marked as damaged, and calls `run` with a `keepIndex` of 130.
+ * 3. `Rebuild` copies the entries 101 to 116 to `….log.repair.tmp`, and gets 117 and 118 from the leader.
+ *    They take 3,968 bytes, so two fences of 64 bytes fill the gap. It then copies 119 to 140.
+ * 4. The power fails again. The next start deletes the `.tmp` file, and repeats steps 1 to 3.
+ * 5. While nothing is appended, the copy is fsynced, scanned and renamed, and the directory is fsynced.
+ * 6. The appender opens the new file, and the state is replayed from the `.side` file. The committed topics
+ *    are read again up to entry 130. The topic is deleted, and `lacksEntries` is false.
+ *
+ * If entry 135 were damaged too, the copy would end with 134. Entries above `keepIndex` may be
+ * uncommitted, so no source would return them. The leader sends its own entries from 135 on.
+ *
+ * ## After a crash
+ *
+ * No file records that a repair is running, and a start never continues one.
+ *
+ * | last step before the crash              | what the next start finds                                        |
+ * | --------------------------------------- | ---------------------------------------------------------------- |
+ * | the copy is written, partly or wholly   | The damaged file. It deletes the copy, like every `.tmp` file.   |
+ * | the synced mark is lowered (only if the | The same. The mark is only a lower bound of what was durable,    |
+ * | copy of the active segment ends early)  | and requests no truncation.                                      |
+ * | the next `.side` file is replaced (only | The same. The segment counts as sparse, which only forbids its   |
+ * | if the copy has skips)                  | replay. `cold.list` can still have the former head.              |
+ * | the index files are deleted             | The same. Indexes are rebuilt by a scan when they are needed.    |
+ * | the copy is renamed                     | The repaired file; after a power failure, perhaps the damaged one. |
+ * | the directory is fsynced                | The repaired file. All later steps change only memory.           |
+ *
+ * If the damaged file is there, its damage must be found again. A start scans the active segment unless
+ * the log was closed cleanly. Damage in a sealed one waits for the next scan that meets it.
+ */
+import { hasCode } from "#base";
+import type { Entry } from "#base";
+import type { Appender } from "../appender.ts";
+import type { Reclaim } from "../reclaim/reclaim.ts";
+import { isRemovedIn } from "../reclaim/removed-bytes.ts";
+import { durably } from "../disk/disk-errors.ts";
+import { type StateFile, syncedMarkAt } from "../format/state-file.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import type { TailCache } from "../read/tail-cache.ts";
+import type { VisibleStart } from "../read/visible-start.ts";
+import { lossesBefore, lossesIn } from "../segment/damage.ts";
+import type { DamagedRange } from "../segment/scan.ts";
+import { damagedFile, readReplaceable } from "../segment/segment-files.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import type { Segment } from "../segment/segment.ts";
+import { markAsFollowingSparse } from "../sparse/install.ts";
+import { loseSkips } from "../sparse/lose-skips.ts";
+import type { MergedTiering } from "../sparse/merge.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import type { AppendedState } from "../recovery/appended-state.ts";
+import type { CommittedState } from "../recovery/committed-state.ts";
+import { type EntrySource, Rebuild, type RebuildOptions } from "./rebuild.ts";
+import type { RecoveryReport } from "../recovery/recovery.ts";
+import { changedMeanwhile, type RepairLock } from "../segment/owners.ts";
+import { besideMerges } from "../segment/replaced.ts";
+
+/** Runs work on the active segment after all earlier work there, while nothing is appended. */
+export type Exclusively = (work: () => Promise<void>) => Promise<void>;
+
+/** For callers that do not append during a repair. */
+const atOnce: Exclusively = (work) => work();
+
+export interface LogRepairDeps {
+  readonly options: Pick<ResolvedLogOptions, "directory" | "disk" | "files">;
+  readonly recovery: RecoveryReport;
+  readonly stateFile: Pick<StateFile, "lowerMark">;
+  readonly segments: SegmentList;
+  readonly tail: Pick<TailCache, "clear">;
+  readonly start: VisibleStart;
+  readonly committed: Pick<CommittedTopics, "awaitsEntries" | "index" | "table">;
+  readonly appended: Pick<AppendedState, "wholeTopics">;
+  readonly tiering: Pick<MergedTiering, "listWithout">;
+  readonly committedState: CommittedState;
+  readonly appender: Pick<Appender, "commitIndex" | "endSegment" | "exclusively" | "restart">;
+  readonly repairLock: RepairLock;
+  readonly reclaim: Pick<Reclaim, "lookAgain" | "orphanedSegment" | "release">;
+}
+
+/** `log.repairs`: the known damage of a log, and its repair. */
+export class LogRepair {
+  /** What opening the log has found. */
+  readonly recovery: RecoveryReport;
+  readonly #deps: LogRepairDeps;
+  #repairing: Segment | undefined;
+
+  constructor(deps: LogRepairDeps) {
+    this.recovery = deps.recovery;
+    this.#deps = deps;
+  }
+
+  /** Known damage that is not repaired yet, oldest first. */
+  get damage(): readonly DamagedRange[] {
+    const { segments, start } = this.#deps;
+    const { all, active } = segments;
+    return all.flatMap((each) => lossesIn(each, each === active ? 0 : start.index));
+  }
+
+  /** Damage in the active segment. If a start or a replay has skipped it, the side state lacks its entries. */
+  get tailDamage(): readonly DamagedRange[] {
+    return lossesIn(this.#deps.segments.active);
+  }
+
+  /** Damage before the log start. No reader meets it, but a new server does: it copies whole segments. */
+  get hiddenDamage(): readonly DamagedRange[] {
+    const { segments, start } = this.#deps;
+    return segments.sealed.flatMap((each) => lossesBefore(each, start.index));
+  }
+
+  /** The files with known damage, oldest first. */
+  get damagedFiles(): string[] {
+    return this.#deps.segments.all.flatMap((segment) => [
+      ...(segment.sideFault === "damaged" ? [segment.path("side")] : []),
+      ...(lossesIn(segment).length > 0 ? [segment.path("log")] : []),
+    ]);
+  }
+
+  /** The file with intact records that the topics cannot account for. See `incomplete-topics.ts`. */
+  get orphanedFile(): string | undefined {
+    return this.#deps.reclaim.orphanedSegment?.path("log");
+  }
+
+  /** Whether the segment must not be deleted now. */
+  isRepairing(segment: Segment): boolean {
+    return segment === this.#repairing;
+  }
+
+  /**
+   * What lets a repair accept skips for a damaged range.
+   *
+   * - `nothing`: its segment is sealed and applied.
+   * - `end`: its segment is the active one, but the state has its entries. Call `endSegment`.
+   * - `commit`: the entries of its segment must be applied first. That can need the lost ones.
+   */
+  awaitedForSkips({ fromIndex }: DamagedRange): "nothing" | "end" | "commit" {
+    const { segments, committed, appended } = this.#deps;
+    const segment = segments.forIndex(fromIndex) ?? segments.first;
+    if (segment === segments.active) return appended.wholeTopics === undefined ? "commit" : "end";
+    return segment.end.index <= committed.index + 1 ? "nothing" : "commit";
+  }
+
+  /** Seals the active segment, so that the next `.side` file has the state with its damaged entries. */
+  async endSegment(): Promise<void> {
+    const { appended, appender } = this.#deps;
+    if (appended.wholeTopics !== undefined) await appender.endSegment();
+  }
+
+  /** For a log that continues without the other replicas, after its entry `lastIndex`. See `loseSkips`. */
+  async loseSkipsThatNeedMore(lastIndex: number): Promise<void> {
+    const { options, segments, repairLock } = this.#deps;
+    await repairLock.change(repairLock.cuts, async () => {
+      for (const segment of segments.sealed) {
+        if (segment.isCold || !segments.isSparse(segment)) continue;
+        const { needs } = await segment.reading(() => segment.abortedRanges());
+        if (needs > lastIndex) await loseSkips(options.disk, segment, lastIndex);
+      }
+    });
+  }
+
+  /** Reads all frames and `.side` files on the disk at full speed. Notes the damaged ranges, and returns them by file. */
+  verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
+    return besideMerges(() => this.#verify(signal));
+  }
+
+  async #verify(signal: AbortSignal | undefined): Promise<Map<string, readonly DamagedRange[]>> {
+    const damaged = new Map<string, readonly DamagedRange[]>();
+    for (const segment of [...this.#deps.segments.all]) {
+      await segment.readSide();
+      if (segment.sideFault === "damaged")
+        damaged.set(segment.path("side"), [await this.#wholeSideOf(segment)]);
+      if (segment.isCold) continue;
+      const { life } = segment;
+      const { damage } = await segment.scan({ signal });
+      if (life === segment.life) segment.noteDamage(damage);
+      if (damage.length > 0) damaged.set(segment.path("log"), damage);
+    }
+    return damaged;
+  }
+
+  /** A range without entries, because the file has none. */
+  async #wholeSideOf(segment: Segment): Promise<DamagedRange> {
+    const { index, offset } = segment.start;
+    const bytes = await readReplaceable(this.#deps.options.disk, segment.path("side"));
+    const entries = { fromIndex: index, toIndex: index - 1, fromOffset: offset, toOffset: offset };
+    return { ...entries, position: 0, endPosition: bytes?.length ?? 0 };
+  }
+
+  /**
+   * Repairs the oldest damaged segment with entries from `source`, segments with hidden damage last.
+   * Returns false if there is no damage. In the active segment, everything from the first damaged
+   * entry above `keepIndex` is truncated. Only one call may run at a time.
+   *
+   * Throws `DATA_LOSS` if the received entries do not fit, `UNAVAILABLE` if the log was truncated
+   * or a new segment was started meanwhile, and errors of the source. The log is then unchanged.
+   */
+  async run(
+    source: EntrySource,
+    keepIndex: number,
+    exclusively: Exclusively = atOnce,
+  ): Promise<boolean> {
+    const { segments, reclaim } = this.#deps;
+    const [first = this.hiddenDamage[0]] = this.damage;
+    const segment = first && segments.all.find(({ damage }) => damage.includes(first));
+    if (segment === undefined) return false;
+    // Before the wait, in which retention could delete the segment.
+    this.#repairing = segment;
+    await reclaim.release((each) => each === segment);
+    const sealed = segment !== segments.active;
+    // A sealed segment cannot end early, because the next one continues it.
+    const takesSkips = this.awaitedForSkips(first as DamagedRange) === "nothing";
+    const options = {
+      sealed,
+      source,
+      keepIndex: sealed ? Number.MAX_SAFE_INTEGER : keepIndex,
+      takesSkips,
+      removed: takesSkips ? this.#removedIfSparse(segment) : undefined,
+    };
+    await this.#repair(segment, options, exclusively).finally(() => (this.#repairing = undefined));
+    return true;
+  }
+
+  #removedIfSparse(segment: Segment): RebuildOptions["removed"] {
+    const { segments, committed, start } = this.#deps;
+    if (!segments.isSparse(segment) || committed.table.isIncomplete || committed.awaitsEntries)
+      return undefined;
+    const isRemoved = isRemovedIn({ topics: committed.table, lowestOffset: start.committedOffset });
+    return { isRemoved, needs: () => committed.index };
+  }
+
+  async #repair(
+    segment: Segment,
+    options: RebuildOptions,
+    exclusively: Exclusively,
+  ): Promise<void> {
+    const { segments, repairLock, committed, committedState, reclaim } = this.#deps;
+    const { cuts } = repairLock;
+    const { life } = segment;
+    const repaired: Entry[] = [];
+    // The topics need no entry of a segment that is applied, and its skips can stand for many.
+    const kept = committed.awaitsEntries && !options.takesSkips ? repaired : undefined;
+    const { disk } = this.#deps.options;
+    const rebuild = await Rebuild.prepare(disk, segment, { ...options, kept });
+    try {
+      if (options.sealed) {
+        await repairLock.change(cuts, async () => {
+          if (segment.life !== life) throw changedMeanwhile();
+          // The topics come first. The replica can commit these entries as soon as it can read them,
+          // and readers must then find them in the topics.
+          await committedState.completeTopics(repaired);
+          if (rebuild.hasSkips) await this.#markAsSparse(segment);
+          await rebuild.install();
+        });
+        // The source may still have had records that are removed or erased.
+        reclaim.lookAgain();
+      } else {
+        const isActive = (): boolean => segment === segments.active;
+        const install = (): Promise<void> => this.#installActive(rebuild);
+        await exclusively(() => repairLock.change(isActive() && cuts, install));
+      }
+      await this.#raiseStart();
+    } catch (error) {
+      await rebuild.drop();
+      throw error;
+    }
+  }
+
+  async #markAsSparse(segment: Segment): Promise<void> {
+    const { options, segments, tiering } = this.#deps;
+    const next = segments.after(segment) as Segment;
+    if (!(await markAsFollowingSparse(options, next, tiering)))
+      throw damagedFile(next.path("side"), "is damaged");
+  }
+
+  async #installActive(rebuild: Rebuild): Promise<void> {
+    const { options, segments, stateFile, tail, appender, committedState } = this.#deps;
+    const { active } = segments;
+    const refused = await appender.exclusively(async () => {
+      // Before the file becomes shorter: a start takes a mark above the end of the log for damage.
+      if (rebuild.cut !== undefined) {
+        const mark = syncedMarkAt(rebuild.cut, active.firstIndex, 0);
+        await durably(stateFile.lowerMark({ ...mark, cutting: false }));
+      }
+      const result = await rebuild.install().catch(refusalOf);
+      if ("refusal" in result) return result;
+      active.shrink(result.endPosition, result.cursor);
+      tail.clear();
+      await appender.restart(await options.disk.open(active.path("log"), "write"));
+      // Entries about topics may have been among the repaired ones.
+      await committedState.restoreTopics(appender.commitIndex);
+      return undefined;
+    });
+    if (refused !== undefined) throw refused.refusal;
+  }
+
+  /** The entry that moved the log start may have been among the repaired ones. */
+  async #raiseStart(): Promise<void> {
+    const { repairLock, committedState, appender, start } = this.#deps;
+    const { cuts } = repairLock;
+    const logStart = await committedState.logStartAsOf(appender.commitIndex);
+    // After a truncation, what was read can belong to a log that was replaced.
+    if (logStart !== undefined && cuts === repairLock.cuts) start.raiseTo(logStart);
+  }
+}
+
+/**
+ * Turns an error into a result, because `Appender.exclusively` stops the log after an error. That is right
+ * for a failed fsync of the directory. A failed copy, for example on a full disk, leaves the log unchanged.
+ */
+function refusalOf(error: unknown): { readonly refusal: unknown } {
+  if (hasCode(error, "STORAGE_FAILED")) throw error;
+  return { refusal: error };
+}

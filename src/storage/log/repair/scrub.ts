@@ -1,0 +1,226 @@
+import { AssertionError, BackgroundLoop, errorText, hasCode, sameThread } from "#base";
+import type { JobRunner } from "#base";
+import { durably } from "../disk/disk-errors.ts";
+import type { DiskFile } from "../disk/disk.ts";
+import * as limits from "../limits.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import { Chunks, verifyChunk } from "../segment/chunks.ts";
+import type { ScannedChunk } from "../segment/chunks.ts";
+import { rewriteFences } from "../segment/damage.ts";
+import type { Cursor, DamagedRange, ScanResult } from "../segment/scan.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import type { Segment } from "../segment/segment.ts";
+import { type IndexScrubDeps, scrubColdList, scrubIndexes } from "./index-scrub.ts";
+import { changedMeanwhile, type RepairLock } from "../segment/owners.ts";
+import { SegmentReplaced } from "../segment/replaced.ts";
+
+interface Progress {
+  readonly segment: Segment;
+  /** The segment's `life` when its check started. */
+  readonly life: number;
+  position: number;
+  cursor: Cursor;
+  readonly damage: DamagedRange[];
+}
+
+/**
+ * Continuously reads the sealed segments at a limited rate, so that damage is found while other
+ * replicas still have the data. It checks their other files too. Damaged fences are rewritten immediately.
+ */
+export class Scrub {
+  readonly #deps: IndexScrubDeps;
+  readonly #options: ResolvedLogOptions;
+  readonly #segments: SegmentList;
+  readonly #repairLock: RepairLock;
+  readonly #loop: BackgroundLoop;
+  /** Cold segments and the active one have a `.side` file too, so these files have rounds of their own. */
+  readonly #sideLoop: BackgroundLoop;
+  /** An index in the segment whose `.side` file is next. */
+  #sideIndex = 0;
+  /** The end of the log at the last step. */
+  #last: { readonly index: number; readonly atMs: number };
+  /** The steps that still use the log's threads. */
+  #busySteps = 0;
+  #at: Progress | undefined;
+  /** Kept only during a round. */
+  #chunks: Chunks | undefined;
+
+  constructor(deps: IndexScrubDeps) {
+    const { options, segments, repairLock } = (this.#deps = deps);
+    this.#options = options;
+    this.#segments = segments;
+    this.#repairLock = repairLock;
+    this.#last = { index: segments.active.end.index, atMs: options.clock.monotonic() };
+    const step = (): Promise<number> => this.#stepAtRate();
+    this.#loop = new BackgroundLoop({ name: "log.scrub", clock: options.clock, step });
+    this.#sideLoop = new BackgroundLoop({
+      name: "log.scrub-sides",
+      clock: options.clock,
+      step: () => this.#checkNextSide(),
+    });
+  }
+
+  /** A thread adds a third to the memory of a server at rest, and helps only if there are appends to delay. */
+  get #jobs(): JobRunner {
+    return this.#busySteps > 0 ? this.#options.jobs : sameThread;
+  }
+
+  get #stepMs(): number {
+    const usualMs = this.#jobs === sameThread ? limits.scrubStepMs : limits.scrubThreadStepMs;
+    // A step reads a limited size, so a high rate needs more steps.
+    const fullStepMs = (1_000 * limits.threadStepMax.bytes) / this.#options.scrubBytesPerSecond;
+    return Math.min(usualMs, fullStepMs);
+  }
+
+  #noteAppends(): void {
+    const now = { index: this.#segments.active.end.index, atMs: this.#options.clock.monotonic() };
+    // The few entries of an election must not count as a rate.
+    const seconds = Math.max(now.atMs - this.#last.atMs, limits.scrubThreadStepMs) / 1_000;
+    const isBusy = now.index - this.#last.index >= limits.scrubBusyEntriesPerSecond * seconds;
+    const before = this.#jobs;
+    this.#busySteps = isBusy ? limits.scrubBusySteps : Math.max(0, this.#busySteps - 1);
+    if (this.#jobs !== before) this.#chunks = undefined;
+    this.#last = now;
+  }
+
+  start(): void {
+    if (!(this.#options.scrubBytesPerSecond > 0)) return;
+    this.#loop.start(this.#stepMs);
+    this.#sideLoop.start(limits.scrubSideStartMs);
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([this.#loop.close(), this.#sideLoop.close()]);
+  }
+
+  /** Returns the pause before the next file. The segment keeps the result, and `SelfRepair` acts on it. */
+  async #checkNextSide(): Promise<number> {
+    const segments = this.#segments;
+    const segment = segments.forIndex(this.#sideIndex) ?? segments.first;
+    const isLast = segment === segments.active;
+    this.#sideIndex = isLast ? 0 : segment.end.index;
+    let bytes = 0;
+    try {
+      bytes += (await segment.readSide())?.state.length ?? 0;
+      if (isLast) await scrubColdList(this.#deps);
+      else bytes += await scrubIndexes(this.#deps, segment);
+    } catch (error) {
+      // A merge or a truncation came first, or the disk has failed for a moment. The next round checks again.
+      if (error instanceof AssertionError) throw error;
+    }
+    const readMs = (1_000 * bytes) / this.#options.scrubBytesPerSecond;
+    return isLast ? limits.scrubPauseMs : Math.max(limits.scrubStepMs, readMs);
+  }
+
+  /** Checks the next part. Returns true after all sealed segments have been checked. */
+  async step(bytes: number): Promise<boolean> {
+    const at = (this.#at ??= this.#firstFrom(0));
+    if (at === undefined) return true;
+    const result = await this.#scan(at, bytes);
+    if (result === undefined || at.segment.life !== at.life) {
+      this.#at = this.#firstFrom(at.segment.firstIndex);
+      return this.#at === undefined;
+    }
+    for (const range of result.damage) this.#report(at, range);
+    if (result.damage.some(({ fence }) => fence !== undefined)) {
+      await this.#mendFences(at, result.damage);
+    }
+    at.position = result.endPosition;
+    at.cursor = result.cursor;
+    if (!result.isDone) return false;
+    if (at.damage.length > 0) at.segment.noteDamage(at.damage);
+    this.#at = this.#firstFrom(at.segment.firstIndex + 1);
+    return this.#at === undefined;
+  }
+
+  /** Undefined if the segment's file is gone or replaced. */
+  async #scan(at: Progress, bytesMax: number): Promise<ScanResult | undefined> {
+    const { segment, position, cursor } = at;
+    // A job can wait for its thread, so it runs outside `reading`, which would delay a replacement and its readers.
+    const reading = <T>(read: () => Promise<T>): Promise<T | undefined> =>
+      segment.reading(async () =>
+        segment.isCold || segment.life !== at.life ? undefined : read(),
+      );
+    const chunks = (this.#chunks ??= new Chunks(this.#jobs));
+    const start = { sizeBytes: segment.sizeBytes, salt: segment.head.salt, position, cursor };
+    const stepBytes = Math.min(bytesMax, limits.threadStepMax.bytes);
+    const load = (file: DiskFile): Promise<boolean> =>
+      chunks.load(file, start, stepBytes).then(() => true);
+    if ((await reading(() => segment.withFile(load))) === undefined) return undefined;
+    const { bytes, result } = await chunks
+      .run(verifyChunk, (chunk) => ({ bytes: chunk, start }))
+      .catch((error: unknown) => this.#afterThreadEnd(error));
+    // A round can take days, and the memory of a large entry would stay for all that time.
+    if (bytes.length > limits.threadStepMax.bytes) this.#chunks = undefined;
+    const lacksEnd = result?.isDone === true && result.cursor.index < segment.end.index;
+    if (result !== undefined && !lacksEnd) return result;
+    const { signal } = this.#loop;
+    const chunkBytes = Math.min(bytesMax, limits.threadChunkBytesMin);
+    return reading(() => segment.scan({ position, cursor, bytesMax, chunkBytes, signal }));
+  }
+
+  /** The chunk is lost with its thread. The scan checks these bytes instead, so the round continues. */
+  #afterThreadEnd(error: unknown): ScannedChunk {
+    if (!hasCode(error, "UNAVAILABLE")) throw error;
+    this.#chunks = undefined;
+    return { bytes: new Uint8Array(0), result: undefined };
+  }
+
+  #report(at: Progress, range: DamagedRange): void {
+    if (range.fence === undefined) at.damage.push(range);
+    this.#options.observer.count("log_scrub_damaged_ranges_total");
+    this.#options.observer.log("error", "log.scrub-found-damage", {
+      file: at.segment.path("log"),
+      position: range.position,
+      fromOffset: range.fromOffset,
+      toOffset: range.toOffset,
+    });
+  }
+
+  async #mendFences({ segment, life }: Progress, damage: readonly DamagedRange[]): Promise<void> {
+    const { disk, observer } = this.#options;
+    await this.#repairLock.change(this.#repairLock.cuts, async () => {
+      if (segment.life !== life) throw changedMeanwhile();
+      const file = await disk.open(segment.path("log"), "write");
+      try {
+        await rewriteFences(file, damage, segment.head.salt);
+        await durably(file.sync());
+      } finally {
+        await file.close();
+      }
+    });
+    observer.log("info", "log.fence-mended", { file: segment.path("log") });
+  }
+
+  #firstFrom(index: number): Progress | undefined {
+    const segment = this.#segments.sealed.find((each) => each.firstIndex >= index && !each.isCold);
+    if (segment === undefined) return undefined;
+    return { segment, life: segment.life, position: 0, cursor: segment.start, damage: [] };
+  }
+
+  /** A merge has read back its result, so the round continues behind it. */
+  async #afterMerge(error: unknown): Promise<boolean> {
+    if (!(error instanceof SegmentReplaced)) throw error;
+    await error.untilInstalled();
+    this.#at = this.#firstFrom((this.#at?.segment.firstIndex ?? 0) + 1);
+    return this.#at === undefined;
+  }
+
+  /** Checks the bytes that the rate allows for one step, and returns the pause before the next. */
+  async #stepAtRate(): Promise<number> {
+    this.#noteAppends();
+    const bytes = (this.#options.scrubBytesPerSecond * this.#stepMs) / 1000;
+    let isRoundOver = true;
+    try {
+      isRoundOver = await this.step(bytes).catch((error: unknown) => this.#afterMerge(error));
+      this.#options.observer.count("log_scrub_bytes_total", bytes);
+    } catch (error) {
+      if (error instanceof AssertionError) throw error;
+      this.#at = undefined;
+      if (this.#loop.signal.aborted) return Infinity;
+      this.#options.observer.log("warn", "log.scrub-stopped", { reason: errorText(error) });
+    }
+    if (isRoundOver) this.#chunks = undefined;
+    return isRoundOver ? limits.scrubPauseMs : this.#stepMs;
+  }
+}

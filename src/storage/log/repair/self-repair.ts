@@ -1,0 +1,171 @@
+import type { CleanupLoop } from "../reclaim/cleanup-loop.ts";
+import * as limits from "../limits.ts";
+import { lossesIn } from "../segment/damage.ts";
+import type { Segment } from "../segment/segment.ts";
+import { Coverage, liveRangesInSlices } from "../replace/coverage.ts";
+import type { MergeDeps } from "../sparse/merge.ts";
+import type { Merger } from "../reclaim/merger.ts";
+import type { AppendedState } from "../recovery/appended-state.ts";
+import { IncompleteTopics, lacksEntries } from "./incomplete-topics.ts";
+import { recomputeSide, type SideRepairDeps, writePlaceholderSide } from "./side-repair.ts";
+
+export interface SelfRepairDeps extends MergeDeps, SideRepairDeps {
+  readonly appended: Pick<AppendedState, "awaitsRepair" | "isShared" | "topics">;
+}
+
+/**
+ * The repairs that need no other copy of the log. Each keeps damage from affecting more than the records that it hit:
+ *
+ * - A damaged `.side` file is rebuilt (`side-repair.ts`).
+ * - An incomplete topic table is declared complete (`incomplete-topics.ts`).
+ * - A sole voter merges a damaged segment once all the lost records are removed. Until then, backups and new servers
+ *   cannot get past it. Replicas with peers repair the entries instead (`repair.ts`).
+ */
+export class SelfRepair {
+  /** Whether the last pass needed sparse segments. */
+  needsSparse: boolean = false;
+  readonly #deps: SelfRepairDeps;
+  readonly #merger: Merger;
+  readonly #incomplete: IncompleteTopics;
+  /** The offsets of the intact records in damaged segments, by the first of them. */
+  readonly #intact = new WeakMap<Segment, { readonly key: string; readonly coverage: Coverage }>();
+  /** The segments whose damaged `.side` file was logged. */
+  readonly #reported = new WeakSet<Segment>();
+  /** The monotonic time since which the active segment is damaged. */
+  #activeDamagedSinceMs: number | undefined;
+
+  constructor(deps: SelfRepairDeps, merger: Merger) {
+    this.#deps = deps;
+    this.#merger = merger;
+    this.#incomplete = new IncompleteTopics(deps);
+  }
+
+  /** Reads no file. */
+  get isDue(): boolean {
+    const isBroken = (each: Segment): boolean => hasDamagedSide(each) || this.#hasFinalLoss(each);
+    return this.#incomplete.isMarked || this.#deps.segments.all.some(isBroken);
+  }
+
+  /** See `IncompleteTopics.orphanedSegment`. */
+  get orphanedSegment(): Segment | undefined {
+    return this.#incomplete.orphanedSegment;
+  }
+
+  /** Returns whether it has changed anything. */
+  async pass(loop: CleanupLoop): Promise<boolean> {
+    const { appended, committed, segments } = this.#deps;
+    this.needsSparse = false;
+    if (appended.awaitsRepair || committed.awaitsEntries || committed.lacksEntries) return false;
+    let hasChanged = false;
+    const attempt = async (work: () => Promise<boolean>): Promise<void> => {
+      if (!loop.signal.aborted && (await loop.attempt(work))) hasChanged = true;
+    };
+    await attempt(() => this.#sealDamaged());
+    // Oldest first, because each state is computed from the one before it.
+    for (const segment of segments.all.filter(hasDamagedSide))
+      await attempt(() => this.#repairSide(segment, loop));
+    if (this.#incomplete.isMarked) await attempt(() => this.#incomplete.clear(loop.signal));
+    for (const segment of segments.sealed.filter((each) => this.#hasFinalLoss(each)))
+      await attempt(() => this.#merge([segment], loop));
+    return hasChanged;
+  }
+
+  #hasFinalLoss(segment: Segment): boolean {
+    return lossesIn(segment).length > 0 && !this.#deps.appended.isShared;
+  }
+
+  /** Only a repair of the active segment restores the state too, so the archive gets some time for that. */
+  async #sealDamaged(): Promise<boolean> {
+    const { appended, appender, options, segments, tiering } = this.#deps;
+    const { active } = segments;
+    const nowMs = options.clock.monotonic();
+    if (appended.isShared || !(await lacksEntries(active))) {
+      this.#activeDamagedSinceMs = undefined;
+      return false;
+    }
+    const waitedMs = nowMs - (this.#activeDamagedSinceMs ??= nowMs);
+    if (tiering().hasArchive && waitedMs < limits.archiveRepairWaitMs) return false;
+    await appender.endSegment();
+    return segments.active !== active;
+  }
+
+  async #repairSide(segment: Segment, loop: CleanupLoop): Promise<boolean> {
+    const { appender, committed, options, segments } = this.#deps;
+    if (!segments.all.includes(segment) || segment.firstIndex > committed.index + 1) return false;
+    // The error of the disk may have been temporary.
+    if ((await segment.readSide()) !== undefined) return true;
+    if (!this.#reported.has(segment)) {
+      this.#reported.add(segment);
+      options.observer.count("log_scrub_damaged_ranges_total");
+      options.observer.log("error", "log.side-damaged", { file: segment.path("side") });
+    }
+    let isRepaired = await recomputeSide(this.#deps, segment, loop.signal);
+    if (!isRepaired) {
+      const previous = segments.forIndex(segment.firstIndex - 1);
+      // The replay succeeds once the other replicas have repaired that segment.
+      if (previous !== undefined && lossesIn(previous).length > 0 && this.#deps.appended.isShared)
+        return false;
+      // Both remaining methods rely on the state after the segment.
+      this.needsSparse = true;
+      if (!this.#merger.isAllowed) return false;
+      if (segment === segments.active) await appender.endSegment();
+      if (segment === segments.active || segment.end.index > committed.index + 1) return false;
+      isRepaired =
+        segment === segments.first
+          ? await writePlaceholderSide(this.#deps, segment)
+          : await this.#merge(await this.#aroundSideOf(segment), loop);
+    }
+    if (!isRepaired) return false;
+    this.#reported.delete(segment);
+    options.observer.log("info", "log.side-repaired", { file: segment.path("side") });
+    return true;
+  }
+
+  /** The previous segment, this one, and all that follow with a damaged `.side` file. */
+  async #aroundSideOf(segment: Segment): Promise<Segment[]> {
+    const all = [...this.#deps.segments.all];
+    const at = all.indexOf(segment);
+    let end = at + 1;
+    while (end < all.length - 1 && (await all[end]?.readSide()) === undefined) end += 1;
+    return all.slice(Math.max(0, at - 1), end);
+  }
+
+  /** Merges consecutive sealed segments, unless they have lost a live record. */
+  async #merge(inputs: readonly Segment[], loop: CleanupLoop): Promise<boolean> {
+    const { appended, committed, segments, start } = this.#deps;
+    const first = inputs[0] as Segment;
+    const last = inputs.at(-1) as Segment;
+    const next = segments.all.includes(first) ? segments.after(last) : undefined;
+    const before = next && (await first.topicsBefore());
+    const after = await next?.topicsBefore();
+    if (before === undefined || after === undefined || this.#incomplete.isMarked) return false;
+    const span = { start: first.start, end: last.end, before, after };
+    if (inputs.some((each) => lossesIn(each).length > 0)) {
+      if (appended.isShared || inputs.some(({ isCold }) => isCold)) return false;
+      // The merge proves this too, but only after it has copied everything.
+      const intact = await this.#intactIn(inputs, loop.signal);
+      const live = await liveRangesInSlices(span, committed.table, start.committedOffset);
+      if ((await intact.firstMissing(live)) !== undefined) return false;
+    }
+    // The merge drops removed records that the archive may still want, so it waits until the archive is stuck here.
+    if (!first.isCold && this.#deps.hold.firstHeld() < first.firstIndex) return false;
+    this.needsSparse = true;
+    return this.#merger.repair(inputs, loop);
+  }
+
+  async #intactIn(inputs: readonly Segment[], signal: AbortSignal): Promise<Coverage> {
+    const first = inputs[0] as Segment;
+    const key = inputs.map(({ life, damage }) => `${life}:${damage.length}`).join();
+    const known = this.#intact.get(first);
+    if (known?.key === key) return known.coverage;
+    const coverage = new Coverage();
+    for (const each of inputs) await each.scan({ signal, onEntry: (entry) => coverage.add(entry) });
+    this.#intact.set(first, { key, coverage });
+    return coverage;
+  }
+}
+
+/** Tiering repairs those of cold segments. */
+function hasDamagedSide({ isCold, sideFault }: Segment): boolean {
+  return sideFault === "damaged" && !isCold;
+}

@@ -1,0 +1,143 @@
+/**
+ * Rebuilds the damaged `.side` file of a local segment. Other replicas cannot supply it, because their segments have
+ * other boundaries. The method depends on what precedes the segment:
+ *
+ * | before it       | method                                                                                  |
+ * | --------------- | --------------------------------------------------------------------------------------- |
+ * | a dense segment | Replay that segment.                                                                    |
+ * | a sparse one    | The state is lost. `SelfRepair` merges both segments, which removes the boundary.       |
+ * | no entry at all | The state is the initial one.                                                           |
+ * | deleted entries | The state is lost. The segment is marked as sparse, and gets a placeholder (see below). |
+ */
+import { ENTRY_TYPE, hasCode } from "#base";
+import type { CommittedEntries } from "../copy/committed-entries.ts";
+import { durably } from "../disk/disk-errors.ts";
+import type { SideState } from "../format/control-entries.ts";
+import { markerAt } from "../format/side-file.ts";
+import type { PrefixMarker, Side } from "../format/side-file.ts";
+import { encodeTopicChange } from "../format/topic-entry.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import { writeSide } from "../segment/segment-files.ts";
+import { headOnly, type Segment } from "../segment/segment.ts";
+import { markAsFollowingSparse } from "../sparse/install.ts";
+import type { MergeDeps } from "../sparse/merge.ts";
+import { withTopics } from "../topics/log-state.ts";
+import { asPlaceholder, TopicTable } from "../topics/topic-table.ts";
+import { changedMeanwhile } from "../segment/owners.ts";
+
+export interface SideRepairDeps extends Pick<
+  MergeDeps,
+  "appender" | "options" | "repairLock" | "segments" | "tiering"
+> {
+  /** These read cold segments too, so they are built later. */
+  readonly committedEntries: () => Pick<CommittedEntries, "knownStateAt">;
+}
+
+/** Returns false if the entries before the segment cannot be replayed. They must be committed. */
+export async function recomputeSide(
+  deps: SideRepairDeps,
+  segment: Segment,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const { options, segments, repairLock, appender } = deps;
+  const { cuts } = repairLock;
+  const previous = segments.forIndex(segment.firstIndex - 1);
+  let marker: PrefixMarker | undefined;
+  if (segment.firstIndex === 1) {
+    // No entry has the initial configuration. The current one takes its place, as in `activeSide`.
+    const { configuration } = appender.control;
+    const state = new Uint8Array(0);
+    marker = { ...segment.head, configuration, configurationIndex: 0, state };
+  } else if (previous !== undefined) {
+    marker = await replayUpTo(deps, segment.firstIndex, options.newState(), signal);
+  }
+  if (marker === undefined) return false;
+  // A head that was read from the first fence has no link to the previous segment.
+  const link = segment.head.previousFirstIndex === 0 &&
+    previous !== undefined && {
+      previousFirstIndex: previous.firstIndex,
+      previousBytes: previous.sizeBytes,
+      previousDefaultBytes: previous.defaultBytes,
+    };
+  const side = { ...segment.head, ...marker, ...link };
+  await repairLock.change(cuts, () => replaceSide(deps, segment, side));
+  return true;
+}
+
+async function replayUpTo(
+  { committedEntries }: SideRepairDeps,
+  index: number,
+  above: SideState | undefined,
+  signal: AbortSignal,
+): Promise<PrefixMarker | undefined> {
+  if (above === undefined) return undefined;
+  try {
+    return await committedEntries().knownStateAt(index, above, signal);
+  } catch (error) {
+    if (hasCode(error, "DATA_LOSS")) return undefined;
+    throw error;
+  }
+}
+
+/**
+ * Gives the first segment a state in which its topics exist and are empty. That is enough for a sparse segment: it is
+ * never replayed, so a follower or a restore continues with the state after it. All earlier records are deleted, so 0
+ * is a valid lower bound for its offsets. The segment must be committed. Returns false if the next file is damaged too.
+ */
+export async function writePlaceholderSide(deps: SideRepairDeps, first: Segment): Promise<boolean> {
+  const { options, segments, repairLock, tiering } = deps;
+  const { cuts } = repairLock;
+  const next = segments.after(first) as Segment;
+  const after = await next.readSide();
+  if (after === undefined) return false;
+  const { start } = first;
+  const control = {
+    ...after,
+    configurationIndex: Math.min(after.configurationIndex, start.index - 1),
+    logStart: {
+      ...after.logStart,
+      index: Math.min(after.logStart.index, start.index),
+      offset: Math.min(after.logStart.offset, start.offset),
+    },
+    topicBytes: first.head.topicBytes || Math.max(0, (after.topicBytes ?? 0) - first.sizeBytes),
+  };
+  const state = withTopics(after.state, (topics) => emptyTopicsBefore(start.index, topics));
+  const side = { ...first.head, ...markerAt(start, control, start.index - 1, state) };
+  await repairLock.change(cuts, async () => {
+    // The mark must be durable first, because a replay from the placeholder would compute a wrong state.
+    if (segments.after(first) !== next || !(await markAsFollowingSparse(options, next, tiering())))
+      throw changedMeanwhile();
+    await replaceSide(deps, first, side);
+  });
+  return true;
+}
+
+/** The topics that were created before an index, without their records. */
+function emptyTopicsBefore(index: number, later: TopicTable): Uint8Array {
+  const table = new TopicTable();
+  const header = { type: ENTRY_TYPE.topic, term: 0, baseOffset: 0, appendedAt: 0, recordCount: 0 };
+  for (const { id, name, settings, partitionCount: partitions } of later.all) {
+    if (id >= index) break;
+    const payload = encodeTopicChange({ kind: "create", name, settings, partitions });
+    table.apply({ ...header, index: id, payload });
+  }
+  return asPlaceholder(table.encode());
+}
+
+async function replaceSide(deps: SideRepairDeps, segment: Segment, side: Side): Promise<void> {
+  if (deps.segments.forIndex(segment.firstIndex) !== segment) throw changedMeanwhile();
+  await overwriteSide(deps.options, segment, side);
+  segment.relink(headOnly(side));
+}
+
+/** Call this under the repair lock. Durable when it resolves. */
+export async function overwriteSide(
+  { disk, directory, files }: ResolvedLogOptions,
+  segment: Segment,
+  side: Side,
+): Promise<void> {
+  await writeSide(disk, segment.path("side"), side);
+  await files.forget(segment.path("side"));
+  await durably(disk.syncDirectory(directory));
+  segment.sideFault = undefined;
+}

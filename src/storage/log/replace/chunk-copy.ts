@@ -1,0 +1,155 @@
+/**
+ * What rewrites and merges share. They copy a chunk with two jobs. The first verifies it, and names its partitions.
+ * The event loop then looks up what is removed and erased in these, and the second job writes the new frames.
+ */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { sameThread } from "#base";
+import type { Entry, Job } from "#base";
+import { ENTRY_HEADER_BYTES } from "../format/entry.ts";
+import { indexAfter } from "../format/skip-entry.ts";
+import * as limits from "../limits.ts";
+import { entriesIn, scanChunk } from "../segment/chunks.ts";
+import type { Chunk, Chunks, ChunkToScan, ScannedChunk } from "../segment/chunks.ts";
+import type { IndexRow } from "../segment/indexes.ts";
+import type { ScanResult } from "../segment/scan.ts";
+import { Coverage } from "./coverage.ts";
+import type { CoverageRows } from "./coverage.ts";
+import type { RemovalRules } from "../reclaim/removed-bytes.ts";
+import { excerptOf, Extents } from "./table-excerpt.ts";
+import type { ExtentRows, TableExcerpt } from "./table-excerpt.ts";
+
+/** The entries from the index `from` up to but not including `to`. */
+export interface IndexRange {
+  readonly from: number;
+  readonly to: number;
+}
+
+export interface Survey extends ScannedChunk {
+  readonly wanted: IndexRange;
+  readonly extents: ExtentRows;
+  readonly coverage: CoverageRows;
+  readonly hasCompressed: boolean;
+}
+
+export interface ChunkToSurvey extends ChunkToScan {
+  /** The entries of the first stretch. */
+  readonly wanted: IndexRange;
+  /** Further stretches, from `stretchRows`. The bytes between stretches are not verified, and not copied. */
+  readonly later?: Float64Array | undefined;
+}
+
+/** Each stretch begins at a row of the index, and ends before the index `to`. */
+export function stretchRows(stretches: readonly { row: IndexRow; to: number }[]): Float64Array {
+  const rows = new Float64Array(stretches.length * STRETCH_FIELDS);
+  stretches.forEach(({ row, to }, n) =>
+    rows.set([row.position, row.index, row.baseOffset, row.term, to], n * STRETCH_FIELDS),
+  );
+  return rows;
+}
+const STRETCH_FIELDS = 5;
+
+/** The bytes of each stretch reach up to the next one. */
+function* stretchesIn(chunk: ChunkToSurvey): Generator<ChunkToSurvey> {
+  const { bytes, later = new Float64Array(0) } = chunk;
+  const { sizeBytes, salt, position: first } = chunk.start;
+  let { start, wanted } = chunk;
+  for (let at = 0; at < later.length; at += STRETCH_FIELDS) {
+    const [position = 0, index = 0, offset = 0, term = 0, to = 0] = later.subarray(at);
+    // This stretch overlaps the one before, and would repeat entries. It begins the next chunk instead.
+    if (position <= start.position || index < wanted.to) break;
+    yield { bytes: bytes.subarray(start.position - first, position - first), start, wanted };
+    start = { sizeBytes, salt, position, cursor: { index, offset, term, appendedAt: 0 } };
+    wanted = { from: index, to };
+  }
+  yield { bytes: bytes.subarray(start.position - first), start, wanted };
+}
+
+/**
+ * Moves the frames of the stretches together, and ends the chunk after them. It ends earlier at a stretch that is
+ * incomplete or not intact, so the next chunk begins with that one.
+ */
+export const surveyChunk: Job<ChunkToSurvey, Survey> = {
+  name: "log.survey-chunk",
+  async run(chunk) {
+    const [extents, coverage] = [new Extents(), new Coverage()];
+    const { from } = chunk.wanted;
+    let result: ScanResult | undefined;
+    let [to, length, unpackedBytes] = [from, 0, 0];
+    for (const stretch of stretchesIn(chunk)) {
+      const { wanted } = stretch;
+      const entries: Entry[] = [];
+      const scanned = await scanChunk(stretch, (entry) => {
+        if (isIn(entry, wanted)) entries.push(entry);
+        return indexAfter(entry) >= wanted.to;
+      });
+      if (scanned.result === undefined) break;
+      for (const entry of entries) {
+        extents.add(entry);
+        coverage.add(entry);
+        unpackedBytes += ENTRY_HEADER_BYTES + entry.payload.length;
+      }
+      // The first stretch is in its place already.
+      if (scanned.bytes.byteOffset > chunk.bytes.byteOffset) chunk.bytes.set(scanned.bytes, length);
+      length += scanned.bytes.length;
+      [result, to] = [scanned.result, wanted.to];
+      // Behind `to`, a run of emptied entries has some that were not surveyed. Such runs also make a chunk much larger.
+      if (result.cursor.index !== to || unpackedBytes > chunk.bytes.length) break;
+    }
+    return {
+      bytes: chunk.bytes.subarray(0, length),
+      result,
+      wanted: { from, to },
+      hasCompressed: extents.hasCompressed,
+      extents: extents.rows(),
+      coverage: coverage.rows(),
+    };
+  },
+};
+
+function isIn(entry: Entry, { from, to }: IndexRange): boolean {
+  return entry.index < to && indexAfter(entry) > from;
+}
+
+/** The input of the second job. `task` is what only a rewrite or only a merge needs. */
+export interface ChunkToCopy<Task> extends Chunk {
+  readonly wanted: IndexRange;
+  readonly excerpt: TableExcerpt;
+  /** Whether the job runs on the event loop although the chunk may be large. */
+  readonly mustYield: boolean;
+  readonly task: Task;
+}
+
+/** Runs the second job on a chunk that is intact. `taskOf` is called after the excerpt was made. */
+export async function copyChunk<Task, Output extends Chunk>(
+  chunks: Chunks,
+  { wanted, extents, hasCompressed }: Survey,
+  {
+    job,
+    taskOf,
+    removed,
+  }: { job: Job<ChunkToCopy<Task>, Output>; taskOf: () => Task; removed: RemovalRules },
+): Promise<Output> {
+  const excerpt = await excerptOf(removed, extents);
+  // An erasure inflates its batch, and the limits on the memory for that are those of the main thread.
+  const mustYield = hasCompressed && excerpt.ranges.length > 0;
+  const inputOf = (bytes: Uint8Array): ChunkToCopy<Task> => {
+    return { bytes, wanted, excerpt, mustYield, task: taskOf() };
+  };
+  return chunks.run(job, inputOf, mustYield ? sameThread : undefined);
+}
+
+/** For the second job: the wanted entries, in groups after which a writer can put a fence. */
+export async function* groupsIn(chunk: ChunkToCopy<unknown>): AsyncGenerator<Entry[], void> {
+  let group: Entry[] = [];
+  let bytes = 0;
+  for (const entry of entriesIn(chunk.bytes)) {
+    if (!isIn(entry, chunk.wanted)) continue;
+    group.push(entry);
+    bytes += ENTRY_HEADER_BYTES + entry.payload.length;
+    if (bytes < limits.replacementStepBytes) continue;
+    yield group;
+    [group, bytes] = [[], 0];
+    if (chunk.mustYield) await nextTurn();
+  }
+  yield group;
+}

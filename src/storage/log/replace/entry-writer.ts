@@ -1,0 +1,132 @@
+import { assert, concatBytes } from "#base";
+import type { Entry } from "#base";
+import { isForRun, packRun, runBytes } from "../format/emptied-entries.ts";
+import { frameOf, withPayload } from "../format/entry.ts";
+import * as limits from "../limits.ts";
+import { fenceBytes } from "./replacement.ts";
+import type { Replacement } from "./replacement.ts";
+import { cursorAfter } from "../segment/scan.ts";
+import type { Cursor } from "../segment/scan.ts";
+
+/** Takes whole frames. */
+export type FrameSink = Pick<Replacement, "write" | "writeFences">;
+
+/** What a writer has taken and not written yet, as plain data. */
+export interface EntryWriterState {
+  readonly frames: Uint8Array;
+  readonly run: readonly Entry[];
+  readonly cursor: Cursor;
+}
+
+/** Writes entries with fences between them, and packs runs of emptied ones. */
+export class EntryWriter {
+  readonly #file: FrameSink;
+  #frames: (Uint8Array | Promise<Uint8Array>)[] = [];
+  /** The frames before those, which are not written yet. */
+  #complete: Uint8Array[] = [];
+  #completeBytes = 0;
+  #run: Entry[] = [];
+  #runBytes = 0;
+  #cursor: Cursor;
+
+  constructor(file: FrameSink, start: Cursor) {
+    this.#file = file;
+    this.#cursor = start;
+  }
+
+  /** Copies the entry. `changed` is written in its place. */
+  take(entry: Entry, changed?: Promise<Entry>): void {
+    const bytes = runBytes(entry);
+    if (changed !== undefined) {
+      this.#endRun();
+      const frame = changed.then(frameOf);
+      // `flush` reports its error.
+      frame.catch(() => undefined);
+      this.#frames.push(frame);
+    } else if (!isForRun(entry, this.#run.length > 0) || bytes > limits.emptiedRunBytesMax) {
+      this.#endRun();
+      this.#frames.push(frameOf(entry));
+    } else {
+      const isOther = this.#run[0]?.term !== entry.term;
+      if (isOther || this.#runBytes + bytes > limits.emptiedRunBytesWanted) this.#endRun();
+      this.#run.push(withPayload(entry, new Uint8Array(entry.payload)));
+      this.#runBytes += bytes;
+    }
+    this.#cursor = cursorAfter(entry);
+  }
+
+  /** Writes the entries if they are enough for a write. */
+  async flush(): Promise<void> {
+    await this.#completeFrames();
+    if (this.#completeBytes >= limits.replacementStepBytes) await this.end();
+  }
+
+  /** Writes everything, and a fence that confirms it. */
+  async end(): Promise<void> {
+    this.#endRun();
+    await this.#completeFrames();
+    this.#completeBytes = 0;
+    if (this.#complete.length > 0) await this.#file.write(concatBytes(this.#complete.splice(0)));
+    await this.#file.writeFences(this.#cursor);
+  }
+
+  /** Call this after `flush`. Another writer can continue from the result, also in another thread. */
+  save(): EntryWriterState {
+    assert(this.#frames.length === 0, "a writer is flushed before it is saved");
+    return { frames: concatBytes(this.#complete), run: this.#run, cursor: this.#cursor };
+  }
+
+  restore({ frames, run, cursor }: EntryWriterState): void {
+    this.#complete = frames.length > 0 ? [frames] : [];
+    this.#completeBytes = frames.length;
+    this.#run = [...run];
+    this.#runBytes = run.reduce((sum, entry) => sum + runBytes(entry), 0);
+    this.#cursor = cursor;
+  }
+
+  async #completeFrames(): Promise<void> {
+    for (const each of this.#frames.splice(0)) {
+      const frame = each instanceof Promise ? await each : each;
+      this.#complete.push(frame);
+      this.#completeBytes += frame.length;
+    }
+  }
+
+  #endRun(): void {
+    if (this.#run.length > 0) this.#frames.push(frameOf(packRun(this.#run)));
+    this.#run = [];
+    this.#runBytes = 0;
+  }
+}
+
+/** What a job writes. The event loop appends it to the file. */
+export class FramesInMemory implements FrameSink {
+  readonly #salt: Uint8Array;
+  readonly #parts: Uint8Array[] = [];
+
+  constructor(salt: Uint8Array) {
+    this.#salt = salt;
+  }
+
+  write(bytes: Uint8Array): Promise<void> {
+    this.#parts.push(bytes);
+    return Promise.resolve();
+  }
+
+  writeFences(cursor: Cursor): Promise<void> {
+    return this.write(fenceBytes(cursor, this.#salt));
+  }
+
+  /** All frames. If they fit, they overwrite the whole memory of `chunk`. */
+  over(chunk: Uint8Array): Uint8Array {
+    const length = this.#parts.reduce((sum, part) => sum + part.length, 0);
+    if (length > chunk.buffer.byteLength) return concatBytes(this.#parts);
+    const bytes = new Uint8Array(chunk.buffer, 0, length);
+    let at = 0;
+    for (const part of this.#parts) {
+      bytes.set(part, at);
+      at += part.length;
+    }
+    return bytes;
+  }
+}

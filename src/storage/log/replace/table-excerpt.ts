@@ -1,0 +1,127 @@
+/** The part of the committed topics that one chunk needs. The whole table can be too large to send to a job. */
+import { assert, isCompressed } from "#base";
+import type { Entry } from "#base";
+import { comparePartitions, offsetsOf } from "../format/topic-entry.ts";
+import type { Erasure, PartitionId } from "../format/topic-entry.ts";
+import { batchesOf } from "./coverage.ts";
+import { DELETED_TOPICS, Erasures } from "../topics/erasures.ts";
+import type { KnownErasure } from "../topics/erasures.ts";
+import { PartitionMap } from "../topics/partition-map.ts";
+import type { RemovalTable } from "../topics/removed.ts";
+import { inSlices } from "../turns.ts";
+import type { RemovalRules } from "../reclaim/removed-bytes.ts";
+
+/** For each partition, in their order: topic id, partition, first offset, the one after the last. */
+export type ExtentRows = Float64Array;
+const EXTENT_FIELDS = 4;
+
+/** The partitions that some entries name, as owners or origins of batches, with the offsets of these. */
+export class Extents {
+  hasCompressed: boolean = false;
+  readonly #all = new PartitionMap<{ -readonly [Key in keyof Erasure]: Erasure[Key] }>();
+
+  add(entry: Entry): void {
+    for (const part of batchesOf(entry)) {
+      const { from, to } = offsetsOf(part.batch);
+      this.hasCompressed ||= isCompressed(part.batch);
+      this.#widen(part, from, to);
+      if (part.origin !== undefined) this.#widen(part.origin, from, to);
+    }
+  }
+
+  #widen(id: PartitionId, from: number, to: number): void {
+    const known = this.#all.get(id);
+    if (known === undefined) {
+      this.#all.set(id, { topicId: id.topicId, partition: id.partition, from, to });
+      return;
+    }
+    known.from = Math.min(known.from, from);
+    known.to = Math.max(known.to, to);
+  }
+
+  rows(): ExtentRows {
+    const sorted = [...this.#all].sort(comparePartitions);
+    return Float64Array.from(
+      sorted.flatMap(({ topicId, partition, from, to }) => [topicId, partition, from, to]),
+    );
+  }
+}
+
+/** Plain data. Numbers cross to a thread much faster than objects. */
+export interface TableExcerpt {
+  /**
+   * For each partition: topic id, partition, 1 if the table has a topic with that id, and its two lowest offsets,
+   * which are −1 if the table lacks the partition.
+   */
+  readonly rows: Float64Array;
+  readonly isIncomplete: boolean;
+  readonly lowestOffset: number;
+  readonly ranges: KnownErasure[];
+  readonly spans: KnownErasure[];
+}
+const ROW_FIELDS = 5;
+
+/**
+ * Commits can happen between its slices. That is safe, because a committed removal is final: an earlier row only keeps
+ * more, as every excerpt does if a removal is committed while its job runs.
+ */
+export async function excerptOf(
+  { topics, lowestOffset }: RemovalRules,
+  extents: ExtentRows,
+): Promise<TableExcerpt> {
+  let isIncomplete = false;
+  const rows = new Float64Array((extents.length / EXTENT_FIELDS) * ROW_FIELDS);
+  const ranges: KnownErasure[] = [];
+  const spans: KnownErasure[] = [];
+  const add = (at: number, row: number): void => {
+    const { erasures } = topics;
+    const [topicId, partition] = [extents[at] as number, extents[at + 1] as number];
+    const [from, to] = [extents[at + 2] as number, extents[at + 3] as number];
+    const id = { topicId, partition };
+    const found = topics.partition(id);
+    rows[row] = topicId;
+    rows[row + 1] = partition;
+    rows[row + 2] = topics.withId(topicId) === undefined ? 0 : 1;
+    rows[row + 3] = found?.lowestOffset ?? -1;
+    rows[row + 4] = found?.ownLowestOffset ?? -1;
+    if (erasures.count > 0) for (const each of erasures.touching(id, from, to)) ranges.push(each);
+    if (erasures.forgotten.count > 0) spans.push(...erasures.forgotten.touching(id, 0, Infinity));
+  };
+  await inSlices(extents.length / EXTENT_FIELDS, (from, to) => {
+    isIncomplete ||= topics.isIncomplete;
+    for (let n = from; n < to; n++) add(n * EXTENT_FIELDS, n * ROW_FIELDS);
+  });
+  spans.push(...topics.erasures.forgotten.touching(DELETED_TOPICS, 0, Infinity));
+  return { rows, isIncomplete, lowestOffset, ranges, spans };
+}
+
+/** Answers like the table. A partition that the excerpt lacks must never count as deleted, so it is an assertion. */
+export function removedIn(excerpt: TableExcerpt): RemovalRules {
+  const { rows, isIncomplete, lowestOffset, ranges, spans } = excerpt;
+  const partitions = new PartitionMap<{ readonly found: ReturnType<RemovalTable["partition"]> }>();
+  const topicsExist = new Map<number, boolean>();
+  for (let row = 0; row < rows.length; row += ROW_FIELDS) {
+    const [topicId = 0, partition = 0, exists, lowest = -1, ownLowestOffset = -1] = rows.subarray(
+      row,
+      row + ROW_FIELDS,
+    );
+    const found = lowest < 0 ? undefined : { lowestOffset: lowest, ownLowestOffset };
+    partitions.set({ topicId, partition }, { found });
+    topicsExist.set(topicId, exists === 1);
+  }
+  const topics: RemovalTable = {
+    isIncomplete,
+    erasures: new Erasures(ranges, new Erasures(spans)),
+    partition: (id) => {
+      const row = partitions.get(id);
+      assert(row !== undefined, "an excerpt has each partition of its chunk");
+      return row.found;
+    },
+    withId: (topicId) => {
+      const exists = topicsExist.get(topicId);
+      assert(exists !== undefined, "an excerpt has each topic of its chunk");
+      return exists ? {} : undefined;
+    },
+  };
+  return { topics, lowestOffset };
+}

@@ -1,0 +1,126 @@
+/**
+ * The size of `default` for its size limit. Only counted bytes are used, so missing knowledge keeps records longer
+ * and never deletes one.
+ *
+ * A segment is counted while it is written, and the next `.side` file stores the result. The count is missing for
+ * segments of releases up to 0.5.0, after a truncation or a join, and for sparse segments after a restart. A local
+ * segment is then read. For a cold one, the archive's catalog has the counts of the packs.
+ */
+import { batchEndOffset, firstIndexWhere, formerBatchBytes, hasCode, ProglogError } from "#base";
+import type { DefaultSpan } from "../cold/source.ts";
+import type { Tiering } from "../tiering/tiering.ts";
+import type { LogStart } from "../format/log-start.ts";
+import * as limits from "../limits.ts";
+import { type Reader, readTwice } from "../read/reader.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { SegmentFacts } from "./default-retention.ts";
+
+export interface DefaultSizeDeps {
+  readonly segments: SegmentList;
+  /** Reads no cold segment. */
+  readonly reader: Pick<Reader, "batches">;
+  readonly tiering: Pick<Tiering, "defaultSpans">;
+}
+
+export class DefaultSize {
+  readonly #deps: DefaultSizeDeps;
+  #packs: readonly DefaultSpan[] = [];
+
+  constructor(deps: DefaultSizeDeps) {
+    this.#deps = deps;
+  }
+
+  /** All segments. The sum of the sizes from any of them to the end is never above the true size. */
+  get facts(): SegmentFacts[] {
+    const { all } = this.#deps.segments;
+    const counted = all.flatMap(({ head, end, defaultBytes: bytes = 0 }) =>
+      bytes > 0 ? [{ from: head.nextOffset, to: end.offset, bytes }] : [],
+    );
+    const bytesFrom = lowerBoundOf([...counted, ...this.#packs]);
+    return all.map(({ head, end }) => ({
+      end,
+      sizeBytes: bytesFrom(head.nextOffset) - bytesFrom(end.offset),
+    }));
+  }
+
+  /**
+   * Counts the segments that decide whether the limit is exceeded, newest first. One call reads about
+   * `retentionCountBytesMax`, and the next one continues.
+   */
+  async count({ offset, retentionBytes }: LogStart, mayContinue: () => boolean): Promise<void> {
+    if (retentionBytes === 0) return;
+    // Only the later segments decide whether the oldest one can be deleted.
+    const later = this.#deps.segments.all.filter(({ head }) => head.nextOffset > offset);
+    const bytesMax = later.reduce((sum, each) => sum + (each.defaultBytes ?? each.sizeBytes), 0);
+    if (bytesMax < retentionBytes) return;
+    let countedBytes = 0;
+    let leftBytes = limits.retentionCountBytesMax;
+    let coldEndOffset = 0;
+    for (const segment of later.reverse()) {
+      if (countedBytes >= retentionBytes || leftBytes <= 0 || !mayContinue()) break;
+      if (segment.defaultBytes === undefined && segment.isCold) {
+        coldEndOffset ||= segment.end.offset;
+      } else if (segment.defaultBytes === undefined) {
+        leftBytes -= segment.sizeBytes;
+        await this.#read(segment, mayContinue).catch(leaveUncounted);
+      }
+      countedBytes += segment.defaultBytes ?? 0;
+    }
+    if (coldEndOffset > (this.#packs.at(-1)?.to ?? 0))
+      await this.#listPacks(coldEndOffset).catch(leaveUncounted);
+  }
+
+  async #read(segment: Segment, mayContinue: () => boolean): Promise<void> {
+    const { life } = segment;
+    let bytes = 0;
+    // The active segment can grow during the reads, until it is full.
+    for (let next = segment.head.nextOffset; next < segment.end.offset;) {
+      const options = { maxBytes: limits.retentionCountStepBytes, limitOffset: segment.end.offset };
+      const read = (): Promise<Uint8Array[]> => this.#deps.reader.batches(next, options);
+      try {
+        const batches = await readTwice(next, () => 0, read);
+        const last = batches.at(-1);
+        if (last === undefined) return;
+        for (const batch of batches) bytes += formerBatchBytes(batch);
+        next = batchEndOffset(last);
+      } catch (error) {
+        // Damaged records count as empty, so that they do not hide the rest of the segment.
+        const lostEnd = hasCode(error, "DATA_LOSS") ? Number(error.details["to_offset"] ?? 0) : 0;
+        if (lostEnd <= next) throw error;
+        next = lostEnd;
+      }
+      if (segment.life !== life || !mayContinue()) return;
+    }
+    segment.defaultBytes = bytes;
+  }
+
+  /** Only the packs of cold segments are known to match this log. */
+  async #listPacks(coldEndOffset: number): Promise<void> {
+    const spans = await this.#deps.tiering.defaultSpans();
+    this.#packs = spans.filter(({ from, to }) => from < to && from < coldEndOffset);
+  }
+}
+
+/** A failing disk or store has its own reports, and must not stop the rest of retention. The next pass retries. */
+function leaveUncounted(error: unknown): void {
+  if (!(error instanceof ProglogError)) throw error;
+}
+
+/**
+ * Returns a function for the size of all records from an offset on. Packs and segments have different boundaries, so
+ * it takes the largest sum of spans that do not overlap (weighted interval scheduling).
+ */
+function lowerBoundOf(spans: DefaultSpan[]): (offset: number) => number {
+  spans.sort((a, b) => a.from - b.from);
+  const sums = new Float64Array(spans.length + 1);
+  const bytesFrom = (offset: number): number =>
+    sums[
+      firstIndexWhere(spans.length, (at) => (spans[at] as DefaultSpan).from >= offset)
+    ] as number;
+  for (let at = spans.length - 1; at >= 0; at--) {
+    const { to, bytes } = spans[at] as DefaultSpan;
+    sums[at] = Math.max(sums[at + 1] as number, bytes + bytesFrom(to));
+  }
+  return bytesFrom;
+}

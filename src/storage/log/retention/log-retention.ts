@@ -1,0 +1,196 @@
+import { TOPICS_LEVEL } from "#base";
+import type { ReclaimStatus } from "#base";
+import type { Appender } from "../appender.ts";
+import type { Tiering } from "../tiering/tiering.ts";
+import type { Hold } from "../segment/hold.ts";
+import { durably } from "../disk/disk-errors.ts";
+import type { LogStart } from "../format/log-start.ts";
+import type { Removal } from "../format/topic-entry.ts";
+import type { SpaceGuard } from "../free-space.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import type { BatchFinder } from "../read/batch-finder.ts";
+import type { LogRecords } from "../read/log-records.ts";
+import type { VisibleStart } from "../read/visible-start.ts";
+import type { LogRepair } from "../repair/repair.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import type { TopicTable } from "../topics/topic-table.ts";
+import { BatchRetention, expiredEnd } from "./batch-retention.ts";
+import { DefaultSize, type DefaultSizeDeps } from "./default-size.ts";
+import type { Reclaim } from "../reclaim/reclaim.ts";
+import { dropCountMax, planRetention } from "./default-retention.ts";
+import { SegmentAges, type TimeRange } from "./segment-ages.ts";
+import type { TopicRetention } from "./topic-retention.ts";
+import { planTotalCut, type TotalCut, type TotalRule } from "./total-retention.ts";
+import { besideMerges } from "../segment/replaced.ts";
+
+export interface LogRetentionDeps extends DefaultSizeDeps {
+  readonly options: ResolvedLogOptions;
+  readonly segments: SegmentList;
+  readonly appender: Pick<Appender, "appended" | "commitIndex" | "control" | "syncWritten">;
+  readonly start: VisibleStart;
+  readonly appendedTopics: TopicTable;
+  readonly committed: CommittedTopics;
+  readonly space: SpaceGuard;
+  /** Reads no cold segment, so that planning never causes a download of topics. */
+  readonly finder: BatchFinder;
+  readonly records: LogRecords;
+  readonly topicRetention: TopicRetention;
+  readonly reclaim: Reclaim;
+  /** These three keep segments from being deleted. */
+  readonly hold: Hold;
+  readonly tiering: Pick<Tiering, "defaultSpans" | "isMoving" | "pendingErasures">;
+  readonly repairs: Pick<LogRepair, "isRepairing">;
+}
+
+/**
+ * `log.retention`: which records to remove, and the deletion of their segments.
+ *
+ * A plan removes nothing. The caller appends it as an entry, so that all replicas remove the same records.
+ * A committed log start comes back through `startAt`, and `reclaim` frees the space inside segments.
+ */
+export class LogRetention {
+  /** Call `findFirstNeededIndex` before `logStartAt`, so that the log start passes what topics no longer need. */
+  readonly topics: Pick<TopicRetention, "findFirstNeededIndex" | "removalBefore">;
+  readonly reclaim: Pick<Reclaim, "needsSparseLevel" | "outlook" | "run" | "start">;
+  readonly #deps: LogRetentionDeps;
+  readonly #ages: SegmentAges;
+  readonly #batches: BatchRetention;
+  readonly #defaultSize: DefaultSize;
+
+  constructor(deps: LogRetentionDeps) {
+    const { options, segments, committed, finder } = deps;
+    this.topics = deps.topicRetention;
+    this.reclaim = deps.reclaim;
+    this.#deps = deps;
+    this.#ages = new SegmentAges(options, segments.active.end.appendedAt);
+    this.#batches = new BatchRetention(segments, committed, finder);
+    this.#defaultSize = new DefaultSize(deps);
+  }
+
+  /** The removed records that are still on the disk, and the space that rewriting has given back. */
+  get reclaimStatus(): ReclaimStatus {
+    const { reclaim, tiering } = this.#deps;
+    const { status } = reclaim;
+    return {
+      ...status,
+      pendingErasures: Math.max(status.pendingErasures, tiering.pendingErasures),
+    };
+  }
+
+  /** The times of entries that are certainly older than a limit, even if a clock was wrong. */
+  olderThan(limitMs: number, nowMs: number): TimeRange {
+    return this.#ages.olderThan(this.#deps.appender.appended.appendedAt, nowMs, limitMs);
+  }
+
+  /** Counts the bytes of `default` that `planLogStart` does not know yet. It can read records, and list the archive. */
+  countDefault(mayContinue: () => boolean = () => true): Promise<void> {
+    return this.#defaultSize.count(this.#deps.appender.control.logStart, mayContinue);
+  }
+
+  /** The log start required by the retention rule; undefined if nothing needs to be deleted. */
+  planLogStart(
+    nowMs: number,
+    commitIndex: number = this.#deps.appender.commitIndex,
+  ): LogStart | undefined {
+    const { logStart } = this.#deps.appender.control;
+    const { all } = this.#deps.segments;
+    const agesMs = this.#ages.of(all, nowMs, logStart.retentionMs);
+    const { facts } = this.#defaultSize;
+    const firstNeededIndex = this.#firstNeededIndex;
+    return planRetention(facts, logStart, { agesMs, commitIndex, firstNeededIndex });
+  }
+
+  /**
+   * The records of topics to remove by their settings. Also finds out which segments topics still
+   * need, for the next `planLogStart`.
+   */
+  async planTopicRemovals(nowMs: number): Promise<Removal[]> {
+    const { topicRetention, appender } = this.#deps;
+    await topicRetention.findFirstNeededIndex();
+    return besideMerges(() =>
+      topicRetention.planRemovals({
+        term: appender.appended.term,
+        agesMs: (segmentsThen, limitMs) => this.#ages.of(segmentsThen, nowMs, limitMs),
+        olderThan: (limitMs) => this.olderThan(limitMs, nowMs),
+      }),
+    );
+  }
+
+  /**
+   * The same inside segments. It reads records, so call it only to carry it out, and after the removals
+   * of `planTopicRemovals` are committed.
+   */
+  planBatchRemovals(nowMs: number, mayContinue: () => boolean = () => true): Promise<Removal[]> {
+    const olderThan = (limitMs: number): TimeRange => this.olderThan(limitMs, nowMs);
+    return this.#batches.planRemovals({ olderThan, mayContinue });
+  }
+
+  /**
+   * The lowest offset of `default` by its retention time, within the segment of the present one, so
+   * that a pass deletes no more than `planLogStart` allows. Undefined if it stays.
+   */
+  async planExpiry(
+    nowMs: number,
+    commitIndex: number = this.#deps.appender.commitIndex,
+  ): Promise<number | undefined> {
+    const { appender, segments, records } = this.#deps;
+    const { retentionMs } = appender.control.logStart;
+    if (retentionMs === 0) return undefined;
+    const old = this.olderThan(retentionMs, nowMs);
+    const limitOffset = segments.forOffset(records.lowestOffset)?.end.offset ?? 0;
+    return expiredEnd(records, old, { retentionMs, limitOffset, commitIndex });
+  }
+
+  /** What to remove from all topics, so that the segments count at most `rule.bytesMax`. */
+  planTotalCut(rule: TotalRule): Promise<TotalCut | undefined> {
+    const { segments, committed, appender, start, appendedTopics, space } = this.#deps;
+    const sized = { control: appender.control, start, topics: appendedTopics, space };
+    return besideMerges(() => planTotalCut(segments.all, committed, sized, rule));
+  }
+
+  /** The log start that makes `offset` the lowest one, for a `logStart` entry. */
+  logStartAt(offset: number): LogStart {
+    const { segments, appender } = this.#deps;
+    const segment = segments.forOffset(offset) ?? segments.first;
+    const { logStart } = appender.control;
+    const needed = Math.min(segment.firstIndex, this.#firstNeededIndex);
+    // Another leader may have had other segment boundaries, and its log start may be higher.
+    return { ...logStart, index: Math.max(needed, logStart.index), offset };
+  }
+
+  /**
+   * Applies a committed, durable log start: hides the records below it and deletes segments that
+   * are completely below it, at most a tenth of all per call. Resolves with the number of segments
+   * left to delete, which includes those under a hold.
+   */
+  async startAt(logStart: LogStart): Promise<number> {
+    const { options, segments, appender, start, reclaim, hold, tiering, repairs } = this.#deps;
+    start.apply(logStart);
+    const isBelow = ({ end }: Segment): boolean => end.index <= start.index;
+    await reclaim.release(isBelow);
+    const all = segments.sealed;
+    const below = all.filter(isBelow).length;
+    // A start accepts missing segments only if a log start explains them, so that entry must be durable first.
+    if (below > 0 && !options.fsync) await appender.syncWritten();
+    // A segment that is held, moved or under repair is deleted in a later pass, and so are all after it.
+    const held = below > 0 ? hold.firstHeld() : 0;
+    const isUsed = (each: Segment): boolean => repairs.isRepairing(each) || tiering.isMoving(each);
+    const busy = all.findIndex((each) => isUsed(each) || (each.end.index > held && !each.isCold));
+    const free = busy < 0 ? below : Math.min(below, busy);
+    const gone = segments.takeFront(Math.min(free, dropCountMax(all.length + 1)));
+    // Each deletion is durable before the next one. Otherwise a power failure could leave a gap.
+    const syncDirectory = (): Promise<void> =>
+      durably(options.disk.syncDirectory(options.directory));
+    for (const segment of gone) await segment.remove(syncDirectory);
+    return below - gone.length;
+  }
+
+  /** The first index that a topic needs. */
+  get #firstNeededIndex(): number {
+    const { appender, topicRetention } = this.#deps;
+    const hasTopics = appender.control.featureLevel >= TOPICS_LEVEL;
+    return hasTopics ? topicRetention.firstNeededIndex : Number.MAX_SAFE_INTEGER;
+  }
+}

@@ -1,0 +1,105 @@
+/** The limit for the size of all topics together. They share the segments, so it removes whole ones. */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { allowsDeletion, compactionOf, isInternalTopic } from "#base";
+import type { TopicSettings } from "#base";
+import type { Removal } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import type { Partition } from "../topics/topic-table.ts";
+import { passCountMax } from "./default-retention.ts";
+import { type SizedLog, TotalSize } from "./total-size.ts";
+
+export interface TotalRule {
+  readonly bytesMax: number;
+  /** The index of the last cut that was carried out; 0 if it is not known. */
+  readonly cutIndex: number;
+}
+
+/** The removal of all records before a segment, except those of consumer groups and compacted topics. */
+export interface TotalCut {
+  /** The first index of that segment, and its first offset of `default`. */
+  readonly index: number;
+  readonly offset: number;
+  /** The time of the last append before it, in ms since 1970. */
+  readonly appendedAt: number;
+  /** Undefined if the state before the segment is damaged. Nothing may be removed then. */
+  readonly removals: readonly Removal[] | undefined;
+  /** The internal topics that have records before it, which keep their segments on the disk. */
+  readonly internalTopics: readonly string[];
+  /** The same for the partitions of compacted topics without `delete` in their policy. */
+  readonly compacted: readonly Partition[];
+}
+
+/**
+ * The position of the first segment to keep: the newest segments stay, as many as fit into the limit,
+ * and always the active one. Those before the last cut do not count, so that segments which wait for their
+ * deletion cost no further records. A cut advances by at most `passCountMax`. Undefined if there is
+ * nothing to cut.
+ */
+export async function firstKept(
+  segments: readonly Pick<Segment, "firstIndex" | "end">[],
+  size: Pick<TotalSize, "firstFitting">,
+  { bytesMax, cutIndex }: TotalRule,
+  commitIndex: number,
+): Promise<number | undefined> {
+  const lastCommitted = segments.findLastIndex(({ firstIndex }) => firstIndex <= commitIndex + 1);
+  const done = Math.max(
+    0,
+    segments.findLastIndex(({ firstIndex }) => firstIndex <= cutIndex),
+  );
+  const fitting = await size.firstFitting(done, bytesMax);
+  const kept = Math.min(fitting, lastCommitted, done + passCountMax(segments, done));
+  return kept > done ? kept : undefined;
+}
+
+/** Reads the states before some segments, and no records. Undefined if the log is within the limit. */
+export async function planTotalCut(
+  all: readonly Segment[],
+  committed: CommittedTopics,
+  log: SizedLog,
+  rule: TotalRule,
+): Promise<TotalCut | undefined> {
+  // Segments are added and deleted during the search.
+  const segments = [...all];
+  // An open transaction keeps its segments, so that no cut passes a stable offset.
+  const open = committed.table.transactions.oldestOpenIndex ?? Infinity;
+  const size = new TotalSize(segments, log, committed.table);
+  const kept = await firstKept(segments, size, rule, Math.min(committed.index, open - 1));
+  const segment = segments[kept ?? -1];
+  if (segment === undefined) return undefined;
+  const { firstIndex: index, nextOffset: offset, appendedAt } = segment.head;
+  const before = await segment.topicsBefore();
+  if (before === undefined)
+    return { index, offset, appendedAt, removals: undefined, internalTopics: [], compacted: [] };
+  const removals = new Map<Partition, Removal>();
+  const compacted = new Set<Partition>();
+  const internalTopics: string[] = [];
+  for (let at = 0; at < before.count; at++) {
+    if (at % limits.looksPerTurn === limits.looksPerTurn - 1) await nextTurn();
+    const row = before.at(at);
+    const found = committed.table.partition(row);
+    if (found === undefined || row.nextOffset <= found.ownLowestOffset) continue;
+    // Its offsets are also in the current copy or in own batches, which are older.
+    if (found === committed.table.unfinishedCopy) continue;
+    const origin = committed.table.copyWithId(row.topicId)?.origin ?? found;
+    const { topicId, partition } = origin;
+    const { nextOffset, appendedBytes: removedBytes } = row;
+    if (keepsEveryKey(origin.topic.settings)) compacted.add(origin);
+    else if (isInternalTopic(origin.topic)) internalTopics.push(origin.topic.name);
+    // The row of a copy is after that of its origin, whose removal includes the whole copy.
+    else if (!removals.has(origin))
+      removals.set(origin, { topicId, partition, offset: nextOffset, removedBytes });
+  }
+  const lists = { removals: [...removals.values()], internalTopics, compacted: [...compacted] };
+  return { index, offset, appendedAt, ...lists };
+}
+
+/**
+ * The oldest record of such a topic can be the present value of its key, so its age says nothing about
+ * its worth. Compaction limits the size instead.
+ */
+function keepsEveryKey(settings: TopicSettings): boolean {
+  const { state } = compactionOf(settings);
+  return (state === "enabled" || state === "invalid") && !allowsDeletion(settings);
+}

@@ -1,0 +1,433 @@
+/**
+ * The durable steps that move a segment between the disk and the archive. `tiering.ts` decides which
+ * segment moves, and says what a start finds after a crash between any two of these steps.
+ */
+import {
+  ENTRY_TYPE,
+  hasCode,
+  isInternalTopic,
+  ProglogError,
+  sourceIdOfDelayed,
+  TOPICS_LEVEL,
+  withFetches,
+} from "#base";
+import type { Entry } from "#base";
+import { durably } from "../disk/disk-errors.ts";
+import type { ColdRow } from "../format/cold-list.ts";
+import { clippedToSegment, decodeSkip, indexAfter } from "../format/skip-entry.ts";
+import { encodeParts } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import type { LogParts } from "../parts.ts";
+import { awaitsCopy } from "../read/awaited.ts";
+import type { BatchFinder } from "../read/batch-finder.ts";
+import type { FoundBatch } from "../read/found-batches.ts";
+import { changedMeanwhile, type RepairLock } from "../segment/owners.ts";
+import { lossesIn } from "../segment/damage.ts";
+import { EntryWriter } from "../replace/entry-writer.ts";
+import { Replacement } from "../replace/replacement.ts";
+import { cursorAfter } from "../segment/scan.ts";
+import { damagedFile, INDEX_FILES, unlinkIfThere, writeSide } from "../segment/segment-files.ts";
+import { headOnly, Segment } from "../segment/segment.ts";
+import { readStoredIndexes } from "../segment/stored-indexes.ts";
+import { entryWithoutErased, keeping } from "../topics/erasures.ts";
+import type { Partition } from "../topics/topic-table.ts";
+import { type Block, blocksOf, skipAt } from "../cold/blocks.ts";
+import type { Fetcher } from "../cold/fetcher.ts";
+import { isInternal, KeptFile, originOf, writeKept } from "../segment/kept-file.ts";
+import { linkTo, type LogDirectory, writeColdList } from "../cold/list-file.ts";
+import { writeNewest } from "./newest-file.ts";
+import { behindArchive } from "../cold/reads.ts";
+import type { ColdSource } from "../cold/source.ts";
+import { join } from "node:path";
+import { encodeColdList } from "../format/cold-list.ts";
+import type { SideHead } from "../format/side-file.ts";
+import { COLD_FILE } from "../segment/segment-files.ts";
+import { markAsFollowingSparse, type StagedFiles } from "../sparse/install.ts";
+
+interface MovesDeps extends Pick<LogParts, "appender" | "segments" | "committed" | "reader"> {
+  readonly options: ResolvedLogOptions;
+  readonly repairLock: RepairLock;
+  readonly fetcher: Fetcher;
+  readonly finder: BatchFinder;
+  readonly withoutRemoved: (entry: Entry) => Entry;
+}
+
+export interface FetchBackOptions {
+  readonly source: ColdSource;
+  /** Throws if the disk is nearly full. The size of a gap between packs is not known in advance. */
+  readonly checkRoom: () => Promise<unknown>;
+  readonly signal: AbortSignal;
+}
+
+/** Each move prepares its files without a lock, and then installs them under the repair lock. */
+export class Moves {
+  readonly #deps: MovesDeps;
+  /**
+   * The segments that get a row in `cold.list`. They are not taken from `segments`, because
+   * retention removes several segments from there at once, and then deletes their files one by one.
+   * If a list without them were written meanwhile, a crash could leave an older local segment with
+   * a gap after it, and the log would not open.
+   */
+  #listed: Segment[] = [];
+  /** Whether this process has begun to write a list. A start deletes one without cold segments. */
+  #mayHaveList = false;
+
+  constructor(deps: MovesDeps) {
+    this.#deps = deps;
+    this.findListed();
+  }
+
+  findListed(): void {
+    this.#listed = this.#deps.segments.all.filter(({ isCold }) => isCold);
+  }
+
+  /**
+   * The `cold.list` for the time after a merge, which gives the next segment another head. A list that a crash has left
+   * can have stale rows of the merged segments too, so any list is replaced. Call this under the repair lock.
+   */
+  listWithout(merged: readonly Segment[], next: SideHead): StagedFiles {
+    const rows = this.#listed
+      .filter((segment) => !merged.includes(segment))
+      .flatMap(({ cold }) => cold ?? [])
+      .map((row) => (row.head.firstIndex === next.firstIndex ? { ...row, head: next } : row))
+      .sort((a, b) => a.head.firstIndex - b.head.firstIndex);
+    if (this.#listed.length === 0 && !this.#mayHaveList) return new Map();
+    const path = join(this.#deps.options.directory, COLD_FILE);
+    return new Map([[path, encodeColdList({ installIndex: 0, rows })]]);
+  }
+
+  /** Brings `cold.list` up to date. */
+  saveList(): Promise<void> {
+    const { repairLock } = this.#deps;
+    return repairLock.change(repairLock.cuts, () => this.#writeList([]));
+  }
+
+  /**
+   * Makes the indexes durable, then the row in the list, then the `.kept` file, and only then
+   * deletes the `.log` file. Until that deletion the segment is local, whatever else a start finds.
+   *
+   * `keepsDelayed`: whether the `.kept` file gets delayed records too. `inflates`: see
+   * `writeNewest`.
+   */
+  async evict(segment: Segment, keepsDelayed: boolean, inflates: boolean): Promise<void> {
+    const { options, segments } = this.#deps;
+    const install = this.#installerFor(segment);
+    const next = segments.after(segment) as Segment;
+    const head = headOnly(intact(segment, await segment.readSide()));
+    const { featureLevel } = intact(next, await next.readSide());
+    let indexes = await secureIndexes(options, segment, featureLevel);
+    if (indexes === undefined) {
+      await segment.rebuildIndexes();
+      await install(() => segment.writeIndexes(featureLevel));
+      indexes = await secureIndexes(options, segment, featureLevel);
+    }
+    // Indexes that were built from a damaged file lack rows, and a cold segment cannot rebuild
+    // them.
+    if (indexes === undefined || lossesIn(segment).length > 0)
+      throw damagedFile(segment.path("log"), "is damaged, or its indexes cannot be written");
+    await writeNewest(options.disk, this.#deps.reader, segment, inflates);
+    const secured = { ...indexes, head, sizeBytes: segment.sizeBytes };
+    await this.#withKept(segment, keepsDelayed, (keptBytes, kept, rename) =>
+      install(async () => {
+        const row = { ...secured, keptBytes };
+        await this.#writeList([row]);
+        this.#listed.push(segment);
+        await segment.makeCold(row, kept, rename);
+      }),
+    );
+  }
+
+  /**
+   * Writes the `.kept` file of a cold segment again, without removed and erased records. Its
+   * batches come from the old file, or from the archive if that is missing or damaged. A file that
+   * has only not been checked since the start stays as it is.
+   */
+  async renewKept(segment: Segment, keepsDelayed: boolean): Promise<void> {
+    const install = this.#installerFor(segment);
+    const { kept: old, cold } = segment;
+    if (old === undefined || cold === undefined) return;
+    if ((await old.load()) && old.isCurrent(this.#deps.committed.table)) {
+      segment.cold = { ...cold, keptBytes: old.sizeBytes };
+      return;
+    }
+    await this.#withKept(segment, keepsDelayed, (keptBytes, kept, rename) =>
+      install(() => segment.makeCold({ ...cold, keptBytes }, kept, rename)),
+    );
+  }
+
+  /**
+   * Writes the `.log` file of a cold segment again, without removed and erased records. The rename
+   * of that file makes the segment local. The `.kept` file and the row go only afterwards.
+   *
+   * Packs and segments have different boundaries, so the archive's retention can have deleted the
+   * pack in which the first segment begins. A shorter segment, which begins with the archive's
+   * first pack, then replaces it.
+   *
+   * The file has skips where the indexes or the packs have them. It is sparse then, like the result of a merge.
+   */
+  async fetchBack(cold: Segment, { source, checkRoom, signal }: FetchBackOptions): Promise<void> {
+    const { options, segments, appender } = this.#deps;
+    const { disk, directory } = options;
+    const install = this.#installerFor(cold);
+    const start =
+      cold === segments.first ? await source.startAfter(cold.firstIndex, signal) : undefined;
+    const isShorter = start !== undefined;
+    // The shorter segment must have an entry, and may lack only entries before this log's start.
+    // Otherwise the archive has applied a retention that this replica has not seen yet.
+    if (
+      isShorter &&
+      start.firstIndex > Math.min(appender.control.logStart.index, cold.end.index - 1)
+    )
+      throw behindArchive();
+    const side = isShorter ? { ...start, ...linkTo(), salt: cold.head.salt } : undefined;
+    const segment = side === undefined ? cold : new Segment(options, side, 0, cold.end, cold.cold);
+    const file = await Replacement.open(disk, segment, "fetch");
+    try {
+      await this.#download(segment, await skipsWithout(source, cold), file, checkRoom);
+      const checked = await file.check(segment.end);
+      if (checked === undefined) throw behindArchive();
+      await install(async () => {
+        const next = segments.after(cold) as Segment;
+        const hasSkips = (checked.indexes.parts?.aborted.needs ?? 0) > 0;
+        if (hasSkips && !(await markAsFollowingSparse(options, next, this)))
+          throw damagedFile(next.path("side"), "is damaged");
+        if (side !== undefined) {
+          await writeSide(disk, segment.path("side"), side);
+          await durably(disk.syncDirectory(directory));
+        }
+        await segment.replaceFile(checked, () => file.install());
+        if (side !== undefined) await this.#replaceFirst(cold, segment);
+        await segment.writeIndexes(appender.control.featureLevel);
+        await segment.removeColdFiles();
+        await this.#writeList([]);
+      });
+      segments.markIndexesUsed(segment);
+    } finally {
+      await file.drop();
+    }
+  }
+
+  async #download(
+    { start, end, cold }: Segment,
+    skips: readonly Entry[],
+    file: Replacement,
+    checkRoom: FetchBackOptions["checkRoom"],
+  ): Promise<void> {
+    const { fetcher, committed, appender, withoutRemoved } = this.#deps;
+    const writer = new EntryWriter(file, start);
+    await file.writeFences(start);
+    let cursor = start;
+    const write = async (entries: readonly Entry[], needs: number): Promise<void> => {
+      // The pack lacks records that entries up to `needs` have removed. A log without those entries
+      // still offers the records, and its own file would have a hole that looks like damage.
+      if (needs > appender.syncedIndex) throw behindArchive(needs);
+      // This segment stands for lost packs, so its size was unknown when the download began.
+      if (cold?.indexBytes === 0) await checkRoom();
+      for (const given of entries) {
+        const entry = withoutRemoved(clippedToSegment(given, cursor, end));
+        writer.take(
+          entry,
+          entryWithoutErased(entry, committed.table.erasures)?.catch(keeping(entry)),
+        );
+        cursor = cursorAfter(entry);
+      }
+      await writer.flush();
+    };
+    const downloadTo = async (to: number): Promise<void> => {
+      if (cursor.index < to)
+        await fetcher.download({ from: cursor.index, to, bytes: 0 }, "", write, 1);
+    };
+    for (const skip of skips) {
+      await downloadTo(skip.index);
+      if (cursor.index < indexAfter(skip)) await write([skip], decodeSkip(skip).needs);
+    }
+    await downloadTo(end.index);
+    await writer.end();
+  }
+
+  async #replaceFirst(former: Segment, shorter: Segment): Promise<void> {
+    const { segments, options } = this.#deps;
+    const { disk, directory } = options;
+    segments.replaceFirst(shorter);
+    await former.remove(() => durably(disk.syncDirectory(directory)));
+    // The next segment still names the former one as its predecessor. Recovery accepts that, so a
+    // crash here does no harm. But releases without cold segments do not, and they must be able to
+    // open the directory once all segments are back.
+    const next = segments.after(shorter) as Segment;
+    const side = await next.readSide();
+    const link = {
+      previousFirstIndex: shorter.firstIndex,
+      previousBytes: shorter.sizeBytes,
+      previousDefaultBytes: shorter.defaultBytes,
+    };
+    if (side !== undefined) await writeSide(disk, next.path("side"), { ...side, ...link });
+  }
+
+  /**
+   * Returns a function that runs a change of the segment's files under the repair lock. That
+   * function rejects if the segment was rewritten or the log was truncated after this call, because
+   * the prepared files then describe entries or positions that no longer exist.
+   */
+  #installerFor(segment: Segment): (work: () => Promise<void>) => Promise<void> {
+    const { repairLock, segments } = this.#deps;
+    const { cuts } = repairLock;
+    const { life } = segment;
+    if (!segments.sealed.includes(segment)) throw changedMeanwhile();
+    return (work) =>
+      repairLock.change(cuts, () =>
+        segment.life === life ? work() : Promise.reject(changedMeanwhile()),
+      );
+  }
+
+  #writeList(rows: ColdRow[]): Promise<void> {
+    this.#mayHaveList = true;
+    this.#listed = this.#listed.filter(({ isCold }) => isCold);
+    for (const { cold } of this.#listed) rows.push(cold as ColdRow);
+    rows.sort((a, b) => a.head.firstIndex - b.head.firstIndex);
+    return writeColdList(this.#deps.options, { installIndex: 0, rows });
+  }
+
+  /**
+   * Writes the next `.kept` file of a segment under a temporary name, and lets `use` install it.
+   */
+  async #withKept(
+    segment: Segment,
+    keepsDelayed: boolean,
+    use: (bytes: number, kept: KeptFile | undefined, rename: () => Promise<void>) => Promise<void>,
+  ): Promise<void> {
+    const { disk, files } = this.#deps.options;
+    const path = segment.path("kept");
+    const temporary = `${path}.tmp`;
+    // The index is taken before the batches are read. An erasure that is committed meanwhile is
+    // then later than it, and causes a renewal.
+    const kept = new KeptFile(files, path, this.#deps.committed.index);
+    try {
+      const bytes = await writeKept(disk, temporary, this.#internalIn(segment, keepsDelayed));
+      if (bytes === 0) await use(0, undefined, () => unlinkIfThere(disk, path));
+      else await use(bytes, kept, () => disk.rename(temporary, path));
+    } catch (error) {
+      await unlinkIfThere(disk, temporary);
+      throw error;
+    }
+  }
+
+  /** The live batches of internal topics in a segment, each as an entry of its own. */
+  async *#internalIn(segment: Segment, keepsDelayed: boolean): AsyncGenerator<Entry[]> {
+    const { segments, committed } = this.#deps;
+    const internal = [...committed.table.all]
+      .filter(isInternalTopic)
+      .flatMap(({ partitions }) => partitions);
+    internal.push(...[...committed.table.copies].filter(isInternal));
+    if (internal.length === 0) return;
+    const next = segments.after(segment) as Segment;
+    const before = intact(segment, await segment.topicsBefore());
+    const after = intact(next, await next.topicsBefore());
+    for (const partition of internal) {
+      const isDelayed = sourceIdOfDelayed(originOf(partition).topic.name) !== undefined;
+      // Clients can delay any amount of records, so these are copied only while there is room. A
+      // renewal keeps those that the file has.
+      if (isDelayed && !keepsDelayed && segment.kept?.has(partition) !== true) continue;
+      const from = Math.max(partition.ownLowestOffset, before.find(partition)?.nextOffset ?? 0);
+      yield* this.#entriesOf(partition, from, after.find(partition)?.nextOffset ?? 0);
+    }
+  }
+
+  async *#entriesOf(
+    partition: Partition,
+    from: number,
+    limitOffset: number,
+  ): AsyncGenerator<Entry[]> {
+    const { finder, committed } = this.#deps;
+    const options = { maxBytes: limits.copyStepBytes, limitOffset };
+    for (let offset = from; offset < limitOffset;) {
+      try {
+        const entries: Entry[] = [];
+        for (const found of await withFetches(
+          finder.read.bind(finder, partition, offset, options),
+        )) {
+          const entry = keptEntry(partition, found);
+          const erasing = entryWithoutErased(entry, committed.table.erasures);
+          entries.push((await erasing?.catch(keeping(entry))) ?? entry);
+          offset = found.to;
+        }
+        yield entries;
+      } catch (error) {
+        // Removed records are skipped, also if this replica does not know the removal yet. A
+        // follower that catches up gets emptied batches before the entry that removes them. If it
+        // could not evict until then, its disk might fill first.
+        if (!hasCode(error, "OFFSET_OUT_OF_RANGE") && !awaitsCopy(error)) throw error;
+        const { details } = error as ProglogError;
+        offset = Math.max(offset + 1, Number(details["to_offset"] ?? details["lowest"]));
+      }
+    }
+  }
+}
+
+/**
+ * The skips of a cold segment that a fetch back takes from its indexes: the lost ones, and those whose entries
+ * cost more than a further request. None if the indexes are damaged.
+ */
+async function skipsWithout(source: ColdSource, segment: Segment): Promise<Entry[]> {
+  const skips: Entry[] = [];
+  try {
+    if (segment.needsFile || !(await segment.indexes()).offsets.hasSkips) return [];
+    for (let next = segment.firstIndex; next < segment.end.index;) {
+      const blocks = await blocksOf(segment, undefined, next, Infinity);
+      for (const block of blocks.filter(({ isSkip }) => isSkip)) {
+        const skip = await skipAt(segment, block);
+        if (decodeSkip(skip).isLost || source.bytesIn(block) > limits.fetchGapBytesMax)
+          skips.push(skip);
+      }
+      next = (blocks.at(-1) as Block).end;
+    }
+  } catch (error) {
+    if (!(error instanceof ProglogError) || !segment.needsFile) throw error;
+  } finally {
+    segment.dropIndexes();
+  }
+  return skips;
+}
+
+/**
+ * Checks and fsyncs the index files of a segment. They are caches while the `.log` file can rebuild
+ * them, so they may be torn or never synced. After the eviction, no read finds its entries without
+ * them. Undefined if they must be rebuilt. `featureLevel` is that of the segment's last entry.
+ */
+async function secureIndexes(
+  { disk }: LogDirectory,
+  segment: Segment,
+  featureLevel: number,
+): Promise<Pick<ColdRow, "indexBytes" | "termRuns"> | undefined> {
+  const { head, sizeBytes } = segment;
+  const hasParts = featureLevel >= TOPICS_LEVEL;
+  const stored = await readStoredIndexes(disk, segment, { head, sizeBytes, hasParts });
+  if ("damagedFile" in stored || stored.lacksEntries) return undefined;
+  let indexBytes = 0;
+  for (const extension of [...INDEX_FILES, "side"] as const) {
+    if (extension === "parts" && !hasParts) continue;
+    const file = await disk.open(segment.path(extension), "write").catch(() => undefined);
+    if (file === undefined) return undefined;
+    try {
+      if (extension !== "side") await durably(file.sync());
+      indexBytes += await file.size();
+    } finally {
+      await file.close();
+    }
+  }
+  return { indexBytes, termRuns: stored.termRuns };
+}
+
+function intact<T>(segment: Segment, fromSide: T | undefined): T {
+  if (fromSide === undefined) throw damagedFile(segment.path("side"), "is damaged");
+  return fromSide;
+}
+
+/** An entry with only this batch. Readers use its index and its time, and a salvage its base offset too. */
+function keptEntry({ topicId, partition }: Partition, found: FoundBatch): Entry {
+  const { index, baseOffset, appendedAt, batch, formerBytes } = found;
+  const origin = found.origin && { ...found.origin, appendedAt };
+  const payload = encodeParts([{ topicId, partition, batch, formerBytes, origin }]);
+  const type = ENTRY_TYPE.topicRecords;
+  return { index, term: 0, type, baseOffset, appendedAt, recordCount: 0, payload };
+}

@@ -1,0 +1,283 @@
+/**
+ * A *salvage* makes a local sparse segment of a cold one whose entries the archive lacks. It uses what is left:
+ * the intact packs, the disks of the other voters, and the `.kept` file. The log then no longer depends on the lost
+ * objects, and the leader can upload the entries again.
+ *
+ * It has two steps. The *survey* changes nothing, and finds the holes (`remains.ts`) and the live offsets in them.
+ * The installation reads the same entries again, writes them, and replaces the segment like a merge.
+ *
+ * ## Invariants
+ *
+ * 1. Only an operator can give up live records, after a survey has listed them. A hole with such records is
+ *    replaced by a skip that is marked as lost. Any other hole is replaced by an ordinary skip, without a command.
+ * 2. A hole needs the answers of the archive and of the other voters (`LostSegments.read`). Any other failure,
+ *    such as a store that is down or a frozen pack, ends the survey.
+ * 3. The result is proved like that of a merge. Each live offset that the new file lacks must lie at a lost skip,
+ *    and in a range that the survey has reported.
+ * 4. The lost skip is the only record of the decision. Other servers get it like any entry that the archive lacks:
+ *    from this disk, or later from the new pack. So nothing remains that could give up other records later.
+ *
+ * A crash leaves the cold segment or the result (`sparse/install.ts`).
+ */
+import { ProglogError } from "#base";
+import type { Entry } from "#base";
+import { encodeSide } from "../format/side-file.ts";
+import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
+import * as limits from "../limits.ts";
+import { changedMeanwhile } from "../segment/owners.ts";
+import { EntryWriter } from "../replace/entry-writer.ts";
+import { Replacement } from "../replace/replacement.ts";
+import { damagedFile } from "../segment/segment-files.ts";
+import type { Segment } from "../segment/segment.ts";
+import { TopicRows } from "../segment/side-search.ts";
+import { liveRanges } from "../replace/coverage.ts";
+import type { LiveRange, Span } from "../replace/coverage.ts";
+import type { StagedFiles } from "../sparse/install.ts";
+import { Merge, statesBefore } from "../sparse/merge.ts";
+import type { MergeDeps } from "../sparse/merge.ts";
+import { entryWithoutErased, keeping } from "../topics/erasures.ts";
+import { PartitionMap } from "../topics/partition-map.ts";
+import type { Fetcher } from "../cold/fetcher.ts";
+import { type OffsetGap, OffsetGaps } from "./offset-gaps.ts";
+import { behindArchive } from "../cold/reads.ts";
+import { Remains, type RemainsOptions } from "./remains.ts";
+import { absentRangeOf, type IndexRange, lostRangeOf } from "../cold/source.ts";
+
+export interface SalvageDeps extends Omit<MergeDeps, "hold"> {
+  readonly fetcher: Fetcher;
+  readonly withoutRemoved: (entry: Entry) => Entry;
+}
+
+interface Hole extends IndexRange {
+  readonly isArchiveAbsent: boolean;
+}
+
+type Take = (entries: readonly Entry[]) => Promise<void> | void;
+
+export class Salvage {
+  /** The segment, and the neighbours from which no state separates it. */
+  readonly inputs: readonly Segment[];
+  /** The size of what is left, by the survey. */
+  foundBytes = 0;
+  /** Whether the survey has found every entry, and no skip. */
+  isWhole = true;
+  readonly #deps: SalvageDeps;
+  readonly #span: Span;
+  readonly #holes: Hole[] = [];
+  #gaps: OffsetGap[] = [];
+  #marksHoles = false;
+
+  private constructor(deps: SalvageDeps, inputs: readonly Segment[], span: Span) {
+    this.#deps = deps;
+    this.inputs = inputs;
+    this.#span = span;
+  }
+
+  /** Throws `UNAVAILABLE` if it is not known what is lost, and `DATA_LOSS` if a local file is damaged. */
+  static async survey(deps: SalvageDeps, segment: Segment): Promise<Salvage> {
+    const { segments, committed } = deps;
+    const inputs = [segment];
+    let [first, next] = [segment, segments.after(segment) as Segment];
+    while (first !== segments.first && (await lacksState(first)))
+      inputs.unshift((first = segments.forIndex(first.firstIndex - 1) as Segment));
+    for (; await lacksState(next); next = segments.after(next) as Segment) inputs.push(next);
+    // A topic that the committed table lacks would count as deleted.
+    const isKnown = !committed.table.isIncomplete && !committed.awaitsEntries;
+    if (!isKnown || next.firstIndex > committed.index + 1) {
+      const message =
+        "this server is catching up or repairing its disk, so it cannot tell which records are lost";
+      throw new ProglogError("UNAVAILABLE", message);
+    }
+    const before = (await lacksState(first))
+      ? new TopicRows(new Uint8Array())
+      : await statesBefore(first);
+    const span = { start: first.start, end: next.start, before, after: await statesBefore(next) };
+    const salvage = new Salvage(deps, inputs, span);
+    await salvage.#survey();
+    return salvage;
+  }
+
+  /** The live offsets that an installation would give up. */
+  get lost(): LiveRange[] {
+    return this.#gaps.filter(({ cause }) => cause === "hole");
+  }
+
+  get hasHoles(): boolean {
+    return this.#holes.length > 0;
+  }
+
+  /** Whether the location has no archive, or another one. A wrong setting has the same effect as such a loss. */
+  get isArchiveAbsent(): boolean {
+    return this.#holes.some(({ isArchiveAbsent }) => isArchiveAbsent);
+  }
+
+  /** Gives `lost` up, and resolves with the new segment. After any error but `STORAGE_FAILED`, the log is unchanged. */
+  async install(): Promise<Segment> {
+    const { options, segments, committed, withoutRemoved } = this.#deps;
+    if (this.inputs.some((each) => segments.forIndex(each.firstIndex) !== each))
+      throw changedMeanwhile();
+    const merge = new Merge(this.#deps, this.inputs);
+    const { start, end } = this.#span;
+    const file = await Replacement.open(options.disk, merge.result, "salvage");
+    try {
+      const writer = new EntryWriter(file, start);
+      await file.writeFences(start);
+      const onEntry = (found: Entry): void => {
+        const entry = withoutRemoved(found);
+        const erasing = entryWithoutErased(entry, committed.table.erasures);
+        writer.take(entry, erasing?.catch(keeping(entry)));
+      };
+      for (const segment of this.inputs) {
+        const remains = await this.#remainsOf(segment, onEntry);
+        const take: Take = (entries) => {
+          for (const entry of entries) remains.take(entry);
+          return writer.flush();
+        };
+        let from = segment.firstIndex;
+        for (const hole of this.#holes) {
+          if (hole.from < from || hole.from >= segment.end.index) continue;
+          await this.#read(segment, { from, to: hole.from }, take);
+          from = hole.to;
+        }
+        await this.#read(segment, { from, to: segment.end.index }, take);
+        remains.end();
+      }
+      await writer.end();
+      const written = new OffsetGaps();
+      const checked = await file.check(end, undefined, (entry) => written.add(entry));
+      if (checked === undefined)
+        throw damagedFile(file.path, "was not read back as it was written");
+      this.#prove(this.#gapsIn(written));
+      await merge.install(file, checked, await this.#missingSide());
+      return merge.result;
+    } finally {
+      await file.drop();
+    }
+  }
+
+  async #survey(): Promise<void> {
+    const found = new OffsetGaps();
+    let hasUnmarkedHole = false;
+    this.foundBytes = this.#holes.length = 0;
+    for (const segment of this.inputs) {
+      const remains = await this.#remainsOf(segment, (entry, isInHole) => {
+        found.add(entry, isInHole);
+        this.foundBytes += entry.payload.length;
+        this.isWhole &&= !isInHole && !isSkip(entry);
+      });
+      const take: Take = (entries) => entries.forEach((entry) => remains.take(entry));
+      const to = segment.end.index;
+      for (let from = segment.firstIndex; from < to;) {
+        const reported = await this.#holeIn(segment, { from, to }, take);
+        if (reported === undefined) break;
+        const hole = { ...reported, to: Math.min(to, await this.#endOf(segment, reported)) };
+        this.#holes.push(hole);
+        from = hole.to;
+      }
+      remains.end();
+      hasUnmarkedHole ||= remains.hasUnmarkedHole;
+    }
+    this.#gaps = this.#gapsIn(found);
+    // Another copy has dropped records that are live by what this replica has committed.
+    if (this.#gaps.some(({ cause }) => cause === "nothing")) throw behindArchive();
+    if (!hasUnmarkedHole || this.lost.length === 0) return;
+    this.#marksHoles = true;
+    await this.#survey();
+  }
+
+  #remainsOf(segment: Segment, onEntry: RemainsOptions["onEntry"]): Promise<Remains> {
+    const isLost = this.lost.length > 0;
+    const cause: RemainsOptions["cause"] = () => ({ needs: this.#deps.committed.index, isLost });
+    return Remains.of(segment, { cause, marksHoles: this.#marksHoles, onEntry });
+  }
+
+  async #read(segment: Segment, { from, to }: IndexRange, take: Take): Promise<void> {
+    const { fetcher, committed, tiering } = this.#deps;
+    const checked = (entries: readonly Entry[], needs = 0): ReturnType<Take> => {
+      const all = Math.max(needs, ...entries.filter(isSkip).map((each) => decodeSkip(each).needs));
+      if (all > committed.index) throw behindArchive(all);
+      return take(entries);
+    };
+    if (segment.isCold && from < to)
+      return fetcher.download({ from, to, bytes: 0 }, "", checked, 1);
+    for (let next = from; next < to;) {
+      const wanted = { maxBytes: limits.copyStepBytes, toIndex: to - 1 };
+      const entries = await tiering().reader.entries(next, wanted);
+      if (entries.length === 0) throw changedMeanwhile();
+      await checked(entries);
+      next = indexAfter(entries.at(-1) as Entry);
+    }
+  }
+
+  /** Reads up to the first hole. */
+  async #holeIn(segment: Segment, range: IndexRange, take: Take): Promise<Hole | undefined> {
+    try {
+      await this.#read(segment, range, take);
+      return undefined;
+    } catch (error) {
+      const absent = absentRangeOf(error);
+      const hole = absent ?? lostRangeOf(error);
+      if (hole === undefined || !segment.isCold) throw error;
+      return { ...hole, isArchiveAbsent: absent !== undefined };
+    }
+  }
+
+  /**
+   * For a damaged pack, the archive reports the whole rest of the request as lost, although most of it may be
+   * intact. So single entries are requested at doubling distances, and a binary search then finds the first
+   * readable one. The error of a missing pack reaches beyond the request, and needs no search.
+   */
+  async #endOf(segment: Segment, { from, to, isArchiveAbsent }: Hole): Promise<number> {
+    const probe = (index: number): Promise<Hole | undefined> =>
+      this.#holeIn(segment, { from: index, to: index + 1 }, () => undefined);
+    const own = isArchiveAbsent ? { to } : await probe(from);
+    if (own === undefined) throw changedMeanwhile();
+    if (own.to > from + 1) return own.to;
+    let [lost, readable] = [from, to];
+    for (let step = 1; readable - lost > 1; step *= 2) {
+      const index = Math.min(lost + step, Math.floor((lost + readable) / 2));
+      if ((await probe(index)) === undefined) readable = index;
+      else lost = index;
+    }
+    return readable;
+  }
+
+  /** Records that were removed since the survey are not asked for. */
+  #gapsIn(found: OffsetGaps): OffsetGap[] {
+    const { committed, start } = this.#deps;
+    const live = [...liveRanges(this.#span, committed.table, start.committedOffset)];
+    return live.flatMap((range) => found.within(range));
+  }
+
+  #prove(gaps: readonly OffsetGap[]): void {
+    const reported = new PartitionMap<OffsetGap[]>();
+    for (const gap of this.#gaps) reported.set(gap, [...(reported.get(gap) ?? []), gap]);
+    for (const gap of gaps) {
+      const has = ({ from, to }: OffsetGap): boolean => from <= gap.from && gap.to <= to;
+      if (gap.cause === "lost-skip" && reported.get(gap)?.some(has) === true) continue;
+      const message =
+        `a salvage would lose the offsets ${gap.from} to ${gap.to - 1} of the topic ${gap.topicId}, ` +
+        `partition ${gap.partition}, which were found a moment ago. The segment stays cold: try again`;
+      throw new ProglogError("UNAVAILABLE", message);
+    }
+  }
+
+  /**
+   * A follower and a new archive begin with the state before the first segment. If that is lost too, an empty one
+   * does: the segment is sparse, so the state after it replaces this one before anything is replayed.
+   */
+  async #missingSide(): Promise<StagedFiles> {
+    const first = this.inputs[0] as Segment;
+    if (!(await lacksState(first))) return new Map();
+    const next = this.#deps.segments.after(this.inputs.at(-1) as Segment) as Segment;
+    const after = await next.readSide();
+    if (after === undefined) throw damagedFile(next.path("side"), "is damaged");
+    const side = { ...after, followsSparse: false, ...first.head, state: new Uint8Array() };
+    return new Map([[first.path("side"), encodeSide(side)]]);
+  }
+}
+
+/** Whether it stands for lost packs, and the state before them was lost with them. */
+async function lacksState(segment: Segment): Promise<boolean> {
+  return segment.cold?.indexBytes === 0 && (await segment.readSide()) === undefined;
+}

@@ -1,0 +1,174 @@
+import { assert, DEFAULT_TOPIC, DEFAULT_TOPIC_ID, hasCode, SPARSE_LEVEL } from "#base";
+import * as limits from "../limits.ts";
+import { changedMeanwhile } from "../segment/owners.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { LiveRange } from "../replace/coverage.ts";
+import { originOf } from "../segment/kept-file.ts";
+import type { LostSegments } from "./lost-segments.ts";
+import { Salvage, type SalvageDeps } from "./salvage.ts";
+import { frozenRangeOf } from "../cold/source.ts";
+
+/** The records of a partition from `from` up to but not including `to`. */
+export interface LostOffsets {
+  readonly topic: string;
+  readonly partition: number;
+  readonly from: number;
+  readonly to: number;
+}
+
+/** The live records that neither the archive nor a voter has. */
+export interface ColdLoss {
+  /** Sorted by topic, partition and offset. */
+  readonly ranges: readonly LostOffsets[];
+  /** The number of their offsets. */
+  readonly records: number;
+  /** See `Salvage.isArchiveAbsent`. */
+  readonly isArchiveAbsent: boolean;
+  /** Whether they are given up. */
+  readonly isGivenUp: boolean;
+}
+
+/** Resolves with true to give the records up. `SPARSE_LEVEL` must then be committed. */
+export type LossDecision = (loss: ColdLoss) => Promise<boolean>;
+
+interface SalvagerDeps extends SalvageDeps {
+  readonly lost: Pick<LostSegments, "segments">;
+  readonly allowsSparse: () => boolean;
+  /** Puts the result of a survey on the disk. It changes nothing if the segments before it are merged meanwhile. */
+  readonly install: (salvage: Salvage) => Promise<unknown>;
+}
+
+/** Decides which cold segments are salvaged. `salvage.ts` explains that. Its calls must not overlap. */
+export class Salvager {
+  readonly #deps: SalvagerDeps;
+  /**
+   * A survey downloads the rest of a segment. So the next one waits until this monotonic time, or until what the
+   * last one has found in its way is gone.
+   */
+  readonly #waits = new WeakMap<Segment, { untilMs: number; isOver: () => boolean }>();
+  #needsLevel = false;
+  #nextStepAtMs = -Infinity;
+
+  constructor(deps: SalvagerDeps) {
+    this.#deps = deps;
+  }
+
+  /** Whether a segment would be salvaged if the feature level allowed it. */
+  get needsLevel(): boolean {
+    return this.#needsLevel && this.#deps.segments.hasCold;
+  }
+
+  /** Call this if another replica has got entries of the segment. */
+  lookAgain(segment: Segment): void {
+    this.#waits.delete(segment);
+  }
+
+  /** Surveys one segment, and salvages it if it has lost no live record. Returns false if none is due. */
+  async step(mayMove: (segment: Segment) => boolean): Promise<boolean> {
+    const { options, lost, allowsSparse, install } = this.#deps;
+    const { clock } = options;
+    if (clock.monotonic() < this.#nextStepAtMs) return false;
+    for (const segment of lost.segments.filter(mayMove)) {
+      const wait = this.#waits.get(segment);
+      if (wait !== undefined && clock.monotonic() < wait.untilMs && !wait.isOver()) continue;
+      const waitFor = (ms: number, isOver: () => boolean): void =>
+        void this.#waits.set(segment, { untilMs: clock.monotonic() + ms, isOver });
+      waitFor(limits.lostPollMs, () => false);
+      const salvage = await Salvage.survey(this.#deps, segment).catch((error: unknown) => {
+        // The download has reported it.
+        if (!hasCode(error, "UNAVAILABLE")) throw error;
+        if (frozenRangeOf(error) !== undefined) waitFor(limits.salvageRetryMs, () => false);
+      });
+      if (salvage === undefined) return true;
+      const { lost: ranges } = salvage;
+      if (ranges.length > 0) {
+        waitFor(limits.salvageRetryMs, () => ranges.every((range) => this.#isRemoved(range)));
+      } else if (allowsSparse()) {
+        await install(salvage);
+      } else {
+        this.#needsLevel ||= salvage.hasHoles;
+        waitFor(limits.salvageRetryMs, allowsSparse);
+      }
+      return true;
+    }
+    this.#nextStepAtMs = clock.monotonic() + limits.salvagePauseMs;
+    return false;
+  }
+
+  /** Surveys all segments with lost entries, and salvages them if `decide` agrees. */
+  async giveUp(decide: LossDecision): Promise<ColdLoss> {
+    const { options, appender, lost } = this.#deps;
+    const salvages: Salvage[] = [];
+    for (const segment of lost.segments) {
+      if (salvages.at(-1)?.inputs.includes(segment) !== true)
+        salvages.push(await Salvage.survey(this.#deps, segment));
+    }
+    const ranges = this.#named(salvages.flatMap((each) => each.lost));
+    const loss = {
+      ranges,
+      records: ranges.reduce((sum, { from, to }) => sum + to - from, 0),
+      isArchiveAbsent: salvages.some(({ isArchiveAbsent }) => isArchiveAbsent),
+      isGivenUp: false,
+    };
+    if (salvages.length === 0 || !(await decide(loss))) return loss;
+    assert(appender.control.featureLevel >= SPARSE_LEVEL, "the caller has raised the level");
+    for (const salvage of salvages) {
+      await this.#installNow(salvage);
+      for (const { topic, partition, from, to } of this.#named(salvage.lost)) {
+        const fields = { topic, partition, fromOffset: from, toOffset: to };
+        options.observer.log("warn", "log.records-given-up", fields);
+      }
+    }
+    return { ...loss, isGivenUp: true };
+  }
+
+  /** Such a merge is likely, because the former salvage has just made a small local segment there. */
+  async #installNow(salvage: Salvage): Promise<void> {
+    for (let attempts = 0; attempts < limits.mergedReadsMax; attempts++) {
+      await this.#deps.install(salvage);
+      if (!salvage.inputs.some((each) => this.#isStillCold(each))) return;
+    }
+    throw changedMeanwhile();
+  }
+
+  #isStillCold(segment: Segment): boolean {
+    return segment.isCold && this.#deps.segments.forIndex(segment.firstIndex) === segment;
+  }
+
+  #isRemoved(range: LiveRange): boolean {
+    const { committed, start } = this.#deps;
+    if (range.topicId === DEFAULT_TOPIC_ID) return range.to <= start.committedOffset;
+    return range.to <= (committed.table.partition(range)?.ownLowestOffset ?? Infinity);
+  }
+
+  /** With the names that clients know, and joined where they touch. */
+  #named(ranges: readonly LiveRange[]): LostOffsets[] {
+    const { table } = this.#deps.committed;
+    const named = ranges.flatMap(({ from, to, ...id }): LostOffsets[] => {
+      if (id.topicId === DEFAULT_TOPIC_ID)
+        return [{ topic: DEFAULT_TOPIC, partition: 0, from, to }];
+      const stored = table.partition(id);
+      if (stored === undefined) return [];
+      const { topic, partition } = originOf(stored);
+      return [{ topic: topic.name, partition, from, to }];
+    });
+    named.sort(
+      (a, b) =>
+        Number(a.topic > b.topic) - Number(a.topic < b.topic) ||
+        a.partition - b.partition ||
+        a.from - b.from,
+    );
+    const joined: LostOffsets[] = [];
+    for (const range of named) {
+      const last = joined.at(-1);
+      if (
+        last?.topic === range.topic &&
+        last.partition === range.partition &&
+        range.from <= last.to
+      )
+        joined[joined.length - 1] = { ...last, to: Math.max(last.to, range.to) };
+      else joined.push(range);
+    }
+    return joined;
+  }
+}

@@ -1,0 +1,751 @@
+/**
+ * Tiering keeps a log within `localBytes`. It *evicts* the oldest segments once the archive has
+ * their entries: it deletes their `.log` files. Such a segment is *cold*. It stays in the log with
+ * its `.side` file and its indexes, so Raft, offsets and retention see the same log as before. Each
+ * server evicts for itself, and no entry records it.
+ *
+ * This file decides which segment moves. The log knows the archive only as a `ColdSource`, which
+ * `storage/archive/cold-source` implements, and `agent/archive/cold-source-setup.ts` connects.
+ *
+ * ## States of a segment
+ *
+ *                       evict                             a join or a restore makes one
+ *     active ──► local ───────────────► cold ◄─────────── from the indexes of each pack
+ *                 │ ▲                   │  │
+ *                 │ └──── fetch back ───┘  │
+ *                 ├─────► deleted ◄────────┤ retention
+ *                 └─────► replaced ◄───────┘ a merge, whose result is a new local segment
+ *
+ * A read of a cold segment *fetches* entries into memory, and changes no file (`reads.ts`). A
+ * segment is *fetched back* to the disk only if `localBytes` is 0, if one of its local files is damaged
+ * (`Segment.needsFile`), or if the archive has lost entries of it that another replica still has
+ * (`lost-segments.ts`). If some entries are nowhere, the rest is *salvaged* as a sparse segment (`salvage.ts`):
+ * at once if no live record is lost, and otherwise when an operator gives them up.
+ *
+ * A merge (`reclaim/merger.ts`) downloads only the live entries of cold segments, and nothing of one
+ * without any. The archive merges its packs at other times and boundaries, so a cold segment and
+ * its packs can each have skips where the other has entries.
+ *
+ * ## Invariants
+ *
+ * 1. No eviction deletes the last copy. It needs `ColdSource.covers`: the archive's writer has read
+ *    the packs back, they are of this log, and they still exist. If the store loses one later, a
+ *    replica that has not evicted it supplies the entries.
+ * 2. On the disk, a segment is local if it has a `.log` file, and else cold if it has a row in
+ *    `cold.list`. It always has one of them: an eviction makes the row durable before it deletes the
+ *    file, and a fetch back makes the file durable before it removes the row.
+ * 3. Cold entries are committed, so no truncation reaches them. The active segment and the one
+ *    before it are never evicted.
+ * 4. Groups and schemas need no archive, because an eviction copies the live batches of internal
+ *    topics to a `.kept` file. After a join or damage, they are fetched until that is built.
+ * 5. No read returns an erased record, although a pack has it until the leader rewrites that pack.
+ *    Reads of records apply the log's own erasures to what they get, and so does the writing of a
+ *    `.log` or `.kept` file. `pendingErasures` counts an erasure until packs and `.kept` are clean.
+ * 6. A failure of the store is never taken for a loss. Readers skip the records of a `DATA_LOSS`,
+ *    so they get `UNAVAILABLE` until the archive and the other replicas have answered.
+ * 7. A segment that comes back with skips is marked as sparse in the next `.side` file before its
+ *    file exists, so no start replays it.
+ * 8. Moves and merges do not starve each other. A merge takes no segment that is being moved. A move
+ *    leaves the inputs of a merge alone for `mergeHoldMsMax`, and an eviction then ends that merge.
+ *
+ * ## A worked failure: the power fails during an eviction
+ *
+ * 1. The segments begin at the entries 1, 101, 201 and 301, and exceed `localBytes`. Verified packs
+ *    have the entries 1 to 250. So segment 1 is evicted.
+ * 2. `meta.json` gets the archive's id. `1.index`, `1.time` and `1.parts` are checked and synced.
+ *    Two batches of consumer groups are copied to `1.kept.tmp`.
+ * 3. `cold.list` gets a row for segment 1, and `1.kept.tmp` becomes `1.kept`. Both are durable.
+ * 4. `1.log` is deleted, and the power fails before the directory is synced.
+ * 5. If the deletion has survived, the start finds the row and no `1.log`. The segment is cold. A
+ *    read of entry 40 fetches it from its pack, and the groups load from `1.kept`.
+ * 6. If `1.log` is back, it overrules the row, and the segment is local. The start deletes `1.kept`
+ *    and the list, which has no other row. The eviction is then done again.
+ *
+ * With 4 before 3, a start could find neither file nor row. It would refuse the log, because the
+ * segment 101 names a predecessor that retention has not deleted.
+ *
+ * ## After a crash
+ *
+ * Opening a log completes no move, and needs no archive. It applies invariant 2 (`findCold` in
+ * `list-file.ts`), and deletes temporary files, the files of unknown segments, and the `.kept` files
+ * of local ones. A stale row does no harm, and goes when the job `fetch` next writes the list. By the
+ * last step that is durable, the start finds:
+ *
+ * Eviction
+ * - The archive's id, the indexes, the row, or `.kept`: the segment is local. The id alone binds the
+ *   server to no archive while no segment is cold.
+ * - The deletion of `.log`: it is cold, with its indexes and its `.kept` file.
+ *
+ * Fetch back
+ * - The temporary file, or the mark in the next `.side` file: the segment is cold, and the download is
+ *   repeated from its beginning.
+ * - The deletion of the old indexes: it is cold without them. A read that needs them has it fetched
+ *   back, and gets `UNAVAILABLE` until then.
+ * - The rename to `.log`: it is local despite its row, and missing indexes are rebuilt from it.
+ * - For a shorter first segment, its `.side` file is deleted as unknown. Once its `.log` exists, it
+ *   is the first segment because it names no predecessor, and the former one is deleted.
+ * - The empty list: with `localBytes` 0, the job `fetch` takes the archive's id out of `meta.json`.
+ *
+ * Renewal of `.kept`
+ * - One rename replaces the file. If the old one has erased records, it is renewed again.
+ *
+ * Merge (`sparse/install.ts`)
+ * - The new file under its temporary name, or the staged list: the inputs are cold as before.
+ * - The rename to `.merge`: the start completes the merge first, and installs the list without them.
+ *
+ * Retention
+ * - The deletion of `.side`, which comes first: the segment is gone, and its row is ignored because it is before the log start.
+ *
+ * Join (`join-segments.ts`)
+ * - Indexes or the list: the log is still empty, and they are deleted.
+ * - The intent to install the marker, in `raft.state`: the start completes the installation, and
+ *   all packs are cold segments. But a server fills its directory anew unless the whole join has
+ *   ended (`agent/archive/join.ts`).
+ */
+import {
+  BackgroundLoop,
+  errorText,
+  hasCode,
+  ProglogError,
+  TOPICS_LEVEL,
+  unlessAborted,
+} from "#base";
+import type { Entry } from "#base";
+import type { Reclaim } from "../reclaim/reclaim.ts";
+import { isRemovedIn } from "../reclaim/removed-bytes.ts";
+import { directoryError, isDiskError } from "../disk/disk-errors.ts";
+import { withoutRemoved } from "../format/emptied-entries.ts";
+import type { SpaceGuard } from "../free-space.ts";
+import * as limits from "../limits.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import type { LogParts } from "../parts.ts";
+import type { BatchFinder } from "../read/batch-finder.ts";
+import type { Reader } from "../read/reader.ts";
+import { changedMeanwhile, isChangedMeanwhile, type RepairLock } from "../segment/owners.ts";
+import { lossesIn } from "../segment/damage.ts";
+import { SegmentReplaced } from "../segment/replaced.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { KnownErasure } from "../topics/erasures.ts";
+import { Fetcher } from "../cold/fetcher.ts";
+import { LostSegments, type OtherReplicas } from "./lost-segments.ts";
+import { Moves } from "./evict-and-fetch-back.ts";
+import { readNewest } from "./newest-file.ts";
+import { ColdReads } from "../cold/reads.ts";
+import type { Salvage } from "./salvage.ts";
+import { type ColdLoss, type LossDecision, Salvager } from "./salvager.ts";
+import type { ColdSource, DefaultSpan, TieringStatus } from "../cold/source.ts";
+import type { SideHead } from "../format/side-file.ts";
+import type { StagedFiles } from "../sparse/install.ts";
+
+export interface TieringDeps extends Pick<
+  LogParts,
+  "appender" | "start" | "segments" | "committed" | "reader"
+> {
+  readonly options: ResolvedLogOptions;
+  readonly repairLock: RepairLock;
+  /** Like `reader`, it cannot read cold segments. */
+  readonly finder: BatchFinder;
+  readonly reclaim: Pick<
+    Reclaim,
+    "allowsSparse" | "release" | "lookAgain" | "isMerging" | "isStarted"
+  >;
+  readonly space: SpaceGuard;
+  /** Makes everything durable that was written. */
+  readonly sync: () => Promise<void>;
+  /** Called after a failed fsync. */
+  readonly onFailed: (error: ProglogError) => void;
+}
+
+export interface TieringOptions {
+  readonly source: ColdSource;
+  /** 0 fetches all cold segments back. `Infinity` only reads them, and changes no file. */
+  readonly localBytes: number;
+  /** The count to which fetched entries are added while they are in memory. */
+  readonly held?: { bytes: number };
+}
+
+/** Each has its own loop, so that an eviction never waits for a download. */
+type Job = "evict" | "fetch";
+
+/** Runs the jobs that evict and fetch back, and gives the log its readers of cold segments. */
+export class Tiering {
+  /** These also read cold segments. Cleanup has readers that cannot, so it never causes a download. */
+  readonly reader: Reader;
+  readonly finder: BatchFinder;
+  readonly #deps: TieringDeps;
+  readonly #fetcher: Fetcher;
+  readonly #lost: LostSegments;
+  readonly #moves: Moves;
+  readonly #salvager: Salvager;
+  readonly #stop = new AbortController();
+  readonly #loops: Readonly<Record<Job, BackgroundLoop>>;
+  readonly #moving = new Set<Segment>();
+  /** A segment that could not be moved is tried again at this monotonic time, or once this entry is committed. */
+  readonly #retries = new WeakMap<Segment, { atMs: number; atIndex: number }>();
+  #source: ColdSource | undefined;
+  #reportedAtMs = -Infinity;
+  #localBytes = Infinity;
+  /**
+   * Whether `cold.list` may have rows of segments that are not cold. A crash can leave such rows.
+   */
+  #isListStale = true;
+  #evictions = 0;
+  /** Whether the packs may have the content of an erasure, by the archive's last answer. */
+  #mayBeInPacks: (erasure: KnownErasure) => boolean = () => true;
+  #nextErasuresPollAtMs = -Infinity;
+  #nextCopyAtMs = -Infinity;
+  /** See `doubt`. */
+  readonly #doubted = new Set<number>();
+
+  constructor(deps: TieringDeps) {
+    this.#deps = deps;
+    const { appender, segments, committed, reader, finder, repairLock, options } = deps;
+    const emptied = (entry: Entry): Entry => {
+      if (appender.control.featureLevel < TOPICS_LEVEL) return entry;
+      return withoutRemoved(
+        entry,
+        isRemovedIn({ topics: committed.table, lowestOffset: deps.start.lowestOffset }),
+      );
+    };
+    const fetcher = (this.#fetcher = new Fetcher(options, emptied));
+    this.#loops = { evict: this.#loopOf("evict"), fetch: this.#loopOf("fetch") };
+    const { clock, observer } = options;
+    this.#lost = new LostSegments({ appender, segments, fetcher, clock, observer });
+    const reads = new ColdReads({
+      segments,
+      committed,
+      fetcher,
+      clock,
+      logStartIndex: () => appender.control.logStart.index,
+      spansOf: (segment, id) => readNewest(options.disk, segment, id),
+      fetchBack: () => this.#moveNow("fetch").catch((error: unknown) => this.#report(error)),
+    });
+    this.reader = reader.withCold(reads);
+    this.finder = finder.withCold(reads);
+    this.#moves = new Moves({
+      appender,
+      segments,
+      committed,
+      reader,
+      repairLock,
+      options,
+      fetcher,
+      finder: this.finder,
+      withoutRemoved: emptied,
+    });
+    this.#salvager = new Salvager({
+      ...deps,
+      fetcher,
+      withoutRemoved: emptied,
+      tiering: () => this,
+      lost: this.#lost,
+      allowsSparse: () => deps.reclaim.allowsSparse,
+      install: (salvage) => this.#salvage(salvage),
+    });
+  }
+
+  start({ source, localBytes, held }: TieringOptions): void {
+    if (held !== undefined) this.#fetcher.held = held;
+    this.#source = source;
+    this.#fetcher.source = {
+      read: (...request) => this.#lost.read(source, ...request),
+      bytesIn: (range) => source.bytesIn(range),
+    };
+    this.#localBytes = localBytes;
+    this.#loops.fetch.start(limits.tieringStepMs);
+    if (localBytes > 0) this.#loops.evict.start(limits.tieringStepMs);
+  }
+
+  /** Names the source of entries that the archive has lost. */
+  copyLostFrom(others: OtherReplicas): void {
+    this.#lost.others = others;
+    // Reads during the start could not ask the other replicas, so their losses are not final.
+    this.#fetcher.forgetLost(0, Infinity);
+    // A learner is not promoted until the archive has said what it has lost (`awaitsOthers`).
+    void this.#pollLosses();
+  }
+
+  get hasArchive(): boolean {
+    return this.#source !== undefined;
+  }
+
+  /** Those of the archive's packs; none without an archive. */
+  defaultSpans(): Promise<DefaultSpan[]> {
+    return this.#source?.defaultSpans() ?? Promise.resolve([]);
+  }
+
+  /** Whether segments of this log become cold. */
+  get evicts(): boolean {
+    return this.#localBytes > 0 && this.#localBytes < Infinity;
+  }
+
+  /** Whether a merge may download the live entries of a cold segment. */
+  mayDownload(segment: Segment): boolean {
+    return this.evicts && this.#source !== undefined && !this.#isLost(segment);
+  }
+
+  /**
+   * Whether merges that download must wait. Their results are local, and a backlog of them could fill the disk
+   * faster than evictions free it.
+   */
+  get awaitsEvictions(): boolean {
+    const { all } = this.#deps.segments;
+    const staying = this.#staying();
+    const older = all.slice(0, all.findLastIndex(({ isCold }) => isCold) + 1);
+    const bytes = older.reduce(
+      (sum, each) => sum + (each.isCold || staying.has(each) ? 0 : each.sizeBytes),
+      0,
+    );
+    return bytes > this.#spareBytes && !this.#fits;
+  }
+
+  /** See `Moves.listWithout`. */
+  listWithout(merged: readonly Segment[], next: SideHead): StagedFiles {
+    return this.#moves.listWithout(merged, next);
+  }
+
+  /** Lets the job `fetch` write `cold.list` again. */
+  saveListSoon(): void {
+    this.#isListStale = true;
+  }
+
+  /** See `Salvager.needsLevel`. */
+  get needsSparseLevel(): boolean {
+    return this.#salvager.needsLevel;
+  }
+
+  /** Finds the live records that are lost, and gives them up if `decide` agrees. Throws `UNAVAILABLE` if they are not known. */
+  giveUp(decide: LossDecision): Promise<ColdLoss> {
+    const giveUp = async (): Promise<ColdLoss> => {
+      const source = this.#source;
+      if (source !== undefined && this.#deps.segments.hasCold) await this.#lost.refresh(source);
+      this.#lost.checkKnown();
+      return this.#salvager.giveUp(decide);
+    };
+    return this.#loops.fetch.run(giveUp).catch((error: unknown) => {
+      if (hasCode(error, "STORAGE_FAILED")) this.#report(error);
+      throw isDiskError(error) ? directoryError(this.#deps.options.directory, error) : error;
+    });
+  }
+
+  /** See `LostSegments.awaitsOthers`. */
+  get awaitsOthers(): boolean {
+    return this.#lost.awaitsOthers;
+  }
+
+  /** Notes that a replica has missed this entry in the archive, so that the archive's writer checks its pack. */
+  doubt(index: number): void {
+    if (this.#doubted.size < limits.doubtedEntriesMax) this.#doubted.add(index);
+  }
+
+  /** Returns these entries once. */
+  takeDoubted(): number[] {
+    const indexes = [...this.#doubted];
+    this.#doubted.clear();
+    return indexes;
+  }
+
+  get status(): TieringStatus {
+    const sizes = { localBytes: 0, indexBytes: 0, coldBytes: 0, coldSegments: 0, lostSegments: 0 };
+    const startIndex = this.#deps.appender.control.logStart.index;
+    for (const segment of this.#deps.segments.all) {
+      const { cold, sizeBytes } = segment;
+      sizes.localBytes += cold?.keptBytes ?? sizeBytes;
+      if (cold === undefined) continue;
+      sizes.indexBytes += cold.indexBytes;
+      sizes.coldBytes += sizeBytes;
+      sizes.coldSegments += 1;
+      if (segment.end.index > startIndex && this.#isLost(segment)) sizes.lostSegments += 1;
+    }
+    const limitBytes = this.#localBytes < Infinity ? this.#localBytes : 0;
+    return { limitBytes, ...sizes, ...this.#fetcher.totals, evictions: this.#evictions };
+  }
+
+  /** The erased ranges whose content may be in the archive of cold segments; at least 1 if a `.kept` file may have some. */
+  get pendingErasures(): number {
+    const { segments, committed } = this.#deps;
+    const { table } = committed;
+    if (table.erasures.encodedBytes === 0 || !segments.hasCold) return 0;
+    const isKept = segments.all.some(({ kept }) => kept?.isCurrent(table) === false);
+    return table.erasures.all.filter(this.#mayBeInPacks).length || Number(isKept);
+  }
+
+  /** Whether any of these entries is in a cold segment. */
+  isCold(fromIndex: number, toIndex: number): boolean {
+    return this.#deps.segments.all.some(
+      ({ isCold, firstIndex, end }) => isCold && firstIndex <= toIndex && fromIndex < end.index,
+    );
+  }
+
+  /** The first segment from an entry on that is not cold. */
+  localFrom(index: number): Pick<Segment, "start" | "topicsBefore"> {
+    const { all, active } = this.#deps.segments;
+    return all.find(({ isCold, end }) => !isCold && end.index > index) ?? active;
+  }
+
+  /** Whether the segment must not be deleted now. */
+  isMoving(segment: Segment): boolean {
+    return this.#moving.has(segment);
+  }
+
+  /** Call this when all segments were replaced. */
+  reset(): void {
+    this.#moves.findListed();
+    if (this.#source !== undefined) this.#loops.fetch.start(limits.tieringStepMs);
+  }
+
+  /** Moves one segment now. Returns false if there is nothing to do. */
+  async step(): Promise<boolean> {
+    await this.#pollErasures();
+    await this.#pollLosses();
+    return (await this.#moveNow("evict")) || this.#moveNow("fetch");
+  }
+
+  async close(): Promise<void> {
+    this.#stop.abort();
+    this.#source = undefined;
+    this.#fetcher.close();
+    await Promise.all([this.#loops.evict.ended, this.#loops.fetch.ended]);
+  }
+
+  /** Moves a segment for a caller, after the move that the job's loop may be making. */
+  #moveNow(job: Job): Promise<boolean> {
+    return this.#loops[job].run(() => this.#moveOne(job));
+  }
+
+  /** Returns false if there is nothing to do. */
+  async #moveOne(job: Job): Promise<boolean> {
+    const source = this.#source;
+    // A move leaves removed records out for good, in `.kept` or in a fetched file. Until `reclaim`
+    // has started, `committed` also has removals that are not committed and may be truncated.
+    if (source === undefined || this.#localBytes === Infinity || !this.#deps.reclaim.isStarted)
+      return false;
+    return job === "evict" ? this.#evictOne(source) : this.#fetchOne(source);
+  }
+
+  async #pollErasures(): Promise<void> {
+    const { segments, committed, options } = this.#deps;
+    const source = this.#source;
+    if (source === undefined || options.clock.monotonic() < this.#nextErasuresPollAtMs) return;
+    if (!segments.hasCold || !committed.table.erasures.all.some(this.#mayBeInPacks)) return;
+    this.#nextErasuresPollAtMs = Infinity;
+    const found = await source.pendingErasures().catch((error: unknown) => this.#report(error));
+    this.#mayBeInPacks = found ?? this.#mayBeInPacks;
+    this.#nextErasuresPollAtMs = options.clock.monotonic() + limits.coldErasuresPollMs;
+  }
+
+  async #pollLosses(): Promise<void> {
+    const source = this.#source;
+    if (source !== undefined)
+      await this.#lost.poll(source).catch((error: unknown) => this.#report(error));
+  }
+
+  async #evictOne(source: ColdSource): Promise<boolean> {
+    const { segments, committed, appender, reclaim, options } = this.#deps;
+    const { localBytes, coldSegments } = this.status;
+    if (this.#fits || coldSegments >= limits.coldSegmentsMax) return false;
+    const staying = this.#staying();
+    const isEvictable = (each: Segment): boolean =>
+      !each.isCold &&
+      !staying.has(each) &&
+      segments.forIndex(each.firstIndex) === each &&
+      each.end.index <= Math.min(committed.index, appender.commitIndex) &&
+      lossesIn(each).length === 0 &&
+      each.sideFault !== "damaged" &&
+      this.#mayMove(each);
+    for (const segment of segments.all.slice(0, -limits.unevictedSegmentsMin).filter(isEvictable)) {
+      if (!(await unlessAborted(source.covers(segment.start, segment.end), this.#stop.signal)))
+        continue;
+      // A merge may have taken it during that request.
+      if (!isEvictable(segment)) continue;
+      return this.#move(segment, async () => {
+        this.#lost.archived(segment);
+        // Before any file goes, so that no start accepts cold segments with another archive or
+        // none.
+        await source.setOnlyCopy(true);
+        await reclaim.release((each) => each === segment);
+        // Far above the limit, freeing the disk matters more than exact timestamps in `.newest`.
+        const inflates = localBytes < this.#localBytes * limits.hurriedEvictionRatio;
+        await this.#moves.evict(segment, this.#keepsDelayed, inflates);
+        this.#evictions += 1;
+        options.observer.log("debug", "log.segment-evicted", { file: segment.path("log") });
+      });
+    }
+    return false;
+  }
+
+  get #fits(): boolean {
+    const { localBytes, indexBytes } = this.status;
+    return this.#localBytes === 0 || localBytes + indexBytes <= this.#localBytes;
+  }
+
+  /**
+   * The small sparse segments that are not evicted. They are still merged with each new neighbour, which would need
+   * a download each time. The newest ones get a share of the limit. A file of one page frees nothing.
+   */
+  #staying(): Set<Segment> {
+    const { all } = this.#deps.segments;
+    const staying = new Set<Segment>();
+    const { segmentBytesMax } = this.#deps.options;
+    const tinyBytes = Math.min(
+      limits.diskPageBytes,
+      segmentBytesMax * limits.sparseTinyFractionMax,
+    );
+    let leftBytes = this.#localBytes * limits.sparseLocalFractionMax;
+    for (let at = all.length - 2; at >= 0; at--) {
+      const segment = all[at] as Segment;
+      const { isCold, sizeBytes } = segment;
+      if (isCold || all[at + 1]?.head.followsSparse !== true) continue;
+      const isSmall = sizeBytes < Math.min(leftBytes, limits.mergeSmallBytes);
+      if (!isSmall && sizeBytes > tinyBytes) continue;
+      staying.add(segment);
+      leftBytes -= sizeBytes;
+    }
+    return staying;
+  }
+
+  /**
+   * Does the most urgent of the other work: it copies or salvages lost entries, fetches back a segment for
+   * which a read waits, renews a `.kept` file, fetches back for `localBytes` 0, or at last writes
+   * the list.
+   */
+  async #fetchOne(source: ColdSource): Promise<boolean> {
+    const { segments, committed } = this.#deps;
+    const isOff = this.#localBytes === 0;
+    await this.#copyLost(source);
+    if (await this.#salvager.step((each) => this.#mayFetch(each))) return true;
+    // `SelfRepair` rebuilds the `.side` files of local segments.
+    for (const each of segments.all) each.needsFile ||= each.isCold && each.sideFault === "damaged";
+    const stale = segments.all.findLast(
+      (each) => each.kept?.isCurrent(committed.table) === false && this.#mayMove(each),
+    );
+    const wanted = segments.all.findLast(
+      (each) =>
+        each.isCold && (isOff || each.needsFile) && !this.#isLost(each) && this.#mayFetch(each),
+    );
+    if (stale !== undefined && wanted?.needsFile !== true) {
+      return this.#move(stale, async () => {
+        await this.#moves.renewKept(stale, this.#keepsDelayed);
+        this.#isListStale ||= stale.kept === undefined;
+      });
+    }
+    if (wanted !== undefined) {
+      return this.#move(wanted, async () => {
+        await this.#checkRoomForAll(wanted);
+        await this.#fetchBack(wanted, source, wanted.cold?.indexBytes === 0);
+      });
+    }
+    if (!this.#isListStale || (isOff && segments.hasCold)) return false;
+    await this.#moves.saveList();
+    if (isOff) await source.setOnlyCopy(false);
+    return (this.#isListStale = false);
+  }
+
+  /** Fetches back the segments of which another replica has entries that the archive has lost. */
+  async #copyLost(source: ColdSource): Promise<void> {
+    const { clock } = this.#deps.options;
+    if (clock.monotonic() < this.#nextCopyAtMs) return;
+    for (const [segment, lost] of this.#lost.due()) {
+      if (this.#localBytes === Infinity || this.#stop.signal.aborted) return;
+      if (!this.#mayMove(segment)) continue;
+      try {
+        if (!(await unlessAborted(this.#lost.mayComplete(segment, lost), this.#stop.signal)))
+          continue;
+        this.#salvager.lookAgain(segment);
+        if (!segment.isCold || !this.#mayFetch(segment)) continue;
+        await this.#move(segment, async () => {
+          await this.#checkRoom(segment, segment.sizeBytes + this.#spareBytes);
+          await this.#fetchBack(segment, source, true);
+        });
+      } catch (error) {
+        this.#nextCopyAtMs = clock.monotonic() + limits.tieringRetryMs;
+        this.#report(error);
+      }
+    }
+  }
+
+  async #salvage(salvage: Salvage): Promise<void> {
+    const { reclaim, options } = this.#deps;
+    const { inputs } = salvage;
+    const first = inputs[0] as Segment;
+    const source = this.#source;
+    if (source === undefined) throw changedMeanwhile();
+    const install = async (): Promise<void> => {
+      await this.#checkRoom(first, salvage.foundBytes);
+      await reclaim.release((each) => inputs.includes(each));
+      // A damaged pack is replaced as a whole, so the leader needs the segments with its intact entries too.
+      if (salvage.isWhole && inputs.length === 1) return this.#fetchBack(first, source, true);
+      const segment = await salvage.install();
+      this.#isListStale = true;
+      this.#fetcher.forgetLost(segment.firstIndex, segment.end.index);
+      // As after a fetch back: records may have been erased meanwhile, and the archive may seem to cover it.
+      reclaim.lookAgain();
+      const atMs = options.clock.monotonic() + limits.copyKeptMs;
+      this.#retries.set(segment, { atMs, atIndex: Infinity });
+      options.observer.log("info", "log.segment-salvaged", { file: segment.path("log") });
+    };
+    for (const each of inputs) this.#moving.add(each);
+    await this.#move(first, install).finally(() => {
+      for (const each of inputs) this.#moving.delete(each);
+    });
+  }
+
+  async #fetchBack(segment: Segment, source: ColdSource, wasLost: boolean): Promise<void> {
+    const { reclaim, options } = this.#deps;
+    const { signal } = this.#stop;
+    const checkRoom = (): Promise<number> => this.#checkRoom(segment, this.#spareBytes);
+    this.#isListStale = true;
+    // Records may be erased during the download.
+    await this.#moves.fetchBack(segment, { source, checkRoom, signal }).finally(() => {
+      if (!segment.isCold) reclaim.lookAgain();
+    });
+    // The leader needs time to read the pack and to list it as lost in `head`. Until then the
+    // archive may seem to cover the segment, so only this delay keeps the new copy from being
+    // evicted.
+    const atMs = options.clock.monotonic() + limits.copyKeptMs;
+    if (wasLost) this.#retries.set(segment, { atMs, atIndex: Infinity });
+    options.observer.log("info", "log.segment-fetched", { file: segment.path("log") });
+  }
+
+  /**
+   * Throws unless the disk has room for this segment and, with `localBytes` 0, probably for all. If
+   * `local-bytes` is missing by mistake, fetching everything back could fill the disk and stop
+   * all appends.
+   *
+   * `coldBytes` includes removed records, which a fetch back leaves out, so it can be far too high.
+   * A log that seems too large is therefore still fetched while the room exceeds its local bytes.
+   */
+  async #checkRoomForAll(segment: Segment): Promise<void> {
+    const roomBytes = await this.#checkRoom(segment, segment.needsFile ? segment.sizeBytes : 0);
+    const { coldBytes, localBytes } = this.status;
+    if (
+      segment.needsFile ||
+      roomBytes >= Math.max(segment.sizeBytes, Math.min(coldBytes, localBytes))
+    )
+      return;
+    const message = `the disk has no room for the ${coldBytes} bytes that are only in the archive: set --local-bytes, or use a larger disk`;
+    throw new ProglogError("RESOURCE_EXHAUSTED", message);
+  }
+
+  /** Returns the free bytes above the reserve. */
+  async #checkRoom(segment: Segment, bytes: number): Promise<number> {
+    const { space } = this.#deps;
+    await space.refresh();
+    const roomBytes = Math.max(0, space.freeBytes - space.reserveBytes);
+    if (roomBytes >= bytes) return roomBytes;
+    const message = `fetching ${segment.path("log")} needs ${bytes} free bytes above the reserve: free some space`;
+    throw new ProglogError("RESOURCE_EXHAUSTED", message);
+  }
+
+  get #spareBytes(): number {
+    return limits.spareSegmentsMin * this.#deps.options.segmentBytesMax;
+  }
+
+  get #keepsDelayed(): boolean {
+    const bytes = this.#deps.segments.all.reduce(
+      (sum, { cold }) => sum + (cold?.keptBytes ?? 0),
+      0,
+    );
+    return bytes < this.#localBytes * limits.keptDelayedFractionMax;
+  }
+
+  #isLost({ firstIndex, end }: Segment): boolean {
+    return this.#fetcher.lostEnd(firstIndex, end.index) !== undefined;
+  }
+
+  #mayFetch(segment: Segment): boolean {
+    const { segments, appender } = this.#deps;
+    const { end } = segment;
+    // After a join, an empty active segment follows a cold one. The fetched file can be larger than
+    // the active one's `.side` file says. Recovery would conclude that the earlier segment has
+    // continued to grow after an interrupted roll, and would delete the active one.
+    const isFollowed = end.index < segments.active.firstIndex || segments.active.sizeBytes > 0;
+    return end.index > appender.control.logStart.index && isFollowed && this.#mayMove(segment);
+  }
+
+  #mayMove(segment: Segment): boolean {
+    const { options, committed, reclaim } = this.#deps;
+    const retry = this.#retries.get(segment);
+    const isDue =
+      retry === undefined ||
+      retry.atMs <= options.clock.monotonic() ||
+      retry.atIndex <= committed.index;
+    return isDue && !this.#moving.has(segment) && !reclaim.isMerging(segment);
+  }
+
+  /**
+   * Runs a move, during which retention leaves the segment alone. After a failure the segment
+   * waits, so that others can move.
+   */
+  async #move(segment: Segment, work: () => Promise<void>): Promise<true> {
+    const { options, sync, space } = this.#deps;
+    const { head } = segment;
+    this.#moving.add(segment);
+    try {
+      // A move drops removed records for good. Without fsync, a power failure could lose the entry
+      // that removes them, and the log would then offer records that it no longer has.
+      if (!options.fsync) await sync();
+      await work();
+      await space.refresh();
+      return true;
+    } catch (error) {
+      // A merge of the segments before or after it has made the prepared files obsolete.
+      if (error instanceof SegmentReplaced) await error.untilInstalled();
+      if (
+        error instanceof SegmentReplaced ||
+        (segment.head !== head && hasCode(error, "UNAVAILABLE"))
+      )
+        return true;
+      // If the move has failed because this replica is behind the archive, it is repeated as soon
+      // as the replica has caught up. A new server can be elected from then on, and needs its
+      // `.kept` files.
+      const removalIndex = hasCode(error, "UNAVAILABLE")
+        ? error.details["removal_index"]
+        : undefined;
+      const atMs = options.clock.monotonic() + limits.tieringRetryMs;
+      this.#retries.set(segment, { atMs, atIndex: Number(removalIndex ?? Infinity) });
+      throw error;
+    } finally {
+      this.#moving.delete(segment);
+    }
+  }
+
+  /** A step moves at most one segment, so that a read that needs a segment back waits for only one other move. */
+  #loopOf(job: Job): BackgroundLoop {
+    const { segments, options } = this.#deps;
+    let hasMoved = false;
+    const step = async (): Promise<number> => {
+      // Once after each pause, not between the moves of a series.
+      if (!hasMoved) {
+        this.#fetcher.tidy(segments.first.firstIndex);
+        void this.#pollErasures();
+        void this.#pollLosses();
+      }
+      hasMoved = (await this.#moveOne(job).catch((error: unknown) => this.#report(error))) ?? false;
+      if (hasMoved) return 0;
+      if (this.#localBytes > 0 || this.#isListStale || segments.hasCold)
+        return limits.tieringStepMs;
+      this.#fetcher.clear();
+      return Infinity;
+    };
+    const { signal } = this.#stop;
+    return new BackgroundLoop({ name: `tiering.${job}`, clock: options.clock, signal, step });
+  }
+
+  #report(error: unknown): undefined {
+    const { options, onFailed } = this.#deps;
+    if (this.#stop.signal.aborted) return;
+    if (hasCode(error, "STORAGE_FAILED")) {
+      this.#localBytes = Infinity;
+      onFailed(error);
+      return;
+    }
+    if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;
+    // A merge or a truncation came first. An operator has nothing to do about that.
+    if (isChangedMeanwhile(error) || error instanceof SegmentReplaced) return;
+    if (options.clock.monotonic() - this.#reportedAtMs >= limits.tieringReportMs) {
+      this.#reportedAtMs = options.clock.monotonic();
+      options.observer.log("warn", "log.tiering-failed", { reason: errorText(error) });
+    }
+  }
+}
