@@ -49,6 +49,7 @@ export class Replica implements AsyncDisposable {
     | "begin"
     | "commitIndex"
     | "hung"
+    | "markDiverged"
     | "receive"
     | "stalledMs"
     | "term"
