@@ -136,8 +136,10 @@ export class Operator {
     const shareOf = ({ batchBytes, before, after }: (typeof packs)[number]): number =>
       batchBytes / (after.index - before.index);
     const long = packs.filter(({ before, after }) => after.index - before.index > 3);
-    for (const { after, needs } of long.sort((a, b) => shareOf(a) - shareOf(b)).slice(0, 2)) {
-      if (needs >= after.index) this.#stage.count("inexactPacks");
+    for (const { after, requiredCommitIndex } of long
+      .sort((a, b) => shareOf(a) - shareOf(b))
+      .slice(0, 2)) {
+      if (requiredCommitIndex >= after.index) this.#stage.count("inexactPacks");
       await this.restore(auditor, { kind: "index", index: after.index - 1 });
     }
   }

@@ -96,8 +96,8 @@ export const ARCHIVE_BUGS: readonly Mistake[] = [
   {
     name: "removed-records-restored",
     file: "src/storage/archive/restore/restore.ts",
-    find: "withoutRemoved(entry, isRemoved)",
-    replace: "entry",
+    find: ", ...this.#leftOut",
+    replace: "",
     why: "a restore writes the records that are removed at its target",
   },
   {

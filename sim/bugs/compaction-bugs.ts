@@ -65,7 +65,7 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   },
   {
     name: "follower-raises-lowest",
-    file: "src/storage/log/reclaim/removed-bytes.ts",
+    file: "src/storage/log/topics/removed.ts",
     find: ' && "compacted";',
     replace: ";",
     why: "a read from the start of a server that is behind a switch misses keys",

@@ -62,14 +62,14 @@ export const TIERING_BUGS: readonly Mistake[] = [
   {
     name: "fetch-skips-erasure",
     file: "src/storage/log/tiering/evict-and-fetch-back.ts",
-    find: "entryWithoutErased(entry, committed.table.erasures)?.catch(keeping(entry))",
-    replace: "undefined",
+    find: "droppableIn(this.#deps), erasures: committed.table.erasures",
+    replace: "droppableIn(this.#deps)",
     why: "a segment that is fetched back has erased content",
   },
   {
     name: "fetch-ignores-needs",
     file: "src/storage/log/tiering/evict-and-fetch-back.ts",
-    find: "needs > appender.syncedIndex",
+    find: "requiredCommitIndex > appender.syncedIndex",
     replace: "false",
     why: "a server that is behind fetches back a segment without records that it still serves",
   },

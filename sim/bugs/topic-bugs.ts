@@ -48,9 +48,9 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   },
   {
     name: "records-removed-before-the-commit",
-    file: "src/storage/log/reclaim/removed-bytes.ts",
-    find: "topics: committed.table,",
-    replace: "topics: arguments[0].appended.topics,",
+    file: "src/storage/log/parts.ts",
+    find: "committed.table,\n    get lowestOffset() {\n      return start.lowestOffset;",
+    replace: "arguments[0].appended.topics, get lowestOffset() { return start.lowestOffset;",
     why: "a segment is rewritten without records whose removal is not committed",
   },
   {
@@ -70,14 +70,14 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   {
     name: "repair-brings-removed-records-back",
     file: "src/storage/log/reclaim/removed-segments.ts",
-    find: "if (settled?.life === life) return",
+    find: "if (settled?.generation === generation) return",
     replace: "if (settled !== undefined) return",
     why: "removed records that came back with a repair stay on the disk",
   },
   {
     name: "repair-brings-erased-records-back",
     file: "src/storage/log/reclaim/reclaim.ts",
-    find: "    this.#deps.erased.lookAgain();\n",
+    find: "    this.#erased.lookAgain();\n",
     replace: "",
     why: "erased records that came back with a repair stay on the disk",
   },

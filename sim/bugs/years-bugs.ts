@@ -35,10 +35,7 @@ export const YEARS_BUGS: readonly Mistake[] = [
     file: MERGE,
     find: RANGES,
     replace: WITHOUT_LAST_RANGE,
-    unguarded: {
-      find: "if (missing !== undefined) return await this.#explain(missing);",
-      replace: "",
-    },
+    unguarded: { find: "file.prove(result.end, expected)", replace: "file.prove(result.end)" },
     why: "an index lacks the row of a live batch, and a merge without its proof drops the batch",
   },
   {
@@ -79,7 +76,7 @@ export const YEARS_BUGS: readonly Mistake[] = [
   {
     name: "abort-ignores-needs",
     file: "src/storage/log/read/transaction-filter.ts",
-    find: "ranges.needs > committed.index",
+    find: "ranges.requiredCommitIndex > committed.index",
     replace: "false",
     why: "a server that is behind returns aborted records whose abort is skipped",
   },

@@ -103,7 +103,10 @@ export abstract class DiskMachine extends Machine {
 
   /** A merge of segments or of packs has lacked a live offset. */
   failedProof(fields: Fields | undefined): void {
-    this.site.report("Y2", `a merge of ${this.name} fails its proof: ${JSON.stringify(fields)}`);
+    this.site.report(
+      "Y2",
+      `a replacement on ${this.name} fails its proof: ${JSON.stringify(fields)}`,
+    );
   }
 
   /** The process has ended: drops everything in its memory. */

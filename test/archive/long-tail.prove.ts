@@ -87,7 +87,7 @@ async function archiveWithLongTail(): Promise<{ archive: MemoryStore; lastIndex:
     const frames = encodeFrames(program.entries.slice(-1));
     const entries = new EntryFacts(before);
     entries.add(frames);
-    const facts = { before, needs: 0, featureLevel: head.featureLevel };
+    const facts = { before, requiredCommitIndex: 0, featureLevel: head.featureLevel };
     const name = { epoch: head.epoch, serial: 0 };
     const { key, body } = tailObject(entries, [frames.bytes], facts).named(name);
     await archive.put(key, body);

@@ -10,7 +10,7 @@ import { ManualClock } from "./manual-clock.ts";
 
 const options = { clock: new ManualClock(), observer: silentObserver, scrubBytesPerSecond: 1 };
 const segments = { active: { end: { index: 1 } } };
-const loopDeps = { options, segments: {}, repairLock: {} } as never;
+const loopDeps = { options, segments: {}, owners: { guard: () => ({}) } } as never;
 
 /** Each starts a job whose work is `fail`. */
 const JOBS: Record<string, (fail: () => Promise<never>) => void> = {

@@ -207,7 +207,7 @@ test("after a forced recovery from a follower that is behind, a skipped abort is
   await rig.write(9);
   await cluster.wait(retention.removeBefore(to, 2));
   await rig.merge(leader);
-  const needs = leader.opened.commitIndex;
+  const requiredCommitIndex = leader.opened.commitIndex;
 
   cluster.lose = () => rig.count("replica.piece-installed") > 0;
   await cluster.open(follower);
@@ -215,7 +215,7 @@ test("after a forced recovery from a follower that is behind, a skipped abort is
   await cluster.wait(follower.running.close());
   await cluster.wait(recoverAlone(follower.opened, follower.member, cluster.clock.now()));
   await cluster.restart(follower, { keep: "all" });
-  while (follower.opened.commitIndex < needs) await cluster.append(follower, "new");
+  while (follower.opened.commitIndex < requiredCommitIndex) await cluster.append(follower, "new");
   const { running } = follower;
   const read = running.reader(recordsAt(running, to)).read(0, 1e6);
   await assert.rejects(cluster.wait(read), { code: "DATA_LOSS" });

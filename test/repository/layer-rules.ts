@@ -86,7 +86,18 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
   ],
 };
 
-/** The same for the simulator in sim/. */
+/** The subfolders and files of src/storage/log, from the lowest to the highest. Each imports only lower ones. */
+export const LOG_ORDER: readonly string[] = `
+  limits.ts turns.ts heap-growth.ts disk format options.ts free-space.ts zeros-ahead.ts
+  topics segment directory cold read appender.ts parts.ts
+  replace sparse copy
+  reclaim tiering retention recovery repair
+  jobs.ts log.ts released-log.ts index.ts testing
+`
+  .trim()
+  .split(/\s+/);
+
+/** The layers that the simulator in sim/ may import. */
 export const SIM_MAY_IMPORT: readonly string[] = [
   "base",
   "storage/log",
@@ -174,6 +185,7 @@ function violationsOf(source: Source): string[] {
         : [];
     }
     const other = layerOf(target);
+    if (other === layer && layer === "storage/log") return logOrderViolations(source.path, target);
     if (other === layer || (layer === "sim" && SIM_ENTERS.has(target))) return [];
     if (!target.startsWith("src/") || !allowed.includes(other)) {
       return [`${source.path}: "${layer}" may not import "${other}"`];
@@ -185,6 +197,15 @@ function violationsOf(source: Source): string[] {
           `${source.path}: "${other}" is imported through its index.ts (in src/ as "#${other}"), not "${specifier}"`,
         ];
   });
+}
+
+function logOrderViolations(path: string, target: string): string[] {
+  const [own = "", other = ""] = [path, target].map((each) => each.split("/")[3]);
+  const unlisted = [own, other].find((name) => !LOG_ORDER.includes(name));
+  if (unlisted !== undefined) return [`${path}: "${unlisted}" is not in LOG_ORDER`];
+  return LOG_ORDER.indexOf(other) > LOG_ORDER.indexOf(own)
+    ? [`${path}: "${own}" may not import "${other}", which is above it`]
+    : [];
 }
 
 /** Import cycles, including types. Each is a list of its files in order. */

@@ -57,6 +57,8 @@ describe("the rules detect violations", () => {
     ],
     ["src/agent/a.ts", 'import type { X } from "#clients/node"', /may not import "clients\/node"/],
     ["src/storage/log/a.ts", 'import { x } from "../../../test/x.ts"', /may not import "test"/],
+    ["src/storage/log/read/a.ts", 'import type { X } from "../replace/x.ts"', /which is above it/],
+    ["src/storage/log/read/a.ts", 'import { x } from "../extra/x.ts"', /not in LOG_ORDER/],
     ["src/extra/a.ts", "", /not a layer/],
     [
       "sim/a.ts",

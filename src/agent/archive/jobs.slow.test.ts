@@ -15,7 +15,7 @@ import { logSource, openStore } from "#storage/archive";
 import { DEFAULT_PARTITION, encodeFrames, Log, ReplayedState } from "#storage/log";
 import { connect } from "../../clients/node/index.ts";
 import { mergeInThread } from "../../storage/archive/packs/merge-job.ts";
-import { liveIn, mergePacks } from "../../storage/archive/packs/merge.ts";
+import { mergePacks } from "../../storage/archive/packs/merge.ts";
 import { inThreadFor } from "../../storage/archive/packs/pack.ts";
 import type { NamedPack } from "../../storage/archive/packs/pack.ts";
 import { rangeOf, type Row } from "../../storage/archive/packs/row.ts";
@@ -264,10 +264,10 @@ describe("the jobs of an archive", () => {
     const own = await mergePacks({ store }, inputs, state);
     ran.length = 0;
     const built = await mergeInThread({ store }, inputs, state, 1e12);
-    assert.ok(own.kind === "merged" && built?.kind === "merged");
+    assert.ok(own !== "too-large" && typeof built === "object");
     assert.deepEqual(
-      [built.pack.facts, [...liveIn(built.span, state)]],
-      [own.pack.facts, [...liveIn(own.span, state)]],
+      [built.pack.facts, built.states.map(({ state }) => [...state])],
+      [own.pack.facts, own.states.map(({ state }) => [...state])],
     );
     const [named, expected] = [built.pack.named(NAME), await contentOf(own.pack.named(NAME))];
     s3.replyWith(refuse(503, "SlowDown"), refuse(503, "SlowDown"), bucket);

@@ -25,7 +25,7 @@
  *   applied it (`storage/log/topics/erasures.ts`). Reads return the record without its content. The
  *   command answers in this state, and the rest follows from the entry alone.
  * - _Gone from this disk_: the server has read the range, and rewritten each segment that had content
- *   (`ErasedSegments` and `Reclaim` in `storage/log/cleanup`). It ends the active segment for that.
+ *   (`ErasedSegments` and `Reclaim` in `storage/log/reclaim`). It ends the active segment for that.
  * - _Gone from the archive_: the entry has reached a pack, and its range `head`. The leader has replaced
  *   each pack that had content, and deleted the old one (`storage/archive/writer/cleaner.ts`). That also
  *   covers cold segments. Until then, a restore applies the range from the tail or from `head`.

@@ -242,8 +242,8 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
   if (facts.readings.sum("log_merge_proofs_failed_total") > 0) {
     yield critical(
       "merge-proof-failed",
-      `${name} has rejected a merge of segments, because the result lacked a live record. It has kept the segments.`,
-      "The event log.merge-proof-failed names the first file and the offsets. Check the disk with proglog log verify; if that finds nothing, report a bug.",
+      `${name} has discarded a new segment or pack, because it lacked a live record. No record is lost.`,
+      "The event log.merge-proof-failed or archive.merge-proof-failed names the first file and the offsets. Check the disk with proglog log verify; if that finds nothing, report a bug.",
     );
   }
   if (facts.config.fsync === "relaxed") {

@@ -180,10 +180,10 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
       gaps.add({ topic: DEFAULT_TOPIC, partition: 0, fromOffset, toOffset, ...cause });
   };
   const skipped = (entry: Entry): void => {
-    const { needs, isLost, nextOffset } = decodeSkip(entry);
-    needsIndex = Math.max(needsIndex, needs);
+    const { requiredCommitIndex, isLost, nextOffset } = decodeSkip(entry);
+    needsIndex = Math.max(needsIndex, requiredCommitIndex);
     if (isLost) lostCount += 1;
-    if (isLost || needs > log.lastIndex)
+    if (isLost || requiredCommitIndex > log.lastIndex)
       missingInDefault(entry, nextOffset, isLost ? GIVEN_UP : REMOVED_BY_LEADER);
   };
   const skipCold = (after: TopicRows): void => {

@@ -110,7 +110,9 @@ test("verify takes no record for lost whose removal a follower has yet to get, o
       ? await log.truncation.beginPiece(1)
       : ((await pieceOf(from, log, 1)) ?? assert.fail());
     if (isLost) {
-      await piece.write([skipBetween(piece.cursor, cursorOfMarker(marker), { needs: 1, isLost })]);
+      await piece.write([
+        skipBetween(piece.cursor, cursorOfMarker(marker), { requiredCommitIndex: 1, isLost }),
+      ]);
       await piece.finish(marker);
     }
     await log.truncation.installPiece(piece).finally(() => piece.drop());

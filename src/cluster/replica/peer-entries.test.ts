@@ -19,7 +19,7 @@ const ENTRY = {
 const SKIP = skipBetween(
   { index: 2, offset: 0 },
   { index: 9, offset: 4, term: 1, appendedAt: 0 },
-  { needs: 9, isLost: false },
+  { requiredCommitIndex: 9, isLost: false },
 );
 type State = "cold" | "merged" | "local" | "partial" | "damaged" | "failing" | "down";
 const FIRST_LOCAL = { cold: 7, partial: 6, damaged: 1, local: 1, merged: 1, failing: 1, down: 1 };

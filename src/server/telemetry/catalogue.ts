@@ -86,7 +86,7 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("log_merges_total", "Merges of segments into a sparse one."),
   counter(
     "log_merge_proofs_failed_total",
-    "Merges that kept their inputs, because the result lacked a live record.",
+    "Segments and packs discarded because they lacked a live record.",
   ),
   gauge("term", "The current Raft term of this server."),
   gauge("leader", "1 on the leader, else 0."),

@@ -7,9 +7,27 @@
  * stored and served unchanged. Each entry has an *index* among all entries and the *base offset* of
  * its records, so no translation table is needed.
  *
- * `Log` appends and commits. Callers use its parts directly: `entries` and `records` read (`read/`),
- * `retention` removes old records (`cleanup/`), `truncation` and `repairs` change what was written
- * (`recovery/`). Programs get the members of earlier releases from `released-log.ts`.
+ * `Log` appends and commits. Callers use its parts directly: `entries` and `records` read, `retention` removes
+ * old records, and `truncation` and `repairs` change what was written. Programs get the members of earlier
+ * releases from `released-log.ts`. Each subfolder imports only those listed before it:
+ *
+ * | folder      | subject                                                                       |
+ * | ----------- | ----------------------------------------------------------------------------- |
+ * | `disk`      | the file system                                                               |
+ * | `format`    | the bytes of entries and files                                                |
+ * | `topics`    | the state that entries build: topics, transactions, removals and erasures     |
+ * | `segment`   | one segment, its indexes, and which task owns it                              |
+ * | `directory` | the data directory and its lock                                               |
+ * | `cold`      | the list of cold segments, and downloads for their readers                    |
+ * | `read`      | reading records                                                               |
+ * | `replace`   | how a file is copied without removed records, proved and installed            |
+ * | `sparse`    | how merges and pieces build sparse segments                                   |
+ * | `copy`      | reading entries for followers and the archive                                 |
+ * | `reclaim`   | when segments are rewritten or merged, to free space or to erase              |
+ * | `tiering`   | when and how segments are evicted, fetched back or salvaged                   |
+ * | `retention` | which records have expired, and the deletion of whole segments                |
+ * | `recovery`  | opening a log after a crash, and truncating its end                           |
+ * | `repair`    | finding and repairing damage                                                  |
  *
  * Waiting entries share one write and one fsync (`appender.ts`, `zeros-ahead.ts`). Every
  * write starts with a *fence* that records what was durable before it. With the fences, recovery
@@ -36,15 +54,16 @@
  * The file formats are described in `docs/internals/format.md`.
  */
 export { type Entry, ENTRY_TYPE, type EntryType } from "#base";
-export {
-  isRemovedIn,
-  type Removed,
-  fractionBelow,
-  topicBytesBetween,
-} from "./reclaim/removed-bytes.ts";
+export { fractionBelow, topicBytesBetween } from "./reclaim/removed-bytes.ts";
+export { isRemovedIn, type Removed } from "./topics/removed.ts";
 export { nextAppendedAt, SegmentAges } from "./retention/segment-ages.ts";
 export type { ReclaimOutlook } from "./reclaim/shortage.ts";
-export { emptiedTopics, isEmptied, removalOfAll, REMOVALS_MAX } from "./retention/topic-retention.ts";
+export {
+  emptiedTopics,
+  isEmptied,
+  removalOfAll,
+  REMOVALS_MAX,
+} from "./retention/topic-retention.ts";
 export type { TotalCut } from "./retention/total-retention.ts";
 export type { Indexed } from "./cold/blocks.ts";
 export type { ReplicaEntries } from "./tiering/lost-segments.ts";
@@ -107,6 +126,7 @@ export { decodeLogStart, encodeLogStart, type LogStart } from "./format/log-star
 export { newClusterId } from "./format/meta-file.ts";
 export type { HardState } from "./format/state-file.ts";
 export {
+  batchesOf,
   comparePartitions,
   decodeRemovals,
   decodeTopicChange,
@@ -130,7 +150,10 @@ export {
   NEW_PRODUCER_ID,
 } from "./format/transaction-entry.ts";
 export { clipped, decodeSkip, indexAfter, isSkip, skipBetween } from "./format/skip-entry.ts";
-export { Coverage, type LiveRange, liveRanges, type Span } from "./replace/coverage.ts";
+export { copyEntries, copyEntry } from "./replace/copy-entry.ts";
+export { Coverage, type PartitionRange } from "./replace/coverage.ts";
+export { firstLiveOffset, liveRanges, type LogSpan } from "./replace/live-ranges.ts";
+export { Proof, ProofFailed, type Proven } from "./replace/proof.ts";
 export { liveEntries } from "./sparse/live-entries.ts";
 export type { Piece } from "./sparse/piece.ts";
 export { type MergeCandidate, planMerges, resultBytesOf } from "./sparse/plan.ts";
@@ -157,16 +180,17 @@ export type { RecoveryReport } from "./recovery/recovery.ts";
 export type { EntrySource } from "./repair/rebuild.ts";
 export type { Exclusively } from "./repair/repair.ts";
 export { type InTurn, realLogOf, ReleasedLog, releasedLogOf } from "./released-log.ts";
-export { Indexes, OffsetIndex, type TermRun } from "./segment/indexes.ts";
+export { Indexes, OffsetIndex } from "./segment/indexes.ts";
+export type { TermRun } from "./format/cursor.ts";
 export { PartsFile } from "./segment/parts-index.ts";
-export { type Cursor, cursorAfter, type DamagedRange } from "./segment/scan.ts";
+export { type Cursor, cursorAfter } from "./segment/scan.ts";
+export type { DamagedRange } from "./format/entry.ts";
 export { TopicRows } from "./segment/side-search.ts";
 export { CommittedTopics } from "./topics/committed-topics.ts";
 export { checkCompaction } from "./topics/compaction-rules.ts";
 export {
   checkErasure,
   checkRoomForErasures,
-  entryWithoutErased,
   Erasures,
   type KnownErasure,
   tryErasure,

@@ -1,38 +1,37 @@
 import type { Entry, ProglogError } from "#base";
 import { Appender } from "./appender.ts";
-import { ErasedSegments } from "./reclaim/erased-segments.ts";
-import { LogRetention } from "./retention/log-retention.ts";
-import { Reclaim } from "./reclaim/reclaim.ts";
-import { TopicRetention } from "./retention/topic-retention.ts";
-import { Tiering } from "./tiering/tiering.ts";
 import { CommittedEntries } from "./copy/committed-entries.ts";
-import { Hold } from "./segment/hold.ts";
+import { LogEntries } from "./copy/log-entries.ts";
 import { directoryError, durably, isDiskError, isDiskFull } from "./disk/disk-errors.ts";
 import { FilePool } from "./disk/file-pool.ts";
 import type { Control } from "./format/control-entries.ts";
-import { ENTRY_HEADER_BYTES } from "./format/entry.ts";
+import { type DamagedRange, ENTRY_HEADER_BYTES } from "./format/entry.ts";
 import type { HardState, StateFile } from "./format/state-file.ts";
 import { SpaceGuard } from "./free-space.ts";
 import * as limits from "./limits.ts";
 import { resolveLogOptions } from "./options.ts";
 import type { LogOptions, ResolvedLogOptions } from "./options.ts";
 import { BatchFinder } from "./read/batch-finder.ts";
-import { LogEntries } from "./copy/log-entries.ts";
 import { LogRecords } from "./read/log-records.ts";
 import { Reader } from "./read/reader.ts";
 import { SharedWindows } from "./read/shared-windows.ts";
 import { TailCache } from "./read/tail-cache.ts";
 import { VisibleStart } from "./read/visible-start.ts";
+import { Reclaim } from "./reclaim/reclaim.ts";
 import { AppendedState } from "./recovery/appended-state.ts";
 import { CommittedState } from "./recovery/committed-state.ts";
-import { LogRepair } from "./repair/repair.ts";
 import { LogTruncation } from "./recovery/log-truncation.ts";
 import { recover, type Recovered, reportRecovery } from "./recovery/recovery.ts";
-import { RepairLock } from "./segment/owners.ts";
+import { LogRepair } from "./repair/repair.ts";
 import { Scrub } from "./repair/scrub.ts";
-import type { DamagedRange } from "./segment/scan.ts";
+import { SelfRepair } from "./repair/self-repair.ts";
+import { LogRetention } from "./retention/log-retention.ts";
+import { TopicRetention } from "./retention/topic-retention.ts";
+import { Hold } from "./segment/hold.ts";
+import { SegmentOwners } from "./segment/owners.ts";
 import { SegmentList } from "./segment/segment-list.ts";
 import { writeClosingSide } from "./segment/segment.ts";
+import { Tiering } from "./tiering/tiering.ts";
 import { CommittedTopics } from "./topics/committed-topics.ts";
 import { LogState } from "./topics/log-state.ts";
 import type { TopicTable } from "./topics/topic-table.ts";
@@ -84,148 +83,36 @@ export class Log implements AsyncDisposable {
     committed.restore(topics.encode(), found.end.index - 1);
     const space = new SpaceGuard(options);
     const hold = new Hold(segments, space, options.observer);
-    const repairLock = new RepairLock();
+    const owners = new SegmentOwners(segments, options.clock);
     const topicRetention = new TopicRetention(segments, committed);
+    const state = { options, stateFile, segments, owners, start, tail, committed, space, hold };
 
     // The writer.
-    const appended = new AppendedState({
-      options,
-      stateFile,
-      segments,
-      topics,
-      committed,
-      topicRetention,
-    });
-    const appender = new Appender({
-      options,
-      stateFile,
-      segments,
-      tail,
-      space,
-      control: found.control,
-      end: found.end,
-      commitIndex: found.commitIndex,
-      file: found.file,
-      replay: () => appended.replay(),
-    });
-    const committedState = new CommittedState({ segments, appender, appended, committed, start });
+    const appended = new AppendedState({ ...state, topics, topicRetention });
+    const { control, end, commitIndex, file } = found;
+    const replay: typeof appended.replay = () => appended.replay();
+    const appender = new Appender({ ...state, control, end, commitIndex, file, replay });
+    const committedState = new CommittedState({ ...state, appender, appended });
 
-    // Work in the background. This reader and this finder read no cold segment, so it causes no download.
+    // Background tasks.
     const reader = new Reader(segments, tail);
     this.#windows = new SharedWindows(segments, options);
     const finder = new BatchFinder(segments, this.#windows, () => appender.isBusy);
-    const sync = (): Promise<void> => appender.syncWritten();
-    const onFailed = (error: ProglogError): void => {
-      appender.fail("rewriting a segment failed", error);
-    };
-    const erased = new ErasedSegments({
-      segments,
-      appender,
-      committed,
-      start,
-      reader,
-      batchFinder: finder,
-    });
-    const reclaim = new Reclaim({
-      options,
-      segments,
-      appender,
-      appended,
-      committed,
-      start,
-      space,
-      hold,
-      repairLock,
-      erased,
-      sync,
-      onFailed,
-      tiering: () => this.tiering,
-      committedEntries: () => this.entries.committed,
-    });
-    const tiering = new Tiering({
-      options,
-      segments,
-      appender,
-      committed,
-      start,
-      space,
-      repairLock,
-      reader,
-      finder,
-      reclaim,
-      sync,
-      onFailed,
-    });
-    this.#scrub = new Scrub({ options, segments, repairLock, tiering });
+    const parts = { ...state, appender, appended, reader, finder };
+    const lazy = { tiering: () => this.tiering, committedEntries: () => this.entries.committed };
+    const background = { ...parts, ...lazy };
+    const reclaim = new Reclaim(background, (merger) => new SelfRepair(background, merger));
+    const tiering = new Tiering({ ...parts, reclaim });
+    this.#scrub = new Scrub({ ...parts, tiering });
 
     // The parts for callers.
-    const copied = new CommittedEntries(
-      { segments, appender, committed, start, reader, hold },
-      tiering.reader,
-    );
-    this.entries = new LogEntries({
-      segments,
-      appender,
-      start,
-      reader: tiering.reader,
-      appendedTopics: topics,
-      committed: copied,
-    });
-    this.records = new LogRecords({
-      start,
-      committed,
-      tail,
-      reader: tiering.reader,
-      finder: tiering.finder,
-    });
-    this.repairs = new LogRepair({
-      options,
-      appended,
-      tiering,
-      recovery: found,
-      stateFile,
-      segments,
-      tail,
-      start,
-      committed,
-      committedState,
-      appender,
-      repairLock,
-      reclaim,
-    });
-    this.retention = new LogRetention({
-      options,
-      segments,
-      appender,
-      start,
-      appendedTopics: topics,
-      committed,
-      space,
-      reader,
-      finder,
-      records: this.records,
-      topicRetention,
-      reclaim,
-      hold,
-      tiering,
-      repairs: this.repairs,
-    });
-    this.truncation = new LogTruncation({
-      options,
-      stateFile,
-      segments,
-      tail,
-      start,
-      appendedTopics: topics,
-      committed,
-      appender,
-      repairLock,
-      topicRetention,
-      tiering,
-      appended,
-      reader,
-      reclaim,
-    });
+    const all = { ...parts, appendedTopics: topics, topicRetention, reclaim, tiering };
+    const copied = new CommittedEntries(parts, tiering.reader);
+    this.entries = new LogEntries({ ...all, reader: tiering.reader, committed: copied });
+    this.records = new LogRecords({ ...state, reader: tiering.reader, finder: tiering.finder });
+    this.repairs = new LogRepair({ ...all, recovery: found, committedState });
+    this.retention = new LogRetention({ ...all, records: this.records });
+    this.truncation = new LogTruncation(all);
     this.tiering = tiering;
     this.space = space;
     this.topics = topics;

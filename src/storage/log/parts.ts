@@ -1,20 +1,48 @@
 import type { Appender } from "./appender.ts";
-import type { Hold } from "./segment/hold.ts";
+import type { SpaceGuard } from "./free-space.ts";
+import type { ResolvedLogOptions } from "./options.ts";
+import type { BatchFinder } from "./read/batch-finder.ts";
 import type { Reader } from "./read/reader.ts";
 import type { VisibleStart } from "./read/visible-start.ts";
+import type { Hold } from "./segment/hold.ts";
+import type { SegmentOwners } from "./segment/owners.ts";
 import type { SegmentList } from "./segment/segment-list.ts";
 import type { CommittedTopics } from "./topics/committed-topics.ts";
+import type { Removed } from "./topics/removed.ts";
 
-/** The parts of a log that its cleanup and its copies read. */
+/** The parts of a log that its background tasks and its copies share. */
 export interface LogParts {
-  readonly appender: Pick<
-    Appender,
-    "commitIndex" | "control" | "endSegment" | "lastIndex" | "syncedIndex"
-  >;
-  readonly start: Pick<VisibleStart, "committedOffset" | "lowestOffset">;
+  readonly options: ResolvedLogOptions;
+  readonly appender: Appender;
+  readonly start: VisibleStart;
   readonly segments: SegmentList;
+  readonly owners: SegmentOwners;
   readonly committed: CommittedTopics;
-  /** Reads no cold segment. */
-  readonly reader: Reader;
+  readonly space: SpaceGuard;
   readonly hold: Hold;
+  /** These two read no cold segment, so they never cause a download. */
+  readonly reader: Reader;
+  readonly finder: BatchFinder;
+}
+
+type RemovalParts = Pick<LogParts, "committed" | "start">;
+
+/** What a copy may empty. Uncommitted removals and deletions do not count, because they may be truncated. */
+export function removedFor({ committed, start }: RemovalParts): Removed {
+  return {
+    topics: committed.table,
+    get lowestOffset() {
+      return start.lowestOffset;
+    },
+  };
+}
+
+/** What a skip may replace. `VisibleStart.committedOffset` explains the difference. */
+export function skippableFor({ committed, start }: RemovalParts): Removed {
+  return {
+    topics: committed.table,
+    get lowestOffset() {
+      return start.committedOffset;
+    },
+  };
 }

@@ -3,12 +3,12 @@
  * `openDataLog` of `proglog/agent`. No member is added or removed here, so the real `Log` can change freely.
  */
 import type { Entry, ReclaimStatus, ProglogError } from "#base";
-import type { TimeRange } from "./retention/segment-ages.ts";
-import type { TotalCut, TotalRule } from "./retention/total-retention.ts";
 import type { ColdPacks } from "./cold/source.ts";
-import type { Tiering } from "./tiering/tiering.ts";
 import type { CommittedEntries } from "./copy/committed-entries.ts";
+import type { ConfigurationAt } from "./copy/log-entries.ts";
 import type { Control } from "./format/control-entries.ts";
+import type { TermRun } from "./format/cursor.ts";
+import type { DamagedRange } from "./format/entry.ts";
 import type { LogStart } from "./format/log-start.ts";
 import type { PrefixMarker } from "./format/side-file.ts";
 import { indexAfter, isSkip } from "./format/skip-entry.ts";
@@ -17,12 +17,12 @@ import type { Removal } from "./format/topic-entry.ts";
 import { Log } from "./log.ts";
 import type { LogOptions } from "./options.ts";
 import type { CommittedPartition } from "./read/committed-partition.ts";
-import type { ConfigurationAt } from "./copy/log-entries.ts";
 import type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
 import type { RecoveryReport } from "./recovery/recovery.ts";
 import type { EntrySource } from "./repair/rebuild.ts";
-import type { TermRun } from "./segment/indexes.ts";
-import type { DamagedRange } from "./segment/scan.ts";
+import type { TimeRange } from "./retention/segment-ages.ts";
+import type { TotalCut, TotalRule } from "./retention/total-retention.ts";
+import type { Tiering } from "./tiering/tiering.ts";
 import type { CommittedTopics } from "./topics/committed-topics.ts";
 import type { Partition, TopicTable } from "./topics/topic-table.ts";
 

@@ -142,7 +142,7 @@ export class ColdPacks implements ColdSource {
     let next = fromIndex;
     try {
       for await (const { entries, row, memory } of this.#steps(fromIndex, toIndex, signal)) {
-        await take(entries, row.needs, isSparse(row), memory);
+        await take(entries, row.requiredCommitIndex, isSparse(row), memory);
         const last = entries.at(-1);
         if (last !== undefined) next = indexAfter(last);
       }

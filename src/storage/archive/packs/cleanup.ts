@@ -1,21 +1,29 @@
 /** Finds the packs with erased or removed records, and rewrites them. */
-import { assert, DEFAULT_TOPIC_ID, hasCode } from "#base";
-import type { Entry } from "#base";
+import { assert, DEFAULT_TOPIC_ID, type Entry, hasCode, isEmptiedBatch } from "#base";
 import {
+  batchesOf,
   comparePartitions,
+  copyEntry,
+  Coverage,
   encodeFrames,
-  entryWithoutErased,
   Erasures,
   flagsOfTable,
-  isRemovedIn,
-  ReplayedState,
   fractionBelow,
+  Proof,
+  ReplayedState,
   topicBytesBetween,
   TopicRows,
   topicsIn,
-  withoutRemoved,
 } from "#storage/log";
-import type { Erasure, Frames, KnownErasure, PrefixMarker, Removed, SideState } from "#storage/log";
+import type {
+  Erasure,
+  Frames,
+  KnownErasure,
+  PrefixMarker,
+  Proven,
+  Removed,
+  SideState,
+} from "#storage/log";
 import { inParallel } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
 import { isFrozen } from "../stores/object-store.ts";
@@ -276,29 +284,31 @@ export function removedIn({ topics, control }: ReplayedState): Removed {
 
 export interface RewriteOptions {
   readonly erasures: readonly KnownErasure[];
-  /** A state after the pack. Its removed records are emptied, and its index becomes `needs`. */
+  /** A state after the pack. Its removed records are emptied, and its index becomes `requiredCommitIndex`. */
   readonly removed?: ReplayedState | undefined;
   /** Called after each step with its size, to limit the rate. */
   readonly pause?: ((bytes: number) => Promise<void>) | undefined;
 }
 
 /**
- * The pack without erased and removed records, in memory; undefined if it has none. Throws
+ * The pack without erased and removed records, in memory; undefined if it has none. Throws `ProofFailed`, and
  * `UNSUPPORTED_COMPRESSION` for a batch that cannot be stored without some of its records.
  */
 export async function rewritePack(
   access: ReadAccess,
   row: Row,
   options: RewriteOptions,
-): Promise<Pack | undefined> {
+): Promise<Proven<Pack> | undefined> {
   const { removed, pause } = options;
   // In an earlier state, topics that are created in the pack would count as deleted.
   assert((removed?.cursor.index ?? Infinity) >= row.after.index, "the state is after the pack");
-  const isRemoved = removed && isRemovedIn(removedIn(removed));
   const erasures = tables.get(options.erasures) ?? erasureTable(options.erasures);
   tables.set(options.erasures, erasures);
+  const rules = { removed: removed && removedIn(removed), erasures, mandatory: erasures };
+  const proof = new Proof(rules.removed);
+  const written = new Coverage();
   const chunks: Uint8Array[] = [];
-  const found = { needs: row.needs, isChanged: false };
+  const found = { hasDropped: false, isChanged: false };
   let builder: PackBuilder | undefined;
   const side = async (start: PrefixMarker): Promise<void> => {
     builder = await PackBuilder.after(start);
@@ -306,10 +316,11 @@ export async function rewritePack(
   const frames = async (step: Frames): Promise<void> => {
     const entries: Entry[] = [];
     for (const entry of step.entries) {
-      const left = isRemoved === undefined ? entry : withoutRemoved(entry, isRemoved);
-      if (left !== entry) found.needs = Math.max(found.needs, (removed?.cursor.index ?? 0) - 1);
-      const erasing = entryWithoutErased(left, erasures);
-      const kept = erasing === undefined ? left : await erasing;
+      proof.source.add(entry);
+      const copying = copyEntry(entry, rules);
+      const kept = copying instanceof Promise ? await copying : copying;
+      written.add(kept);
+      found.hasDropped ||= kept !== entry && emptiedCount(kept) > emptiedCount(entry);
       found.isChanged ||= kept !== entry && Buffer.compare(kept.payload, entry.payload) !== 0;
       entries.push(kept);
     }
@@ -321,5 +332,12 @@ export async function rewritePack(
   let end: PrefixMarker | undefined;
   await readObject(access, row, { side, frames, after: (marker) => void (end = marker) });
   assert(builder !== undefined, "only packs are rewritten");
-  return found.isChanged ? builder.finish(found.needs, () => chunks, end) : undefined;
+  if (!found.isChanged) return undefined;
+  const removalIndex = found.hasDropped ? (removed?.cursor.index ?? 0) - 1 : 0;
+  const requiredCommitIndex = Math.max(row.requiredCommitIndex, removalIndex);
+  return proof.check(await builder.finish(requiredCommitIndex, () => chunks, end), written);
+}
+
+function emptiedCount(entry: Entry): number {
+  return batchesOf(entry).filter(({ batch }) => isEmptiedBatch(batch)).length;
 }

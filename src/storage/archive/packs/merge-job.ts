@@ -3,10 +3,8 @@ import type { Job } from "#base";
 import { ReplayedState } from "#storage/log";
 import type { PrefixMarker } from "#storage/log";
 import { pauseAt, storeAt, type StoreInput, tryInThread } from "../stores/threads.ts";
-import { mergePacks, spanOf } from "./merge.ts";
-import type { MergeInput, PackMerge } from "./merge.ts";
+import { type MergedPack, type MergeInput, mergePacks } from "./merge.ts";
 import { packInMemory } from "./pack.ts";
-import type { Pack } from "./pack.ts";
 import type { ReadAccess } from "./stored.ts";
 
 interface Input {
@@ -15,42 +13,37 @@ interface Input {
   readonly bytesPerSecond: number;
 }
 
-type Output =
-  | Exclude<PackMerge, { kind: "merged" }>
-  | {
-      readonly kind: "merged";
-      readonly pack: Omit<Pack, "named">;
-      readonly sections: Uint8Array[];
-      readonly states: readonly [PrefixMarker, PrefixMarker];
-    };
+interface Output extends Pick<MergedPack, "states"> {
+  readonly pack: Omit<MergedPack["pack"], "named">;
+  readonly sections: Uint8Array[];
+}
 
-export const mergeJob: Job<Input & StoreInput, Output> = {
+export const mergeJob: Job<Input & StoreInput, Output | "too-large"> = {
   name: "archive.merge",
   async run({ store, inputs, state, bytesPerSecond }, signal) {
     const access = { store: storeAt(store), signal };
     const pause = pauseAt(store, bytesPerSecond, signal);
     const result = await mergePacks(access, inputs, new ReplayedState(state), pause);
-    if (result.kind !== "merged") return result;
+    if (result === "too-large") return result;
     const { named, ...pack } = result.pack;
     const chunks: Uint8Array[] = [];
     for await (const chunk of named({ epoch: 0, serial: 0 }).body.chunks()) chunks.push(chunk);
     // The last chunk is the row, which gets its name later.
-    return { kind: "merged", pack, sections: chunks.slice(0, -1), states: result.states };
+    return { pack, sections: chunks.slice(0, -1), states: result.states };
   },
 };
 
-/** Undefined if the event loop must do the merge. Like all jobs, this one leaves erasures to it. */
+/** Undefined if the event loop must do the merge. Like all jobs, this one leaves erasures and errors to it. */
 export async function mergeInThread(
   { store: { threads }, signal }: ReadAccess,
   inputs: readonly MergeInput[],
   state: ReplayedState,
   bytesPerSecond: number,
-): Promise<PackMerge | undefined> {
+): Promise<MergedPack | "too-large" | undefined> {
   if (threads === undefined || state.topics.erasures.count > 0) return undefined;
   const input = { inputs, state: state.marker(), bytesPerSecond };
   const result = await tryInThread(threads, mergeJob, input, signal);
-  if (result?.kind !== "merged") return result;
+  if (typeof result !== "object") return result;
   const { pack, sections, states } = result;
-  const span = spanOf(pack.facts, ...states);
-  return { kind: "merged", pack: packInMemory(pack, sections), span, states };
+  return { pack: { ...pack, ...packInMemory(pack, sections) }, states };
 }

@@ -8,15 +8,14 @@ import {
   Coverage,
   flagsOfTable,
   FrameReader,
-  isRemovedIn,
   liveEntries,
   liveRanges,
+  Proof,
   SparseWriter,
   TopicRows,
   topicsIn,
 } from "#storage/log";
-import type { LiveRange, PrefixMarker, ReplayedState, Span } from "#storage/log";
-import * as logLimits from "../../log/limits.ts";
+import type { LogSpan, PrefixMarker, Proven, ReplayedState } from "#storage/log";
 import * as limits from "../limits.ts";
 import { removedIn } from "./cleanup.ts";
 import { PackSegment } from "./pack-segment.ts";
@@ -39,16 +38,10 @@ export interface MergeInput extends Neighbours {
   readonly mayHaveLive: boolean;
 }
 
-export type PackMerge =
-  | {
-      readonly kind: "merged";
-      readonly pack: Pack;
-      readonly span: Span;
-      readonly states: readonly [before: PrefixMarker, after: PrefixMarker];
-    }
-  /** The estimates were wrong, and the result is too large for a pack. */
-  | { readonly kind: "too-large" }
-  | { readonly kind: "unproven"; readonly missing: LiveRange };
+export interface MergedPack {
+  readonly pack: Proven<Pack>;
+  readonly states: readonly [before: PrefixMarker, after: PrefixMarker];
+}
 
 /** Reads the states around packs. It keeps the last one, which is also the first one of the next pack. */
 export class Boundaries {
@@ -68,7 +61,7 @@ export class Boundaries {
     return isSparse(row) ? this.#at(index, row, readSideAfter) : this.#at(index, next, readSide);
   }
 
-  async around(pack: Neighbours): Promise<Span> {
+  async around(pack: Neighbours): Promise<LogSpan> {
     const before = await this.before(pack.row);
     return spanOf(pack.row, before, await this.after(pack));
   }
@@ -88,29 +81,27 @@ export function spanOf(
   { before: start, after: end }: Pick<Row, "before" | "after">,
   before: PrefixMarker,
   after: PrefixMarker,
-): Span {
+): LogSpan {
   const [first, last] = [topicsIn(before.state), topicsIn(after.state)];
   return { start, end, before: new TopicRows(first), after: new TopicRows(last) };
 }
 
-export function liveIn(span: Span, { topics, control }: ReplayedState): Generator<LiveRange> {
-  return liveRanges(span, topics, control.logStart.offset);
-}
-
 /**
  * The entries of consecutive packs that have live records in `state`, as a pack in memory. `pause` is called after
- * each download with its size. Throws `DATA_LOSS` if a part that it needs is damaged.
+ * each download with its size. Throws `ProofFailed`, and `DATA_LOSS` if a part that it needs is damaged.
  */
 export async function mergePacks(
   access: ReadAccess,
   inputs: readonly MergeInput[],
   state: ReplayedState,
   pause?: (bytes: number) => Promise<void>,
-): Promise<PackMerge> {
-  const [{ row: first }, last] = [inputs[0], inputs.at(-1)] as [MergeInput, MergeInput];
+): Promise<MergedPack | "too-large"> {
+  const first = (inputs[0] as MergeInput).row;
+  const last = inputs.at(-1) as MergeInput;
   const index = state.cursor.index - 1;
   // An earlier state would take topics that are created in the inputs for deleted, and records that they lack for live.
-  const isLater = ({ row }: MergeInput): boolean => Math.max(row.after.index, row.needs) <= index;
+  const isLater = ({ row }: MergeInput): boolean =>
+    Math.max(row.after.index, row.requiredCommitIndex) <= index;
   assert(inputs.every(isLater), "the state is after the inputs, and has all their removals");
   const boundaries = new Boundaries(access);
   const start = await boundaries.before(first);
@@ -131,33 +122,25 @@ export async function mergePacks(
     chunks.push(bytes);
     return Promise.resolve();
   };
-  const writer = new SparseWriter(
-    { write, writeFences: () => Promise.resolve() },
-    first.before,
-    { index, table: state.topics },
-    isRemovedIn(removedIn(state)),
-  );
-  const pace = { stepBytes: () => limits.readBytesMax };
+  const removed = removedIn(state);
+  const proof = new Proof(removed);
+  const sink = { write, writeFences: () => Promise.resolve() };
+  const writer = new SparseWriter(sink, first.before, { index }, removed);
   for (const input of inputs) {
     const pack = new PackSegment(access, input.row);
     await writer.enter(pack);
     if (!input.mayHaveLive && !input.row.hasLost) continue;
-    const ranges = liveIn(await boundaries.around(input), state);
-    for await (const entries of liveEntries(pack, ranges, pack, pace, logLimits.fetchGapBytesMax)) {
+    const ranges = await liveRanges(await boundaries.around(input), removed);
+    for await (const entries of liveEntries(pack, ranges, proof.source, limits.readBytesMax)) {
       await writer.take(entries);
-      if (builder.entries.logBytes > limits.packBytesMax) return { kind: "too-large" };
+      if (builder.entries.logBytes > limits.packBytesMax) return "too-large";
       await pause?.(entries.reduce((sum, { payload }) => sum + payload.length, 0));
     }
   }
   await writer.end(last.row.after);
   const end = await boundaries.after(last);
   const span = spanOf({ before: first.before, after: last.row.after }, start, end);
-  for (const missing of liveIn(span, state))
-    if (!coverage.has(missing)) return { kind: "unproven", missing };
-  return {
-    kind: "merged",
-    pack: await builder.finish(index, () => chunks, end),
-    span,
-    states: [start, end],
-  };
+  const result = await builder.finish(index, () => chunks, end);
+  const pack = await proof.check(result, coverage, { ranges: await liveRanges(span, removed) });
+  return { pack, states: [start, end] };
 }

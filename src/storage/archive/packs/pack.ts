@@ -124,8 +124,8 @@ export class EntryFacts {
   hasEmptied = false;
   hasSkips = false;
   hasLost = false;
-  /** The highest `needs` of the skips. */
-  skipsNeed = 0;
+  /** The highest `requiredCommitIndex` of the skips. */
+  skipsCommitIndex = 0;
   logBytes = 0;
   batchBytes = 0;
   defaultBytes = 0;
@@ -163,10 +163,10 @@ export class EntryFacts {
     } else if (type === ENTRY_TYPE.featureLevel) {
       this.featureLevel = getU32(payload, 0);
     } else if (type === ENTRY_TYPE.skip) {
-      const { needs, isLost } = decodeSkip(entry);
+      const { requiredCommitIndex, isLost } = decodeSkip(entry);
       this.hasSkips = true;
       this.hasLost ||= isLost;
-      this.skipsNeed = Math.max(this.skipsNeed, needs);
+      this.skipsCommitIndex = Math.max(this.skipsCommitIndex, requiredCommitIndex);
     }
   }
 
@@ -210,9 +210,9 @@ export class PackBuilder {
 
   /**
    * `frames` yields the bytes of all added frames again. With `end`, the state after them, the pack is sparse. Skips
-   * require that, and raise `needs` to their own.
+   * require that, and raise `requiredCommitIndex` to their own.
    */
-  async finish(needs: number, frames: Chunks, end?: PrefixMarker): Promise<Pack> {
+  async finish(requiredCommitIndex: number, frames: Chunks, end?: PrefixMarker): Promise<Pack> {
     const { entries } = this;
     const after = end === undefined ? entries.after : cursorOfMarker(end);
     assert(end !== undefined || !entries.hasSkips, "a pack with skips has the state after them");
@@ -236,7 +236,10 @@ export class PackBuilder {
       logStartBefore: start.logStart.index,
       logStartAfter: end?.logStart.index ?? (entries.logStart || start.logStart.index),
       // No state is known between the ends of a sparse pack.
-      needs: end === undefined ? needs : Math.max(needs, entries.skipsNeed, after.index - 1),
+      requiredCommitIndex:
+        end === undefined
+          ? requiredCommitIndex
+          : Math.max(requiredCommitIndex, entries.skipsCommitIndex, after.index - 1),
       featureLevel: end?.featureLevel ?? (entries.featureLevel || start.featureLevel),
       sectionBytes: {
         side: side.length,
@@ -289,7 +292,11 @@ export class PackBuilder {
 export function tailObject(
   entries: EntryFacts,
   chunks: readonly Uint8Array[],
-  { before, needs, featureLevel }: Pick<RowFacts, "before" | "needs" | "featureLevel">,
+  {
+    before,
+    requiredCommitIndex,
+    featureLevel,
+  }: Pick<RowFacts, "before" | "requiredCommitIndex" | "featureLevel">,
 ): Pack {
   assert(!entries.hasSkips, "a tail object has no skips");
   const facts: RowFacts = {
@@ -298,7 +305,7 @@ export function tailObject(
     before,
     logStartBefore: 0,
     logStartAfter: entries.logStart,
-    needs,
+    requiredCommitIndex,
     featureLevel,
     sectionBytes: {
       side: 0,

@@ -124,7 +124,7 @@ describe("a pack", () => {
   test("can begin and end inside a run of emptied entries, and needs the later commit", async () => {
     const program = filled(100);
     const server = await serverWith(program, 10_000);
-    assert.equal((await server.source().pack(10, 20)).facts.needs, 0);
+    assert.equal((await server.source().pack(10, 20)).facts.requiredCommitIndex, 0);
     program.removeAll();
     await (await server.follow(program)).clean();
     program.newTerm();
@@ -134,7 +134,7 @@ describe("a pack", () => {
     };
     const store = new MemoryStore();
     const row = await put(store, await server.source({ barrier }).pack(10, 20));
-    assert.equal(row.needs, program.lastIndex);
+    assert.equal(row.requiredCommitIndex, program.lastIndex);
     const header = (entry: Entry): object => ({ ...entry, payload: undefined });
     const entries = await entriesIn(store, [row]);
     assert.deepEqual(entries.map(header), program.entries.slice(9, 20).map(header));
@@ -260,7 +260,7 @@ describe("rewriting", () => {
     for (const row of found.keys()) {
       const pack = (await rewritePack({ store }, row, { erasures })) ?? assert.fail("it has none");
       const rewritten = await put(store, pack, 1);
-      assert.equal(rewritten.needs, 0);
+      assert.equal(rewritten.requiredCommitIndex, 0);
       assert.equal(await rewritePack({ store }, rewritten, { erasures }), undefined);
       rows[rows.indexOf(row)] = rewritten;
     }
@@ -308,7 +308,7 @@ describe("rewriting", () => {
     assert.ok(Math.abs((found.at(-1)?.after.index ?? 0) - 103) < 15);
     for (const row of found) {
       const pack = (await rewritePack({ store }, row, { erasures: [], removed })) ?? assert.fail();
-      assert.equal(pack.facts.needs, index);
+      assert.equal(pack.facts.requiredCommitIndex, index);
       rows[rows.indexOf(row)] = await put(store, pack, 1);
     }
     assert.deepEqual(await wanted(), []);

@@ -24,7 +24,7 @@ export interface RowFacts {
   readonly logStartBefore: number;
   readonly logStartAfter: number;
   /** A restore that uses the object is exact from this index on; 0 if no batch in it is emptied or skipped. */
-  readonly needs: number;
+  readonly requiredCommitIndex: number;
   /** Whether it has a lost skip: an operator has given up entries that may have had live records. */
   readonly hasLost: boolean;
   /** The feature level of the log after the entries; in a tail object, it may be a later one. */
@@ -71,7 +71,7 @@ const AT = {
   after: 64,
   logStartBefore: 96,
   logStartAfter: 104,
-  needs: 112,
+  requiredCommitIndex: 112,
   erasureCount: 120,
   batchBytes: 124,
   defaultBytes: 128,
@@ -156,7 +156,7 @@ export function encodeRow(row: Row): Uint8Array {
   putCursor(bytes, AT.after, row.after);
   putU64(bytes, AT.logStartBefore, row.logStartBefore);
   putU64(bytes, AT.logStartAfter, row.logStartAfter);
-  putU64(bytes, AT.needs, row.needs);
+  putU64(bytes, AT.requiredCommitIndex, row.requiredCommitIndex);
   putU32(bytes, AT.erasureCount, row.erasureCount);
   putU32(bytes, AT.batchBytes, row.batchBytes);
   if (isSparse(row)) {
@@ -193,7 +193,7 @@ export function decodeRow(bytes: Uint8Array): Row | undefined {
     after: getCursor(bytes, AT.after),
     logStartBefore: getU64(bytes, AT.logStartBefore),
     logStartAfter: getU64(bytes, AT.logStartAfter),
-    needs: getU64(bytes, AT.needs),
+    requiredCommitIndex: getU64(bytes, AT.requiredCommitIndex),
     hasLost: kind === KIND.sparseWithLost,
     featureLevel,
     erasureCount: getU32(bytes, AT.erasureCount),

@@ -8,20 +8,27 @@ import {
   ProglogError,
   throwIfAborted,
 } from "#base";
+import type { Entry, Job } from "#base";
 import {
   clipped,
+  copyEntries,
   cursorAfter,
   cursorOfMarker,
   decodeRemovals,
-  entryWithoutErased,
-  type Erasures,
   erasuresIn,
   forgottenIndexIn,
   framesInSteps,
   ReplayedState,
 } from "#storage/log";
-import type { Entry, Job } from "#base";
-import type { Cursor, Frames, KnownCursor, Log, PrefixMarker, SideState } from "#storage/log";
+import type {
+  Cursor,
+  Erasures,
+  Frames,
+  KnownCursor,
+  Log,
+  PrefixMarker,
+  SideState,
+} from "#storage/log";
 import * as logLimits from "../../log/limits.ts";
 import * as limits from "../limits.ts";
 import type { CallOptions } from "../stores/object-store.ts";
@@ -235,7 +242,7 @@ export class PackSource implements BackupSource {
     const sameEnd: EndOf = (index) =>
       Promise.resolve(index === sparse?.fromIndex ? sparse.end : undefined);
     const again = () => this.#readAgain({ ...read, endOf: sameEnd }, { logBytes, checksum });
-    return builder.finish(await this.#needsOf(hasEmptied, signal), again, sparse?.end);
+    return builder.finish(await this.#requiredIndexOf(hasEmptied, signal), again, sparse?.end);
   }
 
   /** The content of `pack` for `receivePack`, in chunks of at most `copyStepBytes`. */
@@ -260,7 +267,7 @@ export class PackSource implements BackupSource {
       yield* streamFrames(steps);
     }
     const { after, hasEmptied } = facts as EntryFacts;
-    yield streamEnd(after.index, await this.#needsOf(hasEmptied, signal));
+    yield streamEnd(after.index, await this.#requiredIndexOf(hasEmptied, signal));
     if (end !== undefined) yield* streamState(end);
   }
 
@@ -304,9 +311,9 @@ export class PackSource implements BackupSource {
       }
     }
     if (chunks.length === 0) throw merged();
-    const needs = await this.#needsOf(entries.hasEmptied, signal);
+    const requiredCommitIndex = await this.#requiredIndexOf(entries.hasEmptied, signal);
     const { featureLevel } = this.#log.control;
-    return tailObject(entries, chunks, { before, needs, featureLevel });
+    return tailObject(entries, chunks, { before, requiredCommitIndex, featureLevel });
   }
 
   /** Whether a pack can begin or end before this entry without a state from the archive. */
@@ -381,7 +388,7 @@ export class PackSource implements BackupSource {
    * Records are emptied only after their removal is committed, here or on the server that sent them.
    * A barrier after the read therefore includes it.
    */
-  async #needsOf(hasEmptied: boolean, signal: AbortSignal | undefined): Promise<number> {
+  async #requiredIndexOf(hasEmptied: boolean, signal: AbortSignal | undefined): Promise<number> {
     return hasEmptied ? (await this.barrier(signal)).commitIndex : 0;
   }
 
@@ -397,7 +404,7 @@ export class PackSource implements BackupSource {
     let rangesLeft = limits.listedErasuresMax;
     for (let bytes = 0; next <= toIndex && bytes < bytesMax;) {
       throwIfAborted(signal);
-      const entries = await this.#entries.read(next, toIndex, readBytes);
+      let entries = await this.#entries.read(next, toIndex, readBytes);
       const state = end === undefined ? await endOf(next, entries) : undefined;
       if (state !== undefined) {
         end = cursorOfMarker(state);
@@ -410,7 +417,8 @@ export class PackSource implements BackupSource {
           ? -1
           : entries.findIndex((each) => (rangesLeft -= erasedRangesIn(each)) <= 0);
       if (fullAt >= 0) [entries.length, bytesMax] = [fullAt + 1, 0];
-      if (erased !== undefined && erased.count > 0) await eraseIn(entries, erased);
+      if (erased !== undefined && erased.count > 0)
+        entries = await copyEntries(entries, { erasures: erased, mandatory: erased });
       const last = entries.at(-1) as Entry;
       const wantedBytes = limits.readEntriesMin * last.payload.length;
       readBytes = Math.max(logLimits.copyStepBytes, Math.min(wantedBytes, limits.readBytesMax));
@@ -464,10 +472,4 @@ function otherEntries(index: number): ProglogError {
 
 function erasedRangesIn({ type, payload }: Entry): number {
   return type === ENTRY_TYPE.removal ? decodeRemovals(payload).erasures.length : 0;
-}
-
-/** Throws for a batch that cannot be stored without some of its records. */
-async function eraseIn(entries: Entry[], erased: Erasures): Promise<void> {
-  for (const [at, entry] of entries.entries())
-    entries[at] = (await entryWithoutErased(entry, erased)) ?? entry;
 }

@@ -220,7 +220,7 @@ describe("a backup across skips", () => {
     }
     const { facts } = await receivePack(chunks(), 1);
     assert.ok(isSparse(facts) && facts.batchBytes > 100_000);
-    assert.equal(facts.needs, program.lastIndex);
+    assert.equal(facts.requiredCommitIndex, program.lastIndex);
   });
 });
 
@@ -245,7 +245,10 @@ describe("a restore of sparse packs", () => {
     const upload = async (from: number, next: number): Promise<Row> => {
       const builder = await PackBuilder.after(await stateAt(from));
       const [start, end] = [await committed.cursorAt(from + 1), await committed.cursorAt(next)];
-      const skip = skipBetween(start, end, { needs: 1, isLost: isLost && from === first });
+      const skip = skipBetween(start, end, {
+        requiredCommitIndex: 1,
+        isLost: isLost && from === first,
+      });
       const frames = encodeFrames([...(await committed.read(from, from)), skip]);
       builder.add(frames);
       return catalog.upload(await builder.finish(0, () => [frames.bytes], await stateAt(next)));

@@ -4,7 +4,7 @@
  *
  *     length u32 · the state before the entries, as a `.side`
  *     for each read: length u32 · whole frames
- *     0 u32 · index after the last entry u64 · needs u64 · CRC-32 of these two u32
+ *     0 u32 · index after the last entry u64 · required commit index u64 · CRC-32 of these two u32
  *     only for a sparse pack: length u32 · the state after the entries
  *
  * The server has no state inside a sparse segment. If the pack begins there, the first length is 0, and the index
@@ -12,8 +12,8 @@
  */
 import { crc32 } from "node:zlib";
 import { getU32, getU64, ProglogError, putU32, putU64 } from "#base";
-import { clipped, cursorOfMarker, encodeFrames, FrameReader, logWire } from "#storage/log";
 import type { Entry } from "#base";
+import { clipped, cursorOfMarker, encodeFrames, FrameReader, logWire } from "#storage/log";
 import type { Cursor, Frames, PrefixMarker } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
 import * as logLimits from "../../log/limits.ts";
@@ -41,11 +41,11 @@ export function streamFrames(steps: readonly Frames[]): Iterable<Uint8Array> {
   return withLength(steps.map(({ bytes }) => bytes));
 }
 
-export function streamEnd(nextIndex: number, needs: number): Uint8Array {
+export function streamEnd(nextIndex: number, requiredCommitIndex: number): Uint8Array {
   const bytes = new Uint8Array(LENGTH_BYTES + END_BYTES);
   const end = bytes.subarray(LENGTH_BYTES);
   putU64(end, 0, nextIndex);
-  putU64(end, 8, needs);
+  putU64(end, 8, requiredCommitIndex);
   putU32(end, 16, crc32(end.subarray(0, 16)));
   return bytes;
 }

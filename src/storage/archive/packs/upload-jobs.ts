@@ -76,7 +76,11 @@ export const tailJob: Job<
       facts.add(step);
       frames.push(step.bytes);
     });
-    const { row, body } = tailObject(facts, [], { before, needs: 0, featureLevel }).named(name);
+    const { row, body } = tailObject(facts, [], {
+      before,
+      requiredCommitIndex: 0,
+      featureLevel,
+    }).named(name);
     const after = await allOf(body);
     const whole = { sizeBytes: body.sizeBytes, chunks: () => [...frames, after] };
     const md5 = needsMd5 ? await md5Of(whole, signal) : undefined;

@@ -31,7 +31,7 @@ export interface Link {
   /** The index of the log start before and after these entries. */
   readonly logStartBefore: number;
   readonly logStartAfter: number;
-  /** The objects up to here whose `needs` is a later index. One with a higher `needs` replaces earlier ones. */
+  /** The objects up to here whose `requiredCommitIndex` is a later index. One with a higher `requiredCommitIndex` replaces earlier ones. */
   readonly waiting: readonly Row[];
 }
 
@@ -175,9 +175,10 @@ function linkAfter(former: Link | undefined, row: Row): Link {
   const firstIndex = previous?.row.after.index ?? row.before.index;
   const logStartBefore = row.logStartBefore || (previous?.logStartAfter ?? 0);
   const waiting = (previous?.waiting ?? []).filter(
-    ({ needs }) => needs > Math.max(firstIndex, row.needs),
+    ({ requiredCommitIndex }) =>
+      requiredCommitIndex > Math.max(firstIndex, row.requiredCommitIndex),
   );
-  if (row.needs > firstIndex) waiting.push(row);
+  if (row.requiredCommitIndex > firstIndex) waiting.push(row);
   return {
     row,
     firstIndex,
@@ -196,5 +197,5 @@ function linkAfter(former: Link | undefined, row: Row): Link {
  */
 function exactFrom({ runStart, waiting }: Link, logStart: number): number {
   if (logStart < runStart) return Number.POSITIVE_INFINITY;
-  return waiting.find(({ after }) => after.index > logStart)?.needs ?? 0;
+  return waiting.find(({ after }) => after.index > logStart)?.requiredCommitIndex ?? 0;
 }

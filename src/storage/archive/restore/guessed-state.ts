@@ -24,8 +24,8 @@ import {
 } from "#storage/log";
 import type { PrefixMarker, ReplayedState, TopicTable } from "#storage/log";
 import type { Withdrawn } from "../catalog/withdrawn.ts";
-import type { Row } from "../packs/row.ts";
 import { sideBefore, whyUnreadable } from "../cold-source/join-and-restore.ts";
+import type { Row } from "../packs/row.ts";
 import type { Reading } from "./reading.ts";
 import { entriesOf } from "./survey.ts";
 
@@ -70,7 +70,7 @@ export async function guessState(
   // Batches that were emptied are in neither size.
   const hasOnlyDefault = lost.every(
     (row, at) =>
-      row.needs === 0 &&
+      row.requiredCommitIndex === 0 &&
       row.batchBytes === row.defaultBytes &&
       row.before.index <= (lost[at - 1]?.after ?? start).index,
   );

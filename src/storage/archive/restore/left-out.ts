@@ -30,7 +30,7 @@ export async function listLastPack(options: ReadOptions): Promise<void> {
     after,
     logStartBefore: last.logStartAfter,
     featureLevel,
-    needs: 0,
+    requiredCommitIndex: 0,
     hasLost: false,
     erasureCount: 0,
     // The sizes are unknown. These say that it may have had batches of topics.

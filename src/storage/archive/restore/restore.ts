@@ -1,27 +1,25 @@
 import { assert, ENTRY_TYPE, hasCode, isEmptiedBatch, ProglogError } from "#base";
 import type { Entry } from "#base";
 import {
+  copyEntries,
   diskFull,
   ENTRY_HEADER_BYTES,
-  entryWithoutErased,
   Erasures,
+  fractionBelow,
   indexAfter,
   isDiskFull,
-  isRemovedIn,
   partsIn,
-  fractionBelow,
-  withoutRemoved,
 } from "#storage/log";
-import type { Frames, Log, Piece, PrefixMarker, Removed, SideState } from "#storage/log";
-import type { ArchiveView } from "../catalog/view.ts";
+import type { Frames, Log, Piece, PrefixMarker, Proven, Removed, SideState } from "#storage/log";
 import * as logLimits from "../../log/limits.ts";
+import type { ArchiveView } from "../catalog/view.ts";
+import { resetCold, sideBefore } from "../cold-source/join-and-restore.ts";
 import * as limits from "../limits.ts";
 import { removedIn } from "../packs/cleanup.ts";
 import { isSparse, objectBytes } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { readObject } from "../packs/stored.ts";
 import { isFrozen } from "../stores/object-store.ts";
-import { resetCold, sideBefore } from "../cold-source/join-and-restore.ts";
 import type { Link } from "./chain.ts";
 import { withAdvice } from "./damage.ts";
 import type { ArchivePoint } from "./damage.ts";
@@ -66,7 +64,7 @@ export interface RestoreSizes {
 
 /** The records that a restore leaves out: the removed ones in the entries before an index. */
 interface LeftOut {
-  readonly isRemoved: ReturnType<typeof isRemovedIn>;
+  readonly removed?: Removed;
   readonly wholeFromIndex: number;
 }
 
@@ -115,8 +113,7 @@ export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint>
         await resetCold(reading, { log, packs: cold, marker, newState, passes });
       });
     }
-    const leftOut = { isRemoved: isRemovedIn(removed), wholeFromIndex };
-    await new Restore({ ...options, plan: rest }, reading, leftOut).run();
+    await new Restore({ ...options, plan: rest }, reading, { removed, wholeFromIndex }).run();
   } catch (error) {
     if (!hasCode(error, "RESOURCE_EXHAUSTED") && !isDiskFull(error)) throw error;
     const message = `the disk is full: this restore needs about ${neededBytes} bytes; free some space, or use another directory`;
@@ -128,8 +125,7 @@ export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint>
 /** Appends the entries from the end of a log up to the target, with their removed records. */
 export function appendRest(options: RestoreOptions, reading: Reading): Promise<void> {
   const plan = { ...options.plan, firstIndex: options.log.lastIndex + 1 };
-  const leftOut = { isRemoved: () => false, wholeFromIndex: 0 };
-  return new Restore({ ...options, plan }, reading, leftOut).run();
+  return new Restore({ ...options, plan }, reading, { wholeFromIndex: 0 }).run();
 }
 
 /** A piece costs several fsyncs and a segment, so consecutive sparse packs share one. */
@@ -270,7 +266,10 @@ class Restore {
     const { plan, store } = this.#options;
     const { view, chain } = this.#reading;
     const link = chain.with(index);
-    if (link === undefined || (link.row.needs > plan.index && link.row.after.index > plan.logStart))
+    if (
+      link === undefined ||
+      (link.row.requiredCommitIndex > plan.index && link.row.after.index > plan.logStart)
+    )
       throw overtaken(store);
     if (view === this.#erasuresFrom) return link;
     this.#erasuresFrom = view;
@@ -310,28 +309,12 @@ class Restore {
   }
 
   /** The entries from an index up to the target, without removed and erased records. */
-  async #wantedOf(entries: readonly Entry[], fromIndex: number): Promise<Entry[]> {
-    const { plan } = this.#options;
-    const { isRemoved, wholeFromIndex } = this.#leftOut;
-    const wanted = entries
-      .filter((entry) => indexAfter(entry) > fromIndex && entry.index <= plan.index)
-      .map((entry) => (entry.index < wholeFromIndex ? withoutRemoved(entry, isRemoved) : entry));
-    if (this.#erasures.count > 0) await this.#erase(wanted);
-    return wanted;
-  }
-
-  async #erase(entries: Entry[]): Promise<void> {
-    for (const [at, entry] of entries.entries()) {
-      const erasing = entryWithoutErased(entry, this.#erasures);
-      if (erasing === undefined) continue;
-      entries[at] = await erasing.catch((error: unknown) => {
-        if (!(error instanceof ProglogError)) throw error;
-        // The batch cannot be rewritten. It may stay as it is if its erasures are before the
-        // target, because the restored log has those and hides the records. For a later one, this
-        // fails again.
-        return entryWithoutErased(entry, this.#laterErasures) ?? entry;
-      });
-    }
+  #wantedOf(entries: readonly Entry[], fromIndex: number): Promise<Proven<Entry[]>> {
+    const { index } = this.#options.plan;
+    const wanted = entries.filter((entry) => indexAfter(entry) > fromIndex && entry.index <= index);
+    // The restored log hides the records of earlier erasures, but it does not know those after the target.
+    const erasing = { erasures: this.#erasures, mandatory: this.#laterErasures };
+    return copyEntries(wanted, { ...erasing, ...this.#leftOut });
   }
 
   /** Whether the log has dropped entries that did not fit on the disk. */

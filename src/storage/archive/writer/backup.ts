@@ -187,7 +187,7 @@ class BackupRun {
       this.#totalEntries += Math.max(0, commitIndex + 1 - Math.max(firstIndex, run.nextIndex));
       this.#report("copying");
       await run.copy(firstIndex, commitIndex);
-      if (run.needs <= commitIndex) return;
+      if (run.requiredCommitIndex <= commitIndex) return;
     }
     throw new ProglogError(
       "UNAVAILABLE",
@@ -205,9 +205,9 @@ class BackupRun {
       // This limit and `pause` protect a server's appends, and a command has none.
       examinedPacksMax: Infinity,
       onRewritten: (_, formerCount) => (this.#counts.rewrittenPacks += formerCount),
-      onUnproven: (inputs, { topicId, partition, from, to }) => {
+      onUnproven: (inputs, { missing: { topicId, partition, from, to } }) => {
         const message =
-          `a merge of the packs from ${keyOf(inputs[0] as Row)} on lacked the offsets ${from} to ${to - 1} of partition ${partition} of topic ${topicId}, so it has kept them. ` +
+          `the replacement of the packs from ${keyOf(inputs[0] as Row)} on lacked the offsets ${from} to ${to - 1} of partition ${partition} of topic ${topicId}, so they stay. ` +
           "The backup has all new entries. Run archive verify, and report this as a bug if that finds no damage";
         throw new ProglogError("DATA_LOSS", message);
       },

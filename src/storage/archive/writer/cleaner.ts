@@ -25,18 +25,18 @@
  * result is read back before that, so `verifiedEnd` holds for it, wherever that is.
  */
 import { assert, below, ProglogError, silentObserver, SPARSE_LEVEL } from "#base";
-import { SegmentAges } from "#storage/log";
-import type { Cursor, KnownErasure, ReplayedState } from "#storage/log";
+import { ProofFailed, SegmentAges } from "#storage/log";
+import type { Cursor, KnownErasure, Proven, ReplayedState } from "#storage/log";
 import * as logLimits from "../../log/limits.ts";
 import { isDeposed } from "../catalog/catalog.ts";
 import { erasuresInKept, sweepAll } from "../catalog/sweep.ts";
+import * as limits from "../limits.ts";
 import { packsWithErased, packsWithRemoved, rewritePack, stateAfter } from "../packs/cleanup.ts";
 import type { Pack } from "../packs/pack.ts";
 import { isBelowLogStart } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { Chain } from "../restore/chain.ts";
 import { isFrozen } from "../stores/object-store.ts";
-import * as limits from "../limits.ts";
 import { PackMerger } from "./pack-merger.ts";
 import type { PackMergerOptions } from "./pack-merger.ts";
 
@@ -47,6 +47,8 @@ export interface CleanerOptions extends PackMergerOptions {
   readonly lastAppendedAt: number;
   /** A pack has replaced this number of others. */
   readonly onRewritten: (row: Row, formerCount: number) => void;
+  /** The replacement of these packs lacked live records, so they stay. */
+  readonly onUnproven: (inputs: readonly Row[], failure: ProofFailed) => void;
   /** No object has the content of this number of erasures any more. */
   readonly onErased?: (count: number) => void;
   /** This number of packs has left the catalog. */
@@ -58,7 +60,7 @@ export interface CleanerOptions extends PackMergerOptions {
 /** Some consecutive packs, and a function that makes the one to replace them, if any. */
 interface Replacing {
   readonly former: readonly Row[];
-  readonly make: () => Promise<Pack | undefined>;
+  readonly make: () => Promise<Proven<Pack> | undefined>;
 }
 
 /**
@@ -298,7 +300,8 @@ export class Cleaner {
         const row = await this.#upload(each).catch((error: unknown) => {
           if (!(error instanceof ProglogError)) throw error;
           const isOfPack = error.code === "DATA_LOSS" || error.code === "UNSUPPORTED_COMPRESSION";
-          if (!isOfPack && !isFrozen(error)) throw error;
+          if (error instanceof ProofFailed) this.#options.onUnproven(each.former, error);
+          else if (!isOfPack && !isFrozen(error)) throw error;
           failures.set(each.former[0] as Row, error);
         });
         if (row === undefined) continue;
@@ -359,6 +362,7 @@ export function isLasting(error: ProglogError): boolean {
 }
 
 function throwFirst(failures: ReadonlyMap<Row, ProglogError>): void {
-  const [first] = failures.values();
+  // A failed proof has raised its own alert, and must not delay the sweep.
+  const first = [...failures.values()].find((error) => !(error instanceof ProofFailed));
   if (first !== undefined) throw first;
 }

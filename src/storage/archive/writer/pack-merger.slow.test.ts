@@ -241,7 +241,7 @@ test("after the first pass, only the packs with newly removed records are examin
   const { head, packs } = await viewOf(store);
   const catalog = new Catalog(commandPorts({ store }), { head, pages: [], packs }, undefined);
   const options = { catalog, clock: systemClock, examinedPacksMax: Infinity };
-  const merger = new PackMerger({ ...options, onUnproven: () => assert.fail() });
+  const merger = new PackMerger(options);
   await merger.examine(await stateAfter({ store }, packs, firstIndex));
   const state = await stateAfter({ store }, packs, firstIndex + 2);
   const seen = watch(t, store);
@@ -429,7 +429,9 @@ test("entries that an operator has given up stay lost, whether their records are
   const lost = packs.filter((row) => keys.includes(keyOf(row)));
   for (const row of lost) {
     const builder = await PackBuilder.after(await readSide({ store }, row));
-    const frames = encodeFrames([skipBetween(row.before, row.after, { needs: 1, isLost: true })]);
+    const frames = encodeFrames([
+      skipBetween(row.before, row.after, { requiredCommitIndex: 1, isLost: true }),
+    ]);
     builder.add(frames);
     const end = await readSide({ store }, packs[packs.indexOf(row) + 1] as Row);
     const given = await catalog.upload(await builder.finish(0, () => [frames.bytes], end));

@@ -1,20 +1,29 @@
-import { below, DEFAULT_TOPIC_ID, hasCode } from "#base";
-import type { Clock } from "#base";
+import { below, type Clock, hasCode } from "#base";
 import {
+  firstLiveOffset,
   fractionBelow,
+  liveRanges,
   planMerges,
+  ProofFailed,
   resultBytesOf,
   topicBytesBetween,
   TopicRows,
 } from "#storage/log";
-import type { KnownErasure, LiveRange, MergeCandidate, ReplayedState, Span } from "#storage/log";
+import type {
+  KnownErasure,
+  LogSpan,
+  MergeCandidate,
+  PartitionRange,
+  Proven,
+  ReplayedState,
+} from "#storage/log";
 import * as logLimits from "../../log/limits.ts";
 import type { Catalog } from "../catalog/catalog.ts";
 import { inParallel } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
-import { originalsIn, undefinedIfUnreadable } from "../packs/cleanup.ts";
+import { originalsIn, removedIn, undefinedIfUnreadable } from "../packs/cleanup.ts";
 import { mergeInThread } from "../packs/merge-job.ts";
-import { Boundaries, liveIn, mergePacks } from "../packs/merge.ts";
+import { Boundaries, mergePacks, spanOf } from "../packs/merge.ts";
 import type { MergeInput, Neighbours } from "../packs/merge.ts";
 import type { Pack } from "../packs/pack.ts";
 import { isSparse, keyOf } from "../packs/row.ts";
@@ -33,8 +42,6 @@ export interface PackMergerOptions {
   readonly examinedPacksMax: number;
   /** The packs that are known to be lost or frozen. */
   readonly lostPacks?: () => readonly Row[];
-  /** The result of a merge has lacked these live offsets, so its inputs stay. */
-  readonly onUnproven: (inputs: readonly Row[], missing: LiveRange) => void;
 }
 
 interface Estimate {
@@ -59,7 +66,7 @@ export class PackMerger {
   /** The monotonic times before which packs are left out, because they have failed. */
   readonly #retryAtMs = new WeakMap<Row, number>();
   /** The index of the state for which the estimates hold, and all offsets that are live in it. */
-  #estimated: { readonly index: number; readonly live: readonly LiveRange[] } | undefined;
+  #estimated: { readonly index: number; readonly live: readonly PartitionRange[] } | undefined;
   /** Where the examination continues if more packs wait than one call takes. */
   #nextIndex: number | undefined;
 
@@ -119,8 +126,11 @@ export class PackMerger {
   }
 
   /** Undefined if the inputs must stay. */
-  async merge(inputs: readonly MergeInput[], state: ReplayedState): Promise<Pack | undefined> {
-    const { catalog, pause, bytesPerSecond = Infinity, onUnproven } = this.#options;
+  async merge(
+    inputs: readonly MergeInput[],
+    state: ReplayedState,
+  ): Promise<Proven<Pack> | undefined> {
+    const { catalog, pause, bytesPerSecond = Infinity } = this.#options;
     const { ports } = catalog;
     const rows = inputs.map(({ row }) => row);
     const keptBytes = rows.reduce(
@@ -135,6 +145,7 @@ export class PackMerger {
       (await ports
         .retry(() => mergePacks(ports, inputs, state, pause))
         .catch((error: unknown) => {
+          if (error instanceof ProofFailed) this.#leaveOut(rows, logLimits.mergeRefusedRetryMs);
           if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) throw error;
           // The next plan merges the packs around one that cannot be read.
           const isBad = (row: Row): boolean => keyOf(row) === error.details["key"];
@@ -143,21 +154,16 @@ export class PackMerger {
           this.#leaveOut(bad === undefined ? rows : [bad.row], logLimits.mergeRetryMs);
           throw error;
         }));
-    if (result.kind === "merged") {
+    if (result !== "too-large") {
       const { facts } = result.pack;
-      const estimate = await estimateOf(facts, result.span, state);
+      const estimate = await estimateOf(facts, spanOf(facts, ...result.states), state);
       this.#estimates.set(facts.sha256, estimate);
       this.#mergedBytes.set(facts.sha256, estimate.keptBytes);
       return result.pack;
     }
-    if (result.kind === "unproven") {
-      this.#leaveOut(rows, logLimits.mergeRefusedRetryMs);
-      onUnproven(rows, result.missing);
-    } else {
-      // They count as full until more of their records are removed.
-      for (const row of rows)
-        this.#mergedBytes.set(row.sha256, this.#estimates.get(row.sha256)?.keptBytes ?? 0);
-    }
+    // The estimates were wrong. The inputs count as full until more of their records are removed.
+    for (const row of rows)
+      this.#mergedBytes.set(row.sha256, this.#estimates.get(row.sha256)?.keptBytes ?? 0);
     return undefined;
   }
 
@@ -175,7 +181,8 @@ export class PackMerger {
     const nowMs = clock.monotonic();
     return packs.flatMap((row, at) => {
       const next = packs[at + 1];
-      if (next === undefined || Math.max(row.after.index, row.needs) > index) return [];
+      if (next === undefined || Math.max(row.after.index, row.requiredCommitIndex) > index)
+        return [];
       if (lost.has(row.before.index) || nowMs < (this.#retryAtMs.get(row) ?? -Infinity)) return [];
       const isContinued = next.before.index === row.after.index && !lost.has(next.before.index);
       return isSparse(row) || isContinued ? { row, next } : [];
@@ -185,14 +192,11 @@ export class PackMerger {
   /** Drops the estimates of the packs with records that were removed since the former state. */
   async #dropChanged(state: ReplayedState): Promise<void> {
     const { ports, packs } = this.#options.catalog;
-    const { cursor, topics, control } = state;
+    const { cursor, topics } = state;
     const former = this.#estimated;
     if (former?.index === cursor.index - 1) return;
     const removed = (former?.live ?? []).flatMap((range): KnownErasure | [] => {
-      const lowest =
-        range.topicId === DEFAULT_TOPIC_ID
-          ? control.logStart.offset
-          : (topics.partition(range)?.ownLowestOffset ?? Infinity);
+      const lowest = firstLiveOffset(removedIn(state), range);
       // Their records are before the former state, as those of an erasure are before its entry.
       const index = (former?.index ?? 0) + 1;
       return lowest > range.from ? { ...range, to: Math.min(range.to, lowest), index } : [];
@@ -202,7 +206,7 @@ export class PackMerger {
     for (const row of changed.keys()) this.#estimates.delete(row.sha256);
     const [before, after] = [new TopicRows(new Uint8Array(0)), new TopicRows(topics.encode())];
     const all = { start: { ...cursor, offset: 0 }, end: cursor, before, after };
-    this.#estimated = { index: cursor.index - 1, live: [...liveIn(all, state)] };
+    this.#estimated = { index: cursor.index - 1, live: await liveRanges(all, removedIn(state)) };
   }
 
   /**
@@ -262,8 +266,9 @@ export class PackMerger {
   }
 }
 
-async function estimateOf(pack: RowFacts, span: Span, state: ReplayedState): Promise<Estimate> {
-  if (liveIn(span, state).next().done === true) return { mayHaveLive: false, keptBytes: 0 };
+async function estimateOf(pack: RowFacts, span: LogSpan, state: ReplayedState): Promise<Estimate> {
+  const live = await liveRanges(span, removedIn(state));
+  if (live.length === 0) return { mayHaveLive: false, keptBytes: 0 };
   const { keptBytes } = await topicBytesBetween(span.before, span.after, state.topics);
   const removed = fractionBelow(state.control.logStart.offset, span.start.offset, span.end.offset);
   const inDefault = pack.defaultBytes * (1 - removed);

@@ -64,7 +64,7 @@ export class PackRun {
   /** The index after the last pack that was made; 0 if there is none. */
   nextIndex: number;
   /** The packs of this run can be restored only if the archive reaches this index. */
-  needs = 0;
+  requiredCommitIndex = 0;
   readonly #options: PackRunOptions;
   /** In the order of their indexes. */
   readonly #uploading: Promise<Uploaded>[] = [];
@@ -119,7 +119,7 @@ export class PackRun {
       this.#uploading.push(upload);
       this.nextIndex = pack.facts.after.index;
       from = Math.max(from, this.nextIndex);
-      this.needs = Math.max(this.needs, pack.facts.needs);
+      this.requiredCommitIndex = Math.max(this.requiredCommitIndex, pack.facts.requiredCommitIndex);
       if (this.#uploading.length >= uploadsMax) await this.#awaitUpload();
       this.#erasureCount += pack.erasures.length;
       const isCrowded = this.#erasureCount >= limits.listedErasuresMax && listAfterMs !== Infinity;
@@ -174,7 +174,7 @@ export class PackRun {
     const { retry, signal } = catalog.ports;
     const { firstIndex, commitIndex } = await retry(() => source.barrier(signal));
     // Only from the entry that moved the log start can a restore do without the deleted entries.
-    this.needs = Math.max(this.needs, commitIndex);
+    this.requiredCommitIndex = Math.max(this.requiredCommitIndex, commitIndex);
     if (firstIndex > index) return firstIndex;
     const message = `retention deleted entries after index ${index} while they were copied: try again`;
     throw new ProglogError("UNAVAILABLE", message);
@@ -284,12 +284,12 @@ export async function packOfTail(
     builder.add(step);
     chunks.push(step.bytes);
   };
-  let needs = 0;
+  let requiredCommitIndex = 0;
   for (const row of tail) {
     const isFull = builder.entries.logBytes + row.sectionBytes.log > limits.packBytesMax;
     if (isFull && chunks.length > 0) break;
     await readObject(access, row, { frames });
-    needs = Math.max(needs, row.needs);
+    requiredCommitIndex = Math.max(requiredCommitIndex, row.requiredCommitIndex);
   }
-  return builder.finish(needs, () => chunks);
+  return builder.finish(requiredCommitIndex, () => chunks);
 }

@@ -243,11 +243,8 @@ export class Session {
         if (packs === 1) observer.log("info", "archive.pack-rewritten", fields);
         else observer.log("info", "archive.packs-merged", { ...fields, packs });
       },
-      onUnproven: (inputs, { topicId, partition, from: fromOffset, to: toOffset }) => {
-        const where = { key: keyOf(inputs[0] as Row), packs: inputs.length, topicId, partition };
-        observer.count("log_merge_proofs_failed_total");
-        observer.log("error", "archive.merge-proof-failed", { ...where, fromOffset, toOffset });
-      },
+      onUnproven: (inputs, failure) =>
+        failure.alert(observer, "archive", { key: keyOf(inputs[0] as Row), packs: inputs.length }),
       onDropped: ({ before, after }) =>
         this.#reportGap({ fromIndex: before.index, toIndex: after.index - 1 }, LOST_REASON),
       onErased: (ranges) => observer.log("info", "archive.erased", { ranges }),
@@ -694,8 +691,12 @@ export class Session {
         const { rows, gap } = await repair(catalog, this.#options.source, due);
         for (const row of rows) this.#countUpload(row);
         const fromIndex = (rows[0] as Row).before.index;
-        const needs = Math.max(...rows.map((row) => row.needs));
-        this.#reportRepair({ object: "pack", first_index: fromIndex, exact_from_index: needs });
+        const requiredCommitIndex = Math.max(...rows.map((row) => row.requiredCommitIndex));
+        this.#reportRepair({
+          object: "pack",
+          first_index: fromIndex,
+          exact_from_index: requiredCommitIndex,
+        });
         if (gap !== undefined) this.#reportGap(gap, LOST_REASON);
       } catch (error) {
         if (!(error instanceof ProglogError) || !isLasting(error)) throw error;

@@ -4,9 +4,9 @@
  */
 import { DEFAULT_TOPIC_ID, firstIndexWhere } from "#base";
 import type { Entry } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import { skipBetween } from "../format/skip-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
-import * as baseLimits from "../../../base/limits.ts";
 import type { Indexes, IndexRow } from "../segment/indexes.ts";
 import type { Segment } from "../segment/segment.ts";
 
@@ -87,14 +87,14 @@ export async function blocksOf(
   return blocks;
 }
 
-/** The skip of a block, from the indexes. Its `needs` is the highest one of the segment. */
+/** The skip of a block, from the indexes. Its `requiredCommitIndex` is the highest one of the segment. */
 export async function skipAt(segment: Indexed, { from, to }: Block): Promise<Entry> {
   const { start, end } = segment;
   const { offsets } = await segment.indexes();
-  const { needs, givenUp } = await segment.abortedRanges();
+  const { requiredCommitIndex, givenUp } = await segment.abortedRanges();
   const { baseOffset, term } = offsets.rowForIndex(from) as IndexRow;
   const offset = to < end.index ? (offsets.rowForIndex(to) as IndexRow).baseOffset : end.offset;
   const after = { index: to, offset, term, appendedAt: start.appendedAt };
   const isLost = givenUp.some((lost) => lost.from === from);
-  return skipBetween({ index: from, offset: baseOffset }, after, { needs, isLost });
+  return skipBetween({ index: from, offset: baseOffset }, after, { requiredCommitIndex, isLost });
 }

@@ -1,9 +1,11 @@
 import { errorText, firstIndexWhere, ProglogError, Semaphore, unlessAborted } from "#base";
 import type { Entry } from "#base";
+import { withoutRemoved } from "../format/emptied-entries.ts";
 import { frameBytes } from "../format/entry.ts";
 import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
+import { isRemovedIn, type RemovalRules } from "../topics/removed.ts";
 import { EntryMemory } from "./entry-memory.ts";
 import { type ColdSource, frozenRangeOf, type IndexRange, lostRangeOf } from "./source.ts";
 
@@ -40,7 +42,7 @@ export interface Chunk extends Span, Demand {
   readonly memory: EntryMemory;
   loaded: Promise<void>;
   /** See `ColdSource.read`. */
-  needs: number;
+  requiredCommitIndex: number;
   isSparse: boolean;
   isRead: boolean;
   usedAtMs: number;
@@ -59,7 +61,7 @@ export class Fetcher {
   /** See `TieringOptions.held`. */
   held: { bytes: number } = { bytes: 0 };
   readonly #options: Pick<ResolvedLogOptions, "clock" | "observer">;
-  readonly #withoutRemoved: (entry: Entry) => Entry;
+  readonly #removed: () => RemovalRules | undefined;
   readonly #slots = new Semaphore(limits.fetchesMax, { perSubjectMax: limits.subjectFetchesMax });
   readonly #running = new Set<AbortController>();
   /** In order, and without overlaps. */
@@ -72,10 +74,10 @@ export class Fetcher {
 
   constructor(
     options: Pick<ResolvedLogOptions, "clock" | "observer">,
-    withoutRemoved: (entry: Entry) => Entry,
+    removed: () => RemovalRules | undefined,
   ) {
     this.#options = options;
-    this.#withoutRemoved = withoutRemoved;
+    this.#removed = removed;
   }
 
   /** The chunk that has an entry, or will have it. */
@@ -188,18 +190,22 @@ export class Fetcher {
     const timeOut = (): void => stop.abort();
     let cancel = clock.after(limits.fetchMsMax, timeOut);
     let next = span.from;
-    const counted: typeof take = (entries, givenNeeds, isFromSparse = false, memory) => {
+    const counted: typeof take = (entries, givenIndex, isFromSparse = false, memory) => {
       stop.signal.throwIfAborted();
       cancel();
       cancel = clock.after(limits.fetchMsMax, timeOut);
-      let [needs, isSparse] = [givenNeeds, isFromSparse];
+      let [requiredCommitIndex, isSparse] = [givenIndex, isFromSparse];
       for (const entry of entries) {
         this.totals.fetchedBytes += frameBytes(entry.payload.length);
         next = indexAfter(entry);
         // Another replica sends only its skips, which have these facts too.
-        if (isSkip(entry)) [needs, isSparse] = [Math.max(needs, decodeSkip(entry).needs), true];
+        if (isSkip(entry))
+          [requiredCommitIndex, isSparse] = [
+            Math.max(requiredCommitIndex, decodeSkip(entry).requiredCommitIndex),
+            true,
+          ];
       }
-      return take(entries, needs, isSparse, memory);
+      return take(entries, requiredCommitIndex, isSparse, memory);
     };
     const request = async (): Promise<void> => {
       if (this.source === undefined) stop.abort();
@@ -275,7 +281,7 @@ export class Fetcher {
       entries: undefined,
       memory: new EntryMemory(),
       loaded: Promise.resolve(),
-      needs: 0,
+      requiredCommitIndex: 0,
       isSparse: false,
       isRead: false,
       usedAtMs: 0,
@@ -291,22 +297,28 @@ export class Fetcher {
     const entries: Entry[] = [];
     let bytes = CHUNK_MEMORY_BYTES;
     try {
-      await this.download(chunk, chunk.subject, (some, needs, isSparse = false, memory) => {
-        chunk.needs = Math.max(chunk.needs, needs);
-        chunk.isSparse ||= isSparse;
-        // The chunk is far larger than the indexes said, so the pack still has records that had
-        // left the segment before its eviction. They are dropped, to keep the memory near what was
-        // planned.
-        const needed = bytes > 2 * chunk.bytes ? some.map(this.#withoutRemoved) : some;
-        const isAdopted =
-          memory !== undefined &&
-          memory.byteLength <= 2 * chunk.bytes &&
-          chunk.memory.adopt(needed, memory);
-        for (const entry of isAdopted ? needed : chunk.memory.copy(needed)) {
-          entries.push(entry);
-          bytes += entry.payload.length + ENTRY_MEMORY_BYTES;
-        }
-      });
+      await this.download(
+        chunk,
+        chunk.subject,
+        (some, requiredCommitIndex, isSparse = false, memory) => {
+          chunk.requiredCommitIndex = Math.max(chunk.requiredCommitIndex, requiredCommitIndex);
+          chunk.isSparse ||= isSparse;
+          // The chunk is far larger than the indexes said, so the pack still has records that had
+          // left the segment before its eviction. They are dropped, to keep the memory near what was
+          // planned.
+          const removed = bytes > 2 * chunk.bytes ? this.#removed() : undefined;
+          const isRemoved = removed && isRemovedIn(removed);
+          const needed = isRemoved ? some.map((entry) => withoutRemoved(entry, isRemoved)) : some;
+          const isAdopted =
+            memory !== undefined &&
+            memory.byteLength <= 2 * chunk.bytes &&
+            chunk.memory.adopt(needed, memory);
+          for (const entry of isAdopted ? needed : chunk.memory.copy(needed)) {
+            entries.push(entry);
+            bytes += entry.payload.length + ENTRY_MEMORY_BYTES;
+          }
+        },
+      );
     } catch (error) {
       const last = entries.at(-1);
       if (last === undefined) {

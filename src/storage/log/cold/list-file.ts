@@ -9,7 +9,6 @@ import { decodeSideHead, type SideHead } from "../format/side-file.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { indexedBytesOf } from "../segment/indexes.ts";
-import type { ChainLink } from "../recovery/open-segments.ts";
 import {
   COLD_FILE,
   COLD_FILES,
@@ -22,7 +21,12 @@ import {
   unlinkIfThere,
   writeWhole,
 } from "../segment/segment-files.ts";
-import type { FoundFiles, FoundSegment, SegmentExtension } from "../segment/segment-files.ts";
+import type {
+  ChainLink,
+  FoundFiles,
+  FoundSegment,
+  SegmentExtension,
+} from "../segment/segment-files.ts";
 import { readStoredIndexes } from "../segment/stored-indexes.ts";
 
 export type LogDirectory = Pick<ResolvedLogOptions, "disk" | "directory">;

@@ -5,13 +5,13 @@ import { isDiskError } from "../disk/disk-errors.ts";
 import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
+import { isInternal, type KeptFile } from "../segment/kept-file.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { type Block, skipAt } from "./blocks.ts";
 import { newDemand } from "./fetcher.ts";
 import type { Chunk, Demand, Fetcher, Span } from "./fetcher.ts";
-import { isInternal, type KeptFile } from "../segment/kept-file.ts";
 import { RecentBlocks } from "./recent-blocks.ts";
 
 /** The factor by which the read-ahead grows while a reader uses it, and the requests into which it is divided. */
@@ -158,16 +158,16 @@ export class ColdReads {
   }
 
   #use(chunk: Chunk, { id }: ColdWalk): void {
-    // The chunk lacks records that entries up to `needs` have removed. Until this replica has
+    // The chunk lacks records that entries up to `requiredCommitIndex` have removed. Until this replica has
     // applied those, it would take the records for present, so their readers must wait. Readers of
     // entries need not: a new leader may have to send emptied entries to a follower before it can
     // commit.
-    if (id !== undefined && chunk.needs > this.#deps.committed.index)
-      throw behindArchive(chunk.needs);
+    if (id !== undefined && chunk.requiredCommitIndex > this.#deps.committed.index)
+      throw behindArchive(chunk.requiredCommitIndex);
     chunk.isRead = true;
     // This chunk came from another replica without a barrier, and never serves records. If reads of
     // entries kept it fresh, it would keep the readers of records from fetching a usable one.
-    if (chunk.needs === Infinity) return;
+    if (chunk.requiredCommitIndex === Infinity) return;
     chunk.usedAtMs = chunk.active.atMs = this.#deps.clock.monotonic();
   }
 

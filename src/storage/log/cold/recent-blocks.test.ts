@@ -15,7 +15,7 @@ test("recent blocks are those of the indexes, until the segment changes or other
   const { key, row, body } = (await server.source().pack(1, 12)).named({ epoch: 1, serial: 1 });
   const store = new MemoryStore();
   await store.put(key, body);
-  const segment = Object.assign(new PackSegment({ store }, row), { firstIndex: 1, life: 0 });
+  const segment = Object.assign(new PackSegment({ store }, row), { firstIndex: 1, generation: 0 });
   const { mock } = t.mock.method(segment, "partRows");
   const recent = new RecentBlocks();
   const readsFor = async (next: number): Promise<number> => {
@@ -27,7 +27,7 @@ test("recent blocks are those of the indexes, until the segment changes or other
   const reads: number[] = [];
   for (const next of [100, 119, 120, 399, 400, Infinity, 79]) reads.push(await readsFor(next));
   assert.deepEqual(reads, [1, 0, 0, 0, 0, 0, 1]);
-  segment.life += 1;
+  segment.generation += 1;
   assert.deepEqual([await readsFor(100), await readsFor(100)], [1, 0]);
   for (let at = 0; at < limits.recentBlockListsMax; at++) {
     segment.firstIndex = 2 + at;

@@ -4,11 +4,11 @@ import * as limits from "../limits.ts";
 import type { Segment } from "../segment/segment.ts";
 import { type Block, blocksOf, type Indexed } from "./blocks.ts";
 
-type Source = Indexed & Pick<Segment, "firstIndex" | "life">;
+type Source = Indexed & Pick<Segment, "firstIndex" | "generation">;
 
 interface Known {
   readonly segment: Source;
-  readonly life: number;
+  readonly generation: number;
   readonly from: number;
   readonly blocks: Block[];
 }
@@ -32,7 +32,11 @@ export class RecentBlocks {
       return blocksOf(segment, id, next, recordBytes);
     const key = `${segment.firstIndex} ${id.topicId} ${id.partition}`;
     const known = this.#known.get(key);
-    if (known?.segment === segment && known.life === segment.life && known.from <= next) {
+    if (
+      known?.segment === segment &&
+      known.generation === segment.generation &&
+      known.from <= next
+    ) {
       const { blocks } = known;
       const first = firstIndexWhere(blocks.length, (at) => (blocks[at] as Block).end > next);
       if (first < blocks.length || next === Infinity) {
@@ -40,9 +44,9 @@ export class RecentBlocks {
         return Promise.resolve(blocks.slice(first));
       }
     }
-    const { life } = segment;
+    const { generation } = segment;
     return blocksOf(segment, id, next, recordBytes).then((blocks) => {
-      if (blocks.length > 0) this.#note(key, { segment, life, from: next, blocks });
+      if (blocks.length > 0) this.#note(key, { segment, generation, from: next, blocks });
       return blocks;
     });
   }

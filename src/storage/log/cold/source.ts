@@ -11,7 +11,7 @@ export interface ColdSource {
   setOnlyCopy(isOnlyCopy: boolean): Promise<void>;
   /**
    * Passes the entries from `fromIndex` to `toIndex` in order, except those before the first pack. They lack
-   * records that entries up to `needs` have removed. A skip is whole: it can begin before the range or before the
+   * records that entries up to `requiredCommitIndex` have removed. A skip is whole: it can begin before the range or before the
    * end of what was passed, and end after the range. `isSparse`: they are from a sparse pack, and must not be replayed.
    * `memory` is a buffer that payloads may be views of. `take` may keep it, and detach it after the read.
    *
@@ -24,7 +24,7 @@ export interface ColdSource {
     toIndex: number,
     take: (
       entries: readonly Entry[],
-      needs: number,
+      requiredCommitIndex: number,
       isSparse?: boolean,
       memory?: ArrayBuffer,
     ) => Promise<void> | void,

@@ -1,24 +1,22 @@
 import { assert, ProglogError, throwIfAborted } from "#base";
 import type { Entry } from "#base";
-import { isRemovedIn, removedFor } from "../reclaim/removed-bytes.ts";
 import { isDiskError, unreadable } from "../disk/disk-errors.ts";
 import type { SideState } from "../format/control-entries.ts";
-import { withoutRemoved } from "../format/emptied-entries.ts";
 import { markerOf } from "../format/side-file.ts";
 import type { PrefixMarker } from "../format/side-file.ts";
 import { isSkip } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
-import type { LogParts } from "../parts.ts";
-import { removedBatches } from "./removed-batches.ts";
-import type { StoredBatch } from "./removed-batches.ts";
+import { type LogParts, removedFor } from "../parts.ts";
+import { copyEntries } from "../replace/copy-entry.ts";
 import { besideMerges } from "../segment/replaced.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
 import type { Segment } from "../segment/segment.ts";
-import { entryWithoutErased, keeping, type KnownErasure } from "../topics/erasures.ts";
-import { onlyForgotten } from "../topics/forgetting.ts";
+import type { KnownErasure } from "../topics/erasures.ts";
 import { isPlaceholder } from "../topics/log-state.ts";
 import type { EntriesInFiles, FilePart } from "./entries-in-files.ts";
+import { removedBatches } from "./removed-batches.ts";
+import type { StoredBatch } from "./removed-batches.ts";
 import { ReplayedState } from "./replayed-state.ts";
 
 /** A position, as far as the log still knows it. */
@@ -142,15 +140,8 @@ export class CommittedEntries {
     const entries = await this.#read(fromIndex, toIndex, maxBytes);
     const { table } = this.#deps.committed;
     if (table.erasures.encodedBytes === 0) return entries;
-    for (const [at, read] of entries.entries()) {
-      // Ranges can be forgotten during each wait, so both rules use the table of one moment.
-      const isRemoved = isRemovedIn(removedFor(this.#deps));
-      const entry = withoutRemoved(read, onlyForgotten(isRemoved, table, read.index));
-      const erasing = entryWithoutErased(entry, table.erasures);
-      // A batch that cannot be rewritten stays, as in the segment. Its erasure is copied too.
-      entries[at] = erasing === undefined ? entry : await erasing.catch(keeping(entry));
-    }
-    return entries;
+    const removed = removedFor(this.#deps);
+    return copyEntries(entries, { removed, dropsOnlyForgotten: true, erasures: table.erasures });
   }
 
   /**
@@ -166,9 +157,9 @@ export class CommittedEntries {
     const used = segments.all.filter(
       ({ firstIndex, end }) => firstIndex <= toIndex && end.index > fromIndex,
     );
-    const lives = used.map(({ life }) => life);
+    const generations = used.map(({ generation }) => generation);
     const isUnchanged = (segment: Segment, at: number): boolean =>
-      segment.life === lives[at] && segments.forIndex(segment.firstIndex) === segment;
+      segment.generation === generations[at] && segments.has(segment);
     const isPlain = (segment: Segment): boolean =>
       !segment.isCold && !segments.isSparse(segment) && segment.damage.length === 0;
     // An erasure is after its records.

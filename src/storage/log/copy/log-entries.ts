@@ -1,16 +1,16 @@
 import { decodeConfiguration, ENTRY_TYPE } from "#base";
 import type { Configuration, Entry } from "#base";
 import type { Appender } from "../appender.ts";
-import type { CommittedEntries } from "./committed-entries.ts";
+import type { TermRun } from "../format/cursor.ts";
 import { markerOf, type PrefixMarker } from "../format/side-file.ts";
-import type { TermRun } from "../segment/indexes.ts";
-import type { SegmentList } from "../segment/segment-list.ts";
-import { topicsIn } from "../topics/log-state.ts";
-import { flagsOfTable, type TopicTable } from "../topics/topic-table.ts";
 import { type ReadEntriesOptions, type Reader, readTwice } from "../read/reader.ts";
 import type { VisibleStart } from "../read/visible-start.ts";
 import { besideMerges } from "../segment/replaced.ts";
 import { damagedFile } from "../segment/segment-files.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import { topicsIn } from "../topics/log-state.ts";
+import { flagsOfTable, type TopicTable } from "../topics/topic-table.ts";
+import type { CommittedEntries } from "./committed-entries.ts";
 
 export interface ConfigurationAt {
   readonly index: number;

@@ -119,7 +119,8 @@ test("a log continues in a process without free descriptors", (t) => {
   const directory = mkdtempSync(join(tmpdir(), "proglog-descriptors-"));
   try {
     const program = fileURLToPath(new URL("../testing/descriptors-used-up.ts", import.meta.url));
-    const limited = 'ulimit -n 100 && exec "$0" --import tsx "$@"';
+    // The module loader opens many files at the same time. The program then uses up the rest.
+    const limited = 'ulimit -n 500 && exec "$0" --import tsx "$@"';
     const { stdout, stderr, status } = spawnSync(
       "sh",
       ["-c", limited, process.execPath, program, join(directory, "log")],

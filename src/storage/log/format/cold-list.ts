@@ -8,7 +8,7 @@
  */
 import { crc32 } from "node:zlib";
 import { concatBytes, getU32, getU64, NO_MEMBERS, putU32, putU64 } from "#base";
-import type { TermRun } from "../segment/indexes.ts";
+import type { TermRun } from "./cursor.ts";
 import { decodeSideHead, encodeSide, SIDE_HEAD_BYTES } from "./side-file.ts";
 import type { SideHead } from "./side-file.ts";
 

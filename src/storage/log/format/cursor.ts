@@ -7,3 +7,9 @@ export interface Cursor {
   readonly term: number;
   readonly appendedAt: number;
 }
+
+/** Consecutive entries of one term, from `fromIndex` to the next run. */
+export interface TermRun {
+  readonly fromIndex: number;
+  readonly term: number;
+}

@@ -269,3 +269,18 @@ export function withPayload(entry: Entry, payload: Uint8Array): Entry {
   const { index, term, type, baseOffset, appendedAt, recordCount } = entry;
   return { index, term, type, baseOffset, appendedAt, recordCount, payload };
 }
+
+/** Durable entries that are no longer readable. */
+export interface DamagedRange {
+  readonly fromIndex: number;
+  /** The last lost index; `fromIndex − 1` if no entry was lost. */
+  readonly toIndex: number;
+  readonly fromOffset: number;
+  /** The offset after the last lost record. */
+  readonly toOffset: number;
+  /** The range in the segment's file, in bytes. */
+  readonly position: number;
+  readonly endPosition: number;
+  /** Set if only a fence is damaged: its original content. Rewriting it repairs the segment. */
+  readonly fence?: Fence;
+}

@@ -9,8 +9,8 @@ import {
   unsupportedFormat,
 } from "#base";
 import type { Configuration } from "#base";
-import type { Cursor } from "../segment/scan.ts";
 import { type Control, controlOf } from "./control-entries.ts";
+import type { Cursor } from "./cursor.ts";
 import { checkFeatureLevel, SALT_BYTES } from "./entry.ts";
 import { readLogStart, writeLogStart } from "./log-start.ts";
 import type { LogStart } from "./log-start.ts";

@@ -3,7 +3,7 @@
  * the index and the base offset of the first of them. Its payload says where the log continues, so that a
  * scan still notices a missing frame:
  *
- *     next index u64 · next offset u64 · needs u64 · flags u32 (1: lost)
+ *     next index u64 · next offset u64 · required commit index u64 · flags u32 (1: lost)
  *
  * Reads by index return a skip like an entry, and copies of a log pass it on. But it is never appended or
  * replayed: what its entries did to the state is only in the `.side` file of the next segment.
@@ -14,7 +14,7 @@ import type { Cursor } from "./cursor.ts";
 
 export interface SkipCause {
   /** The commit index of the server that dropped the entries. All their records were removed by then. */
-  readonly needs: number;
+  readonly requiredCommitIndex: number;
   /** An operator has given the entries up, so they may have had records that are not removed. */
   readonly isLost: boolean;
 }
@@ -39,13 +39,13 @@ export function isSkip({ type }: Pick<Entry, "type">): boolean {
 export function skipBetween(
   from: Pick<Cursor, "index" | "offset">,
   to: Cursor,
-  { needs, isLost }: SkipCause,
+  { requiredCommitIndex, isLost }: SkipCause,
 ): Entry {
   assert(to.index > from.index && to.offset >= from.offset, "a skip has at least one entry");
   const payload = new Uint8Array(SKIP_PAYLOAD_BYTES);
   putU64(payload, 0, to.index);
   putU64(payload, 8, to.offset);
-  putU64(payload, 16, needs);
+  putU64(payload, 16, requiredCommitIndex);
   putU32(payload, 24, isLost ? LOST : 0);
   const { index, offset: baseOffset } = from;
   const { term, appendedAt } = to;
@@ -58,7 +58,12 @@ export function decodeSkip({ index, baseOffset, payload }: Entry): Skip {
     const [nextIndex, nextOffset] = [getU64(payload, 0), getU64(payload, 8)];
     const flags = getU32(payload, 24);
     if (nextIndex > index && nextOffset >= baseOffset && flags <= LOST)
-      return { nextIndex, nextOffset, needs: getU64(payload, 16), isLost: flags === LOST };
+      return {
+        nextIndex,
+        nextOffset,
+        requiredCommitIndex: getU64(payload, 16),
+        isLost: flags === LOST,
+      };
   }
   throw unsupportedFormat(`the skip at index ${index} is malformed`);
 }

@@ -12,8 +12,8 @@ import {
 } from "#base";
 import type { Configuration } from "#base";
 import type { Disk, DiskFile } from "../disk/disk.ts";
-import type { Cursor } from "../segment/scan.ts";
 import * as limits from "../limits.ts";
+import type { Cursor } from "./cursor.ts";
 
 /**
  * The state that must survive a restart (paper figure 2, "persistent state"), with the

@@ -177,6 +177,12 @@ export function partsIn(entry: Content): readonly TopicPart[] {
   return hasParts(entry.type) ? partsOf(entry.payload, partsStart(entry)) : NO_PARTS;
 }
 
+/** The batches of an entry, including one of `default` and those that are emptied. */
+export function batchesOf(entry: Content): readonly TopicPart[] {
+  if (entry.type !== ENTRY_TYPE.records) return partsIn(entry);
+  return [{ topicId: DEFAULT_TOPIC_ID, partition: 0, batch: entry.payload }];
+}
+
 /** The position of the parts in the payload of an entry that can have some. */
 export function partsStart({ type, payload }: Content): number {
   return type === ENTRY_TYPE.transaction ? transactionHeadBytes(payload) : 0;

@@ -1,5 +1,6 @@
 import { isTransactionalBatch, offsetOutOfRange, Semaphore } from "#base";
 import type { Entry, Isolation, ProglogError } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import { behindArchive, type ColdReads } from "../cold/reads.ts";
 import { givenUp, lostInArchive, recordsLost } from "../disk/disk-errors.ts";
 import { FileWindow } from "../disk/file-window.ts";
@@ -11,14 +12,17 @@ import {
   readEntry,
 } from "../format/entry.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
+import { isSkip } from "../format/skip-entry.ts";
 import { FRAME_HEAD_BYTES, hasParts, isForOthers, partsIn } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
-import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
+import { lossesIn } from "../segment/damage.ts";
 import type { PartRow } from "../segment/parts-index.ts";
+import { besideMerges } from "../segment/replaced.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
 import type { TopicRow } from "../topics/topic-table.ts";
+import { AWAITS, missingCopy } from "./awaited.ts";
 import { FoundBatches, foundBatch, ROW_READ_BYTES } from "./found-batches.ts";
 import type { FoundBatch, TopicReadOptions } from "./found-batches.ts";
 import { AheadBudget, SegmentsAhead } from "./read-ahead.ts";
@@ -27,10 +31,6 @@ import { scanRows } from "./row-scan.ts";
 import { SegmentStarts } from "./segment-starts.ts";
 import { interleavingOf, type SharedWindows, windowStart } from "./shared-windows.ts";
 import { TransactionFilter } from "./transaction-filter.ts";
-import { isSkip } from "../format/skip-entry.ts";
-import { lossesIn } from "../segment/damage.ts";
-import { besideMerges } from "../segment/replaced.ts";
-import { AWAITS, missingCopy } from "./awaited.ts";
 import type { FilterDeps } from "./transaction-filter.ts";
 
 /** Rows of the index that are read and followed at once. */
@@ -452,7 +452,7 @@ function wantedOf(rows: readonly PartRow[], found: FoundBatches): readonly PartR
  */
 async function scanWhole(segment: Segment, id: PartitionId, found: FoundBatches): Promise<void> {
   found.retry();
-  const { life } = segment;
+  const { generation } = segment;
   const isKnown = segment.damage.length > 0;
   const { damage } = await segment.scan({
     onEntry: (entry) => {
@@ -461,7 +461,8 @@ async function scanWhole(segment: Segment, id: PartitionId, found: FoundBatches)
       return isDone && isKnown;
     },
   });
-  if (!isKnown && damage.length > 0 && life === segment.life) segment.noteDamage(damage);
+  if (!isKnown && damage.length > 0 && generation === segment.generation)
+    segment.noteDamage(damage);
 }
 
 function batchesIn(entry: Entry, id: PartitionId): FoundBatch[] {

@@ -8,7 +8,7 @@ import { AheadBudget, SegmentsAhead } from "./read-ahead.ts";
 test("the result of a segment that has changed is dropped, and the budget returns", async () => {
   const all = [0, 1, 2, 3].map((firstIndex) => ({
     firstIndex,
-    life: 0,
+    generation: 0,
     indexMemoryBytes: 0,
     refuseIfReplaced: () => undefined,
   }));
@@ -19,7 +19,7 @@ test("the result of a segment that has changed is dropped, and the budget return
   );
   ahead.widen();
   assert.equal(await ahead.take(segments[0]), 0);
-  for (const segment of all) segment.life += 1;
+  for (const segment of all) segment.generation += 1;
   assert.equal(await ahead.take(segments[1]), undefined);
   assert.equal(await ahead.take(segments[2]), 2);
   await ahead.drop();

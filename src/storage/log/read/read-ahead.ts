@@ -26,7 +26,7 @@ export class AheadBudget {
 
 interface Begun<T> {
   readonly segment: Segment;
-  readonly life: number;
+  readonly generation: number;
   readonly result: Promise<T | undefined>;
 }
 
@@ -64,7 +64,7 @@ export class SegmentsAhead<T> {
       const next = last === undefined ? segment : this.#segments.after(last);
       if (next === undefined || next.isCold || !this.#budget.take()) break;
       const result = this.#read(next).catch(() => undefined);
-      this.#begun.push({ segment: next, life: next.life, result });
+      this.#begun.push({ segment: next, generation: next.generation, result });
     }
     return this.#takeFirst();
   }
@@ -79,7 +79,7 @@ export class SegmentsAhead<T> {
     if (first === undefined) return undefined;
     const result = await first.result;
     this.#budget.release();
-    if (first.life !== first.segment.life) return undefined;
+    if (first.generation !== first.segment.generation) return undefined;
     this.#segments.markIndexesUsed(first.segment);
     return result;
   }

@@ -9,15 +9,15 @@ import {
 import type { Entry, Isolation } from "#base";
 import { behindArchive, type ColdReads } from "../cold/reads.ts";
 import { givenUp, lostInArchive, unreadable } from "../disk/disk-errors.ts";
+import type { DamagedRange } from "../format/entry.ts";
+import { clippedToSegment, decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import { DEFAULT_PARTITION, type PartitionId } from "../format/topic-entry.ts";
 import type { IndexRow } from "../segment/indexes.ts";
-import { cursorAfter } from "../segment/scan.ts";
-import type { Cursor, DamagedRange } from "../segment/scan.ts";
+import { besideMerges } from "../segment/replaced.ts";
+import { type Cursor, cursorAfter } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
 import type { TailCache } from "./tail-cache.ts";
-import { clippedToSegment, decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
-import { besideMerges } from "../segment/replaced.ts";
 
 export interface ReadBatchesOptions {
   /** The approximate size; at least one batch is returned. */

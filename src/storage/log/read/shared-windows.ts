@@ -33,7 +33,7 @@ const RUN_MEMORY_BYTES = 300;
 
 interface Window {
   readonly segment: Segment;
-  readonly life: number;
+  readonly generation: number;
   /** It begins at the first index row at or after `number * windowBytes`. */
   readonly number: number;
   /** The last window of the active segment grows. */
@@ -213,9 +213,9 @@ export class SharedWindows {
     return undefined;
   }
 
-  #isCurrent({ segment, life }: Window): boolean {
+  #isCurrent({ segment, generation }: Window): boolean {
     if (this.#isClosed) return false;
-    return segment.life === life && this.#segments.forIndex(segment.firstIndex) === segment;
+    return segment.generation === generation && this.#segments.has(segment);
   }
 
   /** Resolves when the window has the partition's run, as far as that can be read. */
@@ -412,7 +412,7 @@ export function windowStart(offsets: Indexes["offsets"], number: number): IndexR
 function newWindow(segment: Segment, number: number): Window {
   return {
     segment,
-    life: segment.life,
+    generation: segment.generation,
     number,
     segmentBytes: segment.sizeBytes,
     runs: new PartitionMap(),

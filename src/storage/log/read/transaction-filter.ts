@@ -9,14 +9,14 @@ import {
   type ProglogError,
 } from "#base";
 import type { Isolation, TransactionResult } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
 import { recordsLost } from "../disk/disk-errors.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
-import * as baseLimits from "../../../base/limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
-import type { TopicTable } from "../topics/topic-table.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
+import type { TopicTable } from "../topics/topic-table.ts";
 import { missingCopy } from "./awaited.ts";
 
 /** A stored batch with its offsets, and the index of its entry. */
@@ -113,7 +113,7 @@ export class TransactionFilter {
     for (const segment of await this.#segmentsWithEnds(batches)) {
       const ranges = await segment.reading(() => segment.abortedRanges());
       // A skip may have dropped an abort whose records are removed, which this replica does not know yet.
-      if (ranges.needs > committed.index) throw missingCopy(first.from, first.to);
+      if (ranges.requiredCommitIndex > committed.index) throw missingCopy(first.from, first.to);
       segments.markIndexesUsed(segment);
       this.#lastLostIndex = Math.max(this.#lastLostIndex, ranges.lastLostIndex);
       for (const range of ranges.within(this.#id, wanted)) {

@@ -1,24 +1,13 @@
 import { AssertionError, BackgroundLoop, errorText, hasCode } from "#base";
-import type { ProglogError } from "#base";
 import { isMissingFile } from "../disk/disk-errors.ts";
 import * as limits from "../limits.ts";
-import type { ResolvedLogOptions } from "../options.ts";
+import type { LogParts } from "../parts.ts";
 import { changedMeanwhile } from "../segment/owners.ts";
-import type { RepairLock } from "../segment/owners.ts";
-import type { SegmentList } from "../segment/segment-list.ts";
 import { SegmentReplaced } from "../segment/replaced.ts";
-
-export interface CleanupLoopDeps {
-  readonly options: ResolvedLogOptions;
-  readonly segments: SegmentList;
-  readonly repairLock: RepairLock;
-  /** Called after a failed fsync of the log's directory. */
-  readonly onFailed: (error: ProglogError) => void;
-}
 
 /** Runs the passes of one kind of cleanup, one after another: in the background, or for a caller. */
 export class CleanupLoop {
-  readonly #deps: CleanupLoopDeps;
+  readonly #deps: LogParts;
   /** Resolves with the pause until the next pass in the background. */
   readonly #pass: () => Promise<number>;
   readonly #loop: BackgroundLoop;
@@ -26,7 +15,7 @@ export class CleanupLoop {
   /** Whether the running pass is that of a caller, which gets its errors. */
   #isForCaller = false;
 
-  constructor(name: string, deps: CleanupLoopDeps, pass: () => Promise<number>) {
+  constructor(name: string, deps: LogParts, pass: () => Promise<number>) {
     this.#deps = deps;
     this.#pass = pass;
     this.#loop = new BackgroundLoop({ name, clock: deps.options.clock, step: () => this.#step() });
@@ -95,11 +84,11 @@ export class CleanupLoop {
    * repetition follows the deletion of a segment, or a merge.
    */
   async #passBesideDeletions({ isForCaller }: { isForCaller: boolean }): Promise<number> {
-    const { segments, repairLock } = this.#deps;
+    const { segments, owners } = this.#deps;
     this.#isForCaller = isForCaller;
     for (let attempts = 1; !this.signal.aborted; attempts++) {
       const { first } = segments;
-      const { cuts } = repairLock;
+      const guard = owners.guard();
       try {
         return await this.#pass();
       } catch (error) {
@@ -109,16 +98,16 @@ export class CleanupLoop {
         }
         if (!isMissingFile(error)) throw error;
         if (segments.first !== first) continue;
-        throw repairLock.hasCutSince(cuts) ? changedMeanwhile() : error;
+        throw guard.isTruncated() ? changedMeanwhile() : error;
       }
     }
     return limits.reclaimPauseMs;
   }
 
   #report(error: unknown): void {
-    const { options, onFailed } = this.#deps;
+    const { options, appender } = this.#deps;
     if (error instanceof AssertionError) throw error;
-    if (hasCode(error, "STORAGE_FAILED")) onFailed(error);
+    if (hasCode(error, "STORAGE_FAILED")) appender.fail("rewriting a segment failed", error);
     // Otherwise the segment was changed or deleted meanwhile. The next pass looks at it again.
     else if (!hasCode(error, "UNAVAILABLE"))
       options.observer.log("warn", "log.rewrite-failed", { reason: errorText(error) });

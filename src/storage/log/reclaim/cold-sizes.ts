@@ -1,12 +1,12 @@
 import { DEFAULT_TOPIC_ID } from "#base";
-import type { RemovedSegment } from "./removed-segments.ts";
 import { frameBytes } from "../format/entry.ts";
 import { SKIP_PAYLOAD_BYTES } from "../format/skip-entry.ts";
-import type { LogParts } from "../parts.ts";
+import { type LogParts, skippableFor } from "../parts.ts";
+import { liveRanges } from "../replace/live-ranges.ts";
 import type { Segment } from "../segment/segment.ts";
-import { liveRangesInSlices } from "../replace/coverage.ts";
 import { liveBlockBytes } from "../sparse/live-entries.ts";
 import { EMPTY_BYTES } from "../sparse/plan.ts";
+import type { RemovedSegment } from "./removed-segments.ts";
 
 type ColdSizesDeps = Pick<LogParts, "committed" | "segments" | "start">;
 
@@ -38,15 +38,15 @@ export class ColdSizes {
   }
 
   async #measure(segment: Segment): Promise<number> {
-    const { committed, segments, start: visible } = this.#deps;
+    const { segments } = this.#deps;
     const { start, end, sizeBytes, cold } = segment;
     const next = segments.after(segment) as Segment;
     const [before, after] = [await segment.topicsBefore(), await next.topicsBefore()];
     if (before === undefined || after === undefined) return sizeBytes;
     const span = { start, end, before, after };
-    const ranges = await liveRangesInSlices(span, committed.table, visible.committedOffset);
-    const { needs } = await segment.reading(() => segment.abortedRanges());
-    const isSparse = needs > 0 || next.head.followsSparse === true;
+    const ranges = await liveRanges(span, skippableFor(this.#deps));
+    const { requiredCommitIndex } = await segment.reading(() => segment.abortedRanges());
+    const isSparse = requiredCommitIndex > 0 || next.head.followsSparse === true;
     if (!isSparse && ranges[0]?.topicId !== DEFAULT_TOPIC_ID) return 0;
     // A wrong guess about a dense segment costs only one download, because the result is sparse.
     const { bytes, stretches } = await liveBlockBytes(segment, ranges, isSparse ? Infinity : 0);

@@ -9,28 +9,20 @@ import { eraseRecords } from "../format/erased-batch.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import { offsetsOf } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
-import type { LogParts } from "../parts.ts";
+import { type LogParts, removedFor } from "../parts.ts";
 import { readRun } from "../read/batch-finder.ts";
-import type { BatchFinder } from "../read/batch-finder.ts";
 import type { ReadBatchesOptions } from "../read/reader.ts";
 import { besideMerges } from "../segment/replaced.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 import { DELETED_TOPICS, Erasures } from "../topics/erasures.ts";
 import { onlyForgotten } from "../topics/forgetting.ts";
-import { isRemovedIn, removedFor } from "./removed-bytes.ts";
+import { isRemovedIn } from "../topics/removed.ts";
 
 /** Reads begin with one batch, and grow to this size while the erased records are close together. */
 const READ_BYTES_MAX = 256 * 1024;
 /** Errors of reads after which the rest of a range can still be looked at. */
 const SKIPPED: ReadonlySet<string> = new Set(["OFFSET_OUT_OF_RANGE", "DATA_LOSS"]);
-
-export interface ErasedSegmentsDeps extends Pick<
-  LogParts,
-  "appender" | "committed" | "reader" | "segments" | "start"
-> {
-  readonly batchFinder: BatchFinder;
-}
 
 /** Both are sorted. `topics/forgetting.ts` explains the spans. */
 export interface Pending {
@@ -53,11 +45,11 @@ export interface FoundErased {
  * It passes over cold segments, whose packs the archive rewrites.
  */
 export class ErasedSegments {
-  readonly #deps: ErasedSegmentsDeps;
+  readonly #deps: LogParts;
   #clean = new WeakSet<KnownErasure>();
   readonly #withoutCopies = new WeakMap<Segment, number>();
 
-  constructor(deps: ErasedSegmentsDeps) {
+  constructor(deps: LogParts) {
     this.#deps = deps;
   }
 
@@ -128,11 +120,11 @@ class ErasedOriginals {
   readonly found = new Set<Segment>();
   /** Ranges that may still have content. */
   readonly unfinished = new Set<KnownErasure>();
-  readonly #deps: ErasedSegmentsDeps;
+  readonly #deps: LogParts;
   readonly #ranges: Erasures;
   readonly #hasContent: HasContent;
 
-  constructor(deps: ErasedSegmentsDeps, ranges: Erasures, hasContent: HasContent) {
+  constructor(deps: LogParts, ranges: Erasures, hasContent: HasContent) {
     this.#deps = deps;
     this.#ranges = ranges;
     this.#hasContent = hasContent;
@@ -192,7 +184,7 @@ class ErasedOriginals {
     from: number,
     options: ReadBatchesOptions,
   ): Promise<{ readonly batch: Uint8Array; readonly segment: Segment | undefined }[]> {
-    const { segments, reader, batchFinder } = this.#deps;
+    const { segments, reader, finder } = this.#deps;
     if (id.topicId === DEFAULT_TOPIC_ID) {
       const batches = await reader.batches(from, options);
       return batches.map((batch) => ({
@@ -200,7 +192,7 @@ class ErasedOriginals {
         segment: segments.forOffset(batchBaseOffset(batch)),
       }));
     }
-    const batches = await batchFinder.read(id, from, options);
+    const batches = await finder.read(id, from, options);
     return batches.map(({ batch, index }) => ({ batch, segment: segments.forIndex(index) }));
   }
 
@@ -230,15 +222,15 @@ function afterError({ code, details }: ProglogError, { from, to }: OffsetRange):
  * topics, those that are no copy count too.
  */
 class ErasedCopies {
-  readonly #deps: ErasedSegmentsDeps;
+  readonly #deps: LogParts;
   readonly #ranges: Erasures;
   readonly #spans: Erasures;
-  /** Sealed segments in which earlier searches have found no copy, with their `life` at that time. */
+  /** Sealed segments in which earlier searches have found no copy, with their `generation` at that time. */
   readonly #withoutCopies: WeakMap<Segment, number>;
   /** The origins of the topics that were seen; undefined for one that is no copy. */
   readonly #origins = new Map<number, PartitionId | undefined>();
 
-  constructor(deps: ErasedSegmentsDeps, sought: Pending, withoutCopies: WeakMap<Segment, number>) {
+  constructor(deps: LogParts, sought: Pending, withoutCopies: WeakMap<Segment, number>) {
     this.#deps = deps;
     this.#ranges = new Erasures([...sought.ranges]);
     this.#spans = new Erasures([...sought.spans]);
@@ -278,9 +270,9 @@ class ErasedCopies {
   async #hasContent(segment: Segment, next: Segment | undefined): Promise<boolean> {
     const { segments, committed } = this.#deps;
     const { table } = committed;
-    const { life, firstIndex } = segment;
+    const { generation, firstIndex } = segment;
     const isBeforeCopies = next !== undefined && next.head.featureLevel < COMPACTION_LEVEL;
-    const lacksCopies = isBeforeCopies || this.#withoutCopies.get(segment) === life;
+    const lacksCopies = isBeforeCopies || this.#withoutCopies.get(segment) === generation;
     const seeksDeleted = firstIndex < this.#deletedIndex;
     if (segment.isCold || (lacksCopies && !seeksDeleted)) return false;
     // Retention has deleted it during the search.
@@ -291,7 +283,7 @@ class ErasedCopies {
       if (this.#spans.count > 0 && (await this.#hasForgotten(segment, id))) return true;
     }
     const hasCopies = ids.some((id) => this.#origins.get(id) !== undefined);
-    if (next !== undefined && !hasCopies) this.#withoutCopies.set(segment, life);
+    if (next !== undefined && !hasCopies) this.#withoutCopies.set(segment, generation);
     return false;
   }
 

@@ -1,38 +1,30 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { hasCode, SPARSE_LEVEL, TOPICS_LEVEL } from "#base";
-import type { CleanupLoop } from "./cleanup-loop.ts";
-import { WriteRate } from "./pace.ts";
-import { removedBytesIn, removedFor } from "./removed-bytes.ts";
-import type { RemovedSegment } from "./removed-segments.ts";
-import type { RewriteJob, Rewriter } from "./rewriter.ts";
-import type { Saving } from "./shortage.ts";
 import * as limits from "../limits.ts";
+import { removedFor } from "../parts.ts";
 import { lossesIn } from "../segment/damage.ts";
+import { hasPriority } from "../segment/owners.ts";
 import type { Segment } from "../segment/segment.ts";
-import { ColdSizes } from "./cold-sizes.ts";
 import { Merge } from "../sparse/merge.ts";
 import type { MergeDeps, MergeResult } from "../sparse/merge.ts";
 import { planMerges, resultBytesOf } from "../sparse/plan.ts";
 import type { MergeCandidate } from "../sparse/plan.ts";
+import type { CleanupLoop } from "./cleanup-loop.ts";
+import { ColdSizes } from "./cold-sizes.ts";
+import { WriteRate } from "./pace.ts";
+import { removedBytesIn } from "./removed-bytes.ts";
+import type { RemovedSegment } from "./removed-segments.ts";
+import type { RewriteJob, Rewriter } from "./rewriter.ts";
+import type { Saving } from "./shortage.ts";
 
-type Input = Pick<RemovedSegment, "bytes" | "hasKept" | "keptBytes" | "life" | "segment">;
+type Input = Pick<RemovedSegment, "bytes" | "hasKept" | "keptBytes" | "generation" | "segment">;
 
 interface Candidate<T extends Input = RemovedSegment> extends MergeCandidate {
   readonly found: T;
   readonly freedBytes: number;
 }
 
-interface MergeJob extends Pick<RewriteJob, "loop" | "rate"> {
-  /** Checked again when no other work has the inputs. */
-  readonly mayStart: () => boolean;
-  readonly isRepair?: boolean;
-}
-
-interface Running {
-  readonly inputs: readonly Segment[];
-  /** The monotonic time at which it began. */
-  readonly atMs: number;
-}
+type MergeJob = Pick<RewriteJob, "loop" | "rate" | "mayStart"> & { readonly isRepair?: boolean };
 
 export interface MergerDeps extends MergeDeps {
   readonly rewriter: Rewriter;
@@ -41,7 +33,7 @@ export interface MergerDeps extends MergeDeps {
 }
 
 /**
- * Chooses the merges of a log, and runs them. `merge.ts` explains a merge.
+ * Chooses the merges of a log, and runs them. `sparse/merge.ts` explains a merge.
  *
  * A cold segment without live records is merged like a local one, from its indexes. Merges that download live
  * entries have a pass of their own, so that the others continue while the archive is down or hangs.
@@ -51,8 +43,6 @@ export class Merger {
   merges: number = 0;
   readonly #deps: MergerDeps;
   readonly #coldSizes: ColdSizes;
-  /** At most one of each pass. */
-  readonly #running = new Set<Running>();
   /** Whether the last pass of each kind has found merges. */
   readonly #hasWork = { local: false, cold: false };
   #ready: readonly RemovedSegment[] = [];
@@ -60,11 +50,6 @@ export class Merger {
   #levelIndex: number | undefined;
   /** The bytes of live batches that were expected in each segment that this process has merged. */
   readonly #mergedBytes = new WeakMap<Segment, number>();
-  /** The monotonic times before which segments are left out, because their merge has failed. */
-  readonly #retryAtMs = new WeakMap<Segment, number>();
-  /** The monotonic times since which cold segments wait for retention, and since which their proof fails. */
-  readonly #passingSinceMs = new WeakMap<Segment, number>();
-  readonly #unprovenSinceMs = new WeakMap<Segment, number>();
 
   constructor(deps: MergerDeps) {
     this.#deps = deps;
@@ -96,14 +81,6 @@ export class Merger {
     return !isLastSealed && isComplete && !committed.table.isIncomplete && !committed.awaitsEntries;
   }
 
-  /** Whether a running merge has this segment, and an eviction or a fetch back should let it finish. */
-  holds(segment: Segment): boolean {
-    const sinceMs = this.#deps.options.clock.monotonic() - limits.mergeHoldMsMax;
-    return [...this.#running].some(
-      ({ inputs, atMs }) => atMs > sinceMs && inputs.includes(segment),
-    );
-  }
-
   /** The effect of merging a local segment on its own. */
   savingOf(found: RemovedSegment, loop: CleanupLoop): Saving {
     const { freedBytes, liveBytes } = this.#candidateOf(found);
@@ -130,7 +107,7 @@ export class Merger {
     return this.#mergeAll(merges, loop);
   }
 
-  /** The same for the other merges among the segments of the last `pass`. It can wait for the archive. */
+  /** Makes the merges that need a download, among the segments that the last `pass` received. */
   async coldPass(loop: CleanupLoop): Promise<number> {
     const candidates: Candidate[] = [];
     const ready = this.#ready;
@@ -164,7 +141,7 @@ export class Merger {
 
   /** Without both states around a segment, all of it counts as live. */
   async #estimate(segment: Segment): Promise<Input> {
-    const { life, sizeBytes } = segment;
+    const { generation, sizeBytes } = segment;
     const next = this.#deps.segments.after(segment) as Segment;
     const before = await segment.topicsBefore();
     const after = await next.topicsBefore();
@@ -172,7 +149,7 @@ export class Merger {
       before && after
         ? await removedBytesIn({ segment, before, next, after }, removedFor(this.#deps))
         : { removedBytes: 0, keptBytes: sizeBytes };
-    return { segment, life, bytes: removedBytes, keptBytes, hasKept: keptBytes > 0 };
+    return { segment, generation, bytes: removedBytes, keptBytes, hasKept: keptBytes > 0 };
   }
 
   /** Adds a cold segment that seems worth its download, with what its indexes say about that. */
@@ -181,18 +158,15 @@ export class Merger {
     loop: CleanupLoop,
     candidates: Candidate[],
   ): Promise<boolean> {
-    const { segment, isPassing } = found;
+    const { segment, expiresSoon } = found;
     const bytesMin = this.#mergedBytes.has(segment)
       ? 0
       : await this.#coldSizes.measure(found).catch(ifUnavailable(Infinity));
     const candidate = this.#candidateOf(found, bytesMin);
     // Servers have different boundaries, so retention often stops inside a cold segment until its next step.
-    if (isPassing && candidate.liveBytes >= limits.mergeSmallBytes && !loop.isHurried) {
-      const nowMs = this.#deps.options.clock.monotonic();
-      const sinceMs = this.#passingSinceMs.get(segment) ?? nowMs;
-      this.#passingSinceMs.set(segment, sinceMs);
-      if (nowMs - sinceMs < limits.mergeColdWaitMs) return false;
-    }
+    const waits = expiresSoon && candidate.liveBytes >= limits.mergeSmallBytes && !loop.isHurried;
+    if (waits && !this.#deps.owners.hasWaited(segment, "cold-expiry", limits.mergeColdWaitMs))
+      return false;
     candidates.push(candidate);
     return true;
   }
@@ -232,11 +206,9 @@ export class Merger {
    * the two would fail after all its work.
    */
   #isBesideMerge({ firstIndex, end }: Segment): boolean {
-    for (const running of this.#running) {
-      const [first, last] = [running.inputs[0], running.inputs.at(-1)] as [Segment, Segment];
-      if (firstIndex <= last.end.index && first.firstIndex <= end.index) return true;
-    }
-    return false;
+    const { owners, segments } = this.#deps;
+    const indexes = [firstIndex - 1, firstIndex, end.index];
+    return indexes.some((index) => owners.ownerOf(segments.forIndex(index))?.task === "merge");
   }
 
   #mayMerge(found: RemovedSegment, loop: CleanupLoop): boolean {
@@ -253,19 +225,18 @@ export class Merger {
 
   /** The conditions that apply to a repair too. */
   #mayReplace(found: Input, loop: CleanupLoop): boolean {
-    const { appender, committed, tiering, options } = this.#deps;
+    const { appender, committed, tiering, owners } = this.#deps;
     const { segment } = found;
     const { index: end } = segment.end;
-    const retryAtMs = loop.isHurried ? undefined : this.#retryAtMs.get(segment);
     return (
-      segment.life === found.life &&
+      segment.generation === found.generation &&
       end > appender.control.logStart.index &&
       end <= committed.index + 1 &&
       (!segment.isCold || this.#hasAllIndexes(segment)) &&
-      !tiering().isMoving(segment) &&
+      !hasPriority(owners.ownerOf(segment)?.task) &&
       (!needsDownload(found) || tiering().mayDownload(segment)) &&
       !this.#isBesideMerge(segment) &&
-      options.clock.monotonic() >= (retryAtMs ?? -Infinity)
+      (loop.isHurried || owners.isDue(segment, "merge"))
     );
   }
 
@@ -297,22 +268,15 @@ export class Merger {
     };
   }
 
-  async #merge(
-    candidates: readonly Candidate<Input>[],
-    { loop, rate, mayStart, isRepair = false }: MergeJob,
-  ): Promise<boolean> {
+  async #merge(candidates: readonly Candidate<Input>[], given: MergeJob): Promise<boolean> {
     const { rewriter, options, onFetched } = this.#deps;
     const inputs = candidates.map(({ found }) => found.segment);
     const downloads = candidates.some(({ found }) => needsDownload(found));
-    const job = { loop, rate, bytes: liveBytesOf(candidates), downloads };
-    const result = await rewriter.alone(inputs, job, async (pace) => {
-      // The merges before this one have taken time.
-      if (!mayStart()) return undefined;
-      const merge = new Merge(this.#deps, inputs, { isRepair });
-      const running = { inputs, atMs: options.clock.monotonic() };
-      this.#running.add(running);
-      // The next pass merges the segments around one that cannot be read, or lacks records. It can lack them for good:
-      // a cluster that is recovered from a server that was behind never gets their removal.
+    const job = { ...given, bytes: liveBytesOf(candidates), downloads };
+    const result = await rewriter.run(inputs, "merge", job, async (owner, pace) => {
+      const merge = new Merge(this.#deps, owner, job);
+      // The next pass merges around an input that is unreadable or lacks records. That can be permanent: a cluster
+      // that was recovered from a lagging server never gets their removal.
       const leaveOutInput = (): void =>
         this.#leaveOut(merge.reading ? [merge.reading] : [], limits.mergeRetryMs);
       try {
@@ -322,8 +286,6 @@ export class Merger {
       } catch (error) {
         leaveOutInput();
         throw error;
-      } finally {
-        this.#running.delete(running);
       }
     });
     if (typeof result !== "object") return false;
@@ -360,22 +322,16 @@ export class Merger {
     const cold = candidates
       .filter(({ found }) => needsDownload(found))
       .map(({ found }) => found.segment);
-    if (result.kind === "behind" || (result.kind === "unproven" && this.#mayBeBehind(cold))) {
+    // `Replacement` has already raised the alert for records that the merge has read.
+    const isUnexplained = result.kind === "unproven" && !result.failure.wasRead;
+    if (result.kind === "behind" || (isUnexplained && this.#mayBeBehind(cold))) {
       this.#leaveOut(cold, limits.mergeRetryMs);
       return;
     }
     this.#leaveOut(inputs, limits.mergeRefusedRetryMs);
-    if (result.kind !== "unproven") return;
-    const { topicId, partition, from, to } = result.missing;
-    observer.count("log_merge_proofs_failed_total");
-    observer.log("error", "log.merge-proof-failed", {
-      file: (inputs[0] as Segment).path("log"),
-      segments: inputs.length,
-      topicId,
-      partition,
-      fromOffset: from,
-      toOffset: to,
-    });
+    const file = (inputs[0] as Segment).path("log");
+    if (isUnexplained)
+      result.failure.alert(observer, "log", { file, writer: "merge", segments: inputs.length });
   }
 
   /**
@@ -383,15 +339,13 @@ export class Merger {
    * and no scan can show that. So its failed proof counts only if it still fails after the time to catch up.
    */
   #mayBeBehind(cold: readonly Segment[]): boolean {
-    const nowMs = this.#deps.options.clock.monotonic();
-    const times = cold.map((segment) => this.#unprovenSinceMs.get(segment) ?? nowMs);
-    cold.forEach((segment, at) => this.#unprovenSinceMs.set(segment, times[at] as number));
-    return cold.length > 0 && nowMs - Math.min(...times) < limits.mergeRefusedRetryMs;
+    const hasWaited = (segment: Segment): boolean =>
+      this.#deps.owners.hasWaited(segment, "catch-up", limits.mergeRefusedRetryMs);
+    return cold.length > 0 && !cold.some(hasWaited);
   }
 
   #leaveOut(segments: readonly Segment[], ms: number): void {
-    const atMs = this.#deps.options.clock.monotonic() + ms;
-    for (const segment of segments) this.#retryAtMs.set(segment, atMs);
+    for (const segment of segments) this.#deps.owners.delay(segment, "merge", ms);
   }
 }
 

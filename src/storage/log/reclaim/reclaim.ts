@@ -2,22 +2,28 @@ import { TOPICS_LEVEL } from "#base";
 import type { ReclaimStatus } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
-import { SelfRepair, type SelfRepairDeps } from "../repair/self-repair.ts";
 import type { Segment } from "../segment/segment.ts";
-import { Merger } from "./merger.ts";
-import type { ErasedSegments } from "./erased-segments.ts";
+import type { MergeDeps } from "../sparse/merge.ts";
 import { CleanupLoop } from "./cleanup-loop.ts";
-import type { CleanupLoopDeps } from "./cleanup-loop.ts";
+import { ErasedSegments } from "./erased-segments.ts";
+import { Merger } from "./merger.ts";
 import { WriteRate } from "./pace.ts";
 import { RemovedSegments, savedIn } from "./removed-segments.ts";
 import type { RemovedSegment } from "./removed-segments.ts";
 import { Rewriter } from "./rewriter.ts";
-import type { RewriterDeps } from "./rewriter.ts";
 import { outlookOf, urgentSavings } from "./shortage.ts";
 import type { ReclaimOutlook, Saving } from "./shortage.ts";
 
-export interface ReclaimDeps extends RewriterDeps, CleanupLoopDeps, SelfRepairDeps {
-  readonly erased: ErasedSegments;
+export interface ReclaimDeps extends MergeDeps {
+  readonly appended: { readonly awaitsRepair: boolean };
+}
+
+/** `repair/self-repair.ts` implements and describes this. */
+export interface LocalRepairs {
+  readonly isDue: boolean;
+  readonly needsSparse: boolean;
+  readonly orphanedSegment: Segment | undefined;
+  pass(loop: CleanupLoop): Promise<boolean>;
 }
 
 interface SegmentSaving extends Saving {
@@ -49,34 +55,29 @@ export class Reclaim {
   readonly #erasing: CleanupLoop;
   readonly #downloading: CleanupLoop;
   readonly #repairing: CleanupLoop;
-  readonly #selfRepair: SelfRepair;
+  readonly #selfRepair: LocalRepairs;
+  readonly #erased: ErasedSegments;
   #reclaimableBytes = 0;
   /** The results of the last search, and the `#removalCount` at its start. */
   #urgent: ReadonlySet<Segment> = new Set();
   #outlook: ReclaimOutlook = { bytes: 0 };
   #searchedCount: number | undefined;
-  /** The monotonic times from which segments are rewritten that wait for retention, or have failed. */
-  readonly #dueAtMs = new WeakMap<Segment, number>();
-  readonly #retryAtMs = new WeakMap<Segment, number>();
   /** Until this monotonic time, more removals are expected. */
   #busyUntilMs = -Infinity;
   /** Each round of erasing moves this monotonic time `erasingPauseMs` into the future. */
   #erasingPaidAtMs = -Infinity;
 
-  constructor(deps: ReclaimDeps) {
+  constructor(deps: ReclaimDeps, newRepairs: (merger: Merger) => LocalRepairs) {
     this.#deps = deps;
     this.#rewriter = new Rewriter(deps);
     this.#removed = new RemovedSegments(deps);
     this.#freeing = new CleanupLoop("log.reclaim", deps, () => this.#free());
     this.#erasing = new CleanupLoop("log.erasure", deps, () => this.#erase());
     this.#downloading = new CleanupLoop("log.cold-merges", deps, () => this.#mergeCold());
-    const onFetched = (): void => deps.erased.lookAgain();
-    this.#merger = new Merger({
-      ...deps,
-      rewriter: this.#rewriter,
-      onFetched,
-    });
-    this.#selfRepair = new SelfRepair(deps, this.#merger);
+    this.#erased = new ErasedSegments(deps);
+    const onFetched = (): void => this.#erased.lookAgain();
+    this.#merger = new Merger({ ...deps, rewriter: this.#rewriter, onFetched });
+    this.#selfRepair = newRepairs(this.#merger);
     this.#repairing = new CleanupLoop("log.self-repair", deps, () => this.#repair());
   }
 
@@ -107,22 +108,12 @@ export class Reclaim {
   /** Call this after a repair, which may have brought removed and erased records back. */
   lookAgain(): void {
     this.#removed.lookAgain();
-    this.#deps.erased.lookAgain();
-  }
-
-  /** Ends the rewriting of segments that are to be deleted or repaired. */
-  release(isWanted: (segment: Segment) => boolean): Promise<void> {
-    return this.#rewriter.release(isWanted);
-  }
-
-  /** See `Merger.holds`. */
-  isMerging(segment: Segment): boolean {
-    return this.#merger.holds(segment);
+    this.#erased.lookAgain();
   }
 
   async close(): Promise<void> {
     const loops = [this.#erasing, this.#freeing, this.#downloading, this.#repairing];
-    await Promise.all([...loops.map((loop) => loop.close()), this.release(() => true)]);
+    await Promise.all([...loops.map((loop) => loop.close()), this.#deps.owners.cancel(() => true)]);
   }
 
   get status(): ReclaimStatus {
@@ -132,7 +123,7 @@ export class Reclaim {
       reclaimedBytes += savedIn(all[at - 1] as Segment, all[at] as Segment);
     }
     const reclaimableBytes = Math.max(0, Math.round(this.#reclaimableBytes));
-    const { ranges, spans } = this.#deps.erased.pending;
+    const { ranges, spans } = this.#erased.pending;
     return { reclaimableBytes, reclaimedBytes, pendingErasures: ranges.length + spans.length };
   }
 
@@ -150,10 +141,11 @@ export class Reclaim {
 
   /** Does all that can be done now, without pauses. */
   async run(): Promise<void> {
-    // Also what could not be rewritten before.
+    // This includes the segments whose rewrite has failed before.
     this.lookAgain();
     for (let rounds = 0; ; rounds++) {
-      const [{ merges }, { hasCold }] = [this.#merger, this.#deps.segments];
+      const { merges } = this.#merger;
+      const { hasCold } = this.#deps.segments;
       // An erasure can wait for a rewrite of the other loop, so that one must hurry from the start.
       await this.#freeing.run(() => this.#erasing.run());
       if (rounds === 0 && this.#selfRepair.isDue) {
@@ -236,13 +228,12 @@ export class Reclaim {
 
   /** Only sealed segments can be freed, and without appends the active one would never be sealed. */
   async #endActive(): Promise<void> {
-    const { segments, space, appended, appender, options } = this.#deps;
+    const { segments, space, appended, appender, owners } = this.#deps;
     const { active } = segments;
     const isWorth = Math.min(active.sizeBytes, space.freeBytes) >= limits.earlySealBytesMin;
     if (!isWorth || appended.awaitsRepair || !this.#mayRewrite(active)) return;
     await appender.endSegment();
-    if (segments.active === active)
-      this.#retryAtMs.set(active, options.clock.monotonic() + limits.reclaimPauseMs);
+    if (segments.active === active) owners.delay(active, "rewrite", limits.reclaimPauseMs);
   }
 
   /** A small segment takes more disk calls to replace than to fill, so several are rewritten at a time. */
@@ -298,8 +289,7 @@ export class Reclaim {
 
   #mayRewrite(segment: Segment): boolean {
     if (segment.isCold || segment.damage.length > 0) return false;
-    const nowMs = this.#deps.options.clock.monotonic();
-    return this.#freeing.isHurried || nowMs >= (this.#retryAtMs.get(segment) ?? -Infinity);
+    return this.#freeing.isHurried || this.#deps.owners.isDue(segment, "rewrite");
   }
 
   /** Whether a segment is due for a rewrite, which reads all its entries and keeps a trace of each. */
@@ -310,33 +300,31 @@ export class Reclaim {
     if (!this.#mayRewrite(segment) || this.#isMerged(removed)) return false;
     const { isAllowed } = this.#merger;
     // A merge takes the last sealed segment once another one follows it, and needs no rewrite before.
-    return this.#hasWaited(isAllowed ? { segment, isPassing: true } : removed);
+    return this.#hasWaited(isAllowed ? { segment, expiresSoon: true } : removed);
   }
 
   /** Work on a segment waits if retention may soon make it unnecessary. */
-  #hasWaited({ segment, isPassing }: Pick<RemovedSegment, "segment" | "isPassing">): boolean {
-    if (!isPassing || this.#freeing.isHurried || this.#deps.space.isShort) return true;
-    const nowMs = this.#deps.options.clock.monotonic();
-    const dueAtMs = this.#dueAtMs.get(segment) ?? nowMs + limits.reclaimWaitMs;
-    this.#dueAtMs.set(segment, dueAtMs);
-    return nowMs >= dueAtMs;
+  #hasWaited({ segment, expiresSoon }: Pick<RemovedSegment, "segment" | "expiresSoon">): boolean {
+    if (!expiresSoon || this.#freeing.isHurried || this.#deps.space.isShort) return true;
+    return this.#deps.owners.hasWaited(segment, "expiry", limits.reclaimWaitMs);
   }
 
   /** Returns whether the segment was rewritten. */
   async #freeIn(removed: RemovedSegment, rate: WriteRate): Promise<boolean> {
-    const { appender, hold, options } = this.#deps;
-    const { segment, life } = removed;
-    // The rewrites before this one have taken time.
+    const { appender, hold, owners } = this.#deps;
+    const { segment, generation } = removed;
+    // The log may have changed during the earlier rewrites of this pass.
     const { index: end } = segment.end;
-    if (segment.life !== life || end <= appender.control.logStart.index || end > hold.firstHeld())
-      return false;
-    this.#retryAtMs.set(segment, options.clock.monotonic() + limits.reclaimPauseMs);
+    if (segment.generation !== generation) return false;
+    if (end <= appender.control.logStart.index || end > hold.firstHeld()) return false;
+    // The delay stays only if the rewrite throws.
+    owners.delay(segment, "rewrite", limits.reclaimPauseMs);
     const job = { loop: this.#freeing, rate, bytes: keptBytesOf(removed) };
     const result = await this.#rewriter.rewrite(segment, job, false);
-    this.#retryAtMs.delete(segment);
-    if (result === "no-room") return false;
+    owners.clearDelay(segment, "rewrite");
+    if (result === "no-room" || result === "unavailable") return false;
     removed.settle();
-    this.#dueAtMs.delete(segment);
+    owners.clearDelay(segment, "expiry");
     this.#reclaimableBytes -= removed.bytes;
     return result === "rewritten";
   }
@@ -347,7 +335,8 @@ export class Reclaim {
    * erasures are collected. Resolves with the pause until the next round.
    */
   async #erase(): Promise<number> {
-    const { erased, options } = this.#deps;
+    const { options } = this.#deps;
+    const erased = this.#erased;
     const loop = this.#erasing;
     const { pending } = erased;
     if (pending.ranges.length + pending.spans.length === 0) return limits.reclaimPauseMs;

@@ -1,42 +1,11 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { DEFAULT_TOPIC_ID } from "#base";
-import type { IsRemoved } from "../format/emptied-entries.ts";
 import { comparePartitions } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
-import type { LogParts } from "../parts.ts";
 import { sizesOf } from "../segment/segment-sizes.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
-import type { RemovalTable } from "../topics/removed.ts";
+import type { Removed } from "../topics/removed.ts";
 import type { Partition, TopicTable } from "../topics/topic-table.ts";
-
-/** What is removed: records of topics as the table says, and those of `default` below an offset. */
-export interface RemovalRules {
-  readonly topics: RemovalTable;
-  readonly lowestOffset: number;
-}
-
-export interface Removed extends RemovalRules {
-  readonly topics: TopicTable;
-}
-
-/** What a rewrite may drop. Uncommitted removals and deletions may be truncated. */
-export function removedFor({ committed, start }: Pick<LogParts, "committed" | "start">): Removed {
-  return { topics: committed.table, lowestOffset: start.lowestOffset };
-}
-
-export function isRemovedIn({ topics, lowestOffset }: RemovalRules): IsRemoved {
-  return (id, endOffset) => {
-    if (id.topicId === DEFAULT_TOPIC_ID) return endOffset <= lowestOffset;
-    const partition = topics.partition(id);
-    if (partition !== undefined) {
-      if (endOffset <= partition.lowestOffset) return true;
-      return endOffset <= partition.ownLowestOffset && "compacted";
-    }
-    // A deleted topic or a former copy, unless the entry that created it is damaged.
-    return !topics.isIncomplete && topics.withId(id.topicId) === undefined;
-  };
-}
 
 /** A segment and the next one, with the topics before each. */
 export interface SegmentStates {

@@ -11,7 +11,7 @@ test("one search reads the states of only some cold segments, and the next ones 
   const rows = new TopicRows(table.encode());
   const all = Array.from({ length: 2.5 * perSearch }, (_, at) => ({
     firstIndex: at + 1,
-    life: 0,
+    generation: 0,
     isCold: at < 2.5 * perSearch - 2,
     sizeBytes: 100,
     head: { nextOffset: 0, previousBytes: 0 },

@@ -1,18 +1,18 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
-import type { LogParts } from "../parts.ts";
+import { type LogParts, removedFor } from "../parts.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import { flagsOfTable, type Partition } from "../topics/topic-table.ts";
-import { removedBytesIn, removedFor, fractionBelow } from "./removed-bytes.ts";
+import { fractionBelow, removedBytesIn } from "./removed-bytes.ts";
 
 /** A closed segment, and the removed records that a rewrite would drop. */
 export interface RemovedSegment {
   readonly segment: Segment;
-  /** That of the segment when it was looked at. */
-  readonly life: number;
-  /** Their size, approximately. */
+  /** The generation of the segment during the search. */
+  readonly generation: number;
+  /** The approximate size of the removed records. */
   readonly bytes: number;
   /** The same for the batches of all other records, and whether there are any. */
   readonly keptBytes: number;
@@ -20,17 +20,17 @@ export interface RemovedSegment {
   /** Whether the states around it were computed from all entries. */
   readonly isComplete: boolean;
   /**
-   * Whether retention is about to save the rewrite: it can delete the segment as a whole, or is in the
-   * middle of a partition's records there.
+   * Whether retention may soon make a rewrite unnecessary: it can delete the whole segment, or is halfway
+   * through a partition's records there.
    */
-  readonly isPassing: boolean;
+  readonly expiresSoon: boolean;
   /** Call this after a rewrite, so that these records count no more. */
   readonly settle: () => void;
 }
 
 /** What the states around a segment have shown. */
 interface Look {
-  readonly life: number;
+  readonly generation: number;
   /** The removed fraction of its records of `default`. */
   readonly defaultFraction: number;
   readonly removedBytes: number;
@@ -68,7 +68,10 @@ export class RemovedSegments {
   /** Whether the topics were incomplete at the looks; undefined if all looks must be repeated. */
   #wasIncomplete: boolean | undefined;
   /** The removed bytes that a file had when it was rewritten, or could not be. */
-  readonly #settled = new WeakMap<Segment, { readonly life: number; readonly bytes: number }>();
+  readonly #settled = new WeakMap<
+    Segment,
+    { readonly generation: number; readonly bytes: number }
+  >();
 
   constructor(deps: RemovedSegmentsDeps) {
     this.#deps = deps;
@@ -99,7 +102,7 @@ export class RemovedSegments {
       if (next.firstIndex <= appender.control.logStart.index) continue;
       let look = this.#looks.get(segment);
       const isCurrent =
-        look?.life === segment.life &&
+        look?.generation === segment.generation &&
         look.defaultFraction === this.#defaultFraction(segment) &&
         next.firstIndex <= movedIndex;
       if (!isCurrent) {
@@ -118,12 +121,21 @@ export class RemovedSegments {
       }
       isNeeded ||= look?.hasKept ?? true;
       if (look === undefined) continue;
-      const { life, removedBytes, keptBytes, hasKept, isComplete } = look;
+      const { generation, removedBytes, keptBytes, hasKept, isComplete } = look;
       const bytes = Math.max(0, removedBytes - this.#settledBytes(segment, next, look));
       const settle = (): void =>
-        void this.#settled.set(segment, { life: segment.life, bytes: removedBytes });
-      const isPassing = !isNeeded || look.isDivided;
-      found.push({ segment, life, bytes, keptBytes, hasKept, isComplete, isPassing, settle });
+        void this.#settled.set(segment, { generation: segment.generation, bytes: removedBytes });
+      const expiresSoon = !isNeeded || look.isDivided;
+      found.push({
+        segment,
+        generation,
+        bytes,
+        keptBytes,
+        hasKept,
+        isComplete,
+        expiresSoon,
+        settle,
+      });
     }
     // Later segments have not been looked at yet.
     this.#moved.clear();
@@ -162,7 +174,7 @@ export class RemovedSegments {
   }
 
   async #look(segment: Segment, before: TopicRows, next: Segment, after: TopicRows): Promise<Look> {
-    const { life, firstIndex } = segment;
+    const { generation, firstIndex } = segment;
     const defaultFraction = this.#defaultFraction(segment);
     let hasKept = defaultFraction < 1;
     let isDivided = hasKept && defaultFraction > 0;
@@ -175,7 +187,7 @@ export class RemovedSegments {
     });
     await this.#forgetEnded(next, after);
     const isComplete = [before, after].every(({ encoded }) => !flagsOfTable(encoded).isIncomplete);
-    const look = { ...sizes, life, defaultFraction, hasKept, isComplete, isDivided };
+    const look = { ...sizes, generation, defaultFraction, hasKept, isComplete, isDivided };
     this.#looks.set(segment, look);
     return look;
   }
@@ -209,11 +221,11 @@ export class RemovedSegments {
    * headers of entries, which for small records are more than the records, so it counts only up to the
    * bytes that are removed at that time.
    */
-  #settledBytes(segment: Segment, next: Segment, { life, removedBytes }: Look): number {
+  #settledBytes(segment: Segment, next: Segment, { generation, removedBytes }: Look): number {
     const settled = this.#settled.get(segment);
-    if (settled?.life === life) return settled.bytes;
+    if (settled?.generation === generation) return settled.bytes;
     const bytes = Math.min(removedBytes, savedIn(segment, next));
-    this.#settled.set(segment, { life, bytes });
+    this.#settled.set(segment, { generation, bytes });
     return bytes;
   }
 }

@@ -1,23 +1,12 @@
-import type { SpaceGuard } from "../free-space.ts";
-import type { ResolvedLogOptions } from "../options.ts";
-import type { LogParts } from "../parts.ts";
-import { changedMeanwhile } from "../segment/owners.ts";
-import type { RepairLock } from "../segment/owners.ts";
-import type { Pace } from "../replace/replacement.ts";
+import { type LogParts, removedFor } from "../parts.ts";
+import { ProofFailed } from "../replace/proof.ts";
+import type { Pace, ProvenFile } from "../replace/replacement.ts";
+import { type Dropping, rewrite } from "../replace/rewrite.ts";
+import type { ChangeGuard, Owner } from "../segment/owners.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { CleanupLoop } from "./cleanup-loop.ts";
 import { StepSizes } from "./pace.ts";
 import type { WriteRate } from "./pace.ts";
-import { removedFor } from "./removed-bytes.ts";
-import { rewrite } from "../replace/rewrite.ts";
-
-export interface RewriterDeps extends Omit<LogParts, "reader"> {
-  readonly options: ResolvedLogOptions;
-  readonly repairLock: RepairLock;
-  readonly space: SpaceGuard;
-  /** Makes everything durable that was written. */
-  readonly sync: () => Promise<void>;
-}
 
 export interface RewriteJob {
   readonly loop: CleanupLoop;
@@ -26,80 +15,80 @@ export interface RewriteJob {
   readonly bytes: number;
   /** Whether it has records from the archive, and so takes space instead of freeing it. */
   readonly downloads?: boolean;
+  /** Checked when the inputs have no other owner. */
+  readonly mayStart?: () => boolean;
 }
 
-/** `passed`: the segment is damaged or no longer on this disk, or would not become smaller. */
-export type RewriteResult = "rewritten" | "passed" | "no-room";
+/** `skipped`: the segment is damaged or cold, would not become smaller, or has failed its proof. */
+export type RewriteResult = "rewritten" | "skipped" | "no-room" | "unavailable";
 
-interface Running {
-  readonly inputs: readonly Segment[];
-  readonly stop: AbortController;
-  readonly ended: Promise<unknown>;
-}
-
-/** Replaces the files of sealed segments by ones without removed and erased records. */
+/** Runs rewrites and merges within the free space and the write rate that they share. */
 export class Rewriter {
-  readonly #deps: RewriterDeps;
-  /** At most `rewritesMax` that free space, and one that erases. */
-  readonly #running = new Set<Running>();
+  readonly #deps: LogParts;
+  #runningCount = 0;
   /** The expected size of the new files whose old ones still take space. */
   #claimedBytes = 0;
 
-  constructor(deps: RewriterDeps) {
+  constructor(deps: LogParts) {
     this.#deps = deps;
-  }
-
-  /** Ends the rewriting of segments that are to be deleted or repaired. */
-  async release(isWanted: (segment: Segment) => boolean): Promise<void> {
-    const wanted = [...this.#running].filter(({ inputs }) => inputs.some(isWanted));
-    for (const { stop } of wanted) stop.abort(changedMeanwhile());
-    for (const { ended } of wanted) await ended;
   }
 
   /** With `isErasing`, the new file replaces the old one even if it is larger. */
   async rewrite(segment: Segment, job: RewriteJob, isErasing: boolean): Promise<RewriteResult> {
+    const { owners, hold } = this.#deps;
     // A merge of cold segments can wait for the archive, and must not delay an erasure.
-    const isDelaying = ({ inputs }: Running): boolean =>
-      inputs.includes(segment) && inputs.some(({ isCold }) => isCold);
-    if (isErasing && [...this.#running].some(isDelaying))
-      await this.release((each) => each === segment);
-    return this.alone([segment], job, async (pace) =>
-      !segment.isCold && (await this.#rewrite(segment, pace, isErasing)) ? "rewritten" : "passed",
-    );
+    if (isErasing && owners.ownerOf(segment)?.segments.some(({ isCold }) => isCold) === true)
+      await owners.cancel((each) => each === segment);
+    return this.run([segment], "rewrite", job, async (guard, pace) => {
+      if (segment.isCold) return "skipped";
+      const setup = { options: this.#deps.options, removed: removedFor(this.#deps), guard, pace };
+      const install = async (file: ProvenFile): Promise<boolean> =>
+        (isErasing || file.sizeBytes < segment.sizeBytes) && this.#install(segment, file, guard);
+      // The archive still needs the removed records of a held segment.
+      const attempts: Dropping[] = segment.end.index > hold.firstHeld() ? [] : ["all"];
+      // An erasure must complete even if the proof fails, so each further attempt drops less.
+      if (isErasing) attempts.push("forgotten", "none");
+      for (const drops of attempts) {
+        try {
+          return (await rewrite(segment, { ...setup, drops }, install)) ? "rewritten" : "skipped";
+        } catch (error) {
+          if (!(error instanceof ProofFailed)) throw error;
+        }
+      }
+      return attempts.length > 0 ? "skipped" : "unavailable";
+    });
   }
 
-  /** Runs work that writes a new file for sealed segments, while no other such work has them, and if the disk has room. */
-  async alone<T>(
+  /** Runs work that writes a new file as the owner of sealed segments, if the disk has room for it. */
+  async run<T>(
     inputs: readonly Segment[],
+    task: "rewrite" | "merge",
     job: RewriteJob,
-    work: (pace: Pace) => Promise<T>,
-  ): Promise<T | "passed" | "no-room"> {
-    const { segments, space, options } = this.#deps;
+    work: (owner: Owner, pace: Pace) => Promise<T>,
+  ): Promise<T | "no-room" | "unavailable"> {
+    const { segments, owners, space, options } = this.#deps;
     // Without appends, nothing else notices that space was freed.
     if (job.bytes >= this.roomBytes(job)) await space.refresh();
-    const findOther = (): Running | undefined =>
-      [...this.#running].find((running) => running.inputs.some((each) => inputs.includes(each)));
-    for (let other = findOther(); other !== undefined; other = findOther()) await other.ended;
-    const isSealed = (each: Segment): boolean =>
-      segments.forIndex(each.firstIndex) === each && each !== segments.active;
-    if (job.loop.signal.aborted || !inputs.every(isSealed)) return "passed";
-    if (job.bytes >= this.roomBytes(job)) return "no-room";
-    const bytes = Math.ceil(job.bytes);
-    this.#claimedBytes += bytes;
-    const endLoan = space.lend(job.downloads === true ? 0 : bytes);
-    const stop = new AbortController();
-    const pace = this.#paceOf(inputs[0] as Segment, job, stop.signal);
-    const done: Promise<T> = work(pace).finally(() => this.#running.delete(running));
-    const running = { inputs, stop, ended: done.catch(() => undefined) };
-    this.#running.add(running);
-    let result: T;
+    const mayStart = (): boolean =>
+      !job.loop.signal.aborted && !inputs.includes(segments.active) && job.mayStart?.() !== false;
+    const claim = { bytes: 0, endLoan: (): void => undefined };
+    const start = async (owner: Owner): Promise<T | "no-room"> => {
+      if (job.bytes >= this.roomBytes(job)) return "no-room";
+      claim.bytes = Math.ceil(job.bytes);
+      claim.endLoan = space.lend(job.downloads === true ? 0 : claim.bytes);
+      this.#claimedBytes += claim.bytes;
+      this.#runningCount++;
+      return work(owner, this.#paceOf(owner, job)).finally(() => this.#runningCount--);
+    };
+    let result: T | "no-room" | "unavailable";
     try {
-      result = await done;
+      result = await owners.own(inputs, task, start, mayStart);
+      if (result === "no-room" || result === "unavailable") return result;
       // The old files are freed in the background. Until then, the disk is fuller than before the work.
       if (space.isShort) await options.files.untilFreed();
     } finally {
-      endLoan();
-      this.#claimedBytes -= bytes;
+      claim.endLoan();
+      this.#claimedBytes -= claim.bytes;
     }
     await space.refresh();
     return result;
@@ -111,43 +100,31 @@ export class Rewriter {
     return freeBytes - this.#claimedBytes - (downloads ? reserveBytes : 0);
   }
 
-  #paceOf(segment: Segment, { loop, rate }: RewriteJob, signal: AbortSignal): Pace {
+  #paceOf({ segments: inputs, signal }: Owner, { loop, rate }: RewriteJob): Pace {
     const { segments, options } = this.#deps;
-    const sizes = new StepSizes(segments, segment, options.jobs);
+    const sizes = new StepSizes(segments, inputs[0] as Segment, options.jobs);
     return {
       signal,
       jobs: options.jobs,
       stepBytes: () => sizes.next(),
       pause: async (readBytes, writtenBytes) => {
         // All rewrites share the limit of the options.
-        const limitMs = (1_000 * readBytes * this.#running.size) / options.reclaimBytesPerSecond;
+        const limitMs = (1_000 * readBytes * this.#runningCount) / options.reclaimBytesPerSecond;
         await loop.pause(limitMs > 0 ? limitMs : rate.pauseMs(writtenBytes), signal);
         signal.throwIfAborted();
       },
     };
   }
 
-  async #rewrite(segment: Segment, pace: Pace, isErasing: boolean): Promise<boolean> {
-    const { options, repairLock, appender, segments, hold, sync } = this.#deps;
-    const { cuts } = repairLock;
-    const { life, sizeBytes } = segment;
-    const removed = removedFor(this.#deps);
-    const isHeld = segment.end.index > hold.firstHeld();
-    const rewritten = await rewrite(options.disk, segment, { removed, isHeld, pace });
-    if (rewritten === undefined) return false;
-    const { file, checked } = rewritten;
-    try {
-      if (checked.sizeBytes >= sizeBytes && !isErasing) return false;
-      // The removals are final only when they are durable.
-      if (!options.fsync) await sync();
-      await repairLock.change(cuts, async () => {
-        if (segment.life !== life || !segments.sealed.includes(segment)) throw changedMeanwhile();
-        await segment.replaceFile(checked, () => file.install());
-        await segment.writeIndexes(appender.control.featureLevel);
-      });
-    } finally {
-      await file.drop();
-    }
+  async #install(segment: Segment, file: ProvenFile, guard: ChangeGuard): Promise<true> {
+    const { options, appender, segments } = this.#deps;
+    const { sizeBytes } = segment;
+    // The removals are final only when they are durable.
+    if (!options.fsync) await appender.syncWritten();
+    await guard.change(async () => {
+      await file.install();
+      await segment.writeIndexes(appender.control.featureLevel);
+    });
     segments.markIndexesUsed(segment);
     const savedBytes = Math.max(0, sizeBytes - segment.sizeBytes);
     options.observer.count("log_reclaimed_bytes_total", savedBytes);

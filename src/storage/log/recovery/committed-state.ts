@@ -1,9 +1,9 @@
 import type { Entry } from "#base";
 import type { Appender } from "../appender.ts";
+import type { DamagedRange } from "../format/entry.ts";
 import type { LogStart } from "../format/log-start.ts";
 import type { VisibleStart } from "../read/visible-start.ts";
 import { lossesIn } from "../segment/damage.ts";
-import type { DamagedRange } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { AppendedState } from "./appended-state.ts";

@@ -2,17 +2,16 @@ import { ENTRY_TYPE } from "#base";
 import type { Entry } from "#base";
 import { controlAfter, controlOf } from "../format/control-entries.ts";
 import type { Control, SideState } from "../format/control-entries.ts";
-import { withPayload } from "../format/entry.ts";
+import { type DamagedRange, withPayload } from "../format/entry.ts";
 import { decodeLogStart } from "../format/log-start.ts";
 import type { LogStart } from "../format/log-start.ts";
-import type { DamagedRange } from "../segment/scan.ts";
+import { isSkip } from "../format/skip-entry.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import { changesTopicTable, type PastTopics } from "../topics/committed-topics.ts";
 import { isPlaceholder, topicsIn } from "../topics/log-state.ts";
 import { TopicTable } from "../topics/topic-table.ts";
 import { skipLostTopics } from "./lost-topics.ts";
-import { isSkip } from "../format/skip-entry.ts";
 
 /**
  * The side and control state at the end of a segment, computed from its `.side` file and entries.

@@ -1,46 +1,34 @@
 import { join } from "node:path";
 import { assert, SPARSE_LEVEL } from "#base";
-import type { Appender } from "../appender.ts";
-import type { Reclaim } from "../reclaim/reclaim.ts";
-import type { TopicRetention } from "../retention/topic-retention.ts";
 import { stageCold } from "../cold/join-segments.ts";
 import type { ColdPacks } from "../cold/source.ts";
-import type { Tiering } from "../tiering/tiering.ts";
 import { diskFull, durably, isDiskFull } from "../disk/disk-errors.ts";
 import type { ColdRow } from "../format/cold-list.ts";
 import { decodeSide, encodeSide, type PrefixMarker } from "../format/side-file.ts";
 import { type StateFile, syncedMarkAt } from "../format/state-file.ts";
-import type { ResolvedLogOptions } from "../options.ts";
-import type { Reader } from "../read/reader.ts";
+import type { LogParts } from "../parts.ts";
 import type { TailCache } from "../read/tail-cache.ts";
-import type { VisibleStart } from "../read/visible-start.ts";
+import type { Reclaim } from "../reclaim/reclaim.ts";
+import type { TopicRetention } from "../retention/topic-retention.ts";
 import { lossesIn } from "../segment/damage.ts";
+import { changedMeanwhile } from "../segment/owners.ts";
 import { DELETIONS_FILE, readReplaceable, unlinkIfThere } from "../segment/segment-files.ts";
-import type { SegmentList } from "../segment/segment-list.ts";
 import { closingSide, emptySegment, Segment } from "../segment/segment.ts";
 import { commitInstallation, finishInstallation } from "../sparse/install.ts";
 import { type CheckedPiece, Piece } from "../sparse/piece.ts";
-import type { CommittedTopics } from "../topics/committed-topics.ts";
+import type { Tiering } from "../tiering/tiering.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 import type { AppendedState } from "./appended-state.ts";
-import { changedMeanwhile, type RepairLock } from "../segment/owners.ts";
 import { forgetPredecessor, installMarker, writeBeforeCut } from "./truncation-steps.ts";
 
-export interface LogTruncationDeps {
-  readonly options: ResolvedLogOptions;
+export interface LogTruncationDeps extends LogParts {
   readonly stateFile: StateFile;
-  readonly segments: SegmentList;
   readonly tail: TailCache;
-  readonly start: VisibleStart;
   readonly appendedTopics: TopicTable;
-  readonly committed: CommittedTopics;
-  readonly appender: Appender;
-  readonly repairLock: RepairLock;
   readonly topicRetention: Pick<TopicRetention, "forgetFirstNeededIndex">;
   readonly tiering: Pick<Tiering, "reset">;
   readonly appended: Pick<AppendedState, "awaitsRepair">;
-  readonly reader: Reader;
-  readonly reclaim: Pick<Reclaim, "lookAgain" | "release">;
+  readonly reclaim: Pick<Reclaim, "lookAgain">;
 }
 
 /**
@@ -78,8 +66,8 @@ export class LogTruncation {
    * only for a replica that is stored as `damaged`: it has no influence until it has them again.
    */
   async giveUpFrom(fromIndex: number): Promise<void> {
-    const { segments, reclaim } = this.#deps;
-    await reclaim.release(({ end }) => end.index > fromIndex);
+    const { segments, owners } = this.#deps;
+    await owners.cancel(({ end }) => end.index > fromIndex);
     await this.#exclusively(async () => {
       const segment = segments.forIndex(fromIndex);
       // The state is computed from the rest of the segment, so that must be intact.
@@ -120,12 +108,12 @@ export class LogTruncation {
    * `UNAVAILABLE` or `RESOURCE_EXHAUSTED`, the log is unchanged.
    */
   async installPiece(piece: Piece): Promise<void> {
-    const { segments, appender, reclaim } = this.#deps;
+    const { segments, appender, owners, reclaim } = this.#deps;
     const { replaced, sideAfter } = piece.checked;
     assert(sideAfter.firstIndex > appender.commitIndex, "committed entries are never truncated");
-    await reclaim.release(({ firstIndex }) => firstIndex >= replaced.firstIndex);
+    await owners.cancel(({ firstIndex }) => firstIndex >= replaced.firstIndex);
     const fits = await this.#exclusively(async () => {
-      if (segments.forIndex(replaced.firstIndex) !== replaced || replaced.isCold) return false;
+      if (!segments.has(replaced) || replaced.isCold) return false;
       await this.#replaceEnd(piece.checked);
       return true;
     });
@@ -163,8 +151,8 @@ export class LogTruncation {
 
   /** Runs while nothing is appended, and no file of a segment is replaced. */
   #exclusively<T>(work: () => Promise<T>): Promise<T> {
-    const { appender, repairLock } = this.#deps;
-    return appender.exclusively(() => repairLock.cut(work));
+    const { appender, owners } = this.#deps;
+    return appender.exclusively(() => owners.truncate(work));
   }
 
   async #cut(fromIndex: number): Promise<void> {
@@ -198,7 +186,7 @@ export class LogTruncation {
     start.lowerTo(appender.control.logStart);
   }
 
-  async #replaceEnd({ replaced, file, checked, sideAfter }: CheckedPiece): Promise<void> {
+  async #replaceEnd({ replaced, file, sideAfter }: CheckedPiece): Promise<void> {
     const { options, stateFile, segments, appender, tail, start } = this.#deps;
     const { committed, appendedTopics } = this.#deps;
     const { firstIndex } = replaced;
@@ -209,8 +197,8 @@ export class LogTruncation {
       throw isDiskFull(error) ? diskFull("cut", error) : error;
     });
     const old = segments.all.slice(segments.all.indexOf(replaced));
-    const sparse = new Segment(options, replaced.head, checked.sizeBytes, active.start);
-    sparse.useIndexes(checked.indexes);
+    const sparse = new Segment(options, replaced.head, file.sizeBytes, active.start);
+    sparse.useIndexes(file.indexes);
     await Segment.replaceAll(old, async () => {
       await finishInstallation(options, installation, stateFile);
       segments.replaceRange(old, [sparse, active]);

@@ -9,10 +9,10 @@ import {
   frameType,
   readFrame,
 } from "../format/entry.ts";
+import type { DamagedRange } from "../format/entry.ts";
 import { offsetsOf, partsIn } from "../format/topic-entry.ts";
 import type { LostEnd } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
-import type { DamagedRange } from "../segment/scan.ts";
 import type { Segment } from "../segment/segment.ts";
 
 /**

@@ -8,17 +8,15 @@ import { readAround } from "../disk/file-window.ts";
 import type { Hole } from "../disk/file-window.ts";
 import { controlAfter, controlOf } from "../format/control-entries.ts";
 import type { Control } from "../format/control-entries.ts";
+import type { DamagedRange } from "../format/entry.ts";
 import { cursorOfMarker, decodeSide } from "../format/side-file.ts";
 import type { Side } from "../format/side-file.ts";
 import type { SyncedMark } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
-import { replay } from "./history.ts";
-import { skipLostTopics } from "./lost-topics.ts";
-import { isPlaceholder } from "../topics/log-state.ts";
 import { isShared, lossesIn, rewriteFences } from "../segment/damage.ts";
 import { Indexes } from "../segment/indexes.ts";
 import { PartsIndex } from "../segment/parts-index.ts";
-import type { DamagedRange, ScanResult } from "../segment/scan.ts";
+import type { ScanResult } from "../segment/scan.ts";
 import {
   damagedFile,
   lastFence,
@@ -26,11 +24,12 @@ import {
   segmentPath,
   writeSide,
 } from "../segment/segment-files.ts";
-import type { FoundSegment } from "../segment/segment-files.ts";
+import type { ChainLink } from "../segment/segment-files.ts";
 import { defaultBytesOf } from "../segment/segment-sizes.ts";
 import { Segment } from "../segment/segment.ts";
-
-export type ChainLink = FoundSegment & { readonly head: NonNullable<FoundSegment["head"]> };
+import { isPlaceholder } from "../topics/log-state.ts";
+import { replay } from "./history.ts";
+import { skipLostTopics } from "./lost-topics.ts";
 
 export function unreadableSide(directory: string, firstIndex: number): ProglogError {
   const path = segmentPath(directory, firstIndex, "side");

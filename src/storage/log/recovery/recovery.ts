@@ -11,8 +11,6 @@ import { StateFile, syncedMarkAt } from "../format/state-file.ts";
 import type { HardState, SyncedMark } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { isShared } from "../segment/damage.ts";
-import type { Active, ChainLink } from "./open-segments.ts";
-import { openActive, sealedSegments, unreadableSide } from "./open-segments.ts";
 import type { Cursor } from "../segment/scan.ts";
 import {
   COLD_FILE,
@@ -23,12 +21,13 @@ import {
   STATE_FILE,
   sweep,
 } from "../segment/segment-files.ts";
-import type { FoundFiles, FoundSegment } from "../segment/segment-files.ts";
+import type { ChainLink, FoundFiles, FoundSegment } from "../segment/segment-files.ts";
 import { createSegment, type Segment } from "../segment/segment.ts";
-import { finishCut, finishInstall, forgetPredecessor } from "./truncation-steps.ts";
 import { finishInstallation, interruptedIn } from "../sparse/install.ts";
 import { provenCommitIndex } from "./history.ts";
 import { replaceActiveFile, replaceSealedFiles } from "./missing-files.ts";
+import { type Active, openActive, sealedSegments, unreadableSide } from "./open-segments.ts";
+import { finishCut, finishInstall, forgetPredecessor } from "./truncation-steps.ts";
 
 /** The result of a recovery. All of it is durable. */
 export interface Recovered extends Omit<Active, "segment"> {

@@ -9,21 +9,18 @@ import type { Entry } from "#base";
 import { isSkip } from "../format/skip-entry.ts";
 import { offsetsOf, partsIn } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
+import type { LogParts } from "../parts.ts";
+import type { AppendedState } from "../recovery/appended-state.ts";
 import { lossesIn } from "../segment/damage.ts";
+import { changedMeanwhile } from "../segment/owners.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
-import type { MergeDeps } from "../sparse/merge.ts";
 import { withTopics } from "../topics/log-state.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
 import { flagsOfTable, TopicTable } from "../topics/topic-table.ts";
-import type { AppendedState } from "../recovery/appended-state.ts";
-import { changedMeanwhile } from "../segment/owners.ts";
 import { overwriteSide } from "./side-repair.ts";
 
-export interface IncompleteTopicsDeps extends Pick<
-  MergeDeps,
-  "committed" | "options" | "repairLock" | "segments"
-> {
+export interface IncompleteTopicsDeps extends LogParts {
   readonly appended: Pick<AppendedState, "topics">;
 }
 
@@ -53,8 +50,8 @@ export class IncompleteTopics {
 
   /** Returns whether it has cleared the mark. */
   async clear(signal: AbortSignal): Promise<boolean> {
-    const { appended, committed, options, repairLock, segments } = this.#deps;
-    const { cuts } = repairLock;
+    const { appended, committed, options, owners, segments } = this.#deps;
+    const guard = owners.guard();
     // A start would skip these entries again, so the segment must be sealed first.
     if (await lacksEntries(segments.active)) return false;
     const all = [...segments.all];
@@ -76,13 +73,13 @@ export class IncompleteTopics {
       return false;
     // Oldest first, so that a start after a crash still finds the mark, and repeats this.
     for (const segment of marked) {
-      await repairLock.change(cuts, async () => {
+      await guard.change(async () => {
         const side = await segment.readSide();
         if (side === undefined) throw changedMeanwhile();
         await overwriteSide(options, segment, { ...side, state: withTopics(side.state, complete) });
       });
     }
-    if (repairLock.hasCutSince(cuts)) return false;
+    if (guard.isTruncated()) return false;
     appended.topics.markComplete();
     committed.table.markComplete();
     return true;
@@ -154,7 +151,7 @@ async function findOrphans(
     table.apply(entry);
     return false;
   };
-  const { life } = segment;
+  const { generation } = segment;
   const { damage } = await segment.scan({
     signal,
     onEntry,
@@ -164,7 +161,7 @@ async function findOrphans(
   });
   // Only segments between complete states are merged.
   if (isSparse) return [];
-  if (life === segment.life) segment.noteDamage(damage);
+  if (generation === segment.generation) segment.noteDamage(damage);
   if (doubtedCopy !== undefined && doubtedCopy === table.unfinishedCopy)
     add(doubtedCopy, Infinity, true);
   if (after === undefined) return [...orphans];

@@ -1,20 +1,15 @@
 import { join } from "node:path";
 import { TOPICS_LEVEL } from "#base";
 import { isListIntact, reportDamage } from "../cold/list-file.ts";
-import { hasDamagedNewest } from "../tiering/newest-file.ts";
-import type { Tiering } from "../tiering/tiering.ts";
-import type { ResolvedLogOptions } from "../options.ts";
+import type { LogParts } from "../parts.ts";
 import { lossesIn } from "../segment/damage.ts";
 import { COLD_FILE, unlinkIfThere } from "../segment/segment-files.ts";
-import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import { readStoredIndexes } from "../segment/stored-indexes.ts";
-import { changedMeanwhile, type RepairLock } from "../segment/owners.ts";
+import { hasDamagedNewest } from "../tiering/newest-file.ts";
+import type { Tiering } from "../tiering/tiering.ts";
 
-export interface IndexScrubDeps {
-  readonly options: ResolvedLogOptions;
-  readonly segments: SegmentList;
-  readonly repairLock: RepairLock;
+export interface IndexScrubDeps extends LogParts {
   readonly tiering: Pick<Tiering, "saveListSoon">;
 }
 
@@ -32,19 +27,19 @@ export async function scrubColdList({ options, segments, tiering }: IndexScrubDe
  * The indexes of a local segment are rebuilt here. A cold segment is marked, and `Tiering` repairs it.
  */
 export async function scrubIndexes(deps: IndexScrubDeps, segment: Segment): Promise<number> {
-  const { options, segments, repairLock } = deps;
+  const { options, segments, owners } = deps;
   const { disk, observer } = options;
   const next = segments.after(segment);
   if (next === undefined || segment.needsFile) return 0;
-  const { cuts } = repairLock;
-  const { life, head, sizeBytes } = segment;
+  const guard = owners.guard([segment]);
+  const { generation, head, sizeBytes } = segment;
   const { featureLevel } = next.head;
   const hasParts = featureLevel >= TOPICS_LEVEL;
   const stored = await readStoredIndexes(disk, segment, { head, sizeBytes, hasParts });
   const isNewestDamaged = segment.isCold && (await hasDamagedNewest(disk, segment));
   // A replacement deletes the indexes before the segment knows of it, and holds the lock meanwhile.
-  await repairLock.untilChanged(cuts);
-  if (life !== segment.life || segments.forIndex(segment.firstIndex) !== segment) return 0;
+  await owners.guard().change(() => Promise.resolve());
+  if (guard.isTruncated() || generation !== segment.generation || !segments.has(segment)) return 0;
   const isDamaged = "damagedFile" in stored;
   if (segment.isCold) {
     segment.needsFile ||= isDamaged;
@@ -64,9 +59,7 @@ export async function scrubIndexes(deps: IndexScrubDeps, segment: Segment): Prom
   segments.markIndexesUsed(segment);
   // Indexes from a damaged segment lack rows. Its repair replaces them.
   if (lossesIn(segment).length > 0) return sizeBytes;
-  await repairLock.change(cuts, () =>
-    life === segment.life ? segment.writeIndexes(featureLevel) : Promise.reject(changedMeanwhile()),
-  );
+  await guard.change(() => segment.writeIndexes(featureLevel));
   observer.log("info", "log.indexes-rebuilt", { file: stored.damagedFile });
   return sizeBytes;
 }

@@ -1,18 +1,14 @@
-import { ENTRY_TYPE } from "#base";
 import type { Entry, ProglogError } from "#base";
-import type { Disk } from "../disk/disk.ts";
 import type { IsRemoved } from "../format/emptied-entries.ts";
-import { FENCE_BYTES, frameOf } from "../format/entry.ts";
+import { type DamagedRange, FENCE_BYTES, frameOf } from "../format/entry.ts";
 import { clipped, indexAfter, isSkip, skipBetween } from "../format/skip-entry.ts";
-import { offsetsOf } from "../format/topic-entry.ts";
+import { batchesOf, offsetsOf } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
-import { Replacement } from "../replace/replacement.ts";
-import type { CheckedFile } from "../replace/replacement.ts";
-import { continues, cursorAfter } from "../segment/scan.ts";
-import type { Cursor, DamagedRange, ScanResult } from "../segment/scan.ts";
+import { type ProvenFile, Replacement, type ReplacementSetup } from "../replace/replacement.ts";
+import { continues, type Cursor, cursorAfter, type ScanResult } from "../segment/scan.ts";
 import { damagedFile } from "../segment/segment-files.ts";
 import type { Segment } from "../segment/segment.ts";
-import { batchesOf } from "../replace/coverage.ts";
+import { isRemovedIn, type RemovalRules } from "../topics/removed.ts";
 
 /**
  * Returns entries from another replica, from `fromIndex` up to at most `toIndex`; empty if it has
@@ -20,7 +16,7 @@ import { batchesOf } from "../replace/coverage.ts";
  */
 export type EntrySource = (fromIndex: number, toIndex: number) => Promise<readonly Entry[]>;
 
-export interface RebuildOptions {
+export interface RebuildOptions extends Pick<ReplacementSetup, "options" | "guard"> {
   readonly sealed: boolean;
   readonly source: EntrySource;
   /** The copy ends before the first damaged entry above this index. */
@@ -30,10 +26,11 @@ export interface RebuildOptions {
   /** Whether no state depends on the lost entries, so that skips may take their place. */
   readonly takesSkips: boolean;
   /**
-   * For a sparse segment: what is removed by the commit index `needs`. The source can still have all that the lost
-   * skips stood for, which need not fit into a segment. Entries with nothing else become skips again.
+   * For a sparse segment: what is removed as of `committed.index`. The source may still have all entries that the
+   * damaged skips stood for, and those may not fit into a segment. So entries without live records become skips again.
    */
-  readonly removed?: { readonly isRemoved: IsRemoved; readonly needs: () => number } | undefined;
+  readonly removed: RemovalRules | undefined;
+  readonly committed: { readonly index: number };
 }
 
 interface Gap {
@@ -58,7 +55,7 @@ export class Rebuild {
   #cut: Cursor | undefined;
   #hasSkips = false;
   /** Set by `prepare` for a sealed segment, which cannot grow. So the lock is not held during its check. */
-  #checked: CheckedFile | undefined;
+  #proven: ProvenFile | undefined;
 
   private constructor(segment: Segment, sealed: boolean, file: Replacement) {
     this.#segment = segment;
@@ -71,17 +68,17 @@ export class Rebuild {
    * and errors of the source. After the first damaged entry above `keepIndex`, everything is
    * dropped.
    */
-  static async prepare(disk: Disk, segment: Segment, options: RebuildOptions): Promise<Rebuild> {
-    const gaps = await findGaps(segment);
-    const file = await Replacement.open(disk, segment, "repair");
+  static async prepare(segment: Segment, options: RebuildOptions): Promise<Rebuild> {
+    const rules = { removed: options.removed };
+    const file = await Replacement.open(segment, { ...options, purpose: "repair", rules });
     const rebuild = new Rebuild(segment, options.sealed, file);
     try {
-      for (const gap of gaps) {
+      for (const gap of await rebuild.#findGaps(options.keepIndex)) {
         if (rebuild.#cut !== undefined) break;
         await rebuild.#copyTo(gap.range.position);
         await rebuild.#fill(gap, options);
       }
-      if (options.sealed) rebuild.#checked = await rebuild.#complete();
+      if (options.sealed) rebuild.#proven = await rebuild.#complete();
       // Entries written meanwhile are copied in `install`, when nothing is appended.
       else if (rebuild.#cut === undefined) await rebuild.#copyTo(segment.sizeBytes);
       return rebuild;
@@ -103,25 +100,42 @@ export class Rebuild {
 
   /** Copies what was appended since, and replaces the old file. Durable when it resolves. */
   async install(): Promise<ScanResult> {
-    const checked = this.#checked ?? (await this.#complete());
-    await this.#segment.replaceFile(checked, () => this.#file.install());
-    return checked.result;
+    const proven = this.#proven ?? (await this.#complete());
+    await proven.install();
+    return proven.result;
   }
 
-  async #complete(): Promise<CheckedFile> {
+  async #complete(): Promise<ProvenFile> {
     const { sizeBytes, end } = this.#segment;
     if (this.#cut === undefined) await this.#copyTo(sizeBytes);
     // The next segment's `.side` file has the former length. A start accepts another one only if the
     // file ends with a fence that confirms its last entry.
     if (this.#sealed && this.#file.writtenBytes !== sizeBytes) await this.#file.writeFences(end);
-    const checked = await this.#file.check(this.#cut ?? end);
-    if (checked === undefined) throw lost(this.#segment, "the copy is incomplete");
-    return checked;
+    const proven = await this.#file.prove(this.#cut ?? end);
+    if (proven === undefined) throw lost(this.#segment, "the copy is incomplete");
+    return proven;
   }
 
   /** Deletes the new file, unless it has replaced the old one. */
   drop(): Promise<void> {
     return this.#file.drop();
+  }
+
+  /** Also adds the intact entries that must stay to the proof. */
+  async #findGaps(keepIndex: number): Promise<Gap[]> {
+    const gaps: Gap[] = [];
+    let cursor = this.#segment.start;
+    await this.#segment.scan({
+      onEntry: (entry) => {
+        if (entry.index <= keepIndex) this.#file.proof.source.add(entry);
+        cursor = cursorAfter(entry);
+      },
+      onDamage: (range) => {
+        const { fromIndex: index, fromOffset: offset } = range;
+        gaps.push({ range, before: { ...cursor, index, offset } });
+      },
+    });
+    return gaps;
   }
 
   async #copyTo(position: number): Promise<void> {
@@ -137,17 +151,18 @@ export class Rebuild {
   }
 
   async #fill({ range, before }: Gap, options: RebuildOptions): Promise<void> {
-    const { source, keepIndex, kept, takesSkips, removed } = options;
+    const { source, keepIndex, kept, takesSkips, removed, committed } = options;
     const start = this.#file.writtenBytes;
     const last = Math.min(range.toIndex, keepIndex);
     let cursor: Cursor = before;
     // The time in a skip is only a lower bound.
     const end = { ...before, index: range.toIndex + 1, offset: range.toOffset };
-    /** Where the entries before the cursor begin that have been dropped, and have no skip yet. */
+    /** The start of the dropped entries whose skip is not written yet. */
     let dropped: Cursor | undefined;
     const endSkip = async (): Promise<void> => {
-      if (dropped === undefined || removed === undefined) return;
-      await this.#write(skipBetween(dropped, cursor, { needs: removed.needs(), isLost: false }));
+      if (dropped === undefined) return;
+      const cause = { requiredCommitIndex: committed.index, isLost: false };
+      await this.#write(skipBetween(dropped, cursor, cause));
       dropped = undefined;
     };
     while (cursor.index <= last) {
@@ -160,7 +175,8 @@ export class Rebuild {
         const entry = clipped(received, cursor, end);
         if (!continues(entry, cursor) || indexAfter(entry) > end.index)
           throw lost(this.#segment, "the received entries do not continue the log");
-        const isDropped = removed !== undefined && isAllRemoved(entry, removed.isRemoved);
+        this.#file.proof.source.add(entry);
+        const isDropped = removed !== undefined && isAllRemoved(entry, isRemovedIn(removed));
         if (!isDropped || entry.term !== cursor.term) await endSkip();
         if (isDropped) dropped ??= cursor;
         else await this.#write(entry);
@@ -190,24 +206,7 @@ export class Rebuild {
 /** A skip stays, because it can stand for removals that this replica does not know yet. */
 function isAllRemoved(entry: Entry, isRemoved: IsRemoved): boolean {
   if (isSkip(entry)) return false;
-  const isDefault = entry.type === ENTRY_TYPE.records;
-  return batchesOf(entry).every((part) => {
-    const end = isDefault ? entry.baseOffset + entry.recordCount : offsetsOf(part.batch).to;
-    return isRemoved(part, end) !== false;
-  });
-}
-
-async function findGaps(segment: Segment): Promise<Gap[]> {
-  const gaps: Gap[] = [];
-  let cursor = segment.start;
-  await segment.scan({
-    onEntry: (entry) => (cursor = cursorAfter(entry)),
-    onDamage: (range) => {
-      const { fromIndex: index, fromOffset: offset } = range;
-      gaps.push({ range, before: { ...cursor, index, offset } });
-    },
-  });
-  return gaps;
+  return batchesOf(entry).every((part) => isRemoved(part, offsetsOf(part.batch).to) !== false);
 }
 
 function lost(segment: Segment, why: string): ProglogError {

@@ -22,7 +22,7 @@
  * ## Invariants
  *
  * - **A repair loses no intact entry up to `keepIndex`.** The old file is only read. The new one gets its
- *   name after an fsync, and after a scan that has found no damage and the expected last entry.
+ *   name after an fsync, and after a scan that has found no damage, the expected last entry, and every live record.
  * - **Received entries fill the gap exactly.** Each must continue the one before it, and the last must end at
  *   the offset where the intact entries continue (`Rebuild`). That they are the same entries follows from
  *   Raft: the source returns only committed ones, and all replicas have the same at an index.
@@ -30,11 +30,8 @@
  *   accepted in a sealed segment that is applied, because the next `.side` file has the state after it. That file
  *   is first made to say that it follows a sparse segment, so that no start goes back into it (`sparse/merge.ts`).
  *   For other segments, `cluster/replica/repair.ts` decides what to do.
- * - **An outdated copy is never installed.** It would bring truncated entries back, or undo a rewrite.
- *   `RepairLock` refuses it after a truncation. For a sealed segment, `Segment.life` shows whether the file
- *   was replaced meanwhile. The active segment is not rewritten, so it is enough that it is still active.
- * - **The segment is not deleted during its repair.** Retention skips it (`isRepairing`). Otherwise the
- *   rename could create a file for a segment that the log no longer has.
+ * - **The repair owns the segment** (`segment/owners.ts`). So it never installs a copy that would bring truncated
+ *   entries back or undo a rewrite, and its rename never creates a file for a segment that retention has deleted.
  * - **A state without the lost entries is not stored** while other replicas have them: see
  *   `AppendedState.awaitsRepair`. So a replay of the repaired active segment gives the right state.
  * - **The topics include the repaired entries.** A start that skips damaged entries computes wrong topics,
@@ -78,29 +75,24 @@
  */
 import { hasCode } from "#base";
 import type { Entry } from "#base";
-import type { Appender } from "../appender.ts";
-import type { Reclaim } from "../reclaim/reclaim.ts";
-import { isRemovedIn } from "../reclaim/removed-bytes.ts";
 import { durably } from "../disk/disk-errors.ts";
+import type { DamagedRange } from "../format/entry.ts";
 import { type StateFile, syncedMarkAt } from "../format/state-file.ts";
-import type { ResolvedLogOptions } from "../options.ts";
+import { type LogParts, skippableFor } from "../parts.ts";
 import type { TailCache } from "../read/tail-cache.ts";
-import type { VisibleStart } from "../read/visible-start.ts";
+import type { Reclaim } from "../reclaim/reclaim.ts";
+import type { AppendedState } from "../recovery/appended-state.ts";
+import type { CommittedState } from "../recovery/committed-state.ts";
+import type { RecoveryReport } from "../recovery/recovery.ts";
 import { lossesBefore, lossesIn } from "../segment/damage.ts";
-import type { DamagedRange } from "../segment/scan.ts";
+import { changedMeanwhile, type ChangeGuard } from "../segment/owners.ts";
+import { besideMerges } from "../segment/replaced.ts";
 import { damagedFile, readReplaceable } from "../segment/segment-files.ts";
-import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import { markAsFollowingSparse } from "../sparse/install.ts";
 import { loseSkips } from "../sparse/lose-skips.ts";
 import type { MergedTiering } from "../sparse/merge.ts";
-import type { CommittedTopics } from "../topics/committed-topics.ts";
-import type { AppendedState } from "../recovery/appended-state.ts";
-import type { CommittedState } from "../recovery/committed-state.ts";
 import { type EntrySource, Rebuild, type RebuildOptions } from "./rebuild.ts";
-import type { RecoveryReport } from "../recovery/recovery.ts";
-import { changedMeanwhile, type RepairLock } from "../segment/owners.ts";
-import { besideMerges } from "../segment/replaced.ts";
 
 /** Runs work on the active segment after all earlier work there, while nothing is appended. */
 export type Exclusively = (work: () => Promise<void>) => Promise<void>;
@@ -108,20 +100,14 @@ export type Exclusively = (work: () => Promise<void>) => Promise<void>;
 /** For callers that do not append during a repair. */
 const atOnce: Exclusively = (work) => work();
 
-export interface LogRepairDeps {
-  readonly options: Pick<ResolvedLogOptions, "directory" | "disk" | "files">;
+export interface LogRepairDeps extends LogParts {
   readonly recovery: RecoveryReport;
   readonly stateFile: Pick<StateFile, "lowerMark">;
-  readonly segments: SegmentList;
   readonly tail: Pick<TailCache, "clear">;
-  readonly start: VisibleStart;
-  readonly committed: Pick<CommittedTopics, "awaitsEntries" | "index" | "table">;
   readonly appended: Pick<AppendedState, "wholeTopics">;
   readonly tiering: Pick<MergedTiering, "listWithout">;
   readonly committedState: CommittedState;
-  readonly appender: Pick<Appender, "commitIndex" | "endSegment" | "exclusively" | "restart">;
-  readonly repairLock: RepairLock;
-  readonly reclaim: Pick<Reclaim, "lookAgain" | "orphanedSegment" | "release">;
+  readonly reclaim: Pick<Reclaim, "lookAgain" | "orphanedSegment">;
 }
 
 /** `log.repairs`: the known damage of a log, and its repair. */
@@ -129,7 +115,6 @@ export class LogRepair {
   /** What opening the log has found. */
   readonly recovery: RecoveryReport;
   readonly #deps: LogRepairDeps;
-  #repairing: Segment | undefined;
 
   constructor(deps: LogRepairDeps) {
     this.recovery = deps.recovery;
@@ -167,11 +152,6 @@ export class LogRepair {
     return this.#deps.reclaim.orphanedSegment?.path("log");
   }
 
-  /** Whether the segment must not be deleted now. */
-  isRepairing(segment: Segment): boolean {
-    return segment === this.#repairing;
-  }
-
   /**
    * What lets a repair accept skips for a damaged range.
    *
@@ -194,12 +174,12 @@ export class LogRepair {
 
   /** For a log that continues without the other replicas, after its entry `lastIndex`. See `loseSkips`. */
   async loseSkipsThatNeedMore(lastIndex: number): Promise<void> {
-    const { options, segments, repairLock } = this.#deps;
-    await repairLock.change(repairLock.cuts, async () => {
+    const { options, segments, owners } = this.#deps;
+    await owners.guard().change(async () => {
       for (const segment of segments.sealed) {
         if (segment.isCold || !segments.isSparse(segment)) continue;
-        const { needs } = await segment.reading(() => segment.abortedRanges());
-        if (needs > lastIndex) await loseSkips(options.disk, segment, lastIndex);
+        const { requiredCommitIndex } = await segment.reading(() => segment.abortedRanges());
+        if (requiredCommitIndex > lastIndex) await loseSkips(options, segment, lastIndex);
       }
     });
   }
@@ -216,9 +196,9 @@ export class LogRepair {
       if (segment.sideFault === "damaged")
         damaged.set(segment.path("side"), [await this.#wholeSideOf(segment)]);
       if (segment.isCold) continue;
-      const { life } = segment;
+      const { generation } = segment;
       const { damage } = await segment.scan({ signal });
-      if (life === segment.life) segment.noteDamage(damage);
+      if (generation === segment.generation) segment.noteDamage(damage);
       if (damage.length > 0) damaged.set(segment.path("log"), damage);
     }
     return damaged;
@@ -245,52 +225,41 @@ export class LogRepair {
     keepIndex: number,
     exclusively: Exclusively = atOnce,
   ): Promise<boolean> {
-    const { segments, reclaim } = this.#deps;
+    const { segments, owners } = this.#deps;
     const [first = this.hiddenDamage[0]] = this.damage;
     const segment = first && segments.all.find(({ damage }) => damage.includes(first));
     if (segment === undefined) return false;
-    // Before the wait, in which retention could delete the segment.
-    this.#repairing = segment;
-    await reclaim.release((each) => each === segment);
-    const sealed = segment !== segments.active;
-    // A sealed segment cannot end early, because the next one continues it.
-    const takesSkips = this.awaitedForSkips(first as DamagedRange) === "nothing";
-    const options = {
-      sealed,
-      source,
-      keepIndex: sealed ? Number.MAX_SAFE_INTEGER : keepIndex,
-      takesSkips,
-      removed: takesSkips ? this.#removedIfSparse(segment) : undefined,
-    };
-    await this.#repair(segment, options, exclusively).finally(() => (this.#repairing = undefined));
+    const repair = (guard: ChangeGuard): Promise<void> =>
+      this.#repair(segment, first as DamagedRange, { source, keepIndex, guard }, exclusively);
+    if ((await owners.own([segment], "repair", repair, () => !segment.isCold)) === "unavailable")
+      throw changedMeanwhile();
     return true;
-  }
-
-  #removedIfSparse(segment: Segment): RebuildOptions["removed"] {
-    const { segments, committed, start } = this.#deps;
-    if (!segments.isSparse(segment) || committed.table.isIncomplete || committed.awaitsEntries)
-      return undefined;
-    const isRemoved = isRemovedIn({ topics: committed.table, lowestOffset: start.committedOffset });
-    return { isRemoved, needs: () => committed.index };
   }
 
   async #repair(
     segment: Segment,
-    options: RebuildOptions,
+    first: DamagedRange,
+    { source, keepIndex, guard }: Required<Pick<RebuildOptions, "source" | "keepIndex" | "guard">>,
     exclusively: Exclusively,
   ): Promise<void> {
-    const { segments, repairLock, committed, committedState, reclaim } = this.#deps;
-    const { cuts } = repairLock;
-    const { life } = segment;
+    const { options, segments, committed, committedState, reclaim } = this.#deps;
+    const sealed = segment !== segments.active;
+    const takesSkips = this.awaitedForSkips(first) === "nothing";
+    const knowsRemovals = !committed.table.isIncomplete && !committed.awaitsEntries;
+    const dropsRemoved = takesSkips && knowsRemovals && segments.isSparse(segment);
     const repaired: Entry[] = [];
-    // The topics need no entry of a segment that is applied, and its skips can stand for many.
-    const kept = committed.awaitsEntries && !options.takesSkips ? repaired : undefined;
-    const { disk } = this.#deps.options;
-    const rebuild = await Rebuild.prepare(disk, segment, { ...options, kept });
+    const common = { options, committed, guard, source, sealed, takesSkips };
+    const rebuild = await Rebuild.prepare(segment, {
+      ...common,
+      // A sealed segment cannot end early, because the next one continues it.
+      keepIndex: sealed ? Number.MAX_SAFE_INTEGER : keepIndex,
+      removed: dropsRemoved ? skippableFor(this.#deps) : undefined,
+      // The topics need no entry of a segment that is applied, and its skips can stand for many.
+      kept: committed.awaitsEntries && !takesSkips ? repaired : undefined,
+    });
     try {
-      if (options.sealed) {
-        await repairLock.change(cuts, async () => {
-          if (segment.life !== life) throw changedMeanwhile();
+      if (sealed) {
+        await guard.change(async () => {
           // The topics come first. The replica can commit these entries as soon as it can read them,
           // and readers must then find them in the topics.
           await committedState.completeTopics(repaired);
@@ -300,9 +269,7 @@ export class LogRepair {
         // The source may still have had records that are removed or erased.
         reclaim.lookAgain();
       } else {
-        const isActive = (): boolean => segment === segments.active;
-        const install = (): Promise<void> => this.#installActive(rebuild);
-        await exclusively(() => repairLock.change(isActive() && cuts, install));
+        await exclusively(() => guard.change(() => this.#installActive(segment, rebuild)));
       }
       await this.#raiseStart();
     } catch (error) {
@@ -318,9 +285,9 @@ export class LogRepair {
       throw damagedFile(next.path("side"), "is damaged");
   }
 
-  async #installActive(rebuild: Rebuild): Promise<void> {
+  async #installActive(active: Segment, rebuild: Rebuild): Promise<void> {
     const { options, segments, stateFile, tail, appender, committedState } = this.#deps;
-    const { active } = segments;
+    if (active !== segments.active) throw changedMeanwhile();
     const refused = await appender.exclusively(async () => {
       // Before the file becomes shorter: a start takes a mark above the end of the log for damage.
       if (rebuild.cut !== undefined) {
@@ -341,11 +308,11 @@ export class LogRepair {
 
   /** The entry that moved the log start may have been among the repaired ones. */
   async #raiseStart(): Promise<void> {
-    const { repairLock, committedState, appender, start } = this.#deps;
-    const { cuts } = repairLock;
+    const { owners, committedState, appender, start } = this.#deps;
+    const guard = owners.guard();
     const logStart = await committedState.logStartAsOf(appender.commitIndex);
     // After a truncation, what was read can belong to a log that was replaced.
-    if (logStart !== undefined && cuts === repairLock.cuts) start.raiseTo(logStart);
+    if (logStart !== undefined && !guard.isTruncated()) start.raiseTo(logStart);
   }
 }
 

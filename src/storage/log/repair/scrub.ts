@@ -2,22 +2,23 @@ import { AssertionError, BackgroundLoop, errorText, hasCode, sameThread } from "
 import type { JobRunner } from "#base";
 import { durably } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
+import type { DamagedRange } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { Chunks, verifyChunk } from "../segment/chunks.ts";
 import type { ScannedChunk } from "../segment/chunks.ts";
 import { rewriteFences } from "../segment/damage.ts";
-import type { Cursor, DamagedRange, ScanResult } from "../segment/scan.ts";
+import { changedMeanwhile } from "../segment/owners.ts";
+import { SegmentReplaced } from "../segment/replaced.ts";
+import type { Cursor, ScanResult } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import { type IndexScrubDeps, scrubColdList, scrubIndexes } from "./index-scrub.ts";
-import { changedMeanwhile, type RepairLock } from "../segment/owners.ts";
-import { SegmentReplaced } from "../segment/replaced.ts";
 
 interface Progress {
   readonly segment: Segment;
-  /** The segment's `life` when its check started. */
-  readonly life: number;
+  /** The segment's `generation` when its check started. */
+  readonly generation: number;
   position: number;
   cursor: Cursor;
   readonly damage: DamagedRange[];
@@ -31,7 +32,6 @@ export class Scrub {
   readonly #deps: IndexScrubDeps;
   readonly #options: ResolvedLogOptions;
   readonly #segments: SegmentList;
-  readonly #repairLock: RepairLock;
   readonly #loop: BackgroundLoop;
   /** Cold segments and the active one have a `.side` file too, so these files have rounds of their own. */
   readonly #sideLoop: BackgroundLoop;
@@ -46,10 +46,9 @@ export class Scrub {
   #chunks: Chunks | undefined;
 
   constructor(deps: IndexScrubDeps) {
-    const { options, segments, repairLock } = (this.#deps = deps);
+    const { options, segments } = (this.#deps = deps);
     this.#options = options;
     this.#segments = segments;
-    this.#repairLock = repairLock;
     this.#last = { index: segments.active.end.index, atMs: options.clock.monotonic() };
     const step = (): Promise<number> => this.#stepAtRate();
     this.#loop = new BackgroundLoop({ name: "log.scrub", clock: options.clock, step });
@@ -117,7 +116,7 @@ export class Scrub {
     const at = (this.#at ??= this.#firstFrom(0));
     if (at === undefined) return true;
     const result = await this.#scan(at, bytes);
-    if (result === undefined || at.segment.life !== at.life) {
+    if (result === undefined || at.segment.generation !== at.generation) {
       this.#at = this.#firstFrom(at.segment.firstIndex);
       return this.#at === undefined;
     }
@@ -139,7 +138,7 @@ export class Scrub {
     // A job can wait for its thread, so it runs outside `reading`, which would delay a replacement and its readers.
     const reading = <T>(read: () => Promise<T>): Promise<T | undefined> =>
       segment.reading(async () =>
-        segment.isCold || segment.life !== at.life ? undefined : read(),
+        segment.isCold || segment.generation !== at.generation ? undefined : read(),
       );
     const chunks = (this.#chunks ??= new Chunks(this.#jobs));
     const start = { sizeBytes: segment.sizeBytes, salt: segment.head.salt, position, cursor };
@@ -177,10 +176,13 @@ export class Scrub {
     });
   }
 
-  async #mendFences({ segment, life }: Progress, damage: readonly DamagedRange[]): Promise<void> {
+  async #mendFences(
+    { segment, generation }: Progress,
+    damage: readonly DamagedRange[],
+  ): Promise<void> {
     const { disk, observer } = this.#options;
-    await this.#repairLock.change(this.#repairLock.cuts, async () => {
-      if (segment.life !== life) throw changedMeanwhile();
+    await this.#deps.owners.guard().change(async () => {
+      if (segment.generation !== generation) throw changedMeanwhile();
       const file = await disk.open(segment.path("log"), "write");
       try {
         await rewriteFences(file, damage, segment.head.salt);
@@ -195,7 +197,13 @@ export class Scrub {
   #firstFrom(index: number): Progress | undefined {
     const segment = this.#segments.sealed.find((each) => each.firstIndex >= index && !each.isCold);
     if (segment === undefined) return undefined;
-    return { segment, life: segment.life, position: 0, cursor: segment.start, damage: [] };
+    return {
+      segment,
+      generation: segment.generation,
+      position: 0,
+      cursor: segment.start,
+      damage: [],
+    };
   }
 
   /** A merge has read back its result, so the round continues behind it. */

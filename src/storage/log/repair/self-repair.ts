@@ -1,15 +1,18 @@
-import type { CleanupLoop } from "../reclaim/cleanup-loop.ts";
 import * as limits from "../limits.ts";
+import { skippableFor } from "../parts.ts";
+import type { CleanupLoop } from "../reclaim/cleanup-loop.ts";
+import type { Merger } from "../reclaim/merger.ts";
+import type { LocalRepairs } from "../reclaim/reclaim.ts";
+import type { AppendedState } from "../recovery/appended-state.ts";
+import { Coverage } from "../replace/coverage.ts";
+import { liveRanges } from "../replace/live-ranges.ts";
+import { Proof } from "../replace/proof.ts";
 import { lossesIn } from "../segment/damage.ts";
 import type { Segment } from "../segment/segment.ts";
-import { Coverage, liveRangesInSlices } from "../replace/coverage.ts";
-import type { MergeDeps } from "../sparse/merge.ts";
-import type { Merger } from "../reclaim/merger.ts";
-import type { AppendedState } from "../recovery/appended-state.ts";
 import { IncompleteTopics, lacksEntries } from "./incomplete-topics.ts";
 import { recomputeSide, type SideRepairDeps, writePlaceholderSide } from "./side-repair.ts";
 
-export interface SelfRepairDeps extends MergeDeps, SideRepairDeps {
+export interface SelfRepairDeps extends SideRepairDeps {
   readonly appended: Pick<AppendedState, "awaitsRepair" | "isShared" | "topics">;
 }
 
@@ -21,7 +24,7 @@ export interface SelfRepairDeps extends MergeDeps, SideRepairDeps {
  * - A sole voter merges a damaged segment once all the lost records are removed. Until then, backups and new servers
  *   cannot get past it. Replicas with peers repair the entries instead (`repair.ts`).
  */
-export class SelfRepair {
+export class SelfRepair implements LocalRepairs {
   /** Whether the last pass needed sparse segments. */
   needsSparse: boolean = false;
   readonly #deps: SelfRepairDeps;
@@ -132,7 +135,7 @@ export class SelfRepair {
 
   /** Merges consecutive sealed segments, unless they have lost a live record. */
   async #merge(inputs: readonly Segment[], loop: CleanupLoop): Promise<boolean> {
-    const { appended, committed, segments, start } = this.#deps;
+    const { appended, segments } = this.#deps;
     const first = inputs[0] as Segment;
     const last = inputs.at(-1) as Segment;
     const next = segments.all.includes(first) ? segments.after(last) : undefined;
@@ -144,8 +147,9 @@ export class SelfRepair {
       if (appended.isShared || inputs.some(({ isCold }) => isCold)) return false;
       // The merge proves this too, but only after it has copied everything.
       const intact = await this.#intactIn(inputs, loop.signal);
-      const live = await liveRangesInSlices(span, committed.table, start.committedOffset);
-      if ((await intact.firstMissing(live)) !== undefined) return false;
+      const removed = skippableFor(this.#deps);
+      const ranges = await liveRanges(span, removed);
+      if ((await new Proof(removed).firstGap(intact, { ranges })) !== undefined) return false;
     }
     // The merge drops removed records that the archive may still want, so it waits until the archive is stuck here.
     if (!first.isCold && this.#deps.hold.firstHeld() < first.firstIndex) return false;
@@ -155,7 +159,7 @@ export class SelfRepair {
 
   async #intactIn(inputs: readonly Segment[], signal: AbortSignal): Promise<Coverage> {
     const first = inputs[0] as Segment;
-    const key = inputs.map(({ life, damage }) => `${life}:${damage.length}`).join();
+    const key = inputs.map(({ generation, damage }) => `${generation}:${damage.length}`).join();
     const known = this.#intact.get(first);
     if (known?.key === key) return known.coverage;
     const coverage = new Coverage();

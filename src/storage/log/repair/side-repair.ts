@@ -17,18 +17,15 @@ import { markerAt } from "../format/side-file.ts";
 import type { PrefixMarker, Side } from "../format/side-file.ts";
 import { encodeTopicChange } from "../format/topic-entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
+import { changedMeanwhile } from "../segment/owners.ts";
 import { writeSide } from "../segment/segment-files.ts";
 import { headOnly, type Segment } from "../segment/segment.ts";
 import { markAsFollowingSparse } from "../sparse/install.ts";
 import type { MergeDeps } from "../sparse/merge.ts";
 import { withTopics } from "../topics/log-state.ts";
 import { asPlaceholder, TopicTable } from "../topics/topic-table.ts";
-import { changedMeanwhile } from "../segment/owners.ts";
 
-export interface SideRepairDeps extends Pick<
-  MergeDeps,
-  "appender" | "options" | "repairLock" | "segments" | "tiering"
-> {
+export interface SideRepairDeps extends MergeDeps {
   /** These read cold segments too, so they are built later. */
   readonly committedEntries: () => Pick<CommittedEntries, "knownStateAt">;
 }
@@ -39,8 +36,8 @@ export async function recomputeSide(
   segment: Segment,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const { options, segments, repairLock, appender } = deps;
-  const { cuts } = repairLock;
+  const { options, segments, owners, appender } = deps;
+  const guard = owners.guard();
   const previous = segments.forIndex(segment.firstIndex - 1);
   let marker: PrefixMarker | undefined;
   if (segment.firstIndex === 1) {
@@ -60,7 +57,7 @@ export async function recomputeSide(
       previousDefaultBytes: previous.defaultBytes,
     };
   const side = { ...segment.head, ...marker, ...link };
-  await repairLock.change(cuts, () => replaceSide(deps, segment, side));
+  await guard.change(() => replaceSide(deps, segment, side));
   return true;
 }
 
@@ -85,8 +82,8 @@ async function replayUpTo(
  * is a valid lower bound for its offsets. The segment must be committed. Returns false if the next file is damaged too.
  */
 export async function writePlaceholderSide(deps: SideRepairDeps, first: Segment): Promise<boolean> {
-  const { options, segments, repairLock, tiering } = deps;
-  const { cuts } = repairLock;
+  const { options, segments, owners, tiering } = deps;
+  const guard = owners.guard();
   const next = segments.after(first) as Segment;
   const after = await next.readSide();
   if (after === undefined) return false;
@@ -103,7 +100,7 @@ export async function writePlaceholderSide(deps: SideRepairDeps, first: Segment)
   };
   const state = withTopics(after.state, (topics) => emptyTopicsBefore(start.index, topics));
   const side = { ...first.head, ...markerAt(start, control, start.index - 1, state) };
-  await repairLock.change(cuts, async () => {
+  await guard.change(async () => {
     // The mark must be durable first, because a replay from the placeholder would compute a wrong state.
     if (segments.after(first) !== next || !(await markAsFollowingSparse(options, next, tiering())))
       throw changedMeanwhile();
@@ -125,12 +122,12 @@ function emptyTopicsBefore(index: number, later: TopicTable): Uint8Array {
 }
 
 async function replaceSide(deps: SideRepairDeps, segment: Segment, side: Side): Promise<void> {
-  if (deps.segments.forIndex(segment.firstIndex) !== segment) throw changedMeanwhile();
+  if (!deps.segments.has(segment)) throw changedMeanwhile();
   await overwriteSide(deps.options, segment, side);
   segment.relink(headOnly(side));
 }
 
-/** Call this under the repair lock. Durable when it resolves. */
+/** Call this through a `ChangeGuard`. Durable when it resolves. */
 export async function overwriteSide(
   { disk, directory, files }: ResolvedLogOptions,
   segment: Segment,

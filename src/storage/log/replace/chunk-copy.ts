@@ -5,6 +5,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { sameThread } from "#base";
 import type { Entry, Job } from "#base";
+import type { IndexRange } from "../cold/source.ts";
 import { ENTRY_HEADER_BYTES } from "../format/entry.ts";
 import { indexAfter } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
@@ -12,17 +13,12 @@ import { entriesIn, scanChunk } from "../segment/chunks.ts";
 import type { Chunk, Chunks, ChunkToScan, ScannedChunk } from "../segment/chunks.ts";
 import type { IndexRow } from "../segment/indexes.ts";
 import type { ScanResult } from "../segment/scan.ts";
+import type { RemovalRules } from "../topics/removed.ts";
 import { Coverage } from "./coverage.ts";
 import type { CoverageRows } from "./coverage.ts";
-import type { RemovalRules } from "../reclaim/removed-bytes.ts";
+import type { Replacement } from "./replacement.ts";
 import { excerptOf, Extents } from "./table-excerpt.ts";
 import type { ExtentRows, TableExcerpt } from "./table-excerpt.ts";
-
-/** The entries from the index `from` up to but not including `to`. */
-export interface IndexRange {
-  readonly from: number;
-  readonly to: number;
-}
 
 export interface Survey extends ScannedChunk {
   readonly wanted: IndexRange;
@@ -71,10 +67,13 @@ function* stretchesIn(chunk: ChunkToSurvey): Generator<ChunkToSurvey> {
 export const surveyChunk: Job<ChunkToSurvey, Survey> = {
   name: "log.survey-chunk",
   async run(chunk) {
-    const [extents, coverage] = [new Extents(), new Coverage()];
+    const extents = new Extents();
+    const coverage = new Coverage();
     const { from } = chunk.wanted;
     let result: ScanResult | undefined;
-    let [to, length, unpackedBytes] = [from, 0, 0];
+    let to = from;
+    let length = 0;
+    let unpackedBytes = 0;
     for (const stretch of stretchesIn(chunk)) {
       const { wanted } = stretch;
       const entries: Entry[] = [];
@@ -91,8 +90,9 @@ export const surveyChunk: Job<ChunkToSurvey, Survey> = {
       // The first stretch is in its place already.
       if (scanned.bytes.byteOffset > chunk.bytes.byteOffset) chunk.bytes.set(scanned.bytes, length);
       length += scanned.bytes.length;
-      [result, to] = [scanned.result, wanted.to];
-      // Behind `to`, a run of emptied entries has some that were not surveyed. Such runs also make a chunk much larger.
+      result = scanned.result;
+      to = wanted.to;
+      // A run of emptied entries can reach beyond `to`, where nothing was surveyed. It also grows when it is unpacked.
       if (result.cursor.index !== to || unpackedBytes > chunk.bytes.length) break;
     }
     return {
@@ -119,23 +119,30 @@ export interface ChunkToCopy<Task> extends Chunk {
   readonly task: Task;
 }
 
-/** Runs the second job on a chunk that is intact. `taskOf` is called after the excerpt was made. */
+interface ChunkCopy<Task, Output> {
+  readonly job: Job<ChunkToCopy<Task>, Output>;
+  /** Called after the excerpt was made. */
+  readonly taskOf: () => Task;
+  readonly removed: RemovalRules;
+  readonly file: Replacement;
+}
+
+/** Runs the second job on an intact chunk, and appends its result to the file. */
 export async function copyChunk<Task, Output extends Chunk>(
   chunks: Chunks,
-  { wanted, extents, hasCompressed }: Survey,
-  {
-    job,
-    taskOf,
-    removed,
-  }: { job: Job<ChunkToCopy<Task>, Output>; taskOf: () => Task; removed: RemovalRules },
+  { wanted, extents, coverage, hasCompressed }: Survey,
+  { job, taskOf, removed, file }: ChunkCopy<Task, Output>,
 ): Promise<Output> {
+  await file.proof.source.addRows(coverage);
   const excerpt = await excerptOf(removed, extents);
   // An erasure inflates its batch, and the limits on the memory for that are those of the main thread.
   const mustYield = hasCompressed && excerpt.ranges.length > 0;
   const inputOf = (bytes: Uint8Array): ChunkToCopy<Task> => {
     return { bytes, wanted, excerpt, mustYield, task: taskOf() };
   };
-  return chunks.run(job, inputOf, mustYield ? sameThread : undefined);
+  const copied = await chunks.run(job, inputOf, mustYield ? sameThread : undefined);
+  if (copied.bytes.length > 0) await file.write(copied.bytes);
+  return copied;
 }
 
 /** For the second job: the wanted entries, in groups after which a writer can put a fence. */

@@ -1,15 +1,15 @@
 import { assert, concatBytes } from "#base";
 import type { Entry } from "#base";
 import { isForRun, packRun, runBytes } from "../format/emptied-entries.ts";
-import { frameOf, withPayload } from "../format/entry.ts";
+import { FENCE_BYTES, frameOf, withPayload, writeFence } from "../format/entry.ts";
 import * as limits from "../limits.ts";
-import { fenceBytes } from "./replacement.ts";
-import type { Replacement } from "./replacement.ts";
-import { cursorAfter } from "../segment/scan.ts";
-import type { Cursor } from "../segment/scan.ts";
+import { type Cursor, cursorAfter, fenceAt } from "../segment/scan.ts";
 
 /** Takes whole frames. */
-export type FrameSink = Pick<Replacement, "write" | "writeFences">;
+export interface FrameSink {
+  write(bytes: Uint8Array): Promise<void>;
+  writeFences(cursor: Cursor): Promise<void>;
+}
 
 /** What a writer has taken and not written yet, as plain data. */
 export interface EntryWriterState {
@@ -34,12 +34,17 @@ export class EntryWriter {
     this.#cursor = start;
   }
 
-  /** Copies the entry. `changed` is written in its place. */
-  take(entry: Entry, changed?: Promise<Entry>): void {
-    const bytes = runBytes(entry);
-    if (changed !== undefined) {
+  /** The position after the entries that it has taken. */
+  get cursor(): Cursor {
+    return this.#cursor;
+  }
+
+  /** Writes `entry`, which is the result of `copyEntry` for `original`. The caller can reuse their memory. */
+  take(original: Entry, entry: Entry | Promise<Entry> = original): void {
+    const bytes = entry instanceof Promise ? 0 : runBytes(entry);
+    if (entry instanceof Promise) {
       this.#endRun();
-      const frame = changed.then(frameOf);
+      const frame = entry.then(frameOf);
       // `flush` reports its error.
       frame.catch(() => undefined);
       this.#frames.push(frame);
@@ -52,7 +57,7 @@ export class EntryWriter {
       this.#run.push(withPayload(entry, new Uint8Array(entry.payload)));
       this.#runBytes += bytes;
     }
-    this.#cursor = cursorAfter(entry);
+    this.#cursor = cursorAfter(original);
   }
 
   /** Writes the entries if they are enough for a write. */
@@ -129,4 +134,11 @@ export class FramesInMemory implements FrameSink {
     }
     return bytes;
   }
+}
+
+/** A fence that confirms everything before the cursor as durable. */
+export function fenceBytes(cursor: Cursor, salt: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(FENCE_BYTES);
+  writeFence(bytes, 0, fenceAt(cursor, 0), salt);
+  return bytes;
 }

@@ -25,7 +25,7 @@ function randomChunks(random: Random): [Entry, number][][] {
     const id = IDS[at];
     let entry: Entry;
     if (id === undefined) {
-      const cause = { needs: below(random, 100), isLost: below(random, 3) === 0 };
+      const cause = { requiredCommitIndex: below(random, 100), isLost: below(random, 3) === 0 };
       entry = skipBetween(cursor, { ...cursor, index: index + 2, term }, cause);
     } else {
       const baseOffset = (nextOffsets[at] as number) + Number(below(random, 8) === 0);
@@ -67,10 +67,8 @@ test("indexes that are built in chunks equal those that are built at once", asyn
 });
 
 test("a coverage that is joined from chunks proves the same ranges", async () => {
-  const provenBy = (coverage: Coverage): boolean[] =>
-    IDS.flatMap((id) =>
-      Array.from({ length: ENTRIES / 2 }, (_, from) => coverage.has({ ...id, from, to: from + 1 })),
-    );
+  const provenBy = (coverage: Coverage) =>
+    IDS.flatMap((id) => coverage.gapsIn({ ...id, from: 0, to: ENTRIES }));
   for (let seed = 1; seed <= 30; seed++) {
     const [whole, joined] = [new Coverage(), new Coverage()];
     for (const chunk of randomChunks(seededRandom(seed))) {

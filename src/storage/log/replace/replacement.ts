@@ -1,23 +1,40 @@
 import { sameThread } from "#base";
 import type { Entry, Job, JobRunner } from "#base";
-import type { Disk, DiskFile } from "../disk/disk.ts";
-import { FENCE_BYTES, writeFence } from "../format/entry.ts";
+import type { DiskFile } from "../disk/disk.ts";
 import * as limits from "../limits.ts";
-import { Coverage } from "./coverage.ts";
-import type { CoverageRows } from "./coverage.ts";
-import { Chunks, entriesIn, scanChunk } from "../segment/chunks.ts";
-import type { ChunkToScan, ScannedChunk } from "../segment/chunks.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+import { Chunks, type ChunkToScan, scanChunk, type ScannedChunk } from "../segment/chunks.ts";
 import { Indexes } from "../segment/indexes.ts";
 import type { AddedRows, IndexesEnd } from "../segment/indexes.ts";
-import { fenceAt } from "../segment/scan.ts";
+import { changedMeanwhile, type ChangeGuard } from "../segment/owners.ts";
 import type { Cursor, ScanResult } from "../segment/scan.ts";
 import { unlinkIfThere } from "../segment/segment-files.ts";
 import type { NewFile, Segment } from "../segment/segment.ts";
+import { copyEntry, type CopyRules } from "./copy-entry.ts";
+import { Coverage } from "./coverage.ts";
+import type { CoverageRows } from "./coverage.ts";
+import { EntryWriter, fenceBytes } from "./entry-writer.ts";
+import { type Expected, Proof, ProofFailed, type Proven } from "./proof.ts";
 
-export interface CheckedFile extends NewFile {
-  readonly result: ScanResult;
-  /** The records that were read back. */
-  readonly coverage: Coverage;
+/** A new file that is durable, and has every live record. Nothing else can rename a `Replacement`. */
+export type ProvenFile = Proven<CheckedFile>;
+
+type ReadBack = NewFile & { readonly result: ScanResult };
+
+interface CheckedFile extends ReadBack {
+  /** Replaces the file of the segment. Call this through a `ChangeGuard`. Durable when it resolves. */
+  readonly install: () => Promise<void>;
+  /** For a file that replaces several segments (`sparse/install.ts`). The caller makes the name durable. */
+  readonly renameTo: (path: string) => Promise<void>;
+}
+
+export interface ReplacementSetup {
+  readonly options: Pick<ResolvedLogOptions, "disk" | "observer">;
+  /** Appears in the name of the file, and in the alert. */
+  readonly purpose: "rewrite" | "merge" | "fetch" | "salvage" | "repair" | "piece" | "lost";
+  readonly rules?: CopyRules;
+  readonly guard?: ChangeGuard;
+  readonly pace?: Pace;
 }
 
 /** Divides a long task into steps, and limits their rate. */
@@ -39,29 +56,55 @@ const UNPAUSED: Pace = {
 
 /**
  * A second file for a segment. It replaces the first one only after it was written, fsynced and
- * verified, so the segment is whole after a crash at any point. If a write or an fsync fails before
+ * proved, so the segment is whole after a crash at any point. If a write or an fsync fails before
  * that, the file is of no use, and the log is unchanged.
  */
 export class Replacement {
-  readonly #disk: Disk;
-  readonly #segment: Segment;
   readonly path: string;
+  readonly writer: EntryWriter;
+  /** A caller that bypasses `copy` must add what it reads to the `source` of this proof. */
+  readonly proof: Proof;
+  readonly #segment: Segment;
+  readonly #setup: ReplacementSetup;
   readonly #file: DiskFile;
   #isOpen = true;
   #writtenBytes = 0;
   #unsyncedBytes = 0;
 
-  private constructor(disk: Disk, segment: Segment, path: string, file: DiskFile) {
-    this.#disk = disk;
-    this.#segment = segment;
+  private constructor(segment: Segment, setup: ReplacementSetup, path: string, file: DiskFile) {
     this.path = path;
+    this.writer = new EntryWriter(this, segment.start);
+    this.proof = new Proof(setup.rules?.removed);
+    this.#segment = segment;
+    this.#setup = setup;
     this.#file = file;
   }
 
-  /** `purpose` is a part of the name, so that a repair and a rewrite use different files. */
-  static async open(disk: Disk, segment: Segment, purpose: string): Promise<Replacement> {
-    const path = `${segment.path("log")}.${purpose}.tmp`;
-    return new Replacement(disk, segment, path, await disk.open(path, "replace"));
+  /** Creates an empty file. Always call `drop` in the end. */
+  static async open(segment: Segment, setup: ReplacementSetup): Promise<Replacement> {
+    const path = `${segment.path("log")}.${setup.purpose}.tmp`;
+    return new Replacement(segment, setup, path, await setup.options.disk.open(path, "replace"));
+  }
+
+  /** Runs `work` with a file that has its first fence, and then drops the file. */
+  static async with<T>(
+    segment: Segment,
+    setup: ReplacementSetup,
+    work: (file: Replacement) => Promise<T>,
+  ): Promise<T> {
+    const file = await Replacement.open(segment, setup);
+    try {
+      await file.writeFences(segment.start);
+      return await work(file);
+    } finally {
+      await file.drop();
+    }
+  }
+
+  /** Passes an entry to `writer`, without the records that the rules drop. */
+  copy(entry: Entry): void {
+    this.proof.source.add(entry);
+    this.writer.take(entry, copyEntry(entry, this.#setup.rules ?? {}));
   }
 
   get writtenBytes(): number {
@@ -85,20 +128,38 @@ export class Replacement {
   }
 
   /**
-   * Makes the file durable, and reads it as at a start. Undefined if it is damaged or does not end
-   * at `end`. `onEntry` gets what was read.
+   * Makes the file durable, reads it back, and proves it. Undefined if it is damaged or does not end at `end`.
+   * Throws `ProofFailed`, and raises the alert if the writer has dropped a live record.
    */
-  async check(
-    end: Cursor,
-    pace: Pace = UNPAUSED,
-    onEntry?: (entry: Entry) => void,
-  ): Promise<CheckedFile | undefined> {
+  async prove(end: Cursor, expected?: Expected): Promise<ProvenFile | undefined> {
+    const { options, purpose, guard } = this.#setup;
+    const segment = this.#segment;
+    const found = new Coverage();
+    const read = await this.#readBack(end, found);
+    if (read === undefined) return undefined;
+    const renameTo = async (path: string): Promise<void> => {
+      await this.#close();
+      await options.disk.rename(this.path, path);
+    };
+    const install = (): Promise<void> => segment.replaceFile(read, renameTo);
+    try {
+      return await this.proof.check({ ...read, install, renameTo }, found, expected);
+    } catch (error) {
+      // A truncation can take back the removals that the writer has used.
+      if (guard?.isTruncated() === true) throw changedMeanwhile();
+      if (error instanceof ProofFailed && error.wasRead)
+        error.alert(options.observer, "log", { file: segment.path("log"), writer: purpose });
+      throw error;
+    }
+  }
+
+  async #readBack(end: Cursor, found: Coverage): Promise<ReadBack | undefined> {
+    const { options, pace = UNPAUSED } = this.#setup;
     await this.#file.sync();
     const { head, start } = this.#segment;
     const sizeBytes = this.#writtenBytes;
     const indexes = new Indexes(head.previousTerm);
-    const coverage = new Coverage();
-    const file = await this.#disk.open(this.path, "read");
+    const file = await options.disk.open(this.path, "read");
     try {
       const chunks = new Chunks(pace.jobs);
       let result: ScanResult | undefined;
@@ -111,36 +172,22 @@ export class Replacement {
         result = read.result;
         if (result === undefined) return undefined;
         await indexes.addRows(read.rows);
-        await coverage.addRows(read.coverage);
-        if (onEntry !== undefined) for (const entry of entriesIn(read.bytes)) onEntry(entry);
+        await found.addRows(read.coverage);
         await pace.pause(result.endPosition - position, 0);
       }
       const { cursor } = result;
       const isWhole =
         cursor.index === end.index && cursor.offset === end.offset && cursor.term === end.term;
-      return isWhole ? { sizeBytes, indexes, result, coverage } : undefined;
+      return isWhole ? { sizeBytes, indexes, result } : undefined;
     } finally {
       await file.close();
     }
   }
 
-  /** Renames the file to that of the segment. See `Segment.replaceFile`. */
-  async install(): Promise<void> {
-    await this.#close();
-    await this.#segment.removeIndexes();
-    await this.#disk.rename(this.path, this.#segment.path("log"));
-  }
-
-  /** Gives the file another name, which the caller makes durable. */
-  async renameTo(path: string): Promise<void> {
-    await this.#close();
-    await this.#disk.rename(this.path, path);
-  }
-
   /** Deletes the file, unless it has replaced the segment's. */
   async drop(): Promise<void> {
     await this.#close();
-    await unlinkIfThere(this.#disk, this.path);
+    await unlinkIfThere(this.#setup.options.disk, this.path);
   }
 
   async #close(): Promise<void> {
@@ -150,19 +197,12 @@ export class Replacement {
   }
 }
 
-/** A fence that confirms everything before the cursor as durable. */
-export function fenceBytes(cursor: Cursor, salt: Uint8Array): Uint8Array {
-  const bytes = new Uint8Array(FENCE_BYTES);
-  writeFence(bytes, 0, fenceAt(cursor, 0), salt);
-  return bytes;
-}
-
 export interface IndexedChunk extends ScannedChunk {
   readonly rows: AddedRows;
   readonly coverage: CoverageRows;
 }
 
-/** Gets only the bytes of the new file, and nothing from the jobs that wrote them. A merge's proof relies on that. */
+/** Gets only the bytes of the new file, and nothing from the jobs that wrote them. The proof relies on that. */
 export const indexChunk: Job<ChunkToScan & { readonly before: IndexesEnd }, IndexedChunk> = {
   name: "log.index-chunk",
   async run(chunk) {

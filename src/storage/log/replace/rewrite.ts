@@ -1,63 +1,55 @@
 import type { Entry, Job } from "#base";
-import type { Disk } from "../disk/disk.ts";
-import { withoutRemoved } from "../format/emptied-entries.ts";
 import * as limits from "../limits.ts";
 import { Chunks } from "../segment/chunks.ts";
 import type { Chunk } from "../segment/chunks.ts";
-import { EntryWriter, FramesInMemory } from "./entry-writer.ts";
-import type { EntryWriterState } from "./entry-writer.ts";
-import { Replacement } from "./replacement.ts";
-import type { CheckedFile, Pace } from "./replacement.ts";
 import type { Cursor, ScanResult } from "../segment/scan.ts";
 import type { Segment } from "../segment/segment.ts";
-import { entryWithoutErased } from "../topics/erasures.ts";
-import { onlyForgotten } from "../topics/forgetting.ts";
+import type { RemovalRules } from "../topics/removed.ts";
 import { copyChunk, groupsIn, surveyChunk } from "./chunk-copy.ts";
 import type { ChunkToCopy } from "./chunk-copy.ts";
-import { isRemovedIn } from "../reclaim/removed-bytes.ts";
-import type { RemovalRules } from "../reclaim/removed-bytes.ts";
+import { copyEntry, type CopyRules } from "./copy-entry.ts";
+import { EntryWriter, FramesInMemory } from "./entry-writer.ts";
+import type { EntryWriterState } from "./entry-writer.ts";
+import { type Pace, type ProvenFile, Replacement, type ReplacementSetup } from "./replacement.ts";
 import { removedIn } from "./table-excerpt.ts";
 
-export interface RewriteOptions {
+/** The removed records that a rewrite drops. It always erases. See `CopyRules` for `forgotten`. */
+export type Dropping = "all" | "forgotten" | "none";
+
+export interface RewriteSetup extends Pick<ReplacementSetup, "options" | "guard"> {
   readonly removed: RemovalRules;
-  /** A held segment is rewritten only for its erased records. */
-  readonly isHeld: boolean;
+  readonly drops: Dropping;
   readonly pace: Pace;
 }
 
 /**
- * Writes a sealed segment without its removed and erased records into a second file. Index, term,
- * offsets and time of every entry stay. Undefined if the segment is damaged, or changed meanwhile.
+ * Writes a sealed segment without its removed and erased records into a second file, and passes that to `install`.
+ * Each entry keeps its index, term, offsets and time. Returns false if the segment is damaged or has changed.
  */
-export async function rewrite(
-  disk: Disk,
+export function rewrite(
   segment: Segment,
-  options: RewriteOptions,
-): Promise<{ readonly file: Replacement; readonly checked: CheckedFile } | undefined> {
-  const { life } = segment;
-  const file = await Replacement.open(disk, segment, "rewrite");
-  try {
-    const isWhole = (await copy(segment, life, file, options)) && segment.life === life;
-    const checked = isWhole ? await file.check(segment.end, options.pace) : undefined;
-    if (checked !== undefined) return { file, checked };
-  } catch (error) {
-    await file.drop();
-    throw error;
-  }
-  await file.drop();
-  return undefined;
+  setup: RewriteSetup,
+  install: (file: ProvenFile) => Promise<boolean>,
+): Promise<boolean> {
+  const rules = rulesOf(setup.removed, setup.drops);
+  return Replacement.with(segment, { ...setup, purpose: "rewrite", rules }, async (file) => {
+    const proven = (await copy(segment, file, setup)) ? await file.prove(segment.end) : undefined;
+    return proven !== undefined && install(proven);
+  });
+}
+
+function rulesOf(removed: RemovalRules, drops: Dropping): CopyRules {
+  const { erasures } = removed.topics;
+  const dropping = drops !== "none" && { removed, dropsOnlyForgotten: drops === "forgotten" };
+  return { ...dropping, erasures, mandatory: erasures };
 }
 
 /** Returns whether the file has all entries. */
-async function copy(
-  segment: Segment,
-  life: number,
-  file: Replacement,
-  { removed, isHeld, pace }: RewriteOptions,
-): Promise<boolean> {
-  const { sizeBytes, head } = segment;
-  const { salt } = head;
-  const writer = new EntryWriter(file, segment.start);
+async function copy(segment: Segment, file: Replacement, setup: RewriteSetup): Promise<boolean> {
+  const { removed, drops, pace } = setup;
+  const { sizeBytes, generation } = segment;
+  const { salt } = segment.head;
+  const { writer } = file;
   const chunks = new Chunks(pace.jobs);
   const step = async (position: number, cursor: Cursor): Promise<ScanResult> => {
     const start = { sizeBytes, salt, position, cursor };
@@ -67,48 +59,32 @@ async function copy(
     const survey = await chunks.run(surveyChunk, (bytes) => ({ bytes, start, wanted }));
     if (survey.result === undefined) {
       // If only a fence is damaged, the rewrite continues.
-      const onEntry = takerOf(writer, removed, isHeld);
+      const onEntry = (entry: Entry): void => file.copy(entry);
       const scan = { position, cursor, bytesMax, chunkBytes: limits.replacementStepBytes, onEntry };
       return segment.reading(() => segment.scan(scan));
     }
-    const taskOf = (): RewriteTask => ({ salt, isHeld, writer: writer.save() });
-    const copied = await copyChunk(chunks, survey, { job: rewriteChunk, taskOf, removed });
-    if (copied.bytes.length > 0) await file.write(copied.bytes);
+    const taskOf = (): RewriteTask => ({ salt, drops, writer: writer.save() });
+    const copied = await copyChunk(chunks, survey, { job: rewriteChunk, taskOf, removed, file });
     writer.restore(copied.writer);
     return survey.result;
   };
-  await file.writeFences(segment.start);
   let result: ScanResult | undefined;
   while (result?.isDone !== true) {
     const position = result?.endPosition ?? 0;
     const { writtenBytes } = file;
     result = await step(position, result?.cursor ?? segment.start);
     const isLost = result.damage.some(({ fence }) => fence === undefined);
-    if (isLost || segment.life !== life) return false;
+    if (isLost || segment.generation !== generation) return false;
     await writer.flush();
     await pace.pause(result.endPosition - position, file.writtenBytes - writtenBytes);
   }
   await writer.end();
-  return true;
-}
-
-function takerOf(
-  writer: EntryWriter,
-  removed: RemovalRules,
-  isHeld: boolean,
-): (entry: Entry) => void {
-  const { topics } = removed;
-  const isRemoved = isRemovedIn(removed);
-  return (entry) => {
-    const rule = isHeld ? onlyForgotten(isRemoved, topics, entry.index) : isRemoved;
-    const left = withoutRemoved(entry, rule);
-    writer.take(left, entryWithoutErased(left, topics.erasures));
-  };
+  return segment.generation === generation;
 }
 
 export interface RewriteTask {
   readonly salt: Uint8Array;
-  readonly isHeld: boolean;
+  readonly drops: Dropping;
   readonly writer: EntryWriterState;
 }
 
@@ -116,13 +92,13 @@ export interface RewriteTask {
 export const rewriteChunk: Job<ChunkToCopy<RewriteTask>, Chunk & Pick<RewriteTask, "writer">> = {
   name: "log.rewrite-chunk",
   async run(chunk) {
-    const { salt, isHeld, writer: state } = chunk.task;
+    const { salt, drops, writer: state } = chunk.task;
     const frames = new FramesInMemory(salt);
     const writer = new EntryWriter(frames, state.cursor);
     writer.restore(state);
-    const take = takerOf(writer, removedIn(chunk.excerpt), isHeld);
+    const rules = rulesOf(removedIn(chunk.excerpt), drops);
     for await (const entries of groupsIn(chunk)) {
-      for (const entry of entries) take(entry);
+      for (const entry of entries) writer.take(entry, copyEntry(entry, rules));
       await writer.flush();
     }
     return { writer: writer.save(), bytes: frames.over(chunk.bytes) };

@@ -1,15 +1,13 @@
 /** The part of the committed topics that one chunk needs. The whole table can be too large to send to a job. */
 import { assert, isCompressed } from "#base";
 import type { Entry } from "#base";
-import { comparePartitions, offsetsOf } from "../format/topic-entry.ts";
+import { batchesOf, comparePartitions, offsetsOf } from "../format/topic-entry.ts";
 import type { Erasure, PartitionId } from "../format/topic-entry.ts";
-import { batchesOf } from "./coverage.ts";
 import { DELETED_TOPICS, Erasures } from "../topics/erasures.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
-import type { RemovalTable } from "../topics/removed.ts";
+import type { RemovalRules, RemovalTable } from "../topics/removed.ts";
 import { inSlices } from "../turns.ts";
-import type { RemovalRules } from "../reclaim/removed-bytes.ts";
 
 /** For each partition, in their order: topic id, partition, first offset, the one after the last. */
 export type ExtentRows = Float64Array;
@@ -75,15 +73,12 @@ export async function excerptOf(
   const spans: KnownErasure[] = [];
   const add = (at: number, row: number): void => {
     const { erasures } = topics;
-    const [topicId, partition] = [extents[at] as number, extents[at + 1] as number];
-    const [from, to] = [extents[at + 2] as number, extents[at + 3] as number];
+    const [topicId = 0, partition = 0, from = 0, to = 0] = extents.subarray(at);
     const id = { topicId, partition };
-    const found = topics.partition(id);
-    rows[row] = topicId;
-    rows[row + 1] = partition;
-    rows[row + 2] = topics.withId(topicId) === undefined ? 0 : 1;
-    rows[row + 3] = found?.lowestOffset ?? -1;
-    rows[row + 4] = found?.ownLowestOffset ?? -1;
+    const { lowestOffset: lowest = -1, ownLowestOffset: ownLowest = -1 } =
+      topics.partition(id) ?? {};
+    const exists = topics.withId(topicId) === undefined ? 0 : 1;
+    rows.set([topicId, partition, exists, lowest, ownLowest], row);
     if (erasures.count > 0) for (const each of erasures.touching(id, from, to)) ranges.push(each);
     if (erasures.forgotten.count > 0) spans.push(...erasures.forgotten.touching(id, 0, Infinity));
   };
@@ -101,11 +96,8 @@ export function removedIn(excerpt: TableExcerpt): RemovalRules {
   const partitions = new PartitionMap<{ readonly found: ReturnType<RemovalTable["partition"]> }>();
   const topicsExist = new Map<number, boolean>();
   for (let row = 0; row < rows.length; row += ROW_FIELDS) {
-    const [topicId = 0, partition = 0, exists, lowest = -1, ownLowestOffset = -1] = rows.subarray(
-      row,
-      row + ROW_FIELDS,
-    );
-    const found = lowest < 0 ? undefined : { lowestOffset: lowest, ownLowestOffset };
+    const [topicId = 0, partition = 0, exists, lowest = -1, ownLowest = -1] = rows.subarray(row);
+    const found = lowest < 0 ? undefined : { lowestOffset: lowest, ownLowestOffset: ownLowest };
     partitions.set({ topicId, partition }, { found });
     topicsExist.set(topicId, exists === 1);
   }

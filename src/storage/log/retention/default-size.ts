@@ -8,12 +8,12 @@
  */
 import { batchEndOffset, firstIndexWhere, formerBatchBytes, hasCode, ProglogError } from "#base";
 import type { DefaultSpan } from "../cold/source.ts";
-import type { Tiering } from "../tiering/tiering.ts";
 import type { LogStart } from "../format/log-start.ts";
 import * as limits from "../limits.ts";
 import { type Reader, readTwice } from "../read/reader.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
+import type { Tiering } from "../tiering/tiering.ts";
 import type { SegmentFacts } from "./default-retention.ts";
 
 export interface DefaultSizeDeps {
@@ -72,7 +72,7 @@ export class DefaultSize {
   }
 
   async #read(segment: Segment, mayContinue: () => boolean): Promise<void> {
-    const { life } = segment;
+    const { generation } = segment;
     let bytes = 0;
     // The active segment can grow during the reads, until it is full.
     for (let next = segment.head.nextOffset; next < segment.end.offset;) {
@@ -90,7 +90,7 @@ export class DefaultSize {
         if (lostEnd <= next) throw error;
         next = lostEnd;
       }
-      if (segment.life !== life || !mayContinue()) return;
+      if (segment.generation !== generation || !mayContinue()) return;
     }
     segment.defaultBytes = bytes;
   }

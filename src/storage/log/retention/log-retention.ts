@@ -1,47 +1,28 @@
 import { TOPICS_LEVEL } from "#base";
 import type { ReclaimStatus } from "#base";
-import type { Appender } from "../appender.ts";
-import type { Tiering } from "../tiering/tiering.ts";
-import type { Hold } from "../segment/hold.ts";
 import { durably } from "../disk/disk-errors.ts";
 import type { LogStart } from "../format/log-start.ts";
 import type { Removal } from "../format/topic-entry.ts";
-import type { SpaceGuard } from "../free-space.ts";
-import type { ResolvedLogOptions } from "../options.ts";
-import type { BatchFinder } from "../read/batch-finder.ts";
+import type { LogParts } from "../parts.ts";
 import type { LogRecords } from "../read/log-records.ts";
-import type { VisibleStart } from "../read/visible-start.ts";
-import type { LogRepair } from "../repair/repair.ts";
-import type { SegmentList } from "../segment/segment-list.ts";
+import type { Reclaim } from "../reclaim/reclaim.ts";
+import { besideMerges } from "../segment/replaced.ts";
 import type { Segment } from "../segment/segment.ts";
-import type { CommittedTopics } from "../topics/committed-topics.ts";
+import type { Tiering } from "../tiering/tiering.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 import { BatchRetention, expiredEnd } from "./batch-retention.ts";
-import { DefaultSize, type DefaultSizeDeps } from "./default-size.ts";
-import type { Reclaim } from "../reclaim/reclaim.ts";
 import { dropCountMax, planRetention } from "./default-retention.ts";
+import { DefaultSize } from "./default-size.ts";
 import { SegmentAges, type TimeRange } from "./segment-ages.ts";
 import type { TopicRetention } from "./topic-retention.ts";
 import { planTotalCut, type TotalCut, type TotalRule } from "./total-retention.ts";
-import { besideMerges } from "../segment/replaced.ts";
 
-export interface LogRetentionDeps extends DefaultSizeDeps {
-  readonly options: ResolvedLogOptions;
-  readonly segments: SegmentList;
-  readonly appender: Pick<Appender, "appended" | "commitIndex" | "control" | "syncWritten">;
-  readonly start: VisibleStart;
+export interface LogRetentionDeps extends LogParts {
   readonly appendedTopics: TopicTable;
-  readonly committed: CommittedTopics;
-  readonly space: SpaceGuard;
-  /** Reads no cold segment, so that planning never causes a download of topics. */
-  readonly finder: BatchFinder;
   readonly records: LogRecords;
   readonly topicRetention: TopicRetention;
   readonly reclaim: Reclaim;
-  /** These three keep segments from being deleted. */
-  readonly hold: Hold;
-  readonly tiering: Pick<Tiering, "defaultSpans" | "isMoving" | "pendingErasures">;
-  readonly repairs: Pick<LogRepair, "isRepairing">;
+  readonly tiering: Tiering;
 }
 
 /**
@@ -166,17 +147,17 @@ export class LogRetention {
    * left to delete, which includes those under a hold.
    */
   async startAt(logStart: LogStart): Promise<number> {
-    const { options, segments, appender, start, reclaim, hold, tiering, repairs } = this.#deps;
+    const { options, segments, appender, start, owners, hold } = this.#deps;
     start.apply(logStart);
     const isBelow = ({ end }: Segment): boolean => end.index <= start.index;
-    await reclaim.release(isBelow);
+    await owners.cancel(isBelow);
     const all = segments.sealed;
     const below = all.filter(isBelow).length;
     // A start accepts missing segments only if a log start explains them, so that entry must be durable first.
     if (below > 0 && !options.fsync) await appender.syncWritten();
-    // A segment that is held, moved or under repair is deleted in a later pass, and so are all after it.
+    // A segment that is held or has an owner is deleted in a later pass, and so are all after it.
     const held = below > 0 ? hold.firstHeld() : 0;
-    const isUsed = (each: Segment): boolean => repairs.isRepairing(each) || tiering.isMoving(each);
+    const isUsed = (each: Segment): boolean => owners.ownerOf(each) !== undefined;
     const busy = all.findIndex((each) => isUsed(each) || (each.end.index > held && !each.isCold));
     const free = busy < 0 ? below : Math.min(below, busy);
     const gone = segments.takeFront(Math.min(free, dropCountMax(all.length + 1)));

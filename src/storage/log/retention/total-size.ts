@@ -6,15 +6,15 @@
  * ends of consecutive segments show how many of their bytes are live, however many segments are between them.
  */
 import { BATCH_OVERHEAD_BYTES } from "#base";
-import { ENTRY_HEADER_BYTES } from "../format/entry.ts";
 import type { Control } from "../format/control-entries.ts";
+import { ENTRY_HEADER_BYTES } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import type { VisibleStart } from "../read/visible-start.ts";
+import { fractionBelow, sumBetween } from "../reclaim/removed-bytes.ts";
 import { FENCES_BYTES_MAX, sizesOf } from "../segment/segment-sizes.ts";
 import type { Segment } from "../segment/segment.ts";
 import { TopicRows } from "../segment/side-search.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
-import { fractionBelow, sumBetween } from "../reclaim/removed-bytes.ts";
 
 /** The spans into which one step of the search divides its segments. Each costs the read of a `.side` file. */
 const SPANS_MAX = 32;

@@ -1,5 +1,6 @@
 import { ENTRY_TYPE, firstIndexWhere, getU32, getU64, putU32, putU64 } from "#base";
 import type { Entry } from "#base";
+import type { DamagedRange } from "../format/entry.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import { decodeSkip } from "../format/skip-entry.ts";
 import { comparePartitions, DEFAULT_PARTITION } from "../format/topic-entry.ts";
@@ -7,7 +8,6 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import { abortedIn } from "../format/transaction-entry.ts";
 import type { AbortedRange } from "../format/transaction-entry.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
-import type { DamagedRange } from "./scan.ts";
 
 /** topic id u64 · partition u32 · position u32 · producer id u64 · first offset u64 · marker's offset u64 */
 export const ABORTED_ROW_BYTES = 40;
@@ -19,7 +19,7 @@ const PARTITION_MEMORY_BYTES = 160;
 
 /** `default` has only the partition 0, so these can stand for the rows of skips. */
 const GIVEN_UP: PartitionId = { ...DEFAULT_PARTITION, partition: 1 };
-const NEEDS: PartitionId = { ...DEFAULT_PARTITION, partition: 2 };
+const REQUIRED_COMMIT: PartitionId = { ...DEFAULT_PARTITION, partition: 2 };
 
 interface PartitionRows extends PartitionId {
   /** In the order of their entries, and so of their markers. */
@@ -33,20 +33,20 @@ interface PartitionRows extends PartitionId {
  *
  * Entries that were damaged when this index was built may have been aborts too. They are rows of
  * `default`, which has no transactions, with their indexes in place of offsets. So are lost skips.
- * Other skips drop an abort only with its records, so one number is enough for them: `needs`.
+ * Other skips drop an abort only with its records, so one number is enough for them: `requiredCommitIndex`.
  */
 export class AbortedRanges {
   readonly #partitions = new PartitionMap<PartitionRows>();
   #rows = 0;
-  #needs = 0;
+  #requiredCommitIndex = 0;
 
   get rows(): number {
     return this.#rows;
   }
 
-  /** The highest `needs` of the segment's skips; 0 if it has none, and so is not sparse. */
-  get needs(): number {
-    return this.#needs;
+  /** The highest `requiredCommitIndex` of the segment's skips; 0 if it has none, and so is not sparse. */
+  get requiredCommitIndex(): number {
+    return this.#requiredCommitIndex;
   }
 
   get memoryBytes(): number {
@@ -81,8 +81,8 @@ export class AbortedRanges {
   }
 
   #noteSkip(entry: Entry, position: number): void {
-    const { needs, isLost, nextIndex: to } = decodeSkip(entry);
-    this.#needs = Math.max(this.#needs, needs, 1);
+    const { requiredCommitIndex, isLost, nextIndex: to } = decodeSkip(entry);
+    this.#requiredCommitIndex = Math.max(this.#requiredCommitIndex, requiredCommitIndex, 1);
     if (isLost) this.#add({ ...GIVEN_UP, producerId: 0, from: entry.index, to }, position);
   }
 
@@ -132,10 +132,13 @@ export class AbortedRanges {
   }
 
   encode(): Uint8Array {
-    const needs = this.#needs > 0 ? [{ ...NEEDS, numbers: [0, 0, 0, this.#needs] }] : [];
-    const bytes = new Uint8Array((this.#rows + needs.length) * ABORTED_ROW_BYTES);
+    const requiredCommitIndex =
+      this.#requiredCommitIndex > 0
+        ? [{ ...REQUIRED_COMMIT, numbers: [0, 0, 0, this.#requiredCommitIndex] }]
+        : [];
+    const bytes = new Uint8Array((this.#rows + requiredCommitIndex.length) * ABORTED_ROW_BYTES);
     let end = 0;
-    for (const { topicId, partition, numbers } of [...this.#partitions, ...needs]) {
+    for (const { topicId, partition, numbers } of [...this.#partitions, ...requiredCommitIndex]) {
       for (let at = 0; at < numbers.length; at += FIELDS, end += ABORTED_ROW_BYTES) {
         putU64(bytes, end, topicId);
         putU32(bytes, end + 8, partition);
@@ -158,7 +161,8 @@ export class AbortedRanges {
         from: getU64(bytes, at + 24),
         to: getU64(bytes, at + 32),
       };
-      if (comparePartitions(range, NEEDS) === 0) this.#needs = Math.max(this.#needs, range.to);
+      if (comparePartitions(range, REQUIRED_COMMIT) === 0)
+        this.#requiredCommitIndex = Math.max(this.#requiredCommitIndex, range.to);
       else this.#add(range, getU32(bytes, at + 12));
     }
   }

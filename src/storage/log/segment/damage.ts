@@ -2,9 +2,8 @@
 import { isSoleVoter } from "#base";
 import type { Configuration } from "#base";
 import type { DiskFile } from "../disk/disk.ts";
-import { FENCE_BYTES, writeFence } from "../format/entry.ts";
+import { type DamagedRange, FENCE_BYTES, writeFence } from "../format/entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
-import type { DamagedRange } from "./scan.ts";
 import type { Segment } from "./segment.ts";
 
 /** Whether other replicas have the log, so that its lost entries come back. */

@@ -12,6 +12,7 @@ import {
 import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import type { DiskFile } from "../disk/disk.ts";
+import type { TermRun } from "../format/cursor.ts";
 import * as limits from "../limits.ts";
 import { inSlices } from "../turns.ts";
 import { grown, PartsIndex, TAIL_FIELDS } from "./parts-index.ts";
@@ -219,12 +220,6 @@ export interface IndexRow {
   readonly baseOffset: number;
   /** The position of the entry's frame in the segment, in bytes. */
   readonly position: number;
-  readonly term: number;
-}
-
-/** Consecutive entries of one term, from `fromIndex` to the next run. */
-export interface TermRun {
-  readonly fromIndex: number;
   readonly term: number;
 }
 

@@ -1,59 +1,178 @@
-import { ProglogError } from "#base";
-
 /**
- * Keeps a change of a segment's file apart from other changes, and from truncations. Repairs, rewrites,
- * tiering and the scrub prepare their change without the lock, because that can take minutes. They read
- * `cuts` before, and pass it to `change`, which refuses them if the log was truncated meanwhile.
+ * Decides which task may replace the files of a segment, and when each task may try again.
  *
- * A copy from before a truncation would bring truncated entries back. The truncation can also have made
- * the segment the active one. The appender has its file open then, and would write to a deleted file.
+ * A segment has at most one *owner*. The owner prepares the new files without a lock, because that can take minutes,
+ * and then installs them through its `ChangeGuard`. Retention does not delete a segment that has an owner.
+ *
+ * | task               | if a rewrite or a merge owns the segment | if a move or a repair owns it |
+ * | ------------------ | ---------------------------------------- | ----------------------------- |
+ * | `rewrite`, `merge` | waits                                    | gives up, as these can hang   |
+ * | `move`, `repair`   | cancels it                               | waits                         |
+ *
+ * A truncation never waits for an owner, because Raft waits for the truncation. The guard rejects files that were
+ * prepared before it. They would bring truncated entries back, or replace a file that the appender now has open.
  */
-export class RepairLock {
-  /** Incremented when a truncation begins and when it ends, so that a value read during one is outdated too. */
-  #cuts = 0;
-  #isCutting = false;
+import { ProglogError } from "#base";
+import type { Clock } from "#base";
+import type { SegmentList } from "./segment-list.ts";
+import type { Segment } from "./segment.ts";
+
+/** A `move` is any work of tiering: an eviction, a fetch back, a salvage, or the renewal of a `.kept` file. */
+export type Task = "rewrite" | "merge" | "move" | "repair";
+
+/** An optimistic lock on some segments, as they were when the guard was created. */
+export interface ChangeGuard {
+  /** Whether a truncation of the log is running, or has run since then. */
+  readonly isTruncated: () => boolean;
+  /** Runs a change of files, one at a time. Throws `UNAVAILABLE` after a truncation, or if a segment has changed. */
+  readonly change: (work: () => Promise<void>) => Promise<void>;
+}
+
+export interface Owner extends ChangeGuard {
+  readonly task: Task;
+  readonly segments: readonly Segment[];
+  /** The monotonic time at which the task began. */
+  readonly sinceMs: number;
+  /** Aborted when the task is cancelled. */
+  readonly signal: AbortSignal;
+}
+
+/** The retry of a task, or an event that gets some time to happen first. */
+export type DelayKind = Task | "salvage" | "peer-copy" | "expiry" | "cold-expiry" | "catch-up";
+
+interface Delay {
+  readonly dueAtMs: number;
+  /** Ends the delay early. */
+  readonly until?: () => boolean;
+  /** For `peer-copy`: the server that has a part of the lost entries. */
+  readonly server?: string | undefined;
+}
+
+type SegmentRecord = { [Kind in DelayKind]?: Delay | undefined } & { owner?: Owner | undefined };
+
+export class SegmentOwners {
+  readonly #segments: SegmentList;
+  readonly #clock: Clock;
+  readonly #records = new WeakMap<Segment, SegmentRecord>();
+  readonly #running = new Map<Owner, { stop: AbortController; ended: Promise<void> }>();
+  /** Incremented when a truncation ends. */
+  #truncationCount = 0;
+  #isTruncating = false;
   #changing: Promise<unknown> = Promise.resolve();
 
-  /** Changes with every truncation. */
-  get cuts(): number {
-    return this.#cuts;
+  constructor(segments: SegmentList, clock: Clock) {
+    this.#segments = segments;
+    this.#clock = clock;
   }
 
-  /** Whether a truncation is running, or has run since `cuts` was read. */
-  hasCutSince(cuts: number): boolean {
-    return cuts !== this.#cuts || this.#isCutting;
+  ownerOf(segment: Segment | undefined): Owner | undefined {
+    return segment && this.#records.get(segment)?.owner;
   }
 
-  /** Truncates after the running change is done. Changes that were prepared before are refused. */
-  async cut<T>(work: () => Promise<T>): Promise<T> {
-    this.#cuts++;
-    this.#isCutting = true;
+  /** Runs `work` as the owner of the segments. `mayStart` is checked when their previous owners have ended. */
+  async own<T>(
+    segments: readonly Segment[],
+    task: Task,
+    work: (owner: Owner) => Promise<T>,
+    mayStart: () => boolean = () => true,
+  ): Promise<T | "unavailable"> {
+    const findOther = (): Owner | undefined =>
+      this.ownerOf(segments.find((each) => this.ownerOf(each) !== undefined));
+    for (let other = findOther(); other !== undefined; other = findOther()) {
+      if (hasPriority(other.task) && !hasPriority(task)) return "unavailable";
+      const running = this.#running.get(other);
+      if (hasPriority(task) && !hasPriority(other.task)) running?.stop.abort(changedMeanwhile());
+      await running?.ended;
+    }
+    if (!segments.every((each) => this.#segments.has(each)) || !mayStart()) return "unavailable";
+    const stop = new AbortController();
+    const sinceMs = this.#clock.monotonic();
+    const owner = { ...this.guard(segments), task, segments, sinceMs, signal: stop.signal };
+    let onEnded = (): void => undefined;
+    this.#running.set(owner, { stop, ended: new Promise((resolve) => (onEnded = resolve)) });
+    for (const segment of segments) this.#recordOf(segment).owner = owner;
+    try {
+      return await work(owner);
+    } finally {
+      for (const segment of segments) this.#recordOf(segment).owner = undefined;
+      this.#running.delete(owner);
+      onEnded();
+    }
+  }
+
+  /** Cancels the rewrites and merges of these segments, and waits until they have ended. */
+  async cancel(isAffected: (segment: Segment) => boolean): Promise<void> {
+    const affected = [...this.#running].filter(
+      ([{ task, segments }]) => !hasPriority(task) && segments.some(isAffected),
+    );
+    for (const [, { stop }] of affected) stop.abort(changedMeanwhile());
+    for (const [, { ended }] of affected) await ended;
+  }
+
+  /** Changes that move no entry need only a guard: those of indexes, fences, `.side` files and `cold.list`. */
+  guard(segments: readonly Segment[] = []): ChangeGuard {
+    const truncationCount = this.#truncationCount;
+    const generations = segments.map(({ generation }) => generation);
+    const isTruncated = (): boolean =>
+      this.#isTruncating || truncationCount !== this.#truncationCount;
+    const isUnchanged = (segment: Segment, at: number): boolean =>
+      segment.generation === generations[at] && this.#segments.has(segment);
+    const change: ChangeGuard["change"] = (work) => {
+      const changed = this.#changing.then(() => {
+        if (isTruncated() || !segments.every(isUnchanged)) throw changedMeanwhile();
+        return work();
+      });
+      this.#changing = changed.catch(() => undefined);
+      return changed;
+    };
+    return { isTruncated, change };
+  }
+
+  /** Runs a truncation after the running change. Calls must not overlap. */
+  async truncate<T>(work: () => Promise<T>): Promise<T> {
+    this.#isTruncating = true;
     await this.#changing;
     try {
       return await work();
     } finally {
-      this.#isCutting = false;
-      this.#cuts++;
+      this.#isTruncating = false;
+      this.#truncationCount++;
     }
   }
 
-  /** Resolves after the changes that are running or waiting. Throws like `change`. */
-  untilChanged(cuts: number): Promise<void> {
-    return this.change(cuts, () => Promise.resolve());
+  delay(segment: Segment, kind: DelayKind, ms: number, more?: Omit<Delay, "dueAtMs">): void {
+    this.#recordOf(segment)[kind] = { ...more, dueAtMs: this.#clock.monotonic() + ms };
   }
 
-  /**
-   * Changes the files of a segment, one at a time. Throws `UNAVAILABLE` if the log was truncated
-   * since `cuts` was read, or if `cuts` is false because a new segment is active.
-   */
-  async change(cuts: number | false, work: () => Promise<void>): Promise<void> {
-    const changed = this.#changing.then(() => {
-      if (cuts !== false && !this.hasCutSince(cuts)) return work();
-      throw changedMeanwhile();
-    });
-    this.#changing = changed.catch(() => undefined);
-    await changed;
+  /** A delay stays recorded after it is over, until it is cleared. */
+  delayOf(segment: Segment, kind: DelayKind): Delay | undefined {
+    return this.#records.get(segment)?.[kind];
   }
+
+  clearDelay(segment: Segment, kind: DelayKind): void {
+    this.#recordOf(segment)[kind] = undefined;
+  }
+
+  isDue(segment: Segment, kind: DelayKind): boolean {
+    const { dueAtMs = -Infinity, until } = this.delayOf(segment, kind) ?? {};
+    return dueAtMs <= this.#clock.monotonic() || until?.() === true;
+  }
+
+  /** Whether `ms` have passed since the first call. */
+  hasWaited(segment: Segment, kind: DelayKind, ms: number): boolean {
+    if (this.delayOf(segment, kind) === undefined) this.delay(segment, kind, ms);
+    return this.isDue(segment, kind);
+  }
+
+  #recordOf(segment: Segment): SegmentRecord {
+    const record = this.#records.get(segment) ?? {};
+    this.#records.set(segment, record);
+    return record;
+  }
+}
+
+export function hasPriority(task: Task | undefined): boolean {
+  return task === "move" || task === "repair";
 }
 
 const CHANGED_MEANWHILE =

@@ -4,6 +4,7 @@ import type { Entry } from "#base";
 import type { DiskFile } from "../disk/disk.ts";
 import { FileWindow } from "../disk/file-window.ts";
 import type { Allocate, Hole } from "../disk/file-window.ts";
+import type { Cursor } from "../format/cursor.ts";
 import { unpackRun } from "../format/emptied-entries.ts";
 import {
   BAD_FRAME,
@@ -18,10 +19,9 @@ import {
   readFrame,
   supportedEntry,
 } from "../format/entry.ts";
-import type { Fence } from "../format/entry.ts";
-import * as limits from "../limits.ts";
+import type { DamagedRange, Fence } from "../format/entry.ts";
 import { decodeSkip } from "../format/skip-entry.ts";
-import type { Cursor } from "../format/cursor.ts";
+import * as limits from "../limits.ts";
 
 export type { Cursor };
 
@@ -47,21 +47,6 @@ export function continues(entry: Entry, { index, offset, term }: Cursor): boolea
 /** The fence that confirms everything before a position as durable. */
 export function fenceAt({ index, term, offset, appendedAt }: Cursor, commitIndex: number): Fence {
   return { index: index - 1, term, nextOffset: offset, appendedAt, unsynced: 0, commitIndex };
-}
-
-/** Durable entries that are no longer readable. */
-export interface DamagedRange {
-  readonly fromIndex: number;
-  /** The last lost index; `fromIndex − 1` if no entry was lost. */
-  readonly toIndex: number;
-  readonly fromOffset: number;
-  /** The offset after the last lost record. */
-  readonly toOffset: number;
-  /** The range in the segment's file, in bytes. */
-  readonly position: number;
-  readonly endPosition: number;
-  /** Set if only a fence is damaged: its original content. Rewriting it repairs the segment. */
-  readonly fence?: Fence;
 }
 
 export interface ScanOptions {

@@ -56,6 +56,8 @@ export interface FoundSegment {
   readonly isUnlisted?: boolean;
 }
 
+export type ChainLink = FoundSegment & { readonly head: NonNullable<FoundSegment["head"]> };
+
 export interface FoundFiles {
   readonly names: readonly string[];
   readonly hasState: boolean;

@@ -38,6 +38,10 @@ export class SegmentList {
     return this.#segments.some(({ isCold }) => isCold);
   }
 
+  has(segment: Segment): boolean {
+    return this.forIndex(segment.firstIndex) === segment;
+  }
+
   /** The segment that contains the offset, or would contain it. */
   forOffset(offset: number): Segment | undefined {
     return this.#lastWhere((segment) => segment.head.nextOffset <= offset);

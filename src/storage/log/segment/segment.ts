@@ -1,12 +1,11 @@
 import { assert, ProglogError, putU32, TOPICS_LEVEL } from "#base";
 import type { Random } from "#base";
-import { KeptFile } from "./kept-file.ts";
 import { durably, isDiskFull, isIoError, isMissingFile } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";
 import type { ColdRow } from "../format/cold-list.ts";
 import type { Control } from "../format/control-entries.ts";
-import { SALT_BYTES } from "../format/entry.ts";
+import { type DamagedRange, SALT_BYTES } from "../format/entry.ts";
 import { cursorOfMarker, decodeSide, markerAt } from "../format/side-file.ts";
 import type { Side, SideHead } from "../format/side-file.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
@@ -15,12 +14,13 @@ import { topicsIn } from "../topics/log-state.ts";
 import { flagsOfTable, type TopicRow } from "../topics/topic-table.ts";
 import type { AbortedRanges } from "./aborted-ranges.ts";
 import { Indexes, writePieces } from "./indexes.ts";
+import { KeptFile } from "./kept-file.ts";
 import { PartsFile, PartsIndex } from "./parts-index.ts";
 import type { PartRow, Readable } from "./parts-index.ts";
 import { ReadGate } from "./read-gate.ts";
 import { SegmentReplaced } from "./replaced.ts";
 import { cursorAfter, scanSegment } from "./scan.ts";
-import type { Cursor, DamagedRange, ScanOptions, ScanResult } from "./scan.ts";
+import type { Cursor, ScanOptions, ScanResult } from "./scan.ts";
 import {
   COLD_FILES,
   INDEX_FILES,
@@ -69,11 +69,11 @@ export class Segment {
   /** The directory of the `.parts` file, if it was read. */
   #partsFile: PartsFile | undefined;
   /** Incremented when the `.parts` file is replaced or deleted. */
-  #partsLife = 0;
+  #partsGeneration = 0;
   #oldestOpenIndex: number | undefined;
   #damage: readonly DamagedRange[] = [];
   readonly #gate = new ReadGate();
-  #life = 0;
+  #generation = 0;
   /** Set when a sparse segment takes over. Resolves when the log has that one. */
   #replaced: Promise<void> | undefined;
 
@@ -118,8 +118,8 @@ export class Segment {
   }
 
   /** Incremented when the file is truncated or replaced, which makes earlier reads obsolete. */
-  get life(): number {
-    return this.#life;
+  get generation(): number {
+    return this.#generation;
   }
 
   /** The damage known so far. */
@@ -154,7 +154,7 @@ export class Segment {
 
   /** Updates the end after a truncation. */
   shrink(sizeBytes: number, end: Cursor): void {
-    this.#life++;
+    this.#generation++;
     this.#sizeBytes = sizeBytes;
     this.#end = end;
     this.#damage = this.#damage.filter(({ position }) => position < sizeBytes);
@@ -200,7 +200,7 @@ export class Segment {
       for (const segment of segments) {
         await segment.#gate.replace(() => {
           segment.#replaced = replaced;
-          segment.#life++;
+          segment.#generation++;
           return Promise.resolve();
         });
       }
@@ -215,22 +215,23 @@ export class Segment {
   relink(head: SideHead): void {
     this.head = head;
     this.cold &&= { ...this.cold, head };
-    this.#life++;
+    this.#generation++;
   }
 
   /**
-   * Replaces the file by a checked one, which `install` renames. Readers with positions wait
+   * Replaces the file by a proven one (`ProvenFile.install`). Readers with positions wait
    * meanwhile; others finish on the old file. Durable when it resolves.
    */
-  replaceFile({ sizeBytes, indexes }: NewFile, install: () => Promise<void>): Promise<void> {
+  replaceFile(file: NewFile, renameTo: (path: string) => Promise<void>): Promise<void> {
     const replace = async (): Promise<void> => {
       const change = async (): Promise<void> => {
-        await install();
+        await this.removeIndexes();
+        await renameTo(this.path("log"));
         const forgotten = this.#files.forget(this.path("log"));
-        this.#life++;
-        this.#sizeBytes = sizeBytes;
+        this.#generation++;
+        this.#sizeBytes = file.sizeBytes;
         this.#damage = [];
-        this.#indexes = indexes;
+        this.#indexes = file.indexes;
         this.cold = this.kept = undefined;
         this.needsFile = this.hasSparsePack = false;
         await forgotten;
@@ -259,7 +260,7 @@ export class Segment {
       }
       this.cold = row;
       this.kept = kept;
-      this.#life++;
+      this.#generation++;
       this.#damage = [];
       this.dropIndexes();
       await this.#files.forget(this.path("log"));
@@ -297,9 +298,9 @@ export class Segment {
   async rebuildIndexes(): Promise<Indexes> {
     this.needsFile = this.isCold;
     for (;;) {
-      const life = this.#life;
-      const rebuilt = await this.#walkForIndexes(life);
-      if (life !== this.#life) continue;
+      const generation = this.#generation;
+      const rebuilt = await this.#walkForIndexes(generation);
+      if (generation !== this.#generation) continue;
       this.#damage = rebuilt.damage;
       this.#indexes = rebuilt.indexes;
       return rebuilt.indexes;
@@ -307,7 +308,7 @@ export class Segment {
   }
 
   async #walkForIndexes(
-    life: number,
+    generation: number,
   ): Promise<{ readonly indexes: Indexes; readonly damage: readonly DamagedRange[] }> {
     const indexes = new Indexes(this.head.previousTerm);
     const damage: DamagedRange[] = [];
@@ -322,7 +323,11 @@ export class Segment {
       damage.push(...result.damage);
       position = result.endPosition;
       cursor = result.cursor;
-    } while (life === this.#life && position < this.#sizeBytes && cursor.index < this.#end.index);
+    } while (
+      generation === this.#generation &&
+      position < this.#sizeBytes &&
+      cursor.index < this.#end.index
+    );
     indexes.parts?.aborted.noteDamage(damage);
     return { indexes, damage };
   }
@@ -452,9 +457,9 @@ export class Segment {
     read: (parts: PartsFile, file: Readable) => Promise<T | undefined>,
   ): Promise<T | undefined> {
     const open = async (file: DiskFile): Promise<T | undefined> => {
-      const life = this.#partsLife;
+      const generation = this.#partsGeneration;
       const parts = this.#partsFile ?? (await PartsFile.open(file, this.#sizeBytes));
-      if (life === this.#partsLife) this.#partsFile = parts;
+      if (generation === this.#partsGeneration) this.#partsFile = parts;
       return parts && read(parts, file);
     };
     return this.#unlessReplaced(() =>
@@ -523,7 +528,7 @@ export class Segment {
   }
 
   async #forgetParts(): Promise<void> {
-    this.#partsLife++;
+    this.#partsGeneration++;
     this.#partsFile = undefined;
     await this.#files.forget(this.path("parts"));
   }

@@ -1,7 +1,8 @@
 import { isIoError } from "../disk/disk-errors.ts";
 import type { Disk } from "../disk/disk.ts";
+import type { TermRun } from "../format/cursor.ts";
 import type { SideHead } from "../format/side-file.ts";
-import { OffsetIndex, type TermRun, TimeIndex } from "./indexes.ts";
+import { OffsetIndex, TimeIndex } from "./indexes.ts";
 import { PartsFile } from "./parts-index.ts";
 import { readReplaceable, type SegmentExtension } from "./segment-files.ts";
 

@@ -1,7 +1,7 @@
 /**
  * The durable steps by which a sparse segment replaces others, and how a start completes them.
  *
- * 1. The new `.log` file is written under a temporary name, fsynced and checked.
+ * 1. The new `.log` file is written under a temporary name, fsynced and proved.
  * 2. The small files that change with it are *staged*: the `.side` file after it, and perhaps `cold.list`.
  * 3. The new file is renamed to `<first index>-<end index>.<kind>`. This commits the replacement.
  * 4. The replaced segments are deleted, and the staged files get their names.
@@ -17,7 +17,7 @@ import { decodeSideHead, encodeSide, followingSparse } from "../format/side-file
 import type { SideHead } from "../format/side-file.ts";
 import { type StateFile, syncedMarkAt } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
-import type { Replacement } from "../replace/replacement.ts";
+import type { ProvenFile } from "../replace/replacement.ts";
 import {
   COLD_FILES,
   INDEX_FILES,
@@ -67,7 +67,7 @@ export function interruptedIn(names: readonly string[]): Installation | undefine
 export async function commitInstallation(
   { disk, directory }: Where,
   installation: Installation,
-  file: Replacement,
+  file: ProvenFile,
   staged: StagedFiles,
 ): Promise<void> {
   const suffix = stagedSuffix(installation);
@@ -137,7 +137,7 @@ export function finishInstallation(
 
 /**
  * For a segment that gets skips by a repair or a fetch back, and keeps its bounds: changes the head of the `next` one as
- * a merge does, also in `cold.list`. Call this under the repair lock, before the file is replaced. A dense segment with
+ * a merge does, also in `cold.list`. Call this through a `ChangeGuard`, before the file is replaced. A dense segment with
  * that mark is only never replayed. Returns false if the `.side` file is damaged.
  */
 export async function markAsFollowingSparse(

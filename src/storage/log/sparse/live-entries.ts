@@ -9,10 +9,8 @@ import { indexAfter } from "../format/skip-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { Reader } from "../read/reader.ts";
+import type { Coverage, PartitionRange } from "../replace/coverage.ts";
 import { sortedInTurns } from "../segment/parts-index.ts";
-import type { Pace } from "../replace/replacement.ts";
-import { Coverage } from "../replace/coverage.ts";
-import type { LiveRange } from "../replace/coverage.ts";
 
 /** A block with batches of a partition up to the offset `end`. */
 type Wanted = Block & { readonly id: PartitionId | undefined };
@@ -48,7 +46,7 @@ export interface LiveRead {
  */
 export async function* liveReads(
   segment: Indexed,
-  ranges: Iterable<LiveRange>,
+  ranges: Iterable<PartitionRange>,
   found: Coverage,
   gapBytesMax: number = -Infinity,
 ): AsyncGenerator<LiveRead, void> {
@@ -63,20 +61,18 @@ export async function* liveReads(
   }
 }
 
-/** The entries of `liveReads`. */
+/** The entries of `liveReads` for a pack. It adds them to `found`. */
 export async function* liveEntries(
-  segment: Indexed,
-  ranges: Iterable<LiveRange>,
-  reader: Pick<Reader, "entries">,
-  pace: Pick<Pace, "stepBytes">,
-  gapBytesMax?: number,
+  pack: Indexed & Pick<Reader, "entries">,
+  ranges: Iterable<PartitionRange>,
+  found: Coverage,
+  stepBytes: number,
 ): AsyncGenerator<readonly Entry[], void> {
-  const found = new Coverage();
-  let next = segment.start.index;
-  for await (const { from, to, bytes } of liveReads(segment, ranges, found, gapBytesMax)) {
+  let next = pack.start.index;
+  for await (const { from, to, bytes } of liveReads(pack, ranges, found, limits.fetchGapBytesMax)) {
     for (next = Math.max(next, from); next < to;) {
-      const maxBytes = Math.min(pace.stepBytes(), bytes);
-      const entries = await reader.entries(next, { maxBytes, toIndex: to - 1 });
+      const maxBytes = Math.min(stepBytes, bytes);
+      const entries = await pack.entries(next, { maxBytes, toIndex: to - 1 });
       next = indexAfterAll(entries);
       for (const entry of entries) found.add(entry);
       yield entries;
@@ -93,7 +89,7 @@ export function indexAfterAll(entries: readonly Entry[]): number {
 /** The size of the blocks with these offsets, and the number of their stretches. See `blocksOf` for `recordBytes`. */
 export async function liveBlockBytes(
   segment: Indexed,
-  ranges: Iterable<LiveRange>,
+  ranges: Iterable<PartitionRange>,
   recordBytes: number,
 ): Promise<{ readonly bytes: number; readonly stretches: number }> {
   const stretches = await stretchesOf(await wantedIn(segment, ranges, recordBytes), -Infinity);
@@ -109,7 +105,7 @@ type WantedBlocks = Map<number, Wanted[]>;
 
 async function wantedIn(
   segment: Indexed,
-  ranges: Iterable<LiveRange>,
+  ranges: Iterable<PartitionRange>,
   recordBytes = 0,
 ): Promise<WantedBlocks> {
   const wanted: WantedBlocks = new Map();

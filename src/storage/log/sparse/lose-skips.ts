@@ -1,7 +1,6 @@
-import type { Disk } from "../disk/disk.ts";
 import { decodeSkip, isSkip, skipBetween } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
-import { EntryWriter } from "../replace/entry-writer.ts";
+import type { ResolvedLogOptions } from "../options.ts";
 import { Replacement } from "../replace/replacement.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { ScanResult } from "../segment/scan.ts";
@@ -13,11 +12,12 @@ import type { Segment } from "../segment/segment.ts";
  * Other entries will take their indexes. The skips would then seem to stand for removed records only, and a
  * transaction whose abort they have dropped would seem committed. A damaged segment stays as it is.
  */
-export async function loseSkips(disk: Disk, segment: Segment, lastIndex: number): Promise<void> {
-  const file = await Replacement.open(disk, segment, "lost");
-  try {
-    const writer = new EntryWriter(file, segment.start);
-    await file.writeFences(segment.start);
+export function loseSkips(
+  options: ResolvedLogOptions,
+  segment: Segment,
+  lastIndex: number,
+): Promise<void> {
+  return Replacement.with(segment, { options, purpose: "lost" }, async (file) => {
     let result: ScanResult | undefined;
     while (result?.isDone !== true) {
       result = await segment.scan({
@@ -26,18 +26,15 @@ export async function loseSkips(disk: Disk, segment: Segment, lastIndex: number)
         bytesMax: limits.replacementStepBytes,
         onEntry: (entry) => {
           const from = { index: entry.index, offset: entry.baseOffset };
-          const isLost = isSkip(entry) && decodeSkip(entry).needs > lastIndex;
-          const cause = { needs: lastIndex, isLost };
-          writer.take(isLost ? skipBetween(from, cursorAfter(entry), cause) : entry);
+          const isLost = isSkip(entry) && decodeSkip(entry).requiredCommitIndex > lastIndex;
+          const cause = { requiredCommitIndex: lastIndex, isLost };
+          file.copy(isLost ? skipBetween(from, cursorAfter(entry), cause) : entry);
         },
       });
       if (result.damage.some(({ fence }) => fence === undefined)) return;
-      await writer.flush();
+      await file.writer.flush();
     }
-    await writer.end();
-    const checked = await file.check(segment.end);
-    if (checked !== undefined) await segment.replaceFile(checked, () => file.install());
-  } finally {
-    await file.drop();
-  }
+    await file.writer.end();
+    await (await file.prove(segment.end))?.install();
+  });
 }

@@ -3,14 +3,12 @@
  * records. These keep their index, term, offsets and time. A *skip* stands for each run of other entries.
  * Without merges, one permanent record would keep a trace of every later entry.
  *
- * Each server merges for itself, and no entry records it. `merger.ts` decides when.
+ * Each server merges for itself, and no entry records it. `reclaim/merger.ts` decides when.
  *
  * ## Invariants
  *
- * 1. A merge loses no live record. It finds them through the indexes, which are only caches, and all servers
- *    merge by the same rule, so a bug could delete every copy. So it *proves* the result before it replaces
- *    anything: the states around the inputs say which offsets they have, the committed topics say which of these
- *    are live, and a scan of the new file must find them all.
+ * 1. A merge loses no live record. It finds them through the indexes, which are only caches. So its proof
+ *    (`replace/proof.ts`) also expects each live offset that the states around the inputs promise.
  * 2. An abort stays as long as a record that it hides. Its entry has a marker in each partition, behind these
  *    records. The marker is live until they are removed, so invariant 1 covers it.
  * 3. A sparse segment is committed and never replayed. The state after it is in the `.side` file of the next one.
@@ -18,9 +16,9 @@
  * 4. The last sealed segment is not merged. If the `.side` file of the active one is damaged, a start computes
  *    it from that segment. A repair is the exception, because that segment could not be replayed anyway.
  * 5. No read continues across a merge (`SegmentReplaced`).
- * 6. A server that lacks the removals which a skip has used takes no missing record for lost, and no missing
- *    abort for a commit. Skips have that index as `needs`. Such a server has restarted, or has got the skip
- *    from another one.
+ * 6. Until a server has committed the `requiredCommitIndex` of a skip, it reports a missing record as `UNAVAILABLE`,
+ *    not `DATA_LOSS`, and does not take a missing abort for a commit. That happens after a restart, or if the skip
+ *    came from another server.
  *
  * ## A worked failure: the power fails during a merge
  *
@@ -38,25 +36,21 @@
 import { hasCode, unlessAborted } from "#base";
 import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
-import { isRemovedIn } from "../reclaim/removed-bytes.ts";
-import type { RemovalRules } from "../reclaim/removed-bytes.ts";
 import { encodeSide, followingSparse, type SideHead } from "../format/side-file.ts";
-import type { ResolvedLogOptions } from "../options.ts";
-import type { LogParts } from "../parts.ts";
+import { type LogParts, skippableFor } from "../parts.ts";
 import type { Reader } from "../read/reader.ts";
-import { changedMeanwhile } from "../segment/owners.ts";
-import type { RepairLock } from "../segment/owners.ts";
+import { liveRanges, type LogSpan } from "../replace/live-ranges.ts";
+import { type Expected, ProofFailed } from "../replace/proof.ts";
+import { type Pace, Replacement } from "../replace/replacement.ts";
 import { Chunks } from "../segment/chunks.ts";
 import { lossesIn } from "../segment/damage.ts";
-import { Replacement } from "../replace/replacement.ts";
-import type { CheckedFile, Pace } from "../replace/replacement.ts";
+import { changedMeanwhile, type Owner } from "../segment/owners.ts";
 import { damagedFile } from "../segment/segment-files.ts";
-import { headOnly, Segment } from "../segment/segment.ts";
 import { sizesOf } from "../segment/segment-sizes.ts";
+import { headOnly, Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
+import type { RemovalRules } from "../topics/removed.ts";
 import { flagsOfTable } from "../topics/topic-table.ts";
-import { liveRangesInSlices } from "../replace/coverage.ts";
-import type { LiveRange, Span } from "../replace/coverage.ts";
 import { commitInstallation, finishInstallation, type StagedFiles } from "./install.ts";
 import { SegmentCopy, showsBehind } from "./segment-copy.ts";
 import { SparseWriter } from "./sparse-writer.ts";
@@ -69,16 +63,11 @@ export interface MergedTiering {
   readonly awaitsEvictions: boolean;
   readonly reader: Reader;
   mayDownload(segment: Segment): boolean;
-  isMoving(segment: Segment): boolean;
   listWithout(merged: readonly Segment[], next: SideHead): StagedFiles;
 }
 
-export interface MergeDeps extends Omit<LogParts, "reader"> {
-  readonly options: ResolvedLogOptions;
-  readonly repairLock: RepairLock;
-  /** Makes everything durable that was written. */
-  readonly sync: () => Promise<void>;
-  /** Tiering must be able to end merges, so it is built after them. */
+export interface MergeDeps extends LogParts {
+  /** Tiering uses merges, so it is built after them. */
   readonly tiering: () => MergedTiering;
 }
 
@@ -88,7 +77,7 @@ export type MergeResult =
   | { readonly kind: "behind" }
   /** The estimates were wrong, and the result is too large for a segment. */
   | { readonly kind: "too-large" }
-  | { readonly kind: "unproven"; readonly missing: LiveRange };
+  | { readonly kind: "unproven"; readonly failure: ProofFailed };
 
 /** One merge. After any result but `merged`, and any error but `STORAGE_FAILED`, the log is unchanged. */
 export class Merge {
@@ -96,106 +85,96 @@ export class Merge {
   reading: Segment | undefined;
   /** The segment that replaces the inputs. */
   readonly result: Segment;
-  readonly #deps: Omit<MergeDeps, "hold">;
+  readonly #deps: MergeDeps;
   readonly #inputs: readonly Segment[];
   readonly #first: Segment;
   readonly #next: Segment;
-  readonly #lives: readonly number[];
-  readonly #cuts: number;
+  readonly #owner: Owner;
   readonly #removed: RemovalRules;
   readonly #isRepair: boolean;
   #isBehind = false;
 
   /**
-   * The inputs must be consecutive segments of the log, and committed. A repair passes over their damaged entries, and
-   * over damaged `.side` files between them.
+   * The inputs are the segments of `owner`, which must be consecutive and committed. A repair ignores their damaged
+   * entries, and damaged `.side` files between them.
    */
-  constructor(
-    deps: Omit<MergeDeps, "hold">,
-    inputs: readonly Segment[],
-    { isRepair = false }: { readonly isRepair?: boolean } = {},
-  ) {
+  constructor(deps: MergeDeps, owner: Owner, { isRepair = false }: { isRepair?: boolean } = {}) {
     this.#isRepair = isRepair;
-    const { options, segments, committed, start, repairLock } = deps;
+    const { options, segments } = deps;
+    const inputs = owner.segments;
     const last = inputs.at(-1) as Segment;
     this.#deps = deps;
     this.#inputs = inputs;
     this.#first = inputs[0] as Segment;
     this.#next = segments.after(last) as Segment;
     this.result = new Segment(options, this.#first.head, 0, last.end);
-    this.#lives = inputs.map(({ life }) => life);
-    this.#cuts = repairLock.cuts;
-    this.#removed = {
-      topics: committed.table,
-      get lowestOffset() {
-        return start.committedOffset;
-      },
-    };
+    this.#owner = owner;
+    this.#removed = skippableFor(deps);
   }
 
-  async run(pace: Pace): Promise<MergeResult> {
-    const file = await Replacement.open(this.#deps.options.disk, this.result, "merge");
+  run(pace: Pace): Promise<MergeResult> {
+    const rules = { removed: this.#removed };
+    const setup = { options: this.#deps.options, guard: this.#owner, rules, pace };
+    return Replacement.with(this.result, { ...setup, purpose: "merge" }, (file) =>
+      this.#merge(file, pace).catch((error: unknown) => {
+        // Files that a prefix marker has deleted look damaged.
+        if (hasCode(error, "DATA_LOSS")) this.#throwIfTruncated();
+        throw error;
+      }),
+    );
+  }
+
+  async #merge(file: Replacement, pace: Pace): Promise<MergeResult> {
+    const span = await this.#write(file, pace);
+    if (span === undefined) return { kind: this.#isBehind ? "behind" : "too-large" };
     try {
-      const span = await this.#write(file, pace);
-      if (span === undefined) return { kind: this.#isBehind ? "behind" : "too-large" };
-      const checked = await file.check(span.end, pace);
-      if (checked === undefined)
-        throw damagedFile(file.path, "was not read back as it was written");
-      // The proof. Records that were removed during the merge are not asked for.
-      const missing = await checked.coverage.firstMissing(await this.#liveIn(span));
-      if (missing !== undefined) return await this.#explain(missing);
-      await this.install(file, checked);
+      await this.install(file, { ranges: await liveRanges(span, this.#removed) });
       return { kind: "merged", segment: this.result };
     } catch (error) {
-      // Files that a prefix marker has deleted look damaged.
-      if (hasCode(error, "DATA_LOSS")) this.#refuseAfterCut();
+      if (error instanceof ProofFailed) return this.#explain(error);
       throw error;
-    } finally {
-      await file.drop();
     }
   }
 
   /** A truncation does not wait for a merge, and one for a prefix marker deletes its inputs. */
-  #refuseAfterCut(): void {
-    if (this.#deps.repairLock.hasCutSince(this.#cuts)) throw changedMeanwhile();
+  #throwIfTruncated(): void {
+    if (this.#owner.isTruncated()) throw changedMeanwhile();
   }
 
   /** Undefined if this replica is behind, or the file becomes too large. */
-  async #write(file: Replacement, pace: Pace): Promise<Span | undefined> {
+  async #write(file: Replacement, pace: Pace): Promise<LogSpan | undefined> {
     const { committed, segments } = this.#deps;
     const { start, end } = this.result;
-    const writer = new SparseWriter(file, start, committed, isRemovedIn(this.#removed));
+    const writer = new SparseWriter(file, start, committed, this.#removed);
     const { salt } = this.result.head;
     const target = { file, salt, writer, chunks: new Chunks(pace.jobs), removed: this.#removed };
-    await file.writeFences(start);
     this.reading = this.#first;
     const first = await statesBefore(this.#first);
-    let before = first;
+    let after = first;
     for (const [at, segment] of this.#inputs.entries()) {
       this.reading = segment;
       // A repair uses the outer states for each input. The ranges then include offsets of the other inputs.
       const next = this.#isRepair ? undefined : this.#inputs[at + 1];
-      const after = await statesBefore(next ?? this.#next);
-      const { needs, lastDamagedIndex } = await segment.reading(() => segment.abortedRanges());
-      // Such indexes were built without some entries, so they can lack a term too.
+      const before = this.#isRepair ? first : after;
+      after = await statesBefore(next ?? this.#next);
+      const { requiredCommitIndex, lastDamagedIndex } = await segment.reading(() =>
+        segment.abortedRanges(),
+      );
       const losses = this.#isRepair ? lossesIn(segment) : [];
+      // Indexes that were built while entries were damaged can lack the start of a term.
       if (lastDamagedIndex > 0 && losses.length === 0) await this.#rebuildIndexes(segment);
-      if (needs > committed.index) {
+      if (requiredCommitIndex > committed.index) {
         this.#isBehind = true;
         return undefined;
       }
       await writer.enter(segment, losses);
-      const span = { start: segment.start, end: segment.end, after };
-      const ranges = await this.#liveIn({ ...span, before: this.#isRepair ? first : before });
-      const copy = new SegmentCopy(segment, {
-        ...target,
-        committed,
-        losses,
-        reader: this.#readerOf(segment, pace),
-      });
+      const span = { start: segment.start, end: segment.end, before, after };
+      const ranges = await liveRanges(span, this.#removed);
+      const reader = this.#readerOf(segment, pace);
+      const copy = new SegmentCopy(segment, { ...target, committed, losses, reader });
       let { writtenBytes } = file;
       for await (const readBytes of copy.steps(ranges, pace)) {
-        this.#refuseAfterCut();
+        this.#throwIfTruncated();
         if (writtenBytes > baseLimits.segmentBytesHighest) return undefined;
         await pace.pause(readBytes, file.writtenBytes - writtenBytes);
         ({ writtenBytes } = file);
@@ -203,11 +182,10 @@ export class Merge {
       this.#isBehind = copy.isBehind;
       if (this.#isBehind) return undefined;
       if (!segment.isCold) segments.markIndexesUsed(segment);
-      before = after;
     }
     this.reading = undefined;
     await writer.end(end);
-    return { start, end, before: first, after: before };
+    return { start, end, before: first, after };
   }
 
   #readerOf(segment: Segment, pace: Pace): Pick<Reader, "entries"> {
@@ -215,33 +193,28 @@ export class Merge {
     const entries: typeof reader.entries = async (...request) => {
       const reading = reader.entries(...request);
       const found = await (segment.isCold ? unlessAborted(reading, pace.signal) : reading);
-      this.#refuseAfterCut();
+      this.#throwIfTruncated();
       return found;
     };
     return { entries };
-  }
-
-  #liveIn(span: Span): Promise<LiveRange[]> {
-    const { committed, start } = this.#deps;
-    return liveRangesInSlices(span, committed.table, start.committedOffset);
   }
 
   /**
    * No index has rows for emptied batches, so only a scan shows whether they explain a failed proof. It also
    * finds damage, and the rebuilt indexes let the next merge succeed if the former ones were wrong.
    */
-  async #explain(missing: LiveRange): Promise<MergeResult> {
+  async #explain(failure: ProofFailed): Promise<MergeResult> {
     const onEntry = (entry: Entry): void => {
       this.#isBehind ||= showsBehind(entry, this.#removed, this.#deps.committed.index);
     };
     for (const segment of this.#inputs) {
-      if (segment.isCold) continue;
+      if (segment.isCold || failure.wasRead) continue;
       this.reading = segment;
       await segment.reading(() => segment.scan({ onEntry }));
       if (this.#isBehind) return { kind: "behind" };
       await this.#rebuildIndexes(segment);
     }
-    return { kind: "unproven", missing };
+    return { kind: "unproven", failure };
   }
 
   /** Throws `DATA_LOSS` if the segment is damaged. */
@@ -251,21 +224,19 @@ export class Merge {
       throw damagedFile(segment.path("log"), "is damaged, and is merged only after its repair");
   }
 
-  /** Replaces the inputs by a file that is proved. The files in `more` change in the same step. */
-  async install(
-    file: Replacement,
-    { sizeBytes, indexes }: CheckedFile,
-    more: StagedFiles = new Map(),
-  ): Promise<void> {
-    const { options, repairLock, segments, appender, tiering, sync } = this.#deps;
-    const [inputs, next, result] = [this.#inputs, this.#next, this.result];
+  /** Proves the file, and replaces the inputs by it. The files in `more` change in the same step. */
+  async install(file: Replacement, expected: Expected, more?: StagedFiles): Promise<void> {
+    const { options, segments, appender, tiering } = this.#deps;
+    const { result } = this;
+    const inputs = this.#inputs;
+    const next = this.#next;
+    const proven = await file.prove(result.end, expected);
+    if (proven === undefined) throw damagedFile(file.path, "was not read back as it was written");
+    const { sizeBytes, indexes } = proven;
     // The removals are final only when they are durable.
-    if (!options.fsync) await sync();
-    await repairLock.change(this.#cuts, async () => {
-      const isSame = (each: Segment, at: number): boolean =>
-        each.life === this.#lives[at] && segments.forIndex(each.firstIndex) === each;
-      if (!inputs.every(isSame) || segments.forIndex(next.firstIndex) !== next)
-        throw changedMeanwhile();
+    if (!options.fsync) await appender.syncWritten();
+    await this.#owner.change(async () => {
+      if (!segments.has(next)) throw changedMeanwhile();
       const side = await next.readSide();
       if (side === undefined) throw damagedFile(next.path("side"), "is damaged");
       const linked = followingSparse({
@@ -277,11 +248,11 @@ export class Merge {
       const staged = new Map([
         [next.path("side"), encodeSide(linked)],
         ...tiering().listWithout(inputs, head),
-        ...more,
+        ...(more ?? []),
       ]);
       const { firstIndex } = result;
       const installation = { kind: "merge", firstIndex, endIndex: next.firstIndex } as const;
-      await commitInstallation(options, installation, file, staged);
+      await commitInstallation(options, installation, proven, staged);
       await Segment.replaceAll(inputs, async () => {
         await finishInstallation(options, installation, undefined);
         result.grow(sizeBytes, result.end);

@@ -13,29 +13,19 @@ import { cursorOfMarker, followingSparse } from "../format/side-file.ts";
 import type { PrefixMarker, Side } from "../format/side-file.ts";
 import { clipped, indexAfter } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
-import type { ResolvedLogOptions } from "../options.ts";
-import type { Reader } from "../read/reader.ts";
-import { EntryWriter } from "../replace/entry-writer.ts";
-import { Replacement } from "../replace/replacement.ts";
-import type { CheckedFile } from "../replace/replacement.ts";
-import { continues, cursorAfter } from "../segment/scan.ts";
-import type { Cursor } from "../segment/scan.ts";
-import type { SegmentList } from "../segment/segment-list.ts";
+import type { LogParts } from "../parts.ts";
+import { type ProvenFile, Replacement } from "../replace/replacement.ts";
+import { continues, type Cursor } from "../segment/scan.ts";
 import { defaultBytesOf } from "../segment/segment-sizes.ts";
 import { newSalt, type Segment } from "../segment/segment.ts";
 
-export interface PieceDeps {
-  readonly options: ResolvedLogOptions;
-  readonly segments: SegmentList;
-  readonly reader: Pick<Reader, "entries">;
-}
+type PieceDeps = Pick<LogParts, "options" | "reader" | "segments">;
 
 /** What `LogTruncation.installPiece` needs of a piece that is complete. */
 export interface CheckedPiece {
   /** The segment that it replaces, with all later ones. */
   readonly replaced: Segment;
-  readonly file: Replacement;
-  readonly checked: CheckedFile;
+  readonly file: ProvenFile;
   readonly sideAfter: Side;
 }
 
@@ -45,8 +35,6 @@ export class Piece {
   readonly #fromIndex: number;
   readonly #replaced: Segment;
   readonly #file: Replacement;
-  readonly #writer: EntryWriter;
-  #cursor: Cursor;
   /** The records of `default` that it has, and their size. */
   #defaultRecords = 0;
   #defaultBytes = 0;
@@ -57,8 +45,6 @@ export class Piece {
     this.#fromIndex = fromIndex;
     this.#replaced = replaced;
     this.#file = file;
-    this.#writer = new EntryWriter(file, replaced.start);
-    this.#cursor = replaced.start;
   }
 
   /**
@@ -70,7 +56,7 @@ export class Piece {
     const replaced = segments.forIndex(fromIndex);
     if (replaced === undefined || fromIndex > replaced.end.index)
       throw misfit("it does not continue the log");
-    const file = await Replacement.open(options.disk, replaced, "piece");
+    const file = await Replacement.open(replaced, { options, purpose: "piece" });
     const piece = new Piece(deps, fromIndex, replaced, file);
     try {
       await file.writeFences(replaced.start);
@@ -89,7 +75,7 @@ export class Piece {
 
   /** The position of the next entry that it needs. */
   get cursor(): Cursor {
-    return this.#cursor;
+    return this.#file.writer.cursor;
   }
 
   /** Whether the log has the segment that the piece replaces, and no later one begins where the piece continues it. */
@@ -110,32 +96,31 @@ export class Piece {
    */
   async write(entries: readonly Entry[], end?: Cursor): Promise<void> {
     for (const given of entries) {
-      const entry = clipped(given, this.#cursor, end);
-      if (!continues(entry, this.#cursor) || indexAfter(entry) > (end?.index ?? Infinity))
+      const entry = clipped(given, this.cursor, end);
+      if (!continues(entry, this.cursor) || indexAfter(entry) > (end?.index ?? Infinity))
         throw misfit(`entry ${given.index} does not continue it`);
-      this.#writer.take(entry);
-      this.#cursor = cursorAfter(entry);
+      this.#file.copy(entry);
       if (entry.type !== ENTRY_TYPE.records) continue;
       this.#defaultRecords += entry.recordCount;
       this.#defaultBytes += defaultBytesOf(entry);
     }
-    await this.#writer.flush();
+    await this.#file.writer.flush();
   }
 
   /** Makes the file durable, and reads it back. `marker` is the state after its last entry. Throws like `write`. */
   async finish(marker: PrefixMarker): Promise<void> {
-    const [replaced, file] = [this.#replaced, this.#file];
+    const replaced = this.#replaced;
     assert(marker.firstIndex > this.#fromIndex, "a piece has a new entry");
-    await this.#writer.end();
-    const checked = await file.check(cursorOfMarker(marker));
-    if (checked === undefined) throw misfit("it does not end where the state after it begins");
+    await this.#file.writer.end();
+    const file = await this.#file.prove(cursorOfMarker(marker));
+    if (file === undefined) throw misfit("it does not end where the state after it begins");
     const sideAfter = followingSparse({
       ...marker,
       salt: newSalt(this.#deps.options.random),
       previousFirstIndex: replaced.firstIndex,
-      previousBytes: Math.max(checked.sizeBytes, this.#formerBytes(marker)),
+      previousBytes: Math.max(file.sizeBytes, this.#formerBytes(marker)),
     });
-    this.#checked = { replaced, file, checked, sideAfter };
+    this.#checked = { replaced, file, sideAfter };
   }
 
   /** Deletes the file, unless it is installed. */

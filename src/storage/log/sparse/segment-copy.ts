@@ -1,22 +1,20 @@
-import { DEFAULT_TOPIC_ID, isEmptiedBatch } from "#base";
-import type { Entry, Job } from "#base";
-import { copyChunk, groupsIn, stretchRows, surveyChunk } from "../replace/chunk-copy.ts";
-import type { ChunkToCopy, ChunkToSurvey } from "../replace/chunk-copy.ts";
-import { isRemovedIn } from "../reclaim/removed-bytes.ts";
-import type { RemovalRules } from "../reclaim/removed-bytes.ts";
-import { removedIn } from "../replace/table-excerpt.ts";
+import { type Entry, isEmptiedBatch, type Job } from "#base";
+import type { DamagedRange } from "../format/entry.ts";
 import { decodeSkip, isSkip } from "../format/skip-entry.ts";
-import { offsetsOf } from "../format/topic-entry.ts";
+import { batchesOf, offsetsOf } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { Reader } from "../read/reader.ts";
-import type { Chunk, Chunks, ChunkStart } from "../segment/chunks.ts";
+import { copyChunk, groupsIn, stretchRows, surveyChunk } from "../replace/chunk-copy.ts";
+import type { ChunkToCopy, ChunkToSurvey } from "../replace/chunk-copy.ts";
+import type { PartitionRange } from "../replace/coverage.ts";
 import { FramesInMemory } from "../replace/entry-writer.ts";
-import type { IndexRow } from "../segment/indexes.ts";
+import { firstLiveOffset } from "../replace/live-ranges.ts";
 import type { Pace, Replacement } from "../replace/replacement.ts";
-import type { DamagedRange } from "../segment/scan.ts";
+import { removedIn } from "../replace/table-excerpt.ts";
+import type { Chunk, Chunks, ChunkStart } from "../segment/chunks.ts";
+import type { IndexRow } from "../segment/indexes.ts";
 import type { Segment } from "../segment/segment.ts";
-import { batchesOf, Coverage } from "../replace/coverage.ts";
-import type { LiveRange } from "../replace/coverage.ts";
+import type { RemovalRules } from "../topics/removed.ts";
 import { indexAfterAll, liveReads } from "./live-entries.ts";
 import type { LiveRead } from "./live-entries.ts";
 import { SparseWriter } from "./sparse-writer.ts";
@@ -45,11 +43,10 @@ export class SegmentCopy {
   isBehind: boolean = false;
   readonly #segment: Segment;
   readonly #deps: SegmentCopyDeps;
-  readonly #found = new Coverage();
   /** The index of the next entry to copy. */
   #next: number;
   /** The end of the last chunk. */
-  #end: (Pick<ChunkStart, "position" | "cursor"> & { readonly life: number }) | undefined;
+  #end: (Pick<ChunkStart, "position" | "cursor"> & { readonly generation: number }) | undefined;
 
   constructor(segment: Segment, deps: SegmentCopyDeps) {
     this.#segment = segment;
@@ -58,11 +55,12 @@ export class SegmentCopy {
   }
 
   /** Yields the size of what each step has read. */
-  async *steps(ranges: readonly LiveRange[], pace: Pace): AsyncGenerator<number, void> {
+  async *steps(ranges: readonly PartitionRange[], pace: Pace): AsyncGenerator<number, void> {
     const segment = this.#segment;
     const gapBytesMax = segment.isCold ? limits.fetchGapBytesMax : undefined;
-    for await (const read of liveReads(segment, ranges, this.#found, gapBytesMax)) {
-      // A chunk can have had this read already.
+    const { source } = this.#deps.file.proof;
+    for await (const read of liveReads(segment, ranges, source, gapBytesMax)) {
+      // The previous chunk may have included these entries.
       for (this.#next = Math.max(this.#next, read.from); this.#next < read.to;) {
         const lost = this.#deps.losses.find(({ toIndex }) => toIndex >= this.#next);
         if (lost !== undefined && lost.fromIndex <= this.#next) {
@@ -81,7 +79,7 @@ export class SegmentCopy {
   /** Undefined if there is no intact chunk. */
   async #copyChunk(read: LiveRead, stepBytes: number): Promise<number | undefined> {
     const { file, salt, writer, chunks, removed, committed } = this.#deps;
-    const { life } = this.#segment;
+    const { generation } = this.#segment;
     const loaded = await this.#segment.reading(() => this.#load(read, stepBytes));
     this.#end = undefined;
     if (loaded === undefined) return undefined;
@@ -95,14 +93,12 @@ export class SegmentCopy {
       committedIndex: committed.index,
       writer: writer.save(),
     });
-    const copied = await copyChunk(chunks, survey, { job: mergeChunk, taskOf, removed });
+    const copied = await copyChunk(chunks, survey, { job: mergeChunk, taskOf, removed, file });
     this.isBehind = copied.writer === undefined;
     if (copied.writer === undefined) return 0;
-    if (copied.bytes.length > 0) await file.write(copied.bytes);
     writer.restore(copied.writer);
-    await this.#found.addRows(survey.coverage);
     this.#next = Math.max(this.#next, cursor.index);
-    this.#end = { position, cursor, life };
+    this.#end = { position, cursor, generation };
     return position - start.position;
   }
 
@@ -119,7 +115,7 @@ export class SegmentCopy {
     const { index, baseOffset: offset, term } = row;
     const last = this.#end;
     const { position, cursor } =
-      last?.life === segment.life && last.cursor.index >= index
+      last?.generation === segment.generation && last.cursor.index >= index
         ? last
         : { position: row.position, cursor: { index, offset, term, appendedAt: 0 } };
     const start = { sizeBytes: segment.sizeBytes, salt: segment.head.salt, position, cursor };
@@ -136,13 +132,13 @@ export class SegmentCopy {
   }
 
   async #copyEntries({ to, bytes }: LiveRead, stepBytes: number): Promise<number> {
-    const { writer, reader, removed, committed } = this.#deps;
+    const { file, writer, reader, removed, committed } = this.#deps;
     const maxBytes = Math.min(bytes, stepBytes, limits.rewriteStepAtRest.bytes);
     const entries = await reader.entries(this.#next, { maxBytes, toIndex: to - 1 });
     this.#next = indexAfterAll(entries);
     this.isBehind = entries.some((entry) => showsBehind(entry, removed, committed.index));
     if (this.isBehind) return 0;
-    for (const entry of entries) this.#found.add(entry);
+    for (const entry of entries) file.proof.source.add(entry);
     await writer.take(entries);
     return entries.reduce((sum, { payload }) => sum + payload.length, 0);
   }
@@ -181,27 +177,22 @@ export const mergeChunk: Job<ChunkToCopy<MergeTask>, MergedChunk> = {
     const { salt, committedIndex: index, writer: state } = chunk.task;
     const removed = removedIn(chunk.excerpt);
     const frames = new FramesInMemory(salt);
-    const committed = { index, table: removed.topics };
-    const writer = new SparseWriter(frames, state.cursor, committed, isRemovedIn(removed));
+    const writer = new SparseWriter(frames, state.cursor, { index }, removed);
     writer.restore(state);
     for await (const entries of groupsIn(chunk)) {
       if (entries.some((entry) => showsBehind(entry, removed, index)))
-        return { bytes: chunk.bytes, writer: undefined };
+        return { bytes: chunk.bytes.subarray(0, 0), writer: undefined };
       await writer.take(entries);
     }
     return { writer: writer.save(), bytes: frames.over(chunk.bytes) };
   },
 };
 
-/** Whether another server has dropped records here that are live by what this one has committed. */
+/** Whether another server has dropped records of this entry, and this replica has not committed their removal yet. */
 export function showsBehind(entry: Entry, removed: RemovalRules, committedIndex: number): boolean {
-  if (isSkip(entry)) return decodeSkip(entry).needs > committedIndex;
-  return batchesOf(entry).some((part) => {
-    if (!isEmptiedBatch(part.batch)) return false;
-    const lowestOffset =
-      part.topicId === DEFAULT_TOPIC_ID
-        ? removed.lowestOffset
-        : (removed.topics.partition(part)?.ownLowestOffset ?? Infinity);
-    return offsetsOf(part.batch).to > lowestOffset;
-  });
+  if (isSkip(entry)) return decodeSkip(entry).requiredCommitIndex > committedIndex;
+  return batchesOf(entry).some(
+    (part) =>
+      isEmptiedBatch(part.batch) && offsetsOf(part.batch).to > firstLiveOffset(removed, part),
+  );
 }

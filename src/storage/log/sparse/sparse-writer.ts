@@ -1,22 +1,17 @@
 import { assert, isEmptiedBatch } from "#base";
 import type { Entry } from "#base";
 import type { Indexed } from "../cold/blocks.ts";
-import { withoutRemoved } from "../format/emptied-entries.ts";
-import type { IsRemoved } from "../format/emptied-entries.ts";
+import type { DamagedRange } from "../format/entry.ts";
 import { clipped, decodeSkip, isSkip, skipBetween } from "../format/skip-entry.ts";
+import { batchesOf } from "../format/topic-entry.ts";
+import { copyEntry } from "../replace/copy-entry.ts";
 import { EntryWriter } from "../replace/entry-writer.ts";
 import type { EntryWriterState, FrameSink } from "../replace/entry-writer.ts";
 import type { IndexRow } from "../segment/indexes.ts";
-import { cursorAfter } from "../segment/scan.ts";
-import type { Cursor, DamagedRange } from "../segment/scan.ts";
-import { entryWithoutErased, keeping } from "../topics/erasures.ts";
-import type { RemovalTable } from "../topics/removed.ts";
-import { batchesOf } from "../replace/coverage.ts";
+import { type Cursor, cursorAfter } from "../segment/scan.ts";
+import type { RemovalRules } from "../topics/removed.ts";
 
-interface Committed {
-  readonly index: number;
-  readonly table: Pick<RemovalTable, "erasures">;
-}
+type Committed = { readonly index: number };
 
 /** The fields of a writer, as plain data. */
 export interface SparseWriterState {
@@ -31,7 +26,7 @@ export interface SparseWriterState {
 export class SparseWriter {
   readonly #writer: EntryWriter;
   readonly #committed: Committed;
-  readonly #isRemoved: IsRemoved;
+  readonly #removed: RemovalRules;
   /** The position after what is written. */
   #cursor: Cursor;
   /** The term of the entry at the cursor, unless a later one begins there. */
@@ -40,10 +35,10 @@ export class SparseWriter {
   #termStarts: IndexRow[] = [];
   #segment: SparseWriterState["segment"];
 
-  constructor(file: FrameSink, start: Cursor, committed: Committed, isRemoved: IsRemoved) {
+  constructor(file: FrameSink, start: Cursor, committed: Committed, removed: RemovalRules) {
     this.#writer = new EntryWriter(file, start);
     this.#committed = committed;
-    this.#isRemoved = isRemoved;
+    this.#removed = removed;
     this.#cursor = start;
     this.#term = start.term;
   }
@@ -72,16 +67,17 @@ export class SparseWriter {
   async take(entries: readonly Entry[]): Promise<void> {
     const segment = this.#segment;
     assert(segment !== undefined, "a segment was entered");
+    const rules = { removed: this.#removed, erasures: this.#removed.topics.erasures };
     for (const read of entries) {
       // A skip from the archive can reach beyond the segment.
-      const entry = withoutRemoved(clipped(read, segment.start, segment.end), this.#isRemoved);
+      const entry = clipped(read, segment.start, segment.end);
+      const copy = copyEntry(entry, rules);
       const stays = isSkip(entry)
         ? decodeSkip(entry).isLost
-        : batchesOf(entry).some(({ batch }) => !isEmptiedBatch(batch));
+        : copy instanceof Promise || batchesOf(copy).some(({ batch }) => !isEmptiedBatch(batch));
       if (!stays) continue;
       this.#skipTo({ ...this.#cursor, index: entry.index, offset: entry.baseOffset });
-      const erasing = entryWithoutErased(entry, this.#committed.table.erasures);
-      this.#writer.take(entry, erasing?.catch(keeping(entry)));
+      this.#writer.take(entry, copy);
       this.#cursor = cursorAfter(entry);
     }
     await this.#writer.flush();
@@ -126,7 +122,7 @@ export class SparseWriter {
     const end = { index, offset, term: this.#term, appendedAt };
     // The index is taken after the decision to drop these entries, so it includes every removal that was used.
     this.#writer.take(
-      skipBetween(this.#cursor, end, { needs: this.#committed.index, isLost: false }),
+      skipBetween(this.#cursor, end, { requiredCommitIndex: this.#committed.index, isLost: false }),
     );
     this.#cursor = end;
   }

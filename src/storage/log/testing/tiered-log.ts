@@ -132,7 +132,7 @@ export class MemoryArchive implements ColdSource {
   hangs = false;
   isOnlyCopy = false;
   coveredEnd: number = Infinity;
-  needs = 0;
+  requiredCommitIndex = 0;
   lost = { from: 0, to: 0 };
   knowsLoss = false;
 
@@ -189,7 +189,7 @@ export class MemoryArchive implements ColdSource {
         throw new ProglogError("DATA_LOSS", "missing", {
           details: { from_index: String(entry.index), to_index: String(this.lost.to) },
         });
-      await take([entry], this.needs);
+      await take([entry], this.requiredCommitIndex);
     }
   };
 

@@ -2,6 +2,7 @@
  * The durable steps that move a segment between the disk and the archive. `tiering.ts` decides which
  * segment moves, and says what a start finds after a crash between any two of these steps.
  */
+import { join } from "node:path";
 import {
   ENTRY_TYPE,
   hasCode,
@@ -12,45 +13,44 @@ import {
   withFetches,
 } from "#base";
 import type { Entry } from "#base";
+import { type Block, blocksOf, skipAt } from "../cold/blocks.ts";
+import type { Fetcher } from "../cold/fetcher.ts";
+import { linkTo, type LogDirectory, writeColdList } from "../cold/list-file.ts";
+import { behindArchive } from "../cold/reads.ts";
+import type { ColdSource } from "../cold/source.ts";
 import { durably } from "../disk/disk-errors.ts";
 import type { ColdRow } from "../format/cold-list.ts";
+import { encodeColdList } from "../format/cold-list.ts";
+import type { SideHead } from "../format/side-file.ts";
 import { clippedToSegment, decodeSkip, indexAfter } from "../format/skip-entry.ts";
 import { encodeParts } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
-import type { ResolvedLogOptions } from "../options.ts";
-import type { LogParts } from "../parts.ts";
+import { type LogParts, removedFor } from "../parts.ts";
 import { awaitsCopy } from "../read/awaited.ts";
 import type { BatchFinder } from "../read/batch-finder.ts";
 import type { FoundBatch } from "../read/found-batches.ts";
-import { changedMeanwhile, type RepairLock } from "../segment/owners.ts";
-import { lossesIn } from "../segment/damage.ts";
-import { EntryWriter } from "../replace/entry-writer.ts";
+import { copyEntries } from "../replace/copy-entry.ts";
 import { Replacement } from "../replace/replacement.ts";
-import { cursorAfter } from "../segment/scan.ts";
+import { lossesIn } from "../segment/damage.ts";
+import { isInternal, KeptFile, originOf, writeKept } from "../segment/kept-file.ts";
+import type { Owner } from "../segment/owners.ts";
 import { damagedFile, INDEX_FILES, unlinkIfThere, writeSide } from "../segment/segment-files.ts";
+import { COLD_FILE } from "../segment/segment-files.ts";
 import { headOnly, Segment } from "../segment/segment.ts";
 import { readStoredIndexes } from "../segment/stored-indexes.ts";
-import { entryWithoutErased, keeping } from "../topics/erasures.ts";
-import type { Partition } from "../topics/topic-table.ts";
-import { type Block, blocksOf, skipAt } from "../cold/blocks.ts";
-import type { Fetcher } from "../cold/fetcher.ts";
-import { isInternal, KeptFile, originOf, writeKept } from "../segment/kept-file.ts";
-import { linkTo, type LogDirectory, writeColdList } from "../cold/list-file.ts";
-import { writeNewest } from "./newest-file.ts";
-import { behindArchive } from "../cold/reads.ts";
-import type { ColdSource } from "../cold/source.ts";
-import { join } from "node:path";
-import { encodeColdList } from "../format/cold-list.ts";
-import type { SideHead } from "../format/side-file.ts";
-import { COLD_FILE } from "../segment/segment-files.ts";
 import { markAsFollowingSparse, type StagedFiles } from "../sparse/install.ts";
+import type { Removed } from "../topics/removed.ts";
+import type { Partition } from "../topics/topic-table.ts";
+import { writeNewest } from "./newest-file.ts";
 
-interface MovesDeps extends Pick<LogParts, "appender" | "segments" | "committed" | "reader"> {
-  readonly options: ResolvedLogOptions;
-  readonly repairLock: RepairLock;
+interface MovesDeps extends LogParts {
   readonly fetcher: Fetcher;
-  readonly finder: BatchFinder;
-  readonly withoutRemoved: (entry: Entry) => Entry;
+  readonly coldFinder: BatchFinder;
+}
+
+/** What tiering may leave out of downloaded entries. Emptied batches need the feature level of topics. */
+export function droppableIn(parts: LogParts): Removed | undefined {
+  return parts.appender.control.featureLevel < TOPICS_LEVEL ? undefined : removedFor(parts);
 }
 
 export interface FetchBackOptions {
@@ -60,7 +60,7 @@ export interface FetchBackOptions {
   readonly signal: AbortSignal;
 }
 
-/** Each move prepares its files without a lock, and then installs them under the repair lock. */
+/** Each move prepares its files without a lock, and then installs them as the owner of its segment. */
 export class Moves {
   readonly #deps: MovesDeps;
   /**
@@ -84,7 +84,7 @@ export class Moves {
 
   /**
    * The `cold.list` for the time after a merge, which gives the next segment another head. A list that a crash has left
-   * can have stale rows of the merged segments too, so any list is replaced. Call this under the repair lock.
+   * can have stale rows of the merged segments too, so any list is replaced. Call this through a `ChangeGuard`.
    */
   listWithout(merged: readonly Segment[], next: SideHead): StagedFiles {
     const rows = this.#listed
@@ -99,8 +99,7 @@ export class Moves {
 
   /** Brings `cold.list` up to date. */
   saveList(): Promise<void> {
-    const { repairLock } = this.#deps;
-    return repairLock.change(repairLock.cuts, () => this.#writeList([]));
+    return this.#deps.owners.guard().change(() => this.#writeList([]));
   }
 
   /**
@@ -110,16 +109,16 @@ export class Moves {
    * `keepsDelayed`: whether the `.kept` file gets delayed records too. `inflates`: see
    * `writeNewest`.
    */
-  async evict(segment: Segment, keepsDelayed: boolean, inflates: boolean): Promise<void> {
+  async evict(owner: Owner, keepsDelayed: boolean, inflates: boolean): Promise<void> {
     const { options, segments } = this.#deps;
-    const install = this.#installerFor(segment);
+    const segment = owner.segments[0] as Segment;
     const next = segments.after(segment) as Segment;
     const head = headOnly(intact(segment, await segment.readSide()));
     const { featureLevel } = intact(next, await next.readSide());
     let indexes = await secureIndexes(options, segment, featureLevel);
     if (indexes === undefined) {
       await segment.rebuildIndexes();
-      await install(() => segment.writeIndexes(featureLevel));
+      await owner.change(() => segment.writeIndexes(featureLevel));
       indexes = await secureIndexes(options, segment, featureLevel);
     }
     // Indexes that were built from a damaged file lack rows, and a cold segment cannot rebuild
@@ -129,7 +128,7 @@ export class Moves {
     await writeNewest(options.disk, this.#deps.reader, segment, inflates);
     const secured = { ...indexes, head, sizeBytes: segment.sizeBytes };
     await this.#withKept(segment, keepsDelayed, (keptBytes, kept, rename) =>
-      install(async () => {
+      owner.change(async () => {
         const row = { ...secured, keptBytes };
         await this.#writeList([row]);
         this.#listed.push(segment);
@@ -143,8 +142,8 @@ export class Moves {
    * batches come from the old file, or from the archive if that is missing or damaged. A file that
    * has only not been checked since the start stays as it is.
    */
-  async renewKept(segment: Segment, keepsDelayed: boolean): Promise<void> {
-    const install = this.#installerFor(segment);
+  async renewKept(owner: Owner, keepsDelayed: boolean): Promise<void> {
+    const segment = owner.segments[0] as Segment;
     const { kept: old, cold } = segment;
     if (old === undefined || cold === undefined) return;
     if ((await old.load()) && old.isCurrent(this.#deps.committed.table)) {
@@ -152,7 +151,7 @@ export class Moves {
       return;
     }
     await this.#withKept(segment, keepsDelayed, (keptBytes, kept, rename) =>
-      install(() => segment.makeCold({ ...cold, keptBytes }, kept, rename)),
+      owner.change(() => segment.makeCold({ ...cold, keptBytes }, kept, rename)),
     );
   }
 
@@ -166,10 +165,10 @@ export class Moves {
    *
    * The file has skips where the indexes or the packs have them. It is sparse then, like the result of a merge.
    */
-  async fetchBack(cold: Segment, { source, checkRoom, signal }: FetchBackOptions): Promise<void> {
-    const { options, segments, appender } = this.#deps;
+  async fetchBack(owner: Owner, { source, checkRoom, signal }: FetchBackOptions): Promise<void> {
+    const { options, segments, appender, committed } = this.#deps;
     const { disk, directory } = options;
-    const install = this.#installerFor(cold);
+    const cold = owner.segments[0] as Segment;
     const start =
       cold === segments.first ? await source.startAfter(cold.firstIndex, signal) : undefined;
     const isShorter = start !== undefined;
@@ -182,65 +181,56 @@ export class Moves {
       throw behindArchive();
     const side = isShorter ? { ...start, ...linkTo(), salt: cold.head.salt } : undefined;
     const segment = side === undefined ? cold : new Segment(options, side, 0, cold.end, cold.cold);
-    const file = await Replacement.open(disk, segment, "fetch");
-    try {
+    const rules = { removed: droppableIn(this.#deps), erasures: committed.table.erasures };
+    const setup = { options, purpose: "fetch", rules, guard: owner } as const;
+    await Replacement.with(segment, setup, async (file) => {
       await this.#download(segment, await skipsWithout(source, cold), file, checkRoom);
-      const checked = await file.check(segment.end);
-      if (checked === undefined) throw behindArchive();
-      await install(async () => {
+      const proven = await file.prove(segment.end);
+      if (proven === undefined) throw behindArchive();
+      await owner.change(async () => {
         const next = segments.after(cold) as Segment;
-        const hasSkips = (checked.indexes.parts?.aborted.needs ?? 0) > 0;
+        const hasSkips = (proven.indexes.parts?.aborted.requiredCommitIndex ?? 0) > 0;
         if (hasSkips && !(await markAsFollowingSparse(options, next, this)))
           throw damagedFile(next.path("side"), "is damaged");
         if (side !== undefined) {
           await writeSide(disk, segment.path("side"), side);
           await durably(disk.syncDirectory(directory));
         }
-        await segment.replaceFile(checked, () => file.install());
+        await proven.install();
         if (side !== undefined) await this.#replaceFirst(cold, segment);
         await segment.writeIndexes(appender.control.featureLevel);
         await segment.removeColdFiles();
         await this.#writeList([]);
       });
       segments.markIndexesUsed(segment);
-    } finally {
-      await file.drop();
-    }
+    });
   }
 
   async #download(
-    { start, end, cold }: Segment,
+    { end, cold }: Segment,
     skips: readonly Entry[],
     file: Replacement,
     checkRoom: FetchBackOptions["checkRoom"],
   ): Promise<void> {
-    const { fetcher, committed, appender, withoutRemoved } = this.#deps;
-    const writer = new EntryWriter(file, start);
-    await file.writeFences(start);
-    let cursor = start;
-    const write = async (entries: readonly Entry[], needs: number): Promise<void> => {
-      // The pack lacks records that entries up to `needs` have removed. A log without those entries
+    const { fetcher, appender } = this.#deps;
+    const { writer } = file;
+    const write = async (entries: readonly Entry[], requiredCommitIndex: number): Promise<void> => {
+      // The pack lacks records that entries up to `requiredCommitIndex` have removed. A log without those entries
       // still offers the records, and its own file would have a hole that looks like damage.
-      if (needs > appender.syncedIndex) throw behindArchive(needs);
+      if (requiredCommitIndex > appender.syncedIndex) throw behindArchive(requiredCommitIndex);
       // This segment stands for lost packs, so its size was unknown when the download began.
       if (cold?.indexBytes === 0) await checkRoom();
-      for (const given of entries) {
-        const entry = withoutRemoved(clippedToSegment(given, cursor, end));
-        writer.take(
-          entry,
-          entryWithoutErased(entry, committed.table.erasures)?.catch(keeping(entry)),
-        );
-        cursor = cursorAfter(entry);
-      }
+      for (const entry of entries) file.copy(clippedToSegment(entry, writer.cursor, end));
       await writer.flush();
     };
     const downloadTo = async (to: number): Promise<void> => {
-      if (cursor.index < to)
-        await fetcher.download({ from: cursor.index, to, bytes: 0 }, "", write, 1);
+      if (writer.cursor.index < to)
+        await fetcher.download({ from: writer.cursor.index, to, bytes: 0 }, "", write, 1);
     };
     for (const skip of skips) {
       await downloadTo(skip.index);
-      if (cursor.index < indexAfter(skip)) await write([skip], decodeSkip(skip).needs);
+      if (writer.cursor.index < indexAfter(skip))
+        await write([skip], decodeSkip(skip).requiredCommitIndex);
     }
     await downloadTo(end.index);
     await writer.end();
@@ -262,22 +252,6 @@ export class Moves {
       previousDefaultBytes: shorter.defaultBytes,
     };
     if (side !== undefined) await writeSide(disk, next.path("side"), { ...side, ...link });
-  }
-
-  /**
-   * Returns a function that runs a change of the segment's files under the repair lock. That
-   * function rejects if the segment was rewritten or the log was truncated after this call, because
-   * the prepared files then describe entries or positions that no longer exist.
-   */
-  #installerFor(segment: Segment): (work: () => Promise<void>) => Promise<void> {
-    const { repairLock, segments } = this.#deps;
-    const { cuts } = repairLock;
-    const { life } = segment;
-    if (!segments.sealed.includes(segment)) throw changedMeanwhile();
-    return (work) =>
-      repairLock.change(cuts, () =>
-        segment.life === life ? work() : Promise.reject(changedMeanwhile()),
-      );
   }
 
   #writeList(rows: ColdRow[]): Promise<void> {
@@ -338,20 +312,14 @@ export class Moves {
     from: number,
     limitOffset: number,
   ): AsyncGenerator<Entry[]> {
-    const { finder, committed } = this.#deps;
+    const { coldFinder: finder, committed } = this.#deps;
     const options = { maxBytes: limits.copyStepBytes, limitOffset };
     for (let offset = from; offset < limitOffset;) {
       try {
-        const entries: Entry[] = [];
-        for (const found of await withFetches(
-          finder.read.bind(finder, partition, offset, options),
-        )) {
-          const entry = keptEntry(partition, found);
-          const erasing = entryWithoutErased(entry, committed.table.erasures);
-          entries.push((await erasing?.catch(keeping(entry))) ?? entry);
-          offset = found.to;
-        }
-        yield entries;
+        const batches = await withFetches(finder.read.bind(finder, partition, offset, options));
+        const entries = batches.map((found) => keptEntry(partition, found));
+        yield await copyEntries(entries, { erasures: committed.table.erasures });
+        offset = batches.at(-1)?.to ?? offset;
       } catch (error) {
         // Removed records are skipped, also if this replica does not know the removal yet. A
         // follower that catches up gets emptied batches before the entry that removes them. If it

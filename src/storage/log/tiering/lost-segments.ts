@@ -1,10 +1,4 @@
-import { ProglogError } from "#base";
-import type { Clock, Entry, Observer } from "#base";
-import type { LogStart } from "../format/log-start.ts";
-import { indexAfter } from "../format/skip-entry.ts";
-import * as limits from "../limits.ts";
-import type { SegmentList } from "../segment/segment-list.ts";
-import type { Segment } from "../segment/segment.ts";
+import { type Entry, ProglogError } from "#base";
 import type { Fetcher } from "../cold/fetcher.ts";
 import {
   absentRangeOf,
@@ -13,12 +7,16 @@ import {
   type IndexRange,
   lostRangeOf,
 } from "../cold/source.ts";
+import { indexAfter } from "../format/skip-entry.ts";
+import * as limits from "../limits.ts";
+import type { LogParts } from "../parts.ts";
+import type { Segment } from "../segment/segment.ts";
 
 /** Consecutive entries and whole skips from the disk of another replica, and the name of its server. */
 export interface ReplicaEntries {
   readonly server: string;
   readonly entries: readonly [Entry, ...Entry[]];
-  /** See `ColdSource.read`. Default: 0. With `Infinity`, the entries can be read by index, but not as records. */
+  /** The `requiredCommitIndex` of `ColdSource.read`. Default: 0. With `Infinity`, the entries can be read by index, but not as records. */
   readonly needs?: number;
 }
 
@@ -31,17 +29,12 @@ export interface OtherReplicas {
   readonly read: (range: IndexRange) => Promise<ReplicaEntries | undefined>;
 }
 
-interface LostSegmentsDeps {
-  readonly appender: { readonly control: { readonly logStart: LogStart } };
-  readonly segments: SegmentList;
-  readonly fetcher: Fetcher;
-  readonly clock: Clock;
-  readonly observer: Observer;
-}
+type LostSegmentsDeps = LogParts & { readonly fetcher: Fetcher };
 
 /**
  * Reads entries that the archive has lost from the other replicas, and finds the cold segments with such entries.
  * A replica that has not evicted them has the last copy, which would be gone when its server is replaced.
+ * A segment has the delay `peer-copy` once the other replicas have answered that they cannot complete it.
  */
 export class LostSegments {
   others: OtherReplicas | undefined;
@@ -49,8 +42,6 @@ export class LostSegments {
   /** The losses that the archive has listed, or a read has found since. Undefined until it has answered. */
   #missing: IndexRange[] | undefined;
   #nextPollAtMs = -Infinity;
-  /** When the other replicas were last found to lack entries that a segment needs, and the server that has a part. */
-  readonly #lacked = new WeakMap<Segment, { atMs: number; server: string | undefined }>();
 
   constructor(deps: LostSegmentsDeps) {
     this.#deps = deps;
@@ -60,7 +51,7 @@ export class LostSegments {
   get awaitsOthers(): boolean {
     if (this.others === undefined || !this.#deps.segments.hasCold) return false;
     if (this.#missing === undefined) return true;
-    return [...this.#find().keys()].some((segment) => !this.#lacked.has(segment));
+    return [...this.#find().keys()].some((each) => !this.#deps.owners.delayOf(each, "peer-copy"));
   }
 
   /**
@@ -91,7 +82,7 @@ export class LostSegments {
           // The fetcher remembers only losses, so a new replica would try to copy this segment for ever.
           const segment = frozen && this.#deps.segments.forIndex(frozen.from);
           if (segment !== undefined)
-            this.#lacked.set(segment, { atMs: this.#deps.clock.monotonic(), server: undefined });
+            this.#deps.owners.delay(segment, "peer-copy", limits.lostPollMs);
           throw endingAt(error as ProglogError, Math.min(lost.to, lackedEnd));
         }
         if (!this.#missing?.some(({ from, to }) => from <= lost.from && lost.to <= to))
@@ -125,35 +116,34 @@ export class LostSegments {
   /** The segments for which the other replicas must be asked now, each with its lost entries. */
   due(): [Segment, IndexRange][] {
     if (this.others?.haveLeader() !== true) return [];
-    const sinceMs = this.#deps.clock.monotonic() - limits.lostPollMs;
-    return [...this.#find()].filter(
-      ([segment]) => (this.#lacked.get(segment)?.atMs ?? sinceMs) <= sinceMs,
-    );
+    return [...this.#find()].filter(([segment]) => this.#deps.owners.isDue(segment, "peer-copy"));
   }
 
   /** Whether a download may make a segment whole. Warns if the other replicas have only a part. */
   async mayComplete(segment: Segment, lost: IndexRange): Promise<boolean> {
-    const { fetcher, clock, observer } = this.#deps;
+    const { fetcher, owners } = this.#deps;
+    const { observer } = this.#deps.options;
     const found = await this.#ask(lost);
     const lostEnd = fetcher.lostEnd(segment.firstIndex, segment.end.index);
     if (found !== undefined && lostEnd === undefined) {
-      this.#lacked.delete(segment);
+      owners.clearDelay(segment, "peer-copy");
       return true;
     }
     const server = found?.server;
-    if (found !== undefined && server !== this.#lacked.get(segment)?.server) {
+    if (found !== undefined && server !== owners.delayOf(segment, "peer-copy")?.server) {
       const reason =
         `the archive has lost entries that the server ${server} still has. They cannot be copied, ` +
         `because no server has the rest of their segment: keep the disk of ${server} until the pack is back, or run "proglog archive give-up"`;
       observer.log("warn", "log.last-copy-found", { fromIndex: found.entries[0].index, reason });
     }
-    this.#lacked.set(segment, { atMs: clock.monotonic(), server });
+    owners.delay(segment, "peer-copy", limits.lostPollMs, { server });
     return false;
   }
 
   /** Asks the archive what it has lost, because a copy must not wait for a reader. */
   async poll(source: ColdSource): Promise<void> {
-    const { segments, clock } = this.#deps;
+    const { segments } = this.#deps;
+    const { clock } = this.#deps.options;
     if (this.others === undefined || clock.monotonic() < this.#nextPollAtMs || !segments.hasCold)
       return;
     this.#nextPollAtMs = Infinity;
@@ -166,7 +156,7 @@ export class LostSegments {
     }
   }
 
-  /** The same at once. */
+  /** Asks the archive immediately. */
   async refresh(source: ColdSource): Promise<void> {
     this.#missing = await source.missing();
   }

@@ -21,31 +21,29 @@
  */
 import { ProglogError } from "#base";
 import type { Entry } from "#base";
+import type { Fetcher } from "../cold/fetcher.ts";
+import { behindArchive } from "../cold/reads.ts";
+import { absentRangeOf, type IndexRange, lostRangeOf } from "../cold/source.ts";
 import { encodeSide } from "../format/side-file.ts";
 import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
-import { changedMeanwhile } from "../segment/owners.ts";
-import { EntryWriter } from "../replace/entry-writer.ts";
+import { skippableFor } from "../parts.ts";
+import { Coverage, type OffsetGap, type PartitionRange } from "../replace/coverage.ts";
+import { liveRanges, type LogSpan } from "../replace/live-ranges.ts";
+import type { Expected } from "../replace/proof.ts";
 import { Replacement } from "../replace/replacement.ts";
+import { changedMeanwhile, type Owner } from "../segment/owners.ts";
 import { damagedFile } from "../segment/segment-files.ts";
 import type { Segment } from "../segment/segment.ts";
 import { TopicRows } from "../segment/side-search.ts";
-import { liveRanges } from "../replace/coverage.ts";
-import type { LiveRange, Span } from "../replace/coverage.ts";
 import type { StagedFiles } from "../sparse/install.ts";
 import { Merge, statesBefore } from "../sparse/merge.ts";
 import type { MergeDeps } from "../sparse/merge.ts";
-import { entryWithoutErased, keeping } from "../topics/erasures.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
-import type { Fetcher } from "../cold/fetcher.ts";
-import { type OffsetGap, OffsetGaps } from "./offset-gaps.ts";
-import { behindArchive } from "../cold/reads.ts";
 import { Remains, type RemainsOptions } from "./remains.ts";
-import { absentRangeOf, type IndexRange, lostRangeOf } from "../cold/source.ts";
 
-export interface SalvageDeps extends Omit<MergeDeps, "hold"> {
+export interface SalvageDeps extends MergeDeps {
   readonly fetcher: Fetcher;
-  readonly withoutRemoved: (entry: Entry) => Entry;
 }
 
 interface Hole extends IndexRange {
@@ -62,12 +60,12 @@ export class Salvage {
   /** Whether the survey has found every entry, and no skip. */
   isWhole = true;
   readonly #deps: SalvageDeps;
-  readonly #span: Span;
+  readonly #span: LogSpan;
   readonly #holes: Hole[] = [];
   #gaps: OffsetGap[] = [];
   #marksHoles = false;
 
-  private constructor(deps: SalvageDeps, inputs: readonly Segment[], span: Span) {
+  private constructor(deps: SalvageDeps, inputs: readonly Segment[], span: LogSpan) {
     this.#deps = deps;
     this.inputs = inputs;
     this.#span = span;
@@ -98,7 +96,7 @@ export class Salvage {
   }
 
   /** The live offsets that an installation would give up. */
-  get lost(): LiveRange[] {
+  get lost(): PartitionRange[] {
     return this.#gaps.filter(({ cause }) => cause === "hole");
   }
 
@@ -112,26 +110,17 @@ export class Salvage {
   }
 
   /** Gives `lost` up, and resolves with the new segment. After any error but `STORAGE_FAILED`, the log is unchanged. */
-  async install(): Promise<Segment> {
-    const { options, segments, committed, withoutRemoved } = this.#deps;
-    if (this.inputs.some((each) => segments.forIndex(each.firstIndex) !== each))
-      throw changedMeanwhile();
-    const merge = new Merge(this.#deps, this.inputs);
-    const { start, end } = this.#span;
-    const file = await Replacement.open(options.disk, merge.result, "salvage");
-    try {
-      const writer = new EntryWriter(file, start);
-      await file.writeFences(start);
-      const onEntry = (found: Entry): void => {
-        const entry = withoutRemoved(found);
-        const erasing = entryWithoutErased(entry, committed.table.erasures);
-        writer.take(entry, erasing?.catch(keeping(entry)));
-      };
+  install(owner: Owner): Promise<Segment> {
+    const { options, committed } = this.#deps;
+    const merge = new Merge(this.#deps, owner);
+    const rules = { removed: skippableFor(this.#deps), erasures: committed.table.erasures };
+    const setup = { options, purpose: "salvage", rules, guard: owner } as const;
+    return Replacement.with(merge.result, setup, async (file) => {
       for (const segment of this.inputs) {
-        const remains = await this.#remainsOf(segment, onEntry);
+        const remains = await this.#remainsOf(segment, (entry) => file.copy(entry));
         const take: Take = (entries) => {
           for (const entry of entries) remains.take(entry);
-          return writer.flush();
+          return file.writer.flush();
         };
         let from = segment.firstIndex;
         for (const hole of this.#holes) {
@@ -142,21 +131,14 @@ export class Salvage {
         await this.#read(segment, { from, to: segment.end.index }, take);
         remains.end();
       }
-      await writer.end();
-      const written = new OffsetGaps();
-      const checked = await file.check(end, undefined, (entry) => written.add(entry));
-      if (checked === undefined)
-        throw damagedFile(file.path, "was not read back as it was written");
-      this.#prove(this.#gapsIn(written));
-      await merge.install(file, checked, await this.#missingSide());
+      await file.writer.end();
+      await merge.install(file, await this.#expected(), await this.#missingSide());
       return merge.result;
-    } finally {
-      await file.drop();
-    }
+    });
   }
 
   async #survey(): Promise<void> {
-    const found = new OffsetGaps();
+    const found = new Coverage();
     let hasUnmarkedHole = false;
     this.foundBytes = this.#holes.length = 0;
     for (const segment of this.inputs) {
@@ -177,8 +159,9 @@ export class Salvage {
       remains.end();
       hasUnmarkedHole ||= remains.hasUnmarkedHole;
     }
-    this.#gaps = this.#gapsIn(found);
-    // Another copy has dropped records that are live by what this replica has committed.
+    const live = await liveRanges(this.#span, skippableFor(this.#deps));
+    this.#gaps = live.flatMap((range) => found.gapsIn(range));
+    // The archive or a peer has dropped records whose removal this replica has not committed yet.
     if (this.#gaps.some(({ cause }) => cause === "nothing")) throw behindArchive();
     if (!hasUnmarkedHole || this.lost.length === 0) return;
     this.#marksHoles = true;
@@ -187,14 +170,20 @@ export class Salvage {
 
   #remainsOf(segment: Segment, onEntry: RemainsOptions["onEntry"]): Promise<Remains> {
     const isLost = this.lost.length > 0;
-    const cause: RemainsOptions["cause"] = () => ({ needs: this.#deps.committed.index, isLost });
+    const cause: RemainsOptions["cause"] = () => ({
+      requiredCommitIndex: this.#deps.committed.index,
+      isLost,
+    });
     return Remains.of(segment, { cause, marksHoles: this.#marksHoles, onEntry });
   }
 
   async #read(segment: Segment, { from, to }: IndexRange, take: Take): Promise<void> {
     const { fetcher, committed, tiering } = this.#deps;
-    const checked = (entries: readonly Entry[], needs = 0): ReturnType<Take> => {
-      const all = Math.max(needs, ...entries.filter(isSkip).map((each) => decodeSkip(each).needs));
+    const checked = (entries: readonly Entry[], requiredCommitIndex = 0): ReturnType<Take> => {
+      const all = Math.max(
+        requiredCommitIndex,
+        ...entries.filter(isSkip).map((each) => decodeSkip(each).requiredCommitIndex),
+      );
       if (all > committed.index) throw behindArchive(all);
       return take(entries);
     };
@@ -242,24 +231,13 @@ export class Salvage {
     return readable;
   }
 
-  /** Records that were removed since the survey are not asked for. */
-  #gapsIn(found: OffsetGaps): OffsetGap[] {
-    const { committed, start } = this.#deps;
-    const live = [...liveRanges(this.#span, committed.table, start.committedOffset)];
-    return live.flatMap((range) => found.within(range));
-  }
-
-  #prove(gaps: readonly OffsetGap[]): void {
+  /** See invariant 3. */
+  async #expected(): Promise<Expected> {
     const reported = new PartitionMap<OffsetGap[]>();
     for (const gap of this.#gaps) reported.set(gap, [...(reported.get(gap) ?? []), gap]);
-    for (const gap of gaps) {
-      const has = ({ from, to }: OffsetGap): boolean => from <= gap.from && gap.to <= to;
-      if (gap.cause === "lost-skip" && reported.get(gap)?.some(has) === true) continue;
-      const message =
-        `a salvage would lose the offsets ${gap.from} to ${gap.to - 1} of the topic ${gap.topicId}, ` +
-        `partition ${gap.partition}, which were found a moment ago. The segment stays cold: try again`;
-      throw new ProglogError("UNAVAILABLE", message);
-    }
+    const isGivenUp = (gap: PartitionRange): boolean =>
+      reported.get(gap)?.some(({ from, to }) => from <= gap.from && gap.to <= to) === true;
+    return { ranges: await liveRanges(this.#span, skippableFor(this.#deps)), isGivenUp };
   }
 
   /**

@@ -1,12 +1,14 @@
 import { assert, DEFAULT_TOPIC, DEFAULT_TOPIC_ID, hasCode, SPARSE_LEVEL } from "#base";
+import { frozenRangeOf } from "../cold/source.ts";
 import * as limits from "../limits.ts";
+import { skippableFor } from "../parts.ts";
+import type { PartitionRange } from "../replace/coverage.ts";
+import { firstLiveOffset } from "../replace/live-ranges.ts";
+import { originOf } from "../segment/kept-file.ts";
 import { changedMeanwhile } from "../segment/owners.ts";
 import type { Segment } from "../segment/segment.ts";
-import type { LiveRange } from "../replace/coverage.ts";
-import { originOf } from "../segment/kept-file.ts";
 import type { LostSegments } from "./lost-segments.ts";
 import { Salvage, type SalvageDeps } from "./salvage.ts";
-import { frozenRangeOf } from "../cold/source.ts";
 
 /** The records of a partition from `from` up to but not including `to`. */
 export interface LostOffsets {
@@ -41,11 +43,6 @@ interface SalvagerDeps extends SalvageDeps {
 /** Decides which cold segments are salvaged. `salvage.ts` explains that. Its calls must not overlap. */
 export class Salvager {
   readonly #deps: SalvagerDeps;
-  /**
-   * A survey downloads the rest of a segment. So the next one waits until this monotonic time, or until what the
-   * last one has found in its way is gone.
-   */
-  readonly #waits = new WeakMap<Segment, { untilMs: number; isOver: () => boolean }>();
   #needsLevel = false;
   #nextStepAtMs = -Infinity;
 
@@ -58,21 +55,16 @@ export class Salvager {
     return this.#needsLevel && this.#deps.segments.hasCold;
   }
 
-  /** Call this if another replica has got entries of the segment. */
-  lookAgain(segment: Segment): void {
-    this.#waits.delete(segment);
-  }
-
   /** Surveys one segment, and salvages it if it has lost no live record. Returns false if none is due. */
   async step(mayMove: (segment: Segment) => boolean): Promise<boolean> {
-    const { options, lost, allowsSparse, install } = this.#deps;
+    const { options, owners, lost, allowsSparse, install } = this.#deps;
     const { clock } = options;
     if (clock.monotonic() < this.#nextStepAtMs) return false;
     for (const segment of lost.segments.filter(mayMove)) {
-      const wait = this.#waits.get(segment);
-      if (wait !== undefined && clock.monotonic() < wait.untilMs && !wait.isOver()) continue;
-      const waitFor = (ms: number, isOver: () => boolean): void =>
-        void this.#waits.set(segment, { untilMs: clock.monotonic() + ms, isOver });
+      if (!owners.isDue(segment, "salvage")) continue;
+      // A survey downloads the rest of a segment, so the next one waits unless its obstacle is gone.
+      const waitFor = (ms: number, until: () => boolean): void =>
+        owners.delay(segment, "salvage", ms, { until });
       waitFor(limits.lostPollMs, () => false);
       const salvage = await Salvage.survey(this.#deps, segment).catch((error: unknown) => {
         // The download has reported it.
@@ -122,7 +114,7 @@ export class Salvager {
     return { ...loss, isGivenUp: true };
   }
 
-  /** Such a merge is likely, because the former salvage has just made a small local segment there. */
+  /** Retries if a neighbour is merged meanwhile, which is likely after the salvage of that neighbour. */
   async #installNow(salvage: Salvage): Promise<void> {
     for (let attempts = 0; attempts < limits.mergedReadsMax; attempts++) {
       await this.#deps.install(salvage);
@@ -132,17 +124,15 @@ export class Salvager {
   }
 
   #isStillCold(segment: Segment): boolean {
-    return segment.isCold && this.#deps.segments.forIndex(segment.firstIndex) === segment;
+    return segment.isCold && this.#deps.segments.has(segment);
   }
 
-  #isRemoved(range: LiveRange): boolean {
-    const { committed, start } = this.#deps;
-    if (range.topicId === DEFAULT_TOPIC_ID) return range.to <= start.committedOffset;
-    return range.to <= (committed.table.partition(range)?.ownLowestOffset ?? Infinity);
+  #isRemoved(range: PartitionRange): boolean {
+    return range.to <= firstLiveOffset(skippableFor(this.#deps), range);
   }
 
   /** With the names that clients know, and joined where they touch. */
-  #named(ranges: readonly LiveRange[]): LostOffsets[] {
+  #named(ranges: readonly PartitionRange[]): LostOffsets[] {
     const { table } = this.#deps.committed;
     const named = ranges.flatMap(({ from, to, ...id }): LostOffsets[] => {
       if (id.topicId === DEFAULT_TOPIC_ID)

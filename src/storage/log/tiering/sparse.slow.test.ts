@@ -15,6 +15,7 @@ import * as limits from "../limits.ts";
 import type { Log } from "../log.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import { entriesOf, MemoryArchive, settle } from "../testing/tiered-log.ts";
+import { SegmentOwners } from "../segment/owners.ts";
 
 /** Larger than the gap that a request includes, so that the dead entries between two live ones are left out. */
 const BUSY_BYTES = 2_500;
@@ -196,7 +197,7 @@ test("a lost skip from the archive costs exactly its offsets, also after a merge
   await settle(log);
   const at = (indexes[4] as number) - 1;
   const lost = source.entries[at] as Entry;
-  const cause = { needs: 1, isLost: true };
+  const cause = { requiredCommitIndex: 1, isLost: true };
   const skip = skipBetween({ index: lost.index, offset: 0 }, cursorAfter(lost), cause);
   source.entries = source.entries.with(at, skip);
   for (const merges of [false, true]) {
@@ -492,7 +493,7 @@ test("while the archive hangs, local merges, erasures and evictions continue, an
   await log.close();
 });
 
-test("an eviction lets a running merge finish, but not for ever", async () => {
+test("an eviction lets a running merge finish, but not forever", async (t) => {
   const made = await tiered();
   const { rig, disk, clock } = made;
   const { log } = rig;
@@ -501,13 +502,14 @@ test("an eviction lets a running merge finish, but not for ever", async () => {
   removeBusy(rig);
   await made.upload();
   const hold = disk.hold({ kind: "sync", path: /merge\.tmp$/ });
-  const merging = log.retention.reclaim.run().catch(() => undefined);
+  const merging = assert.rejects(log.retention.reclaim.run(), { code: "UNAVAILABLE" });
   await hold.arrived;
   await settle(log);
   assert.equal(log.tiering.status.coldSegments, 0);
   clock.advance(limits.mergeHoldMsMax);
+  const own = t.mock.method(SegmentOwners.prototype, "own");
   const evicting = settle(log);
-  await until(() => made.source.isOnlyCopy);
+  await until(() => own.mock.callCount() > 0);
   hold.release();
   await Promise.all([merging, evicting]);
   assert.ok(log.tiering.status.evictions > 0);

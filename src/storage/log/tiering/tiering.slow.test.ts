@@ -291,7 +291,7 @@ test("a replica that is behind the archive answers UNAVAILABLE", async () => {
   for (const isPackDeleted of [false, true]) {
     const { log, source } = await evicted();
     if (isPackDeleted) source.first = { ...source.first, firstIndex: 12 };
-    else source.needs = log.lastIndex + 1;
+    else source.requiredCommitIndex = log.lastIndex + 1;
     for (const topic of ["default", "busy"])
       await assert.rejects(valuesOf(log, topic), { code: "UNAVAILABLE" });
   }
@@ -705,7 +705,7 @@ for (const [error, code] of [
 
 test("a new log that is behind the archive keeps its internal topics as soon as it has caught up", async () => {
   const { log, source, content } = await archived(22);
-  const end = (source.needs = log.lastIndex + 1);
+  const end = (source.requiredCommitIndex = log.lastIndex + 1);
   const marker = await log.entries.committed.stateAt(end, noSideState);
   const disk = await newDisk();
   const joined = await open(disk, source, 1, { clock: new ManualClock() });

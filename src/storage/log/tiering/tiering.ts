@@ -16,7 +16,7 @@
  *                 ├─────► deleted ◄────────┤ retention
  *                 └─────► replaced ◄───────┘ a merge, whose result is a new local segment
  *
- * A read of a cold segment *fetches* entries into memory, and changes no file (`reads.ts`). A
+ * A read of a cold segment *fetches* entries into memory, and changes no file (`cold/reads.ts`). A
  * segment is *fetched back* to the disk only if `localBytes` is 0, if one of its local files is damaged
  * (`Segment.needsFile`), or if the archive has lost entries of it that another replica still has
  * (`lost-segments.ts`). If some entries are nowhere, the rest is *salvaged* as a sparse segment (`salvage.ts`):
@@ -46,7 +46,7 @@
  * 7. A segment that comes back with skips is marked as sparse in the next `.side` file before its
  *    file exists, so no start replays it.
  * 8. Moves and merges do not starve each other. A merge takes no segment that is being moved. A move
- *    leaves the inputs of a merge alone for `mergeHoldMsMax`, and an eviction then ends that merge.
+ *    leaves the inputs of a merge alone for `mergeHoldMsMax`, and then cancels that merge.
  *
  * ## A worked failure: the power fails during an eviction
  *
@@ -67,7 +67,7 @@
  * ## After a crash
  *
  * Opening a log completes no move, and needs no archive. It applies invariant 2 (`findCold` in
- * `list-file.ts`), and deletes temporary files, the files of unknown segments, and the `.kept` files
+ * `cold/list-file.ts`), and deletes temporary files, the files of unknown segments, and the `.kept` files
  * of local ones. A stale row does no harm, and goes when the job `fetch` next writes the list. By the
  * last step that is durable, the start finds:
  *
@@ -96,64 +96,38 @@
  * Retention
  * - The deletion of `.side`, which comes first: the segment is gone, and its row is ignored because it is before the log start.
  *
- * Join (`join-segments.ts`)
+ * Join (`cold/join-segments.ts`)
  * - Indexes or the list: the log is still empty, and they are deleted.
  * - The intent to install the marker, in `raft.state`: the start completes the installation, and
  *   all packs are cold segments. But a server fills its directory anew unless the whole join has
  *   ended (`agent/archive/join.ts`).
  */
-import {
-  BackgroundLoop,
-  errorText,
-  hasCode,
-  ProglogError,
-  TOPICS_LEVEL,
-  unlessAborted,
-} from "#base";
-import type { Entry } from "#base";
-import type { Reclaim } from "../reclaim/reclaim.ts";
-import { isRemovedIn } from "../reclaim/removed-bytes.ts";
+import { BackgroundLoop, errorText, hasCode, ProglogError, unlessAborted } from "#base";
+import { Fetcher } from "../cold/fetcher.ts";
+import { ColdReads } from "../cold/reads.ts";
+import type { ColdSource, DefaultSpan, TieringStatus } from "../cold/source.ts";
 import { directoryError, isDiskError } from "../disk/disk-errors.ts";
-import { withoutRemoved } from "../format/emptied-entries.ts";
-import type { SpaceGuard } from "../free-space.ts";
+import type { SideHead } from "../format/side-file.ts";
 import * as limits from "../limits.ts";
-import type { ResolvedLogOptions } from "../options.ts";
 import type { LogParts } from "../parts.ts";
 import type { BatchFinder } from "../read/batch-finder.ts";
 import type { Reader } from "../read/reader.ts";
-import { changedMeanwhile, isChangedMeanwhile, type RepairLock } from "../segment/owners.ts";
+import type { Reclaim } from "../reclaim/reclaim.ts";
 import { lossesIn } from "../segment/damage.ts";
+import { changedMeanwhile, hasPriority, isChangedMeanwhile } from "../segment/owners.ts";
+import type { Owner } from "../segment/owners.ts";
 import { SegmentReplaced } from "../segment/replaced.ts";
 import type { Segment } from "../segment/segment.ts";
+import type { StagedFiles } from "../sparse/install.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
-import { Fetcher } from "../cold/fetcher.ts";
+import { droppableIn, Moves } from "./evict-and-fetch-back.ts";
 import { LostSegments, type OtherReplicas } from "./lost-segments.ts";
-import { Moves } from "./evict-and-fetch-back.ts";
 import { readNewest } from "./newest-file.ts";
-import { ColdReads } from "../cold/reads.ts";
 import type { Salvage } from "./salvage.ts";
 import { type ColdLoss, type LossDecision, Salvager } from "./salvager.ts";
-import type { ColdSource, DefaultSpan, TieringStatus } from "../cold/source.ts";
-import type { SideHead } from "../format/side-file.ts";
-import type { StagedFiles } from "../sparse/install.ts";
 
-export interface TieringDeps extends Pick<
-  LogParts,
-  "appender" | "start" | "segments" | "committed" | "reader"
-> {
-  readonly options: ResolvedLogOptions;
-  readonly repairLock: RepairLock;
-  /** Like `reader`, it cannot read cold segments. */
-  readonly finder: BatchFinder;
-  readonly reclaim: Pick<
-    Reclaim,
-    "allowsSparse" | "release" | "lookAgain" | "isMerging" | "isStarted"
-  >;
-  readonly space: SpaceGuard;
-  /** Makes everything durable that was written. */
-  readonly sync: () => Promise<void>;
-  /** Called after a failed fsync. */
-  readonly onFailed: (error: ProglogError) => void;
+export interface TieringDeps extends LogParts {
+  readonly reclaim: Pick<Reclaim, "allowsSparse" | "lookAgain" | "isStarted">;
 }
 
 export interface TieringOptions {
@@ -179,9 +153,6 @@ export class Tiering {
   readonly #salvager: Salvager;
   readonly #stop = new AbortController();
   readonly #loops: Readonly<Record<Job, BackgroundLoop>>;
-  readonly #moving = new Set<Segment>();
-  /** A segment that could not be moved is tried again at this monotonic time, or once this entry is committed. */
-  readonly #retries = new WeakMap<Segment, { atMs: number; atIndex: number }>();
   #source: ColdSource | undefined;
   #reportedAtMs = -Infinity;
   #localBytes = Infinity;
@@ -199,44 +170,25 @@ export class Tiering {
 
   constructor(deps: TieringDeps) {
     this.#deps = deps;
-    const { appender, segments, committed, reader, finder, repairLock, options } = deps;
-    const emptied = (entry: Entry): Entry => {
-      if (appender.control.featureLevel < TOPICS_LEVEL) return entry;
-      return withoutRemoved(
-        entry,
-        isRemovedIn({ topics: committed.table, lowestOffset: deps.start.lowestOffset }),
-      );
-    };
-    const fetcher = (this.#fetcher = new Fetcher(options, emptied));
+    const { appender, segments, committed, reader, finder, options } = deps;
+    const fetcher = (this.#fetcher = new Fetcher(options, () => droppableIn(deps)));
     this.#loops = { evict: this.#loopOf("evict"), fetch: this.#loopOf("fetch") };
-    const { clock, observer } = options;
-    this.#lost = new LostSegments({ appender, segments, fetcher, clock, observer });
+    this.#lost = new LostSegments({ ...deps, fetcher });
     const reads = new ColdReads({
       segments,
       committed,
       fetcher,
-      clock,
+      clock: options.clock,
       logStartIndex: () => appender.control.logStart.index,
       spansOf: (segment, id) => readNewest(options.disk, segment, id),
       fetchBack: () => this.#moveNow("fetch").catch((error: unknown) => this.#report(error)),
     });
     this.reader = reader.withCold(reads);
     this.finder = finder.withCold(reads);
-    this.#moves = new Moves({
-      appender,
-      segments,
-      committed,
-      reader,
-      repairLock,
-      options,
-      fetcher,
-      finder: this.finder,
-      withoutRemoved: emptied,
-    });
+    this.#moves = new Moves({ ...deps, fetcher, coldFinder: this.finder });
     this.#salvager = new Salvager({
       ...deps,
       fetcher,
-      withoutRemoved: emptied,
       tiering: () => this,
       lost: this.#lost,
       allowsSparse: () => deps.reclaim.allowsSparse,
@@ -383,9 +335,9 @@ export class Tiering {
     return all.find(({ isCold, end }) => !isCold && end.index > index) ?? active;
   }
 
-  /** Whether the segment must not be deleted now. */
+  /** Only for `ReleasedLog`. */
   isMoving(segment: Segment): boolean {
-    return this.#moving.has(segment);
+    return this.#deps.owners.ownerOf(segment)?.task === "move";
   }
 
   /** Call this when all segments were replaced. */
@@ -441,14 +393,14 @@ export class Tiering {
   }
 
   async #evictOne(source: ColdSource): Promise<boolean> {
-    const { segments, committed, appender, reclaim, options } = this.#deps;
+    const { segments, committed, appender, options } = this.#deps;
     const { localBytes, coldSegments } = this.status;
     if (this.#fits || coldSegments >= limits.coldSegmentsMax) return false;
     const staying = this.#staying();
     const isEvictable = (each: Segment): boolean =>
       !each.isCold &&
       !staying.has(each) &&
-      segments.forIndex(each.firstIndex) === each &&
+      segments.has(each) &&
       each.end.index <= Math.min(committed.index, appender.commitIndex) &&
       lossesIn(each).length === 0 &&
       each.sideFault !== "damaged" &&
@@ -458,15 +410,14 @@ export class Tiering {
         continue;
       // A merge may have taken it during that request.
       if (!isEvictable(segment)) continue;
-      return this.#move(segment, async () => {
+      return this.#move([segment], async (owner) => {
         this.#lost.archived(segment);
         // Before any file goes, so that no start accepts cold segments with another archive or
         // none.
         await source.setOnlyCopy(true);
-        await reclaim.release((each) => each === segment);
         // Far above the limit, freeing the disk matters more than exact timestamps in `.newest`.
         const inflates = localBytes < this.#localBytes * limits.hurriedEvictionRatio;
-        await this.#moves.evict(segment, this.#keepsDelayed, inflates);
+        await this.#moves.evict(owner, this.#keepsDelayed, inflates);
         this.#evictions += 1;
         options.observer.log("debug", "log.segment-evicted", { file: segment.path("log") });
       });
@@ -524,15 +475,15 @@ export class Tiering {
         each.isCold && (isOff || each.needsFile) && !this.#isLost(each) && this.#mayFetch(each),
     );
     if (stale !== undefined && wanted?.needsFile !== true) {
-      return this.#move(stale, async () => {
-        await this.#moves.renewKept(stale, this.#keepsDelayed);
+      return this.#move([stale], async (owner) => {
+        await this.#moves.renewKept(owner, this.#keepsDelayed);
         this.#isListStale ||= stale.kept === undefined;
       });
     }
     if (wanted !== undefined) {
-      return this.#move(wanted, async () => {
+      return this.#move([wanted], async (owner) => {
         await this.#checkRoomForAll(wanted);
-        await this.#fetchBack(wanted, source, wanted.cold?.indexBytes === 0);
+        await this.#fetchBack(owner, source, wanted.cold?.indexBytes === 0);
       });
     }
     if (!this.#isListStale || (isOff && segments.hasCold)) return false;
@@ -551,11 +502,11 @@ export class Tiering {
       try {
         if (!(await unlessAborted(this.#lost.mayComplete(segment, lost), this.#stop.signal)))
           continue;
-        this.#salvager.lookAgain(segment);
+        this.#deps.owners.clearDelay(segment, "salvage");
         if (!segment.isCold || !this.#mayFetch(segment)) continue;
-        await this.#move(segment, async () => {
+        await this.#move([segment], async (owner) => {
           await this.#checkRoom(segment, segment.sizeBytes + this.#spareBytes);
-          await this.#fetchBack(segment, source, true);
+          await this.#fetchBack(owner, source, true);
         });
       } catch (error) {
         this.#nextCopyAtMs = clock.monotonic() + limits.tieringRetryMs;
@@ -565,45 +516,39 @@ export class Tiering {
   }
 
   async #salvage(salvage: Salvage): Promise<void> {
-    const { reclaim, options } = this.#deps;
+    const { reclaim, owners, options } = this.#deps;
     const { inputs } = salvage;
     const first = inputs[0] as Segment;
     const source = this.#source;
     if (source === undefined) throw changedMeanwhile();
-    const install = async (): Promise<void> => {
+    await this.#move(inputs, async (owner) => {
       await this.#checkRoom(first, salvage.foundBytes);
-      await reclaim.release((each) => inputs.includes(each));
       // A damaged pack is replaced as a whole, so the leader needs the segments with its intact entries too.
-      if (salvage.isWhole && inputs.length === 1) return this.#fetchBack(first, source, true);
-      const segment = await salvage.install();
+      if (salvage.isWhole && inputs.length === 1) return this.#fetchBack(owner, source, true);
+      const segment = await salvage.install(owner);
       this.#isListStale = true;
       this.#fetcher.forgetLost(segment.firstIndex, segment.end.index);
       // As after a fetch back: records may have been erased meanwhile, and the archive may seem to cover it.
       reclaim.lookAgain();
-      const atMs = options.clock.monotonic() + limits.copyKeptMs;
-      this.#retries.set(segment, { atMs, atIndex: Infinity });
+      owners.delay(segment, "move", limits.copyKeptMs);
       options.observer.log("info", "log.segment-salvaged", { file: segment.path("log") });
-    };
-    for (const each of inputs) this.#moving.add(each);
-    await this.#move(first, install).finally(() => {
-      for (const each of inputs) this.#moving.delete(each);
     });
   }
 
-  async #fetchBack(segment: Segment, source: ColdSource, wasLost: boolean): Promise<void> {
-    const { reclaim, options } = this.#deps;
+  async #fetchBack(owner: Owner, source: ColdSource, wasLost: boolean): Promise<void> {
+    const segment = owner.segments[0] as Segment;
+    const { reclaim, owners, options } = this.#deps;
     const { signal } = this.#stop;
     const checkRoom = (): Promise<number> => this.#checkRoom(segment, this.#spareBytes);
     this.#isListStale = true;
     // Records may be erased during the download.
-    await this.#moves.fetchBack(segment, { source, checkRoom, signal }).finally(() => {
+    await this.#moves.fetchBack(owner, { source, checkRoom, signal }).finally(() => {
       if (!segment.isCold) reclaim.lookAgain();
     });
     // The leader needs time to read the pack and to list it as lost in `head`. Until then the
     // archive may seem to cover the segment, so only this delay keeps the new copy from being
     // evicted.
-    const atMs = options.clock.monotonic() + limits.copyKeptMs;
-    if (wasLost) this.#retries.set(segment, { atMs, atIndex: Infinity });
+    if (wasLost) owners.delay(segment, "move", limits.copyKeptMs);
     options.observer.log("info", "log.segment-fetched", { file: segment.path("log") });
   }
 
@@ -664,28 +609,26 @@ export class Tiering {
   }
 
   #mayMove(segment: Segment): boolean {
-    const { options, committed, reclaim } = this.#deps;
-    const retry = this.#retries.get(segment);
-    const isDue =
-      retry === undefined ||
-      retry.atMs <= options.clock.monotonic() ||
-      retry.atIndex <= committed.index;
-    return isDue && !this.#moving.has(segment) && !reclaim.isMerging(segment);
+    const { options, owners } = this.#deps;
+    const { task, sinceMs = 0 } = owners.ownerOf(segment) ?? {};
+    if (task === "merge" && options.clock.monotonic() - sinceMs < limits.mergeHoldMsMax)
+      return false;
+    return !hasPriority(task) && owners.isDue(segment, "move");
   }
 
-  /**
-   * Runs a move, during which retention leaves the segment alone. After a failure the segment
-   * waits, so that others can move.
-   */
-  async #move(segment: Segment, work: () => Promise<void>): Promise<true> {
-    const { options, sync, space } = this.#deps;
+  /** Runs a move as the owner of its segments. After a failure they wait, so that others can move. */
+  async #move(segments: readonly Segment[], work: (owner: Owner) => Promise<void>): Promise<true> {
+    const { options, appender, committed, owners, space } = this.#deps;
+    const segment = segments[0] as Segment;
     const { head } = segment;
-    this.#moving.add(segment);
     try {
-      // A move drops removed records for good. Without fsync, a power failure could lose the entry
-      // that removes them, and the log would then offer records that it no longer has.
-      if (!options.fsync) await sync();
-      await work();
+      const result = await owners.own(segments, "move", async (owner) => {
+        // A move drops removed records for good. Without fsync, a power failure could lose the entry
+        // that removes them, and the log would then offer records that it no longer has.
+        if (!options.fsync) await appender.syncWritten();
+        await work(owner);
+      });
+      if (result === "unavailable") throw changedMeanwhile();
       await space.refresh();
       return true;
     } catch (error) {
@@ -702,11 +645,9 @@ export class Tiering {
       const removalIndex = hasCode(error, "UNAVAILABLE")
         ? error.details["removal_index"]
         : undefined;
-      const atMs = options.clock.monotonic() + limits.tieringRetryMs;
-      this.#retries.set(segment, { atMs, atIndex: Number(removalIndex ?? Infinity) });
+      const until = (): boolean => Number(removalIndex ?? Infinity) <= committed.index;
+      owners.delay(segment, "move", limits.tieringRetryMs, { until });
       throw error;
-    } finally {
-      this.#moving.delete(segment);
     }
   }
 
@@ -733,11 +674,11 @@ export class Tiering {
   }
 
   #report(error: unknown): undefined {
-    const { options, onFailed } = this.#deps;
+    const { options, appender } = this.#deps;
     if (this.#stop.signal.aborted) return;
     if (hasCode(error, "STORAGE_FAILED")) {
       this.#localBytes = Infinity;
-      onFailed(error);
+      appender.fail("rewriting a segment failed", error);
       return;
     }
     if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;

@@ -2,6 +2,7 @@ import { BATCH_OVERHEAD_BYTES, Deque, ENTRY_TYPE, isCompactedAway, isEmptiedBatc
 import type { Entry } from "#base";
 import { decodeCompaction } from "../format/compaction-entry.ts";
 import type { Control } from "../format/control-entries.ts";
+import type { DamagedRange } from "../format/entry.ts";
 import type { LogStart } from "../format/log-start.ts";
 import {
   decodeRemovals,
@@ -17,7 +18,6 @@ import {
 import type { PartitionId } from "../format/topic-entry.ts";
 import { abortedIn } from "../format/transaction-entry.ts";
 import type { AbortedRange } from "../format/transaction-entry.ts";
-import type { DamagedRange } from "../segment/scan.ts";
 import { hullOf } from "./erasures.ts";
 import type { KnownErasure } from "./erasures.ts";
 import { PartitionMap } from "./partition-map.ts";

@@ -15,6 +15,7 @@ import {
 } from "#base";
 import type { Entry, Isolation } from "#base";
 import { isUnreadable } from "#storage/compression";
+import * as baseLimits from "../../../base/limits.ts";
 import { withPayload } from "../format/entry.ts";
 import { dropRecords, eraseRecords, isErasable } from "../format/erased-batch.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
@@ -27,7 +28,6 @@ import {
   payloadWithParts,
 } from "../format/topic-entry.ts";
 import type { Erasure, PartitionId } from "../format/topic-entry.ts";
-import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { PartitionMap } from "./partition-map.ts";
 
@@ -442,12 +442,4 @@ async function partsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
   if (payload.length <= bytesMax) return withPayload(entry, payload);
   const message = `without its erased records, entry ${entry.index} is too large`;
   throw new ProglogError("UNSUPPORTED_COMPRESSION", message);
-}
-
-/** Handles an error of `entryWithoutErased`: a batch that cannot be rewritten stays as it is. */
-export function keeping(entry: Entry): (error: unknown) => Entry {
-  return (error) => {
-    if (error instanceof ProglogError) return entry;
-    throw error;
-  };
 }

@@ -1,0 +1,56 @@
+import { type Entry, ProglogError } from "#base";
+import { withoutRemoved } from "../format/emptied-entries.ts";
+import { entryWithoutErased, type Erasures } from "../topics/erasures.ts";
+import { onlyForgotten } from "../topics/forgetting.ts";
+import { isRemovedIn, type RemovalRules } from "../topics/removed.ts";
+import { Coverage } from "./coverage.ts";
+import { Proof, type Proven } from "./proof.ts";
+
+/** What a copy leaves out. With empty rules, it keeps everything. */
+export interface CopyRules {
+  readonly removed?: RemovalRules | undefined;
+  /** Entries from this index on keep their removed records. */
+  readonly wholeFromIndex?: number;
+  /** Keeps the removed records, except for those that may have erased content. See `topics/forgetting.ts`. */
+  readonly dropsOnlyForgotten?: boolean;
+  /** A batch that cannot be encoded without these records stays as it is. Reads still hide them. */
+  readonly erasures?: Erasures;
+  /** The erasures among those for which such a batch is an error. */
+  readonly mandatory?: Erasures;
+}
+
+/** The entry without its removed and erased records. The result is a promise only if it has erased ones. */
+export function copyEntry(entry: Entry, rules: CopyRules): Entry | Promise<Entry> {
+  const { removed, dropsOnlyForgotten = false, erasures, mandatory } = rules;
+  let left = entry;
+  if (removed !== undefined && entry.index < (rules.wholeFromIndex ?? Infinity)) {
+    const all = isRemovedIn(removed);
+    const isDropped = dropsOnlyForgotten ? onlyForgotten(all, removed.topics, entry.index) : all;
+    left = withoutRemoved(entry, isDropped);
+  }
+  const erasing = erasures && entryWithoutErased(left, erasures);
+  if (erasing === undefined) return left;
+  return erasing.catch((error: unknown) => {
+    if (!(error instanceof ProglogError) || mandatory === erasures) throw error;
+    return (mandatory && entryWithoutErased(left, mandatory)) ?? left;
+  });
+}
+
+/** Copies entries in memory, and proves the result. Throws `ProofFailed`. */
+export async function copyEntries(
+  entries: readonly Entry[],
+  rules: CopyRules,
+): Promise<Proven<Entry[]>> {
+  const proof = new Proof(rules.removed);
+  const found = new Coverage();
+  const copies: Entry[] = [];
+  for (const entry of entries) {
+    const copying = copyEntry(entry, rules);
+    const copy = copying instanceof Promise ? await copying : copying;
+    copies.push(copy);
+    if (copy === entry) continue;
+    proof.source.add(entry);
+    found.add(copy);
+  }
+  return proof.check(copies, found);
+}
