@@ -147,6 +147,28 @@ async function leaveArchive(reports: Reports, how: "fetched" | "salvaged"): Prom
   await log.close();
 }
 
+/** The archive has far more than the rewritten segment had, so the reader drops removed records to save memory. */
+async function readCold({ observer }: Reports): Promise<void> {
+  const { log } = await newLog({ observer, segmentBytesMax: 100_000, tailCacheBytesMax: 0 });
+  const rig = rigOf(log, 5);
+  rig.produce(undefined, "kept/0", 2);
+  rig.produce(undefined, "busy/0", 1, 90_000);
+  rig.produce(undefined, "kept/0", 2);
+  for (let n = 0; n < 4; n++) rig.produce(undefined, "busy/0", 1, 90_000);
+  rig.removeBefore("busy/0", 1);
+  await rig.commit();
+  const source = Object.assign(await MemoryArchive.of(log), { bytesIn: () => 0 });
+  await log.startAsOf(log.lastIndex);
+  await log.retention.reclaim.run();
+  log.tiering.start({ source, localBytes: 1 });
+  await settle(log);
+  assert.ok(log.tiering.isCold(1, 1));
+  rig.removeBefore("kept/0", 3);
+  await rig.commit();
+  assert.ok((await entriesOf(log)).some(({ payload }) => Buffer.from(payload).includes("4....")));
+  await log.close();
+}
+
 async function backedUp(level: number) {
   const program = new Program();
   program.raiseLevel(level);
@@ -192,6 +214,7 @@ export const TRIALS: Record<
   "the repair of a sparse segment": [repair, "alert repair", "error"],
   "a fetch back": [(reports) => leaveArchive(reports, "fetched"), "alert fetch", "error"],
   "a salvage": [(reports) => leaveArchive(reports, "salvaged"), "alert salvage", "error"],
+  "a cold read for a follower": [readCold, "alert cold-read"],
   "a merge of packs": [(reports) => expirePacks(reports, 6), "error"],
   "the rewrite of a pack at level 5": [(reports) => expirePacks(reports, 5), "error"],
   "a restore": [restore, "error"],

@@ -304,7 +304,7 @@ export async function rewritePack(
   assert((removed?.cursor.index ?? Infinity) >= row.after.index, "the state is after the pack");
   const erasures = tables.get(options.erasures) ?? erasureTable(options.erasures);
   tables.set(options.erasures, erasures);
-  const rules = { removed: removed && removedIn(removed), erasures, mandatory: erasures };
+  const rules = { removed: removed && removedIn(removed), erasures, requiredErasures: erasures };
   const proof = new Proof(rules.removed);
   const written = new Coverage();
   const chunks: Uint8Array[] = [];

@@ -33,7 +33,7 @@ export const mergeJob: Job<Input & StoreInput, Output | "too-large"> = {
   },
 };
 
-/** Undefined if the event loop must do the merge. Like all jobs, this one leaves erasures and errors to it. */
+/** Undefined without threads, with erasures, or if the job fails. The caller then merges on the event loop. */
 export async function mergeInThread(
   { store: { threads }, signal }: ReadAccess,
   inputs: readonly MergeInput[],

@@ -418,7 +418,7 @@ export class PackSource implements BackupSource {
           : entries.findIndex((each) => (rangesLeft -= erasedRangesIn(each)) <= 0);
       if (fullAt >= 0) [entries.length, bytesMax] = [fullAt + 1, 0];
       if (erased !== undefined && erased.count > 0)
-        entries = await copyEntries(entries, { erasures: erased, mandatory: erased });
+        entries = await copyEntries(entries, { erasures: erased, requiredErasures: erased });
       const last = entries.at(-1) as Entry;
       const wantedBytes = limits.readEntriesMin * last.payload.length;
       readBytes = Math.max(logLimits.copyStepBytes, Math.min(wantedBytes, limits.readBytesMax));

@@ -65,7 +65,7 @@ export interface RestoreSizes {
 /** The records that a restore leaves out: the removed ones in the entries before an index. */
 interface LeftOut {
   readonly removed?: Removed;
-  readonly wholeFromIndex: number;
+  readonly keepRemovedFromIndex: number;
 }
 
 /**
@@ -82,7 +82,7 @@ export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint>
   );
   const state = await withAdvice(reading, () => reading.run(() => reading.stateAfter(plan.index)));
   const removed = removedIn(state);
-  const wholeFromIndex = continuesArchive ? plan.view.head.packsEnd : Infinity;
+  const keepRemovedFromIndex = continuesArchive ? plan.view.head.packsEnd : Infinity;
   const rows = links.map(({ row }) => row);
   const coldCount =
     leavesCold === undefined ? 0 : rows.findLastIndex(({ kind }) => kind === "pack");
@@ -90,7 +90,7 @@ export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint>
   const indexBytes = cold.reduce((sum, row) => sum - row.sectionBytes.log, sizeOf(cold));
   const first = rows[0] as Row;
   const rest = { ...plan, firstIndex: first.before.index, totalBytes: sizeOf(rows) };
-  const wholeBytes = sizeOf(rows.filter(({ after }) => after.index > wholeFromIndex));
+  const wholeBytes = sizeOf(rows.filter(({ after }) => after.index > keepRemovedFromIndex));
   const neededBytes =
     indexBytes + Math.min(rest.totalBytes, bytesWithout(removed, rows) + wholeBytes);
   const { freeBytes, reserveBytes } = log.space;
@@ -113,7 +113,7 @@ export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint>
         await resetCold(reading, { log, packs: cold, marker, newState, passes });
       });
     }
-    await new Restore({ ...options, plan: rest }, reading, { removed, wholeFromIndex }).run();
+    await new Restore({ ...options, plan: rest }, reading, { removed, keepRemovedFromIndex }).run();
   } catch (error) {
     if (!hasCode(error, "RESOURCE_EXHAUSTED") && !isDiskFull(error)) throw error;
     const message = `the disk is full: this restore needs about ${neededBytes} bytes; free some space, or use another directory`;
@@ -125,7 +125,7 @@ export async function restoreLog(options: RestoreOptions): Promise<ArchivePoint>
 /** Appends the entries from the end of a log up to the target, with their removed records. */
 export function appendRest(options: RestoreOptions, reading: Reading): Promise<void> {
   const plan = { ...options.plan, firstIndex: options.log.lastIndex + 1 };
-  return new Restore({ ...options, plan }, reading, { wholeFromIndex: 0 }).run();
+  return new Restore({ ...options, plan }, reading, { keepRemovedFromIndex: 0 }).run();
 }
 
 /** A piece costs several fsyncs and a segment, so consecutive sparse packs share one. */
@@ -251,7 +251,8 @@ class Restore {
       limits.restoreReclaimBytesMin,
       log.entries.sizeBytes * limits.restoreReclaimFractionMin,
     );
-    if (this.#emptiedBytes < bytesMin || log.lastIndex >= this.#leftOut.wholeFromIndex) return;
+    if (this.#emptiedBytes < bytesMin || log.lastIndex >= this.#leftOut.keepRemovedFromIndex)
+      return;
     this.#emptiedBytes = 0;
     await this.#startSync();
     await this.#syncing;
@@ -313,7 +314,7 @@ class Restore {
     const { index } = this.#options.plan;
     const wanted = entries.filter((entry) => indexAfter(entry) > fromIndex && entry.index <= index);
     // The restored log hides the records of earlier erasures, but it does not know those after the target.
-    const erasing = { erasures: this.#erasures, mandatory: this.#laterErasures };
+    const erasing = { erasures: this.#erasures, requiredErasures: this.#laterErasures };
     return copyEntries(wanted, { ...erasing, ...this.#leftOut });
   }
 

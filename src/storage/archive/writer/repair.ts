@@ -1,5 +1,6 @@
 /**
  * Uploads entries again whose pack is lost. A new pack has a new name, so no object is overwritten.
+ * Its entries come from `CommittedEntries.read` like those of a first upload, which proves what it drops.
  *
  * One swap of `head` lists the new packs and unlists the lost one. After a crash before it, the next
  * session finds the loss again, and the uploads are garbage for its sweep.

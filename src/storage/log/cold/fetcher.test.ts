@@ -18,7 +18,7 @@ const ENTRY = {
 
 /** Its archive never answers for entries from 1,000 on. */
 function newFetcher(clock = new ManualClock()) {
-  const fetcher = new Fetcher({ clock, observer: silentObserver }, () => undefined);
+  const fetcher = new Fetcher({ clock, observer: silentObserver }, (all) => Promise.resolve(all));
   const read: ColdSource["read"] = async (index, _, take) =>
     index < 1_000 ? take([{ ...ENTRY, index }], 0) : new Promise(() => undefined);
   fetcher.source = { read, bytesIn: () => Infinity };

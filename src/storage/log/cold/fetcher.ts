@@ -1,11 +1,9 @@
 import { errorText, firstIndexWhere, ProglogError, Semaphore, unlessAborted } from "#base";
 import type { Entry } from "#base";
-import { withoutRemoved } from "../format/emptied-entries.ts";
 import { frameBytes } from "../format/entry.ts";
 import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
-import { isRemovedIn, type RemovalRules } from "../topics/removed.ts";
 import { EntryMemory } from "./entry-memory.ts";
 import { type ColdSource, frozenRangeOf, type IndexRange, lostRangeOf } from "./source.ts";
 
@@ -48,6 +46,8 @@ export interface Chunk extends Span, Demand {
   usedAtMs: number;
 }
 
+type DropRemoved = (entries: readonly Entry[]) => Promise<readonly Entry[]>;
+
 /**
  * Downloads entries of cold segments, and keeps them in memory for a short time. Subjects get the
  * slots for requests round robin.
@@ -61,7 +61,7 @@ export class Fetcher {
   /** See `TieringOptions.held`. */
   held: { bytes: number } = { bytes: 0 };
   readonly #options: Pick<ResolvedLogOptions, "clock" | "observer">;
-  readonly #removed: () => RemovalRules | undefined;
+  readonly #dropRemoved: DropRemoved;
   readonly #slots = new Semaphore(limits.fetchesMax, { perSubjectMax: limits.subjectFetchesMax });
   readonly #running = new Set<AbortController>();
   /** In order, and without overlaps. */
@@ -72,12 +72,9 @@ export class Fetcher {
   #isFailing = false;
   #countedBytes = 0;
 
-  constructor(
-    options: Pick<ResolvedLogOptions, "clock" | "observer">,
-    removed: () => RemovalRules | undefined,
-  ) {
+  constructor(options: Pick<ResolvedLogOptions, "clock" | "observer">, dropRemoved: DropRemoved) {
     this.#options = options;
-    this.#removed = removed;
+    this.#dropRemoved = dropRemoved;
   }
 
   /** The chunk that has an entry, or will have it. */
@@ -300,15 +297,13 @@ export class Fetcher {
       await this.download(
         chunk,
         chunk.subject,
-        (some, requiredCommitIndex, isSparse = false, memory) => {
+        async (some, requiredCommitIndex, isSparse = false, memory) => {
           chunk.requiredCommitIndex = Math.max(chunk.requiredCommitIndex, requiredCommitIndex);
           chunk.isSparse ||= isSparse;
           // The chunk is far larger than the indexes said, so the pack still has records that had
           // left the segment before its eviction. They are dropped, to keep the memory near what was
           // planned.
-          const removed = bytes > 2 * chunk.bytes ? this.#removed() : undefined;
-          const isRemoved = removed && isRemovedIn(removed);
-          const needed = isRemoved ? some.map((entry) => withoutRemoved(entry, isRemoved)) : some;
+          const needed = bytes > 2 * chunk.bytes ? await this.#dropRemoved(some) : some;
           const isAdopted =
             memory !== undefined &&
             memory.byteLength <= 2 * chunk.bytes &&

@@ -8,6 +8,7 @@ import { isSkip } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
 import { type LogParts, removedFor } from "../parts.ts";
 import { copyEntries } from "../replace/copy-entry.ts";
+import { ProofFailed } from "../replace/proof.ts";
 import { besideMerges } from "../segment/replaced.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
@@ -141,7 +142,13 @@ export class CommittedEntries {
     const { table } = this.#deps.committed;
     if (table.erasures.encodedBytes === 0) return entries;
     const removed = removedFor(this.#deps);
-    return copyEntries(entries, { removed, dropsOnlyForgotten: true, erasures: table.erasures });
+    const rules = { removed, dropsOnlyForgotten: true, erasures: table.erasures };
+    return copyEntries(entries, rules).catch((error: unknown) => {
+      // The original entries are no fallback, because the archive would keep their erased content forever.
+      if (error instanceof ProofFailed)
+        error.alert(this.#deps.options.observer, "log", { writer: "upload" });
+      throw error;
+    });
   }
 
   /**

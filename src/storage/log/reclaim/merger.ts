@@ -341,7 +341,7 @@ export class Merger {
   #mayBeBehind(cold: readonly Segment[]): boolean {
     const hasWaited = (segment: Segment): boolean =>
       this.#deps.owners.hasWaited(segment, "catch-up", limits.mergeRefusedRetryMs);
-    return cold.length > 0 && !cold.some(hasWaited);
+    return cold.length > 0 && !cold.map(hasWaited).includes(true);
   }
 
   #leaveOut(segments: readonly Segment[], ms: number): void {

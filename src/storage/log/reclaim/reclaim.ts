@@ -343,41 +343,47 @@ export class Reclaim {
     const begunAtMs = options.clock.monotonic();
     let found = await erased.find(pending, loop.signal);
     const { segments } = found;
+    let hasWorked = false;
     for (let left = limits.mergedReadsMax; found.segments.length > 0 && left > 0; left--) {
       const tried = found.segments;
-      await this.#eraseIn(tried);
+      if (await this.#eraseIn(tried)) hasWorked = true;
       // Only what the files have now shows that an erasure is complete.
       found = await erased.find(pending, loop.signal);
       // A merge that began before the erasure has copied its content into a segment that was not tried.
       if (found.segments.every((each) => tried.includes(each))) break;
     }
-    if (loop.isHurried || (segments.length === 0 && found.isComplete)) return limits.reclaimPauseMs;
+    const isFree = segments.length === 0 ? found.isComplete : !hasWorked;
+    if (loop.isHurried || isFree) return limits.reclaimPauseMs;
     const { erasingPauseMs, erasingBurstRounds } = limits;
     this.#erasingPaidAtMs = Math.max(this.#erasingPaidAtMs, begunAtMs) + erasingPauseMs;
     const nextAtMs = this.#erasingPaidAtMs - (erasingBurstRounds - 1) * erasingPauseMs;
     return Math.max(limits.reclaimPauseMs, nextAtMs - options.clock.monotonic());
   }
 
-  async #eraseIn(found: readonly Segment[]): Promise<void> {
+  /** Returns false if other tasks own all of these segments. */
+  async #eraseIn(found: readonly Segment[]): Promise<boolean> {
     const { segments, options, appended, appender } = this.#deps;
     const loop = this.#erasing;
     if (found.includes(segments.active) && !appended.awaitsRepair) await appender.endSegment();
     const backlogBytes = found.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
     const rate = new WriteRate(options.clock, backlogBytes);
     let reason: string | undefined;
+    let unavailableCount = 0;
     for (const segment of found) {
-      if (loop.signal.aborted) return;
+      if (loop.signal.aborted) return true;
       if (segment === segments.active) continue;
       if (!(await this.#untilCommitted(segment))) break;
       const job = { loop, rate, bytes: segment.sizeBytes };
       await loop.attempt(async () => {
         const result = await this.#rewriter.rewrite(segment, job, true);
+        if (result === "unavailable") unavailableCount++;
         if (result === "no-room")
           reason ??= `erasing records in ${segment.path("log")} needs ${job.bytes} free bytes: free some space`;
         return result === "rewritten";
       });
     }
     if (reason !== undefined) options.observer.log("warn", "log.rewrite-failed", { reason });
+    return unavailableCount < found.length;
   }
 
   /** A segment that has just ended can have entries that are still being replicated. */

@@ -37,7 +37,7 @@ export async function scrubIndexes(deps: IndexScrubDeps, segment: Segment): Prom
   const hasParts = featureLevel >= TOPICS_LEVEL;
   const stored = await readStoredIndexes(disk, segment, { head, sizeBytes, hasParts });
   const isNewestDamaged = segment.isCold && (await hasDamagedNewest(disk, segment));
-  // A replacement deletes the indexes before the segment knows of it, and holds the lock meanwhile.
+  // A replacement deletes the indexes before the segment knows of it, so this waits for the running change.
   await owners.guard().change(() => Promise.resolve());
   if (guard.isTruncated() || generation !== segment.generation || !segments.has(segment)) return 0;
   const isDamaged = "damagedFile" in stored;

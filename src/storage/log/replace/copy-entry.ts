@@ -10,20 +10,20 @@ import { Proof, type Proven } from "./proof.ts";
 export interface CopyRules {
   readonly removed?: RemovalRules | undefined;
   /** Entries from this index on keep their removed records. */
-  readonly wholeFromIndex?: number;
+  readonly keepRemovedFromIndex?: number;
   /** Keeps the removed records, except for those that may have erased content. See `topics/forgetting.ts`. */
   readonly dropsOnlyForgotten?: boolean;
   /** A batch that cannot be encoded without these records stays as it is. Reads still hide them. */
   readonly erasures?: Erasures;
-  /** The erasures among those for which such a batch is an error. */
-  readonly mandatory?: Erasures;
+  /** The subset of `erasures` that must be applied: for these, such a batch is an error. */
+  readonly requiredErasures?: Erasures;
 }
 
 /** The entry without its removed and erased records. The result is a promise only if it has erased ones. */
 export function copyEntry(entry: Entry, rules: CopyRules): Entry | Promise<Entry> {
-  const { removed, dropsOnlyForgotten = false, erasures, mandatory } = rules;
+  const { removed, dropsOnlyForgotten = false, erasures, requiredErasures } = rules;
   let left = entry;
-  if (removed !== undefined && entry.index < (rules.wholeFromIndex ?? Infinity)) {
+  if (removed !== undefined && entry.index < (rules.keepRemovedFromIndex ?? Infinity)) {
     const all = isRemovedIn(removed);
     const isDropped = dropsOnlyForgotten ? onlyForgotten(all, removed.topics, entry.index) : all;
     left = withoutRemoved(entry, isDropped);
@@ -31,8 +31,8 @@ export function copyEntry(entry: Entry, rules: CopyRules): Entry | Promise<Entry
   const erasing = erasures && entryWithoutErased(left, erasures);
   if (erasing === undefined) return left;
   return erasing.catch((error: unknown) => {
-    if (!(error instanceof ProglogError) || mandatory === erasures) throw error;
-    return (mandatory && entryWithoutErased(left, mandatory)) ?? left;
+    if (!(error instanceof ProglogError) || requiredErasures === erasures) throw error;
+    return (requiredErasures && entryWithoutErased(left, requiredErasures)) ?? left;
   });
 }
 

@@ -1,4 +1,4 @@
-import { type Entry, isEmptiedBatch } from "#base";
+import { type Entry, firstIndexWhere, isEmptiedBatch } from "#base";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import { decodeSkip, isSkip } from "../format/skip-entry.ts";
 import { batchesOf, offsetsOf, type PartitionId } from "../format/topic-entry.ts";
@@ -59,7 +59,9 @@ export class Coverage {
     if (runs.length === 0) this.#runs.set(run, runs);
     const at = runs.findLastIndex(({ from }) => from <= run.from);
     const previous = runs[at];
-    if (previous?.to === run.from && lossBetween(previous, run) === "nothing") previous.to = run.to;
+    const continues = previous?.to === run.from && lossBetween(previous, run) === "nothing";
+    if (previous !== undefined && (continues || previous.to > run.from))
+      previous.to = Math.max(previous.to, run.to);
     else runs.splice(at + 1, 0, run);
   }
 
@@ -97,7 +99,10 @@ export class Coverage {
     let { from } = range;
     let previous: Losses = { lostSkips: 0, holes: 0 };
     const end = { ...this.#losses, from: range.to, to: range.to };
-    for (const run of [...(this.#runs.get(range) ?? []), end]) {
+    const runs = this.#runs.get(range) ?? [];
+    const firstLater = firstIndexWhere(runs.length, (at) => (runs[at] as Run).from > range.from);
+    for (let at = Math.max(0, firstLater - 1); from < range.to; at++) {
+      const run = runs[at] ?? end;
       const to = Math.min(run.from, range.to);
       if (from < to) gaps.push({ topicId, partition, from, to, cause: lossBetween(previous, run) });
       from = Math.max(from, run.to);

@@ -4,6 +4,7 @@
  *
  * The proof compares offsets, and shares only the committed topics with the code that drops records. It needs no
  * `.side` file and accepts batches that were already empty, so it also works after damage and on a replica that is behind.
+ * It does not compare content, so it cannot detect an erasure of the wrong record inside a batch.
  */
 import { type Fields, NOT_RETRYABLE, type Observer, ProglogError } from "#base";
 import type { RemovalRules } from "../topics/removed.ts";
@@ -13,10 +14,10 @@ import { firstLiveOffset } from "./live-ranges.ts";
 
 declare const PROVEN: unique symbol;
 
-/** Only `Proof.check` makes this type, and each function that installs data requires it. */
+/** Only `Proof.check` makes this type, which `Replacement`, the archive's `Cleaner` and a restore require. */
 export type Proven<T> = T & { readonly [PROVEN]: true };
 
-/** For a writer that does not read all of its source: the offsets that the states around the source promise. */
+/** The live offsets according to the states before and after the source, for a writer that reads only part of it. */
 export interface Expected {
   readonly ranges: readonly PartitionRange[];
   /** Which gaps at a lost skip are allowed. Default: all, because an operator has given those records up. */

@@ -145,7 +145,7 @@ export class Replacement {
     try {
       return await this.proof.check({ ...read, install, renameTo }, found, expected);
     } catch (error) {
-      // A truncation can take back the removals that the writer has used.
+      // A truncation can undo removals, so this failure is not a bug.
       if (guard?.isTruncated() === true) throw changedMeanwhile();
       if (error instanceof ProofFailed && error.wasRead)
         error.alert(options.observer, "log", { file: segment.path("log"), writer: purpose });

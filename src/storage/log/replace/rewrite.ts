@@ -41,7 +41,7 @@ export function rewrite(
 function rulesOf(removed: RemovalRules, drops: Dropping): CopyRules {
   const { erasures } = removed.topics;
   const dropping = drops !== "none" && { removed, dropsOnlyForgotten: drops === "forgotten" };
-  return { ...dropping, erasures, mandatory: erasures };
+  return { ...dropping, erasures, requiredErasures: erasures };
 }
 
 /** Returns whether the file has all entries. */

@@ -6,8 +6,10 @@
  *
  * | task               | if a rewrite or a merge owns the segment | if a move or a repair owns it |
  * | ------------------ | ---------------------------------------- | ----------------------------- |
- * | `rewrite`, `merge` | waits                                    | gives up, as these can hang   |
+ * | `rewrite`, `merge` | waits                                    | gives up                      |
  * | `move`, `repair`   | cancels it                               | waits                         |
+ *
+ * Moves and repairs can be blocked on the network, so the tasks that free space or erase must not wait for them.
  *
  * A truncation never waits for an owner, because Raft waits for the truncation. The guard rejects files that were
  * prepared before it. They would bring truncated entries back, or replace a file that the appender now has open.
@@ -37,7 +39,10 @@ export interface Owner extends ChangeGuard {
   readonly signal: AbortSignal;
 }
 
-/** The retry of a task, or an event that gets some time to happen first. */
+/**
+ * Why a segment waits: a retry backoff (the tasks, `salvage`, `peer-copy`), a grace period for retention (`expiry`,
+ * `cold-expiry`), or replication lag (`catch-up`).
+ */
 export type DelayKind = Task | "salvage" | "peer-copy" | "expiry" | "cold-expiry" | "catch-up";
 
 interface Delay {
@@ -158,7 +163,7 @@ export class SegmentOwners {
     return dueAtMs <= this.#clock.monotonic() || until?.() === true;
   }
 
-  /** Whether `ms` have passed since the first call. */
+  /** Starts the delay on the first call. Returns whether it is over. */
   hasWaited(segment: Segment, kind: DelayKind, ms: number): boolean {
     if (this.delayOf(segment, kind) === undefined) this.delay(segment, kind, ms);
     return this.isDue(segment, kind);

@@ -137,8 +137,8 @@ export function finishInstallation(
 
 /**
  * For a segment that gets skips by a repair or a fetch back, and keeps its bounds: changes the head of the `next` one as
- * a merge does, also in `cold.list`. Call this through a `ChangeGuard`, before the file is replaced. A dense segment with
- * that mark is only never replayed. Returns false if the `.side` file is damaged.
+ * a merge does, also in `cold.list`. Call this through a `ChangeGuard`, before the file is replaced. The mark is
+ * harmless on a dense segment, because it only prevents replay. Returns false if the `.side` file is damaged.
  */
 export async function markAsFollowingSparse(
   { disk, directory, files }: Where,

@@ -102,7 +102,7 @@
  *   all packs are cold segments. But a server fills its directory anew unless the whole join has
  *   ended (`agent/archive/join.ts`).
  */
-import { BackgroundLoop, errorText, hasCode, ProglogError, unlessAborted } from "#base";
+import { BackgroundLoop, type Entry, errorText, hasCode, ProglogError, unlessAborted } from "#base";
 import { Fetcher } from "../cold/fetcher.ts";
 import { ColdReads } from "../cold/reads.ts";
 import type { ColdSource, DefaultSpan, TieringStatus } from "../cold/source.ts";
@@ -113,6 +113,8 @@ import type { LogParts } from "../parts.ts";
 import type { BatchFinder } from "../read/batch-finder.ts";
 import type { Reader } from "../read/reader.ts";
 import type { Reclaim } from "../reclaim/reclaim.ts";
+import { copyEntries } from "../replace/copy-entry.ts";
+import { ProofFailed } from "../replace/proof.ts";
 import { lossesIn } from "../segment/damage.ts";
 import { changedMeanwhile, hasPriority, isChangedMeanwhile } from "../segment/owners.ts";
 import type { Owner } from "../segment/owners.ts";
@@ -171,7 +173,7 @@ export class Tiering {
   constructor(deps: TieringDeps) {
     this.#deps = deps;
     const { appender, segments, committed, reader, finder, options } = deps;
-    const fetcher = (this.#fetcher = new Fetcher(options, () => droppableIn(deps)));
+    const fetcher = (this.#fetcher = new Fetcher(options, (entries) => this.#dropRemoved(entries)));
     this.#loops = { evict: this.#loopOf("evict"), fetch: this.#loopOf("fetch") };
     this.#lost = new LostSegments({ ...deps, fetcher });
     const reads = new ColdReads({
@@ -358,6 +360,15 @@ export class Tiering {
     this.#source = undefined;
     this.#fetcher.close();
     await Promise.all([this.#loops.evict.ended, this.#loops.fetch.ended]);
+  }
+
+  /** This only saves memory. But followers and backups store what they read, so it needs the proof too. */
+  #dropRemoved(entries: readonly Entry[]): Promise<readonly Entry[]> {
+    return copyEntries(entries, { removed: droppableIn(this.#deps) }).catch((error: unknown) => {
+      if (!(error instanceof ProofFailed)) throw error;
+      error.alert(this.#deps.options.observer, "log", { writer: "cold-read" });
+      return entries;
+    });
   }
 
   /** Moves a segment for a caller, after the move that the job's loop may be making. */
@@ -623,6 +634,8 @@ export class Tiering {
     const { head } = segment;
     try {
       const result = await owners.own(segments, "move", async (owner) => {
+        // A truncation during the wait for the previous owner can have made it the active segment.
+        if (segments.includes(this.#deps.segments.active)) throw changedMeanwhile();
         // A move drops removed records for good. Without fsync, a power failure could lose the entry
         // that removes them, and the log would then offer records that it no longer has.
         if (!options.fsync) await appender.syncWritten();
