@@ -110,10 +110,19 @@ export const copiedPendingBytesMax: number = 16 * MiB;
 export const copiedPendingBytesMin: number = 8 * KiB;
 /** The positions for further pages of a list leave the memory after this time without use. */
 export const listWindowIdleMs = 60_000;
+/** The listings of one topic that can have such positions at the same time. */
+export const listWindowsMax = 8;
 /** The schedules that a review reads at a time. */
 export const reviewedSchedulesMax = 256;
 /** If the clock was ahead by more than this, an occurrence that has come early is repeated at its time. */
 export const smallClockStepMsMax: number = 3 * 3_600_000;
-/** The pending records in a list, and what it shows of a key or a value. */
+/** The pending records in a list. */
 export const delayedListedMax = 100;
-export const delayedShownBytes = 256;
+
+/** What a list or a description shows of a key or a value. */
+export const previewBytesMax = 256;
+/** The reads for the keys in one description of a group, and how long it waits for all of them. */
+export const laneKeyReadsMax = 100;
+export const laneKeysWaitMsMax = 1_000;
+/** Such reads in progress for all descriptions, including those that have stopped waiting. */
+export const laneKeyOpenReadsMax = 64;

@@ -87,7 +87,7 @@ export class DelayedTopic {
     this.#cancelTimer?.();
     if (!this.exists) return;
     for (const log of this.#logs) log.dropCommitted();
-    this.records.dropIdleWindow();
+    if (this.records.windows.dropIdle()) this.records.account();
     if (deps.clock.monotonic() < (this.#failure?.retryAtMs ?? 0)) return;
     for (const log of this.#logs) if (log.needsLoad) this.#start(log, () => log.load());
     if (this.#isReviewDue()) this.#start("review", () => this.#review());

@@ -5,6 +5,7 @@ import { isBefore, NEVER } from "#groups/consumers/core";
 import type { Due, Position, Timetable } from "#groups/consumers/core";
 import * as baseLimits from "../../../../base/limits.ts";
 import * as limits from "../limits.ts";
+import { previewOf } from "../preview.ts";
 import type { PendingLog } from "./pending-log.ts";
 import { decodePending } from "./stored.ts";
 import type { Pending } from "./stored.ts";
@@ -68,12 +69,13 @@ export class Listing {
     const positions: Position[] = [];
     const take = (from: Due, table: Timetable): Due => {
       positions.push(...table.from(from, limit + 1 - positions.length));
+      this.#log.windows.markUsed(table, positions[limit] ?? table.horizon);
       return isBefore(from, table.horizon) ? table.horizon : from;
     };
     const scanAndTake = async (from: Due): Promise<Due> => {
       signal?.throwIfAborted();
       const table = this.#tableAt(from, onlySchedules);
-      return take(from, table ?? (await this.#log.scanWindow(from, onlySchedules)));
+      return take(from, table ?? (await this.#log.windows.open(from, onlySchedules)));
     };
     // Each step moves `from`, because a table that gives way keeps its earliest positions.
     for (let from = start; positions.length <= limit && isBefore(from, NEVER);) {
@@ -90,7 +92,7 @@ export class Listing {
   #tableAt(from: Due, onlySchedules: boolean): Timetable | undefined {
     const log = this.#log;
     const table = onlySchedules ? log.schedules : log.table;
-    return isBefore(from, table.horizon) ? table : log.windowAt(from, onlySchedules);
+    return isBefore(from, table.horizon) ? table : log.windows.find(from, onlySchedules);
   }
 
   async #prepare(signal: AbortSignal | undefined): Promise<void> {
@@ -113,11 +115,7 @@ export class Listing {
 
 function shown(atMs: number, { terms, record }: Pending): DelayedRecord {
   const { id, cron = "", timeZone = "", problem = "", overlap } = terms;
-  // As a stream, so that a character at the cut is left out.
-  const textOf = (bytes: Uint8Array | null = null): string | null =>
-    bytes &&
-    new TextDecoder().decode(bytes.subarray(0, limits.delayedShownBytes), { stream: true });
-  const [key, value] = [textOf(record.key), textOf(record.value)];
+  const [key, value] = [previewOf(record.key), previewOf(record.value)];
   const sizeBytes = recordBytes(record);
   return { id, atMs, key, value, sizeBytes, cron, timeZone, problem, ...(overlap && { overlap }) };
 }

@@ -9,8 +9,8 @@ import {
   withFetches,
 } from "#base";
 import type { RecordInput, Semaphore } from "#base";
-import { isBefore, KEY_BYTES, NEVER, Timetable } from "#groups/consumers/core";
-import type { Due, Position } from "#groups/consumers/core";
+import { KEY_BYTES, NEVER, Timetable } from "#groups/consumers/core";
+import type { Position } from "#groups/consumers/core";
 import type { PartitionReader } from "#server/service";
 import type { Attachment, AttachmentIndex } from "../attachments.ts";
 import * as limits from "../limits.ts";
@@ -18,6 +18,7 @@ import { nextTurn } from "../options.ts";
 import type { Dependencies } from "../options.ts";
 import { Lookups, type Written } from "./lookups.ts";
 import { decodeFloor, encodeFloor, isSchedule, isScheduleAt } from "./stored.ts";
+import { Windows } from "./windows.ts";
 
 export interface PendingLogOptions {
   readonly deps: Dependencies;
@@ -34,20 +35,13 @@ type Extent = Pick<Position, "offset" | "sizeBytes">;
 
 type Visit = (position: Written, isSchedule: boolean) => void;
 
-/** A table for the pages of a list that are beyond the horizon. */
-interface Window {
-  readonly table: Timetable;
-  readonly from: Due;
-  readonly onlySchedules: boolean;
-  usedAtMs: number;
-}
-
 /** A partition of pending records or of markers, and the leader's timetable of it. */
 export class PendingLog implements AttachmentIndex {
   readonly reader: PartitionReader;
   table: Timetable = new Timetable(NEVER, 0);
   /** The same for the schedules alone. Only the first scan fills it. */
   schedules: Timetable = new Timetable(NEVER, 0);
+  readonly windows: Windows;
   readonly lookups: Lookups = new Lookups(this);
   /** Written records that a scan may not be able to read yet. */
   uncommitted: Required<Written>[] = [];
@@ -56,17 +50,17 @@ export class PendingLog implements AttachmentIndex {
   hasScanned = false;
   readonly #options: PendingLogOptions;
   #next = 0;
-  #window: Window | undefined;
   #countedSize = 0;
   #loaded = new Deferred<void>();
 
   constructor(options: PendingLogOptions) {
     this.#options = options;
     this.reader = options.reader;
+    this.windows = new Windows(options.deps, (visit) => this.scan(visit));
   }
 
   get tables(): Timetable[] {
-    return [this.table, this.schedules, ...(this.#window ? [this.#window.table] : [])];
+    return [this.table, this.schedules, ...this.windows.tables];
   }
 
   attachment(record: RecordInput): Attachment {
@@ -85,7 +79,7 @@ export class PendingLog implements AttachmentIndex {
     this.uncommitted.push(position);
     this.table.write(position);
     this.schedules.write(position, hasCron);
-    this.#window?.table.write(position, isIn(this.#window, position, hasCron));
+    this.windows.write(position, hasCron);
     this.lookups.write(position);
     this.account();
   }
@@ -112,38 +106,6 @@ export class PendingLog implements AttachmentIndex {
   async untilCommitted(offset: number, signal: AbortSignal | undefined): Promise<void> {
     await this.until(() => offset < this.reader.highWatermark, signal);
     this.#options.signal.throwIfAborted();
-  }
-
-  /** The window, if it has the positions from there on. */
-  windowAt(from: Due, onlySchedules: boolean): Timetable | undefined {
-    const window = this.#window;
-    if (window?.onlySchedules !== onlySchedules) return undefined;
-    if (isBefore(from, window.from) || !isBefore(from, window.table.horizon)) return undefined;
-    window.usedAtMs = this.#options.deps.clock.monotonic();
-    return window.table;
-  }
-
-  /** Replaces the window. One call at a time. */
-  async scanWindow(from: Due, onlySchedules: boolean): Promise<Timetable> {
-    const { random, clock } = this.#options.deps;
-    const table = new Timetable(from, random.u32());
-    const window = (this.#window = { table, from, onlySchedules, usedAtMs: Infinity });
-    try {
-      table.beginScan();
-      await this.scan((position, hasCron) => table.scan(position, isIn(window, position, hasCron)));
-      table.endScan();
-      return table;
-    } finally {
-      window.usedAtMs = clock.monotonic();
-    }
-  }
-
-  dropIdleWindow(): void {
-    if (this.#window === undefined) return;
-    const idleMs = this.#options.deps.clock.monotonic() - this.#window.usedAtMs;
-    if (idleMs < limits.listWindowIdleMs) return;
-    this.#window = undefined;
-    this.account();
   }
 
   nextTurn(): Promise<void> {
@@ -227,7 +189,7 @@ export class PendingLog implements AttachmentIndex {
   }
 
   get #size(): number {
-    return this.table.size + this.schedules.size + (this.#window?.table.size ?? 0);
+    return this.table.size + this.schedules.size + this.windows.size;
   }
 
   async #open(): Promise<void> {
@@ -279,10 +241,6 @@ function scanBatch(batch: Uint8Array, visit: Visit): void {
     position.sizeBytes = cursor.valueStart < 0 ? 0 : cursor.contentBytes;
     visit(position, isScheduleAt(cursor));
   }
-}
-
-function isIn({ from, onlySchedules }: Window, position: Position, hasCron: boolean): boolean {
-  return (hasCron || !onlySchedules) && !isBefore(position, from);
 }
 
 /** About the size from one extent to the last that follows it closely. */

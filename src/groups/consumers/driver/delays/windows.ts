@@ -1,0 +1,92 @@
+/** The positions for pages beyond the horizon. Listings that are far apart each have their own window. */
+import { isBefore, Timetable } from "#groups/consumers/core";
+import type { Due, Position } from "#groups/consumers/core";
+import * as limits from "../limits.ts";
+import type { Dependencies } from "../options.ts";
+
+/** Visits all records of the partition. */
+type Scan = (visit: (position: Position, hasCron: boolean) => void) => Promise<void>;
+
+interface Window {
+  readonly table: Timetable;
+  readonly from: Due;
+  readonly onlySchedules: boolean;
+  /** Where its latest reader continues. */
+  next: Due;
+  usedAtMs: number;
+}
+
+export class Windows {
+  readonly #deps: Dependencies;
+  readonly #scan: Scan;
+  /** The least recently used one is first. */
+  #all: Window[] = [];
+
+  constructor(deps: Dependencies, scan: Scan) {
+    this.#deps = deps;
+    this.#scan = scan;
+  }
+
+  get tables(): Timetable[] {
+    return this.#all.map(({ table }) => table);
+  }
+
+  get size(): number {
+    return this.#all.reduce((sum, { table }) => sum + table.size, 0);
+  }
+
+  write(position: Position, hasCron: boolean): void {
+    for (const window of this.#all) window.table.write(position, isIn(window, position, hasCron));
+  }
+
+  /** A table that has the positions from there on. */
+  find(from: Due, onlySchedules: boolean): Timetable | undefined {
+    return this.#all.findLast((each) => each.onlySchedules === onlySchedules && covers(each, from))
+      ?.table;
+  }
+
+  /** Ignores a table that belongs to no window. */
+  markUsed(table: Timetable, next: Due): void {
+    const window = this.#all.find((each) => each.table === table);
+    if (window === undefined) return;
+    window.next = next;
+    window.usedAtMs = this.#deps.clock.monotonic();
+    this.#all = [...this.#all.filter((each) => each !== window), window];
+  }
+
+  /** Fills a new window by a scan. One call at a time. */
+  async open(from: Due, onlySchedules: boolean): Promise<Timetable> {
+    const table = new Timetable(from, this.#deps.random.u32());
+    const window: Window = { table, from, onlySchedules, next: from, usedAtMs: Infinity };
+    // Windows share the memory, so those that their readers have passed would make the new one smaller.
+    const needed = this.#all.filter((each) => each.table.isComplete || covers(each, each.next));
+    this.#all = [...needed, window].slice(-limits.listWindowsMax);
+    try {
+      table.beginScan();
+      await this.#scan((position, hasCron) =>
+        table.scan(position, isIn(window, position, hasCron)),
+      );
+      table.endScan();
+      return table;
+    } finally {
+      this.markUsed(table, from);
+    }
+  }
+
+  /** Returns whether it has dropped any. */
+  dropIdle(): boolean {
+    const { length } = this.#all;
+    if (length === 0) return false;
+    const sinceMs = this.#deps.clock.monotonic() - limits.listWindowIdleMs;
+    this.#all = this.#all.filter(({ usedAtMs }) => usedAtMs > sinceMs);
+    return this.#all.length < length;
+  }
+}
+
+function covers({ from, table }: Window, due: Due): boolean {
+  return !isBefore(due, from) && isBefore(due, table.horizon);
+}
+
+function isIn({ from, onlySchedules }: Window, position: Position, hasCron: boolean): boolean {
+  return (hasCron || !onlySchedules) && !isBefore(position, from);
+}
