@@ -26,6 +26,7 @@ export { crc32c } from "./checksums/crc32c.ts";
 export * from "./consumer/delays.ts";
 export { hashBytes, hashNumbers } from "./consumer/hash.ts";
 export { checkConsumerName } from "./consumer/name.ts";
+export { hasTraceLink, withTraceLink } from "./consumer/trace-link.ts";
 export * from "./consumer/work.ts";
 export { Deadlines } from "./deadlines.ts";
 export * from "./deque.ts";

@@ -41,7 +41,8 @@ const REMEDIES = {
   consumer_letters: "Redrive or discard the dead letters between those that were chosen.",
   consumer_polls: "Stop workers that are not needed.",
   consumer_calls: "Use fewer workers with a higher concurrency.",
-  dedupe_ids: "Let the client choose a shorter dedupeMs.",
+  dedupe_ids:
+    "Shorten dedupeMs in the topic with the most ids, which the leader logs in table.nearly-full.",
   delayed_topics: "Delete topics that are not used.",
 } as const;
 

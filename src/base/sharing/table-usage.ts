@@ -1,5 +1,5 @@
 import { tableNearlyFullRatio } from "../limits.ts";
-import type { Labels, Observer } from "../observer.ts";
+import type { Fields, Labels, Observer } from "../observer.ts";
 import { remedyFor } from "./reached-limits.ts";
 import type { SharedTable } from "./reached-limits.ts";
 
@@ -11,10 +11,13 @@ export class TableUsage {
   readonly #observer: Observer;
   readonly #table: SharedTable;
   readonly #labels: Labels;
+  readonly #details: (() => Fields) | undefined;
   #hasWarned = false;
   #hasGauge = false;
 
-  constructor(observer: Observer, table: SharedTable) {
+  /** `details` returns further fields for the warning. */
+  constructor(observer: Observer, table: SharedTable, details?: () => Fields) {
+    this.#details = details;
     this.#observer = observer;
     this.#table = table;
     this.#labels = { table };
@@ -47,6 +50,7 @@ export class TableUsage {
       usedRatio: rounded(ratio),
       subject: subject === "" ? "anonymous" : subject,
       subjectRatio: subjectRatio === undefined ? undefined : rounded(subjectRatio),
+      ...this.#details?.(),
       remedy: remedyFor(this.#table),
     });
   }

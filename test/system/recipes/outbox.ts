@@ -26,7 +26,7 @@ interface Untyped {
   readonly startPostgres: () => Promise<{ env: Record<string, string>; close(): Promise<void> }>;
 }
 
-const DAY_MS = 86_400_000;
+const WINDOW_MS = 600_000;
 const WAITING_FOR_LOCKS = "from pg_stat_activity where wait_event_type = 'Lock'";
 
 async function load(...path: string[]): Promise<Untyped> {
@@ -90,7 +90,7 @@ export async function checkOutbox(t: TestContext): Promise<void> {
   }
 
   await t.test("a job arrives once after a kill between its append and its delete", async () => {
-    assert.deepEqual(await killAndRestart("kill", "relay.mjs", DAY_MS - 3_600_000), [1, 2, 3]);
+    assert.deepEqual(await killAndRestart("kill", "relay.mjs", WINDOW_MS - 120_000), [1, 2, 3]);
   });
 
   await t.test("control: without dedupeId, it arrives twice", async () => {
@@ -100,7 +100,12 @@ export async function checkOutbox(t: TestContext): Promise<void> {
   });
 
   await t.test("it arrives twice if the relay is down for longer than dedupeMs", async () => {
-    assert.deepEqual(await killAndRestart("late", "relay.mjs", DAY_MS + 1), [1, 2, 2, 3]);
+    assert.deepEqual(await killAndRestart("late", "relay.mjs", WINDOW_MS + 1), [1, 2, 2, 3]);
+    const ids = new Set<string | undefined>();
+    for await (const record of server.client().topic("jobs", { partition: "all" }).records()) {
+      if (record.keyText() === "late") ids.add(record.headerText("id"));
+    }
+    assert.equal(ids.size, 3, "a consumer can recognise the copy");
   });
 
   await t.test("a late commit is not missed, and a rollback creates no job", async () => {

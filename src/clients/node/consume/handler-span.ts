@@ -8,7 +8,7 @@ import {
   type TextMapSetter,
   trace,
 } from "@opentelemetry/api";
-import type { RecordHeader } from "#base";
+import { hasTraceLink, type RecordHeader } from "#base";
 import type { Delivery, HandlerSpan } from "#clients/core";
 import { withHeadersIfRoom } from "../produce/trace-headers.ts";
 
@@ -25,7 +25,7 @@ const setter: TextMapSetter<RecordHeader[]> = {
 };
 
 /**
- * The span of a handler, which continues the trace in the record's headers. Undefined unless the program
+ * The span of a handler, which continues or links to the trace in the record's headers. Undefined unless the program
  * uses OpenTelemetry with a propagator. Names follow OpenTelemetry's conventions for messaging.
  */
 export function startHandlerSpan(
@@ -45,9 +45,16 @@ export function startHandlerSpan(
     "proglog.offset": record.offset,
     "proglog.attempt": record.attempt,
   };
+  // Otherwise a schedule, or a handler that delays its next run, would extend one trace forever.
+  const origin = hasTraceLink(record.headers) ? trace.getSpanContext(parent) : undefined;
+  const linked = origin && { root: true, links: [{ context: origin }] };
   const span = trace
     .getTracer("proglog")
-    .startSpan(`process ${record.topic}`, { kind: SpanKind.CONSUMER, attributes }, parent);
+    .startSpan(
+      `process ${record.topic}`,
+      { kind: SpanKind.CONSUMER, attributes, ...linked },
+      parent,
+    );
   const own = trace.setSpan(parent, span);
   return {
     within: (call) => context.with(own, call),

@@ -18,6 +18,8 @@ export interface DelayHost {
   /** A topic holds a slot while it has due records in memory. */
   readonly fetches: Semaphore;
   readonly markerQuota: Quota;
+  /** The topic with the most markers. */
+  readonly largestByMarkers: DelayedTopic | undefined;
   countPositions(change: number): void;
   /** The topic has work for a round. */
   wake(topic: DelayedTopic): void;

@@ -9,6 +9,7 @@ import {
   Quota,
   Semaphore,
   sourceIdOfDelayed,
+  TableUsage,
   unknownTopic,
 } from "#base";
 import type { ScheduleRequest, TopicState } from "#base";
@@ -28,6 +29,7 @@ export class DelayedTopics implements DelayHost {
   readonly wake: DelayHost["wake"];
   readonly repair: DelayHost["repair"];
   readonly #quota = new Quota(limits.delayedTopicsMax);
+  readonly #markerUsage: TableUsage;
   readonly #bySourceId = new Map<number, DelayedTopic>();
   /** The ids of the sources that may have such a topic. They can be deleted. */
   readonly #sourceIds = new Set<number>();
@@ -39,6 +41,9 @@ export class DelayedTopics implements DelayHost {
     this.wake = wake;
     this.repair = repair;
     this.markerQuota = new Quota(deps.delayLimits.markersMax);
+    this.#markerUsage = new TableUsage(deps.observer, "dedupe_ids", () => ({
+      topic: this.largestByMarkers?.source.name,
+    }));
     for (const { name } of deps.topics.listed.all) {
       const id = sourceIdOfDelayed(name);
       if (id !== undefined) this.#sourceIds.add(id);
@@ -47,6 +52,13 @@ export class DelayedTopics implements DelayHost {
 
   get isEmpty(): boolean {
     return this.#sourceIds.size === 0;
+  }
+
+  get largestByMarkers(): DelayedTopic | undefined {
+    let largest: DelayedTopic | undefined;
+    for (const topic of this.#bySourceId.values())
+      if (topic.markers.table.size > (largest?.markers.table.size ?? 0)) largest = topic;
+    return largest;
   }
 
   /** No pending record is due before this time. It is in the past while that is unknown. */
@@ -130,6 +142,9 @@ export class DelayedTopics implements DelayHost {
     observer.count("delay_failures_total", 0);
     observer.gauge("delayed_records", count);
     observer.gauge("delay_overdue_seconds", overdueMs / 1000);
+    const subject = this.markerQuota.largest;
+    const usedRatio = this.isEmpty ? undefined : this.markerQuota.ratioOf(subject ?? "");
+    this.#markerUsage.report(usedRatio, () => subject);
   }
 
   close(error: ProglogError): void {

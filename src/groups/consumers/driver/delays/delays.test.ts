@@ -1,7 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DELAYS_LEVEL, encodeBatch, limits, partitionOfKey, ProglogError, rejected } from "#base";
-import type { ScheduleChange } from "#base";
+import {
+  DELAYS_LEVEL,
+  encodeBatch,
+  limits,
+  partitionOfKey,
+  ProglogError,
+  rejected,
+  silentObserver,
+} from "#base";
+import type { Observer, ScheduleChange } from "#base";
 import { COMPACT_AT_ONCE, compactWhole } from "../../../../cluster/replica/testing/compacted.ts";
 import { later, released, send, SMALL, storeOf } from "../testing/delays.ts";
 import { bytes, resultOf, withRig } from "../testing/rig.ts";
@@ -196,6 +204,48 @@ test("a subject that has used its share of markers leaves room for another, and 
     assert.equal((await send(rig, [once("a")], "news", "press"))[0]?.duplicate, false);
     await rig.pass(2 * HOUR_MS);
     await send(rig, [once("g")], "orders", "shop");
+  }));
+
+test("the limit of markers warns first, and blames the largest topic if the client may know it", () =>
+  withRig(async (rig) => {
+    const warnings: unknown[] = [];
+    let ratio: number | undefined;
+    const observer: Observer = {
+      ...silentObserver,
+      log: (_level, event, { table, topic, subject } = {}) => {
+        if (event === "table.nearly-full") warnings.push([table, topic, subject]);
+      },
+      gauge: (_name, value, labels) => {
+        if (labels?.["table"] === "dedupe_ids") ratio = value;
+      },
+    };
+    await rig.failOver({ ...SMALL, observer, mayProduce: (subject) => subject === "shop" });
+    const once = (dedupeId: string): ScheduleChange => later("x", { dedupeId });
+    await send(rig, [once("a")], "news", "shop");
+    await send(rig, "abcd".split("").map(once), "orders", "shop");
+    await rig.pass(1_000);
+    assert.deepEqual([ratio, warnings], [5 / 6, [["dedupe_ids", "orders", "shop"]]]);
+    await send(rig, [once("e")], "orders", "shop");
+    await assert.rejects(send(rig, [once("b")], "news", "shop"), /"orders" has the most \(5\)/);
+    await assert.rejects(send(rig, [once("b")], "news", "press"), {
+      message: /^(?!.*orders).*Another topic/,
+    });
+    rig.consumers.close();
+    assert.equal(ratio, undefined);
+  }));
+
+test("a traceparent of any size leaves room for the link of a release", () =>
+  withRig(async (rig) => {
+    const parent = {
+      key: "traceparent",
+      value: new Uint8Array(limits.delayedRecordBytesMax - 100),
+    };
+    await send(rig, [{ record: { value: null, headers: [parent] }, id: "a", cron: "@hourly" }]);
+    await rig.failOver();
+    rig.clock.advance(HOUR_MS);
+    await released(rig, 1);
+    const sizes = (await rig.read("orders"))[0]?.headers.map(({ value }) => value?.length);
+    assert.deepEqual(sizes, [parent.value.length, 55]);
   }));
 
 test("a call with a bad change applies none", () =>

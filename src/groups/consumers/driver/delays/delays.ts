@@ -136,7 +136,7 @@ export class Delays implements PlanContext {
         }
         const steps = changes.reduce((sum, { cron }) => sum + stepsOf(cron), 0);
         const hasCron = changes.some(({ cron }) => cron !== undefined);
-        const plan = (): Plan => planChanges(this, topic, changes, formers);
+        const plan = (): Plan => planChanges(this, topic, changes, { formers, subject });
         const results = await this.#submit({ topic, subject, steps, hasCron, plan });
         return await withFirstAnswers(topic, results);
       } finally {

@@ -1,5 +1,5 @@
 /** The records that a change or a release needs. Nothing takes effect before they are added to an entry. */
-import { limitError, ProglogError, rejected } from "#base";
+import { limitError, ProglogError, rejected, withTraceLink } from "#base";
 import type { ScheduleChange, ScheduleResult } from "#base";
 import type { Dispatcher } from "#groups/consumers/core";
 import { entryBytesOf, placeOutput, placeRecord } from "../attachments.ts";
@@ -35,12 +35,18 @@ export interface Plan {
 /** The present schedules with the ids of the changes that have `overlap`. */
 export type Formers = ReadonlyMap<ScheduleChange, Watch>;
 
+/** A call of `Schedule`, as opposed to the output of a handler. */
+interface DirectCall {
+  readonly subject: string;
+  readonly formers: Formers;
+}
+
 /** Throws the reason to refuse all of them. The markers must be loaded if one has a `dedupeId`. */
 export function planChanges(
   context: PlanContext,
   topic: DelayedTopic,
   changes: readonly ScheduleChange[],
-  formers?: Formers,
+  call?: DirectCall,
 ): Plan {
   const { markers, host } = topic;
   const nowMs = Math.ceil(context.deps.clock.now());
@@ -48,7 +54,7 @@ export function planChanges(
   const firsts = new Map<string, ScheduleResult>();
   const results = changes.map((change): PlannedResult => {
     const { id, dedupeId, dedupeMs = baseLimits.dedupeMsDefault } = change;
-    const watch = formers?.get(change);
+    const watch = call?.formers.get(change);
     if (dedupeId === undefined)
       return planChange(context, topic, change, nowMs, attachments, watch);
     const first = firsts.get(dedupeId);
@@ -66,13 +72,27 @@ export function planChanges(
     return result;
   });
   if (firsts.size > 0 && !host.markerQuota.admits(topic.owner, firsts.size)) {
-    const message = `the server remembers at most ${host.markerQuota.max} dedupeIds, and the share of "${topic.source.name}" is used up: try again later, and choose a shorter dedupeMs`;
-    throw limitError("dedupe_ids", message);
+    throw tooManyMarkers(topic, call?.subject);
   }
   const bytes = entryBytesOf(attachments);
   if (bytes <= limits.resultOutputsBytesMax) return { attachments, results };
   const message = `the changes need ${bytes} bytes, and an entry has ${limits.resultOutputsBytesMax}: use several calls`;
   throw new ProglogError("BATCH_TOO_LARGE", message);
+}
+
+/**
+ * Names another topic only to a subject that may produce to it. An output has no subject, because its error is
+ * stored where other clients read it.
+ */
+function tooManyMarkers(topic: DelayedTopic, subject: string | undefined): ProglogError {
+  const { deps, markerQuota, largestByMarkers: largest = topic } = topic.host;
+  const { name } = largest.source;
+  const isVisible = largest === topic || (subject !== undefined && deps.mayProduce(subject, name));
+  const cause = isVisible
+    ? `The topic "${name}" has the most (${largest.markers.table.size})`
+    : "Another topic has the most (see table.nearly-full in the leader's log)";
+  const message = `there is no room for a new dedupeId: the limit for all topics is ${markerQuota.max}, and a named client gets only a share. ${cause}: shorten its dedupeMs, and try again later`;
+  return limitError("dedupe_ids", message);
 }
 
 function timeOf(change: ScheduleChange, nowMs: number): number {
@@ -161,7 +181,7 @@ function releaseOf(
   nowMs: number,
 ): Attachment[] {
   const { partition, cron, timeZone, overlap } = terms;
-  const output = { topic: topic.source.name, partition, record };
+  const output = { topic: topic.source.name, partition, record: withTraceLink(record) };
   const released = placeRecord(context.deps.topics, output, context.keylessSerial);
   if (cron === undefined) return [released, topic.records.tombstone(key)];
   const again = (atMs: number, changed?: Partial<Terms>): Attachment[] => {
