@@ -110,6 +110,7 @@ const OF_CLUSTER: Exceptions = {
   "GetStatusResponse.feature_level": { absent: "omitted" },
   "GetStatusResponse.storage": { absent: "omitted" },
   "GetStatusResponse.warnings": { absent: "omitted" },
+  "GroupLane.key": { absent: "omitted" },
   "GroupLane.running_ms": { absent: "omitted" },
   "GroupLane.state": { absent: "omitted" },
   "GroupRange.from": { isRequired: true },

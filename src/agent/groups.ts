@@ -83,7 +83,13 @@ export function startGroups(
         observer,
       }),
   );
-  const admin = new GroupAdmin({ topics, consumers, kafka: groups, decodeAssignment });
+  const admin = new GroupAdmin({
+    topics,
+    consumers,
+    kafka: groups,
+    decodeAssignment,
+    hasGate: gate !== undefined,
+  });
   methods.register(groupMethods(admin, consumers));
   cluster.onRewriteGroups((topic) =>
     topic === CONSUMERS_TOPIC ? consumers.rewrite() : groups.rewrite(),

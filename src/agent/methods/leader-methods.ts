@@ -43,6 +43,8 @@ const UNREACHABLE: ReadonlySet<string> = new Set([
   "DEADLINE_EXCEEDED",
 ]);
 
+const CALLER_REJECTED: ReadonlySet<string> = new Set(["PERMISSION_DENIED", "UNKNOWN_METHOD"]);
+
 /**
  * Commands of operators. The leader executes them; other servers forward them to it, one hop, and return the answer. The
  * server that receives the command checks the permission of the operator. Only for a client that may use some
@@ -149,20 +151,25 @@ export class LeaderMethods implements ClusterControl {
       findsTopics ||
       ofPrograms !== undefined ||
       (scope === "groups" && access?.allowsAllGroups === false);
-    const caller = needsCaller ? access?.caller : named;
-    const payload = encodeForwardedCall({
-      name,
-      request: encodeRequest({ ...request, log }),
-      caller,
-    });
     const timeoutMs = slow ? erasureTimeoutMs : baseLimits.controlTimeoutMs;
-    const answer = this.#sender.send(
-      leader,
-      payload,
-      access?.caller.subject ?? creator,
-      timeoutMs,
-      ofPrograms,
-    );
+    const sendAs = (caller: ForwardedCall["caller"]): Promise<Uint8Array> => {
+      const payload = encodeForwardedCall({
+        name,
+        request: encodeRequest({ ...request, log }),
+        caller,
+      });
+      const subject = access?.caller.subject ?? creator;
+      return this.#sender.send(leader, payload, subject, timeoutMs, ofPrograms);
+    };
+    // The leader shows keys only to a caller that it has checked. An operator still gets the rest of the
+    // description if the leader has another ACL, or is of release 0.2.0.
+    const answer =
+      name === "DescribeGroup" && access?.allowsAllGroups === true
+        ? sendAs(access.caller).catch((caught: unknown) => {
+            if (!CALLER_REJECTED.has(ProglogError.from(caught).code)) throw caught;
+            return sendAs(undefined);
+          })
+        : sendAs(needsCaller ? access?.caller : named);
     return decodeResponse(
       await answer.catch((caught: unknown) => {
         const error = ProglogError.from(caught);

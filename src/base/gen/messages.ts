@@ -671,6 +671,8 @@ export interface GroupLane {
   readonly state?: GroupLaneState;
   /** The time for which the worker has had the record. It begins again with a new leader. */
   readonly runningMs?: number;
+  /** The first 256 bytes of the record's key, read as UTF-8. Absent if the record has no key, the client may not consume it, or the leader could not read it promptly. Servers up to release 0.5.0 omit it. */
+  readonly key?: string;
 }
 
 /** Why records of a group are not delivered. */

@@ -7,7 +7,16 @@ import * as limits from "../limits.ts";
 
 const MEMBER_HEADINGS = ["member", "client id", "host"];
 const PARTITION_HEADINGS = ["topic", "partition", "committed", "end", "lag"];
-const LANE_HEADINGS = ["partition", "offset", "state", "failed", "expired", "age", "last error"];
+const LANE_HEADINGS = [
+  "partition",
+  "offset",
+  "state",
+  "failed",
+  "expired",
+  "age",
+  "key",
+  "last error",
+];
 /** The lanes of a topic in the table. `--json` has more. */
 const LANES_SHOWN_MAX = 20;
 /** Stands for a value that does not exist. */
@@ -93,7 +102,8 @@ function lanesOf({ lanes }: GroupTopic): string[] {
     .slice(0, LANES_SHOWN_MAX)
     .map((lane) => [
       ...[String(lane.partition), String(lane.offset), stateOf(lane)],
-      ...[String(lane.failures), String(lane.expiries), duration(lane.ageMs), lane.error || NONE],
+      ...[String(lane.failures), String(lane.expiries), duration(lane.ageMs)],
+      ...[lane.key ?? NONE, lane.error || NONE],
     ]);
   const more = lanes.length - rows.length;
   const rest = more > 0 ? `\n--json shows ${counted(more, "further record")} too` : "";

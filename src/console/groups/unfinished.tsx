@@ -41,7 +41,7 @@ interface Row extends GroupLane {
 /** By the id of a record; null if it has no key, or cannot be read. */
 type Keys = ReadonlyMap<string, string | null>;
 
-/** The server names only the first record of a key, so that record is read, once. */
+/** A description can lack keys, and does not preserve binary ones, so each record is read, once. */
 async function loadKeys(
   rows: readonly Row[],
   signal: AbortSignal,

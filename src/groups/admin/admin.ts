@@ -3,6 +3,7 @@ import { GROUP_SORTS, isListSearch, PageSelector } from "#base";
 import type { GroupSummary, ProglogError } from "#base";
 import { notCoordinating } from "#groups/kafka/driver";
 import type { GroupService } from "#groups/kafka/driver";
+import { OPERATIONS } from "#server/service";
 import type { CallAccess, ConsumerControl, ConsumerTable, Topics } from "#server/service";
 import { ConsumerSource } from "./consumer-source.ts";
 import { unknownGroup } from "./errors.ts";
@@ -20,6 +21,8 @@ export interface GroupAdminOptions {
   readonly kafka: GroupService;
   readonly consumers: ConsumerControl;
   readonly decodeAssignment: DecodeAssignment;
+  /** Whether this server checks permissions. If so, a command without `access` gets no content of records. */
+  readonly hasGate: boolean;
 }
 
 /** The part of a command's time that the searches of a reset may take. The rest is for the commit. */
@@ -130,14 +133,16 @@ export class GroupAdmin {
     access: CallAccess | undefined,
     work: (sources: Sources) => Promise<Answer>,
   ): Promise<Answer> {
-    const { topics, kafka, consumers, decodeAssignment } = this.#options;
+    const { topics, kafka, consumers, decodeAssignment, hasGate } = this.#options;
     // A server that forwards the command gives up, and offsets must not change after it has said so.
     const searchEndMs = performance.now() + baseLimits.controlTimeoutMs * SEARCH_TIME_FRACTION;
     // A former leader does not have the latest commits.
     await topics.readBarrier();
     const { table, damage } = await consumersOf(consumers);
+    const reading = access?.withPermission(OPERATIONS.consume);
+    const mayConsume = (topic: string): boolean => reading?.allows(topic) ?? !hasGate;
     return kafka.use((groups) => {
-      const command = { topics, access, searchEndMs };
+      const command = { topics, access, mayConsume, searchEndMs };
       const hasPort = kafka.running !== undefined;
       return work({
         all: [

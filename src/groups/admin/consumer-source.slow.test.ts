@@ -77,7 +77,7 @@ test("both kinds are in one list, and gRPC and HTTP describe a group alike", asy
           deadTopic: "orders.billing.dead",
           deadRecords: 1,
           skippedRecords: 0,
-          lanes: [{ state: "failing", failures: 1, expiries: 0, error: ERROR, ...lane }],
+          lanes: [{ state: "failing", failures: 1, expiries: 0, error: ERROR, key: "b", ...lane }],
         },
       ],
       partitions: [
@@ -112,7 +112,7 @@ test("the commands that describe suggests show the stuck record, free its key an
   const text = await run(describe);
   assert.match(
     text,
-    /^ +0 +1 +failing, next attempt in \d+m +1 +0 +\d+s +card \\u001b\[31mdeclined\\n {4}at charge$/m,
+    /^ +0 +1 +failing, next attempt in \d+m +1 +0 +\d+s +b +card \\u001b\[31mdeclined\\n {4}at charge$/m,
   );
   assert.match(
     text,

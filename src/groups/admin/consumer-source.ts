@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { GroupRecord, GroupSummary, GroupTopic, TopicState } from "#base";
+import type { GroupLane, GroupRecord, GroupSummary, GroupTopic, TopicState } from "#base";
 import { byText, CONSUMER } from "#groups/kafka/core";
 import type {
   ConsumerDescription,
@@ -15,6 +15,8 @@ import type { Answered, Asked, CommandContext, GroupSource } from "./group-sourc
 import * as coordinatorLimits from "../kafka/driver/limits.ts";
 import * as limits from "./limits.ts";
 import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
+
+type LaneKeys = ReadonlyMap<GroupLane, string | undefined>;
 
 /**
  * The groups of consumers. Each topic of a name is a group of its own, so a client sees and changes those
@@ -87,6 +89,7 @@ export class ConsumerSource implements GroupSource {
       if (group !== undefined) groups.push(group);
     }
     if (groups.length === 0) throw unknownGroup(name);
+    const keys = await this.#laneKeysOf(groups);
     const all = groups.flatMap((group) => group.partitions);
     const first = all.slice(0, limits.groupPartitionsShownMax);
     const partitions = new AnswerBudget().take(first, ({ topic, problem }) => [topic, problem]);
@@ -97,7 +100,7 @@ export class ConsumerSource implements GroupSource {
         deadTopic,
         ...waits.map(({ message }) => message),
       ])
-      .map((group) => topicOf(group, budget));
+      .map((group) => topicOf(group, keys, budget));
     const omittedLanes = sum(groups, (group) => group.omittedLanes);
     return {
       name,
@@ -181,6 +184,19 @@ export class ConsumerSource implements GroupSource {
     return this.#table.change({ ...request, ...key, retry: retry && this.#positionOf(key, retry) });
   }
 
+  async #laneKeysOf(groups: readonly ConsumerDescription[]): Promise<LaneKeys> {
+    const { mayConsume, access } = this.#command;
+    const readable = groups.flatMap((group) =>
+      group.lanes.flatMap((lane) => {
+        const { partition, offset, redriven } = lane;
+        const topic = redriven ? group.deadTopic : group.topic;
+        return mayConsume(topic) ? { lane, topic, partition, offset } : [];
+      }),
+    );
+    const keys = await this.#table.keysAt(readable, access?.caller.subject ?? "");
+    return new Map(readable.map(({ lane }, at) => [lane, keys[at] ?? undefined]));
+  }
+
   #positionOf(
     key: ConsumerKey,
     { partition, offset, redriven = false }: GroupRecord,
@@ -256,11 +272,15 @@ function sum<Item>(items: readonly Item[], valueOf: (item: Item) => number): num
   return items.reduce((total, item) => total + valueOf(item), 0);
 }
 
-function topicOf(group: ConsumerDescription, budget: AnswerBudget): GroupTopic {
+function topicOf(group: ConsumerDescription, keys: LaneKeys, budget: AnswerBudget): GroupTopic {
   const { paused, postponedLanes, waits } = group;
   const settled = budget.take(group.settled, () => []);
+  const named = group.lanes.map((lane): GroupLane => {
+    const key = keys.get(lane);
+    return key === undefined ? lane : { ...lane, key };
+  });
   // Lanes get room before workers, because they show what is wrong.
-  const lanes = budget.take(group.lanes, ({ worker, error }) => [worker, error]);
+  const lanes = budget.take(named, ({ worker, error, key = null }) => [worker, error, key]);
   return {
     topic: group.topic,
     order: group.order,

@@ -24,8 +24,10 @@ export type GroupCommand = Exclude<keyof Methods, "list" | "readers">;
 /** What a source knows about the command that it answers. */
 export interface CommandContext {
   readonly topics: Topics;
-  /** Undefined if every client has all permissions. */
+  /** Undefined if every client has all permissions, or a follower has admitted an operator. */
   readonly access: CallAccess | undefined;
+  /** Whether the client may see the records of a topic, which the permission for its groups does not imply. */
+  readonly mayConsume: (topic: string) => boolean;
   /** When a search by time gives up, by `performance.now()`. */
   readonly searchEndMs: number;
 }

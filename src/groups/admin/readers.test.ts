@@ -26,6 +26,7 @@ test("hidden groups are checked once each, in several turns, and leave no trace"
 test("the readers of topics name the damage that hides the groups of consumers", async () => {
   const table = {};
   const admin = new GroupAdmin({
+    hasGate: false,
     topics: { readBarrier: () => Promise.resolve() },
     kafka: { use: (work: (groups: object) => unknown) => work({ table, coordinator: { table } }) },
     consumers: { damage: new Error("the state is damaged") },

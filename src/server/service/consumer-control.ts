@@ -83,6 +83,8 @@ export interface ConsumerTable {
   namesReading(topic: string): readonly string[];
   summary(key: ConsumerKey): ConsumerSummary | undefined;
   describe(key: ConsumerKey, lanesMax: number): ConsumerDescription | undefined;
+  /** The beginning of each record's key; null if it has none, or cannot be read promptly. */
+  keysAt(lanes: readonly LanePosition[], subject: string): Promise<(string | null)[]>;
   /** Rejects with `GROUP_IN_USE` while the group has leases or polls, as `delete` does. */
   reset(request: ConsumerReset): Promise<void>;
   /** The topic of its dead letters stays, or is kept for `deadKeptMs`. */

@@ -462,6 +462,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [9, "error", "string"],
     [10, "state", "enum", { words: ["running","postponed","failing"], fallback: "failing", absent: "omitted" }],
     [11, "running_ms", "uint64", { isMeasured: true, absent: "omitted" }],
+    [12, "key", "string", { isOptional: true, absent: "omitted" }],
   ],
   "GroupWait": [
     [1, "reason", "string"],

@@ -65,7 +65,7 @@ export class RecordCache {
 
   /** The chunk with an offset, if this cache or the log has it in memory. */
   find(log: PartitionReader, offset: number, readBytes: number): Chunk | undefined {
-    const known = this.#known(log, offset);
+    const known = this.peek(log, offset);
     if (known !== undefined || this.#parseBytes <= 0) return known;
     const batches = log.readCached(offset, readBytes) ?? [];
     const bytes = batches.reduce((sum, { length }) => sum + length, 0);
@@ -139,7 +139,7 @@ export class RecordCache {
   }
 
   #lacks(log: PartitionReader, offset: number): boolean {
-    return !this.#isClosed && this.#known(log, offset) === undefined;
+    return !this.#isClosed && this.peek(log, offset) === undefined;
   }
 
   close(): void {
@@ -186,7 +186,8 @@ export class RecordCache {
     return chunks;
   }
 
-  #known(log: PartitionReader, offset: number): Chunk | undefined {
+  /** The chunk with an offset, if this cache has it. */
+  peek(log: PartitionReader, offset: number): Chunk | undefined {
     const shelf = this.#shelfOf(log);
     const chunk = shelf?.chunks[firstBeyond(shelf.chunks, offset)];
     if (chunk === undefined || chunk.from > offset) return undefined;
@@ -211,7 +212,7 @@ export class RecordCache {
   #keep(log: PartitionReader, chunks: readonly Chunk[], offset: number): Chunk | undefined {
     if (this.#isClosed) return undefined;
     for (const chunk of chunks) this.#insert(log, chunk);
-    const wanted = this.#known(log, offset);
+    const wanted = this.peek(log, offset);
     for (const chunk of this.#uses.keys()) {
       if (this.#bytes <= this.#bytesMax || chunk === wanted) break;
       this.#drop(chunk);

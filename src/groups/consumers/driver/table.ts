@@ -24,6 +24,7 @@ import type {
   PartitionReader,
 } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
+import { LaneKeys } from "./lane-keys.ts";
 import type { Leadership } from "./leadership.ts";
 import { countLetters, descriptionOf, lettersOf, summaryOf, topicOf } from "./progress.ts";
 import { checkOrder, checkRange } from "./request.ts";
@@ -33,12 +34,14 @@ import { attempt } from "./round.ts";
 export class OperatorTable implements ConsumerTable {
   readonly #leadership: Leadership;
   readonly #groups: ActiveGroups;
+  readonly #keys: LaneKeys;
   /** By name, the groups that calls are about to create. */
   readonly #reserved = new Map<string, Set<ConsumerKey>>();
 
   constructor(leadership: Leadership) {
     this.#leadership = leadership;
     this.#groups = leadership.groups;
+    this.#keys = new LaneKeys(this.#groups.deps, this.#groups.cache);
   }
 
   get names(): Iterable<string> {
@@ -79,6 +82,10 @@ export class OperatorTable implements ConsumerTable {
   describe(key: ConsumerKey, lanesMax: number): ConsumerDescription | undefined {
     const group = this.#groups.find(key.group, key.topic);
     return group && descriptionOf(this.#groups, group, lanesMax);
+  }
+
+  keysAt(lanes: readonly LanePosition[], subject: string): Promise<(string | null)[]> {
+    return this.#keys.read(lanes, subject);
   }
 
   reset(request: ConsumerReset): Promise<void> {

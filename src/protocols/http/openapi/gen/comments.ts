@@ -214,6 +214,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "GroupLane.error": "The beginning of the last error, as the worker reported it.",
   "GroupLane.state": "Servers up to release 0.3.0 omit it.",
   "GroupLane.running_ms": "The time for which the worker has had the record. It begins again with a new leader.",
+  "GroupLane.key": "The first 256 bytes of the record's key, read as UTF-8. Absent if the record has no key, the client may not consume it, or the leader could not read it promptly. Servers up to release 0.5.0 omit it.",
   "GroupWait": "Why records of a group are not delivered.",
   "GroupWait.reason": "`paused`, `keys-full`, `slow-handler`, `open-transaction`, `unreadable` or `redrive-behind`. Later versions can have more.",
   "GroupWait.message": "A sentence with the details and the remedy.",

@@ -1,0 +1,60 @@
+/** A lane has only the hash of its key, so a description reads the key from the lane's first record. */
+import { Deferred, Quota } from "#base";
+import type { Found } from "#groups/consumers/core";
+import { failureOf } from "#server/service";
+import type { LanePosition, PartitionReader } from "#server/service";
+import * as limits from "./limits.ts";
+import type { Dependencies } from "./options.ts";
+import { previewOf } from "./preview.ts";
+import type { RecordCache } from "./record-cache.ts";
+
+export class LaneKeys {
+  readonly #deps: Dependencies;
+  readonly #cache: RecordCache;
+  readonly #openReads = new Quota(limits.laneKeyOpenReadsMax);
+
+  constructor(deps: Dependencies, cache: RecordCache) {
+    this.#deps = deps;
+    this.#cache = cache;
+  }
+
+  /** Operators need a description most when the disk or the archive fails, so that only leaves out keys. */
+  async read(lanes: readonly LanePosition[], subject: string): Promise<(string | null)[]> {
+    const { topics, clock } = this.#deps;
+    const timeout = new Deferred<void>();
+    let readsLeft: number = limits.laneKeyReadsMax;
+    const cancelTimer = clock.after(limits.laneKeysWaitMsMax, () => {
+      readsLeft = 0;
+      timeout.resolve();
+    });
+    const keys: (string | null)[] = [];
+    try {
+      for (const { topic, partition, offset } of lanes) {
+        const log = topics.named(topic) && topics.partition({ topic, partition });
+        if (log === undefined || offset < log.lowestOffset) {
+          keys.push(null);
+          continue;
+        }
+        if (readsLeft > 0 && this.#cache.peek(log, offset) === undefined) {
+          readsLeft -= 1;
+          await Promise.race([this.#load(log, offset, subject), timeout.promise]);
+        }
+        keys.push(keyIn(this.#cache.peek(log, offset)?.recordAt(offset)));
+      }
+      return keys;
+    } finally {
+      cancelTimer();
+    }
+  }
+
+  async #load(log: PartitionReader, offset: number, subject: string): Promise<void> {
+    if (!this.#openReads.admits(subject, 1)) return;
+    this.#openReads.add(subject, 1);
+    await this.#cache.load(log, offset, limits.frontReadBytes, subject).catch(failureOf);
+    this.#openReads.add(subject, -1);
+  }
+}
+
+function keyIn(found: Found | undefined): string | null {
+  return found?.kind === "record" || found?.kind === "unfit" ? previewOf(found.record.key) : null;
+}
