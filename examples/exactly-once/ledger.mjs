@@ -1,29 +1,25 @@
 export const SCHEMA = `
   create table if not exists balances (account text primary key, cents bigint not null);
-  create table if not exists positions (
-    account text,
-    partition integer,
-    last_offset bigint not null,
-    primary key (account, partition)
-  )`;
+  create table if not exists booked_payments (id text primary key)`;
 
 /**
  * Adds a payment to the balance of its account, unless that has happened before.
  *
- * The records of one account arrive in order, so its last offset tells a new record from a repeated one. The offset
- * and the balance change in one transaction: after a crash, the database has both or neither.
+ * The producer gives each payment a unique id. The id and the balance are written in one transaction: after a crash,
+ * the database has both or neither. An offset cannot serve as the id, because a restored log reuses offsets.
  */
 export async function book(pool, payment) {
   const account = new TextDecoder().decode(payment.key);
-  const { cents } = payment.json();
+  const { id, cents } = payment.json();
+  if (typeof id !== "string" || id === "")
+    throw new Error("a payment needs a unique string as its id");
   const database = await pool.connect();
   try {
     await database.query("begin");
-    // This locks the row. A worker that has lost its lease and continues cannot book beside the next one.
+    // If two workers have the same payment, the second insert waits for the first transaction.
     const { rowCount } = await database.query(
-      `insert into positions values ($1, $2, $3)
-       on conflict (account, partition) do update set last_offset = $3 where positions.last_offset < $3`,
-      [account, payment.partition, payment.offset],
+      "insert into booked_payments values ($1) on conflict do nothing",
+      [id],
     );
     const isNew = rowCount === 1;
     if (isNew) {

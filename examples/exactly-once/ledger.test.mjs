@@ -37,12 +37,31 @@ async function balancesOf(pool) {
 test("books a payment once, also if two workers have it at the same time", async (t) => {
   const { pool, payments } = await start(t);
   await pool.query(SCHEMA);
-  await payments.produce({ key: "ada", value: '{"cents":5}' });
+  await payments.produce({ key: "ada", value: '{"id":"a","cents":5}' });
   for await (const payment of payments.records()) {
     const booked = await Promise.all([book(pool, payment), book(pool, payment)]);
     assert.deepEqual(booked.sort(), [false, true]);
   }
   assert.deepEqual(await balancesOf(pool), { ada: 5 });
+});
+
+test("the id identifies a payment, even if a restored log reuses offsets", async (t) => {
+  const { pool, payments } = await start(t);
+  await pool.query(SCHEMA);
+  const restored = await startTestServer({ topics: [{ name: "payments", partitions: 3 }] });
+  t.after(() => restored.close());
+  async function pay(topic, ids) {
+    for (const id of ids)
+      await topic.produce({ key: "ada", value: JSON.stringify({ id, cents: 5 }) });
+    const booked = [];
+    for await (const payment of topic.records()) booked.push(await book(pool, payment));
+    return booked;
+  }
+  assert.deepEqual(await pay(payments, ["kept", "lost"]), [true, true]);
+  const again = restored.client().topic("payments", { partition: "all" });
+  assert.deepEqual(await pay(again, ["kept", "new", "lost"]), [false, true, false]);
+  await assert.rejects(pay(again, [undefined]), /needs a unique string/);
+  assert.deepEqual(await balancesOf(pool), { ada: 15 });
 });
 
 test("balances are exact although workers are killed", { timeout: 120_000 }, async (t) => {
@@ -52,7 +71,7 @@ test("balances are exact although workers are killed", { timeout: 120_000 }, asy
   for (let cents = 1; cents <= PAYMENTS; cents++) {
     const key = `account-${cents % ACCOUNTS}`;
     expected[key] = (expected[key] ?? 0) + cents;
-    await producer.send({ key, value: JSON.stringify({ cents }) });
+    await producer.send({ key, value: JSON.stringify({ id: crypto.randomUUID(), cents }) });
   }
   await producer.close();
 

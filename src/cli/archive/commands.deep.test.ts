@@ -110,6 +110,15 @@ describe("backup and restore", () => {
     assert.deepEqual(handled, [5]);
   });
 
+  test("a restore warns about offsets that are stored elsewhere", async (t) => {
+    const { at, run } = await setUp(t);
+    await run("backup", at("backup"));
+    const restore = ["restore", at("backup"), "--data-dir"];
+    assert.match((await runCli([...restore, at("text")])).stderr, /stores offsets elsewhere/);
+    const { stderr } = await runCli([...restore, at("json"), "--json"]);
+    assert.match(stderr, /^\{"warning":".*stores offsets elsewhere/m);
+  });
+
   test("a tar file has all records of a zstd topic", async (t) => {
     const { server, at, run } = await setUp(t);
     const values = Array.from({ length: 200 }, (_, number) => `value ${number}`);

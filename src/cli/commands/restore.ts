@@ -29,6 +29,10 @@ interface RestoreOptions extends StoreChoice {
   readonly allowLostPacks?: boolean;
 }
 
+const REUSED_OFFSETS =
+  "new records will reuse the offsets of any records after the restored point. A program that stores offsets " +
+  "elsewhere, such as in its database, can silently skip them: correct those offsets before you start it";
+
 export function define(command: Command, run: Run): void {
   addStoreOptions(command)
     .argument(
@@ -115,6 +119,7 @@ async function restore(context: Context, location: string, options: RestoreOptio
     }),
   );
   const { clusterId, losses, givenUp, lacksSchemas } = restored;
+  notice(context, REUSED_OFFSETS);
   if (json) {
     out.json({
       dataDir,

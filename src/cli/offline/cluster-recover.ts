@@ -14,6 +14,7 @@ export interface RecoverOptions {
 const WARNING = [
   "The server of this directory becomes the only voter of a new cluster, which has its records.",
   "Acknowledged records that only other servers have are lost. This cannot be undone.",
+  "New records reuse their offsets, so correct any offsets that your programs store elsewhere.",
   "First stop all other servers. If several of them still have their data, recover the one with the",
   "highest last term, and of those the highest last index: proglog log verify shows both. Afterwards",
   "empty the data directories of the others, and start them again with --start-join-addrs.",
