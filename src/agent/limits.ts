@@ -107,6 +107,8 @@ export const peerReportWaitMs: Readonly<Record<"health" | "status", number>> = {
 export const peerReportTimeoutMs = 5_000;
 /** Requests of Kafka's clients use a good report for this long. */
 export const peerHealthAgeMsMax = 1_000;
+/** A bad report hides a server for this long. It outlasts the next call, so that a frozen server stays hidden. */
+export const peerOutOfServiceAgeMsMax: number = 2 * peerReportTimeoutMs;
 /** How long the status waits for the count of inodes and file descriptors. */
 export const systemProbeWaitMs = 50;
 /** The status warns if less than this fraction of the file descriptors, or fewer than this many inodes, are free. */

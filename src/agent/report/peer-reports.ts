@@ -35,7 +35,7 @@ interface Peer {
 /**
  * Requests the health of the other servers, for the brokers that Kafka's clients see, and their warnings, for the status.
  * It asks only when a caller needs to know. A frozen server does not respond for seconds, so callers wait briefly, and
- * then get its previous report.
+ * then get its previous report, if that is recent.
  */
 export class PeerReports {
   readonly #deps: PeerReportsDeps;
@@ -66,9 +66,7 @@ export class PeerReports {
   isAvailable(name: string): boolean {
     return this.#others.some(
       ({ name: each, replicaId }) =>
-        each === name &&
-        this.#deps.isConnected(replicaId) &&
-        this.#peers.get(replicaId)?.last.health?.report.isOutOfService !== true,
+        each === name && this.#deps.isConnected(replicaId) && !this.#isOutOfService(replicaId),
     );
   }
 
@@ -79,6 +77,12 @@ export class PeerReports {
     return [...this.#peers.values()].flatMap(({ last: { status } }) =>
       status !== undefined && status.atMs >= sinceMs ? (status.report.status ?? []) : [],
     );
+  }
+
+  #isOutOfService(replicaId: number): boolean {
+    const health = this.#peers.get(replicaId)?.last.health;
+    const sinceMs = this.#clock.monotonic() - limits.peerOutOfServiceAgeMsMax;
+    return health?.report.isOutOfService === true && health.atMs >= sinceMs;
   }
 
   get #others(): ConfigurationMember[] {
@@ -100,10 +104,10 @@ export class PeerReports {
   #ask(member: ConfigurationMember, peer: Peer, kind: Kind): Promise<void> {
     return new Promise((resolve, reject) => {
       const cancel = this.#clock.after(limits.peerReportWaitMs[kind], resolve);
-      const end = (report: PeerReport): void => {
+      const end = (report?: PeerReport): void => {
         cancel();
         peer.pending[kind] = undefined;
-        peer.last[kind] = { report, atMs: this.#clock.monotonic() };
+        if (report !== undefined) peer.last[kind] = { report, atMs: this.#clock.monotonic() };
         resolve();
       };
       this.#deps.calls
@@ -113,8 +117,11 @@ export class PeerReports {
         .then((bytes) => JSON.parse(Buffer.from(bytes).toString()) as PeerReport)
         .then(end, (error: unknown) => {
           if (!(error instanceof ProglogError)) reject(ProglogError.from(error));
+          const { code } = ProglogError.from(error);
+          // Too many pending calls say nothing about the other server's health.
+          if (code === "RESOURCE_EXHAUSTED") end();
           // Servers before 0.6.0 make no reports, so only their connections count.
-          end({ isOutOfService: ProglogError.from(error).code !== "UNKNOWN_METHOD" });
+          else end({ isOutOfService: code !== "UNKNOWN_METHOD" });
         });
     });
   }
