@@ -76,10 +76,17 @@ test("each answer has the addresses of the client's port, also of a replaced ser
     const [coordinators, listeners] = [[leader, leader], `PLAINTEXT://${own}`];
     return { metadata: all, cluster: all, quorum: all, coordinators, listeners };
   };
-  await untilListed(b.kafkaExternalAddress, ["a", "b", "c"].map(outside));
-  assert.deepEqual(await answersAt(b.kafkaExternalAddress), expected(["a", "b", "c"].map(outside)));
+  // A server that has just joined can be listed before its first report, and then hidden until it serves.
+  const untilAnswered = (address: string | undefined, addresses: readonly string[]) => {
+    let answers: unknown;
+    return until(
+      async () => isDeepStrictEqual((answers = await answersAt(address)), expected(addresses)),
+      () => `the answers are ${JSON.stringify(answers)}`,
+    );
+  };
+  await untilAnswered(b.kafkaExternalAddress, ["a", "b", "c"].map(outside));
   const inside = [a, b, c].map(({ kafkaAddress = "" }) => kafkaAddress);
-  assert.deepEqual(await answersAt(b.kafkaAddress), expected(inside));
+  await untilAnswered(b.kafkaAddress, inside);
 
   await c.close();
   await servers.start(2, { ...withSecondPort("new"), dataDir: `${c.dataDir}-new` });

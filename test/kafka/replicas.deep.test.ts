@@ -26,7 +26,12 @@ async function factorsAt(agent: Agent, name: string): Promise<number[]> {
   return (await partitionsAt(agent, name)).map((partition) => {
     const { leaderId, replicaNodes, isrNodes, offlineReplicas } = partition;
     if (leaderId !== -1) assert.equal(isrNodes[0], leaderId);
-    assert.deepEqual(replicaNodes, [...isrNodes, ...offlineReplicas]);
+    // A server that has just joined can be offline, at any position.
+    assert.deepEqual(
+      isrNodes,
+      replicaNodes.filter((id) => !offlineReplicas.includes(id)),
+    );
+    assert.equal(isrNodes.length + offlineReplicas.length, replicaNodes.length);
     return new Set(replicaNodes).size;
   });
 }
@@ -114,7 +119,10 @@ test("a factor reads back after changes of the topic, the leader and the servers
   }
   await servers.untilVoters(2);
   await check([a, b], 2);
-  assert.deepEqual((await partitionsAt(b, "three"))[0]?.isrNodes, [B, A]);
+  await until(
+    async () => (await partitionsAt(b, "three"))[0]?.isrNodes.join() === [B, A].join(),
+    "the in-sync replicas are not b and a",
+  );
 });
 
 test("a reassignment changes the factor of its partitions, and ends at once", async (t) => {

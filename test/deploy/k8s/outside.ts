@@ -29,8 +29,11 @@ export async function useKafka(
 ): Promise<string> {
   const kcat = async (args: readonly string[], as = access): Promise<string> =>
     (await lab.command("ip", [...kcatOutside(as), ...args])).stdout;
-  const { brokers } = JSON.parse(await kcat(["-L", "-J"])) as { brokers: { name: string }[] };
-  assert.deepEqual(brokers.map(({ name }) => name).sort(), access.brokers);
+  await until("all brokers are listed", async () => {
+    const { brokers } = JSON.parse(await kcat(["-L", "-J"])) as { brokers: { name: string }[] };
+    assert.deepEqual(brokers.map(({ name }) => name).sort(), access.brokers);
+    return true;
+  });
   await assert.rejects(kcat(["-L"], { ...access, password: "wrong" }), /SASL authentication error/);
   await assert.rejects(kcat(["-C", "-e", "-t", "default"]), /Topic authorization failed/);
 

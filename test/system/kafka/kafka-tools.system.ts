@@ -11,6 +11,7 @@ import type { Kafka } from "kafkajs";
 import { startTestServer } from "../../../src/clients/test-server/index.ts";
 import type { TestServer } from "../../../src/clients/test-server/index.ts";
 import { cleanEnvironment, makeFolder } from "../../support/program.ts";
+import { until } from "../../support/until.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
 import { installed } from "./clients/install.ts";
 import { copyLines } from "./tools/connect.ts";
@@ -189,8 +190,10 @@ describe("Kafka's command line tools", needs(TOOLS), () => {
     const ends = await succeed(`${TOOLS_PACKAGE}.GetOffsetShell`, "--topic", "greetings");
     assert.equal(ends.trim(), "greetings:0:2");
     const sized = ["--describe", "--topic-list", "greetings"];
-    const sizes = await succeed(`${TOOLS_PACKAGE}.LogDirsCommand`, ...sized);
-    assert.equal(sizes.match(/"partition":"greetings-0","size":[1-9]/g)?.length, SERVERS);
+    await until(async () => {
+      const sizes = await succeed(`${TOOLS_PACKAGE}.LogDirsCommand`, ...sized);
+      return sizes.match(/"partition":"greetings-0","size":[1-9]/g)?.length === SERVERS;
+    }, "not all servers report a size");
     assert.match(
       await refusal(`${TOOLS_PACKAGE}.AclCommand`, "--list"),
       /access list .* in a file/,
@@ -203,8 +206,12 @@ describe("Kafka's command line tools", needs(TOOLS), () => {
     await producer.connect();
     await producer.send({ topic: "sizes", messages: [{ value: "x".repeat(1_000) }] });
     await producer.disconnect();
-    const seen = await tools.ask<Seen>({ servers });
-    assert.equal(seen.brokers.length, SERVERS);
+    let seen!: Seen;
+    // Only servers that are in service are listed.
+    await until(async () => {
+      seen = await tools.ask<Seen>({ servers });
+      return seen.brokers.length === SERVERS;
+    }, "not all servers are listed");
     assert.ok(seen.brokers.includes(seen.controller));
     assert.notEqual(seen.clusterId, "");
     assert.equal(seen.acls, "SecurityDisabledException");
