@@ -1,3 +1,4 @@
+import assert from "node:assert/strict";
 import { mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -7,6 +8,8 @@ import { gapFigures, gapsOf, quantilesOf } from "../support/gap-figures.ts";
 import { freezeLeaders, KINDS } from "./leader-freezes.ts";
 
 const FREEZES = 10;
+/** `docs/reference/client.md` promises this for appends, but not for workers. */
+const APPEND_PAUSE_MS_MAX = 3_000;
 
 export const proof: Proof = {
   name: "leader-freezes",
@@ -16,6 +19,12 @@ export const proof: Proof = {
     const folder = realpathSync(mkdtempSync(join(tmpdir(), "proglog-prove-")));
     try {
       const pausesMs = await freezeLeaders(folder, FREEZES, 100 + part);
+      for (const kind of KINDS.filter((each) => each !== "worker")) {
+        assert.ok(
+          Math.max(...pausesMs[kind]) <= APPEND_PAUSE_MS_MAX,
+          `${kind}: a pause exceeds ${APPEND_PAUSE_MS_MAX} ms: ${pausesMs[kind].map(Math.round).join(", ")}`,
+        );
+      }
       const figures = KINDS.flatMap((kind) => Object.entries(gapFigures(kind, pausesMs[kind])));
       return { freezes: FREEZES, ...Object.fromEntries(figures) };
     } finally {
