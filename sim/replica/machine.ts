@@ -129,6 +129,8 @@ export abstract class DiskMachine extends Machine {
       if (event === "replica.append-failed") this.coreRestarted = true;
       if (event === "replica.log-given-up") this.givesUp = this.wasDamaged;
       if (event === "log.merge-proof-failed") this.failedProof(fields);
+      if (event === "replica.diverged")
+        this.site.report("I4", `${this.name} reports a diverged log: ${JSON.stringify(fields)}`);
       this.logged?.(level, event, fields);
     },
   };

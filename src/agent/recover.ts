@@ -1,6 +1,7 @@
 import { ProglogError, systemClock } from "#base";
 import type { Observer } from "#base";
 import { recoverAlone } from "#cluster/replica";
+import { removeDivergenceMarker } from "./cluster/divergence-marker.ts";
 import { offlineSettings, openDataLog } from "./data-log.ts";
 
 /** The result of `recoverDataLog`. */
@@ -31,6 +32,7 @@ export async function recoverDataLog(dataDir: string, observer?: Observer): Prom
   }
   const clusterId = await directory.leaveCluster();
   const { before } = await recoverAlone(log, { name, replicaId }, systemClock.now());
+  await removeDivergenceMarker(directory);
   const damagedRecords = log.repairs.damage.reduce(
     (sum, range) => sum + range.toOffset - range.fromOffset,
     0,

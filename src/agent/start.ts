@@ -43,6 +43,7 @@ import { transactionMethods } from "./methods/transaction-methods.ts";
 import { AppendSpans, hearingSyncs, startObservation } from "./observation.ts";
 import type { Observation } from "./observation.ts";
 import { ReleasedReplica } from "./released/replica.ts";
+import { DivergenceMarker } from "./cluster/divergence-marker.ts";
 import { HistoryCheck } from "./cluster/history-check.ts";
 import { clusterStatusOf, membersWithout } from "./report/cluster-status.ts";
 import { logGauges } from "./report/gauges.ts";
@@ -233,7 +234,10 @@ async function startCluster(
   { config, options, stops, drains, telemetry: { observer }, state, onFailure, seam }: Startup,
   { data, archiving, security, jobs }: Storage,
 ): Promise<Cluster> {
+  const marker = new DivergenceMarker(data.directory, observer);
+  stops.started(() => marker.close());
   const cluster = await Cluster.start(data, {
+    divergence: { index: await marker.read(), save: (index) => marker.save(index) },
     security,
     fsyncRelaxed: config.fsync === "relaxed",
     onReadiness: (reason) => state.setClusterReason(reason),

@@ -1,7 +1,7 @@
 /** What clients and operators see of a server that is replaced, misconfigured, or has diverged. */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { cpSync, renameSync, rmSync } from "node:fs";
+import { cpSync, existsSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import type { Agent } from "../../src/agent/index.ts";
@@ -110,6 +110,7 @@ for (const term of ["a later", "the same"]) {
     const termMin = term === "a later" ? formerTerm + 1 : formerTerm;
     for (let round = 0; round < termMin && a.replica.status.term < termMin; round++)
       await cluster.lead(cluster.agents[a.replica.isLeading ? 2 : 0] ?? assert.fail());
+    assert.equal(Math.sign(a.replica.status.term - formerTerm), term === "a later" ? 1 : 0);
     const b = await cluster.start(1, { startJoinAddrs: [a.gossipAddress] });
 
     await untilWarned(b, "diverged", /^The committed entry \d+ of b differs/);
@@ -122,5 +123,30 @@ for (const term of ["a later", "the same"]) {
       assert.equal((await fetch(`http://${b.httpAddress}${path}`)).status, 503, path);
     await b.close();
     assert.match((await runCli(["log", "export", dataOf("b")])).stdout, /"only on b"/);
+
+    // Without a leader to compare with, only the marker can tell.
+    for (const at of [0, 2]) await cluster.agents[at]?.close();
+    const restarted = await cluster.start(1, { startJoinAddrs: [] });
+    assert.ok((await warningsAt(restarted)).some(({ code }) => code === "diverged"));
+    await restarted.close();
+
+    await runCli(["cluster", "recover", dataOf("b"), "--yes"]);
+    assert.ok(!existsSync(join(dataOf("b"), "diverged")));
+    await cluster.start(1, { startJoinAddrs: [] });
+    await produce(1, "recovered");
   });
 }
+
+test("a diverged sole voter starts and warns, but does not lead", async (t) => {
+  const cluster = await startCluster(t, 1);
+  await cluster.agents[0]?.close();
+  const dataDir = join(cluster.folder, "a");
+  const meta = JSON.parse(readFileSync(join(dataDir, "meta.json"), "utf8")) as Record<
+    string,
+    string
+  >;
+  writeFileSync(join(dataDir, "diverged"), `${meta["clusterId"]} ${meta["replicaId"]} 1\n`);
+  const a = await cluster.start(0);
+  await untilWarned(a, "diverged", /^The committed entry 1 of a differs/);
+  assert.equal(a.replica.status.role, "follower");
+});

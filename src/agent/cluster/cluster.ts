@@ -5,6 +5,7 @@ import { initialConfiguration } from "#cluster/replica";
 import type {
   CompactionOptions,
   Replica,
+  ReplicaOptions,
   ReplicaTiming,
   TotalRetentionOptions,
 } from "#cluster/replica";
@@ -52,6 +53,7 @@ export interface ClusterOptions {
   readonly heldLevel?: number | undefined;
   /** Absent: no rounds. */
   readonly compaction?: CompactionOptions | undefined;
+  readonly divergence?: ReplicaOptions["divergence"];
   readonly timing?: Partial<ReplicaTiming> | undefined;
   readonly ports?: AgentPorts | undefined;
 }
@@ -229,6 +231,7 @@ async function startLinkedReplica(data: DataLog, options: ClusterOptions): Promi
           : { bytesMax: retentionTotalBytes, rewriteGroups: (topic) => groups.rewrite(topic) },
       compaction,
       lastSource,
+      divergence: options.divergence,
       observer,
       clock: ports.clock,
       random: ports.random,

@@ -12,7 +12,7 @@ type Fingerprint = Pick<Entry, "index" | "term" | "appendedAt">;
  *
  * A server whose disk was reverted has forgotten its votes, so it can elect a second leader for a term. Raft then takes
  * different entries with the same index and term for equal, and only their times show the difference. Raft's core
- * detects the cases with different terms.
+ * detects different terms, but only in some appends.
  */
 export class HistoryCheck {
   readonly #replica: Replica;
@@ -76,17 +76,19 @@ export class HistoryCheck {
     const theirs = decode(response) as Fingerprint | null;
     if (theirs === null || theirs.index > index) return;
     const own = await this.#fingerprintAt(theirs.index);
-    if (own?.term === theirs.term && own.appendedAt !== theirs.appendedAt && !signal.aborted)
+    if (own === undefined || signal.aborted) return;
+    if (own.term !== theirs.term || own.appendedAt !== theirs.appendedAt)
       this.#replica.consensus.markDiverged(theirs.index);
   }
 
-  /** Undefined if the entry is deleted, merged away, damaged or cold. */
+  /** Undefined if the entry is deleted, damaged, cold, or in a sparse segment, where a salvage can have estimated its time. */
   async #fingerprintAt(wanted: number): Promise<Fingerprint | undefined> {
     const { entries } = this.#replica.log;
     if (!(wanted >= entries.firstIndex) || this.#replica.log.tiering.isCold(wanted, wanted))
       return undefined;
     const [entry] = await entries.read(wanted, { maxBytes: 1, toIndex: wanted }).catch(() => []);
-    if (entry?.index !== wanted || entry.type === ENTRY_TYPE.skip) return undefined;
+    if (entry?.index !== wanted || entry.type === ENTRY_TYPE.skip || entries.isSparseAt(wanted))
+      return undefined;
     const { index, term, appendedAt } = entry;
     return { index, term, appendedAt };
   }

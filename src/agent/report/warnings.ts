@@ -154,7 +154,7 @@ function* ofMembers(status: ClusterStatus, { readiness, divergedIndex }: ServerF
     yield critical(
       "diverged",
       `The committed entry ${divergedIndex} of ${answeredBy} differs from the leader's, so that server serves nothing. A disk was probably reverted to a snapshot, and acknowledged records may exist only on ${answeredBy} now.`,
-      `Stop ${answeredBy}, and save its records with proglog log export --all-topics on its data directory. Then replace it. Do not restart it before, because the leader could overwrite them.`,
+      `Stop ${answeredBy}, and save its records with proglog log export --all-topics on its data directory. Then replace it.`,
     );
   } else if (leader === "" && members.length > 0) {
     yield critical(

@@ -45,6 +45,9 @@ export function acceptAppend(core: Core, message: AppendEntries): StepResult {
  *
  * Only the term of the last committed entry is used, because earlier ones can be compacted. Terms never fall, so the
  * leader's entries up to that one cannot have a higher term.
+ *
+ * `previousTerm` is evidence only if it is the leader's own term. An earlier one can be assumed for lost entries
+ * (`join-segments.ts`). The append is then rejected as usual, and the driver compares the entries themselves.
  */
 function contradictedIndex({ log, damage }: Core, message: AppendEntries): number {
   const { committed } = log;
@@ -53,8 +56,7 @@ function contradictedIndex({ log, damage }: Core, message: AppendEntries): numbe
   if (previousIndex > committed || damage !== undefined) return 0;
   const ownTerm = log.term(committed);
   if (ownTerm === undefined) return 0;
-  if (previousIndex === committed) return previousTerm === ownTerm ? 0 : committed;
-  if (previousTerm > ownTerm) return previousIndex;
+  if (previousTerm === message.term && previousTerm > ownTerm) return previousIndex;
   const contradicting = entries.find(({ index, term }) =>
     index === committed ? term !== ownTerm : index < committed && term > ownTerm,
   );
@@ -83,9 +85,10 @@ function rejectAppend(core: Core, message: AppendEntries): void {
 
 /**
  * A heartbeat's commit index is within what this replica acknowledged, unless that data was lost.
+ * A diverged replica commits nothing, but responds, so that the leader does not take it for dead.
  */
 export function acceptHeartbeat(core: Core, message: Heartbeat): StepResult {
-  if (core.damage === undefined) {
+  if (core.damage === undefined && core.divergedIndex === 0) {
     if (message.commit > core.log.lastIndex) {
       return core.refuse(message.kind, message.from, "commitBeyondLog");
     }

@@ -126,6 +126,8 @@ export function answerPreVote(core: Core, message: RequestPreVote): StepResult {
 
 function isElectable(core: Core, message: RequestVote | RequestPreVote): boolean {
   if (core.damage !== undefined) return false;
+  // A diverged log does not show which entries a candidate must have.
+  if (core.divergedIndex > 0) return false;
   return core.log.isUpToDate({ index: message.lastIndex, term: message.lastTerm });
 }
 

@@ -85,12 +85,12 @@ export class Raft {
     return this.#core.configurationIndex;
   }
 
-  /** Above 0: the index of a committed entry that a leader's log contradicts. The replica then accepts no entries. */
+  /** Above 0: the index of a committed entry that a leader's log contradicts. The replica then neither appends, commits nor votes. */
   get divergedIndex(): number {
     return this.#core.divergedIndex;
   }
 
-  /** The driver has found that a committed entry differs from the leader's, although their terms are equal. */
+  /** The driver has found that a committed entry differs from the leader's, now or before this core started. */
   markDiverged(index: number): void {
     this.#core.divergedIndex ||= index;
   }

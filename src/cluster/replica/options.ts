@@ -113,6 +113,9 @@ export interface ReplicaOptions {
   readonly peers?: Peers | undefined;
   /** An archive. Damaged entries come from it if no other replica has them, or if there is none. */
   readonly lastSource?: EntrySource | undefined;
+  /** Keeps `divergedIndex` across restarts. `index` is the saved one, or 0. Default: a restart clears it. */
+  readonly divergence?:
+    { readonly index: number; readonly save: (index: number) => void } | undefined;
   /** The random source for election timeouts. */
   readonly random?: Random | undefined;
   /**

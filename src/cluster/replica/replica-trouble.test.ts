@@ -6,6 +6,7 @@ import type { AppendAnswer, AppendStream, ConfigurationMember } from "#base";
 import { ENTRY_TYPE } from "#storage/log";
 import * as baseLimits from "../../base/limits.ts";
 import * as logLimits from "../../storage/log/limits.ts";
+import type { Consensus } from "./consensus/consensus.ts";
 import * as limits from "./limits.ts";
 import { Replica } from "./replica.ts";
 import {
@@ -70,6 +71,24 @@ test("on a full disk the group is refused, and appends continue when there is sp
   assert.deepEqual([answer.baseOffset, answer.term], [0, 2], "a new leadership, as after a crash");
   const again = await replica.appends.append(record, { stamp });
   assert.deepEqual([again.baseOffset, again.duplicate], [1, false]);
+});
+
+test("a diverged replica stays diverged when a full disk restarts its core", async () => {
+  const { disk, replica } = await startFixture();
+  disk.holds = "write";
+  const refused = rejects(replica.appends.append(record), "RESOURCE_EXHAUSTED", true);
+  await disk.held();
+  let changes = 0;
+  replica.onChange(() => changes++);
+  replica.consensus.markDiverged(1);
+  assert.equal(changes, 1, "readiness must change immediately");
+  disk.fail("ENOSPC");
+  disk.resume();
+  await refused;
+  (replica.consensus as Consensus).campaign();
+  assert.deepEqual([replica.status.divergedIndex, replica.status.role], [1, "follower"]);
+  await rejects(replica.appends.append(record), "NOT_LEADER", true);
+  await replica.close();
 });
 
 test("entries that were durable before the disk was full are acknowledged", async () => {

@@ -216,6 +216,7 @@ export class Replica implements AsyncDisposable {
       replicaId,
       catchUpBytesPerSecond,
       timing: timingOf(options),
+      divergence: options.divergence,
       peers,
       clock,
       random,
@@ -341,7 +342,8 @@ export class Replica implements AsyncDisposable {
   }
 
   async #start(): Promise<void> {
-    if (this.#consensus.isAlone) this.#starting = new Deferred();
+    const { isAlone, divergedIndex } = this.#consensus;
+    if (isAlone && divergedIndex === 0) this.#starting = new Deferred();
     const started = this.#starting?.promise;
     this.#consensus.start({
       turn: () => this.#turn(),
@@ -349,6 +351,7 @@ export class Replica implements AsyncDisposable {
       agreed: (index) => this.appends.agreed(index),
       committed: () => this.#committed(),
       roleChanged: () => this.#roleChanged(),
+      diverged: () => this.#tellChange(),
       confirmed: (reads) => this.#confirmed(reads),
       coreRestarted: () => this.#reportIfRepaired(),
       diskFull: (error) => this.#diskFull(error),

@@ -181,8 +181,13 @@ describe("invalid messages are refused, reported, and change nothing", () => {
 
   const CONTRADICTIONS = {
     "an earlier entry with a higher term": [{ entries: [{ ...entry, term: 2 }] }, 1],
-    "a higher term before the entries": [{ previousIndex: 1, previousTerm: 2 }, 1],
-    "another term of the last committed entry": [{ previousIndex: 2, previousTerm: 2 }, 2],
+    "the leader's term before the entries": [{ previousIndex: 1, previousTerm: 3 }, 1],
+    "the leader's term at the last committed entry": [{ previousIndex: 2, previousTerm: 3 }, 2],
+    "a possibly assumed term before the entries": [{ previousIndex: 1, previousTerm: 2 }, 0],
+    "a possibly assumed term at the last committed entry": [
+      { previousIndex: 2, previousTerm: 2 },
+      0,
+    ],
     "a repeated append": [{ entries: [entry] }, 0],
     "a probe beyond the committed entries": [{ previousIndex: 3, previousTerm: 2 }, 0],
   } as const;
@@ -196,6 +201,28 @@ describe("invalid messages are refused, reported, and change nothing", () => {
       assert.deepEqual([kind, raft.divergedIndex], [index > 0 ? "refused" : "accepted", index]);
       const installed = raft.step({ kind: "installSnapshot", ...head, snapshot });
       assert.deepEqual([installed.kind, raft.lastIndex], [kind, index > 0 ? 2 : 5]);
+    });
+  }
+
+  for (const isDiverged of [false, true]) {
+    const follower = () => {
+      const raft = new RaftCluster([1, 2, 3]).raft(1);
+      raft.step({ ...append, entries: [entry, entryOf(1, 2, "b")], commit: 1 });
+      if (isDiverged) raft.markDiverged(1);
+      return raft;
+    };
+    const subject = isDiverged ? "a diverged follower does not" : "a healthy follower does";
+
+    test(`${subject} commit on a heartbeat`, () => {
+      const raft = follower();
+      raft.step({ ...heartbeat, commit: 2 });
+      assert.equal(raft.commitIndex, isDiverged ? 1 : 2);
+    });
+
+    test(`${subject} vote`, () => {
+      const raft = follower();
+      raft.step({ ...vote, term: 4, lastIndex: 9, lastTerm: 3, transfer: true });
+      assert.equal(raft.ready().hardState?.vote, isDiverged ? 0 : 2);
     });
   }
 

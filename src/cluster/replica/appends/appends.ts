@@ -412,6 +412,8 @@ export class Appends {
     if (this.#failure !== undefined) return this.#failure;
     if (this.#closed) return stopping();
     if (!this.#consensus.isLeader && !this.#consensus.isAlone) return this.notLeader();
+    // A diverged sole voter never campaigns, so its appends would wait forever.
+    if (this.#consensus.divergedIndex > 0) return this.notLeader();
     if (this.#queue.hasRoomFor(content, bytes, options)) return undefined;
     const full = limitError("pending_appends", "too many appends are pending; retry later");
     return reported(this.#observer, full, origin?.subject);

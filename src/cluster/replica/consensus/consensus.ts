@@ -25,7 +25,7 @@ import type { ReplicaPorts } from "../dependencies.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as raftLimits from "../../raft/limits.ts";
 import * as limits from "../limits.ts";
-import type { ReplicaTiming } from "../options.ts";
+import type { ReplicaOptions, ReplicaTiming } from "../options.ts";
 import { Applier } from "./applier.ts";
 import { isSequel } from "./entry-checks.ts";
 import { HardStateKeeper } from "./hard-state.ts";
@@ -52,6 +52,7 @@ export interface ConsensusDeps extends Omit<ReplicaPorts, "jobs"> {
   readonly replicaId: ReplicaId;
   readonly timing: ReplicaTiming;
   readonly catchUpBytesPerSecond: number;
+  readonly divergence: ReplicaOptions["divergence"];
 }
 
 /**
@@ -81,6 +82,8 @@ export class Consensus {
   #core: Raft;
   #commitIndex: number;
   #commitOffset: number;
+  /** Outlives the core. */
+  #divergedIndex: number;
   /** Term and first index of this replica's latest leadership. */
   #leadsFrom: { readonly term: number; readonly index: number } | undefined;
   #wasLeader = false;
@@ -102,6 +105,7 @@ export class Consensus {
     this.#storage = opened.storage;
     this.#commitIndex = opened.commitIndex;
     this.#commitOffset = opened.commitOffset;
+    this.#divergedIndex = deps.divergence?.index ?? 0;
     this.#ticks = new Ticks(clock, timing.tickMs, () => this.wake());
     this.trimmer = new Trimmer(log.retention, (error) => this.#failed(error));
     this.#persister = new Persister({
@@ -125,6 +129,7 @@ export class Consensus {
       core: () => this.#core,
       offsetAfter: (index) => this.#offsetAfter(index),
       onStateLost: () => this.#stateLost(),
+      onDiverged: (index) => this.markDiverged(index),
       log,
       name,
       replicaId,
@@ -181,12 +186,16 @@ export class Consensus {
     return this.#core.configuration;
   }
   get divergedIndex(): number {
-    return this.#core.divergedIndex;
+    return this.#divergedIndex;
   }
   /** See `Raft.markDiverged`. */
   markDiverged(index: number): void {
-    if (this.divergedIndex === 0) this.#deps.observer.log("error", "replica.diverged", { index });
+    if (this.#divergedIndex > 0) return;
+    this.#divergedIndex = index;
     this.#core.markDiverged(index);
+    this.#deps.observer.log("error", "replica.diverged", { index });
+    this.#deps.divergence?.save(index);
+    this.#handler?.diverged();
   }
   get damaged(): boolean {
     return this.#core.damaged;
@@ -622,7 +631,7 @@ export class Consensus {
   #newCore(): Raft {
     const applied = Math.min(this.#commitIndex, this.#storage.lastIndex());
     const { damaged } = this.#hard.wanted;
-    return new Raft({
+    const core = new Raft({
       storage: this.#storage,
       applied,
       damaged,
@@ -630,6 +639,8 @@ export class Consensus {
       nextPosition: (last) => this.#positionAfter(last),
       observe: (event) => this.#observe(event),
     });
+    core.markDiverged(this.#divergedIndex);
+    return core;
   }
 
   #positionAfter(last: Entry | Snapshot | undefined): NextPosition {
@@ -677,6 +688,8 @@ interface ConsensusHandler {
   committed(): void;
   /** The role or the known leader has changed. */
   roleChanged(): void;
+  /** `divergedIndex` is now set. */
+  diverged(): void;
   confirmed(reads: readonly ReadState[]): void;
   /**
    * A new core has started. Its state includes the damage, but no earlier repairs.

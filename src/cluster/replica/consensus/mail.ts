@@ -20,6 +20,8 @@ export interface MailDeps extends Pick<ReplicaPorts, "peers" | "clock" | "observ
    * Called when the leader's commit index shows that this replica has lost acknowledged entries.
    */
   readonly onStateLost: () => void;
+  /** Called for each message that the core refuses because its log has diverged. */
+  readonly onDiverged: (index: number) => void;
 }
 
 /**
@@ -156,11 +158,9 @@ export class Mail {
 
   #step(message: Message): void {
     const core = this.#deps.core();
-    const hadDiverged = core.divergedIndex > 0;
     const result = core.step(message);
     if (result.kind !== "refused") return;
-    if (result.reason === "diverged" && !hadDiverged)
-      this.#deps.observer.log("error", "replica.diverged", { index: core.divergedIndex });
+    if (result.reason === "diverged") this.#deps.onDiverged(core.divergedIndex);
     this.#refused(result.reason);
     if (result.reason === "commitBeyondLog") this.#deps.onStateLost();
   }
