@@ -252,7 +252,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} has rejected a merge whose result lacked a live record"
+          summary: "{{ $labels.instance }} has discarded a new segment or pack that lacked a live record"
       - alert: ProglogEventLoopSlow
         expr: proglog_event_loop_delay_seconds{statistic="p99"} > 0.1
         for: 10m

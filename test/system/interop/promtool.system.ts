@@ -186,7 +186,7 @@ function rulesTest(): unknown {
             ofIll("critical", "The archive has lost records of 2 cold segments of ill"),
           ]),
           alert("ProglogMergeProofFailed", [
-            ofIll("critical", "ill has rejected a merge whose result lacked a live record"),
+            ofIll("critical", "ill has discarded a new segment or pack that lacked a live record"),
           ]),
           alert("ProglogFetchesFailing", [
             ofIll("warning", "ill cannot fetch cold records from the archive"),
