@@ -1,3 +1,4 @@
+import { Kafka, logLevel } from "kafkajs";
 import { startTestServer, type TestServer } from "../../src/clients/test-server/index.ts";
 import { median } from "../support/statistics.ts";
 import { answerParent } from "./answer-parent.ts";
@@ -13,6 +14,7 @@ export type Resets = Readonly<Record<"firstStart" | "laterStart" | "reset", Took
 const OPTIONS = { topics: ["jobs"] };
 const HOURS = 30 * 24;
 const RESETS = 9;
+const KAFKA_TESTS = 100;
 
 async function timed(run: () => Promise<unknown>): Promise<Took> {
   const [startMs, before] = [performance.now(), process.cpuUsage()];
@@ -57,4 +59,28 @@ async function resets(): Promise<Resets> {
   return { firstStart, laterStart: medianOf(ofStarts), reset: medianOf(ofResets) };
 }
 
-answerParent({ month, resets }, () => Promise.resolve());
+/** The mean of the tests of a consume-and-produce application that starts once. */
+async function kafkaTests(): Promise<Took> {
+  await using server = await startTestServer({ strict: true, topics: ["orders", "invoices"] });
+  const kafka = new Kafka({ brokers: [server.kafka], logLevel: logLevel.NOTHING });
+  const [producer, consumer] = [kafka.producer(), kafka.consumer({ groupId: "billing" })];
+  await Promise.all([producer.connect(), consumer.connect()]);
+  await consumer.subscribe({ topic: "orders" });
+  await consumer.run({
+    async eachMessage({ message: { value } }) {
+      await producer.send({ topic: "invoices", messages: [{ value }] });
+    },
+  });
+  const { ms, cpuMs } = await timed(async () => {
+    for (let test = 0; test < KAFKA_TESTS; test++) {
+      await server.clear();
+      await producer.send({ topic: "orders", messages: [{ value: "a book" }] });
+      await server.idle();
+      const { length } = await server.records("invoices");
+      if (length !== 1) throw new Error(`a test has found ${length} invoices, not 1`);
+    }
+  }).finally(() => Promise.all([consumer.disconnect(), producer.disconnect()]));
+  return { ms: ms / KAFKA_TESTS, cpuMs: cpuMs / KAFKA_TESTS };
+}
+
+answerParent({ month, resets, kafkaTests }, () => Promise.resolve());

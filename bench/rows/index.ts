@@ -133,7 +133,8 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     minutesMax: 15,
   },
   "test-server": {
-    title: "a test server: 30 days of an hourly schedule, and reset() against a start",
+    title:
+      "a test server: 30 days of an hourly schedule, reset() against a start, and a test with kafkajs",
     load: () => import("./consumers/test-server.ts"),
     minutesMax: 4,
   },

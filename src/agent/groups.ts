@@ -52,6 +52,7 @@ export function startGroups(
     // Both kinds have one set of names, so each asks the other. Only a worker's call asks, and none arrives before the ports open.
     isKafkaGroup: (name) => groups.isKafkaGroup(name),
     onRest: seam?.onRest,
+    onScheduledAt: seam?.onScheduledAt,
     kafkaGroups: {
       loaded: () => groups.loaded(),
       behind: (of, offset) => groups.behind(of, offset),

@@ -175,6 +175,7 @@ export class Listeners {
     };
     return new KafkaServer({
       coordinator: options.groups.start(),
+      intercept: options.seam?.interceptKafka,
       topics: tails.topics,
       transactions: options.transactions,
       name,

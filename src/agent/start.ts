@@ -98,6 +98,8 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   startup.seam?.attach({
     replica: cluster.replica,
     consumers: groups.consumers,
+    topics: services.topics,
+    coordinator: groups.groups.running,
     repeatPolls: () => groups.work.repeatPolls(),
     crash: async () => {
       await Promise.all([cluster.links.close(), gossip.membership.close(), stops.stop("crash")]);
@@ -189,6 +191,8 @@ async function openStorage(startup: Startup): Promise<Storage> {
   });
   stops.started(() => data.close());
   data.producers.idOffset = seam?.producerIdOffset ?? 0;
+  if (seam !== undefined && seam.formerTerm > data.log.hardState.term)
+    await data.log.saveHardState({ ...data.log.hardState, term: seam.formerTerm });
   await checkColdArchive(data, store, observer);
   const archiving = store && new Archiving(config, { store, data, observer, onFailure });
   stops.started(() => archiving?.close());

@@ -3,6 +3,9 @@ import type { Clock } from "#base";
 import type { Replica } from "#cluster/replica";
 import type { PortOpener } from "#cluster/transport";
 import type { Consumers } from "#groups/consumers/driver";
+import type { Coordinator } from "#groups/kafka/driver";
+import type { Interceptor } from "#protocols/kafka";
+import type { Topics } from "#server/service";
 
 export interface TestSeam {
   /** The time of records, delays, retries and retention. Deadlines of calls and certificates keep the real one. */
@@ -11,6 +14,11 @@ export interface TestSeam {
   readonly portOpener: (name: string) => PortOpener;
   /** See `ProducerTable.idOffset`. */
   readonly producerIdOffset: number;
+  /** The first election is in a later term, because Kafka clients ignore a leader epoch that has gone back. */
+  readonly formerTerm: number;
+  readonly interceptKafka: Interceptor;
+  /** Called when a client schedules a record with `at`. */
+  readonly onScheduledAt: (topic: string, atMs: number) => void;
   /** Called when consumers have nothing left to decide. */
   readonly onRest: () => void;
   /** Called at the end of the start. */
@@ -19,7 +27,10 @@ export interface TestSeam {
 
 export interface TestControls {
   readonly replica: Replica;
-  readonly consumers: Pick<Consumers, "activity" | "followClock">;
+  readonly consumers: Pick<Consumers, "activity" | "clear" | "followClock">;
+  readonly topics: Topics;
+  /** Undefined without a Kafka port. */
+  readonly coordinator: Coordinator | undefined;
   /** Lets the polls that wait on this follower ask the leader again. */
   repeatPolls(): void;
   /** Stops without a word to the other servers: no handover, and no leave in gossip. */

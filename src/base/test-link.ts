@@ -18,16 +18,31 @@ export interface LinkedWorker {
   readonly group: string;
   /** Whether it would take another lease. */
   hasFreeSlot(): boolean;
-  /** Drops its calls and leases, and makes no call until `resume`. */
-  suspend(): void;
+  isClosing(): boolean;
+  /** Drops its calls and leases, and makes no call until `resume`. The result tells whether its aborted handlers have returned. */
+  suspend(): () => boolean;
   /** Continues with a server that has none of its earlier state. */
   resume(): void;
+}
+
+/** An open table, as a test server sees it. */
+export interface LinkedTable {
+  readonly topic: string;
+  /** Grows with each record that the table reads. */
+  progress(): number;
+  sync(): Promise<void>;
 }
 
 /** A test server, as its clients see it. */
 export interface LinkedServer {
   readonly resets: number;
   readonly workers: Set<LinkedWorker>;
+  /** This and `onThrown` are missing if the server is of release 0.5.0. */
+  readonly tables?: Set<LinkedTable>;
+  /** Called with what a handler has thrown. */
+  readonly onThrown?: (thrown: unknown) => void;
+  /** With `fakeDate`: the time of the server. The package itself keeps the real `Date`. */
+  readonly fakeNow?: (() => number) | undefined;
   /** The real time, also if the test has installed fake timers. */
   readonly clock: Clock;
   readonly nextTurn: (callback: () => void) => void;
@@ -58,6 +73,11 @@ export class TestLink {
 
   get server(): LinkedServer | undefined {
     return globals[SERVERS]?.get((this.#port ??= portOf(this.#address)));
+  }
+
+  /** The time for the timestamps of records. */
+  now(): number {
+    return this.server?.fakeNow?.() ?? Date.now();
   }
 
   /** Whether the server was reset since the previous call. */

@@ -7,7 +7,10 @@ import type { Row, RowContext } from "../../support/row.ts";
 import { median } from "../../support/statistics.ts";
 
 /** Each in a new process, as test runners start one for each file. */
-async function inProcesses<T>(context: RowContext, call: "month" | "resets"): Promise<T[]> {
+async function inProcesses<T>(
+  context: RowContext,
+  call: "month" | "resets" | "kafkaTests",
+): Promise<T[]> {
   const results: T[] = [];
   for (let round = 0; round < pairsOf(context); round++) {
     await using child = await Child.start("test-server-process");
@@ -23,6 +26,7 @@ const cpuOf = (all: readonly Took[]): string =>
 async function run(context: RowContext): Promise<RowResult[]> {
   const months = await inProcesses<Took>(context, "month");
   const files = await inProcesses<Resets>(context, "resets");
+  const kafkaTests = await inProcesses<Took>(context, "kafkaTests");
   const resets = files.map(({ reset }) => reset);
   const firstStarts = files.map(({ firstStart }) => firstStart);
   const laterStarts = files.map(({ laterStart }) => laterStart);
@@ -54,6 +58,15 @@ async function run(context: RowContext): Promise<RowResult[]> {
       },
       msOf(resets),
       msOf(laterStarts),
+    ),
+    rated(
+      {
+        row: "test server: one test of a kafkajs application, with clear() and idle()",
+        unit: "ms",
+        note: `default settings of kafkajs; mean of 100 tests; CPU time ${cpuOf(kafkaTests)}; npm run prove -- kafka-applications reports the times and settings of other clients`,
+      },
+      msOf(kafkaTests),
+      { is: "<", bound: 100 },
     ),
   ];
 }

@@ -175,6 +175,7 @@ export class HttpWholeTopic {
     const source: TableSource = {
       topic: this.#name,
       clock: systemClock,
+      testServer: this.#endpoint.testLink.server,
       warn,
       ends: (signal) => this.#ends(signal),
       records: (range, topicEpoch) =>

@@ -21,6 +21,8 @@
  * - Any number of servers can run at once, each with its own time.
  * - `advance` moves only the time of day (`test-clock.ts`), so leases, sessions and elections notice nothing.
  * - `reset` starts new agents behind the same ports (`held-ports.ts`), so no state can survive it.
+ * - `clear` keeps the agents, and only moves offsets forward (`clear.ts`), so clients need not notice it.
+ * - What Kafka consumers have left to do is inferred from their requests (`kafka/`).
  *
  * Data is not fsynced unless `settings` say so. To simulate a restart, close the server and start
  * another one with the same `dataDir`. TLS and access lists are set like those of an agent.
@@ -28,6 +30,7 @@
 export {
   type IdleOptions,
   startTestServer,
+  type TestRecordsOptions,
   type TestServer,
   type TestServerOptions,
   type TestTopic,

@@ -16,3 +16,29 @@ export const heldConnectionsMax = 1_024;
 export const producerIdsPerReset: number = 2 ** 32;
 /** A thousand years. Times must stay within the range of `Date`. */
 export const advanceMsMax: number = 1_000 * 365 * 24 * 3_600_000;
+/** Without `strict`, and in `clear`, the wait for a Kafka consumer or a table ends after so long without progress. */
+export const stalledMs = 2_000;
+/** `clear` waits so long for the handlers that it has aborted, because they may still append. */
+export const abortedHandlersWaitMs = 1_000;
+/** `close` waits so long for the handlers of a client, and then aborts them. */
+export const closeHandlersWaitMs = 2_000;
+/** An empty fetch returns after this time. kafkajs disconnects and rebalances only between fetches. */
+export const emptyFetchMs = 50;
+/** With `group.protocol=consumer`, a member learns of a rebalance only by its heartbeat. */
+export const heartbeatIntervalMs = 100;
+/** A consumer that does not fetch for so long counts as paused. */
+export const nextFetchWaitMs = 500;
+/** A client that has looked up the coordinator of a group is expected to join within this time. */
+export const joinWaitMs = 3_000;
+/** Other running Kafka requests delay a wait for at most this time. */
+export const requestWaitMs = 1_000;
+/** The group members, coordinator lookups and deliveries that are remembered. The oldest are dropped. */
+export const trackedMax = 100_000;
+/** The pause after a table has failed to catch up. */
+export const tableRetryMs = 250;
+/** The server's time merely follows the real time while their difference stays within this range. */
+export const creepToleranceMs = 1_000;
+/** The points of time with an `at` that show a job which schedules itself. */
+export const creepStepsMin = 5;
+/** The bytes of a key or a value that an error shows. */
+export const shownBytesMax = 100;

@@ -6,6 +6,7 @@ import { type Agent, type AgentConfig, type AgentOptions, parseAddress, startAge
 import { assert, foregroundClock, ProglogError, sleep, TEST_SEAM } from "#base";
 import { folderRemovalRetries } from "../../base/limits.ts";
 import { HeldPorts } from "./held-ports.ts";
+import { KafkaTraffic } from "./kafka/traffic.ts";
 import * as limits from "./limits.ts";
 import { scratchDisk } from "./scratch-disk.ts";
 import { TestClock } from "./test-clock.ts";
@@ -20,6 +21,8 @@ export interface ReplicasOptions {
   readonly config: Partial<AgentConfig>;
   readonly listener: AgentOptions["kafkaListener"];
   readonly topics: readonly TestTopic[];
+  /** The time at the start and after a reset. Undefined: the real time. */
+  readonly startMs: number | undefined;
 }
 
 export interface Running extends Controls {
@@ -50,18 +53,24 @@ const FREE_PORTS: Partial<AgentConfig> = {
 
 export class Replicas {
   /** One for all replicas, so that a new leader has the time of the former one. */
-  clock: TestClock = new TestClock();
+  clock: TestClock;
   /** Each is called when the leader's consumers may have come to rest. */
   readonly onRest: Set<() => void> = new Set();
+  /** One for all replicas, because group members outlast a leader. */
+  kafka: KafkaTraffic = new KafkaTraffic(() => this.wake());
+  onScheduledAt: Seam["onScheduledAt"] | undefined;
   readonly #options: ReplicasOptions;
   readonly #replicas: readonly Replica[];
   /** Without `dataDir` in the options, it is temporary. */
   #directory = "";
   #starts = 0;
+  /** The last term before the latest reset. */
+  #formerTerm = 0;
   #removing: Promise<unknown> = Promise.resolve();
 
   constructor(options: ReplicasOptions) {
     this.#options = options;
+    this.clock = new TestClock(options.startMs);
     this.#replicas = Array.from({ length: options.count }, () => {
       return { ports: new HeldPorts(), running: undefined, isUp: false };
     });
@@ -82,6 +91,11 @@ export class Replicas {
     return up.find(({ replica }) => replica.isLeading && replica.consensus.term === term);
   }
 
+  /** Makes the running waits look again. */
+  wake(): void {
+    for (const listener of this.onRest) listener();
+  }
+
   async start(): Promise<void> {
     const { config, topics, count } = this.#options;
     this.#directory = config.dataDir ?? (await mkdtemp(join(tmpdir(), "proglog-test-")));
@@ -92,11 +106,13 @@ export class Replicas {
     if (count > 1) await this.caughtUp();
   }
 
-  /** Replaces all agents by new ones, with new data and the real time. */
+  /** Replaces all agents by new ones, with new data and the start time. */
   async reset(): Promise<void> {
+    this.#formerTerm = Math.max(0, ...this.up.map(({ replica }) => replica.consensus.term));
     await Promise.all(this.#replicas.map((replica) => this.#crash(replica, "wait")));
     const former = this.#directory;
-    this.clock = new TestClock();
+    this.clock = new TestClock(this.#options.startMs);
+    this.kafka = new KafkaTraffic(() => this.wake());
     await this.start().finally(() => this.#remove(former));
   }
 
@@ -109,6 +125,10 @@ export class Replicas {
     await this.#startAgent(former, { bindAddr: leader.agent.gossipAddress });
     await this.#whenComplete();
     await this.caughtUp();
+  }
+
+  whenLeading(): Promise<Running> {
+    return this.#until("no replica has become the leader", () => this.leader);
   }
 
   /** Resolves when every replica can serve all that is committed now. */
@@ -142,9 +162,11 @@ export class Replicas {
           clock: this.clock,
           portOpener: (name) => (options, open) => replica.ports.open(name, options, open),
           producerIdOffset: (this.#starts - 1) * limits.producerIdsPerReset,
-          onRest: () => {
-            for (const listener of this.onRest) listener();
-          },
+          // The other replicas get the term from the first one.
+          formerTerm: this.up.length === 0 ? this.#formerTerm : 0,
+          interceptKafka: this.kafka.intercept,
+          onScheduledAt: (topic, atMs) => this.onScheduledAt?.(topic, atMs),
+          onRest: () => this.wake(),
           attach: (attached) => (controls = attached),
         },
       },

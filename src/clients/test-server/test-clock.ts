@@ -1,15 +1,23 @@
 import { type Clock, systemClock } from "#base";
 
+/** Taken before `fakeDate` can replace it by a function that reads this clock. */
+const realNow = Date.now;
+
 /**
  * The real time plus what a test has skipped. Only `now` moves: leases, sessions and elections follow the
  * monotonic time and the timers, and so notice nothing.
  */
 export class TestClock implements Clock {
+  readonly #startOffsetMs: number;
   #skippedMs = 0;
   #heldAtMs: number | undefined;
 
+  constructor(startMs?: number) {
+    this.#startOffsetMs = startMs === undefined ? 0 : startMs - realNow();
+  }
+
   now(): number {
-    return this.#heldAtMs ?? systemClock.now() + this.#skippedMs;
+    return this.#heldAtMs ?? this.#unskippedMs() + this.#skippedMs;
   }
 
   monotonic(): number {
@@ -21,7 +29,7 @@ export class TestClock implements Clock {
   }
 
   skippedMs(): number {
-    return this.#heldAtMs === undefined ? this.#skippedMs : this.#heldAtMs - systemClock.now();
+    return this.#heldAtMs === undefined ? this.#skippedMs : this.#heldAtMs - this.#unskippedMs();
   }
 
   /** Stops `now` at this time or a later one, so that what becomes due does not depend on the speed of handlers. */
@@ -33,5 +41,9 @@ export class TestClock implements Clock {
   release(): void {
     this.#skippedMs = Math.max(this.#skippedMs, this.skippedMs());
     this.#heldAtMs = undefined;
+  }
+
+  #unskippedMs(): number {
+    return realNow() + this.#startOffsetMs;
   }
 }

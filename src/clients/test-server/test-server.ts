@@ -1,25 +1,30 @@
+import { types } from "node:util";
 import type { Agent, AgentConfig } from "#agent";
 import {
+  foregroundClock,
   invalid,
-  type LinkedWorker,
   linkTestServer,
   misconfigured,
   ProglogError,
-  systemClock,
   unknownOptions,
 } from "#base";
 import {
   type Client,
   connect,
   type ConnectOptions,
+  type ReadRecord,
   type WholeTopicClient,
   type WholeTopicConnectOptions,
 } from "#clients/node";
+import { clear } from "./clear.ts";
+import { installFakeDate } from "./fake-date.ts";
 import { kafkaListenerOf } from "./kafka-listener.ts";
 import * as limits from "./limits.ts";
+import { ServerLink } from "./link.ts";
+import { awaitRecords } from "./records.ts";
 import { Replicas, type ReplicasOptions } from "./replicas.ts";
 import { checkTopics, type TestTopic } from "./topics.ts";
-import { Waits } from "./waits.ts";
+import { Waits, type WaitsOptions } from "./waits.ts";
 
 export type { TestTopic };
 
@@ -40,10 +45,26 @@ export interface TestServerOptions {
   readonly dataDir?: string | undefined;
   /** With 3, a cluster runs in this process, for `failover`. Default: 1. */
   readonly replicas?: 1 | 3 | undefined;
+  /**
+   * `idle` and `advance` reject if a Kafka consumer or a table does not finish, or if an assertion fails in the
+   * handler of a worker, and `advance` never overtakes a handler. Recommended. Default: false.
+   */
+  readonly strict?: boolean | undefined;
+  /** The server's time at its start and after `reset`. Default: the real time. */
+  readonly now?: Date | undefined;
+  /** Makes the global `Date` follow the server's time until `close`. Default: false. */
+  readonly fakeDate?: boolean | undefined;
 }
 
 export interface IdleOptions {
   /** How long to wait for workers; in `advance`, at each point of time. Default: 10 s. */
+  readonly timeoutMs?: number | undefined;
+}
+
+export interface TestRecordsOptions {
+  /** Waits until the topic has at least so many records. Default: 0. */
+  readonly count?: number | undefined;
+  /** How long to wait for them. Default: 10 s. */
   readonly timeoutMs?: number | undefined;
 }
 
@@ -54,6 +75,9 @@ const OPTIONS: Readonly<Record<keyof TestServerOptions, true>> = {
   settings: true,
   dataDir: true,
   replicas: true,
+  strict: true,
+  now: true,
+  fakeDate: true,
 };
 
 /** A server in this process, closed by `await using` or `close`. */
@@ -81,10 +105,22 @@ export interface TestServer extends AsyncDisposable {
    */
   advance(ms: number, options?: IdleOptions): Promise<void>;
   /**
-   * Resolves when the connected workers have finished all records that do not wait for a later time. After the
-   * time limit, it rejects with `DEADLINE_EXCEEDED`, and names what is still running.
+   * Resolves when workers, Kafka consumer groups and tables have finished all records that do not wait for a later
+   * time. After the time limit, it rejects with `DEADLINE_EXCEEDED`, and names what is still running.
    */
   idle(options?: IdleOptions): Promise<void>;
+  /** The server's time, in milliseconds since 1970. */
+  now(): number;
+  /**
+   * The records of a topic, ordered by partition and offset. If there are fewer than `count` after the time limit, it
+   * rejects with `DEADLINE_EXCEEDED`, and shows them.
+   */
+  records(topic: string, options?: TestRecordsOptions): Promise<ReadRecord[]>;
+  /**
+   * Deletes records, delayed records, retries, dead letters and windows of `dedupeId` under a running application.
+   * Connections, topics, group members, producers, schemas and schedules remain. Offsets and the time do not go back.
+   */
+  clear(): Promise<void>;
   /**
    * Gives the state and the time of a new server with the same options, on the same ports. The clients, producers
    * and workers of this process keep working. Rejects with `CONFIGURATION` if there is a `dataDir` or an archive.
@@ -114,6 +150,14 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     );
   }
   checkReplicas(count, settings);
+  const { strict = false, fakeDate = false, now } = options;
+  for (const [name, value] of Object.entries({ strict, fakeDate })) {
+    if (typeof value !== "boolean")
+      throw invalid(`"${name}" must be true or false, not ${JSON.stringify(value)}`);
+  }
+  if (now !== undefined && !(types.isDate(now) && now.getTime() >= 0)) {
+    throw invalid(`"now" must be a valid Date from 1970 on, not ${String(now)}`);
+  }
   const config: Partial<AgentConfig> = {
     ...(dataDir !== undefined && { dataDir }),
     bindAddr: "127.0.0.1:0",
@@ -134,15 +178,15 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     ...settings,
   };
   const listener = host === undefined ? undefined : kafkaListenerOf(host);
-  const planned = { count, config, listener, topics };
+  const planned = { count, config, listener, topics, startMs: now?.getTime(), strict, fakeDate };
   const replicas = new Replicas(planned);
   try {
     await replicas.start();
+    return runningServer(replicas, planned);
   } catch (error) {
     await replicas.close().catch(() => undefined);
     throw error;
   }
-  return runningServer(replicas, planned);
 }
 
 function checkReplicas(count: unknown, settings: Partial<AgentConfig> = {}): void {
@@ -160,16 +204,15 @@ function checkReplicas(count: unknown, settings: Partial<AgentConfig> = {}): voi
   );
 }
 
-function runningServer(replicas: Replicas, { count, config }: ReplicasOptions): TestServer {
+function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptions): TestServer {
+  const { count, config, fakeDate } = planned;
+  const now = (): number => replicas.clock.now();
+  const restoreDate = fakeDate ? installFakeDate(now) : undefined;
   const { agents } = replicas;
   const first = agents[0] as Agent;
   const address = agents.map(({ rpcAddress }) => rpcAddress).join(",");
-  const link = {
-    resets: 0,
-    workers: new Set<LinkedWorker>(),
-    clock: systemClock,
-    nextTurn: (callback: () => void) => void setImmediate(callback),
-  };
+  const link = new ServerLink();
+  if (fakeDate) link.fakeNow = now;
   const unlink = linkTestServer(
     link,
     agents.flatMap((each) =>
@@ -177,13 +220,14 @@ function runningServer(replicas: Replicas, { count, config }: ReplicasOptions): 
     ),
   );
   const closed = new AbortController();
-  const waits = new Waits(replicas, link.workers, closed.signal);
+  const waits = new Waits(replicas, link, closed.signal, planned);
   const clients = new Set<Client>();
   const client = (options: ConnectOptions = {}): Client => {
     const opened = connect(address, options);
     clients.add(opened);
     return opened;
   };
+  let reader: WholeTopicClient | undefined;
 
   /** Each of these changes needs the agents or the time for itself, so they run in the order of their calls. */
   let last: Promise<unknown> = Promise.resolve();
@@ -203,7 +247,7 @@ function runningServer(replicas: Replicas, { count, config }: ReplicasOptions): 
     try {
       await replicas.reset();
     } finally {
-      link.resets += 1;
+      link.noteReset();
       waits.forgetHandlers();
       for (const worker of workers) worker.resume();
     }
@@ -217,11 +261,12 @@ function runningServer(replicas: Replicas, { count, config }: ReplicasOptions): 
   const closeAll = async (): Promise<void> => {
     closed.abort(new ProglogError("CLOSED", "the test server is closed"));
     await last;
-    for (const each of clients) await each.close();
+    for (const each of clients) await closeClient(each, link);
+    await reader?.close();
     await replicas.close().finally(unlink);
   };
   let closing: Promise<void> | undefined;
-  const close = (): Promise<void> => (closing ??= closeAll());
+  const close = (): Promise<void> => (closing ??= closeAll().finally(restoreDate));
   return {
     get agent() {
       return replicas.leader?.agent ?? replicas.agents[0] ?? first;
@@ -242,6 +287,19 @@ function runningServer(replicas: Replicas, { count, config }: ReplicasOptions): 
       await last;
       await waits.idle(timeoutMs);
     },
+    now,
+    records: async (topic, options) => {
+      const timeoutMs = timeoutOf("records()", options, { count: true });
+      await last;
+      closed.signal.throwIfAborted();
+      reader ??= connect(address, { partition: "all" });
+      return awaitRecords(replicas, reader.topic(topic), {
+        count: options?.count ?? 0,
+        timeoutMs,
+        signal: closed.signal,
+      });
+    },
+    clear: () => inOrder(() => clear(replicas, link, waits)),
     reset: () => inOrder(reset),
     failover: () => inOrder(failover),
     close,
@@ -249,10 +307,22 @@ function runningServer(replicas: Replicas, { count, config }: ReplicasOptions): 
   };
 }
 
-function timeoutOf(call: string, options: IdleOptions = {}): number {
+/** A client alone would wait for a hung handler longer than test runners wait for a hook. */
+async function closeClient(client: Client, { workers }: ServerLink): Promise<void> {
+  const cancel = foregroundClock.after(limits.closeHandlersWaitMs, () => {
+    for (const worker of workers) if (worker.isClosing()) worker.suspend();
+  });
+  await client.close().finally(cancel);
+}
+
+function timeoutOf(
+  call: string,
+  options: IdleOptions = {},
+  others: Readonly<Record<string, true>> = {},
+): number {
   if (typeof options !== "object")
     throw invalid(`the options of ${call} must be an object, such as { timeoutMs: 1000 }`);
-  const problem = unknownOptions(call, options, { timeoutMs: true });
+  const problem = unknownOptions(call, options, { timeoutMs: true, ...others });
   if (problem !== undefined) throw invalid(problem);
   const { timeoutMs = limits.idleTimeoutMs } = options;
   checkMs("timeoutMs", timeoutMs, Infinity);

@@ -192,7 +192,7 @@ describe("idle", () => {
   });
 });
 
-test("idle names a worker whose slots are held by handlers from before a reset", async () => {
+test("idle names a loop whose body has been running since before a reset", async () => {
   await using server = await startTestServer({ topics: ["jobs"] });
   const jobs = server.client().topic("jobs");
   const [started, ended] = [new Deferred<void>(), new Deferred<void>()];
@@ -200,7 +200,9 @@ test("idle names a worker whose slots are held by handlers from before a reset",
     started.resolve();
     return ended.promise;
   };
-  void jobs.consumer("workers").run(handler, { concurrency: 1 });
+  void (async () => {
+    for await (const _ of jobs.consumer("workers")) await handler();
+  })();
   await jobs.produce({ value: "a" });
   await started.promise;
   await server.reset();

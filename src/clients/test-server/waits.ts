@@ -1,8 +1,13 @@
-/** `idle` and `advance`: both ask the leader what its workers have left to do, until that is nothing. */
+/** `idle` and `advance`: both ask what workers, Kafka consumers and tables have left to do, until that is nothing. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { foregroundClock, type LinkedWorker, ProglogError } from "#base";
+import { kafkaBacklog } from "./kafka/backlog.ts";
 import * as limits from "./limits.ts";
+import type { ServerLink } from "./link.ts";
+import { listed, Patience, type Pending } from "./patience.ts";
 import type { Controls, Replicas, Running } from "./replicas.ts";
+import { SelfScheduling } from "./self-scheduling.ts";
+import { TableSyncs } from "./table-syncs.ts";
 
 type Activity = NonNullable<ReturnType<Controls["consumers"]["activity"]>>;
 type GroupActivity = Activity["groups"][number];
@@ -10,6 +15,8 @@ type GroupActivity = Activity["groups"][number];
 interface Wait {
   readonly call: "idle()" | "advance()";
   readonly timeoutMs: number;
+  readonly patience: Patience;
+  readonly selfScheduling?: SelfScheduling;
   /** The ids of handlers that it does not wait for. */
   spared(activity: Activity): ReadonlySet<string>;
 }
@@ -20,25 +27,36 @@ interface Rest {
   readonly nextAtMs: number;
 }
 
+export interface WaitsOptions {
+  readonly strict: boolean;
+  readonly fakeDate: boolean;
+}
+
 const NONE: ReadonlySet<string> = new Set();
 
 export class Waits {
   readonly #replicas: Replicas;
   readonly #workers: ReadonlySet<LinkedWorker>;
+  readonly #link: ServerLink;
+  readonly #tables: TableSyncs;
+  readonly #options: WaitsOptions;
   readonly #closing: AbortSignal;
   /** The handlers that have outlasted an `advance`. The next one does not wait for them again. */
   #outlasting = NONE;
 
-  constructor(replicas: Replicas, workers: ReadonlySet<LinkedWorker>, closing: AbortSignal) {
+  constructor(replicas: Replicas, link: ServerLink, closing: AbortSignal, options: WaitsOptions) {
     this.#replicas = replicas;
-    this.#workers = workers;
+    this.#workers = link.workers;
+    this.#link = link;
+    this.#tables = new TableSyncs(link.tables, () => replicas.wake());
+    this.#options = options;
     this.#closing = closing;
   }
 
   async idle(timeoutMs: number): Promise<void> {
-    // A worker may start in a callback of a promise.
-    await nextTurn();
-    await this.#rest({ call: "idle()", timeoutMs, spared: () => NONE });
+    await this.#begin();
+    const patience = new Patience("idle()", this.#options.strict);
+    await this.#rest({ call: "idle()", timeoutMs, patience, spared: () => NONE });
     await this.#replicas.caughtUp();
   }
 
@@ -48,8 +66,21 @@ export class Waits {
     try {
       // One more, because a window of `dedupeId` and a time of retention include their last millisecond.
       const endMs = clock.now() + Math.ceil(ms) + 1;
-      await nextTurn();
-      const wait: Wait = { call: "advance()", timeoutMs, spared: this.#sparing(timeoutMs) };
+      const { strict, fakeDate } = this.#options;
+      const selfScheduling = new SelfScheduling(
+        clock,
+        strict ? Math.min(timeoutMs, limits.stalledMs) : timeoutMs,
+      );
+      if (!fakeDate)
+        this.#replicas.onScheduledAt = (topic, atMs) => selfScheduling.note(topic, atMs);
+      await this.#begin();
+      const wait: Wait = {
+        call: "advance()",
+        timeoutMs,
+        patience: new Patience("advance()", strict),
+        selfScheduling,
+        spared: strict ? () => NONE : this.#sparing(timeoutMs),
+      };
       const rest = await this.#moveTo(clock.now(), wait);
       const { compaction } = rest.leader.replica;
       // A tombstone expires some time after the round that has first seen it.
@@ -58,7 +89,10 @@ export class Waits {
       await compaction.without(() => this.#passTo(endMs, rest, wait));
       await applyRetention(this.#replicas.leader ?? rest.leader);
       await compaction.look();
+      // Retention may have deleted rows.
+      if (this.#link.tables.size > 0) await this.#rest(wait);
     } finally {
+      this.#replicas.onScheduledAt = undefined;
       clock.release();
       this.#replicas.leader?.consumers.followClock();
     }
@@ -75,9 +109,42 @@ export class Waits {
     }
   }
 
+  /** For `clear`: resolves when Kafka consumers have their positions, and no handler can append any more. */
+  async handlersEnded(haveReturned: () => boolean): Promise<void> {
+    const untilMs = foregroundClock.monotonic() + limits.abortedHandlersWaitMs;
+    await this.#begin();
+    await this.#drain((leader) => [
+      ...kafkaBacklog(leader, this.#replicas.kafka, "delivered"),
+      ...(haveReturned() ? [] : [{ untilMs }]),
+    ]);
+  }
+
+  /** For `clear`. */
+  tablesSynced(): Promise<void> {
+    return this.#drain(({ topics }) => this.#tables.pending(topics));
+  }
+
   /** Lease ids begin again. */
   forgetHandlers(): void {
     this.#outlasting = NONE;
+  }
+
+  async #begin(): Promise<void> {
+    // A worker may start in a callback of a promise, and a Kafka request may be in a socket.
+    await afterPoll();
+    this.#replicas.kafka.fetches.renew();
+  }
+
+  /** Gives up even in strict mode, because the hung handler of one test must not fail the next one. */
+  async #drain(find: (leader: Running) => Pending[]): Promise<void> {
+    const patience = new Patience("clear()", false);
+    const endMs = foregroundClock.monotonic() + limits.idleTimeoutMs;
+    for (;;) {
+      this.#closing.throwIfAborted();
+      const pending = find(await this.#replicas.whenLeading());
+      if (patience.awaited(pending, endMs).length === 0) return;
+      await this.#change();
+    }
   }
 
   /** A handler that was running before `advance` may wait for the test, which waits for `advance`. */
@@ -100,6 +167,7 @@ export class Waits {
       clock.holdAt(atMs - 1);
       await applyRetention(rest.leader);
       rest = await this.#moveTo(atMs, wait);
+      wait.selfScheduling?.check(endMs);
     }
   }
 
@@ -113,22 +181,49 @@ export class Waits {
   async #rest(wait: Wait): Promise<Rest> {
     const endMs = foregroundClock.monotonic() + wait.timeoutMs;
     let hasRepeated = false;
+    let isConfirming = false;
     for (;;) {
       this.#closing.throwIfAborted();
-      const { leader } = this.#replicas;
+      if (this.#options.strict) this.#link.throwFailedAssertion();
+      const isLate = foregroundClock.monotonic() >= endMs;
+      const { leader, kafka } = this.#replicas;
       const activity = leader?.consumers.activity([...this.#workers]);
       const unfinished = [...this.#unfinished(activity, wait)];
-      if (unfinished.length === 0 && leader !== undefined && activity !== undefined) {
-        return { leader, nextAtMs: nextAtMsOf(activity) };
+      const others = wait.patience.awaited(
+        leader === undefined ? [] : this.#pending(leader),
+        endMs,
+      );
+      if (
+        unfinished.length + others.length === 0 &&
+        leader !== undefined &&
+        activity !== undefined
+      ) {
+        if (isConfirming || isLate || !kafka.isUsed)
+          return { leader, nextAtMs: nextAtMsOf(activity) };
+        // A handler may have sent records without waiting for the response.
+        isConfirming = true;
+        await afterPoll();
+        continue;
       }
+      isConfirming = false;
       // Otherwise polls on a follower find a due attempt only at their next interval. Once, because each is a round.
       if (!hasRepeated && activity?.groups.some(({ hasRecords }) => hasRecords) === true) {
         hasRepeated = true;
         for (const each of this.#replicas.up) each.repeatPolls();
       }
-      if (foregroundClock.monotonic() >= endMs) throw notIdle(wait, unfinished);
+      if (isLate) {
+        const texts = others.flatMap((each) => ("text" in each ? each.text : []));
+        throw notIdle(wait, [...unfinished.map((describe) => describe()), ...texts]);
+      }
       await this.#change();
     }
+  }
+
+  #pending(leader: Running): Pending[] {
+    return [
+      ...kafkaBacklog(leader, this.#replicas.kafka, "available"),
+      ...this.#tables.pending(leader.topics),
+    ];
   }
 
   /** Each yields its text on demand, because only an error needs it. */
@@ -184,6 +279,12 @@ export class Waits {
   }
 }
 
+/** Only between two turns is the event loop sure to have read its sockets. */
+async function afterPoll(): Promise<void> {
+  await nextTurn();
+  await nextTurn();
+}
+
 function nextAtMsOf({ releaseAtMs, groups }: Activity): number {
   let atMs = releaseAtMs;
   for (const { retryAtMs, hasRecords, throttledUntilMs = Infinity } of groups) {
@@ -209,9 +310,11 @@ function describeRecordsOf(activity: GroupActivity): string {
   return `the group "${group}" has not finished the records of "${topic}"${why}`;
 }
 
-function notIdle({ call, timeoutMs }: Wait, unfinished: readonly (() => string)[]): ProglogError {
-  const named = unfinished.slice(0, limits.namedInErrorMax).map((describe) => describe());
-  if (unfinished.length > named.length) named.push(`and ${unfinished.length - named.length} more`);
-  const message = `${call} has waited ${timeoutMs} ms for the workers: ${named.join("; ")}. If they need longer, pass { timeoutMs }`;
+function notIdle(
+  { call, timeoutMs, selfScheduling }: Wait,
+  unfinished: readonly string[],
+): ProglogError {
+  const advice = selfScheduling?.advice ?? "If they need longer, pass { timeoutMs }";
+  const message = `${call} has waited ${timeoutMs} ms for the workers: ${listed(unfinished)}. ${advice}`;
   return new ProglogError("DEADLINE_EXCEEDED", message);
 }

@@ -16,6 +16,7 @@ import type { AppendQueue } from "./append-queue.ts";
 import { brokersOf } from "./brokers.ts";
 import type { Availability, Brokers, HostPort } from "./brokers.ts";
 import { KAFKA_ERROR } from "./errors.ts";
+import type { Interceptor } from "./interceptor.ts";
 import type { Authentication, KafkaLogin } from "./login.ts";
 import type { ProducerOrder } from "./producer-order.ts";
 import type { ReadAhead } from "./read-ahead.ts";
@@ -49,6 +50,7 @@ export interface KafkaServices {
   /** The lines of the access list: subject, object and action. Undefined unless it has the built-in model. */
   readonly accessLines?: (() => readonly (readonly string[])[] | undefined) | undefined;
   readonly observer: Observer;
+  readonly intercept?: Interceptor | undefined;
   /** Counts a connection for its subject until it is closed. Returns false if that has too many. */
   readonly admit?: ((socket: Duplex, subject: string) => boolean) | undefined;
 }

@@ -17,6 +17,7 @@ import {
   compactedEndOf,
   keepAlive,
   limits,
+  type LinkedTable,
   printable,
   ProglogError,
   readError,
@@ -105,6 +106,7 @@ class LiveTable<Value> implements Table<Value> {
   readonly #listeners = new Set<TableListener<Value>>();
   readonly #stop = new AbortController();
   readonly #release = keepAlive();
+  readonly #link: LinkedTable;
   #rows: Rows<Value>;
   /** The last one that succeeded. */
   #checked: Check | undefined;
@@ -128,6 +130,9 @@ class LiveTable<Value> implements Table<Value> {
     this.#source = source;
     this.#options = options;
     this.#rows = this.#newRows();
+    const progress = (): number => this.#rows.position.reduce((sum, next) => sum + next, 0);
+    this.#link = { topic: source.topic, progress, sync: () => this.sync() };
+    source.testServer?.tables?.add(this.#link);
     // Some browsers do not have it.
     if (typeof Symbol.asyncDispose === "symbol") this[Symbol.asyncDispose] = () => this.close();
   }
@@ -444,6 +449,7 @@ class LiveTable<Value> implements Table<Value> {
     this.#follower?.stop.abort();
     this.#cancelTimer?.();
     this.#release();
+    this.#source.testServer?.tables?.delete(this.#link);
   }
 
   #report(error: ProglogError): void {

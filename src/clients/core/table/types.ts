@@ -1,5 +1,5 @@
 /** What programs see of a table, and what a table needs from its client. */
-import type { Clock, DecodedRecord, ProglogError, ValueReader } from "#base";
+import type { Clock, LinkedServer, DecodedRecord, ProglogError, ValueReader } from "#base";
 
 export interface TableOptions {
   /**
@@ -92,6 +92,7 @@ export interface SourceRange {
 export interface TableSource {
   readonly topic: string;
   readonly clock: Clock;
+  readonly testServer?: LinkedServer | undefined;
   warn(text: string): void;
   ends(signal: AbortSignal): Promise<TopicEnds>;
   /** Fails with `UNKNOWN_LOG` if the topic has another epoch. */

@@ -200,7 +200,9 @@ export class WorkExchange {
   resume(): void {
     this.#isSuspended = this.#hasAnswer = this.#isListed = this.#isTopicMissing = false;
     this.#topicEpoch = undefined;
-    this.#settings = this.#identity.settings;
+    const { settings } = this.#identity;
+    // The server is empty, so all records are newer than this worker, even those before its next call.
+    this.#settings = settings.from === "end" ? { ...settings, from: "start" } : settings;
     this.schedule();
   }
 

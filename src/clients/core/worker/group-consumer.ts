@@ -34,10 +34,10 @@ interface Started {
 }
 
 /** Lets a test server wait for the worker, from before its first call. Returns the function that ends this. */
-function linkWorker(ports: WorkerPorts, worker: Worker): (() => void) | undefined {
+function linkWorker(ports: WorkerPorts, worker: Worker, isLoop: boolean): (() => void) | undefined {
   const workers = ports.testServer?.()?.workers;
   if (workers === undefined) return undefined;
-  const link = worker.link();
+  const link = worker.link(isLoop);
   workers.add(link);
   return () => void workers.delete(link);
 }
@@ -165,7 +165,7 @@ export class GroupConsumer implements Consumer {
     );
     const unsubscribe = onAbort(closeSignal, () => void this.close());
     const release = ports.started?.(this);
-    const unlink = linkWorker(ports, worker);
+    const unlink = linkWorker(ports, worker, kind === "loop");
     const ended = worker.ended.then((failure) => {
       unlink?.();
       unsubscribe();

@@ -123,8 +123,8 @@ export class Worker {
     this.#exchange.schedule();
   }
 
-  /** What a test server needs of this worker. */
-  link(): LinkedWorker {
+  /** What a test server needs of this worker. A loop cannot take a record before its body has ended. */
+  link(isLoop: boolean): LinkedWorker {
     const { topic, group, size, concurrency, settings } = this.#options;
     const slots = size === undefined ? this.#held : this.#batches;
     const slotsMax = Math.min(concurrency, settings.groupConcurrency ?? Infinity);
@@ -132,7 +132,8 @@ export class Worker {
       topic,
       group,
       hasFreeSlot: () => this.#state === "running" && slots.size < slotsMax,
-      suspend: () => this.#suspend(),
+      isClosing: () => this.#state === "closing",
+      suspend: () => this.#suspend(isLoop),
       resume: () => this.#exchange.resume(),
     };
   }
@@ -163,16 +164,21 @@ export class Worker {
     this.#exchange.afterResults(callback);
   }
 
-  #suspend(): void {
+  #suspend(keepsSlots: boolean): () => boolean {
     this.#exchange.suspend();
-    const reason = new ProglogError("LEASE_LOST", "the test server was reset");
+    const reason = new ProglogError("LEASE_LOST", "the test server was reset, cleared or closed");
+    const running = [...this.#held.values()].flatMap(({ handling }) => handling ?? []);
     for (const held of this.#held.values()) {
       held.isLost = held.isVoid = true;
+      // A handler that ignores its signal would otherwise block the next test.
+      if (held.handling !== undefined && !keepsSlots)
+        this.#leave(held, held.handling, reason.message);
       if (held.handling === undefined) this.#continue(held);
-      else held.handling.abort(reason);
     }
+    for (const handling of running) handling.abort(reason);
     this.#instructKeeper();
     this.#advance();
+    return () => running.every(({ hasReturned }) => hasReturned);
   }
 
   #answered(answer: Answer): void {
@@ -317,6 +323,7 @@ export class Worker {
     if (call.length === 1 && (failure ?? first.verdict) !== undefined)
       batch.unexplained = undefined;
     if (failure !== undefined && !isAborted) {
+      this.#ports.testServer?.()?.onThrown?.(failure.thrown);
       if (call.length > 1) batch.split(call, failure.thrown);
       else this.#failed(first.held, first, failure.thrown);
     }
@@ -411,6 +418,7 @@ export class Worker {
       this.#leave(held, handling, describeError(thrown));
       this.#giveUp(held, "release");
     } else {
+      this.#ports.testServer?.()?.onThrown?.(thrown);
       this.#failed(held, handling, thrown);
     }
     this.#advance();

@@ -1,5 +1,5 @@
 import type { RequestedTarget } from "#api/codecs";
-import { DEFAULT_TOPIC, systemClock } from "#base";
+import { DEFAULT_TOPIC, systemClock, TestLink } from "#base";
 import {
   checkTablePartition,
   openTable,
@@ -26,6 +26,7 @@ export async function tableOf(
   const source: TableSource = {
     topic,
     clock: systemClock,
+    testServer: new TestLink(calls.address).server,
     warn,
     ends: (signal) => endsOf(calls, topic, signal),
     records: ({ from, follow, signal }, topicEpoch) => {

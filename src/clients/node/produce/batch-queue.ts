@@ -35,6 +35,8 @@ export interface BatchQueueOptions {
   /** Bytes of the batches that are not acknowledged yet. */
   readonly bufferBytesMax: number;
   readonly recordBytesMax?: number;
+  /** Default: `Date.now`. */
+  readonly now?: () => number;
   readonly compressor: Compressor | undefined;
   /** Called when a compressed batch can be sent. */
   readonly compressed: () => void;
@@ -503,7 +505,7 @@ export class BatchQueue {
   /** Reads the clock once per turn of the event loop: a read per record is measurably slow. */
   #now(): number {
     if (this.#turnMs === 0) {
-      this.#turnMs = Date.now();
+      this.#turnMs = this.#options.now?.() ?? Date.now();
       setImmediate(() => {
         this.#turnMs = 0;
       });

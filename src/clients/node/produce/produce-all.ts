@@ -18,6 +18,7 @@ import {
   type RecordHeader,
   type RecordInput,
   recordSize,
+  TestLink,
   withFields,
 } from "#base";
 import { checkOffset, checkTarget, inBytes } from "../arguments.ts";
@@ -132,7 +133,7 @@ function partOf(calls: Calls, append: TopicAppend): Part {
     }
     if (records.length === 0) throw invalid(`there are no records for the topic "${topic}"`);
     const builder = new BatchBuilder({ recordBytesMax: calls.recordBytesMax });
-    const nowMs = Date.now();
+    const nowMs = new TestLink(calls.address).now();
     for (const record of records) add(builder, inBytes(record), nowMs);
     return withFields(target, { batch: builder.finish(), expectedOffset });
   } catch (error) {

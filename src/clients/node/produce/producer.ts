@@ -147,6 +147,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
       batchBytesMax,
       bufferBytesMax,
       recordBytesMax: calls.recordBytesMax,
+      now: () => this.#testLink.now(),
       compressor: compressorFor(options.compression),
       compressed: () => this.#delivery.pump(),
       unnamed: (topic, count) => calls.unnamed.appended(topic, count),

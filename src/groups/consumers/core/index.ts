@@ -60,3 +60,4 @@ export {
   type Source,
 } from "./state.ts";
 export { DEAD_LETTERS, type Ranges, type StoredGroups } from "./values.ts";
+export { endLease } from "./leases.ts";

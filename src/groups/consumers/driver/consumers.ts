@@ -33,6 +33,7 @@ import type {
   WorkControl,
 } from "#server/service";
 import type { Activity, GroupName } from "./activity.ts";
+import { clearWork } from "./clearing.ts";
 import type { DelayedTopic } from "./delays/delayed-topic.ts";
 import type { Delays } from "./delays/delays.ts";
 import { queryOf } from "./delays/listing.ts";
@@ -66,6 +67,7 @@ export class Consumers implements ConsumerControl, WorkControl {
     this.#deps = {
       ...options,
       onRest: options.onRest ?? (() => undefined),
+      onScheduledAt: options.onScheduledAt ?? (() => undefined),
       random: options.random ?? systemRandom,
       schedule: options.schedule ?? ((task) => void setImmediate(task)),
       inflate: options.inflate ?? inflateBatch,
@@ -233,6 +235,11 @@ export class Consumers implements ConsumerControl, WorkControl {
   /** Undefined unless this server leads and has read the state. */
   activity(expected: readonly GroupName[]): Activity | undefined {
     return this.#current?.leadership.activity(expected);
+  }
+
+  /** For a test server: drops leases, retries, delayed records and the windows of `dedupeId`. */
+  async clear(): Promise<void> {
+    await clearWork((await this.#state.loaded()).leadership);
   }
 
   /** Looks for what is due at once, because a test server has moved its time. */

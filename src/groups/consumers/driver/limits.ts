@@ -126,3 +126,5 @@ export const laneKeyReadsMax = 100;
 export const laneKeysWaitMsMax = 1_000;
 /** Such reads in progress for all descriptions, including those that have stopped waiting. */
 export const laneKeyOpenReadsMax = 64;
+/** The tombstones in one entry when a test server is cleared. */
+export const clearedPerEntryMax = 500;

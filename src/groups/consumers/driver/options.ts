@@ -56,6 +56,8 @@ export interface ConsumersOptions {
   readonly observer: Observer;
   /** Called after a round that no other follows at once. */
   readonly onRest?: (() => void) | undefined;
+  /** For a test server: a client schedules a record with `at`. */
+  readonly onScheduledAt?: ((topic: string, atMs: number) => void) | undefined;
   /** Default: `systemRandom`. */
   readonly random?: Random | undefined;
   /** Runs a task in a later turn of the event loop. Default: `setImmediate`. */

@@ -113,7 +113,10 @@ function handler<Table extends ApiTable>(
       return {
         workBytes:
           limits.kafkaRequestCostBytes + elements * elementBytes + convertedBytes * CONVERTED_BYTES,
-        answer: (call) => encoded(answerWithinMemory(request, call), version),
+        answer: (call) => {
+          const intercepted = call.services.intercept?.(request, call, answerWithinMemory);
+          return encoded(intercepted ?? answerWithinMemory(request, call), version);
+        },
       };
     },
   };

@@ -102,7 +102,7 @@ const GO: Toolchain = {
  * The install script of Confluent's package downloads its binding from outside of the registry, or
  * builds all of librdkafka. This compiles only the binding, against the librdkafka of conda-forge.
  */
-const CONFLUENT_JS: Toolchain = {
+export const CONFLUENT_JS: Toolchain = {
   programs: ["micromamba", "g++", "npm"],
   source: join(HERE, "first", "confluent-js"),
   files: ["package.json", "environment.yaml", "first.mjs"],

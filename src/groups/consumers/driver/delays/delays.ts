@@ -185,6 +185,12 @@ export class Delays implements PlanContext {
     });
   }
 
+  /** Resolves when the attachments are committed. They must fit into one entry. */
+  async write(topic: DelayedTopic, attachments: readonly Attachment[]): Promise<void> {
+    const plan = (): Plan => ({ attachments, results: [] });
+    await this.#submit({ topic, subject: topic.owner, steps: attachments.length, plan });
+  }
+
   /** Rejects if the worker should repeat its call, or servers need an upgrade. Other problems fail only the records with such outputs. */
   async openOutputs({ results }: WorkRequest, caller: WorkCaller): Promise<OutputTopics> {
     const opened: OutputTopics = new Map();

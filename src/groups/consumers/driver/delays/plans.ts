@@ -141,6 +141,7 @@ function planChange(
   // Programs send their schedules at each start, which must not skip what an outage has left overdue.
   const former = cron === undefined ? undefined : records.table.get(key);
   const nextMs = timeOf(change, nowMs);
+  if (change.atMs !== undefined) context.deps.onScheduledAt(source.name, nextMs);
   const atMs = former !== undefined && former.atMs <= nowMs ? former.atMs : nextMs;
   // A replacement needs a tombstone too: otherwise erasing it would revive the former record.
   if (change.id !== undefined) into.push(records.tombstone(key));

@@ -1,0 +1,44 @@
+/** `TestServer.clear`. It first stops the deliveries, so that no handler refills a topic that is already empty. */
+import { DEFAULT_TOPIC, isInternalTopic } from "#base";
+import type { ServerLink } from "./link.ts";
+import { logsOf } from "./partitions.ts";
+import type { Replicas, Running } from "./replicas.ts";
+import type { Waits } from "./waits.ts";
+
+export async function clear(replicas: Replicas, link: ServerLink, waits: Waits): Promise<void> {
+  const { fetches } = replicas.kafka;
+  const workers = [...link.workers];
+  const aborted = workers.map((worker) => worker.suspend());
+  const resumeFetches = fetches.suspend();
+  try {
+    await waits.handlersEnded(() => aborted.every((haveReturned) => haveReturned()));
+    const leader = await replicas.whenLeading();
+    const { consumers, replica, topics } = leader;
+    await abortTransactions(leader);
+    await consumers.clear();
+    const names = [...topics.listed.all]
+      .filter((topic) => !isInternalTopic(topic))
+      .map(({ name }) => name);
+    await Promise.all(
+      [DEFAULT_TOPIC, ...names].map(async (name) => {
+        await replica.retention.truncateTopic(name);
+        for (const log of logsOf(topics, name)) fetches.noteCleared(log);
+      }),
+    );
+    // A delayed record may have been released and leased meanwhile.
+    await consumers.clear();
+    await replicas.caughtUp();
+  } finally {
+    link.forgetFailedAssertion();
+    waits.forgetHandlers();
+    resumeFetches();
+    for (const worker of workers) worker.resume();
+  }
+  await waits.tablesSynced();
+}
+
+/** A transaction that a test has left open would hide the records of later tests. */
+async function abortTransactions({ replica: { transactions } }: Running): Promise<void> {
+  const open = [...transactions.list("open")];
+  await Promise.all(open.map(({ transactionalId }) => transactions.abort({ transactionalId }, {})));
+}

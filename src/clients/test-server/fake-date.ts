@@ -1,0 +1,64 @@
+/** The option `fakeDate`. */
+import { misconfigured } from "#base";
+
+const IS_FOLLOWING = Symbol.for("proglog.fakeDate");
+
+/**
+ * The files in which Kafka clients measure timeouts with `Date.now()`. They keep the former time: a consumer always has
+ * a fetch in flight, so after a jump kafkajs would drop its connection, and @platformatic/kafka would fetch twice.
+ * The timestamps of records come from other files.
+ */
+const CLIENT_TIMEOUTS =
+  /\/(kafkajs\/src\/(network|consumer|cluster)\/|@platformatic\/kafka\/dist\/clients\/(base|consumer)\/|@confluentinc\/kafka-javascript\/lib\/kafkajs\/_consumer)/;
+
+/** Makes the global `Date` follow a clock. Returns the function that ends this. */
+export function installFakeDate(serverNow: () => number): () => void {
+  const Former = globalThis.Date;
+  if (Reflect.get(Former, IS_FOLLOWING) === true) {
+    throw misconfigured(
+      'Date already follows another test server: close that one first, or remove "fakeDate"',
+    );
+  }
+  // Modules and fake timers can keep this class after its removal.
+  let isFollowing = true;
+  const currentMs = (): number => (isFollowing ? serverNow() : Former.now());
+  const now = (): number => (CLIENT_TIMEOUTS.test(callerOf(now)) ? Former.now() : currentMs());
+  // A subclass would not do: earlier dates must be instances too, and `Date()` works without `new`.
+  function FakeDate(...args: unknown[]): unknown {
+    const target = new.target as typeof FakeDate | undefined;
+    if (target === undefined) return new Former(currentMs()).toString();
+    return Reflect.construct(Former, args.length === 0 ? [currentMs()] : args, target);
+  }
+  Object.defineProperties(FakeDate, {
+    name: { value: "Date" },
+    prototype: { value: Former.prototype },
+    [IS_FOLLOWING]: { get: () => isFollowing },
+  });
+  const Fake = Object.assign(FakeDate, {
+    now,
+    parse: Former.parse,
+    UTC: Former.UTC,
+  }) as unknown as DateConstructor;
+  globalThis.Date = Fake;
+  return () => {
+    isFollowing = false;
+    if (globalThis.Date === Fake) globalThis.Date = Former;
+  };
+}
+
+/** The file that has called a function. One unformatted frame avoids the source maps of test runners. */
+function callerOf(called: () => unknown): string {
+  const saved = {
+    stackTraceLimit: Error.stackTraceLimit,
+    prepareStackTrace: Reflect.get(Error, "prepareStackTrace"),
+  };
+  Error.stackTraceLimit = 1;
+  Error.prepareStackTrace = (_, [frame]) => frame?.getFileName() ?? "";
+  try {
+    const trace = { stack: "" };
+    Error.captureStackTrace(trace, called);
+    return trace.stack.replaceAll("\\", "/");
+  } finally {
+    Object.assign(Error, saved);
+  }
+}

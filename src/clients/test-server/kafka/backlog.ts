@@ -1,0 +1,185 @@
+/**
+ * What Kafka's consumer groups have left to do.
+ *
+ * A fetch names no group, and clients send it on a connection of its own. So the members that own a partition are
+ * compared with the connections that fetch it under the same client id: three owners need three positions.
+ */
+import { decodeAssignment } from "#protocols/kafka";
+import type { PartitionReader, Topics } from "#server/service";
+import * as limits from "../limits.ts";
+import { keyOf } from "../partitions.ts";
+import type { Pending, Unfinished } from "../patience.ts";
+import type { Controls } from "../replicas.ts";
+import { endOf, type Position } from "./fetches.ts";
+import type { Member } from "./members.ts";
+import type { KafkaTraffic } from "./traffic.ts";
+
+/** The records that count: all that consumers can fetch, or only those that they have fetched. */
+type Scope = "available" | "delivered";
+type Coordinator = NonNullable<Controls["coordinator"]>;
+type Group = NonNullable<ReturnType<Coordinator["describe"]>>;
+
+interface Owner extends Member {
+  readonly group: string;
+  /** −1 without a commit. */
+  readonly committed: number;
+}
+
+interface Assignment {
+  readonly clientId: string;
+  readonly log: PartitionReader;
+}
+
+/** The members with one client id that read one partition, each for its group. */
+interface Readers extends Assignment {
+  readonly owners: Owner[];
+}
+
+export function* kafkaBacklog(
+  { coordinator, topics }: Controls,
+  traffic: KafkaTraffic,
+  scope: Scope,
+): Generator<Pending, void> {
+  if (coordinator === undefined || !traffic.isUsed) return;
+  const { table } = coordinator;
+  if (table === undefined) {
+    yield { id: "coordinator", progress: 0, text: "no leader has read the Kafka groups" };
+    return;
+  }
+  yield* traffic.running;
+  yield* traffic.members.joining();
+  yield* traffic.fetches.awaited();
+  const all = new Map<string, Readers>();
+  for (const name of coordinator.names()) {
+    const group = coordinator.describe(name);
+    if (group?.protocolType !== "consumer" || group.members.length === 0) continue;
+    if (group.groupState !== "Stable") {
+      const text = `the Kafka group "${name}" is rebalancing (${group.groupState})`;
+      yield { id: `group ${name}`, progress: group.groupState, text };
+      continue;
+    }
+    for (const { memberId, clientId, log } of assignmentsOf(coordinator, topics, group)) {
+      const key = `${keyOf(log)} ${clientId}`;
+      const readers = all.get(key) ?? { clientId, log, owners: [] };
+      all.set(key, readers);
+      const committed = table.offset(name, log)?.offset ?? -1;
+      readers.owners.push({ ...traffic.members.of(memberId), group: name, committed });
+    }
+  }
+  for (const readers of all.values())
+    yield* new PartitionBacklog(readers, topics, traffic, scope).pending();
+}
+
+function* assignmentsOf(
+  coordinator: Coordinator,
+  topics: Topics,
+  group: Group,
+): Generator<Assignment & { readonly memberId: string }, void> {
+  const members =
+    coordinator.modern.describeModern(group.groupId)?.members.map((member) => ({
+      ...member,
+      partitions: member.assigned.flatMap(({ topicId, partitions }) =>
+        partitions.map((partition) => ({ topic: topics.withId(topicId)?.name ?? "", partition })),
+      ),
+    })) ??
+    group.members.map((member) => ({
+      ...member,
+      partitions: decodeAssignment(member.memberAssignment),
+    }));
+  for (const { memberId, clientId, partitions } of members) {
+    for (const partition of partitions) {
+      const log = partition.topic === "" ? undefined : topics.partition(partition);
+      if (log !== undefined) yield { memberId, clientId, log };
+    }
+  }
+}
+
+class PartitionBacklog {
+  readonly #readers: Readers;
+  readonly #topics: Topics;
+  readonly #traffic: KafkaTraffic;
+  readonly #scope: Scope;
+  readonly #assignedAtMs: number;
+  /** Without those from before the latest assignment, which can be of a former owner. */
+  readonly #positions: readonly Position[];
+  /** Whether a connection has received records, and has not fetched since. */
+  readonly #isHeld: boolean;
+
+  constructor(readers: Readers, topics: Topics, traffic: KafkaTraffic, scope: Scope) {
+    const { clientId, log, owners } = (this.#readers = readers);
+    this.#topics = topics;
+    this.#traffic = traffic;
+    this.#scope = scope;
+    const times = owners.map(({ assignedAtMs }) => assignedAtMs);
+    this.#assignedAtMs = Math.max(...times);
+    const all = traffic.fetches.positionsOf(clientId, log);
+    this.#positions = all.filter(
+      ({ atMs, offset }) =>
+        atMs >= this.#assignedAtMs && offset >= 0 && offset <= log.highWatermark,
+    );
+    this.#isHeld = all.some(
+      ({ atMs, heldTo }) => atMs >= Math.min(...times) && heldTo > log.lowestOffset,
+    );
+  }
+
+  pending(): Pending[] {
+    const { owners } = this.#readers;
+    const behind = this.#positions.filter((position) => !this.#isAtEnd(position));
+    if (this.#positions.length - behind.length >= owners.length) return this.#uncommitted();
+    const lagging = owners.filter(({ committed }) => committed < 0 || this.#lagFrom(committed) > 0);
+    if (
+      lagging.length === 0 &&
+      behind.length === 0 &&
+      !this.#isHeld &&
+      this.#assignedAtMs < Infinity
+    ) {
+      // A paused member does not fetch, but its commit shows its position.
+      return [{ untilMs: this.#assignedAtMs + limits.nextFetchWaitMs }];
+    }
+    const offset = behind.length === 0 ? undefined : Math.min(...behind.map((each) => each.offset));
+    const reason =
+      offset === undefined && !this.#isHeld
+        ? "its consumer has not fetched yet, so it is starting, paused or gone"
+        : "a handler is running or failing, or its consumer is paused";
+    return (lagging.length > 0 ? lagging : owners).map((owner) =>
+      this.#unfinished(owner, offset ?? owner.committed, reason),
+    );
+  }
+
+  #isAtEnd({ offset, heldTo, isCommittedOnly }: Position): boolean {
+    const { log } = this.#readers;
+    if (heldTo > log.lowestOffset) return false;
+    return (
+      this.#scope === "delivered" ||
+      Math.max(offset, log.lowestOffset) >= endOf(log, isCommittedOnly)
+    );
+  }
+
+  /** A member that began at the end has received nothing, and so commits nothing. */
+  #uncommitted(): Unfinished[] {
+    const { clientId, log, owners } = this.#readers;
+    const deliveredAtMs = this.#traffic.fetches.deliveredAtMs(clientId, log);
+    const fetchedTo = Math.max(...this.#positions.map(({ offset }) => offset));
+    const reason = "its client prefetches, so it must commit after its handler";
+    return owners
+      .filter(({ prefetches, joinedAtMs }) => prefetches && deliveredAtMs >= joinedAtMs)
+      .filter(({ committed }) => this.#lagFrom(committed, fetchedTo) > 0)
+      .map((owner) => this.#unfinished(owner, owner.committed, reason));
+  }
+
+  #lagFrom(offset: number, limit = Infinity): number {
+    const { log } = this.#readers;
+    const [from, to] = [Math.max(offset, log.lowestOffset), Math.min(limit, endOf(log, true))];
+    return from < to ? this.#topics.countRecords(log, from, to) : 0;
+  }
+
+  #unfinished({ group, committed }: Owner, offset: number, reason: string): Unfinished {
+    const { clientId, log } = this.#readers;
+    const producedAtMs = this.#traffic.producedAtMs.get(clientId);
+    return {
+      id: `${keyOf(log)} ${group}`,
+      progress: [offset, committed, this.#isHeld && producedAtMs].join(),
+      text: `the Kafka group "${group}" has a lag of ${this.#lagFrom(offset)} in partition ${log.partition} of "${log.topic}" (${reason})`,
+    };
+  }
+}

@@ -1,0 +1,197 @@
+/** Tracks where each connection fetches, ends empty fetches early, and skips cleared records. All times are monotonic. */
+import { onAbort, sleep, systemClock } from "#base";
+import type { FetchRequest, FetchResponse, KafkaCall } from "#protocols/kafka";
+import type { PartitionReader } from "#server/service";
+import * as limits from "../limits.ts";
+import { keyOf } from "../partitions.ts";
+import type { Expected } from "../patience.ts";
+import { remember } from "./recent.ts";
+
+/** The latest fetch of a connection in one partition. It remains while the client has paused that partition. */
+export interface Position {
+  readonly offset: number;
+  readonly atMs: number;
+  readonly isCommittedOnly: boolean;
+  /** If the response had records and no fetch has followed: the end of the partition at that time. Otherwise 0. */
+  heldTo: number;
+}
+
+interface Fetcher {
+  readonly clientId: string;
+  readonly positions: Map<string, Position>;
+  askedAtMs: number;
+  answeredAtMs: number;
+  running: KafkaCall | undefined;
+}
+
+const READ_COMMITTED = 1;
+
+export class Fetches {
+  readonly #onChange: () => void;
+  readonly #byConnection = new Map<object, Fetcher>();
+  /** By partition and client id, because prefetched records outlast their connection. */
+  readonly #deliveredAtMs = new Map<string, number>();
+  readonly #clearedTo = new Map<string, number>();
+  #renewedAtMs = 0;
+  /** Aborted when the suspension ends. */
+  #suspension: AbortSignal | undefined;
+
+  constructor(onChange: () => void) {
+    this.#onChange = onChange;
+  }
+
+  positionsOf(clientId: string, log: PartitionReader): Position[] {
+    return [...this.#byConnection.values()]
+      .filter((fetcher) => fetcher.clientId === clientId)
+      .flatMap(({ positions }) => positions.get(keyOf(log)) ?? []);
+  }
+
+  deliveredAtMs(clientId: string, log: PartitionReader): number {
+    return this.#deliveredAtMs.get(`${keyOf(log)} ${clientId}`) ?? -Infinity;
+  }
+
+  /** Ends the waiting fetches, because only the next ones show whether a client has called `seek` or `resume`. */
+  renew(): void {
+    this.#renewedAtMs = systemClock.monotonic();
+    for (const { running } of this.#byConnection.values()) running?.memory.giveWay?.();
+  }
+
+  /** The fetches that should follow `renew`. */
+  *awaited(): Generator<Expected, void> {
+    for (const { askedAtMs, answeredAtMs, running } of this.#byConnection.values()) {
+      // A suspended fetch delivers nothing, wherever it begins.
+      if (askedAtMs >= this.#renewedAtMs || this.#suspension !== undefined) continue;
+      yield {
+        untilMs:
+          (running === undefined ? answeredAtMs : this.#renewedAtMs) + limits.nextFetchWaitMs,
+      };
+    }
+  }
+
+  /** Fetches return no records until the result is called. */
+  suspend(): () => void {
+    const ended = new AbortController();
+    this.#suspension = ended.signal;
+    this.renew();
+    return () => {
+      this.#suspension = undefined;
+      ended.abort();
+    };
+  }
+
+  /** Fetches skip the cleared offsets. After OFFSET_OUT_OF_RANGE, a client could jump past the next test's records. */
+  noteCleared(log: PartitionReader): void {
+    remember(this.#clearedTo, keyOf(log), log.lowestOffset);
+  }
+
+  async handle(
+    request: FetchRequest,
+    call: KafkaCall,
+    answer: (request: FetchRequest) => Promise<FetchResponse>,
+  ): Promise<FetchResponse> {
+    const fetcher = this.#noteRequest(request, call);
+    if (this.#suspension !== undefined)
+      await sleep(systemClock, limits.emptyFetchMs, this.#suspension);
+    const changed = this.#withoutCleared(request, call);
+    const timer = setInterval(() => {
+      if (isEmpty(changed, call)) call.memory.giveWay?.();
+    }, limits.emptyFetchMs);
+    try {
+      const response = await answer(changed);
+      this.#noteResponse(fetcher, response, call);
+      return response;
+    } finally {
+      clearInterval(timer);
+      fetcher.running = undefined;
+      fetcher.answeredAtMs = systemClock.monotonic();
+    }
+  }
+
+  #noteRequest({ topics, isolationLevel }: FetchRequest, call: KafkaCall): Fetcher {
+    const fetcher = this.#byConnection.get(call.connection) ?? this.#add(call);
+    const atMs = (fetcher.askedAtMs = systemClock.monotonic());
+    fetcher.running = call;
+    for (const position of fetcher.positions.values()) position.heldTo = 0;
+    const isCommittedOnly = isolationLevel === READ_COMMITTED;
+    for (const topic of topics) {
+      for (const { partition, fetchOffset: offset } of topic.partitions) {
+        const log = logOf(call, topic, partition);
+        if (log !== undefined)
+          fetcher.positions.set(keyOf(log), { offset, atMs, isCommittedOnly, heldTo: 0 });
+      }
+    }
+    this.#onChange();
+    return fetcher;
+  }
+
+  #add({ clientId, connection, ending }: KafkaCall): Fetcher {
+    const fetcher: Fetcher = {
+      clientId,
+      positions: new Map(),
+      askedAtMs: 0,
+      answeredAtMs: 0,
+      running: undefined,
+    };
+    this.#byConnection.set(connection, fetcher);
+    onAbort(ending, () => this.#byConnection.delete(connection));
+    return fetcher;
+  }
+
+  #noteResponse(
+    { positions, clientId }: Fetcher,
+    { responses }: FetchResponse,
+    call: KafkaCall,
+  ): void {
+    for (const topic of responses) {
+      for (const { partitionIndex, records } of topic.partitions) {
+        const log = (records?.length ?? 0) === 0 ? undefined : logOf(call, topic, partitionIndex);
+        const position = log && positions.get(keyOf(log));
+        if (log === undefined || position === undefined) continue;
+        position.heldTo = log.highWatermark;
+        // Clients commit nothing for markers and aborted records.
+        if (position.offset < endOf(log, position.isCommittedOnly))
+          remember(this.#deliveredAtMs, `${keyOf(log)} ${clientId}`, systemClock.monotonic());
+      }
+    }
+  }
+
+  #withoutCleared(request: FetchRequest, call: KafkaCall): FetchRequest {
+    const isSuspended = this.#suspension !== undefined;
+    if (!isSuspended && this.#clearedTo.size === 0) return request;
+    const topics = request.topics.map((topic) => ({
+      ...topic,
+      partitions: topic.partitions.map((asked) => {
+        const log = logOf(call, topic, asked.partition);
+        if (log === undefined || asked.fetchOffset < 0) return asked;
+        const lowest = isSuspended ? log.highWatermark : (this.#clearedTo.get(keyOf(log)) ?? 0);
+        return { ...asked, fetchOffset: Math.max(asked.fetchOffset, lowest) };
+      }),
+    }));
+    return { ...request, topics, maxWaitMs: isSuspended ? 0 : request.maxWaitMs };
+  }
+}
+
+/** The offset after the last record that a consumer can get. */
+export function endOf(log: PartitionReader, isCommittedOnly: boolean): number {
+  return isCommittedOnly ? (log.visibleEnd ?? log.stableOffset) : log.highWatermark;
+}
+
+/** Newer versions of Fetch have the id of a topic in place of its name. */
+function logOf(
+  call: KafkaCall,
+  named: Pick<FetchResponse["responses"][number], "topic" | "topicId">,
+  partition: number,
+): PartitionReader | undefined {
+  const topic = named.topic || call.topicWithId(named.topicId ?? "");
+  return topic === undefined ? undefined : call.topics.partition({ topic, partition });
+}
+
+/** A fetch that has records and waits for `minBytes` keeps its time. */
+function isEmpty({ topics, isolationLevel }: FetchRequest, call: KafkaCall): boolean {
+  return topics.every((topic) =>
+    topic.partitions.every(({ partition, fetchOffset }) => {
+      const log = logOf(call, topic, partition);
+      return log === undefined || fetchOffset >= endOf(log, isolationLevel === READ_COMMITTED);
+    }),
+  );
+}

@@ -1,0 +1,99 @@
+/** What the requests of group members show beyond the state of the coordinator. All times are monotonic. */
+import { systemClock } from "#base";
+import type { KafkaCall } from "#protocols/kafka";
+import * as limits from "../limits.ts";
+import type { Expected } from "../patience.ts";
+import { remember } from "./recent.ts";
+
+/** The fields by which the different requests name groups and members. */
+export interface GroupRequest {
+  readonly groupId?: string;
+  readonly groupIds?: readonly string[];
+  readonly groupsNames?: readonly string[];
+  readonly groups?: readonly (string | { readonly groupId: string })[];
+  readonly memberId?: string;
+  readonly protocols?: readonly { readonly name: string }[];
+  readonly keyType?: number;
+  readonly key?: string;
+  readonly coordinatorKeys?: readonly string[];
+}
+
+export interface GroupResponse {
+  readonly errorCode?: number;
+  readonly memberId?: string | null;
+  readonly assignment?: unknown;
+}
+
+export interface Member {
+  /** Whether it fetches while its handlers run. Of the known clients, only kafkajs does not. */
+  readonly prefetches: boolean;
+  readonly joinedAtMs: number;
+  /** When it has received its partitions; Infinity between JoinGroup and SyncGroup. */
+  readonly assignedAtMs: number;
+}
+
+/** A member from before a restart with the same `dataDir`. */
+const UNKNOWN: Member = { prefetches: true, joinedAtMs: 0, assignedAtMs: 0 };
+const GROUP_KEY = 0;
+const MEMBER_ID_REQUIRED = 79;
+/** kafkajs sends no software name, and neither do some other clients. Unlike those, it has none of these. */
+const STANDARD_ASSIGNORS = new Set(["range", "roundrobin", "sticky", "cooperative-sticky"]);
+
+export class Members {
+  readonly #byId = new Map<string, Member>();
+  /** By group. Some clients join in the background, after the application's start has resolved. */
+  readonly #joining = new Map<string, Expected>();
+  /** The connections on which members talk to their coordinator. */
+  readonly #established = new WeakSet<object>();
+
+  of(memberId: string): Member {
+    return this.#byId.get(memberId) ?? UNKNOWN;
+  }
+
+  *joining(): Generator<Expected, void> {
+    for (const [group, expected] of this.#joining) {
+      if (expected.untilMs <= systemClock.monotonic()) this.#joining.delete(group);
+      else yield expected;
+    }
+  }
+
+  note(call: KafkaCall, request: GroupRequest, response: GroupResponse = {}): void {
+    if (!this.#established.has(call.connection)) this.#noteNewcomer(call, request, response);
+    const memberId = response.memberId ?? request.memberId;
+    if (!memberId || response.errorCode !== 0) return;
+    this.#established.add(call.connection);
+    const nowMs = systemClock.monotonic();
+    const known = this.#byId.get(memberId) ?? { ...UNKNOWN, joinedAtMs: nowMs };
+    if (call.api === "JoinGroup") {
+      const isStandard = request.protocols?.some(({ name }) => STANDARD_ASSIGNORS.has(name));
+      const prefetches = Boolean(call.connection.software) || isStandard === true;
+      remember(this.#byId, memberId, { ...known, prefetches, assignedAtMs: Infinity });
+    } else if ((response.assignment ?? null) !== null) {
+      remember(this.#byId, memberId, { ...known, assignedAtMs: nowMs });
+    }
+  }
+
+  /** Admin clients look up coordinators too. The next request about the group shows what the client wanted. */
+  #noteNewcomer({ api }: KafkaCall, request: GroupRequest, { errorCode }: GroupResponse): void {
+    const isLookup = api === "FindCoordinator";
+    if (isLookup && request.keyType !== GROUP_KEY) return;
+    const untilMs = systemClock.monotonic() + limits.joinWaitMs;
+    for (const group of groupsIn(request)) {
+      if (isLookup || errorCode === MEMBER_ID_REQUIRED) remember(this.#joining, group, { untilMs });
+      else this.#joining.delete(group);
+    }
+  }
+}
+
+function groupsIn({
+  key,
+  coordinatorKeys,
+  groupId,
+  groupIds,
+  groupsNames,
+  groups,
+}: GroupRequest): string[] {
+  return [key, coordinatorKeys, groupId, groupIds, groupsNames, groups]
+    .flat()
+    .flatMap((each) => (typeof each === "object" ? each.groupId : each) || []);
+}

@@ -1,0 +1,22 @@
+import type { PartitionReader, Topics } from "#server/service";
+
+/** Empty if the topic does not exist. */
+export function logsOf(topics: Topics, topic: string): PartitionReader[] {
+  const length = topics.named(topic)?.partitionCount ?? 0;
+  return Array.from(
+    { length },
+    (_, partition) => topics.partition({ topic, partition }) ?? [],
+  ).flat();
+}
+
+/** Changes whenever records of the topic appear, expire or are erased. */
+export function versionOf(topics: Topics, topic: string): string {
+  return logsOf(topics, topic)
+    .map((log) => [log.topicId, log.lowestOffset, log.stableOffset, log.lastErasure].join())
+    .join(" ");
+}
+
+/** The same on all replicas, and different for a later topic with the same name. */
+export function keyOf({ topicId, partition }: PartitionReader): string {
+  return `${topicId}/${partition}`;
+}

@@ -1,0 +1,72 @@
+/** Decides how long a call waits for Kafka consumers and tables, which release 0.5.0 did not wait for. */
+import { foregroundClock } from "#base";
+import * as limits from "./limits.ts";
+
+/** Work that is known to be unfinished. */
+export interface Unfinished {
+  readonly id: string;
+  /** Changes whenever the work advances. */
+  readonly progress: string | number;
+  readonly text: string;
+}
+
+/** A sign that work may follow. It expires silently at this monotonic time. */
+export interface Expected {
+  readonly untilMs: number;
+}
+
+export type Pending = Unfinished | Expected;
+
+/** One for each call, so that `advance` gives up on a consumer once, and not at each point of time. */
+export class Patience {
+  readonly #call: string;
+  readonly #isStrict: boolean;
+  readonly #givenUp = new Set<string>();
+  #seen = new Map<string, Pick<Unfinished, "progress"> & { readonly sinceMs: number }>();
+
+  constructor(call: string, isStrict: boolean) {
+    this.#call = call;
+    this.#isStrict = isStrict;
+  }
+
+  /** What the call must still wait for. From `endMs` on, that is nothing unless it is strict. */
+  awaited(pending: readonly Pending[], endMs: number): Pending[] {
+    const nowMs = foregroundClock.monotonic();
+    const before = this.#seen;
+    this.#seen = new Map();
+    const stalled: string[] = [];
+    const awaited = pending.filter((each) => {
+      if ("untilMs" in each) return nowMs < Math.min(each.untilMs, endMs);
+      if (this.#isStrict) return true;
+      const { id, progress, text } = each;
+      if (this.#givenUp.has(id)) return false;
+      const known = before.get(id);
+      const sinceMs = known?.progress === progress ? known.sinceMs : nowMs;
+      this.#seen.set(id, { progress, sinceMs });
+      if (nowMs < Math.min(sinceMs + limits.stalledMs, endMs)) return true;
+      this.#givenUp.add(id);
+      stalled.push(text);
+      return false;
+    });
+    if (stalled.length > 0) this.#warn(stalled);
+    return awaited;
+  }
+
+  #warn(stalled: readonly string[]): void {
+    const advice =
+      this.#call === "clear()"
+        ? "A handler that is still running can affect the next test: end each test with idle()"
+        : "To wait until timeoutMs and then reject, use startTestServer({ strict: true })";
+    process.emitWarning(
+      `${this.#call} has stopped waiting: ${listed(stalled)}. ${advice}`,
+      "ProglogWarning",
+    );
+  }
+}
+
+/** The first of these, for a message. */
+export function listed(texts: readonly string[]): string {
+  const named = texts.slice(0, limits.namedInErrorMax);
+  if (texts.length > named.length) named.push(`and ${texts.length - named.length} more`);
+  return named.join("; ");
+}

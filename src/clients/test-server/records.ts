@@ -1,0 +1,66 @@
+/** `TestServer.records`. */
+import { foregroundClock, hasCode, invalid, ProglogError, sleep } from "#base";
+import type { ReadRecord, WholeTopic } from "#clients/node";
+import * as limits from "./limits.ts";
+import { versionOf } from "./partitions.ts";
+import { listed } from "./patience.ts";
+import type { Replicas } from "./replicas.ts";
+
+interface Wanted {
+  readonly count: number;
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal;
+}
+
+export async function awaitRecords(
+  replicas: Replicas,
+  topic: WholeTopic,
+  { count, timeoutMs, signal }: Wanted,
+): Promise<ReadRecord[]> {
+  if (!Number.isSafeInteger(count) || count < 0) {
+    throw invalid(`count must be a whole number from 0 on, not ${String(count)}`);
+  }
+  const endMs = foregroundClock.monotonic() + timeoutMs;
+  let records: ReadRecord[] = [];
+  // A missing topic counts as empty, because a Kafka producer creates it with its first record.
+  let readVersion = "";
+  for (;;) {
+    signal.throwIfAborted();
+    const version = versionOf((await replicas.whenLeading()).topics, topic.name);
+    if (version !== readVersion) records = await readAll(topic);
+    readVersion = version;
+    if (records.length >= count) return records;
+    if (foregroundClock.monotonic() >= endMs) break;
+    await sleep(foregroundClock, limits.lookIntervalMs);
+  }
+  const shown = records.length === 0 ? "" : `: ${listed(records.map(describe))}`;
+  const found =
+    readVersion === "" ? "the topic does not exist" : `it has ${records.length}${shown}`;
+  const wanted = `${count} ${count === 1 ? "record" : "records"}`;
+  const message = `records() has waited ${timeoutMs} ms for ${wanted} in "${topic.name}", but ${found}`;
+  throw new ProglogError("DEADLINE_EXCEEDED", message);
+}
+
+async function readAll(topic: WholeTopic): Promise<ReadRecord[]> {
+  const records: ReadRecord[] = [];
+  try {
+    // An open transaction is normal while a test waits for its records.
+    const options = { consistency: "linearizable", onIncomplete: () => undefined } as const;
+    for await (const record of topic.records(options)) records.push(record);
+  } catch (error) {
+    if (hasCode(error, "UNKNOWN_LOG")) return [];
+    throw error;
+  }
+  return records.sort((a, b) => a.partition - b.partition || a.offset - b.offset);
+}
+
+function describe({ partition, offset, key, value }: ReadRecord): string {
+  const keyed = key === null ? "" : ` with the key ${excerpt(key)}`;
+  return `${excerpt(value)}${keyed} at offset ${offset} of partition ${partition}`;
+}
+
+function excerpt(bytes: Uint8Array | null): string {
+  if (bytes === null) return "null";
+  const text = JSON.stringify(new TextDecoder().decode(bytes.subarray(0, limits.shownBytesMax)));
+  return bytes.length > limits.shownBytesMax ? `${text}…` : text;
+}

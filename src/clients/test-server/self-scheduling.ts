@@ -1,0 +1,63 @@
+import { ProglogError } from "#base";
+import * as limits from "./limits.ts";
+import type { TestClock } from "./test-clock.ts";
+
+/**
+ * Detects a job that schedules its next run relative to the real `Date.now()`. Once the server is ahead by the job's
+ * interval, each run is due just after the previous one, so `advance` moves no faster than the real time.
+ */
+export class SelfScheduling {
+  readonly #clock: TestClock;
+  readonly #patienceMs: number;
+  /** That of the latest `at` at this point of time. */
+  #topic: string | undefined;
+  /** How many of them were due immediately. */
+  #overdue = 0;
+  #creep: { readonly skippedMs: number; readonly sinceMs: number; steps: number } | undefined;
+
+  constructor(clock: TestClock, patienceMs: number) {
+    this.#clock = clock;
+    this.#patienceMs = patienceMs;
+  }
+
+  /** For a timeout at one point of time, which such a job causes if the server is even further ahead. */
+  get advice(): string | undefined {
+    const isRepeated = this.#overdue > 1 || (this.#creep?.steps ?? 0) >= limits.creepStepsMin;
+    return isRepeated && this.#topic !== undefined ? causeIn(this.#topic) : undefined;
+  }
+
+  note(topic: string, atMs: number): void {
+    this.#topic = topic;
+    if (atMs <= this.#clock.now()) this.#overdue += 1;
+  }
+
+  /** Call it after each point of time. Throws if the server would reach `endMs` only by waiting for it. */
+  check(endMs: number): void {
+    const topic = this.#topic;
+    this.#topic = undefined;
+    this.#overdue = 0;
+    if (topic === undefined) return;
+    const [skippedMs, nowMs] = [this.#clock.skippedMs(), this.#clock.monotonic()];
+    if (
+      this.#creep === undefined ||
+      Math.abs(skippedMs - this.#creep.skippedMs) > limits.creepToleranceMs
+    ) {
+      this.#creep = { skippedMs, sinceMs: nowMs, steps: 0 };
+    }
+    this.#creep.steps += 1;
+    if (this.#creep.steps < limits.creepStepsMin || nowMs - this.#creep.sinceMs < this.#patienceMs)
+      return;
+    if (endMs - this.#clock.now() <= this.#patienceMs) return;
+    throw new ProglogError(
+      "DEADLINE_EXCEEDED",
+      `advance() cannot reach its end. ${causeIn(topic)}`,
+    );
+  }
+}
+
+function causeIn(topic: string): string {
+  return (
+    `A job keeps scheduling records in "${topic}" with an "at" that is due immediately, because Date.now() is behind ` +
+    "the server's time: use startTestServer({ fakeDate: true }), delayMs, or server.now()"
+  );
+}

@@ -1,0 +1,51 @@
+import { foregroundClock, type LinkedTable, sleep } from "#base";
+import type { Topics } from "#server/service";
+import * as limits from "./limits.ts";
+import { versionOf } from "./partitions.ts";
+import type { Unfinished } from "./patience.ts";
+
+interface SyncState {
+  readonly id: string;
+  /** That of the topic before the last successful sync. */
+  version?: string;
+  isSyncing: boolean;
+}
+
+/** Brings the tables of this process up to date. Their streams alone would not show deleted records. */
+export class TableSyncs {
+  readonly #tables: ReadonlySet<LinkedTable>;
+  readonly #onSynced: () => void;
+  readonly #states = new WeakMap<LinkedTable, SyncState>();
+  #count = 0;
+
+  constructor(tables: ReadonlySet<LinkedTable>, onSynced: () => void) {
+    this.#tables = tables;
+    this.#onSynced = onSynced;
+  }
+
+  /** Returns the tables that may be behind, and starts their syncs. */
+  pending(topics: Topics): Unfinished[] {
+    return [...this.#tables].flatMap((table) => {
+      const state = this.#states.get(table) ?? { id: `table ${this.#count++}`, isSyncing: false };
+      this.#states.set(table, state);
+      const version = versionOf(topics, table.topic);
+      if (state.version === version) return [];
+      if (!state.isSyncing) void this.#sync(table, state, version);
+      const text = `a table of "${table.topic}" has not read all records`;
+      return { id: state.id, progress: table.progress(), text };
+    });
+  }
+
+  async #sync(table: LinkedTable, state: SyncState, version: string): Promise<void> {
+    state.isSyncing = true;
+    try {
+      await table.sync();
+      state.version = version;
+    } catch {
+      // The table reports its own errors, and leaves the set if it cannot continue.
+      if (this.#tables.has(table)) await sleep(foregroundClock, limits.tableRetryMs);
+    }
+    state.isSyncing = false;
+    this.#onSynced();
+  }
+}

@@ -1,0 +1,236 @@
+/** `idle`, `advance` and `clear` of a test server under running Kafka consumers. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { Admin, Consumer as StreamConsumer } from "@platformatic/kafka";
+import { type Consumer, type ConsumerConfig, Kafka, logLevel } from "kafkajs";
+import { Deferred } from "../../src/base/index.ts";
+import { startTestServer, type TestServerOptions } from "../../src/clients/test-server/index.ts";
+import { DAY_MS, textsIn } from "../../src/clients/test-server/testing/helpers.ts";
+
+const topics = ["orders", "invoices", "mails"];
+const SHORT = { timeoutMs: 100 };
+const PATIENT = { timeoutMs: 60_000 };
+
+async function start(options: TestServerOptions = {}) {
+  const server = await startTestServer({ strict: true, topics, ...options });
+  const kafka = new Kafka({
+    brokers: [server.kafka],
+    logLevel: logLevel.NOTHING,
+    connectionTimeout: 30_000,
+  });
+  const producer = kafka.producer({ idempotent: true });
+  await producer.connect();
+  const opened: { disconnect(): Promise<void> }[] = [producer];
+  const gate = new Deferred<void>();
+  return {
+    server,
+    /** For handlers that must not end yet. */
+    gate,
+    send: (topic: string, value: string) => producer.send({ topic, messages: [{ value }] }),
+    async transactional() {
+      const opening = kafka.producer({ transactionalId: "billing" });
+      opened.push(opening);
+      await opening.connect();
+      return opening;
+    },
+    async consume(
+      groupId: string,
+      topic: string,
+      handle: (value: string) => unknown,
+      config: Partial<ConsumerConfig> = {},
+    ): Promise<Consumer> {
+      const consumer = kafka.consumer({ groupId, ...config });
+      opened.push(consumer);
+      await consumer.subscribe({ topic });
+      await consumer.run({
+        eachMessage: async ({ message }) => void (await handle(String(message.value))),
+      });
+      await server.idle(PATIENT);
+      return consumer;
+    },
+    async [Symbol.asyncDispose]() {
+      gate.resolve();
+      await Promise.all(opened.map((each) => each.disconnect()));
+      await server.close();
+    },
+  };
+}
+
+describe("a test server with Kafka consumers", () => {
+  test("idle() waits for a chain with a transaction and a worker, after each clear()", async () => {
+    await using app = await start();
+    const { server } = app;
+    const producer = await app.transactional();
+    await app.consume("billing", "orders", async (value) => {
+      const transaction = await producer.transaction();
+      await transaction.send({ topic: "invoices", messages: [{ value }] });
+      await (value === "aborted" ? transaction.abort() : transaction.commit());
+    });
+    const [mailed, audited]: [string[], string[]] = [[], []];
+    void server
+      .client()
+      .topic("invoices")
+      .consumer("forward")
+      .run((record) => record.produce("mails", { value: record.value }));
+    await app.consume("audit", "invoices", (value) => audited.push(value));
+    await app.consume("mailer", "mails", (value) => mailed.push(value));
+    for (const value of ["a", "aborted", "b"]) {
+      await server.clear();
+      await server.advance(30 * DAY_MS);
+      await app.send("orders", value);
+      await server.idle();
+      const expected = value === "aborted" ? [] : [value];
+      assert.deepEqual(
+        [mailed.splice(0), audited.splice(0), await textsIn(server, "invoices")],
+        [expected, expected, expected],
+      );
+    }
+  });
+
+  test("a timeout names the slow one of two groups with one client id", async () => {
+    await using app = await start();
+    const fast = await app.consume("fast", "orders", () => undefined);
+    const committed = new Promise((resolve) => fast.on(fast.events.COMMIT_OFFSETS, resolve));
+    await app.consume("slow", "orders", () => app.gate.promise);
+    await app.send("orders", "a");
+    await committed;
+    const message =
+      /workers: the Kafka group "slow" has a lag of 1 in partition 0 of "orders"[^;]*$/;
+    await assert.rejects(app.server.idle(SHORT), { code: "DEADLINE_EXCEEDED", message });
+    await assert.rejects(app.server.advance(DAY_MS, SHORT), message);
+  });
+
+  test("without strict, advance() gives up on a stalled group, and warns once", async (t) => {
+    await using app = await start({ strict: false });
+    await app.consume("slow", "orders", () => app.gate.promise);
+    await app.send("orders", "a");
+    const { mock } = t.mock.method(process, "emitWarning", () => undefined);
+    await app.server.advance(DAY_MS, { timeoutMs: Infinity });
+    const warnings = mock.calls.filter((call) =>
+      /"slow".*strict: true/.test(String(call.arguments[0])),
+    );
+    assert.equal(warnings.length, 1);
+  });
+
+  test("idle() sees a seek, and a paused consumer skips only the cleared records", async () => {
+    await using app = await start();
+    const seen: string[] = [];
+    const consumer = await app.consume("billing", "orders", (value) => seen.push(value), {
+      maxWaitTimeInMs: 100,
+    });
+    await app.send("orders", "twice");
+    await app.server.idle();
+    consumer.seek({ topic: "orders", partition: 0, offset: "0" });
+    await app.server.idle();
+    assert.deepEqual(seen.splice(0), ["twice", "twice"]);
+    consumer.pause([{ topic: "orders" }]);
+    await app.server.idle();
+    await app.send("orders", "cleared");
+    await assert.rejects(app.server.idle(SHORT), /lag of 1.*paused/);
+    await app.server.clear();
+    await app.send("orders", "next");
+    consumer.resume([{ topic: "orders" }]);
+    await app.server.idle();
+    assert.deepEqual(seen, ["next"]);
+  });
+
+  test("clear() ends an endless chain and an open transaction, and keeps the connections", async () => {
+    await using app = await start();
+    const consumer = await app.consume("echo", "orders", (value) => app.send("orders", value));
+    const requests = new Set<string>();
+    consumer.on(consumer.events.REQUEST, ({ payload }) => requests.add(payload.apiName));
+    const transaction = await (await app.transactional()).transaction();
+    await transaction.send({ topic: "invoices", messages: [{ value: "open" }] });
+    await app.send("orders", "again");
+    await app.server.records("orders", { count: 3 });
+    await app.server.clear();
+    await app.send("invoices", "next");
+    await app.server.idle();
+    assert.deepEqual(await textsIn(app.server, "orders"), []);
+    assert.deepEqual(await textsIn(app.server, "invoices"), ["next"]);
+    assert.ok(!requests.has("JoinGroup") && !requests.has("Metadata"));
+  });
+
+  test("a rebalance and a disconnect do not wait for an empty fetch", async () => {
+    await using app = await start({ topics: [{ name: "orders", partitions: 2 }] });
+    // A member that stayed in its fetch would miss the rebalance, and join again with another id.
+    const config = { maxWaitTimeInMs: 25_000, rebalanceTimeout: 15_000, heartbeatInterval: 50 };
+    const seen: string[] = [];
+    const first = await app.consume("billing", "orders", () => seen.push("first"), config);
+    await app.consume("billing", "orders", () => seen.push("second"), config);
+    for (const partition of [0, 1])
+      await app.server.client().topic("orders", { partition }).produce({ value: "a" });
+    await app.server.idle();
+    assert.deepEqual(seen.sort(), ["first", "second"]);
+    await first.disconnect();
+  });
+
+  for (const groupProtocol of ["classic", "consumer"] as const) {
+    test(`a client that prefetches is idle only after its commit (${groupProtocol} protocol)`, async () => {
+      await using server = await startTestServer({ strict: true, topics });
+      const orders = server.client().topic("orders");
+      await orders.produce({ value: "before the group" });
+      const consumer = new StreamConsumer({
+        clientId: "test",
+        groupId: "billing",
+        bootstrapBrokers: [server.kafka],
+        autocommit: false,
+        groupProtocol,
+      });
+      try {
+        const stream = await consumer.consume({ topics: ["orders"] });
+        const received = new Deferred<{ commit(): unknown }>();
+        stream.on("data", (message) => received.resolve(message));
+        await server.idle(PATIENT);
+        await orders.produce({ value: "a" });
+        const message = await received.promise;
+        await assert.rejects(server.idle(SHORT), /"billing" has a lag/);
+        await message.commit();
+        await server.idle();
+      } finally {
+        await consumer.close(true);
+      }
+    });
+  }
+
+  test("a request of kafkajs does not age when Date jumps", async () => {
+    await using app = await start({ fakeDate: true });
+    const consumer = await app.consume("billing", "orders", (value) => app.send("mails", value));
+    let hasAged = false;
+    consumer.on(consumer.events.REQUEST, ({ payload }) => (hasAged ||= payload.duration > DAY_MS));
+    consumer.on(consumer.events.REQUEST_TIMEOUT, () => (hasAged = true));
+    const { at } = await app.server
+      .client()
+      .topic("orders")
+      .produce({ value: "a" }, { delayMs: 2 * DAY_MS });
+    await app.server.advance(3 * DAY_MS);
+    const [mail] = await app.server.records("mails");
+    assert.deepEqual([hasAged, mail?.timestampMs], [false, at.getTime()]);
+  });
+
+  test("idle() follows a group through a failover, and reset() keeps the leader epoch", async () => {
+    await using app = await start({ replicas: 3 });
+    const { server } = app;
+    const seen = new Set<string>();
+    const consumer = await app.consume("billing", "orders", (value) => seen.add(value), {
+      maxWaitTimeInMs: 100,
+    });
+    await app.send("orders", "a");
+    await server.idle();
+    await server.clear();
+    await server.failover();
+    await server.client().topic("orders").produce({ value: "b" });
+    await server.idle(PATIENT);
+    assert.deepEqual([...seen], ["a", "b"]);
+    await consumer.disconnect();
+
+    const epoch = async (): Promise<number> => {
+      const admin = new Admin({ clientId: "test", bootstrapBrokers: [server.kafka] });
+      const metadata = await admin.metadata({ topics: ["orders"] }).finally(() => admin.close());
+      return metadata.topics.get("orders")?.partitions[0]?.leaderEpoch ?? NaN;
+    };
+    const before = await epoch();
+    await server.reset();
+    assert.ok((await epoch()) >= before);
+  });
+});
