@@ -16,7 +16,7 @@ export interface TestSeam {
   readonly producerIdOffset: number;
   /** The first election is in a later term, because Kafka clients ignore a leader epoch that has gone back. */
   readonly formerTerm: number;
-  readonly interceptKafka: Interceptor;
+  readonly interceptKafka: Interceptor | undefined;
   /** Called when a client schedules a record with `at`. */
   readonly onScheduledAt: (topic: string, atMs: number) => void;
   /** Called when consumers have nothing left to decide. */

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { encodeBatch, readBatchHeader } from "../../src/base/index.ts";
-import { startTestServer } from "../../src/clients/test-server/index.ts";
+import { startWithLongFetches } from "../../src/clients/test-server/testing/long-fetches.ts";
 import type { TestServer } from "../../src/clients/test-server/index.ts";
 import * as kafka from "../../src/protocols/kafka/messages/index.ts";
 import { FileWindow } from "../../src/storage/log/disk/file-window.ts";
@@ -69,7 +69,7 @@ async function fetch(
 }
 
 test("all batches of a request of almost 100 MiB are stored at the first attempt", async () => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await withTopics(server, { t: 104 });
   await produce(
     client,
@@ -85,7 +85,7 @@ const CROWDED = {
 };
 for (const [name, { sizes, ...asked }] of Object.entries(CROWDED)) {
   test(`each partition is served within one round if ${name}`, async () => {
-    await using server = await startTestServer();
+    await using server = await startWithLongFetches();
     using client = await withTopics(server, { a: sizes.length, b: sizes.length });
     for (const topic of range(12).flatMap(() => ["a", "b"])) await produce(client, topic, sizes);
     const [a, b] = [sizes.map(() => 0), sizes.map(() => 0)];
@@ -119,7 +119,7 @@ function slowDownDisk(t: TestContext, readMs: number): void {
 
 test("on a slow disk, reads of small topics beside a busy one end with what they have", async (t) => {
   const [partitions, count] = [8, 40];
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await withTopics(server, { small: partitions, busy: 1 });
   for (const _ of range(count)) {
     await produce(

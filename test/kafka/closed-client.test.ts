@@ -4,13 +4,13 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { test } from "node:test";
 import { DELETE_TOPICS, FETCH, METADATA } from "../../src/protocols/kafka/messages/index.ts";
-import { startTestServer } from "../../src/clients/test-server/index.ts";
+import { startWithLongFetches } from "../../src/clients/test-server/testing/long-fetches.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { requestFrame } from "../support/kafka-frames.ts";
 
 // librdkafka's consumer can ask for its topics as it closes, and a test then deletes them.
 test("a client that has closed does not create a deleted topic again", async () => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using admin = await KafkaClient.open(server.kafka);
   const byName = { topics: [{ name: "orders" }], allowAutoTopicCreation: true };
   await admin.ask(METADATA, 12, byName);

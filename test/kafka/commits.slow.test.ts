@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { GROUPS_TOPIC } from "../../src/base/index.ts";
-import { startTestServer } from "../../src/clients/test-server/index.ts";
+import { startWithLongFetches } from "../../src/clients/test-server/testing/long-fetches.ts";
 import * as limits from "../../src/protocols/kafka/limits.ts";
 import {
   API_VERSIONS,
@@ -32,7 +32,7 @@ async function endOf(client: KafkaClient, name: string): Promise<number> {
 }
 
 test("commits", async (t) => {
-  await using server = await startTestServer({ topics: [TOPIC] });
+  await using server = await startWithLongFetches({ topics: [TOPIC] });
   using client = await KafkaClient.open(server.kafka);
   using other = await KafkaClient.open(server.kafka);
   await other.ask(API_VERSIONS, 0, {});

@@ -20,7 +20,7 @@ import type { Decoded } from "../../src/protocols/kafka/fields.ts";
 import { Frames } from "../../src/protocols/kafka/frames.ts";
 import { takeFrames } from "../../src/protocols/kafka/testing/take-frames.ts";
 import { WireReader, WireWriter } from "../../src/protocols/kafka/wire.ts";
-import { startTestServer } from "../../src/clients/test-server/index.ts";
+import { startWithLongFetches } from "../../src/clients/test-server/testing/long-fetches.ts";
 import type { TestServer } from "../../src/clients/test-server/index.ts";
 
 interface Answer {
@@ -127,7 +127,7 @@ function fetched({ responses: [topic] }: Decoded<typeof FETCH.table.response>) {
 }
 
 test("a version of ApiVersions that is too new gets the list in version 0", async () => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await RawClient.open(server);
   const frame = frameOf(API_VERSIONS, 3, { clientSoftwareName: "", clientSoftwareVersion: "" });
   frame.writeInt16BE(9, 6);
@@ -141,7 +141,7 @@ test("a version of ApiVersions that is too new gets the list in version 0", asyn
 });
 
 test("requests that cannot be understood close their connection, and no other", async () => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using good = await RawClient.open(server);
   const metadata = frameOf(METADATA, 9, { topics: null });
   const unknownApi = Buffer.from(metadata);
@@ -161,7 +161,7 @@ test("requests that cannot be understood close their connection, and no other", 
 });
 
 test("batches are checked as Kafka checks them", async () => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await RawClient.open(server);
   const batch = batchOf("a", "b");
   const changed = (at: number, value: number): Buffer => {
@@ -187,7 +187,7 @@ test("batches are checked as Kafka checks them", async () => {
 });
 
 test("without acks, a batch gets no answer, and an error ends the connection", async () => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await RawClient.open(server);
   client.send(PRODUCE, 9, produceTo("default", batchOf("a"), { acks: 0 }));
   const id = client.send(METADATA, 9, { topics: [] });
@@ -198,7 +198,7 @@ test("without acks, a batch gets no answer, and an error ends the connection", a
 });
 
 test("answers have the order of the requests", async () => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await RawClient.open(server);
   const ids: number[] = [];
   for (let n = 0; n < 200; n++) {
@@ -214,7 +214,7 @@ test("answers have the order of the requests", async () => {
 });
 
 test("a fetch waits for records, for its time, or for an error", async () => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await RawClient.open(server);
   client.send(FETCH, 12, fetchFrom(0, { maxWaitMs: 60_000 }));
   await server.client().produce({ value: "a" });
@@ -228,7 +228,7 @@ test("a fetch waits for records, for its time, or for an error", async () => {
 });
 
 test("a server that closes answers a waiting fetch", async () => {
-  const server = await startTestServer();
+  const server = await startWithLongFetches();
   using client = await RawClient.open(server);
   const id = client.send(FETCH, 12, fetchFrom(0, { maxWaitMs: 60_000 }));
   // The server reads this connection before it can answer on one that opens later.
@@ -241,7 +241,7 @@ test("a server that closes answers a waiting fetch", async () => {
 });
 
 test("the consumer of a deleted topic gets an error, and keeps its connection", async () => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   await using cluster = new ClusterClient(server.address);
   using client = await RawClient.open(server);
   await cluster.ask("CreateTopic", { name: "orders", partitions: 1, settings: {} });
@@ -253,7 +253,7 @@ test("the consumer of a deleted topic gets an error, and keeps its connection", 
 });
 
 test("clients cannot write to the topic of consumer groups", async () => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await RawClient.open(server);
   const answer = await client.ask(PRODUCE, 9, produceTo("__proglog_groups", batchOf("a")));
   assert.equal(appended(answer).errorCode, 17);

@@ -20,7 +20,7 @@ import {
 import { Allocation } from "../../src/protocols/kafka/memory-pool.ts";
 import type { Pool } from "../../src/protocols/kafka/memory-pool.ts";
 import { processKafkaMemory } from "../../src/protocols/kafka/request-memory.ts";
-import { startTestServer } from "../../src/clients/test-server/index.ts";
+import { startWithLongFetches } from "../../src/clients/test-server/testing/long-fetches.ts";
 import type { TestServer } from "../../src/clients/test-server/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { requestFrame } from "../support/kafka-frames.ts";
@@ -104,7 +104,7 @@ function openSocket(t: TestContext, { kafka }: TestServer): Socket {
 }
 
 test("only the first batch of a fetch exceeds the limits of the client", async () => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await withBatches(server, [[], [9e5, 1e5], [9e5], [1e5, 1e5, 1e5]]);
   assert.deepEqual(await fetched(client, fetchOf(4, 250_000)), [0, 9, 0, 2]);
   for (const [maxBytes, expected] of [
@@ -119,7 +119,7 @@ test("only the first batch of a fetch exceeds the limits of the client", async (
 });
 
 test("a fetch whose next batch does not fit is answered, or waits without reading", async (t) => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await withBatches(server, [[1e5, 9e5]]);
   assert.deepEqual(await fetched(client, fetchOf(1, MiB, { minBytes: 5e5, maxBytes: 5e5 })), [1]);
   assert.deepEqual(await fetched(client, fetchOf(1, 5e5, { minBytes: 5e5 })), [1]);
@@ -129,7 +129,7 @@ test("a fetch whose next batch does not fit is answered, or waits without readin
 });
 
 test("OffsetFetch answers a repeated partition once", async () => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await withBatches(server, [[], []]);
   const topics = [
     [0, 0],
@@ -143,7 +143,7 @@ test("OffsetFetch answers a repeated partition once", async () => {
 });
 
 test("requests wait for each pool, and then get their answer", async (t) => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await withBatches(server, [[1e5]]);
   const asked: readonly (readonly [Pool, () => Promise<unknown>, unknown])[] = [
     [memory.answers, () => fetched(client, fetchOf(1, MiB)), [1]],
@@ -169,7 +169,7 @@ test("requests wait for each pool, and then get their answer", async (t) => {
 });
 
 test("Produce requests keep their order while one waits, also if the client has ended", async (t) => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await withBatches(server, [[]]);
   const release = fill(t, memory.work);
   const socket = openSocket(t, server).resume();
@@ -188,7 +188,7 @@ test("Produce requests keep their order while one waits, also if the client has 
 });
 
 test("a waiting fetch is answered early when another request needs its room", async (t) => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await withBatches(server, [[]]);
   const before = requestBytes();
   const answer = fetched(client, fetchOf(1, MiB));
@@ -198,7 +198,7 @@ test("a waiting fetch is answered early when another request needs its room", as
 });
 
 test("a server that closes does not wait for a connection that has no room", async (t) => {
-  const server = await startTestServer();
+  const server = await startWithLongFetches();
   fill(t, memory.requests);
   const socket = openSocket(t, server).resume();
   socket.write(requestFrame(PRODUCE, 9, produceOf(0, 1e6)));
@@ -209,7 +209,7 @@ test("a server that closes does not wait for a connection that has no room", asy
 });
 
 test("a JoinGroup that waits holds no room", async (t) => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using first = await KafkaClient.open(server.kafka);
   const join = {
     groupId: "g",
@@ -227,7 +227,7 @@ test("a JoinGroup that waits holds no room", async (t) => {
 });
 
 test("connections that stall are closed while others wait, and return all memory", async (t) => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await withBatches(server, [[1e6, 1e6, 1e6, 1e6]]);
   const unsent = openSocket(t, server).resume();
   unsent.write(requestFrame(PRODUCE, 9, produceOf(0, 1e6)).subarray(0, 1_000));
@@ -247,7 +247,7 @@ test("connections that stall are closed while others wait, and return all memory
 });
 
 test("a batch with acks=0 is appended if it waits behind a fetch, and the client has closed", async () => {
-  await using server = await startTestServer();
+  await using server = await startWithLongFetches();
   using client = await withBatches(server, [[], []]);
   const [host, port] = server.kafka.split(":");
   const closing = connect({ host, port: Number(port) }).resume();

@@ -43,7 +43,9 @@ async function start(options: TestServerOptions = {}) {
       opened.push(consumer);
       await consumer.subscribe({ topic });
       await consumer.run({
-        eachMessage: async ({ message }) => void (await handle(String(message.value))),
+        eachMessage: async ({ message }) => {
+          await handle(String(message.value));
+        },
       });
       await server.idle(PATIENT);
       return consumer;
@@ -110,6 +112,16 @@ describe("a test server with Kafka consumers", () => {
       /"slow".*strict: true/.test(String(call.arguments[0])),
     );
     assert.equal(warnings.length, 1);
+  });
+
+  test("idle() ends beside a producer that never pauses", async () => {
+    await using app = await start({ strict: false });
+    const stop = new AbortController();
+    const loops = topics.map(async (topic) => {
+      while (!stop.signal.aborted) await app.send(topic, "load");
+    });
+    await app.server.idle({ timeoutMs: Infinity }).finally(() => stop.abort());
+    await Promise.all(loops);
   });
 
   test("idle() sees a seek, and a paused consumer skips only the cleared records", async () => {
@@ -188,7 +200,7 @@ describe("a test server with Kafka consumers", () => {
         await message.commit();
         await server.idle();
       } finally {
-        await consumer.close(true);
+        await new Promise((resolve) => consumer.close(true, resolve));
       }
     });
   }

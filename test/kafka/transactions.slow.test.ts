@@ -4,12 +4,12 @@ import { test } from "node:test";
 import kafkajs from "kafkajs";
 import { BATCH_PREFIX_BYTES, isMarkerBatch, readBatchHeader } from "../../src/base/index.ts";
 import { FETCH, OFFSET_COMMIT } from "../../src/protocols/kafka/messages/index.ts";
-import { startTestServer } from "../../src/clients/test-server/index.ts";
+import { startWithLongFetches } from "../../src/clients/test-server/testing/long-fetches.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";
 import { offsetOf, RawProducer, TOPIC } from "./raw-producer.ts";
 
-const start = () => startTestServer({ topics: [TOPIC] });
+const start = () => startWithLongFetches({ topics: [TOPIC] });
 
 /** The batches for `read_committed`: their offsets, and an `m` for a marker. */
 async function fetched(client: KafkaClient, fetchOffset: number, more = {}): Promise<string> {
@@ -91,13 +91,13 @@ test("a fetch waits at an open transaction, and gets past aborted batches with a
 test("reads from the disk, also those ahead of the client, keep to the isolation level", async (t) => {
   const dataDir = makeFolder(t);
   {
-    await using server = await startTestServer({ topics: [TOPIC], dataDir });
+    await using server = await startWithLongFetches({ topics: [TOPIC], dataDir });
     using client = await KafkaClient.open(server.kafka);
     const producer = await RawProducer.start(client, "copier");
     await producer.send("a", "b", "c", "d", "e", "f");
     assert.equal(await producer.end("abort"), 0);
   }
-  await using server = await startTestServer({ dataDir });
+  await using server = await startWithLongFetches({ dataDir });
   using client = await KafkaClient.open(server.kafka);
   const answers: string[] = [];
   for (const [offset, isolationLevel] of [0, 0, 1, 1, 0, 1].entries()) {

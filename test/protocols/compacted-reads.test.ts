@@ -16,7 +16,7 @@ import {
 } from "../../src/protocols/kafka/messages/index.ts";
 import { KAFKA_ERROR } from "../../src/protocols/kafka/errors.ts";
 import { TopicIds } from "../../src/server/service/index.ts";
-import { startTestServer } from "../../src/clients/test-server/index.ts";
+import { startWithLongFetches } from "../../src/clients/test-server/testing/long-fetches.ts";
 import type { TestServer } from "../../src/clients/test-server/index.ts";
 import { RawProducer, TOPIC } from "../kafka/raw-producer.ts";
 import { COMPACT_AT_ONCE, compactWhole } from "../../src/cluster/replica/testing/compacted.ts";
@@ -29,7 +29,7 @@ const SURVIVORS = [5, 16, 17, 18, 19];
 const timeOf = (offset: number): number => 1_000 + offset;
 
 const start = (dataDir?: string): Promise<TestServer> =>
-  startTestServer({
+  startWithLongFetches({
     dataDir,
     topics: [{ name: TOPIC, settings: COMPACT_AT_ONCE }],
     settings: { compactionInterval: 3_600_000 },

@@ -70,7 +70,14 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "clients/core",
   ],
   "clients/browser": ["base", "api/methods", "clients/core"],
-  "clients/test-server": ["base", "storage/log", "agent", "clients/node"],
+  "clients/test-server": [
+    "base",
+    "storage/log",
+    "server/service",
+    "protocols/kafka",
+    "agent",
+    "clients/node",
+  ],
   console: ["base", "clients/browser"],
   cli: [
     "base",

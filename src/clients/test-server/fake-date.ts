@@ -9,7 +9,7 @@ const IS_FOLLOWING = Symbol.for("proglog.fakeDate");
  * The timestamps of records come from other files.
  */
 const CLIENT_TIMEOUTS =
-  /\/(kafkajs\/src\/(network|consumer|cluster)\/|@platformatic\/kafka\/dist\/clients\/(base|consumer)\/|@confluentinc\/kafka-javascript\/lib\/kafkajs\/_consumer)/;
+  /\/(kafkajs\/src\/(network|consumer|cluster)\/|@platformatic\/kafka\/dist\/clients\/(base|consumer)\/)/;
 
 /** Makes the global `Date` follow a clock. Returns the function that ends this. */
 export function installFakeDate(serverNow: () => number): () => void {

@@ -23,6 +23,10 @@ export class Patience {
   readonly #isStrict: boolean;
   readonly #givenUp = new Set<string>();
   #seen = new Map<string, Pick<Unfinished, "progress"> & { readonly sinceMs: number }>();
+  /** When the wait that ends at `endMs` has begun, or has last seen unfinished work. */
+  #lastWork = { endMs: NaN, atMs: 0 };
+  /** A producer that never pauses always has a request in flight. */
+  #ignoresExpected = false;
 
   constructor(call: string, isStrict: boolean) {
     this.#call = call;
@@ -36,7 +40,7 @@ export class Patience {
     this.#seen = new Map();
     const stalled: string[] = [];
     const awaited = pending.filter((each) => {
-      if ("untilMs" in each) return nowMs < Math.min(each.untilMs, endMs);
+      if ("untilMs" in each) return !this.#ignoresExpected && nowMs < Math.min(each.untilMs, endMs);
       if (this.#isStrict) return true;
       const { id, progress, text } = each;
       if (this.#givenUp.has(id)) return false;
@@ -49,6 +53,10 @@ export class Patience {
       return false;
     });
     if (stalled.length > 0) this.#warn(stalled);
+    if (awaited.some((each) => "id" in each) || endMs !== this.#lastWork.endMs)
+      this.#lastWork = { endMs, atMs: nowMs };
+    const quietMsMax = this.#isStrict ? limits.joinWaitMs : limits.stalledMs;
+    this.#ignoresExpected ||= awaited.length > 0 && nowMs - this.#lastWork.atMs >= quietMsMax;
     return awaited;
   }
 

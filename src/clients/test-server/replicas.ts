@@ -23,6 +23,7 @@ export interface ReplicasOptions {
   readonly topics: readonly TestTopic[];
   /** The time at the start and after a reset. Undefined: the real time. */
   readonly startMs: number | undefined;
+  readonly interceptsKafka: boolean;
 }
 
 export interface Running extends Controls {
@@ -164,7 +165,7 @@ export class Replicas {
           producerIdOffset: (this.#starts - 1) * limits.producerIdsPerReset,
           // The other replicas get the term from the first one.
           formerTerm: this.up.length === 0 ? this.#formerTerm : 0,
-          interceptKafka: this.kafka.intercept,
+          interceptKafka: this.#options.interceptsKafka ? this.kafka.intercept : undefined,
           onScheduledAt: (topic, atMs) => this.onScheduledAt?.(topic, atMs),
           onRest: () => this.wake(),
           attach: (attached) => (controls = attached),

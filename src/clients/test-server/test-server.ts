@@ -6,6 +6,7 @@ import {
   linkTestServer,
   misconfigured,
   ProglogError,
+  TEST_SEAM,
   unknownOptions,
 } from "#base";
 import {
@@ -54,6 +55,11 @@ export interface TestServerOptions {
   readonly now?: Date | undefined;
   /** Makes the global `Date` follow the server's time until `close`. Default: false. */
   readonly fakeDate?: boolean | undefined;
+}
+
+/** Only proglog's own tests can pass these. */
+export interface InternalOptions extends TestServerOptions {
+  readonly [TEST_SEAM]?: { readonly interceptsKafka: boolean };
 }
 
 export interface IdleOptions {
@@ -178,7 +184,17 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     ...settings,
   };
   const listener = host === undefined ? undefined : kafkaListenerOf(host);
-  const planned = { count, config, listener, topics, startMs: now?.getTime(), strict, fakeDate };
+  const { interceptsKafka = true } = (options as InternalOptions)[TEST_SEAM] ?? {};
+  const planned = {
+    count,
+    config,
+    listener,
+    topics,
+    startMs: now?.getTime(),
+    interceptsKafka,
+    strict,
+    fakeDate,
+  };
   const replicas = new Replicas(planned);
   try {
     await replicas.start();

@@ -16,12 +16,14 @@ import type { AppendQueue } from "./append-queue.ts";
 import { brokersOf } from "./brokers.ts";
 import type { Availability, Brokers, HostPort } from "./brokers.ts";
 import { KAFKA_ERROR } from "./errors.ts";
-import type { Interceptor } from "./interceptor.ts";
+import type { InterceptorOf } from "./interceptor.ts";
 import type { Authentication, KafkaLogin } from "./login.ts";
 import type { ProducerOrder } from "./producer-order.ts";
 import type { ReadAhead } from "./read-ahead.ts";
 import type { RequestMemory } from "./request-memory.ts";
 import type { Timeouts } from "./timeouts.ts";
+
+export type Interceptor = InterceptorOf<KafkaCall>;
 
 /** What the requests need of this server. */
 export interface KafkaServices {

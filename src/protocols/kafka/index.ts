@@ -22,13 +22,8 @@ import * as limits from "./limits.ts";
 
 export { decodeAssignment } from "./assignment.ts";
 export type { Availability, HostPort } from "./brokers.ts";
-export type { KafkaCall } from "./call.ts";
-export type {
-  ConsumerHeartbeatResponse,
-  FetchRequest,
-  FetchResponse,
-  Interceptor,
-} from "./interceptor.ts";
+export type { Interceptor, KafkaCall } from "./call.ts";
+export type { ConsumerHeartbeatResponse, FetchRequest, FetchResponse } from "./interceptor.ts";
 export type { Authentication } from "./login.ts";
 export { KafkaServer } from "./kafka-server.ts";
 

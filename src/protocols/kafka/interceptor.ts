@@ -1,13 +1,12 @@
 /** The hook by which a test server observes and adjusts requests. Other servers have none. */
 import type { RequestOf, ResponseOf } from "./api.ts";
-import type { KafkaCall } from "./call.ts";
 import type { CONSUMER_GROUP_HEARTBEAT, FETCH } from "./messages/index.ts";
 
 /** Runs in place of `answer`. `call.api` determines the types of the request and the response. */
-export type Interceptor = <Request, Response>(
+export type InterceptorOf<Call> = <Request, Response>(
   request: Request,
-  call: KafkaCall,
-  answer: (request: Request, call: KafkaCall) => Response | Promise<Response>,
+  call: Call,
+  answer: (request: Request, call: Call) => Response | Promise<Response>,
 ) => Promise<Response>;
 
 export type FetchRequest = RequestOf<typeof FETCH>;

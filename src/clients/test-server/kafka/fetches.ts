@@ -182,7 +182,7 @@ function logOf(
   named: Pick<FetchResponse["responses"][number], "topic" | "topicId">,
   partition: number,
 ): PartitionReader | undefined {
-  const topic = named.topic || call.topicWithId(named.topicId ?? "");
+  const topic = named.topic || call.topicWithId(named.topicId);
   return topic === undefined ? undefined : call.topics.partition({ topic, partition });
 }
 
