@@ -28,8 +28,8 @@ export interface LinkedWorker {
 /** An open table, as a test server sees it. */
 export interface LinkedTable {
   readonly topic: string;
-  /** Grows with each record that the table reads. */
-  progress(): number;
+  /** The next offset of each partition. */
+  position(): readonly number[];
   sync(): Promise<void>;
 }
 

@@ -163,6 +163,30 @@ describe("a test server with Kafka consumers", () => {
     assert.ok(!requests.has("JoinGroup") && !requests.has("Metadata"));
   });
 
+  test("idle() and records() do not wait for the records behind an open transaction", async () => {
+    await using app = await start();
+    const { server } = app;
+    const orders = server.client().topic("orders");
+    const seen: string[] = [];
+    await app.consume("billing", "orders", (value) => seen.push(value));
+    await using table = await orders.table();
+    await orders.produce({ key: "a", value: "a" });
+    const transaction = await (await app.transactional()).transaction();
+    await transaction.send({ topic: "orders", messages: [{ key: "b", value: "b" }] });
+    await orders.produce({ key: "c", value: "c" });
+    const found = async (): Promise<string[]> => {
+      await server.idle();
+      return [
+        seen.join(""),
+        [...table.keys()].join(""),
+        (await textsIn(server, "orders")).join(""),
+      ];
+    };
+    assert.deepEqual(await found(), ["a", "a", "a"]);
+    await transaction.commit();
+    assert.deepEqual(await found(), ["abc", "abc", "abc"]);
+  });
+
   test("a rebalance and a disconnect do not wait for an empty fetch", async () => {
     await using app = await start({ topics: [{ name: "orders", partitions: 2 }] });
     // A member that stayed in its fetch would miss the rebalance, and join again with another id.
@@ -204,6 +228,30 @@ describe("a test server with Kafka consumers", () => {
       }
     });
   }
+
+  test("of two prefetching groups with one client id, only the one with records must commit", async () => {
+    await using server = await startTestServer({ strict: true, topics });
+    await server.client().topic("orders").produce({ value: "a" });
+    const options = { clientId: "test", bootstrapBrokers: [server.kafka], autocommit: false };
+    const consumers = (["latest", "earliest"] as const).map((mode) => ({
+      mode,
+      consumer: new StreamConsumer({ ...options, groupId: mode }),
+    }));
+    const received = new Deferred<{ commit(): unknown }>();
+    try {
+      for (const { mode, consumer } of consumers) {
+        const stream = await consumer.consume({ topics: ["orders"], mode });
+        stream.on("data", (message) => received.resolve(message));
+      }
+      const message = await received.promise;
+      await assert.rejects(server.idle(SHORT), /"earliest" has a lag of 1/);
+      await message.commit();
+      await server.idle();
+    } finally {
+      for (const { consumer } of consumers)
+        await new Promise((resolve) => consumer.close(true, resolve));
+    }
+  });
 
   test("a request of kafkajs does not age when Date jumps", async () => {
     await using app = await start({ fakeDate: true });

@@ -27,7 +27,10 @@ export async function awaitRecords(
   for (;;) {
     signal.throwIfAborted();
     const version = versionOf((await replicas.whenLeading()).topics, topic.name);
-    if (version !== readVersion) records = await readAll(topic);
+    if (version !== readVersion) {
+      await replicas.caughtUp();
+      records = await readAll(topic);
+    }
     readVersion = version;
     if (records.length >= count) return records;
     if (foregroundClock.monotonic() >= endMs) break;
@@ -44,8 +47,8 @@ export async function awaitRecords(
 async function readAll(topic: WholeTopic): Promise<ReadRecord[]> {
   const records: ReadRecord[] = [];
   try {
-    // An open transaction is normal while a test waits for its records.
-    const options = { consistency: "linearizable", onIncomplete: () => undefined } as const;
+    // A linearizable read would wait for the end of open transactions.
+    const options = { consistency: "stale", onIncomplete: () => undefined } as const;
     for await (const record of topic.records(options)) records.push(record);
   } catch (error) {
     if (hasCode(error, "UNKNOWN_LOG")) return [];

@@ -1,7 +1,7 @@
 import { foregroundClock, type LinkedTable, sleep } from "#base";
 import type { Topics } from "#server/service";
 import * as limits from "./limits.ts";
-import { versionOf } from "./partitions.ts";
+import { logsOf, versionOf } from "./partitions.ts";
 import type { Unfinished } from "./patience.ts";
 
 interface SyncState {
@@ -30,9 +30,16 @@ export class TableSyncs {
       this.#states.set(table, state);
       const version = versionOf(topics, table.topic);
       if (state.version === version) return [];
-      if (!state.isSyncing) void this.#sync(table, state, version);
+      const [logs, position] = [logsOf(topics, table.topic), table.position()];
+      if (logs.some((log) => log.stableOffset < log.highWatermark)) {
+        // A sync would wait for the end of the open transaction, so the stream has to do.
+        const unread = logs.map((log) =>
+          topics.countRecords(log, Math.max(position[log.partition] ?? 0, log.lowestOffset)),
+        );
+        if (unread.every((count) => count === 0)) return [];
+      } else if (!state.isSyncing) void this.#sync(table, state, version);
       const text = `a table of "${table.topic}" has not read all records`;
-      return { id: state.id, progress: table.progress(), text };
+      return { id: state.id, progress: position.join(), text };
     });
   }
 

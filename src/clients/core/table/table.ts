@@ -130,8 +130,8 @@ class LiveTable<Value> implements Table<Value> {
     this.#source = source;
     this.#options = options;
     this.#rows = this.#newRows();
-    const progress = (): number => this.#rows.position.reduce((sum, next) => sum + next, 0);
-    this.#link = { topic: source.topic, progress, sync: () => this.sync() };
+    const position = (): readonly number[] => this.#rows.position;
+    this.#link = { topic: source.topic, position, sync: () => this.sync() };
     source.testServer?.tables?.add(this.#link);
     // Some browsers do not have it.
     if (typeof Symbol.asyncDispose === "symbol") this[Symbol.asyncDispose] = () => this.close();

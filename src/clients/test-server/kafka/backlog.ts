@@ -167,7 +167,26 @@ class PartitionBacklog {
     return owners
       .filter(({ prefetches, joinedAtMs }) => prefetches && deliveredAtMs >= joinedAtMs)
       .filter(({ committed }) => this.#lagFrom(committed, fetchedTo) > 0)
+      .filter(
+        ({ committed }) =>
+          committed >= 0 || !this.#areDeliveriesCommitted(deliveredAtMs, fetchedTo),
+      )
       .map((owner) => this.#unfinished(owner, owner.committed, reason));
+  }
+
+  /** Whether each connection that has received records is matched by its own group that has caught up since. */
+  #areDeliveriesCommitted(latestMs: number, fetchedTo: number): boolean {
+    const deliveries = this.#positions
+      .flatMap(({ deliveredAtMs }) => deliveredAtMs ?? [])
+      .sort((a, b) => b - a);
+    const commits = this.#readers.owners
+      .filter(({ committed }) => committed >= 0 && this.#lagFrom(committed, fetchedTo) === 0)
+      .map(({ group }) => this.#traffic.members.committedAtMs(group))
+      .sort((a, b) => b - a);
+    // If the latest delivery is missing, its connection has closed, and its handler may still run.
+    return (
+      deliveries[0] === latestMs && deliveries.every((atMs, index) => (commits[index] ?? 0) > atMs)
+    );
   }
 
   #lagFrom(offset: number, limit = Infinity): number {

@@ -14,6 +14,8 @@ export interface Position {
   readonly isCommittedOnly: boolean;
   /** If the response had records and no fetch has followed: the end of the partition at that time. Otherwise 0. */
   heldTo: number;
+  /** When this connection has last received records of the partition. */
+  deliveredAtMs?: number;
 }
 
 interface Fetcher {
@@ -116,8 +118,9 @@ export class Fetches {
     for (const topic of topics) {
       for (const { partition, fetchOffset: offset } of topic.partitions) {
         const log = logOf(call, topic, partition);
-        if (log !== undefined)
-          fetcher.positions.set(keyOf(log), { offset, atMs, isCommittedOnly, heldTo: 0 });
+        if (log === undefined) continue;
+        const former = fetcher.positions.get(keyOf(log));
+        fetcher.positions.set(keyOf(log), { ...former, offset, atMs, isCommittedOnly, heldTo: 0 });
       }
     }
     this.#onChange();
@@ -149,8 +152,9 @@ export class Fetches {
         if (log === undefined || position === undefined) continue;
         position.heldTo = log.highWatermark;
         // Clients commit nothing for markers and aborted records.
-        if (position.offset < endOf(log, position.isCommittedOnly))
-          remember(this.#deliveredAtMs, `${keyOf(log)} ${clientId}`, systemClock.monotonic());
+        if (position.offset >= endOf(log, position.isCommittedOnly)) continue;
+        position.deliveredAtMs = systemClock.monotonic();
+        remember(this.#deliveredAtMs, `${keyOf(log)} ${clientId}`, position.deliveredAtMs);
       }
     }
   }
@@ -173,7 +177,9 @@ export class Fetches {
 
 /** The offset after the last record that a consumer can get. */
 export function endOf(log: PartitionReader, isCommittedOnly: boolean): number {
-  return isCommittedOnly ? (log.visibleEnd ?? log.stableOffset) : log.highWatermark;
+  return isCommittedOnly
+    ? Math.min(log.visibleEnd ?? Infinity, log.stableOffset)
+    : log.highWatermark;
 }
 
 /** Newer versions of Fetch have the id of a topic in place of its name. */

@@ -43,11 +43,16 @@ export class Members {
   readonly #byId = new Map<string, Member>();
   /** By group. Some clients join in the background, after the application's start has resolved. */
   readonly #joining = new Map<string, Expected>();
+  readonly #committedAtMs = new Map<string, number>();
   /** The connections on which members talk to their coordinator. */
   readonly #established = new WeakSet<object>();
 
   of(memberId: string): Member {
     return this.#byId.get(memberId) ?? UNKNOWN;
+  }
+
+  committedAtMs(group: string): number {
+    return this.#committedAtMs.get(group) ?? 0;
   }
 
   *joining(): Generator<Expected, void> {
@@ -59,6 +64,8 @@ export class Members {
 
   note(call: KafkaCall, request: GroupRequest, response: GroupResponse = {}): void {
     if (!this.#established.has(call.connection)) this.#noteNewcomer(call, request, response);
+    if (call.api === "OffsetCommit" || call.api === "TxnOffsetCommit")
+      remember(this.#committedAtMs, request.groupId ?? "", systemClock.monotonic());
     const memberId = response.memberId ?? request.memberId;
     if (!memberId || response.errorCode !== 0) return;
     this.#established.add(call.connection);
