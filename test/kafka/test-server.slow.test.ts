@@ -102,6 +102,22 @@ describe("a test server with Kafka consumers", () => {
     await assert.rejects(app.server.advance(DAY_MS, SHORT), message);
   });
 
+  test("a stopped consumer does not hide the running handler of another group", async () => {
+    await using app = await start();
+    const started = new Deferred<void>();
+    const probe = await app.consume("probe", "orders", () => undefined);
+    await app.consume("slow", "orders", () => (started.resolve(), app.gate.promise));
+    const committed = new Promise((resolve) => probe.on(probe.events.COMMIT_OFFSETS, resolve));
+    await app.send("orders", "a");
+    await Promise.all([started.promise, committed]);
+    await new Promise((resolve) => probe.on(probe.events.FETCH, resolve));
+    // Unlike disconnect(), this keeps the connection, whose last fetch was at the end.
+    await probe.stop();
+    await assert.rejects(app.server.idle(SHORT), /"slow" has a lag of 1/);
+    app.gate.resolve();
+    await app.server.idle(PATIENT);
+  });
+
   test("without strict, advance() gives up on a stalled group, and warns once", async (t) => {
     await using app = await start({ strict: false });
     await app.consume("slow", "orders", () => app.gate.promise);

@@ -16,17 +16,17 @@ export const heldConnectionsMax = 1_024;
 export const producerIdsPerReset: number = 2 ** 32;
 /** A thousand years. Times must stay within the range of `Date`. */
 export const advanceMsMax: number = 1_000 * 365 * 24 * 3_600_000;
-/** Without `strict`, and in `clear`, the wait for a Kafka consumer or a table ends after so long without progress. */
+/** Without `strict`, and in `clear`, the wait for a Kafka consumer or a table ends after this long without progress. */
 export const stalledMs = 2_000;
-/** `clear` waits so long for the handlers that it has aborted, because they may still append. */
+/** `clear` waits this long for the handlers that it has aborted, because they may still append. */
 export const abortedHandlersWaitMs = 1_000;
-/** `close` waits so long for the handlers of a client, and then aborts them. */
+/** `close` waits this long for the handlers of a client, and then aborts them. */
 export const closeHandlersWaitMs = 2_000;
 /** An empty fetch returns after this time. kafkajs disconnects and rebalances only between fetches. */
 export const emptyFetchMs = 50;
 /** With `group.protocol=consumer`, a member learns of a rebalance only by its heartbeat. */
 export const heartbeatIntervalMs = 100;
-/** A consumer that does not fetch for so long counts as paused. */
+/** A consumer that does not fetch for this long counts as paused. */
 export const nextFetchWaitMs = 500;
 /** A client that has looked up the coordinator of a group is expected to join within this time. */
 export const joinWaitMs = 3_000;

@@ -18,7 +18,7 @@ export async function awaitRecords(
   { count, timeoutMs, signal }: Wanted,
 ): Promise<ReadRecord[]> {
   if (!Number.isSafeInteger(count) || count < 0) {
-    throw invalid(`count must be a whole number from 0 on, not ${String(count)}`);
+    throw invalid(`count must be a non-negative integer, not ${String(count)}`);
   }
   const endMs = foregroundClock.monotonic() + timeoutMs;
   let records: ReadRecord[] = [];

@@ -68,7 +68,7 @@ export interface IdleOptions {
 }
 
 export interface TestRecordsOptions {
-  /** Waits until the topic has at least so many records. Default: 0. */
+  /** Waits until the topic has at least this many records. Default: 0. */
   readonly count?: number | undefined;
   /** How long to wait for them. Default: 10 s. */
   readonly timeoutMs?: number | undefined;

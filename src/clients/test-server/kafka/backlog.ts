@@ -125,11 +125,12 @@ class PartitionBacklog {
   pending(): Pending[] {
     const { owners } = this.#readers;
     const behind = this.#positions.filter((position) => !this.#isAtEnd(position));
-    // A consumer that has left its group can leave a position, which must not hide a running handler from `clear`.
-    const isRunning = this.#scope === "delivered" && this.#isHeld;
+    const lagging = owners.filter(({ committed }) => committed < 0 || this.#lagFrom(committed) > 0);
+    // A consumer that has left its group can leave a position, which must not hide a running handler.
+    const isRunning =
+      this.#isHeld && (this.#scope === "delivered" || (behind.length > 0 && lagging.length > 0));
     if (!isRunning && this.#positions.length - behind.length >= owners.length)
       return this.#uncommitted();
-    const lagging = owners.filter(({ committed }) => committed < 0 || this.#lagFrom(committed) > 0);
     if (
       lagging.length === 0 &&
       behind.length === 0 &&
