@@ -3,6 +3,7 @@ import { describe, test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { Deferred } from "#base";
 import { startTestServer } from "./index.ts";
+import { idleTimeoutMs } from "./limits.ts";
 import { DAY_MS, HOUR_MS, QUIET, textsOf } from "./testing/helpers.ts";
 
 const topics = ["jobs", "mails"];
@@ -205,7 +206,10 @@ test("idle names a loop whose body has been running since before a reset", async
   })();
   await jobs.produce({ value: "a" });
   await started.promise;
+  const beforeMs = performance.now();
   await server.reset();
+  const resetMs = performance.now() - beforeMs;
   const idle = server.idle({ timeoutMs: 1 });
   await assert.rejects(idle, /has no free slot/).finally(() => ended.resolve());
+  assert.ok(resetMs < idleTimeoutMs, "reset() has waited for the loop");
 });

@@ -103,7 +103,9 @@ export class Waits {
   async workersStarted(): Promise<void> {
     const endMs = foregroundClock.monotonic() + limits.idleTimeoutMs;
     while (foregroundClock.monotonic() < endMs) {
-      const activity = this.#replicas.leader?.consumers.activity([...this.#workers]);
+      // A loop with a running body cannot call the server, and that body may wait for the test.
+      const ready = [...this.#workers].filter((worker) => worker.hasFreeSlot());
+      const activity = this.#replicas.leader?.consumers.activity(ready);
       if (activity?.starting.length === 0) return;
       await this.#change();
     }
