@@ -1,5 +1,12 @@
 /** The start of a server, step by step. Each step registers how its parts stop, and they stop in reverse order. */
-import { sameThread, SCHEMAS_LEVEL, silentObserver, systemClock, TEST_SEAM } from "#base";
+import {
+  sameThread,
+  SCHEMAS_LEVEL,
+  silentObserver,
+  systemClock,
+  TEST_SEAM,
+  withDefaults,
+} from "#base";
 import type { JobRunner, ProglogError } from "#base";
 import type { ClusterLog } from "#cluster/replica";
 import { SchemaRegistry } from "#schemas/registry";
@@ -260,10 +267,12 @@ async function startCluster(
     compaction: compactionOptionsOf(config),
     lastSource: archiving?.entries,
     ports: { clock: seam?.clock, jobs },
-    timing: {
-      electionTimeoutTicks: Math.ceil(config.electionTimeout / raftLimits.tickMs),
-      ...options.timing,
-    },
+    timing: withDefaults<NonNullable<typeof options.timing>>(
+      {
+        electionTimeoutTicks: Math.ceil(config.electionTimeout / raftLimits.tickMs),
+      },
+      options.timing,
+    ),
   });
   stops.started(() => cluster.close());
   await archiving?.follow(cluster.replica, options.signal);

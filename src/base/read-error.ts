@@ -1,3 +1,4 @@
+import { throwToCaller } from "./caller-stack.ts";
 import { ProglogError } from "./errors.ts";
 
 /**
@@ -17,7 +18,7 @@ export async function reading<T>(call: () => Promise<T>): Promise<T> {
   try {
     return await call();
   } catch (error) {
-    throw readError(error);
+    return throwToCaller(readError(error));
   }
 }
 

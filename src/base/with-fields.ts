@@ -13,3 +13,9 @@ export function withFields<Base extends object, const Fields extends object>(
   const copy: object = Object.assign({}, base, fields);
   return copy as WithFields<Base, Fields>;
 }
+
+/** Like a spread of both, except that a field of `given` that is undefined keeps its default. */
+export function withDefaults<T extends object>(defaults: T, given: Partial<T> | undefined): T {
+  const defined = Object.entries(given ?? {}).filter(([, value]) => value !== undefined);
+  return Object.assign({}, defaults, Object.fromEntries(defined));
+}

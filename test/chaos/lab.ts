@@ -141,8 +141,8 @@ export class Lab {
   }
 
   /** A client of the cluster, which finds the leader. */
-  client(timeoutMs?: number): Client {
-    return connect(this.addresses.join(","), timeoutMs === undefined ? {} : { timeoutMs });
+  client(timeoutMs?: number, attemptsMax?: number): Client {
+    return connect(this.addresses.join(","), { timeoutMs, retry: { attemptsMax } });
   }
 
   /** A client of one server, which does not look for others. */

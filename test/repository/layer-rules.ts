@@ -58,7 +58,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "schemas/formats",
     "schemas/registry",
   ],
-  "clients/embedded": ["base", "storage/compression", "storage/log"],
+  "clients/embedded": ["base", "storage/compression", "storage/log", "cluster/replica"],
   "clients/core": ["base", "api/methods"],
   "clients/node": [
     "base",

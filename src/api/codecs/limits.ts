@@ -4,6 +4,8 @@ const KiB = 1024;
 
 /** Requests in one ProduceGroups message. */
 export const produceGroupMax = 512;
+/** `records` of one ProduceRequest. */
+export const produceRecordsMax = 512;
 /** The nesting depth of a protobuf message. */
 export const messageDepthMax = 100;
 /** The nesting depth of a JSON body. */

@@ -1,7 +1,15 @@
-/** Codecs of Produce and ProduceStream: one record per message. */
-import { ElementBudget, ProglogError, tooManyHeaders } from "#base";
+/** Codecs of Produce and ProduceStream: one append per message. */
+import {
+  BATCH_OVERHEAD_BYTES,
+  BatchBuilder,
+  ElementBudget,
+  invalid,
+  ProglogError,
+  tooManyHeaders,
+} from "#base";
 import type { AppendAnswer, ElementLimit, ProducerStamp, RecordInput } from "#base";
 import * as baseLimits from "../../base/limits.ts";
+import * as limits from "./limits.ts";
 import {
   lengthDelimitedSize,
   presentFieldSize,
@@ -24,8 +32,14 @@ export interface ProduceRequest extends RequestedTarget {
   readonly record: RecordInput;
   readonly expectedOffset: number | undefined;
   readonly stamp: ProducerStamp | undefined;
+  /** Only when decoded: `records` as a stamped batch, with 0 for missing timestamps. `record` is then empty. */
+  readonly batch?: Uint8Array;
 }
 
+/** Also what servers up to 0.5.0 say about a request with `records`. */
+export const NO_RECORD_MESSAGE = "the request has no record";
+
+const RECORDS_TAG = (13 << 3) | 2;
 const SEQUENCE_MAX = 0x7fffffff;
 const HEADERS: ElementLimit = { max: baseLimits.recordHeadersMax, error: tooManyHeaders };
 
@@ -37,6 +51,7 @@ export function decodeProduceRequest(bytes: Uint8Array): ProduceRequest {
   const target = noTarget();
   let expectedOffset: number | undefined;
   let stamp: MutableStamp | undefined;
+  let records: BatchBuilder | undefined;
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
     switch (reader.field) {
@@ -51,13 +66,37 @@ export function decodeProduceRequest(bytes: Uint8Array): ProduceRequest {
         stamp ??= { id: 0, epoch: 0, sequence: 0 };
         readStamp(reader.message(), stamp);
         break;
+      case 13:
+        records ??= new BatchBuilder({
+          capacityBytes: Math.min(
+            2 * bytes.length + BATCH_OVERHEAD_BYTES,
+            baseLimits.recordBytesMax,
+          ),
+          bytesMax: baseLimits.recordBytesMax,
+        });
+        packRecord(reader.message(), records);
+        break;
       default:
         if (!readTarget(reader, target)) reader.skip();
     }
   }
-  if (!hasRecord) throw new ProglogError("INVALID_ARGUMENT", "the request has no record");
+  if (records !== undefined) {
+    if (hasRecord) throw invalid('the request has both "record" and "records": send only one');
+    const batch = records.finish({ stamp });
+    return { record: asInput(record), expectedOffset, stamp, batch, ...target };
+  }
+  if (!hasRecord) throw invalid(NO_RECORD_MESSAGE);
   const { log, partition, create, partitionCount } = target;
   return { record: asInput(record), log, partition, create, partitionCount, expectedOffset, stamp };
+}
+
+/** Each record is packed immediately, because decoded headers take a hundred times their size. */
+function packRecord(reader: ProtoReader, into: BatchBuilder): void {
+  const record = emptyRecord();
+  readRecord(reader, record, new ElementBudget(HEADERS));
+  if (into.count < limits.produceRecordsMax && into.add(asInput(record), 0)) return;
+  const message = `"records" is too large: at most ${limits.produceRecordsMax} records and ${baseLimits.recordBytesMax} bytes are allowed`;
+  throw new ProglogError("BATCH_TOO_LARGE", message);
 }
 
 type MutableStamp = { -readonly [K in keyof ProducerStamp]: ProducerStamp[K] };
@@ -88,13 +127,42 @@ export function encodeProduceRequest(request: ProduceRequest): Buffer {
   writeRecord(writer, record, sizes);
   writeTarget(writer, request);
   if (expectedOffset !== undefined) writer.presentField(11, expectedOffset);
-  if (stamp !== undefined) {
-    writer.open(12, stampSize);
-    writer.varintField(1, stamp.id);
-    writer.varintField(2, stamp.epoch);
-    writer.varintField(3, stamp.sequence);
-  }
+  if (stamp !== undefined) writeStamp(writer, stamp);
   return writer.finish();
+}
+
+/**
+ * One stamped request with the records of several. These are results of `encodeProduceRequest` for
+ * `target`, without a stamp or an expected offset.
+ */
+export function joinProduceRequests(
+  requests: readonly Buffer[],
+  target: RequestedTarget,
+  stamp: ProducerStamp,
+): Buffer {
+  const targetBytes = targetSize(target);
+  const writer = new ProtoWriter(lengthDelimitedSize(12, measureStamp(stamp)));
+  writeStamp(writer, stamp);
+  const end = writer.finish();
+  let size = targetBytes + end.length;
+  for (const request of requests) size += request.length - targetBytes;
+  const joined = Buffer.allocUnsafe(size);
+  let at = 0;
+  // A request is its record and then its target, which the next record overwrites.
+  for (const request of requests) {
+    joined.set(request, at);
+    if (requests.length > 1) joined[at] = RECORDS_TAG;
+    at += request.length - targetBytes;
+  }
+  joined.set(end, at + targetBytes);
+  return joined;
+}
+
+function writeStamp(writer: ProtoWriter, stamp: ProducerStamp): void {
+  writer.open(12, measureStamp(stamp));
+  writer.varintField(1, stamp.id);
+  writer.varintField(2, stamp.epoch);
+  writer.varintField(3, stamp.sequence);
 }
 
 function measureStamp(stamp: ProducerStamp): number {
@@ -118,6 +186,7 @@ export function produceResponseSize(answer: AppendAnswer): number {
     varintFieldSize(10, term) +
     varintFieldSize(11, timestampMs) +
     varintFieldSize(12, Number(duplicate)) +
+    varintFieldSize(13, Number(answer.replacedTimestamps === true)) +
     varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch)
   );
 }
@@ -128,6 +197,7 @@ export function writeProduceResponse(writer: ProtoWriter, answer: AppendAnswer):
   writer.varintField(10, term);
   writer.varintField(11, timestampMs);
   writer.varintField(12, Number(duplicate));
+  writer.varintField(13, Number(answer.replacedTimestamps === true));
   writer.varintField(TOPIC_EPOCH_FIELD, topicEpoch);
 }
 
@@ -140,14 +210,27 @@ export function readProduceResponse(reader: ProtoReader): AppendAnswer {
   let term = 0;
   let timestampMs = 0;
   let duplicate = false;
+  let replacedTimestamps = false;
   let topicEpoch: number | undefined;
   while (reader.next()) {
     if (reader.field === 1) baseOffset = reader.safeUint64("offset");
     else if (reader.field === 10) term = reader.safeUint64("term");
     else if (reader.field === 11) timestampMs = reader.safeInt64("timestamp_ms");
     else if (reader.field === 12) duplicate = reader.bool();
+    else if (reader.field === 13) replacedTimestamps = reader.bool();
     else if (reader.field === TOPIC_EPOCH_FIELD) topicEpoch = reader.safeUint64("topic_epoch");
     else reader.skip();
+  }
+  if (replacedTimestamps) {
+    return {
+      baseOffset,
+      recordCount: 1,
+      term,
+      timestampMs,
+      duplicate,
+      topicEpoch,
+      replacedTimestamps,
+    };
   }
   return topicEpoch === undefined
     ? { baseOffset, recordCount: 1, term, timestampMs, duplicate }

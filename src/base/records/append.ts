@@ -84,6 +84,8 @@ export interface AppendOptions {
    * producer in a partition must have the sequence 0.
    */
   readonly transaction?: TransactionalAppend | undefined;
+  /** The server has packed this batch from single records: those with the timestamp 0 get the time of the append. */
+  readonly assignsTimes?: boolean | undefined;
   /** Appends only at this offset; fails with `OFFSET_MISMATCH` otherwise. */
   readonly expectedOffset?: number | undefined;
   /** The stream that contains this append. */
@@ -128,6 +130,8 @@ export interface AppendAnswer {
   readonly duplicate: boolean;
   /** The epoch of the topic; undefined for `default`. */
   readonly topicEpoch?: number | undefined;
+  /** For `ProduceRequest.records`: the topic has replaced the records' own timestamps by `timestampMs`. */
+  readonly replacedTimestamps?: boolean | undefined;
 }
 
 /** The result of one of several appends that succeed or fail separately. */

@@ -9,6 +9,12 @@ export function stampAppendTime(batch: Uint8Array, appendedAt: number): void {
   writeTime(batch, appendedAt, BATCH_ATTRIBUTES.logAppendTime);
 }
 
+/** Sets the time of a batch whose records all have the same one, in place. */
+export function stampUniformTime(batch: Uint8Array, timeMs: number): void {
+  setInt64(new DataView(batch.buffer, batch.byteOffset, batch.length), 27, timeMs);
+  writeTime(batch, timeMs, 0);
+}
+
 /** Corrects the newest time in the header, in place: some producers leave it out. */
 export function correctNewestTime(batch: Uint8Array, header: BatchHeader, newestMs: number): void {
   if (header.maxTimestamp !== newestMs) writeTime(batch, newestMs, 0);

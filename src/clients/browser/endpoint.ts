@@ -7,6 +7,7 @@ import {
   ProglogError,
   reading,
   TestLink,
+  throwToCaller,
   type TopicPartition,
   Warnings,
 } from "#base";
@@ -95,7 +96,9 @@ export class Endpoint {
 
   /** Retries only if the request has certainly changed nothing. */
   post(path: string, body: string, signal: AbortSignal | undefined): Promise<Json> {
-    return this.retrying(() => this.postOnce(path, body, signal), { signal, changes: true });
+    return this.retrying(() => this.postOnce(path, body, signal), { signal, changes: true }).catch(
+      throwToCaller,
+    );
   }
 
   async postOnce(path: string, body: string, signal: AbortSignal | undefined): Promise<Json> {

@@ -1,5 +1,5 @@
 /** Delays, schedules and deduplication over `POST /v1/schedule`. */
-import { checkSchedule, encodeTexts, ProglogError } from "#base";
+import { checkSchedule, encodeTexts, ProglogError, throwToCaller } from "#base";
 import type { ScheduleChange, ScheduleRequest } from "#base";
 import { fromJson, toJson, unreadable } from "#api/methods";
 import type { JsonWriters } from "#api/methods";
@@ -44,10 +44,12 @@ export async function sendChange(
       const { code, message, details } = error;
       throw new ProglogError(code, message, { cause, details, notAppended });
     });
-  const json = await endpoint.retrying(attempt, {
-    signal,
-    changes: change.dedupeId === undefined,
-  });
+  const json = await endpoint
+    .retrying(attempt, {
+      signal,
+      changes: change.dedupeId === undefined,
+    })
+    .catch(throwToCaller);
   const [result] = fromJson("ScheduleResponse", json).results;
   if (result === undefined) throw unreadable();
   return scheduleAnswerOf(result);

@@ -6,6 +6,7 @@ import {
   type IncompleteOptions,
   onAbort,
   readError,
+  throwToCaller,
   unknownOptions,
 } from "#base";
 import type { SignalOptions } from "./admin/options.ts";
@@ -72,7 +73,7 @@ export function streamOf<T>(
       yield* read(stop.signal);
     } catch (error) {
       const isClosed = stop.signal.aborted && signal?.aborted !== true;
-      if (!isClosed) throw readError(error);
+      if (!isClosed) throwToCaller(readError(error));
     } finally {
       for (const release of releases) release();
     }

@@ -14,7 +14,8 @@ import {
 } from "#base";
 import type { ProducerRecord, RetentionLimit } from "#base";
 import { Log, openDataDirectory, Partitions, realLogOf, releasedLogOf } from "#storage/log";
-import type { DataDirectory, LogOptions, ReleasedLog, SideState } from "#storage/log";
+import type { DataDirectory, LogOptions, ReleasedLog } from "#storage/log";
+import { ProducerTable } from "#cluster/replica";
 import { EmbeddedRecords } from "./records.ts";
 import { EmbeddedRetention } from "./retention.ts";
 import { EmbeddedTopics } from "./topics.ts";
@@ -92,15 +93,22 @@ export async function openLog(
       autoLeave: false,
     };
     const initial = { configuration, vote: replicaId };
+    // Each new segment stores the table, which has the producers behind plain appends to a server.
+    const producers = new ProducerTable();
     const log = await Log.open({
       ...options,
       initial,
-      state: noProducers,
-      newState: () => noProducers,
+      state: producers,
+      newState: () => new ProducerTable(),
       disk: data.disk,
       directory: data.logDirectory("default"),
       ifMissing: data.fresh ? "make" : "refuse",
     });
+    if (!producers.areAllTransient) {
+      await log.close();
+      const message = "this log has idempotent producers; only a server can write to it";
+      throw new ProglogError("CONFIGURATION", message);
+    }
     if (!isOwn(log, replicaId)) {
       await log.close();
       const message =
@@ -124,30 +132,11 @@ function isOwn({ hardState }: Log, replicaId: number): boolean {
   return first?.replicaId === replicaId && others.length === 0;
 }
 
-/**
- * Refuses a log with a producer table. Only the server's code maintains this table; without it, the
- * table would be lost.
- */
-const noProducers: SideState = {
-  apply: (entry) => {
-    if (entry.type === ENTRY_TYPE.producerCreated) throw hasProducers();
-  },
-  encode: () => new Uint8Array(0),
-  restore: (bytes) => {
-    if (bytes.length > 0) throw hasProducers();
-  },
-};
-
 /** The limit as the log stores it, where 0 is none. */
 function limitOf(options: OpenLogOptions, name: "retentionBytes" | "retentionMs"): number {
   const limit = options[name];
   if (limit === 0) warnings.once(zeroKeepsAll(`the option ${name} of openLog()`));
   return limit === undefined || isUnlimited(limit) ? 0 : Number(limit);
-}
-
-function hasProducers(): ProglogError {
-  const message = "this log has idempotent producers; only a server can write to it";
-  return new ProglogError("CONFIGURATION", message);
 }
 
 /**

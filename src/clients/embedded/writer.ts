@@ -1,4 +1,4 @@
-import { encodeBatch, encodeTexts, ENTRY_TYPE, ProglogError, putU32 } from "#base";
+import { encodeBatch, encodeTexts, ENTRY_TYPE, ProglogError, putU32, throwToCaller } from "#base";
 import type { Clock, EntryType, ProducerRecord } from "#base";
 import { diskFull, nextAppendedAt } from "#storage/log";
 import type { Log } from "#storage/log";
@@ -105,7 +105,7 @@ export class EmbeddedWriter {
    * servers, which never truncate what they have committed.
    */
   async sync(): Promise<void> {
-    await this.log.sync();
+    await this.log.sync().catch(throwToCaller);
     this.log.committedTopics.commit(this.log.entries.syncedIndex);
   }
 
@@ -121,7 +121,7 @@ export class EmbeddedWriter {
       return work();
     });
     this.#changed = done.catch(() => undefined);
-    return done;
+    return done.catch(throwToCaller);
   }
 
   async whileAppendsWait(work: () => Promise<void>): Promise<void> {

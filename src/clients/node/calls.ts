@@ -20,10 +20,17 @@ import * as apiLimits from "../../api/codecs/limits.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import type { AnyConnectOptions } from "./options.ts";
-import { ProduceGroups } from "./produce/produce-groups.ts";
+import { PlainAppends } from "./plain/plain-appends.ts";
 import { Schedules } from "./produce/schedules.ts";
 import { activeTraceHeaders } from "./produce/trace-headers.ts";
-import { DEFAULT_RETRY, FOLLOW_RETRY, RetryBudget, retrying, type RetryPolicy } from "./retry.ts";
+import {
+  DEFAULT_RETRY,
+  FOLLOW_RETRY,
+  RetryBudget,
+  retrying,
+  type RetryPolicy,
+  retryPolicyOf,
+} from "./retry.ts";
 import { PartitionCounts } from "./topics/partition-counts.ts";
 import { UnnamedPartitions } from "./topics/unnamed-partitions.ts";
 
@@ -38,7 +45,7 @@ export class Calls {
   readonly recordBytesMax: number;
   readonly retry: RetryPolicy;
   readonly followRetry: RetryPolicy;
-  readonly groups: ProduceGroups;
+  readonly plain: PlainAppends;
   readonly consumers: ClientConsumers;
   readonly schedules: Schedules = new Schedules(this);
   /** The producers that have records which are not durable yet. */
@@ -59,6 +66,8 @@ export class Calls {
 
   constructor(address: string, options: AnyConnectOptions) {
     checkTimeout(options.timeoutMs);
+    this.retry = retryPolicyOf(options.retry, DEFAULT_RETRY);
+    this.followRetry = retryPolicyOf(options.retry, FOLLOW_RETRY);
     this.recordBytesMax = checkRecordBytesMax(options.recordBytesMax);
     this.defaultPartition = options.partition === ALL_PARTITIONS ? ALL_PARTITIONS : undefined;
     this.connection = new Connection(address, options);
@@ -71,14 +80,12 @@ export class Calls {
       this.recordBytesMax,
       this.#testLink,
     );
-    this.groups = new ProduceGroups(this);
+    this.plain = new PlainAppends(this);
     this.counts = new PartitionCounts(this);
     this.unnamed = new UnnamedPartitions(this.connection, this.counts);
     this.timeoutMs = Math.min(options.timeoutMs ?? limits.callTimeoutMs, baseLimits.timerMsMax);
     this.slowTimeoutMs =
       options.timeoutMs === undefined ? apiLimits.erasureTimeoutMs : this.timeoutMs;
-    this.retry = options.retry ?? DEFAULT_RETRY;
-    this.followRetry = options.retry ?? FOLLOW_RETRY;
   }
 
   /** The headers for records that are appended now, if any. */

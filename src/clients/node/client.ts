@@ -3,7 +3,14 @@ import {
   encodeGetServersRequest,
   type ServerListings,
 } from "#api/codecs";
-import { ALL_PARTITIONS, reading, type ReclaimStatus, type TopicInfo, withFields } from "#base";
+import {
+  ALL_PARTITIONS,
+  reading,
+  type ReclaimStatus,
+  throwToCaller,
+  type TopicInfo,
+  withFields,
+} from "#base";
 import { Admin, type TopicOptions, type WholeTopicOptions } from "#clients/core";
 import { checkTarget, ownTopic } from "./arguments.ts";
 import { Calls } from "./calls.ts";
@@ -110,7 +117,7 @@ export class Client extends Topic implements AsyncDisposable {
     options: CallOptions & JsonOptions = {},
   ): Promise<RegisteredSchema<InputOf<Schema>, OutputOf<Schema>>> {
     warnings.ofOptions("registerSchema()", options, withFields(CALL_OPTIONS, JSON_OPTIONS));
-    return registerSchema(this.#calls, topic, schema, options);
+    return registerSchema(this.#calls, topic, schema, options).catch(throwToCaller);
   }
 
   /** The removed records on the disk of the server that answers. */
@@ -132,7 +139,7 @@ export class Client extends Topic implements AsyncDisposable {
     options: CallOptions = {},
   ): Promise<readonly AppendResult[]> {
     warnings.ofAppendOptions("produceAll()", options, CALL_OPTIONS);
-    return produceAll(this.#calls, appends, options);
+    return produceAll(this.#calls, appends, options).catch(throwToCaller);
   }
 
   /** Lists the servers of the cluster, and which of them is the leader. */
@@ -154,9 +161,10 @@ export class Client extends Topic implements AsyncDisposable {
   }
 
   async #disconnect(): Promise<void> {
-    const { connection, counts, unnamed, buffering } = this.#calls;
+    const { connection, counts, unnamed, buffering, plain } = this.#calls;
     if (buffering.size > 0) await storeBuffered(buffering);
     connection.endCalls();
+    plain.close();
     counts.close();
     const lookup = unnamed.close();
     if (lookup !== undefined) await lookup;

@@ -159,7 +159,7 @@ export type { LogRecord, ReadRecord } from "./consume/read-record.ts";
 export type { FoundRecord } from "./consume/search.ts";
 export { RecordStream } from "./consume/record-stream.ts";
 export { registerScheme } from "./connection/proglog-scheme.ts";
-export type { RetryPolicy } from "./retry.ts";
+export type { RetryPolicy, RetrySettings } from "./retry.ts";
 export type {
   InputOf,
   Issue,

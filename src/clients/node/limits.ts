@@ -9,6 +9,24 @@ export const produceGroupBytesMax: number = 256 * KiB;
 export const produceGroupsMs = 5_000;
 /** A stream without pending requests is closed after this time, so that the program can end. */
 export const produceGroupsIdleMs = 100;
+/** While the servers offer no producer for plain appends, a client asks again after this time. */
+export const produceUnstampedMs = 10_000;
+/** Producers that the plain appends of a partition lose in a row, before they are sent without one. */
+export const produceRenewalsMax = 3;
+/** Partitions for which a client keeps the sequences of plain appends, before it takes a new producer. */
+export const producePartitionsMax = 100_000;
+/** A plain append waits this long beyond its deadline for the error of its request, which says more. */
+export const produceDeadlineGraceMs = 20;
+/** Below the two minutes for which the servers remember a producer's batches in a partition. */
+export const produceRememberedMs = 100_000;
+/** A delayed record is sent again only if it is due this long after the call's deadline: clocks differ. */
+export const scheduleRepeatMarginMs = 10_000;
+/**
+ * The interval at which a client notes that its process runs, and the gap after which it reconnects. A
+ * server drops a connection that has not responded to a ping for ten seconds.
+ */
+export const freezeCheckIntervalMs = 2_000;
+export const freezeMsMin = 9_000;
 /** Results of workers that follow each other within this time use a stream. */
 export const workStreamIdleMs = 100;
 /** While the event loop is blocked, leases are extended for at most this multiple of their duration. */

@@ -3,7 +3,7 @@ import type { PasswordOptions } from "#base";
 import type { Position, StreamOptions, WholeTopicsDefault } from "#clients/core";
 import type { CallOptions } from "./connection/connection.ts";
 import type { ClientTls } from "./connection/credentials.ts";
-import type { RetryPolicy } from "./retry.ts";
+import type { RetrySettings } from "./retry.ts";
 
 export interface ConnectOptions extends PasswordOptions {
   /**
@@ -24,7 +24,7 @@ export interface ConnectOptions extends PasswordOptions {
   /** Another name for `topic`. */
   readonly log?: string | undefined;
   /** Default: 7 attempts, 50 ms to 2 s apart. Reading with `follow` has 60 attempts. */
-  readonly retry?: RetryPolicy | undefined;
+  readonly retry?: RetrySettings | undefined;
   /** False: records that are appended in a span of OpenTelemetry get no header `traceparent`. Default: true. */
   readonly traceHeaders?: boolean | undefined;
   /**

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { ProglogError } from "#base";
-import { DEFAULT_RETRY, RetryBudget, retrying } from "./retry.ts";
+import { DEFAULT_RETRY, RetryBudget, retrying, FOLLOW_RETRY, retryPolicyOf } from "./retry.ts";
 
 test("if a pause ends after the deadline, the call fails with the error of its last attempt", async (t) => {
   let nowMs = 0;
@@ -15,4 +15,18 @@ test("if a pause ends after the deadline, the call fails with the error of its l
   const options = { policy: DEFAULT_RETRY, budget: new RetryBudget(), deadlineMs: 10_000 };
   await assert.rejects(retrying({ ...options, isRepeatable: () => true }, attempt), refused);
   assert.equal(attempt.mock.callCount(), 1);
+});
+
+test("a partial retry option keeps the other defaults", () => {
+  assert.deepEqual(retryPolicyOf({ attemptsMax: 30, delayMsMin: undefined }, DEFAULT_RETRY), {
+    attemptsMax: 30,
+    delayMsMin: 50,
+    delayMsMax: 2_000,
+  });
+  assert.deepEqual(retryPolicyOf({ delayMsMin: 5_000 }, FOLLOW_RETRY), {
+    attemptsMax: 60,
+    delayMsMin: 5_000,
+    delayMsMax: 5_000,
+  });
+  assert.throws(() => retryPolicyOf({ delayMsMax: Number.NaN }, DEFAULT_RETRY), /retry.delayMsMax/);
 });

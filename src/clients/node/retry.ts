@@ -1,4 +1,4 @@
-import { backoffMs, pause, ProglogError } from "#base";
+import { backoffMs, invalid, pause, ProglogError } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
@@ -26,6 +26,25 @@ export const FOLLOW_RETRY: RetryPolicy = {
   ...DEFAULT_RETRY,
   attemptsMax: baseLimits.followRetryAttemptsMax,
 };
+
+/** The option `retry`. A missing field keeps its default. */
+export type RetrySettings = { readonly [Name in keyof RetryPolicy]?: number | undefined };
+
+/** Throws `INVALID_ARGUMENT` for a field that would make the pauses NaN or the attempts endless. */
+export function retryPolicyOf(
+  given: RetrySettings | undefined,
+  defaults: RetryPolicy,
+): RetryPolicy {
+  const field = (name: keyof RetryPolicy, fallback = defaults[name]): number => {
+    // Released programs can pass the text of an environment variable.
+    const value: unknown = given?.[name] ?? fallback;
+    if (!Number.isNaN(Number(value))) return Number(value);
+    throw invalid(`retry.${name} must be a number, not ${String(value)}`);
+  };
+  const delayMsMin = field("delayMsMin");
+  const delayMsMax = field("delayMsMax", Math.max(defaults.delayMsMax, delayMsMin));
+  return { attemptsMax: field("attemptsMax"), delayMsMin, delayMsMax };
+}
 
 /**
  * The delays between attempts: exponential, bounded, and with jitter in the upper half, so that
@@ -133,7 +152,7 @@ export function isNotAppended(error: ProglogError): boolean {
 }
 
 /** The caller aborted between two attempts: the outcome is that of the last attempt. */
-function endedAfter(last: ProglogError, aborted: ProglogError): ProglogError {
+export function endedAfter(last: ProglogError, aborted: ProglogError): ProglogError {
   const { code, message } = aborted;
   return new ProglogError(code, `${message}; the last attempt failed: ${last.message}`, {
     cause: aborted.cause,

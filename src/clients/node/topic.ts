@@ -1,4 +1,4 @@
-import { context, ROOT_CONTEXT } from "@opentelemetry/api";
+import { context } from "@opentelemetry/api";
 import { encodeProduceRequest, type Offsets, type RequestedTarget } from "#api/codecs";
 import {
   batchBaseOffset,
@@ -8,6 +8,7 @@ import {
   DEFAULT_TOPIC,
   type ProducerRecord,
   type SearchOptions,
+  throwToCaller,
   withFields,
 } from "#base";
 import {
@@ -104,11 +105,12 @@ export class Topic {
   /** Appends a record later, by a schedule, or unless it is a duplicate. Resolves when that is durable. */
   produce(input: ProducerRecord, options: ScheduleOptions): Promise<ScheduleAnswer>;
   /**
-   * Appends one record, and resolves when it is durable. The client retries only if it is certain
-   * that nothing was appended.
+   * Appends one record, and resolves when it is durable. The client retries through a leader change,
+   * and the record is stored once. With `expectedOffset` or servers up to 0.5.0, it retries only if it is
+   * certain that nothing was appended.
    *
    * If the call fails, `error.notAppended` is true when the record is certainly not in the log.
-   * When it is false, the record may have been appended; use a `producer` if you need safe retries.
+   * When it is false, the record may have been appended.
    * A server of version 0.1.0 stores a null value as an empty one.
    */
   produce(input: ProducerRecord, options?: ProduceOptions): Promise<ProduceAnswer>;
@@ -144,12 +146,20 @@ export class Topic {
         expectedOffset,
         stamp,
       });
-      // Only a call of its own can carry a trace.
-      const isUnary = expectedOffset !== undefined || context.active() !== ROOT_CONTEXT;
       const deadlineMs = performance.now() + this.#calls.timeoutMs;
-      this.#calls.groups.begin({ request, target, isUnary, deadlineMs, signal, resolve, reject });
+      this.#calls.plain.begin({
+        request,
+        target,
+        timestampMs: record.timestampMs,
+        isConditional: expectedOffset !== undefined,
+        trace: context.active(),
+        deadlineMs,
+        signal,
+        resolve,
+        reject,
+      });
     });
-    return withScheduleFields(options, answer);
+    return withScheduleFields(options, answer).catch(throwToCaller);
   }
 
   /** Removes the pending record or the schedule with this id. Afterwards, it is in the topic already, or never will be. */

@@ -9,6 +9,7 @@ import {
   silentObserver,
   systemClock,
   systemRandom,
+  withDefaults,
 } from "#base";
 import type { Clock, Observer, Random } from "#base";
 import { Gossip, PROFILES } from "#cluster/gossip";
@@ -115,7 +116,7 @@ export class Membership implements AsyncDisposable {
       name,
       address,
       tags,
-      profile: options.profile ?? PROFILES.lan,
+      profile: withDefaults(PROFILES.lan, options.profile),
       tickMs: limits.gossipTickMs,
       random,
       codec,

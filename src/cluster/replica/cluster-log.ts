@@ -1,4 +1,5 @@
 import {
+  hasAppendTimes,
   LARGE_RECORDS_LEVEL,
   problemOf,
   ProglogError,
@@ -7,6 +8,7 @@ import {
   spanErrorOf,
   systemClock,
   systemRandom,
+  withDefaultTime,
   withFields,
 } from "#base";
 import type {
@@ -166,7 +168,7 @@ export class ClusterLog {
       traced.adoptsProducer !== true &&
       traced.transaction === undefined &&
       this.#forwarder.isNeeded(traced)
-        ? this.#forwarder.appendBatch(batch, traced)
+        ? this.#forwardBatch(batch, traced)
         : this.#replica.appends.appendBatch(batch, traced),
     );
   }
@@ -282,6 +284,20 @@ export class ClusterLog {
         : this.#replica.appends.createProducer(name, signal, origin),
     );
     return created.finally(() => this.#gate.leave());
+  }
+
+  /** A forwarded append has no field for `assignsTimes`, so this server assigns them. */
+  #forwardBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
+    if (options.assignsTimes !== true) return this.#forwarder.appendBatch(batch, options);
+    const timestampMs = this.#clock.now();
+    // A copy, because the next attempt may be decided here.
+    const timed = withDefaultTime(new Uint8Array(batch), timestampMs);
+    return this.#forwarder.appendBatch(timed, options).then((answer) => {
+      const settings = options.to && this.named(options.to.topic)?.settings;
+      const isLeadersTime =
+        answer.duplicate || (settings !== undefined && hasAppendTimes(settings));
+      return isLeadersTime ? answer : withFields(answer, { timestampMs });
+    });
   }
 
   #attempt(record: RecordInput, options: AppendOptions): Promise<AppendAnswer> {

@@ -119,6 +119,9 @@ export const producersMax = 10_000;
  * constant cost.
  */
 export const producersShare = 1_000;
+/** The part of the table that transient producers can take, and the part that they keep if it is full. */
+export const transientProducersRatioMax: number = 1 / 2;
+export const transientProducersRatioMin: number = 1 / 20;
 
 /** A producer's batches in a topic are remembered at least this long: twice a client's retries. */
 export const producerPartitionKeptMs = 120_000;

@@ -20,6 +20,7 @@ import {
   type ProglogError,
   readBatchHeader,
   topicEpochOf,
+  TRANSIENT_PRODUCER_NAME,
   withFields,
 } from "#base";
 import type { Observer, ServersInfo, TargetedBatch } from "#base";
@@ -197,7 +198,8 @@ export class LogService {
     this.#checkOpen();
     const request = decodeCreateProducerRequest(bytes);
     targetOf(request, openCallOf(call)?.access, topics);
-    if (Buffer.byteLength(request.name) > baseLimits.producerNameBytesMax) {
+    const isTransient = request.name === TRANSIENT_PRODUCER_NAME;
+    if (!isTransient && Buffer.byteLength(request.name) > baseLimits.producerNameBytesMax) {
       throw invalid(
         `the producer's name is too long: at most ${baseLimits.producerNameBytesMax} bytes are allowed`,
       );

@@ -6,7 +6,7 @@ import {
 } from "#api/codecs";
 import { BATCH_CODEC, batchCodec, claimedInflatedBytes, ProglogError } from "#base";
 import type { AppendAnswer, AppendOptions, AppendStream } from "#base";
-import { appendRecord, refusalOf, targetOf } from "#server/service";
+import { appendPacked, appendRecord, refusalOf, targetOf } from "#server/service";
 import type { Access, RecordAppend, Topics } from "#server/service";
 import * as baseLimits from "../../base/limits.ts";
 
@@ -39,8 +39,9 @@ export function recordAppends(topics: Topics): AppendMethod {
     propose: (request, { stream, span, origin, access }) => {
       const append = recordAppendOf(request, access, topics);
       if (append instanceof ProglogError) throw append;
-      const { record, to, expectedOffset, stamp } = append;
-      return appendRecord(topics, record, { to, expectedOffset, stamp, stream, span, origin });
+      const { record, batch, to, expectedOffset, stamp } = append;
+      const options = { to, expectedOffset, stamp, stream, span, origin };
+      return batch ? appendPacked(topics, batch, options) : appendRecord(topics, record, options);
     },
     encode: encodeProduceResponse,
   };
@@ -54,8 +55,8 @@ export function recordAppendOf(
 ): RecordAppend | ProglogError {
   try {
     const decoded = decodeProduceRequest(request);
-    const { record, expectedOffset, stamp } = decoded;
-    return { record, to: targetOf(decoded, access, topics), expectedOffset, stamp };
+    const { record, batch, expectedOffset, stamp } = decoded;
+    return { record, batch, to: targetOf(decoded, access, topics), expectedOffset, stamp };
   } catch (caught) {
     return refusalOf(caught);
   }

@@ -4,6 +4,7 @@ import {
   hasAppendTimes,
   ProglogError,
   recordSize,
+  withFields,
 } from "#base";
 import type {
   AppendAnswer,
@@ -54,8 +55,7 @@ async function appendEncoded(
   builder.add(record, nowMs);
   const givenMs = record.timestampMs;
   return topics.appendBatch(builder.finish({ stamp: options.stamp }), options).then((answer) => {
-    const topic = answer.topicEpoch === undefined ? undefined : topics.withId(answer.topicEpoch);
-    if (topic !== undefined && hasAppendTimes(topic.settings)) return answer;
+    if (replacesTimestamps(topics, answer)) return answer;
     // The server assigned the time of a duplicate at the first attempt, shortly after that time.
     const timestampMs = givenMs || (answer.duplicate ? answer.timestampMs : nowMs);
     const { baseOffset, recordCount, term, duplicate, topicEpoch } = answer;
@@ -63,9 +63,28 @@ async function appendEncoded(
   });
 }
 
+/** Appends `RecordAppend.batch`. */
+export async function appendPacked(
+  topics: Topics,
+  batch: Uint8Array,
+  options: AppendOptions,
+): Promise<AppendAnswer> {
+  const answer = await topics.appendBatch(batch, withFields(options, { assignsTimes: true }));
+  return replacesTimestamps(topics, answer)
+    ? withFields(answer, { replacedTimestamps: true })
+    : answer;
+}
+
+function replacesTimestamps(topics: Topics, { topicEpoch }: AppendAnswer): boolean {
+  const topic = topicEpoch === undefined ? undefined : topics.withId(topicEpoch);
+  return topic !== undefined && hasAppendTimes(topic.settings);
+}
+
 /** The append of one record, as a protocol has decoded it. */
 export interface RecordAppend extends Pick<AppendOptions, "expectedOffset" | "stamp"> {
   readonly record: RecordInput;
+  /** Replaces `record`: several records, packed with 0 for missing timestamps. */
+  readonly batch?: Uint8Array | undefined;
   readonly to: AppendTarget;
 }
 
@@ -102,9 +121,12 @@ export async function appendRecords(
     }
   };
   const proposeAlone = (append: RecordAppend, position: number): void => {
-    const { record, to, expectedOffset, stamp } = append;
+    const { record, batch, to, expectedOffset, stamp } = append;
+    const options = { to, expectedOffset, stamp, origin };
     try {
-      const answer = appendRecord(topics, record, { to, expectedOffset, stamp, origin });
+      const answer = batch
+        ? appendPacked(topics, batch, options)
+        : appendRecord(topics, record, options);
       proposed.push(settle(answer, position));
     } catch (caught) {
       outcomes[position] = failureOf(caught);
@@ -135,7 +157,7 @@ export async function appendRecords(
     const bytes = recordSize(record);
     // A decoded record is invalid only by its size or its headers, so it fails alone.
     const isSmall = bytes <= limits.recordRunBytesMax && !hasManyHeaders(record);
-    if (!isSmall || expectedOffset !== undefined || stamp !== undefined) {
+    if (!isSmall || append.batch || expectedOffset !== undefined || stamp !== undefined) {
       proposeRuns();
       proposeAlone(append, position);
       continue;

@@ -26,7 +26,7 @@ export {
   permissionOfMethod,
   permissionOfRoute,
 } from "./access/permissions.ts";
-export { appendRecord, appendRecords, type RecordAppend } from "./append-record.ts";
+export { appendPacked, appendRecord, appendRecords, type RecordAppend } from "./append-record.ts";
 export type { BackupControl } from "./backup-control.ts";
 export { checkOffsets, consume, readRecord, type ReadRequest } from "./consume.ts";
 export type {

@@ -34,6 +34,9 @@ export interface Target {
   begin(kind: WriterKind, value: string): Begun;
   end(begun: Begun, offset: number, term?: number): void;
   failed(begun: Begun, error: unknown): void;
+  violate(rule: string, message: string): void;
+  /** Whether a deletion of the topic can have disturbed this append. */
+  mayBeDeleted?(begun: Begun): boolean;
 }
 
 /**

@@ -100,13 +100,16 @@ export class RecreatedTopic implements Target {
     return possible.length === 1 ? possible[0] : undefined;
   }
 
+  mayBeDeleted({ invokedAt }: Pick<Begun, "invokedAt">): boolean {
+    return !this.#generations.some(
+      ({ createdAt, deletingAt }) => createdAt < invokedAt && deletingAt === Infinity,
+    );
+  }
+
   /** Reports errors that need a deletion, if none was requested before the end of the call. */
   checkError(invokedAt: number, error: unknown): void {
     const { code, message } = ProglogError.from(error);
-    const isThere = this.#generations.some(
-      ({ createdAt, deletingAt }) => createdAt < invokedAt && deletingAt === Infinity,
-    );
-    if (!isThere) return;
+    if (this.mayBeDeleted({ invokedAt })) return;
     if (code === "UNKNOWN_LOG")
       this.violate("unknown-topic", `the topic exists, but a client got: ${message}`);
     if (code === "DATA_LOSS") this.violate("data-loss", message);

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { below, chance, DEFAULT_TOPIC, ProglogError } from "../../../src/base/index.ts";
 import type { Random } from "../../../src/base/index.ts";
 import type { Client } from "../../../src/clients/node/index.ts";
+import { IDLE_MACHINE, type Waits } from "../waits.ts";
 import type { History, Target } from "./history.ts";
 import { textOf } from "./history.ts";
 
@@ -10,7 +11,7 @@ export interface Load<To = History> {
   readonly history: To;
   readonly random: Random;
   /** Opens a client of the cluster. The caller closes it. */
-  readonly client: (timeoutMs?: number) => Client;
+  readonly client: (timeoutMs?: number, attemptsMax?: number) => Client;
   readonly signal: AbortSignal;
   /** The pause between two calls: see `Pace`. */
   readonly rest: (msMax: number) => Promise<void>;
@@ -27,6 +28,10 @@ const IN_FLIGHT_MAX = 16;
 const PAUSE_MS_MAX = 80;
 const MISMATCHES_MAX = 8;
 const PLAIN_TIMEOUT_MS = 8_000;
+/** The client's default. */
+const DEADLINE_MS = 30_000;
+/** A client gives up when its next pause would end after the deadline. */
+const LAST_PAUSE_MS_MAX = 2_500;
 const AFTER_FAILURE_MS = 50;
 
 const bytesOf = (text: string): Buffer => Buffer.from(text);
@@ -89,20 +94,33 @@ async function produce(
   await producer.close().catch(() => undefined);
 }
 
-/** Appends each value once, and sometimes aborts early. */
-export async function plainWriter(load: Load<Target>, name: string): Promise<void> {
+/**
+ * Appends each value once, and sometimes aborts early.
+ *
+ * produce-failed: any other call fails only at its deadline, and only if a disk was full or the majority
+ * was healthy for less than the longest wait in a storm.
+ */
+export async function plainWriter(load: Load<Target>, name: string, waits: Waits): Promise<void> {
   const { history, random, signal, rest } = load;
-  await using client = load.client(PLAIN_TIMEOUT_MS);
+  await using client = load.client(DEADLINE_MS, Infinity);
   const log = history.on(client);
   for (let n = 0; !signal.aborted; n++) {
     const text = textOf(`${name}@${history.name}`, n);
     const cancel = chance(random, 0.02) ? AbortSignal.timeout(below(random, 20)) : undefined;
     const begun = history.begin("plain", text);
+    const { healthyMs } = waits;
     try {
       const { offset, term } = await log.produce({ value: bytesOf(text) }, { signal: cancel });
       history.end(begun, offset, term);
     } catch (error) {
       history.failed(begun, error);
+      const { code, message } = ProglogError.from(error);
+      const isEarly = performance.now() - begun.invokedMs < DEADLINE_MS - LAST_PAUSE_MS_MAX;
+      const wasHealthy =
+        waits.healthyMs - healthyMs > IDLE_MACHINE.stormMs && code !== "RESOURCE_EXHAUSTED";
+      if ((isEarly || wasHealthy) && !cancel?.aborted && !history.mayBeDeleted?.(begun)) {
+        history.violate("produce-failed", `${name} got ${code}: ${message}`);
+      }
       await sleep(AFTER_FAILURE_MS);
     }
     await rest(PAUSE_MS_MAX);

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { below, seededRandom } from "../../../src/base/index.ts";
-import { type Client, connect, ProglogError } from "../../../src/clients/node/index.ts";
+import { type Client, connect } from "../../../src/clients/node/index.ts";
 import { Acks } from "../support/acks.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
 
@@ -15,12 +15,9 @@ const ACKS_AFTER = 20;
 /** A freeze begins at a random point of the client's intervals. */
 const CALM_MS_MAX = 1_000;
 
-/** An append that the frozen leader has received fails with an unknown outcome. */
 async function repeat(call: () => Promise<unknown>, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
-    await call().catch((error: unknown) => {
-      if (!(error instanceof ProglogError) || error.code !== "UNAVAILABLE") throw error;
-    });
+    await call();
     await sleep(BETWEEN_CALLS_MS);
   }
 }

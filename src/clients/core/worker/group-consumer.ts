@@ -6,6 +6,7 @@ import {
   readError,
   rejected,
   reportIncomplete,
+  throwToCaller,
 } from "#base";
 import type {
   Consumer,
@@ -110,7 +111,7 @@ export class GroupConsumer implements Consumer {
 
   async #outcomeOf({ worker, ended }: Started): Promise<void> {
     const failure = await ended;
-    if (failure !== undefined) throw readError(failure);
+    if (failure !== undefined) throwToCaller(readError(failure));
     const heldBack = worker.heldBack ?? (await this.#ports.heldBack?.(this.#topic)) ?? [];
     reportIncomplete(this.#topic, heldBack, this.#options, (text) =>
       this.#ports.warn(`the consumer "${this.#group}": ${text}`),

@@ -5,6 +5,7 @@ import { formatHostPort, type HostPort } from "./addresses.ts";
 import { AppendWatch } from "./append-watch.ts";
 import { Directory } from "./directory.ts";
 import { Discovery } from "./discovery.ts";
+import { FreezeWatch } from "./freeze-watch.ts";
 import { ClusterPicker, type OnDoubt, type Rotation } from "./picker.ts";
 import { ServerConnection } from "./server-connection.ts";
 import { ServerHealth } from "./server-health.ts";
@@ -36,6 +37,7 @@ export class ClusterBalancer implements LoadBalancer {
   readonly #discovery: Discovery;
   readonly #health: ServerHealth;
   readonly #watch: AppendWatch;
+  readonly #freezes = new FreezeWatch(() => this.#reconnect());
   readonly #rotation: Rotation = { next: Math.floor(Math.random() * 1_000) };
   #seeds: ReadonlyMap<string, HostPort> = new Map();
   #options: ChannelOptions = {};
@@ -93,6 +95,7 @@ export class ClusterBalancer implements LoadBalancer {
     this.#discovery.close();
     this.#health.close();
     this.#watch.close();
+    this.#freezes.close();
     for (const connection of this.#connections.values()) connection.close();
     this.#connections.clear();
   }
@@ -134,6 +137,14 @@ export class ClusterBalancer implements LoadBalancer {
       lost: (server) => this.#doubt(server, "silent"),
     });
     this.#connections.set(address, connection);
+  }
+
+  #reconnect(): void {
+    // No picker is published while some connections are still the old ones.
+    this.#isUpdating = true;
+    for (const connection of this.#connections.values()) connection.reconnect();
+    this.#isUpdating = false;
+    this.#update();
   }
 
   /** The picker is replaced first, so that the retries of abandoned calls reach the new leader. */
@@ -192,6 +203,10 @@ export class ClusterBalancer implements LoadBalancer {
     if (all.some(({ isPending }) => isPending)) state = CONNECTING;
     if (all.some(({ isReady }) => isReady)) state = READY;
     const problem = state === TRANSIENT_FAILURE ? "no server can be reached" : null;
-    this.#helper.updateState(state, picker, problem);
+    const pick: experimental.Picker["pick"] = (call) => {
+      this.#freezes.check();
+      return picker.pick(call);
+    };
+    this.#helper.updateState(state, { pick }, problem);
   }
 }

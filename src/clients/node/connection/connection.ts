@@ -32,6 +32,7 @@ import {
   tlsNameOf,
   withAuthorization,
 } from "./credentials.ts";
+import { FreezeWatch } from "./freeze-watch.ts";
 import { registerSchemeWithLoaded } from "./proglog-scheme.ts";
 import { type Route, routeOf, type Routing, setRouting } from "./route.ts";
 import { CERTIFICATE_OPTION, PLAINTEXT_OPTION, RENEWED_OPTION } from "./server-connection.ts";
@@ -93,6 +94,8 @@ export class Connection {
   /** Undefined for credentials and addresses that only grpc-js can use. */
   directAccess: DirectAccess | undefined;
   #grpc: GrpcClient;
+  #open: () => GrpcClient;
+  readonly #freezes: FreezeWatch | undefined;
   readonly #files: TlsFiles | undefined;
   readonly #cancels = new Set<() => void>();
   readonly #backgroundCancels = new Set<() => void>();
@@ -114,7 +117,9 @@ export class Connection {
     if (tls === undefined || credentials !== undefined) {
       const plaintextOptions = credentials === undefined ? { [PLAINTEXT_OPTION]: 1 } : {};
       const known = ownCredentials(credentials ?? grpcCredentials.createInsecure());
-      this.#grpc = openChannel(address, known, plaintextOptions);
+      this.#open = () => openChannel(address, known, plaintextOptions);
+      this.#grpc = this.#open();
+      this.#freezes = this.#watchFreezes(address);
       if (credentials === undefined) this.directAccess = directAccessOf(address, undefined);
       return;
     }
@@ -127,17 +132,29 @@ export class Connection {
         more,
       );
     const first = TlsFiles.read(tls);
-    this.#grpc = open(first);
+    this.#open = () => open(first);
+    this.#grpc = this.#open();
+    this.#freezes = this.#watchFreezes(address);
     const { serverName } = tls;
     this.directAccess = directAccessOf(address, { serverName, ...first }, authorization);
     this.#files = new TlsFiles(tls, first, (material) => {
-      const before = this.#grpc;
-      this.#grpc = open(material, { [RENEWED_OPTION]: 1 });
+      this.#open = () => open(material, { [RENEWED_OPTION]: 1 });
       this.directAccess = directAccessOf(address, { serverName, ...material }, authorization);
-      // `close` rejects new calls and calls without a connection. Running calls continue on their
-      // connections.
-      before.close();
+      this.#reopen();
     });
+  }
+
+  /** For a cluster, the balancer reconnects: a new channel would forget the servers that it has found. */
+  #watchFreezes(address: string): FreezeWatch | undefined {
+    return targetOf(address).isCluster ? undefined : new FreezeWatch(() => this.#reopen());
+  }
+
+  #reopen(): void {
+    const before = this.#grpc;
+    this.#grpc = this.#open();
+    // `close` rejects new calls and calls without a connection. Running calls continue on their
+    // connections.
+    before.close();
   }
 
   /** A call with one response, which fails after `timeoutMs`. */
@@ -230,6 +247,7 @@ export class Connection {
     this.#isChannelClosed = true;
     for (const cancel of this.#backgroundCancels) cancel();
     this.#files?.close();
+    this.#freezes?.close();
     this.#grpc.close();
   }
 
@@ -265,6 +283,7 @@ export class Connection {
   #assertOpen(signal?: AbortSignal): void {
     if (this.#closed) throw notSent(closedError());
     if (signal?.aborted) throw notSent(abortError(signal));
+    this.#freezes?.check();
   }
 
   #trackStream(call: ClientReadableStream<Buffer>, signal?: AbortSignal): () => void {

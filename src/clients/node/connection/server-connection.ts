@@ -146,6 +146,14 @@ export class ServerConnection {
     return this.#isProven ? undefined : this.#problem?.tls;
   }
 
+  /** New calls wait for a new connection. Running calls continue on the old one, if it still works. */
+  reconnect(): void {
+    if (!this.isReady) return;
+    this.#leave();
+    this.#subchannel = this.#create();
+    this.#begin();
+  }
+
   close(): void {
     this.#isClosed = true;
     this.#closing.abort();

@@ -7,6 +7,7 @@ import {
   readBatchHeader,
   readError,
   RecordCursor,
+  throwToCaller,
   type TopicPartition,
 } from "#base";
 import { inflateBatch } from "#storage/compression";
@@ -97,7 +98,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
     this.#queued += 1;
     const answer = this.#tail.then(() => this.#receive());
     this.#tail = answer.then(ignore, ignore);
-    return answer;
+    return answer.catch(throwToCaller);
   }
 
   async return(): Promise<IteratorReturnResult<undefined>> {

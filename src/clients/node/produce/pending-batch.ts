@@ -1,5 +1,5 @@
 import type { BatchAnswer, RequestedTarget } from "#api/codecs";
-import { type BatchBuilder, DEFAULT_TOPIC, Deferred, ProglogError } from "#base";
+import { type BatchBuilder, DEFAULT_TOPIC, Deferred, ProglogError, throwToCaller } from "#base";
 
 /** The acknowledgement of a durable record. */
 export interface Ack {
@@ -133,15 +133,25 @@ export class Sent<A extends Ack = Ack> {
    * handle this promise: `flush` and `close` report failures too.
    */
   get ack(): Promise<A> {
-    if (this.#ack === undefined) {
-      this.#ack = this.#batch.answered().then((answer) => this.#ackIn(answer)) as Promise<A>;
-      this.#ack.catch(ignore);
-    }
+    this.#ack ??= this.#batch.answered().then(
+      (answer) => this.#ackIn(answer),
+      (error: unknown) => this.#fail(error),
+    ) as Promise<A>;
     return this.#ack;
   }
 
+  #fail(error: unknown): never {
+    try {
+      throwToCaller(error);
+    } finally {
+      // Not earlier: a second handler hides the caller from the stack trace.
+      this.#ack?.catch(ignore);
+    }
+  }
+
   #ackIn(answer: Answer): Ack | TopicAck | Promise<Ack> {
-    if (Array.isArray(answer)) return (answer[this.#index] as Sent).ack;
+    if (Array.isArray(answer))
+      return (answer[this.#index] as Sent).ack.catch((error: unknown) => this.#fail(error));
     const { baseOffset, term, duplicate } = answer;
     const offset = baseOffset + this.#index;
     const { hasTopicAcks, target } = this.#batch.destination;

@@ -8,8 +8,9 @@ import {
   ProglogError,
   type RecordInput,
   rejected,
-  unlessAborted,
   TestLink,
+  throwToCaller,
+  unlessAborted,
 } from "#base";
 import type { WholeTopicOptions } from "#clients/core";
 import { checkTarget, inBytes } from "../arguments.ts";
@@ -179,9 +180,10 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     try {
       if (options.signal?.aborted) throw abortError(options.signal);
       sent = this.trySend(record, options);
-      if (sent === undefined) return this.#waitForRoom(this.#recordOf(record), options);
+      if (sent === undefined)
+        return this.#waitForRoom(this.#recordOf(record), options).catch(throwToCaller);
     } catch (error) {
-      return Promise.reject(notSent(error));
+      return Promise.reject(notSent(error)).catch(throwToCaller);
     }
     if (this.#turn === undefined) return Promise.resolve(sent);
     const accepted = sent;
@@ -193,7 +195,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
    * `send` rejects with.
    */
   trySend(record: ProducerRecord, options: Omit<SendOptions, "signal"> = {}): Sent<A> | undefined {
-    if (this.#failure !== undefined) throw this.#failure;
+    if (this.#failure !== undefined) throwToCaller(this.#failure);
     if (this.#closing !== undefined) throw notSent(closedError());
     warnings.ofAppendOptions("send()", options, SEND_OPTIONS);
     const bytes = this.#recordOf(record);
@@ -212,9 +214,9 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
    * contains all records that it will ever have from that producer.
    */
   async identify(options: CallOptions = {}): Promise<void> {
-    if (this.#failure !== undefined) throw this.#failure;
+    if (this.#failure !== undefined) throwToCaller(this.#failure);
     if (this.#closing !== undefined) throw closedError();
-    await unlessAborted(this.#delivery.identified(), options.signal);
+    await unlessAborted(this.#delivery.identified(), options.signal).catch(throwToCaller);
   }
 
   /**
@@ -223,7 +225,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
    * nothing more. Call it before the first record is sent, or after `flush`.
    */
   expectOffset(offset: number): void {
-    if (this.#failure !== undefined) throw this.#failure;
+    if (this.#failure !== undefined) throwToCaller(this.#failure);
     if (this.#target.isWholeTopic === true) {
       throw rejected(
         "expectOffset() needs a producer of one partition, because each has its own offsets",
@@ -242,7 +244,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
    * thrown before, so you need not handle each `ack`.
    */
   async flush(options: CallOptions = {}): Promise<void> {
-    await this.#settled(options.signal);
+    await this.#settled(options.signal).catch(throwToCaller);
     this.#throwUnreported();
   }
 
@@ -406,7 +408,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   #throwUnreported(): void {
     const unreported = this.#unreported;
     this.#unreported = undefined;
-    if (unreported !== undefined) throw unreported;
+    if (unreported !== undefined) throwToCaller(unreported);
   }
 }
 

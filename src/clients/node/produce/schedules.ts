@@ -1,3 +1,4 @@
+import { randomBytes } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   decodeScheduleResponse,
@@ -13,7 +14,9 @@ import {
   Deferred,
   Deque,
   ProglogError,
+  throwToCaller,
   unlessAborted,
+  withFields,
 } from "#base";
 import type {
   ProducerRecord,
@@ -49,6 +52,8 @@ interface Waiting {
   readonly change: ScheduleChange;
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
+  /** Applying it twice has the same effect as applying it once. */
+  readonly isIdempotent: boolean;
   /** An attempt has had an unknown outcome. */
   mayBeApplied?: true;
   readonly result: Deferred<ScheduleResult>;
@@ -58,6 +63,8 @@ interface Waiting {
 export class Schedules {
   readonly #calls: Calls;
   readonly #queues = new Map<string, Deque<Waiting>>();
+  readonly #idPrefix = randomBytes(8).toString("hex");
+  #idCount = 0;
 
   constructor(calls: Calls) {
     this.#calls = calls;
@@ -71,7 +78,12 @@ export class Schedules {
   ): Promise<ScheduleAnswer> {
     const bytes = inBytes(withoutRepeatedDelay(input, options));
     const record = withTrace(bytes, this.#calls.traceHeaders());
-    const change = changeOf(record, partition, options, warnings);
+    const given = changeOf(record, partition, options, warnings);
+    // The server would generate another id for each attempt.
+    const needsId = (given.id ?? given.dedupeId) === undefined && this.#outlastsCall(given);
+    const change = needsId
+      ? withFields(given, { id: `${this.#idPrefix}-${(this.#idCount++).toString(36)}` })
+      : given;
     return scheduleAnswerOf(await this.change(target, change, options.signal));
   }
 
@@ -88,8 +100,17 @@ export class Schedules {
     if (!this.#queues.has(key)) void this.#drain(key, { topic, create }, queue);
     const result = new Deferred<ScheduleResult>();
     const deadlineMs = performance.now() + this.#calls.timeoutMs;
-    queue.push({ change, bytes: encodeChange(change), deadlineMs, signal, result });
-    return unlessAborted(result.promise, signal);
+    const isIdempotent =
+      (change.dedupeId ?? change.cron) !== undefined ||
+      change.cancel === true ||
+      this.#outlastsCall(change);
+    queue.push({ change, isIdempotent, bytes: encodeChange(change), deadlineMs, signal, result });
+    return unlessAborted(result.promise, signal).catch(throwToCaller);
+  }
+
+  /** A retry replaces the record with its id, but only as long as that is pending. */
+  #outlastsCall({ delayMs, atMs = 0 }: ScheduleChange): boolean {
+    return (delayMs ?? atMs - Date.now()) > this.#calls.timeoutMs + limits.scheduleRepeatMarginMs;
   }
 
   async #drain(key: string, target: Target, queue: Deque<Waiting>): Promise<void> {
@@ -113,7 +134,13 @@ export class Schedules {
     const isRepeatable = (error: ProglogError): boolean => {
       if (!error.notAppended) {
         for (const each of open) each.mayBeApplied = true;
-        drop(error, ({ change }) => change.dedupeId === undefined);
+        // Retrying only some changes of an id could undo a later one.
+        const ids = new Set(
+          open
+            .filter((each) => !each.isIdempotent || each.change.dedupeId !== undefined)
+            .map(({ change }) => change.id),
+        );
+        drop(error, ({ change }) => change.dedupeId === undefined && ids.has(change.id));
       }
       return error.retryable && open.length > 0 && !mayBeOfOne(error);
     };

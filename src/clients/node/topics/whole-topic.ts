@@ -5,6 +5,7 @@ import {
   type ProducerRecord,
   rejected,
   type SearchOptions,
+  throwToCaller,
   withFields,
 } from "#base";
 import {
@@ -96,7 +97,7 @@ export class WholeTopic {
       const { offset, term, timestampMs, duplicate } = await topic.produce(record, { signal });
       return { partition, offset, term, timestampMs, duplicate };
     });
-    return withScheduleFields(options, answer);
+    return withScheduleFields(options, answer).catch(throwToCaller);
   }
 
   /** Removes the pending record or the schedule with this id. Afterwards, it is in the topic already, or never will be. */

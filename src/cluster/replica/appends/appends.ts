@@ -247,7 +247,7 @@ export class Appends {
   appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
     try {
       checkConditions(options);
-      const { transaction } = options;
+      const { transaction, assignsTimes } = options;
       const check = isCompressed(batch) ? validateBatchHeader : admitBatch;
       const recordLimit = recordLimitFor(options.to, this.#deps);
       const header = check(batch, transaction !== undefined, recordLimit);
@@ -255,7 +255,7 @@ export class Appends {
         throw new ProglogError("INVALID_ARGUMENT", "a transactional batch has no producer id");
       }
       const { recordCount } = header;
-      const content = { kind: "batch", batch, recordCount, transaction } as const;
+      const content = { kind: "batch", batch, recordCount, transaction, assignsTimes } as const;
       const stamped = withFields(options, { stamp: batchStamp(header, options.stamp) });
       return this.#inOrder(content, stamped, uncheckedOf(batch, header, options.to, recordLimit));
     } catch (error) {

@@ -134,6 +134,7 @@ import {
   stampBatch,
   topicEpochOf,
   TRANSACTIONS_LEVEL,
+  withDefaultTime,
 } from "#base";
 import type { AppendAnswer, AppendedBatch, Observer, RecordInput } from "#base";
 import { encodeLogStart, encodeTopicChange, ENTRY_TYPE, offsetsOf } from "#storage/log";
@@ -398,8 +399,9 @@ export class Decider {
         this.#appendChange(proposal, content, round);
         break;
       case "producer":
+        this.#makeRoomFor(content.name);
         this.#awaitNextEntry(proposal, round);
-        this.#appendProducer(content, proposal.subject);
+        this.#appendProducer(content, proposal.subject, round.appendedAt);
         break;
       case "logStart":
         this.#awaitNextEntry(proposal, round);
@@ -425,8 +427,10 @@ export class Decider {
   /** The batch of a proposal with one record or one batch, as the log stores it. */
   #batchAt(baseOffset: number, { content, stamp }: Proposal, round: DecisionRound): Uint8Array {
     if (content.kind === "batch") {
-      stampBatch(content.batch, baseOffset, round.term);
-      return content.batch;
+      const { batch: given, assignsTimes } = content;
+      const batch = assignsTimes ? withDefaultTime(given, round.appendedAt) : given;
+      stampBatch(batch, baseOffset, round.term);
+      return batch;
     }
     assert(content.kind === "record", "partitions contain records");
     const added = this.#builder.addChecked(content.record, round.appendedAt);
@@ -524,12 +528,17 @@ export class Decider {
 
   // --- producers -----------------------------------------------------------------------------------
 
-  #appendProducer(content: ProducerContent, subject: string | undefined): void {
+  #appendProducer(content: ProducerContent, subject: string | undefined, nowMs: number): void {
     const index = this.#entries.lastIndex + 1;
-    const created = this.#stamps.create(content.name, index, subject);
+    const created = this.#stamps.create(content.name, index, subject, nowMs);
     this.#entries.add(ENTRY_TYPE.producerCreated, encodeProducerCreated(created));
     // In the entry, the id 0 stands for its own index, which no other entry of the log has.
     content.identity = { id: created.id === 0 ? index : created.id, epoch: created.epoch };
+  }
+
+  #makeRoomFor(name: string): void {
+    const merged = this.#stamps.roomFor(name);
+    if (merged) this.#entries.add(ENTRY_TYPE.producerCreated, encodeProducerCreated(merged));
   }
 
   /** Makes the producer of a batch known if Kafka's rule accepts it. Returns false if the log has failed. */
@@ -537,6 +546,7 @@ export class Decider {
     if (round.admission !== undefined) return true;
     const created = this.#stamps.adopt(proposal, this.#entries.lastIndex + 1, partition);
     if (created === undefined) return true;
+    this.#makeRoomFor("");
     this.#entries.add(ENTRY_TYPE.producerCreated, encodeProducerCreated(created));
     return this.#handOver();
   }

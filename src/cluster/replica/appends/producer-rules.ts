@@ -1,4 +1,4 @@
-import { assert, ProglogError } from "#base";
+import { assert, ProglogError, TRANSIENT_PRODUCER_NAME } from "#base";
 import type { ProducerStamp } from "#base";
 import type { TopicTable, TransactionRow } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
@@ -115,9 +115,16 @@ export class ProducerRules {
   }
 
   /** The content of the entry at `index` that creates a producer on request. */
-  create(name: string, index: number, subject: string | undefined): ProducerCreated {
+  create(name: string, index: number, subject: string | undefined, nowMs: number): ProducerCreated {
     this.#hasNewProducer = true;
+    if (name === TRANSIENT_PRODUCER_NAME)
+      return this.#producers.nextTransient(index, nowMs, subject);
     return this.#producers.nextIdentity(name, index, subject);
+  }
+
+  /** The content of an entry that makes room for a new producer with this name, if one is needed. */
+  roomFor(name: string): ProducerCreated | undefined {
+    return name === TRANSIENT_PRODUCER_NAME ? undefined : this.#producers.makeRoom();
   }
 
   /**

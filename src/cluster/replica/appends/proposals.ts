@@ -63,6 +63,8 @@ export interface BatchContent {
   readonly kind: "batch";
   readonly batch: Uint8Array;
   readonly recordCount: number;
+  /** See `AppendOptions.assignsTimes`. */
+  readonly assignsTimes?: boolean | undefined;
   /** With this, the batch has a stamp and the attribute of transactions. */
   readonly transaction?: TransactionalAppend | undefined;
 }

@@ -1,4 +1,13 @@
-import { FieldWriter, getU32, getU64, ProglogError, putU32, putU64, rejected } from "#base";
+import {
+  FieldWriter,
+  getU32,
+  getU64,
+  ProglogError,
+  putU32,
+  putU64,
+  rejected,
+  TRANSIENT_PRODUCER_NAME,
+} from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 
 /** A batch in the producer table, kept so that a retry gets the same answer. */
@@ -100,6 +109,7 @@ export function decodeProducerCreated(payload: Uint8Array): ProducerCreated {
 
 /** Throws `INVALID_ARGUMENT` if the name is too long or is not valid Unicode. */
 export function checkProducerName(name: string): void {
+  if (name === TRANSIENT_PRODUCER_NAME) return;
   const bytes = textEncoder.encode(name);
   if (bytes.length > baseLimits.producerNameBytesMax || textDecoder.decode(bytes) !== name) {
     throw rejected(
@@ -270,6 +280,11 @@ export function storedName(name: string, owner: string, index: number): string {
   if (owner !== "") return `\0${name === "" ? index : ""}\0${owner}\0${name}`;
   // A client may choose a name that looks like one with an owner.
   return OWNED.test(name) ? `\0\0\0${name}` : name;
+}
+
+/** The stored name of an unnamed producer, unique even without an owner. No client can choose it. */
+export function uniqueName(owner: string, index: number): string {
+  return `\0${index}\0${owner}\0`;
 }
 
 /** The owner in a stored name; empty if there is none. */

@@ -1,4 +1,4 @@
-import { Arena, getU32, getU64, ProglogError, putU32, putU64 } from "#base";
+import { Arena, getU32, getU64, isTransientProducer, ProglogError, putU32, putU64 } from "#base";
 import type { Piece, ProducerIdentity, ProducerStamp } from "#base";
 import type { PartitionId } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
@@ -144,6 +144,11 @@ export class ProducerPartitions {
     partition: PartitionId,
     { isAlone, nowMs }: Pick<RoomRequest, "isAlone" | "nowMs">,
   ): boolean {
+    if (isTransientProducer(producerId) && this.#recent.hasUsedHalf(owner)) {
+      // Plain appends also work without a producer, so they leave the rest to the other producers.
+      const own = this.#rows.get(keyOf(producerId, epoch, partition));
+      if (own?.isRecent !== true || own.length < ROW_BYTES_MAX) return false;
+    }
     if (!this.#isTight) return true;
     const key = keyOf(producerId, epoch, partition);
     const row = this.#rows.get(key);
@@ -271,7 +276,13 @@ export class ProducerPartitions {
   #drop(row: Row): void {
     const { key, owner } = row;
     const id = getU64(this.#arena.bytes, row.at);
-    this.#dropped.set(key, owner, { id, epoch: this.#epochOf(row), batches: this.#batchesIn(row) });
+    if (!isTransientProducer(id)) {
+      this.#dropped.set(key, owner, {
+        id,
+        epoch: this.#epochOf(row),
+        batches: this.#batchesIn(row),
+      });
+    }
     this.#remove(row);
     this.#rows.delete(key);
   }

@@ -4,6 +4,7 @@ import {
   concatBytes,
   DEFAULT_TOPIC_ID,
   getU32,
+  isTransientProducer,
   limitError,
   ProglogError,
   putU32,
@@ -34,6 +35,7 @@ import type { Producer, ProducerBatch, ProducerCreated } from "./codec.ts";
 import { lastBatchOf, ProducerPartitions } from "./producer-partitions.ts";
 import type { LastBatch } from "./producer-partitions.ts";
 import { ProducerShares } from "./shares.ts";
+import { TransientProducers } from "./transient-producers.ts";
 
 /** The partition for which a batch is decided. */
 export interface ProducerTarget {
@@ -108,6 +110,7 @@ export class ProducerTable implements SideState {
   readonly #byId = new Map<number, MutableProducer>();
   readonly #idByName = new Map<string, number>();
   readonly #shares: ProducerShares;
+  readonly #transient: TransientProducers;
   /** How often each subject has looked through all their batches in topics in this round. */
   readonly #searches = new Map<string, number>();
   /** Their batches in topics. */
@@ -125,6 +128,7 @@ export class ProducerTable implements SideState {
   ) {
     this.#producersMax = producersMax;
     this.#shares = new ProducerShares(share);
+    this.#transient = new TransientProducers(this.#byId, producersMax);
     this.#partitions = new ProducerPartitions(
       (owner, id) => this.onDropped({ owner, id }, "producer_batches"),
       partitionBytesMax,
@@ -147,6 +151,10 @@ export class ProducerTable implements SideState {
 
   get size(): number {
     return this.#byId.size;
+  }
+
+  get areAllTransient(): boolean {
+    return [...this.#byId.keys()].every(isTransientProducer);
   }
 
   get(id: number): Producer | undefined {
@@ -307,15 +315,16 @@ export class ProducerTable implements SideState {
    */
   #decideFirst(stamp: ProducerStamp, { owner }: Producer, to: ProducerTarget): ProducerDecision {
     if (stamp.sequence === 0 || to.acceptsAnySequence === true) return APPEND;
+    const message = `the batches of producer ${stamp.id} in this topic have expired`;
+    // Its client registers again, which costs less than the search.
+    if (isTransientProducer(stamp.id)) return refuse("UNKNOWN_PRODUCER", message, stamp);
     const searches = this.#searches.get(owner) ?? 0;
     if (searches >= SEARCHES_PER_ROUND_MAX) {
-      const message =
-        "too many batches continue sequences that their topics do not have; retry later";
-      return { kind: "refuse", error: exhausted(message) };
+      const text = "too many batches continue sequences that their topics do not have; retry later";
+      return { kind: "refuse", error: exhausted(text) };
     }
     this.#searches.set(owner, searches + 1);
     if (this.#partitions.continues(stamp, to.partition, to.isDeleted)) return APPEND;
-    const message = `the batches of producer ${stamp.id} in this topic have expired`;
     return refuse("UNKNOWN_PRODUCER", message, stamp);
   }
 
@@ -370,6 +379,16 @@ export class ProducerTable implements SideState {
     // All epochs are used, so the id cannot be reused. The equal stored name ends the old producer.
     if (known.epoch >= PRODUCER_EPOCH_MAX) return { id: 0, epoch: 0, name: known.name };
     return { id: known.id, epoch: known.epoch + 1, name: stored };
+  }
+
+  /** See `TransientProducers.create`. */
+  nextTransient(index: number, appendedAt: number, subject?: string): ProducerCreated {
+    return this.#transient.create(ownerOf(subject), index, appendedAt, this.idOffset);
+  }
+
+  /** See `TransientProducers.makeRoom`. */
+  makeRoom(): ProducerCreated | undefined {
+    return this.#transient.makeRoom();
   }
 
   /**
@@ -433,6 +452,7 @@ export class ProducerTable implements SideState {
     this.#byId.clear();
     this.#idByName.clear();
     this.#shares.clear();
+    this.#transient.clear();
     for (const producer of producers) {
       this.#insert(withFields(producer, { batches: [...producer.batches] }));
     }
@@ -477,6 +497,7 @@ export class ProducerTable implements SideState {
     this.#byId.delete(producer.id);
     this.#byId.set(producer.id, producer);
     this.#shares.used(producer);
+    this.#transient.used(producer);
   }
 
   #applyCreated(entry: Entry): void {
@@ -503,6 +524,7 @@ export class ProducerTable implements SideState {
     const producer = withFields(created, { successorName: nameWithoutOwner(created.name) });
     this.#byId.set(producer.id, producer);
     this.#shares.add(producer);
+    this.#transient.add(producer);
     if (producer.name !== "") this.#idByName.set(producer.name, producer.id);
   }
 
@@ -511,6 +533,7 @@ export class ProducerTable implements SideState {
     if (producer === undefined) return;
     this.#byId.delete(id);
     this.#shares.remove(producer);
+    this.#transient.remove(producer);
     if (producer.name !== "") this.#idByName.delete(producer.name);
   }
 }

@@ -66,6 +66,11 @@ export class RecentBatches {
     return (this.#byOwner.get(owner)?.bytes ?? 0) / this.#capacityBytes;
   }
 
+  /** Whether a subject has half of the room that the others leave. */
+  hasUsedHalf(owner: string): boolean {
+    return this.ratioOf(owner) >= 1 - this.usedRatio;
+  }
+
   largestOwner(): string | undefined {
     return largestUser(this.#byOwner, ({ bytes }) => bytes);
   }

@@ -82,6 +82,12 @@ export class ProducerShares {
     return found;
   }
 
+  /** The least recently used producer of this one's owner, apart from itself. */
+  firstBeside({ id, owner }: Producer): Producer | undefined {
+    const [first, second] = this.#byOwner.get(owner)?.values() ?? [];
+    return first?.id === id ? second : first;
+  }
+
   /** Sorts all producers when the table is full for the first time. */
   #order(): void {
     for (const owned of this.#byOwner.values()) {

@@ -3,7 +3,7 @@ import { encodeBatch } from "#base";
 import type { ProducerStamp } from "#base";
 import { ENTRY_TYPE } from "#storage/log";
 import type { Entry } from "#storage/log";
-import { encodeProducerCreated } from "../producers/codec.ts";
+import { encodeProducerCreated, type ProducerCreated } from "../producers/codec.ts";
 import { ProducerTable } from "../producers/producers.ts";
 
 /** A log in memory that passes its entries to a producer table, like the real one. */
@@ -21,7 +21,10 @@ export class Feed {
   }
 
   create(name = "", subject?: string): { id: number; epoch: number } {
-    const created = this.table.nextIdentity(name, this.lastIndex + 1, subject);
+    return this.add(this.table.nextIdentity(name, this.lastIndex + 1, subject));
+  }
+
+  add(created: ProducerCreated): { id: number; epoch: number } {
     const entry = this.#push(ENTRY_TYPE.producerCreated, 0, encodeProducerCreated(created));
     return { id: created.id === 0 ? entry.index : created.id, epoch: created.epoch };
   }

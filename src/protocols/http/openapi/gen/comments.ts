@@ -284,7 +284,7 @@ export const COMMENTS: Readonly<Record<string, string>> = {
   "Server.http_addr": "Empty if the server has no HTTP port.",
   "Server.high_watermark": "One past the highest committed offset that this server has. The leader reports it for all servers, other servers only for themselves.",
   "Server.fsync_relaxed": "True if the server acknowledges records before the fsync.",
-  "CreateProducerRequest.name": "A known name keeps its id and gets a higher epoch, which fences the earlier producer with that name. Empty: a new id.",
+  "CreateProducerRequest.name": "A known name keeps its id and gets a higher epoch, which fences the earlier producer with that name. Empty: a new id. 257 asterisks: a transient producer, which the servers replace before any other. Servers up to version 0.5.0 reject that name.",
   "GetOffsetsRequest.all_partitions": "Also return `partitions`. Servers up to version 0.3.0 ignore it.",
   "GetOffsetsResponse.lowest": "The lowest offset that can be read.",
   "GetOffsetsResponse.next": "One past the highest committed offset: the high watermark.",

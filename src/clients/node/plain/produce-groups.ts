@@ -1,18 +1,7 @@
-import {
-  decodeProduceGroupResult,
-  decodeProduceResponse,
-  encodeProduceGroup,
-  type RequestedTopic,
-} from "#api/codecs";
-import {
-  type AppendAnswer,
-  type AppendOutcome,
-  onAbort,
-  PendingMap,
-  ProglogError,
-  type Semaphore,
-} from "#base";
-import { slotOf, timedOutInQueue } from "../call-limit.ts";
+import { type Context, context, ROOT_CONTEXT } from "@opentelemetry/api";
+import { decodeProduceGroupResult, decodeProduceResponse, encodeProduceGroup } from "#api/codecs";
+import { abortError, type AppendOutcome, onAbort, PendingMap, ProglogError } from "#base";
+import { timedOutInQueue } from "../call-limit.ts";
 import {
   type Connection,
   decodeAnswer,
@@ -24,44 +13,30 @@ import * as apiLimits from "../../../api/codecs/limits.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
-import type { ProduceAnswer } from "../options.ts";
-import {
-  Backoff,
-  beforeRetry,
-  isNotAppended,
-  type RetryBudget,
-  type RetryPolicy,
-} from "../retry.ts";
 
 /** The part of a client's `Calls` that is needed here. */
 interface Calls {
   readonly connection: Connection;
   readonly timeoutMs: number;
-  readonly retry: RetryPolicy;
-  readonly budget: RetryBudget;
-  readonly appends: Semaphore;
-  acknowledged(target: RequestedTopic, answer: AppendAnswer): void;
 }
 
-/** One call of `produce`, with the promise of its caller. */
-export interface ProduceCall {
+/** One attempt to append. */
+export interface ProduceAttempt {
   /** The encoded ProduceRequest. */
   readonly request: Buffer;
-  readonly target: RequestedTopic;
   /** It never shares a stream. */
   readonly isUnary: boolean;
-  /** A time of `performance.now()`, for all attempts together. */
+  /** The caller's context. Only a unary call can carry a trace. */
+  readonly trace: Context;
+  /** A time of `performance.now()`. */
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
-  readonly resolve: (answer: ProduceAnswer) => void;
-  readonly reject: (error: unknown) => void;
+  /** Called once, and never within `send`. */
+  readonly settle: (outcome: AppendOutcome) => void;
 }
 
-/** One attempt of a call. It holds a slot of `Calls.appends` until it is over. */
 interface Attempt {
-  readonly call: ProduceCall;
-  /** Undefined in the first attempt. */
-  readonly backoff: Backoff | undefined;
+  readonly call: ProduceAttempt;
   state: "queued" | "sent" | "over";
   /** Removes the listener for the caller's signal. */
   forget: (() => void) | undefined;
@@ -89,7 +64,7 @@ interface OpenStream extends OpenCall<DuplexCall> {
  */
 export class ProduceGroups {
   readonly #calls: Calls;
-  #queue: Attempt[] = [];
+  readonly #queue: Attempt[] = [];
   #stream: OpenStream | undefined;
   #lastId = 0;
   /** Of the calls that may share a stream: the number of unanswered ones, and the time of the last answer. */
@@ -103,45 +78,36 @@ export class ProduceGroups {
     this.#calls = calls;
   }
 
-  /** Sends a call when there is a slot for it, and repeats it while it certainly appended nothing. */
-  begin(call: ProduceCall, backoff?: Backoff): void {
-    const slot = slotOf(this.#calls.appends, call.signal);
-    if (slot === undefined) this.#attempt(call, backoff);
-    else slot.then(() => this.#attempt(call, backoff), call.reject);
-  }
-
-  #attempt(call: ProduceCall, backoff: Backoff | undefined): void {
-    const attempt: Attempt = { call, backoff, state: "queued", forget: undefined };
-    const { isUnary, signal } = call;
-    if (isUnary) {
-      // Sends the waiting calls first, to keep the order of the calls as far as the network does.
-      this.#flush();
-      if (this.#isDue(attempt, performance.now())) this.#sendAlone(attempt);
-      return;
-    }
-    this.#unanswered += 1;
+  send(call: ProduceAttempt): void {
+    const attempt: Attempt = { call, state: "queued", forget: undefined };
+    if (!call.isUnary) this.#unanswered += 1;
     // Flushes after the other calls that are made in this turn of the event loop.
     if (this.#queue.push(attempt) === 1) process.nextTick(this.#flush);
-    if (signal !== undefined) this.#watch(attempt, signal);
   }
 
-  #watch(attempt: Attempt, signal: AbortSignal): void {
-    attempt.forget = onAbort(signal, (error) => {
-      this.#fail(attempt, attempt.state === "queued" ? notSent(error) : error);
-    });
-  }
-
-  /** Whether an attempt is still to be sent. Fails it if its time limit has passed. */
+  /** Whether an attempt is still to be sent. Fails it if it is aborted or its time limit has passed. */
   #isDue(attempt: Attempt, nowMs: number): boolean {
-    if (attempt.call.deadlineMs <= nowMs) this.#fail(attempt, timedOutInQueue());
+    const { signal, deadlineMs } = attempt.call;
+    if (signal?.aborted) this.#settle(attempt, notSent(abortError(signal)));
+    else if (deadlineMs <= nowMs) this.#settle(attempt, timedOutInQueue());
     return attempt.state === "queued";
   }
 
-  /** Sends the calls that wait for the end of the turn. */
+  /** Sends the calls that wait for the end of the turn, and keeps their order as far as the network does. */
   readonly #flush = (): void => {
     const nowMs = performance.now();
-    const queue = this.#queue.filter((attempt) => this.#isDue(attempt, nowMs));
-    this.#queue = [];
+    const shared: Attempt[] = [];
+    for (const attempt of this.#queue.splice(0)) {
+      if (!this.#isDue(attempt, nowMs)) continue;
+      if (attempt.call.isUnary) {
+        this.#sendShared(shared.splice(0), nowMs);
+        this.#sendAlone(attempt);
+      } else shared.push(attempt);
+    }
+    this.#sendShared(shared, nowMs);
+  };
+
+  #sendShared(queue: readonly Attempt[], nowMs: number): void {
     const isAlone =
       queue.length === 1 &&
       this.#unanswered === 1 &&
@@ -159,22 +125,24 @@ export class ProduceGroups {
     } catch (caught) {
       // `duplex` throws if the client is closed.
       const error = notSent(caught);
-      for (const attempt of queue) if (attempt.state === "queued") this.#fail(attempt, error);
+      for (const attempt of queue) if (attempt.state === "queued") this.#settle(attempt, error);
     }
-  };
+  }
 
   /** The unary call watches the time limit and the signal itself. */
   #sendAlone(attempt: Attempt): void {
-    const { request, signal, deadlineMs } = attempt.call;
+    const { request, signal, deadlineMs, trace } = attempt.call;
     const timeoutMs = deadlineMs - performance.now();
     attempt.state = "sent";
     const settle = (outcome: AppendOutcome): void => {
       if (!attempt.call.isUnary) this.#answeredAtMs = performance.now();
-      if (outcome instanceof ProglogError) this.#fail(attempt, outcome);
-      else this.#succeed(attempt, outcome);
+      this.#settle(attempt, outcome);
     };
-    this.#calls.connection
-      .unary("Produce", request, decodeProduceResponse, { signal, timeoutMs })
+    const { connection } = this.#calls;
+    context
+      .with(trace, () =>
+        connection.unary("Produce", request, decodeProduceResponse, { signal, timeoutMs }),
+      )
       .then(settle, (caught: unknown) => settle(ProglogError.from(caught)));
   }
 
@@ -184,36 +152,20 @@ export class ProduceGroups {
     let dueAtMs = Infinity;
     for (const attempt of group) {
       attempt.state = "sent";
+      const { signal } = attempt.call;
+      if (signal) attempt.forget = onAbort(signal, (error) => this.#settle(attempt, error));
       dueAtMs = Math.min(dueAtMs, attempt.call.deadlineMs);
     }
     this.#checkAt(stream, dueAtMs);
     stream.call.write(encodeProduceGroup({ id, parts: group.map(({ call }) => call.request) }));
   }
 
-  #succeed(attempt: Attempt, answer: AppendAnswer): void {
-    if (!this.#finish(attempt)) return;
-    const { target, resolve } = attempt.call;
-    this.#calls.acknowledged(target, answer);
-    const { baseOffset, term, timestampMs, duplicate } = answer;
-    resolve({ offset: baseOffset, term, timestampMs, duplicate });
-  }
-
-  #fail(attempt: Attempt, error: ProglogError): void {
-    if (!this.#finish(attempt)) return;
-    const { call, backoff = new Backoff(this.#calls.retry) } = attempt;
-    const { deadlineMs, signal } = call;
-    const options = { budget: this.#calls.budget, deadlineMs, isRepeatable: isNotAppended, signal };
-    beforeRetry(options, backoff, error).then(() => this.begin(call, backoff), call.reject);
-  }
-
-  /** Returns false if the attempt was already over. */
-  #finish(attempt: Attempt): boolean {
-    if (attempt.state === "over") return false;
+  #settle(attempt: Attempt, outcome: AppendOutcome): void {
+    if (attempt.state === "over") return;
     attempt.state = "over";
     attempt.forget?.();
     if (!attempt.call.isUnary) this.#unanswered -= 1;
-    this.#calls.appends.release();
-    return true;
+    attempt.call.settle(outcome);
   }
 
   /**
@@ -229,7 +181,7 @@ export class ProduceGroups {
 
   #open(openedAtMs: number): OpenStream {
     const { connection } = this.#calls;
-    const { call, release } = connection.duplex("ProduceGroups");
+    const { call, release } = context.with(ROOT_CONTEXT, () => connection.duplex("ProduceGroups"));
     const groups = new PendingMap<readonly Attempt[]>();
     const stream: OpenStream = {
       call,
@@ -250,7 +202,7 @@ export class ProduceGroups {
         this.#isKnown = false;
         for (const attempt of attempts) this.#sendAlone(attempt);
       } else {
-        for (const attempt of attempts) this.#fail(attempt, error);
+        for (const attempt of attempts) this.#settle(attempt, error);
       }
     };
     call.on("data", (message: Buffer) => {
@@ -272,13 +224,9 @@ export class ProduceGroups {
     group.forEach((attempt, at) => {
       const outcome =
         parts[at] ?? new ProglogError("INTERNAL", "the server's response has too few results");
-      if (!(outcome instanceof ProglogError)) {
-        this.#succeed(attempt, outcome);
-        return;
-      }
-      this.#fail(attempt, outcome);
+      this.#settle(attempt, outcome);
       // Another server may be the leader now.
-      if (outcome.retryable) this.#leave(stream);
+      if (outcome instanceof ProglogError && outcome.retryable) this.#leave(stream);
     });
     if (stream.groups.size > 0) return;
     if (stream === this.#stream) this.#endWhenIdle();
@@ -308,7 +256,7 @@ export class ProduceGroups {
         continue;
       }
       const message = `${serverOf(stream.call)} has not answered within ${this.#calls.timeoutMs / 1_000} s`;
-      this.#fail(attempt, new ProglogError("DEADLINE_EXCEEDED", message));
+      this.#settle(attempt, new ProglogError("DEADLINE_EXCEEDED", message));
       this.#leave(stream);
     }
     stream.dueAtMs = Infinity;

@@ -6,7 +6,7 @@ import { describe, mock, test } from "node:test";
 import { context, createContextKey, ROOT_CONTEXT } from "@opentelemetry/api";
 import type { ContextManager } from "@opentelemetry/api";
 import { LogServer } from "../../../../test/support/log-server.ts";
-import { ServedLog } from "../../../../test/support/served-log.ts";
+import { ServedLog, type ServedLogOptions } from "../../../../test/support/served-log.ts";
 import { decodeBatch, problemOf, ProglogError, silentObserver } from "#base";
 import type { CallObserver } from "#base";
 import { type Client, connect, type ConnectOptions } from "../index.ts";
@@ -37,6 +37,14 @@ async function start(
   return { server, client, methods, [Symbol.asyncDispose]: close };
 }
 
+/** Rejects transient producers, like the servers up to 0.5.0. */
+async function olderLog(options?: ServedLogOptions): Promise<ServedLog> {
+  const log = await ServedLog.start(options);
+  const create = log.createProducer.bind(log);
+  log.createProducer = (name) => create(name.replace("*", "x"));
+  return log;
+}
+
 const several = (client: Client, count: number): Promise<{ offset: number }>[] =>
   Array.from({ length: count }, (_, at) => client.produce({ value: `${at}` }));
 
@@ -59,6 +67,15 @@ describe("calls of produce that are made together", () => {
     assert.equal(decodeBatch(batch as Uint8Array).length, 20);
   });
 
+  test("a client that appends once makes one more call, to register", async () => {
+    await using started = await start(await ServedLog.start());
+    await started.client.produce({ value: "alone" });
+    assert.deepEqual(
+      started.methods.filter((name) => name !== "GetServers"),
+      ["CreateProducer", "Produce"],
+    );
+  });
+
   test("are appended in their order, including the first ones of a client", async () => {
     const log = await ServedLog.start();
     await using started = await start(log);
@@ -69,8 +86,8 @@ describe("calls of produce that are made together", () => {
     );
   });
 
-  test("fail separately, and are retried if nothing was appended", async () => {
-    const log = await ServedLog.start();
+  test("with an older server, fail separately, and are retried if nothing was appended", async () => {
+    const log = await olderLog();
     await using started = await start(log);
     const { client } = started;
     let proposed = 0;
@@ -99,8 +116,8 @@ describe("calls of produce that are made together", () => {
     assert.deepEqual([log.highWatermark, proposed], [9, 11]);
   });
 
-  test("have an unknown outcome when the connection breaks, and are not retried", async () => {
-    const log = await ServedLog.start({ holdsCommits: true });
+  test("with an older server, have an unknown outcome when the connection breaks", async () => {
+    const log = await olderLog({ holdsCommits: true });
     await using started = await start(log);
     let proposed = 0;
     log.onAppend = (count) => void (proposed += count);
@@ -114,8 +131,8 @@ describe("calls of produce that are made together", () => {
     assert.equal(proposed, 5);
   });
 
-  test("end by their own signal and time limit", async () => {
-    const log = await ServedLog.start({ holdsCommits: true });
+  test("end by their own signal and time limit with an older server", async () => {
+    const log = await olderLog({ holdsCommits: true });
     await using started = await start(log, { timeoutMs: 300 });
     const { client } = started;
     const late = several(client, 2);
@@ -139,8 +156,8 @@ describe("calls of produce that are made together", () => {
     }
   });
 
-  test("keep their own deadlines on a shared stream", async () => {
-    const log = await ServedLog.start({ holdsCommits: true });
+  test("keep their own deadlines on a shared stream to an older server", async () => {
+    const log = await olderLog({ holdsCommits: true });
     await using started = await start(log, { timeoutMs: 60_000 });
     const { client } = started;
     const first = several(client, 2);
@@ -176,7 +193,11 @@ describe("calls of produce that are made together", () => {
     await client.produce({ value: "0" });
     await client.produce({ value: "1" }, { expectedOffset: 1 });
     const active = ROOT_CONTEXT.setValue(createContextKey("trace"), "1");
-    const manager = { active: () => active, disable: () => manager } as unknown as ContextManager;
+    const manager = {
+      active: () => active,
+      with: (_: unknown, run: () => unknown) => run(),
+      disable: () => manager,
+    } as unknown as ContextManager;
     context.setGlobalContextManager(manager);
     try {
       await Promise.all(several(client, 2));

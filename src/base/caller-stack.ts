@@ -1,0 +1,29 @@
+import { ProglogError } from "./errors.ts";
+
+/** The client's own frames come first, and can exceed V8's default of ten. */
+const FRAMES_MAX = 30;
+
+/**
+ * Throws the error with the frames of the functions that await this call. An error that is created in the
+ * callback of a socket has none of them. V8 finds them through the promises, so a successful call pays
+ * nothing. It stops at a promise with several handlers: call this behind the last of those.
+ */
+export function throwToCaller(error: unknown): never {
+  if (!(error instanceof ProglogError)) throw error;
+  const before: unknown = Reflect.get(Error, "stackTraceLimit");
+  if (typeof before !== "number" || before === 0) throw error;
+  Reflect.set(Error, "stackTraceLimit", Math.max(before, FRAMES_MAX));
+  // A copy, because the calls of a batch fail with the same error.
+  const copy = new ProglogError(error.code, error.message);
+  Reflect.set(Error, "stackTraceLimit", before);
+  const known = String(error.stack).split("\n");
+  const frames = String(copy.stack)
+    .split("\n")
+    .filter(
+      (line) =>
+        line.startsWith("    at ") && !known.includes(line) && !line.includes("throwToCaller"),
+    );
+  const stack = { value: [...known, ...frames].join("\n"), writable: true, configurable: true };
+  Object.setPrototypeOf(copy, Object.getPrototypeOf(error) as object);
+  throw Object.defineProperties(copy, { ...Object.getOwnPropertyDescriptors(error), stack });
+}

@@ -1,0 +1,19 @@
+/**
+ * A *transient* producer is the idempotent producer behind a client's plain `produce()`. Its client
+ * registers another one whenever it is lost, so the leader replaces these before any other producer.
+ */
+import { producerNameBytesMax } from "../limits.ts";
+
+/**
+ * Requests a transient producer from `CreateProducer`. The name is one byte too long, so no program
+ * uses it already, and servers up to 0.5.0 reject it instead of evicting another producer.
+ */
+export const TRANSIENT_PRODUCER_NAME: string = "*".repeat(producerNameBytesMax + 1);
+
+/** Far above the log indexes that other producers have as their ids. */
+export const TRANSIENT_PRODUCER_ID_MIN: number = 2 ** 52;
+const TRANSIENT_PRODUCER_ID_END = TRANSIENT_PRODUCER_ID_MIN + 2 ** 51;
+
+export function isTransientProducer(id: number): boolean {
+  return id >= TRANSIENT_PRODUCER_ID_MIN && id < TRANSIENT_PRODUCER_ID_END;
+}

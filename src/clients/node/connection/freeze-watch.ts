@@ -1,0 +1,28 @@
+import * as limits from "../limits.ts";
+
+/**
+ * Notices that the process did not run for a while, like a serverless function between invocations.
+ * The servers have dropped its connections by then, but the sockets look open until the next write.
+ */
+export class FreezeWatch {
+  readonly #onThawed: () => void;
+  readonly #timer = setInterval(() => this.check(), limits.freezeCheckIntervalMs).unref();
+  /** By the wall clock, because the monotonic one stops while a machine is suspended. */
+  #ranAtMs = Date.now();
+
+  constructor(onThawed: () => void) {
+    this.#onThawed = onThawed;
+  }
+
+  /** Call this before a connection is used: the timer may fire only afterwards. */
+  check(): void {
+    const nowMs = Date.now();
+    const wasFrozen = nowMs - this.#ranAtMs >= limits.freezeMsMin;
+    this.#ranAtMs = nowMs;
+    if (wasFrozen) this.#onThawed();
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+  }
+}

@@ -1,0 +1,178 @@
+/** Plain appends against a real log, whose requests and responses the tests lose, delay and reject. */
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { NO_RECORD_MESSAGE } from "#api/codecs";
+import {
+  below,
+  chance,
+  decodeBatch,
+  Deferred,
+  limitError,
+  ProglogError,
+  rejected,
+  seededRandom,
+} from "#base";
+import type { AppendAnswer } from "#base";
+import { LogServer } from "../../../../test/support/log-server.ts";
+import { ServedLog } from "../../../../test/support/served-log.ts";
+import { connect } from "../index.ts";
+
+type Append = () => Promise<AppendAnswer>;
+type Fault = (append: Append, values: readonly string[]) => Promise<AppendAnswer>;
+
+const LOST = new ProglogError("UNAVAILABLE", "the outcome is unknown");
+const losesResponse: Fault = (append) => append().then(() => Promise.reject(LOST));
+const fails =
+  (error: ProglogError): Fault =>
+  () =>
+    Promise.reject(error);
+const validates: Fault = (append, values) =>
+  values.some((value) => value.startsWith("bad")) ? Promise.reject(rejected("bad")) : append();
+const FORGOTTEN = new ProglogError("UNKNOWN_PRODUCER", "expired", { notAppended: true });
+
+/** Each request takes the next of `faults`, or else `usual`. */
+async function start(t: TestContext, faults: Fault[], usual: Fault = validates) {
+  const log = await ServedLog.start();
+  const [append, appendBatch] = [log.append.bind(log), log.appendBatch.bind(log)];
+  const pass = (run: Append, records: readonly { value: Uint8Array | null }[]) =>
+    (faults.shift() ?? usual)(
+      run,
+      records.map(({ value }) => Buffer.from(value ?? []).toString()),
+    );
+  log.append = (record, options) => pass(() => append(record, options), [record]);
+  log.appendBatch = (batch, options) => pass(() => appendBatch(batch, options), decodeBatch(batch));
+  const server = await LogServer.start(log);
+  const client = connect(`127.0.0.1:${server.port}`, {
+    retry: { attemptsMax: 1_000, delayMsMax: 1 },
+  });
+  t.after(async () => {
+    await client.close();
+    await server[Symbol.asyncDispose]();
+  });
+  /** Resolves with the offset, or with the code and the outcome. */
+  const produce = (value: string, options = {}): Promise<number | string> =>
+    client.produce({ value }, options).then(
+      ({ offset }) => offset,
+      (caught: unknown) => {
+        const { code, notAppended } = ProglogError.from(caught);
+        return `${code} ${notAppended ? "not appended" : "unknown"}`;
+      },
+    );
+  const stored = async (): Promise<string[]> => {
+    const values: string[] = [];
+    for await (const record of client.records()) values.push(record.text());
+    return values;
+  };
+  const all = (...values: string[]) => Promise.all(values.map((value) => produce(value)));
+  return { produce, all, stored };
+}
+
+test("records whose request or response is lost are stored once", async (t) => {
+  const { all, stored } = await start(t, [fails(LOST), losesResponse, losesResponse]);
+  assert.deepEqual(await all("a", "a", "b"), [0, 1, 2]);
+  assert.deepEqual(await stored(), ["a", "a", "b"]);
+});
+
+test("an invalid record fails alone, even after an unknown outcome", async (t) => {
+  const { all } = await start(t, [fails(LOST)]);
+  assert.deepEqual(await all("a", "bad", "b"), [0, "INVALID_ARGUMENT not appended", 1]);
+});
+
+test("stored records that have become invalid are not reported as not appended", async (t) => {
+  const { all, stored } = await start(t, [
+    losesResponse,
+    fails(rejected("the schema has changed")),
+  ]);
+  assert.deepEqual(await all("a", "b"), Array(2).fill("INVALID_ARGUMENT unknown"));
+  assert.deepEqual(await all("c"), [2]);
+  assert.deepEqual(await stored(), ["a", "b", "c"]);
+});
+
+test("a call ends by its own signal or deadline, and the others of its batch continue", async (t) => {
+  const [arrived, resumed] = [new Deferred<void>(), new Deferred<void>()];
+  const faults: Fault[] = [];
+  const { produce } = await start(t, faults);
+  await produce("first");
+  faults.push(async (append) => {
+    arrived.resolve();
+    await resumed.promise;
+    return losesResponse(append, []);
+  });
+  const stop = new AbortController();
+  const [aborted, patient] = [produce("a", { signal: stop.signal }), produce("b")];
+  const beganAtMs = performance.now() - 29_900;
+  const now = t.mock.method(performance, "now", () => beganAtMs);
+  const timeout = globalThis.setTimeout;
+  const timers = t.mock.method(globalThis, "setTimeout", (run: () => void) => timeout(run, 0));
+  const late = produce("c");
+  for (const each of [now, timers]) each.mock.restore();
+  await arrived.promise;
+  stop.abort();
+  assert.deepEqual([await aborted, await late], ["CANCELLED unknown", "DEADLINE_EXCEEDED unknown"]);
+  resumed.resolve();
+  assert.equal(await patient, 2);
+});
+
+test("a forgotten producer is replaced, but never for a record that may be stored", async (t) => {
+  const { all, stored } = await start(t, [fails(FORGOTTEN), losesResponse, fails(FORGOTTEN)]);
+  assert.deepEqual(await all("a"), ["UNAVAILABLE unknown"]);
+  assert.deepEqual(await all("b"), [1]);
+  assert.deepEqual(await stored(), ["a", "b"]);
+});
+
+test("calls continue without a stamp at an older server, or if the table is full", async (t) => {
+  const full = limitError("producer_batches", "full", { notAppended: true });
+  for (const error of [rejected(NO_RECORD_MESSAGE), full]) {
+    const { all } = await start(t, [], fails(error));
+    assert.deepEqual(await all("a", "b"), [0, 1]);
+  }
+});
+
+test("a conditional append is not retried after an unknown outcome", async (t) => {
+  const { produce } = await start(t, [losesResponse]);
+  assert.equal(await produce("a", { expectedOffset: 0 }), "UNAVAILABLE unknown");
+});
+
+test("under random faults, valid calls succeed, once and in their order", async (t) => {
+  const random = seededRandom(1);
+  const delayed: Append[] = [];
+  const { produce, stored } = await start(t, [], async (append, values) => {
+    const run = (): Promise<AppendAnswer> => validates(append, values);
+    for (let turns = below(random, 4); turns > 0; turns--) await nextTurn();
+    if (chance(random, 0.2))
+      delayed
+        .shift()?.()
+        .catch(() => undefined);
+    if (chance(random, 0.1)) return losesResponse(run, values);
+    if (chance(random, 0.1)) throw new ProglogError("NOT_LEADER", "no", { notAppended: true });
+    if (chance(random, 0.9)) return run();
+    delayed.push(run);
+    throw LOST;
+  });
+  const outcomes = new Map<string, number | string>();
+  let count = 0;
+  const loop = async (): Promise<void> => {
+    while (count < 1_000) {
+      const value = `${["bad", "aborted"][below(random, 25)] ?? "good"} ${count++}`;
+      const stop = new AbortController();
+      if (value.startsWith("aborted")) setImmediate(() => stop.abort());
+      outcomes.set(value, await produce(value, { signal: stop.signal }));
+      for (let turns = below(random, 8); turns > 0; turns--) await nextTurn();
+    }
+  };
+  await Promise.all(Array.from({ length: 12 }, loop));
+  const values = await stored();
+  assert.equal(new Set(values).size, values.length);
+  for (const [value, outcome] of outcomes) {
+    if (value.startsWith("good")) assert.equal(outcome, values.indexOf(value));
+    else if (String(outcome).endsWith("not appended")) assert.ok(!values.includes(value), value);
+  }
+  const order = values
+    .filter((value) => value.startsWith("good"))
+    .map((value) => Number(value.slice(5)));
+  assert.deepEqual(
+    order,
+    [...order].sort((a, b) => a - b),
+  );
+});

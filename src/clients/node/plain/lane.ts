@@ -1,0 +1,349 @@
+import { ROOT_CONTEXT } from "@opentelemetry/api";
+import { type BatchAnswer, NO_RECORD_MESSAGE, type RequestedTopic } from "#api/codecs";
+import { type AppendOutcome, Deque, type ErrorCode, partitionCountIn, ProglogError } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
+import { timedOutInQueue } from "../call-limit.ts";
+import * as limits from "../limits.ts";
+import { Backoff, type RetryBudget, type RetryPolicy } from "../retry.ts";
+import type { PlainCall } from "./plain-call.ts";
+import type { ProduceGroups } from "./produce-groups.ts";
+import type { Registration, TransientProducer } from "./registration.ts";
+import { StampedBatch } from "./stamped-batch.ts";
+
+/** The part of a client's `Calls` that is needed here. */
+export interface LaneCalls {
+  readonly timeoutMs: number;
+  readonly retry: RetryPolicy;
+  readonly budget: RetryBudget;
+  acknowledged(
+    target: RequestedTopic,
+    answer: Pick<BatchAnswer, "baseOffset" | "recordCount" | "topicEpoch">,
+  ): void;
+}
+
+export interface LaneHost {
+  readonly calls: LaneCalls;
+  readonly groups: Pick<ProduceGroups, "send">;
+  readonly registration: Registration;
+  sendUnstamped(call: PlainCall): void;
+  onIdle(key: string, lane: Lane): void;
+}
+
+/** A producer is retired long before a sequence wraps: the servers accept 0 as a first batch. */
+const SEQUENCE_MAX = 2 ** 30;
+
+const OF_STAMP: ReadonlySet<ErrorCode> = new Set([
+  "UNKNOWN_PRODUCER",
+  "PRODUCER_FENCED",
+  "SEQUENCE_GAP",
+  "DUPLICATE_SEQUENCE",
+] as const);
+
+/**
+ * The plain appends of a client to one partition, as batches of its transient producer. Unlike the
+ * records of a `Producer`, each call has its own deadline, signal and outcome.
+ *
+ * 1. At most `producerBatchesMax` batches are open, counted from the oldest that is not stored: the
+ *    servers remember no more.
+ * 2. After a failure nothing is sent until all attempts have ended. The oldest batch then decides.
+ * 3. A batch that may be stored is only ever sent again unchanged.
+ * 4. If a batch is certainly not stored, no later one is, because sequences have no gaps. Their calls
+ *    return to the queue.
+ * 5. A sequence is used for other records only if no earlier attempt with it can still arrive.
+ *    Otherwise the producer is retired.
+ */
+export class Lane {
+  readonly #host: LaneHost;
+  readonly #key: string;
+  #queue = new Deque<PlainCall>();
+  readonly #batches: StampedBatch[] = [];
+  #isScheduled = false;
+  #pause: NodeJS.Timeout | undefined;
+  /** The end of the last pause. */
+  #resumeAtMs = 0;
+  /** Producers that were lost since the last stored batch. */
+  #renewals = 0;
+
+  constructor(host: LaneHost, key: string) {
+    this.#host = host;
+    this.#key = key;
+  }
+
+  add(call: PlainCall): void {
+    // Calls that are over hold no slot, so they would pile up behind one that waits.
+    if (this.#queue.length >= 2 * limits.clientCallsMax) this.#requeue([]);
+    this.#queue.push(call);
+    if (call.given.signal !== undefined) call.watch(call.given.signal, this.#schedule);
+    if (this.#pause !== undefined) {
+      // A new call does not wait for the long pauses of earlier ones.
+      const soonMs = performance.now() + baseLimits.retryDelayMsMin;
+      if (soonMs < this.#resumeAtMs) this.#pauseUntil(soonMs);
+    }
+    this.#schedule();
+  }
+
+  /** Ends the pause between two attempts. */
+  resume(): void {
+    clearTimeout(this.#pause);
+    this.#pause = undefined;
+    this.#schedule();
+  }
+
+  /** Fails the calls whose deadline has passed, and returns the next deadline. */
+  failLate(nowMs: number): number {
+    let nextMs = Infinity;
+    for (const call of this.#openCalls()) {
+      const { deadlineMs } = call.given;
+      if (deadlineMs > nowMs) nextMs = Math.min(nextMs, deadlineMs);
+      else {
+        const message = `the server has not answered within ${this.#host.calls.timeoutMs / 1_000} s`;
+        call.fail(new ProglogError("DEADLINE_EXCEEDED", message, { cause: call.lastError }));
+      }
+    }
+    this.#schedule();
+    return nextMs;
+  }
+
+  /** Calls that are made in the same turn of the event loop share a batch. */
+  readonly #schedule = (): void => {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    process.nextTick(this.#advance);
+  };
+
+  readonly #advance = (): void => {
+    this.#isScheduled = false;
+    const batches = this.#batches;
+    const nowMs = performance.now();
+    while (batches[0]?.state === "stored") batches.shift();
+    if (batches.some(({ state }) => state === "failed")) {
+      if (batches.some(({ state }) => state === "sent")) return;
+      this.#recover(batches[0] as StampedBatch, nowMs);
+    }
+    if (batches[0]?.state === "due") this.#resend(batches[0], nowMs);
+    this.#sendQueued(nowMs);
+    if (batches.length > 0 || this.#queue.length > 0) return;
+    clearTimeout(this.#pause);
+    this.#host.registration.cancel(this.#registered);
+    this.#host.onIdle(this.#key, this);
+  };
+
+  // --- sending -------------------------------------------------------------------------------------
+
+  #sendQueued(nowMs: number): void {
+    const { registration } = this.#host;
+    for (let call = this.#queue.peek(); call !== undefined; call = this.#queue.peek()) {
+      const { deadlineMs, isConditional, target } = call.given;
+      if (call.isOver) this.#queue.shift();
+      else if (deadlineMs <= nowMs) call.fail(call.lastError ?? timedOutInQueue());
+      else if (this.#pause !== undefined) return;
+      else if (isConditional || registration.isSuspended(nowMs)) this.#host.sendUnstamped(call);
+      else if (registration.current === undefined) {
+        if (this.#batches.length === 0)
+          registration.request(target.log, deadlineMs - nowMs, this.#registered);
+        return;
+      } else if (!this.#sendNext(call, registration.current, nowMs)) return;
+    }
+  }
+
+  /** Returns false if the next batch must wait for earlier ones. */
+  #sendNext(first: PlainCall, producer: TransientProducer, nowMs: number): boolean {
+    const room = baseLimits.producerBatchesMax - this.#batches.length;
+    if (room === 0 || (this.#batches[0]?.producer ?? producer) !== producer) return false;
+    // A request carries one trace, so traced calls share one only if they would have to wait.
+    if (first.given.trace !== ROOT_CONTEXT && this.#queue.length <= room) first.batchRecordsMax = 1;
+    const { sequences } = producer;
+    const batch = new StampedBatch(this.#queue, producer, sequences.get(this.#key) ?? 0, nowMs);
+    const next = batch.stamp.sequence + batch.calls.length;
+    sequences.set(this.#key, next);
+    if (next > SEQUENCE_MAX || sequences.size > limits.producePartitionsMax) {
+      this.#host.registration.retire(producer);
+    }
+    this.#batches.push(batch);
+    this.#send(batch, lastDeadlineOf(batch.calls));
+    return true;
+  }
+
+  /** A batch whose calls are over is sent too, because later ones need its sequences. */
+  #resend(oldest: StampedBatch, nowMs: number): void {
+    const deadlineMs = lastDeadlineOf(this.#batches.flatMap(({ calls }) => calls));
+    // Servers that have forgotten a partition reject every sequence there except 0.
+    const mayBeForgotten =
+      oldest.stamp.sequence === 0 && nowMs - oldest.stampedAtMs > limits.produceRememberedMs;
+    if (deadlineMs <= nowMs || mayBeForgotten) this.#giveUp(oldest.error as ProglogError);
+    else if (this.#pause === undefined) {
+      for (const batch of this.#batches) if (batch.state === "due") this.#send(batch, deadlineMs);
+    }
+  }
+
+  #send(batch: StampedBatch, deadlineMs: number): void {
+    const {
+      calls,
+      first: { trace, signal },
+    } = batch;
+    batch.state = "sent";
+    batch.wasPipelined = batch !== this.#batches[0];
+    for (const call of calls) call.isSent = true;
+    const isShared =
+      signal?.aborted === false && calls.every(({ given }) => given.signal === signal);
+    this.#host.groups.send({
+      request: batch.rejection === undefined ? batch.request() : batch.probe(),
+      isUnary: trace !== ROOT_CONTEXT,
+      trace,
+      deadlineMs,
+      signal: isShared ? signal : undefined,
+      settle: (outcome) => {
+        batch.wasAborted = isShared && signal.aborted;
+        this.#settle(batch, outcome);
+        this.#schedule();
+      },
+    });
+  }
+
+  #settle(batch: StampedBatch, outcome: AppendOutcome): void {
+    if (outcome instanceof ProglogError) batch.fail(outcome);
+    else if (outcome.duplicate && !batch.mayBeStored) {
+      // A restored log can assign an epoch again, and two clients can send equal records.
+      const message = `another client uses producer ${batch.stamp.id}`;
+      batch.fail(new ProglogError("PRODUCER_FENCED", message, { notAppended: true }));
+    } else {
+      const { baseOffset, topicEpoch } = outcome;
+      const recordCount = batch.calls.length;
+      this.#host.calls.acknowledged(batch.first.target, { baseOffset, recordCount, topicEpoch });
+      this.#renewals = 0;
+      batch.succeed(outcome);
+    }
+  }
+
+  readonly #registered = (error: ProglogError | undefined): void => {
+    if (error?.retryable) this.#retryLater(error, performance.now());
+    // Each call gets the error that the server has for its own request.
+    else if (error !== undefined) this.#sendQueuedUnstamped();
+    this.#schedule();
+  };
+
+  #sendQueuedUnstamped(): void {
+    for (const call of this.#queue) this.#host.sendUnstamped(call);
+  }
+
+  // --- failures ------------------------------------------------------------------------------------
+
+  /** Leaves only batches that are due or stored. */
+  #recover(oldest: StampedBatch, nowMs: number): void {
+    const { rejection, wasAborted, wasPipelined, first } = oldest;
+    const error = oldest.error as ProglogError;
+    // The leader looks for a duplicate before it checks these conditions.
+    const isDisproved =
+      error.code === "OFFSET_MISMATCH" || partitionCountIn(error, first.target.log) !== undefined;
+    const unstoredFrom = isDisproved
+      ? 0
+      : this.#batches.findIndex(({ state, mayBeStored }) => state === "failed" && !mayBeStored);
+    if (unstoredFrom >= 0) this.#dissolveFrom(unstoredFrom);
+    for (const batch of this.#batches) if (batch.state === "failed") batch.state = "due";
+
+    if (wasAborted || (wasPipelined && OF_STAMP.has(error.code))) return;
+    if (unstoredFrom === 0) this.#recoverUnstored(oldest, rejection ?? error, nowMs);
+    else if (error.retryable) this.#retryLater(error, nowMs);
+    // Records are validated before the leader looks for a duplicate, so that takes another request.
+    else if (rejection === undefined && mayBeOfOne(error)) oldest.rejection = error;
+    else this.#giveUp(rejection ?? error);
+  }
+
+  /** The calls of the batch are in the queue again. */
+  #recoverUnstored({ calls, producer }: StampedBatch, error: ProglogError, nowMs: number): void {
+    const { registration } = this.#host;
+    if (error.message === NO_RECORD_MESSAGE || error.details["limit"] === "producer_batches") {
+      registration.suspend();
+    } else if (OF_STAMP.has(error.code)) {
+      registration.retire(producer);
+      if (++this.#renewals > limits.produceRenewalsMax) this.#sendQueuedUnstamped();
+    } else if (calls.length > 1 && mayBeOfOne(error)) {
+      for (const call of calls) call.batchRecordsMax = Math.ceil(calls.length / 2);
+    } else if (error.retryable) this.#retryLater(error, nowMs);
+    else for (const call of calls) call.fail(error);
+  }
+
+  /** Invariants 4 and 5. */
+  #dissolveFrom(position: number): void {
+    const batches = this.#batches.splice(position);
+    const { producer, stamp } = batches[0] as StampedBatch;
+    if (batches.some(({ mayBeStored }) => mayBeStored)) this.#host.registration.retire(producer);
+    else producer.sequences.set(this.#key, stamp.sequence);
+    this.#requeue(batches.flatMap(({ calls }) => calls));
+  }
+
+  #requeue(earlier: readonly PlainCall[]): void {
+    const calls = [...earlier, ...this.#queue].filter(({ isOver }) => !isOver);
+    this.#queue = new Deque();
+    for (const call of calls) {
+      call.isSent = false;
+      this.#queue.push(call);
+    }
+  }
+
+  /** The calls of all batches fail with an unknown outcome. */
+  #giveUp(error: ProglogError): void {
+    const isOfRetry = OF_STAMP.has(error.code) || error.message === NO_RECORD_MESSAGE;
+    const message = `the response to the append was lost, and the server cannot tell whether it is stored: ${error.message}`;
+    const reported = isOfRetry ? new ProglogError("UNAVAILABLE", message, { cause: error }) : error;
+    for (const { calls, producer } of this.#batches.splice(0)) {
+      this.#host.registration.retire(producer);
+      for (const call of calls) call.fail(reported);
+    }
+  }
+
+  /** Counts the failure for each call by its own policy, and pauses until the first of them is due. */
+  #retryLater(error: ProglogError, nowMs: number): void {
+    const { retry, budget } = this.#host.calls;
+    const earliestMs = nowMs + budget.take(nowMs);
+    // Calls with equally many failures share their jitter, or each would cause an attempt of all.
+    const pausesMs: number[] = [];
+    let resumeAtMs = Infinity;
+    for (const call of this.#openCalls()) {
+      call.lastError = error;
+      if (call.retryAtMs <= Math.max(nowMs, this.#resumeAtMs)) {
+        const backoff = (call.backoff ??= new Backoff(retry));
+        if (backoff.failed(error)) call.fail(error);
+        call.retryAtMs = nowMs + (pausesMs[backoff.failures] ??= backoff.pauseMs(error));
+      }
+      const atMs = Math.max(call.retryAtMs, earliestMs);
+      if (atMs + limits.attemptTimeMsMin > call.given.deadlineMs) call.fail(error);
+      if (!call.isOver) resumeAtMs = Math.min(resumeAtMs, atMs);
+    }
+    if (resumeAtMs < Infinity) this.#pauseUntil(resumeAtMs);
+  }
+
+  #pauseUntil(atMs: number): void {
+    clearTimeout(this.#pause);
+    this.#resumeAtMs = atMs;
+    this.#pause = setTimeout(() => this.#endPause(), Math.max(1, atMs - performance.now()));
+  }
+
+  #endPause(): void {
+    // The timer of a busy process fires late. An attempt without time would hide the real error.
+    const neededMs = performance.now() + limits.attemptTimeMsMin;
+    for (const call of this.#openCalls()) {
+      if (call.lastError && call.given.deadlineMs < neededMs) call.fail(call.lastError);
+    }
+    this.resume();
+  }
+
+  #openCalls(): PlainCall[] {
+    const calls = [...this.#batches.flatMap((batch) => batch.calls), ...this.#queue];
+    return calls.filter(({ isOver }) => !isOver);
+  }
+}
+
+function lastDeadlineOf(calls: readonly PlainCall[]): number {
+  let lastMs = -Infinity;
+  for (const { isOver, given } of calls) if (!isOver) lastMs = Math.max(lastMs, given.deadlineMs);
+  return lastMs;
+}
+
+/** Whether one record can be the reason: it is invalid, too large, or too costly to validate. */
+function mayBeOfOne({ code, message, retryable }: ProglogError): boolean {
+  if (retryable || message === NO_RECORD_MESSAGE) return false;
+  return (
+    code === "INVALID_ARGUMENT" || code === "RESOURCE_EXHAUSTED" || code.endsWith("_TOO_LARGE")
+  );
+}

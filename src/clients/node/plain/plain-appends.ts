@@ -1,0 +1,116 @@
+import { ROOT_CONTEXT } from "@opentelemetry/api";
+import { partitionKey, type RequestedTopic } from "#api/codecs";
+import { type AppendAnswer, type AppendOutcome, ProglogError, type Semaphore } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
+import { slotOf } from "../call-limit.ts";
+import type { Connection } from "../connection/connection.ts";
+import * as limits from "../limits.ts";
+import { Backoff, beforeRetry, isNotAppended } from "../retry.ts";
+import { Lane, type LaneCalls, type LaneHost } from "./lane.ts";
+import { PlainCall, type ProduceCall } from "./plain-call.ts";
+import { ProduceGroups } from "./produce-groups.ts";
+import { Registration } from "./registration.ts";
+
+/** The part of a client's `Calls` that is needed here. */
+interface Calls extends LaneCalls {
+  readonly connection: Connection;
+  readonly appends: Semaphore;
+}
+
+/**
+ * The calls of `produce()` of a client. Each takes a slot and enters the `Lane` of its partition, which
+ * makes it idempotent. The lane returns the calls that get no stamp: conditional ones, and all while the
+ * servers offer no transient producer.
+ */
+export class PlainAppends implements LaneHost {
+  readonly calls: Calls;
+  readonly groups: ProduceGroups;
+  readonly registration: Registration;
+  /** Only those that have calls or unanswered batches. */
+  readonly #lanes = new Map<string, Lane>();
+  /** Saves the lookup for consecutive calls of one topic. */
+  #last: { readonly target: RequestedTopic; readonly key: string } | undefined;
+  /** One timer for all calls. It ends those that wait, or share a request with later ones. */
+  #timer: NodeJS.Timeout | undefined;
+  #dueAtMs = Infinity;
+
+  constructor(calls: Calls) {
+    this.calls = calls;
+    this.groups = new ProduceGroups(calls);
+    this.registration = new Registration(calls.connection);
+  }
+
+  begin(call: ProduceCall, backoff?: Backoff): void {
+    const slot = slotOf(this.calls.appends, call.signal);
+    if (slot === undefined) this.#enter(call, backoff);
+    else slot.then(() => this.#enter(call, backoff), call.reject);
+  }
+
+  /** Call this when the connection rejects calls. The lanes then get that error without a pause. */
+  close(): void {
+    clearTimeout(this.#timer);
+    for (const lane of this.#lanes.values()) lane.resume();
+  }
+
+  onIdle(key: string, lane: Lane): void {
+    if (this.#lanes.get(key) === lane) this.#lanes.delete(key);
+  }
+
+  /** Such a call is retried only if it certainly appended nothing. */
+  sendUnstamped(call: PlainCall): void {
+    if (!call.leave()) return;
+    const { given } = call;
+    const { request, isConditional, trace, deadlineMs, signal } = given;
+    const settle = (outcome: AppendOutcome): void => {
+      this.calls.appends.release();
+      if (outcome instanceof ProglogError) this.#retry(given, outcome, call.backoff);
+      else this.#succeed(given, outcome);
+    };
+    const isUnary = isConditional || trace !== ROOT_CONTEXT;
+    this.groups.send({ request, isUnary, trace, deadlineMs, signal, settle });
+  }
+
+  #succeed({ target, resolve }: ProduceCall, answer: AppendAnswer): void {
+    this.calls.acknowledged(target, answer);
+    const { baseOffset, term, timestampMs, duplicate } = answer;
+    resolve({ offset: baseOffset, term, timestampMs, duplicate });
+  }
+
+  #retry(call: ProduceCall, error: ProglogError, backoff = new Backoff(this.calls.retry)): void {
+    const { deadlineMs, signal } = call;
+    const options = { budget: this.calls.budget, deadlineMs, isRepeatable: isNotAppended, signal };
+    beforeRetry(options, backoff, error).then(() => this.begin(call, backoff), call.reject);
+  }
+
+  #enter(given: ProduceCall, backoff: Backoff | undefined): void {
+    const { target } = given;
+    if (this.#last?.target !== target) this.#last = { target, key: partitionKey(target) };
+    const { key } = this.#last;
+    let lane = this.#lanes.get(key);
+    if (lane === undefined) this.#lanes.set(key, (lane = new Lane(this, key)));
+    const call = new PlainCall(given, this.calls.appends);
+    call.backoff = backoff;
+    lane.add(call);
+    this.#checkAt(given.deadlineMs);
+  }
+
+  #checkAt(dueAtMs: number): void {
+    if (dueAtMs >= this.#dueAtMs) return;
+    this.#dueAtMs = dueAtMs;
+    clearTimeout(this.#timer);
+    const delayMs = Math.max(
+      1,
+      Math.ceil(dueAtMs + limits.produceDeadlineGraceMs - performance.now()),
+    );
+    this.#timer = setTimeout(
+      () => this.#failLate(),
+      Math.min(delayMs, baseLimits.timerMsMax),
+    ).unref();
+  }
+
+  #failLate(): void {
+    const nowMs = performance.now() - limits.produceDeadlineGraceMs;
+    this.#dueAtMs = Infinity;
+    for (const lane of this.#lanes.values()) this.#checkAt(lane.failLate(nowMs));
+  }
+}

@@ -1,0 +1,78 @@
+import type { Context } from "@opentelemetry/api";
+import type { RequestedTarget } from "#api/codecs";
+import { type AppendAnswer, onAbort, ProglogError, type Semaphore } from "#base";
+import * as apiLimits from "../../../api/codecs/limits.ts";
+import { notSent } from "../not-sent.ts";
+import type { ProduceAnswer } from "../options.ts";
+import { type Backoff, endedAfter } from "../retry.ts";
+
+/** One call of `produce`, with the promise of its caller. */
+export interface ProduceCall {
+  /** The encoded ProduceRequest, without a stamp. */
+  readonly request: Buffer;
+  readonly target: RequestedTarget;
+  /** The record's own. */
+  readonly timestampMs: number | undefined;
+  /** It has an expected offset. */
+  readonly isConditional: boolean;
+  readonly trace: Context;
+  /** A time of `performance.now()`, for all attempts together. */
+  readonly deadlineMs: number;
+  readonly signal: AbortSignal | undefined;
+  readonly resolve: (answer: ProduceAnswer) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** The state of a call in its `Lane`. It holds a slot of `Calls.appends` until it is over. */
+export class PlainCall {
+  readonly given: ProduceCall;
+  isOver = false;
+  /** The record is in a batch that may be in the log. */
+  isSent = false;
+  /** The most records in its batch. It is halved until an invalid record is alone. */
+  batchRecordsMax: number = apiLimits.produceRecordsMax;
+  backoff: Backoff | undefined;
+  lastError: ProglogError | undefined;
+  /** The end of its own pause. Earlier attempts are made for other calls, and do not count. */
+  retryAtMs = 0;
+  readonly #slots: Semaphore;
+  #forget: (() => void) | undefined;
+
+  constructor(given: ProduceCall, slots: Semaphore) {
+    this.given = given;
+    this.#slots = slots;
+  }
+
+  watch(signal: AbortSignal, onAborted: () => void): void {
+    this.#forget = onAbort(signal, (error) => {
+      this.fail(this.lastError ? endedAfter(this.lastError, error) : error);
+      onAborted();
+    });
+  }
+
+  succeed(offset: number, timestampMs: number, { term, duplicate }: AppendAnswer): void {
+    if (!this.leave()) return;
+    this.#slots.release();
+    this.given.resolve({ offset, term, timestampMs, duplicate });
+  }
+
+  /** The caller gets the outcome of all attempts, whatever `error` says about the last one. */
+  fail(error: ProglogError): void {
+    if (!this.leave()) return;
+    this.#slots.release();
+    this.given.reject(this.isSent ? withUnknownOutcome(error) : notSent(error));
+  }
+
+  /** Ends the call here, but keeps its slot. Returns false if it was already over. */
+  leave(): boolean {
+    if (this.isOver) return false;
+    this.isOver = true;
+    this.#forget?.();
+    return true;
+  }
+}
+
+function withUnknownOutcome(error: ProglogError): ProglogError {
+  const { code, message, details, notAppended } = error;
+  return notAppended ? new ProglogError(code, message, { cause: error, details }) : error;
+}

@@ -1,0 +1,92 @@
+import { decodeCreateProducerResponse, encodeCreateProducerRequest } from "#api/codecs";
+import {
+  isTransientProducer,
+  type ProducerIdentity,
+  ProglogError,
+  TRANSIENT_PRODUCER_NAME,
+} from "#base";
+import type { Connection } from "../connection/connection.ts";
+import * as limits from "../limits.ts";
+
+export interface TransientProducer extends ProducerIdentity {
+  /** The next sequence, by `partitionKey`. */
+  readonly sequences: Map<string, number>;
+}
+
+/** Called when a registration has ended. An error that is not retryable concerns the listener's topic. */
+type Listener = (error: ProglogError | undefined) => void;
+
+/** The transient producer that all plain appends of a client share. It is registered on demand. */
+export class Registration {
+  #current: TransientProducer | undefined;
+  readonly #connection: Connection;
+  /** With their topics. There is at most one for each lane. */
+  readonly #listeners = new Map<Listener, string>();
+  #running: AbortController | undefined;
+  #suspendedUntilMs = -Infinity;
+
+  constructor(connection: Connection) {
+    this.#connection = connection;
+  }
+
+  get current(): TransientProducer | undefined {
+    return this.#current;
+  }
+
+  /** New appends are sent without a stamp. */
+  isSuspended(nowMs: number): boolean {
+    return nowMs < this.#suspendedUntilMs;
+  }
+
+  suspend(): void {
+    this.#suspendedUntilMs = performance.now() + limits.produceUnstampedMs;
+  }
+
+  /** New batches get another producer. Those that have this one's stamp can still be retried. */
+  retire(producer: TransientProducer): void {
+    if (this.#current === producer) this.#current = undefined;
+  }
+
+  /** Registers a producer with the permission for `log`, unless a request is already running. */
+  request(log: string, timeoutMs: number, listener: Listener): void {
+    this.#listeners.set(listener, log);
+    if (this.#running === undefined) void this.#register(log, timeoutMs);
+  }
+
+  /** A request that no call waits for must not keep the process alive. */
+  cancel(listener: Listener): void {
+    if (!this.#listeners.delete(listener) || this.#listeners.size > 0) return;
+    this.#running?.abort();
+    this.#running = undefined;
+  }
+
+  async #register(log: string, timeoutMs: number): Promise<void> {
+    const { signal } = (this.#running = new AbortController());
+    const request = encodeCreateProducerRequest({ name: TRANSIENT_PRODUCER_NAME, log });
+    let error: ProglogError | undefined;
+    try {
+      const { id, epoch } = await this.#connection.unary(
+        "CreateProducer",
+        request,
+        decodeCreateProducerResponse,
+        { signal, timeoutMs },
+      );
+      if (isTransientProducer(id)) this.#current = { id, epoch, sequences: new Map() };
+      else this.suspend();
+    } catch (caught) {
+      error = ProglogError.from(caught);
+      if (isUnsupported(error)) this.suspend();
+    }
+    if (signal.aborted) return;
+    this.#running = undefined;
+    const listeners = [...this.#listeners];
+    this.#listeners.clear();
+    for (const [listener, own] of listeners)
+      listener(error?.retryable || own === log ? error : undefined);
+  }
+}
+
+/** Servers up to 0.5.0 reject the name. The code alone could also mean that the topic is internal. */
+function isUnsupported({ code, message }: ProglogError): boolean {
+  return code === "UNKNOWN_METHOD" || (code === "INVALID_ARGUMENT" && /\b256 bytes/.test(message));
+}
