@@ -73,7 +73,8 @@ describe("the access log", () => {
     await using client = connect(`dns:${agent.rpcAddress}`);
     await client.produce({ value: Buffer.from("secret-of-a-client") });
     await assert.rejects(client.read(7));
-    const [good, bad] = await lines("grpc.call", 2);
+    const [registration, good, bad] = await lines("grpc.call", 3);
+    assert.equal(registration?.["grpc.method"], "CreateProducer");
     assert.deepEqual(Object.keys(good ?? {}).sort(), [
       "event",
       "grpc.code",

@@ -146,7 +146,7 @@ describe("a server with certificates and a policy", () => {
     );
     assert.deepEqual(
       lines.map(({ fields }) => [fields["subject"], fields["method"], fields["code"]]),
-      ["Produce", "Consume", "ConsumeBatches"].map((method) => [
+      ["CreateProducer", "Consume", "ConsumeBatches"].map((method) => [
         "nobody",
         `/log.v1.Log/${method}`,
         "PERMISSION_DENIED",

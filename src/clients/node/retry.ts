@@ -151,6 +151,11 @@ export function isNotAppended(error: ProglogError): boolean {
   return error.retryable && error.notAppended;
 }
 
+/** Whether an idempotent append is retried. A leader whose disk has failed stops, and another takes over. */
+export function maySucceedLater({ retryable, code }: ProglogError): boolean {
+  return retryable || code === "STORAGE_FAILED";
+}
+
 /** The caller aborted between two attempts: the outcome is that of the last attempt. */
 export function endedAfter(last: ProglogError, aborted: ProglogError): ProglogError {
   const { code, message } = aborted;

@@ -27,12 +27,12 @@ function clients(scene: Scene): Promise<unknown>[] {
   const twice = (run: (n: number) => Promise<void>): Promise<void>[] => [0, 1].map(run);
   return [
     ...twice((n) => idempotentWriter(scene.load(main), `idempotent-${n}`)),
-    ...twice((n) => plainWriter(scene.load(main), `plain-${n}`, scene.waits)),
+    ...twice((n) => plainWriter(scene.load(main), `plain-${n}`, scene)),
     ...twice((n) => conditionalWriter(scene.load(main), `conditional-${n}`)),
     ...lab.core.map(({ at }) => freshReader(scene.load(main), lab.only(at))),
     freshReader(scene.load(main), lab.client()),
     ...[main, ...topics].map((history) => consumer(scene.load(history), "behind", true)),
-    ...topics.map((topic) => plainWriter(scene.load(topic), "plain", scene.waits)),
+    ...topics.map((topic) => plainWriter(scene.load(topic), "plain", scene)),
     ...topics.map((topic) => conditionalWriter(scene.load(topic), "conditional")),
     idempotentWriter(scene.load(main), "idempotent-of-all", [main, ...topics]),
     freshReader(scene.load(main), lab.client(), topics),
@@ -41,7 +41,7 @@ function clients(scene: Scene): Promise<unknown>[] {
     recordEraser(operator()),
     topicRecreator(operator(), (topic, until) =>
       Promise.all([
-        plainWriter(scene.load(topic, until), "plain", scene.waits),
+        plainWriter(scene.load(topic, until), "plain", scene),
         recreatedTopicReader(scene.load(topic, until)),
       ]),
     ),

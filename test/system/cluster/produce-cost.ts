@@ -10,7 +10,6 @@ import { MAIN } from "../support/agent.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
 import { installRelease } from "../upgrade/upgrade.ts";
 
-const ROUNDS = 3;
 const PERCENT_MAX = 110;
 const MS_PER_TICK = 10;
 
@@ -28,15 +27,14 @@ const PROGRAM = `
   console.log((user + system) / 1000);
   await client.close();`;
 
-/** Runs both versions in turn, and compares their cheapest rounds. Needs Linux. */
+/** Runs both versions at the same time, because CPU time varies with the load of the machine. Needs Linux. */
 export async function compareCost(folder: string, loops: number): Promise<Figures> {
   const released = installRelease(join(folder, "release"), "0.5.0");
   const current = { main: MAIN, client: join(root, "dist", "client", "index.js") };
-  let [releasedMs, currentMs] = [Infinity, Infinity];
-  for (let round = 0; round < ROUNDS; round++) {
-    releasedMs = Math.min(releasedMs, await cpuMsOf(join(folder, `a${round}`), released, loops));
-    currentMs = Math.min(currentMs, await cpuMsOf(join(folder, `b${round}`), current, loops));
-  }
+  const [releasedMs, currentMs] = await Promise.all([
+    cpuMsOf(join(folder, "released"), released, loops),
+    cpuMsOf(join(folder, "current"), current, loops),
+  ]);
   const percent = Math.round((100 * currentMs) / releasedMs);
   assert.ok(
     percent <= PERCENT_MAX,
@@ -57,7 +55,7 @@ async function cpuMsOf(
     return (Number(user) + Number(system)) * MS_PER_TICK;
   };
   const beforeMs = serverMs();
-  const given = [pathToFileURL(client), cluster.addresses[0], loops, loops === 1 ? 6_000 : 2_000];
+  const given = [pathToFileURL(client), cluster.addresses[0], loops, loops === 1 ? 18_000 : 6_000];
   const args = ["--input-type=module", "-e", PROGRAM, ...given.map(String)];
   const { stdout } = await promisify(execFile)(process.execPath, args);
   return Math.round(Number(stdout) + serverMs() - beforeMs);

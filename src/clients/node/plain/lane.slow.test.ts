@@ -74,6 +74,16 @@ test("records whose request or response is lost are stored once", async (t) => {
   assert.deepEqual(await stored(), ["a", "a", "b"]);
 });
 
+test("calls outlast a full disk, and a leader whose disk fails", async (t) => {
+  const full = new ProglogError("RESOURCE_EXHAUSTED", "the disk is full", { notAppended: true });
+  const { all } = await start(t, [
+    fails(full),
+    fails(new ProglogError("STORAGE_FAILED", "EIO")),
+    fails(full),
+  ]);
+  assert.deepEqual(await all("a", "b"), [0, 1]);
+});
+
 test("an invalid record fails alone, even after an unknown outcome", async (t) => {
   const { all } = await start(t, [fails(LOST)]);
   assert.deepEqual(await all("a", "bad", "b"), [0, "INVALID_ARGUMENT not appended", 1]);

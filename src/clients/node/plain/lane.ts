@@ -4,7 +4,7 @@ import { type AppendOutcome, Deque, type ErrorCode, partitionCountIn, ProglogErr
 import * as baseLimits from "../../../base/limits.ts";
 import { timedOutInQueue } from "../call-limit.ts";
 import * as limits from "../limits.ts";
-import { Backoff, type RetryBudget, type RetryPolicy } from "../retry.ts";
+import { Backoff, maySucceedLater, type RetryBudget, type RetryPolicy } from "../retry.ts";
 import type { PlainCall } from "./plain-call.ts";
 import type { ProduceGroups } from "./produce-groups.ts";
 import type { Registration, TransientProducer } from "./registration.ts";
@@ -216,10 +216,13 @@ export class Lane {
   }
 
   readonly #registered = (error: ProglogError | undefined): void => {
-    if (error?.retryable) this.#retryLater(error, performance.now());
-    // Each call gets the error that the server has for its own request.
-    else if (error !== undefined) this.#sendQueuedUnstamped();
     this.#schedule();
+    if (error === undefined) return;
+    if (maySucceedLater(error)) this.#retryLater(error, performance.now());
+    else if (error.code === "PERMISSION_DENIED" || error.code === "UNAUTHENTICATED") {
+      // The appends need the same permission, and would be audited as further denials.
+      for (const call of this.#queue) call.fail(error);
+    } else this.#sendQueuedUnstamped();
   };
 
   #sendQueuedUnstamped(): void {
@@ -243,7 +246,7 @@ export class Lane {
 
     if (wasAborted || (wasPipelined && OF_STAMP.has(error.code))) return;
     if (unstoredFrom === 0) this.#recoverUnstored(oldest, rejection ?? error, nowMs);
-    else if (error.retryable) this.#retryLater(error, nowMs);
+    else if (maySucceedLater(error)) this.#retryLater(error, nowMs);
     // Records are validated before the leader looks for a duplicate, so that takes another request.
     else if (rejection === undefined && mayBeOfOne(error)) oldest.rejection = error;
     else this.#giveUp(rejection ?? error);
@@ -259,7 +262,7 @@ export class Lane {
       if (++this.#renewals > limits.produceRenewalsMax) this.#sendQueuedUnstamped();
     } else if (calls.length > 1 && mayBeOfOne(error)) {
       for (const call of calls) call.batchRecordsMax = Math.ceil(calls.length / 2);
-    } else if (error.retryable) this.#retryLater(error, nowMs);
+    } else if (maySucceedLater(error)) this.#retryLater(error, nowMs);
     else for (const call of calls) call.fail(error);
   }
 
@@ -300,14 +303,15 @@ export class Lane {
     const pausesMs: number[] = [];
     let resumeAtMs = Infinity;
     for (const call of this.#openCalls()) {
-      call.lastError = error;
+      // Without another leader, later errors only say that the server has stopped.
+      if (call.lastError?.code !== "STORAGE_FAILED") call.lastError = error;
       if (call.retryAtMs <= Math.max(nowMs, this.#resumeAtMs)) {
         const backoff = (call.backoff ??= new Backoff(retry));
-        if (backoff.failed(error)) call.fail(error);
+        if (backoff.failed(error)) call.fail(call.lastError);
         call.retryAtMs = nowMs + (pausesMs[backoff.failures] ??= backoff.pauseMs(error));
       }
       const atMs = Math.max(call.retryAtMs, earliestMs);
-      if (atMs + limits.attemptTimeMsMin > call.given.deadlineMs) call.fail(error);
+      if (atMs + limits.attemptTimeMsMin > call.given.deadlineMs) call.fail(call.lastError);
       if (!call.isOver) resumeAtMs = Math.min(resumeAtMs, atMs);
     }
     if (resumeAtMs < Infinity) this.#pauseUntil(resumeAtMs);

@@ -13,6 +13,7 @@ import * as apiLimits from "../../../api/codecs/limits.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
+import { maySucceedLater } from "../retry.ts";
 
 /** The part of a client's `Calls` that is needed here. */
 interface Calls {
@@ -226,7 +227,7 @@ export class ProduceGroups {
         parts[at] ?? new ProglogError("INTERNAL", "the server's response has too few results");
       this.#settle(attempt, outcome);
       // Another server may be the leader now.
-      if (outcome instanceof ProglogError && outcome.retryable) this.#leave(stream);
+      if (outcome instanceof ProglogError && maySucceedLater(outcome)) this.#leave(stream);
     });
     if (stream.groups.size > 0) return;
     if (stream === this.#stream) this.#endWhenIdle();
