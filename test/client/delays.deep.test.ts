@@ -195,7 +195,7 @@ for (const [kind, client] of [
   });
 }
 
-test("after a lost answer, only changes with a dedupeId are sent again", async (t) => {
+test("after a lost answer, only idempotent changes are sent again", async (t) => {
   const topic = node.topic("lost", { create: true, partition: 0 });
   const { mock } = t.mock.method(
     Connection.prototype,
@@ -208,7 +208,7 @@ test("after a lost answer, only changes with a dedupeId are sent again", async (
   );
   const [{ duplicate }] = await Promise.all([
     topic.produce({ value: "a" }, { delayMs: DAY_MS, dedupeId: "a" }),
-    assert.rejects(topic.produce({ value: "b" }, { delayMs: DAY_MS }), { notAppended: false }),
+    assert.rejects(topic.produce({ value: "b" }, { delayMs: 39_000 }), { notAppended: false }),
   ]);
   assert.deepEqual([duplicate, (await node.delayed("lost")).count], [true, 2]);
 });

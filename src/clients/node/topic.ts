@@ -1,4 +1,3 @@
-import { context } from "@opentelemetry/api";
 import { encodeProduceRequest, type Offsets, type RequestedTarget } from "#api/codecs";
 import {
   batchBaseOffset,
@@ -44,6 +43,7 @@ import type {
   RecordsOptions,
   TopicRecordsOptions,
 } from "./options.ts";
+import { activeTrace } from "./plain/caller-trace.ts";
 import { Producer, type ProducerOptions } from "./produce/producer.ts";
 import { adminPorts } from "./topics/administration.ts";
 import { type Codec, codecOf, json, type JsonValue } from "./typed/codec.ts";
@@ -152,7 +152,7 @@ export class Topic {
         target,
         timestampMs: record.timestampMs,
         isConditional: expectedOffset !== undefined,
-        trace: context.active(),
+        trace: activeTrace(),
         deadlineMs,
         signal,
         resolve,

@@ -1,4 +1,3 @@
-import { ROOT_CONTEXT } from "@opentelemetry/api";
 import { type BatchAnswer, NO_RECORD_MESSAGE, type RequestedTopic } from "#api/codecs";
 import { type AppendOutcome, Deque, type ErrorCode, partitionCountIn, ProglogError } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
@@ -151,7 +150,7 @@ export class Lane {
     const room = baseLimits.producerBatchesMax - this.#batches.length;
     if (room === 0 || (this.#batches[0]?.producer ?? producer) !== producer) return false;
     // A request carries one trace, so traced calls share one only if they would have to wait.
-    if (first.given.trace !== ROOT_CONTEXT && this.#queue.length <= room) first.batchRecordsMax = 1;
+    if (first.given.trace !== undefined && this.#queue.length <= room) first.batchRecordsMax = 1;
     const { sequences } = producer;
     const batch = new StampedBatch(this.#queue, producer, sequences.get(this.#key) ?? 0, nowMs);
     const next = batch.stamp.sequence + batch.calls.length;
@@ -188,7 +187,7 @@ export class Lane {
       signal?.aborted === false && calls.every(({ given }) => given.signal === signal);
     this.#host.groups.send({
       request: batch.rejection === undefined ? batch.request() : batch.probe(),
-      isUnary: trace !== ROOT_CONTEXT,
+      isUnary: trace !== undefined,
       trace,
       deadlineMs,
       signal: isShared ? signal : undefined,

@@ -1,4 +1,3 @@
-import { ROOT_CONTEXT } from "@opentelemetry/api";
 import { partitionKey, type RequestedTopic } from "#api/codecs";
 import { type AppendAnswer, type AppendOutcome, ProglogError, type Semaphore } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
@@ -66,7 +65,7 @@ export class PlainAppends implements LaneHost {
       if (outcome instanceof ProglogError) this.#retry(given, outcome, call.backoff);
       else this.#succeed(given, outcome);
     };
-    const isUnary = isConditional || trace !== ROOT_CONTEXT;
+    const isUnary = isConditional || trace !== undefined;
     this.groups.send({ request, isUnary, trace, deadlineMs, signal, settle });
   }
 

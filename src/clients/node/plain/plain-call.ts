@@ -1,10 +1,10 @@
-import type { Context } from "@opentelemetry/api";
 import type { RequestedTarget } from "#api/codecs";
 import { type AppendAnswer, onAbort, ProglogError, type Semaphore } from "#base";
 import * as apiLimits from "../../../api/codecs/limits.ts";
 import { notSent } from "../not-sent.ts";
 import type { ProduceAnswer } from "../options.ts";
 import { type Backoff, endedAfter } from "../retry.ts";
+import type { CallerTrace } from "./caller-trace.ts";
 
 /** One call of `produce`, with the promise of its caller. */
 export interface ProduceCall {
@@ -15,7 +15,7 @@ export interface ProduceCall {
   readonly timestampMs: number | undefined;
   /** It has an expected offset. */
   readonly isConditional: boolean;
-  readonly trace: Context;
+  readonly trace: CallerTrace;
   /** A time of `performance.now()`, for all attempts together. */
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;

@@ -1,4 +1,3 @@
-import { type Context, context, ROOT_CONTEXT } from "@opentelemetry/api";
 import { decodeProduceGroupResult, decodeProduceResponse, encodeProduceGroup } from "#api/codecs";
 import { abortError, type AppendOutcome, onAbort, PendingMap, ProglogError } from "#base";
 import { timedOutInQueue } from "../call-limit.ts";
@@ -14,6 +13,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import { maySucceedLater } from "../retry.ts";
+import { type CallerTrace, withinTrace } from "./caller-trace.ts";
 
 /** The part of a client's `Calls` that is needed here. */
 interface Calls {
@@ -28,7 +28,7 @@ export interface ProduceAttempt {
   /** It never shares a stream. */
   readonly isUnary: boolean;
   /** The caller's context. Only a unary call can carry a trace. */
-  readonly trace: Context;
+  readonly trace: CallerTrace;
   /** A time of `performance.now()`. */
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
@@ -140,11 +140,9 @@ export class ProduceGroups {
       this.#settle(attempt, outcome);
     };
     const { connection } = this.#calls;
-    context
-      .with(trace, () =>
-        connection.unary("Produce", request, decodeProduceResponse, { signal, timeoutMs }),
-      )
-      .then(settle, (caught: unknown) => settle(ProglogError.from(caught)));
+    withinTrace(trace, () =>
+      connection.unary("Produce", request, decodeProduceResponse, { signal, timeoutMs }),
+    ).then(settle, (caught: unknown) => settle(ProglogError.from(caught)));
   }
 
   #send(stream: OpenStream, group: readonly Attempt[]): void {
@@ -182,7 +180,7 @@ export class ProduceGroups {
 
   #open(openedAtMs: number): OpenStream {
     const { connection } = this.#calls;
-    const { call, release } = context.with(ROOT_CONTEXT, () => connection.duplex("ProduceGroups"));
+    const { call, release } = withinTrace(undefined, () => connection.duplex("ProduceGroups"));
     const groups = new PendingMap<readonly Attempt[]>();
     const stream: OpenStream = {
       call,
