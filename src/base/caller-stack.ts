@@ -27,3 +27,11 @@ export function throwToCaller(error: unknown): never {
   Object.setPrototypeOf(copy, Object.getPrototypeOf(error) as object);
   throw Object.defineProperties(copy, { ...Object.getOwnPropertyDescriptors(error), stack });
 }
+
+/** To resolve a caller's promise with. Unlike a `catch` on that promise, it costs a successful call nothing. */
+export function rejectionForCaller(error: unknown): Promise<never> {
+  // The first step lets the caller's promise adopt this one.
+  return Promise.resolve()
+    .then()
+    .then(() => throwToCaller(error));
+}

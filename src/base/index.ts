@@ -53,7 +53,7 @@ export { gapBatch, gapInPlaceOf, isGapBatch } from "./records/gap-batch.ts";
 export { withDefaultTime } from "./records/default-time.ts";
 export * from "./records/transient-producer.ts";
 export * from "./records/search.ts";
-export { throwToCaller } from "./caller-stack.ts";
+export { rejectionForCaller, throwToCaller } from "./caller-stack.ts";
 export { encodeTexts, headerList } from "./records/texts.ts";
 export * from "./records/transaction-requests.ts";
 export { ALL_PARTITIONS, partitionOfKey, placementsMax } from "./partitioner.ts";

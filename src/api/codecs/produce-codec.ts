@@ -1,12 +1,5 @@
 /** Codecs of Produce and ProduceStream: one append per message. */
-import {
-  BATCH_OVERHEAD_BYTES,
-  BatchBuilder,
-  ElementBudget,
-  invalid,
-  ProglogError,
-  tooManyHeaders,
-} from "#base";
+import { BatchBuilder, ElementBudget, invalid, ProglogError, tooManyHeaders } from "#base";
 import type { AppendAnswer, ElementLimit, ProducerStamp, RecordInput } from "#base";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -39,6 +32,8 @@ export interface ProduceRequest extends RequestedTarget {
 /** Also what servers up to 0.5.0 say about a request with `records`. */
 export const NO_RECORD_MESSAGE = "the request has no record";
 
+/** Shared, because decoding is synchronous and a new buffer costs as much as many records. */
+const PACKER = new BatchBuilder({ bytesMax: baseLimits.recordBytesMax });
 const RECORDS_TAG = (13 << 3) | 2;
 const SEQUENCE_MAX = 0x7fffffff;
 const HEADERS: ElementLimit = { max: baseLimits.recordHeadersMax, error: tooManyHeaders };
@@ -67,13 +62,8 @@ export function decodeProduceRequest(bytes: Uint8Array): ProduceRequest {
         readStamp(reader.message(), stamp);
         break;
       case 13:
-        records ??= new BatchBuilder({
-          capacityBytes: Math.min(
-            2 * bytes.length + BATCH_OVERHEAD_BYTES,
-            baseLimits.recordBytesMax,
-          ),
-          bytesMax: baseLimits.recordBytesMax,
-        });
+        if (records === undefined) PACKER.reset();
+        records = PACKER;
         packRecord(reader.message(), records);
         break;
       default:

@@ -6,8 +6,8 @@ import {
   type ClosableStream,
   DEFAULT_TOPIC,
   type ProducerRecord,
+  rejectionForCaller,
   type SearchOptions,
-  throwToCaller,
   withFields,
 } from "#base";
 import {
@@ -118,7 +118,7 @@ export class Topic {
     input: ProducerRecord,
     options: ProduceOptions = {},
   ): Promise<ProduceAnswer | ScheduleAnswer> {
-    const answer = new Promise<ProduceAnswer | ScheduleAnswer>((resolve, reject) => {
+    const answer = new Promise<ProduceAnswer | ScheduleAnswer>((resolve) => {
       if (isScheduled(options, this.name)) {
         this.#calls.unnamed.used(this.#target);
         resolve(
@@ -156,10 +156,10 @@ export class Topic {
         deadlineMs,
         signal,
         resolve,
-        reject,
+        reject: (error) => resolve(rejectionForCaller(error)),
       });
     });
-    return withScheduleFields(options, answer).catch(throwToCaller);
+    return withScheduleFields(options, answer);
   }
 
   /** Removes the pending record or the schedule with this id. Afterwards, it is in the topic already, or never will be. */

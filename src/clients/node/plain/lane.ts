@@ -25,7 +25,7 @@ export interface LaneHost {
   readonly groups: Pick<ProduceGroups, "send">;
   readonly registration: Registration;
   sendUnstamped(call: PlainCall): void;
-  onIdle(key: string, lane: Lane): void;
+  onIdle(key: string): void;
 }
 
 /** A producer is retired long before a sequence wraps: the servers accept 0 as a first batch. */
@@ -66,6 +66,10 @@ export class Lane {
   constructor(host: LaneHost, key: string) {
     this.#host = host;
     this.#key = key;
+  }
+
+  get isIdle(): boolean {
+    return this.#batches.length === 0 && this.#queue.length === 0;
   }
 
   add(call: PlainCall): void {
@@ -121,10 +125,12 @@ export class Lane {
     }
     if (batches[0]?.state === "due") this.#resend(batches[0], nowMs);
     this.#sendQueued(nowMs);
-    if (batches.length > 0 || this.#queue.length > 0) return;
+    if (!this.isIdle) return;
     clearTimeout(this.#pause);
+    this.#pause = undefined;
+    this.#renewals = this.#resumeAtMs = 0;
     this.#host.registration.cancel(this.#registered);
-    this.#host.onIdle(this.#key, this);
+    this.#host.onIdle(this.#key);
   };
 
   // --- sending -------------------------------------------------------------------------------------

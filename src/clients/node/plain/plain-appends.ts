@@ -25,7 +25,7 @@ export class PlainAppends implements LaneHost {
   readonly calls: Calls;
   readonly groups: ProduceGroups;
   readonly registration: Registration;
-  /** Only those that have calls or unanswered batches. */
+  /** Those that have calls or unanswered batches, and that of the last call. */
   readonly #lanes = new Map<string, Lane>();
   /** Saves the lookup for consecutive calls of one topic. */
   #last: { readonly target: RequestedTopic; readonly key: string } | undefined;
@@ -51,8 +51,8 @@ export class PlainAppends implements LaneHost {
     for (const lane of this.#lanes.values()) lane.resume();
   }
 
-  onIdle(key: string, lane: Lane): void {
-    if (this.#lanes.get(key) === lane) this.#lanes.delete(key);
+  onIdle(key: string): void {
+    if (key !== this.#last?.key && this.#lanes.get(key)?.isIdle) this.#lanes.delete(key);
   }
 
   /** Such a call is retried only if it certainly appended nothing. */
@@ -83,7 +83,11 @@ export class PlainAppends implements LaneHost {
 
   #enter(given: ProduceCall, backoff: Backoff | undefined): void {
     const { target } = given;
-    if (this.#last?.target !== target) this.#last = { target, key: partitionKey(target) };
+    if (this.#last?.target !== target) {
+      const previous = this.#last?.key;
+      this.#last = { target, key: partitionKey(target) };
+      if (previous !== undefined) this.onIdle(previous);
+    }
     const { key } = this.#last;
     let lane = this.#lanes.get(key);
     if (lane === undefined) this.#lanes.set(key, (lane = new Lane(this, key)));
