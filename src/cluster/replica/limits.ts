@@ -122,6 +122,15 @@ export const producersShare = 1_000;
 /** The part of the table that transient producers can take, and the part that they keep if it is full. */
 export const transientProducersRatioMax: number = 1 / 2;
 export const transientProducersRatioMin: number = 1 / 20;
+/** Beyond this part of `producerPartitionBytesMax`, new transient producers reuse the ids and rows of idle ones. */
+export const transientReuseRatio: number = 1 / 8;
+/** The part of `producerPartitionBytesMax` at which the rows of transient producers stop growing. */
+export const transientRowsRatioMax: number = 1 / 2;
+/**
+ * An unused row counts toward that part for this long. Only eviction removes rows, so without an expiry
+ * those of deleted topics would block idempotent plain appends forever.
+ */
+export const transientRowCountedMs: number = 24 * 3_600_000;
 
 /** A producer's batches in a topic are remembered at least this long: twice a client's retries. */
 export const producerPartitionKeptMs = 120_000;

@@ -31,6 +31,8 @@ interface Row extends Piece {
   readonly owner: string;
   /** Whether `RecentBatches` counts it. */
   isRecent: boolean;
+  /** Its part of `#transientBytes`. */
+  transientBytes: number;
   older: Row | undefined;
   newer: Row | undefined;
 }
@@ -59,6 +61,9 @@ export class ProducerPartitions {
   #newest: Row | undefined;
   /** This row and all newer ones are recent. */
   #oldestRecent: Row | undefined;
+  /** The size of the rows of transient producers from `#oldestCounted` on. */
+  #transientBytes = 0;
+  #oldestCounted: Row | undefined;
   #arena = new Arena();
   #recent: RecentBatches;
   /** The sizes of rows after decided batches that the table does not have yet. */
@@ -91,6 +96,10 @@ export class ProducerPartitions {
   /** The size of `encode()`. */
   get bytes(): number {
     return this.#arena.usedBytes;
+  }
+
+  get filledRatio(): number {
+    return this.bytes / this.#capacityBytes;
   }
 
   /** The use of the table by subjects, as of the last `beginRound`. */
@@ -130,9 +139,12 @@ export class ProducerPartitions {
   /** Stops counting the rows that are no longer recent. `nowMs` is the time of the next entry. */
   beginRound(nowMs: number): void {
     for (let row = this.#oldestRecent; row !== undefined; row = row.newer) {
-      const { appendedAt } = readBatch(this.#arena.bytes, row.at + row.length - BATCH_BYTES);
-      if (nowMs - appendedAt < limits.producerPartitionKeptMs) break;
+      if (nowMs - this.#usedAtMs(row) < limits.producerPartitionKeptMs) break;
       this.#uncount(row);
+    }
+    for (let row = this.#oldestCounted; row !== undefined; row = row.newer) {
+      if (nowMs - this.#usedAtMs(row) < limits.transientRowCountedMs) break;
+      this.#uncountTransient(row);
     }
     this.releaseAll();
     this.#isTight = !this.#recent.hasRoomForAll(ROUND_BYTES_MAX);
@@ -148,6 +160,13 @@ export class ProducerPartitions {
       // Plain appends also work without a producer, so they leave the rest to the other producers.
       const own = this.#rows.get(keyOf(producerId, epoch, partition));
       if (own?.isRecent !== true || own.length < ROW_BYTES_MAX) return false;
+    }
+    const transientBytesMax = limits.transientRowsRatioMax * this.#capacityBytes;
+    if (isTransientProducer(producerId) && this.#transientBytes >= transientBytesMax) {
+      // Further growth would evict the rows of quiet producers.
+      const own = this.#rows.get(keyOf(producerId, epoch, partition));
+      if (own === undefined || own.transientBytes === 0) return false;
+      if (this.#epochOf(own) === epoch && own.length < ROW_BYTES_MAX) return false;
     }
     if (!this.#isTight) return true;
     const key = keyOf(producerId, epoch, partition);
@@ -228,7 +247,8 @@ export class ProducerPartitions {
   restore(bytes: Uint8Array, ownerOf: (producerId: number) => string): void {
     this.#rows.clear();
     this.#dropped.clear();
-    this.#oldest = this.#newest = this.#oldestRecent = undefined;
+    this.#oldest = this.#newest = this.#oldestRecent = this.#oldestCounted = undefined;
+    this.#transientBytes = 0;
     this.#recent = new RecentBatches(this.#capacityBytes);
     this.#arena = new Arena(bytes.slice());
     for (let at = 0; at < bytes.length;) {
@@ -254,6 +274,10 @@ export class ProducerPartitions {
     return getU32(this.#arena.bytes, at + COUNTS_AT) & 0xffff;
   }
 
+  #usedAtMs({ at, length }: Piece): number {
+    return readBatch(this.#arena.bytes, at + length - BATCH_BYTES).appendedAt;
+  }
+
   #batchesIn({ at, length }: Piece): ProducerBatch[] {
     const batches: ProducerBatch[] = [];
     for (let next = at + ROW_BYTES; next < at + length; next += BATCH_BYTES) {
@@ -264,13 +288,26 @@ export class ProducerPartitions {
 
   #insert(key: string, owner: string, { at, length }: Piece): void {
     const older = this.#newest;
-    const row: Row = { at, length, key, owner, isRecent: true, older, newer: undefined };
+    const id = getU64(this.#arena.bytes, at);
+    const transientBytes = isTransientProducer(id) ? length : 0;
+    const row: Row = {
+      at,
+      length,
+      key,
+      owner,
+      isRecent: true,
+      transientBytes,
+      older,
+      newer: undefined,
+    };
     if (older === undefined) this.#oldest = row;
     else older.newer = row;
     this.#newest = row;
     this.#oldestRecent ??= row;
+    this.#oldestCounted ??= row;
+    this.#transientBytes += transientBytes;
     this.#rows.set(key, row);
-    this.#recent.count(owner, getU64(this.#arena.bytes, at), length);
+    this.#recent.count(owner, id, length);
   }
 
   #drop(row: Row): void {
@@ -291,11 +328,18 @@ export class ProducerPartitions {
   #remove(row: Row): void {
     const { older, newer } = row;
     if (row.isRecent) this.#uncount(row);
+    this.#uncountTransient(row);
     if (older === undefined) this.#oldest = newer;
     else older.newer = newer;
     if (newer === undefined) this.#newest = older;
     else newer.older = older;
     this.#arena.remove(row);
+  }
+
+  #uncountTransient(row: Row): void {
+    if (row === this.#oldestCounted) this.#oldestCounted = row.newer;
+    this.#transientBytes -= row.transientBytes;
+    row.transientBytes = 0;
   }
 
   #uncount(row: Row): void {

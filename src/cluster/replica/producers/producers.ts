@@ -383,7 +383,8 @@ export class ProducerTable implements SideState {
 
   /** See `TransientProducers.create`. */
   nextTransient(index: number, appendedAt: number, subject?: string): ProducerCreated {
-    return this.#transient.create(ownerOf(subject), index, appendedAt, this.idOffset);
+    const { filledRatio } = this.#partitions;
+    return this.#transient.create(ownerOf(subject), index, appendedAt, this.idOffset, filledRatio);
   }
 
   /** See `TransientProducers.makeRoom`. */
@@ -469,7 +470,7 @@ export class ProducerTable implements SideState {
     if (header.baseSequence !== nextSequence(producer.batches)) return;
     producer.batches.push(batchIn(entry, withFields(header, { baseOffset: entry.baseOffset })));
     if (producer.batches.length > baseLimits.producerBatchesMax) producer.batches.shift();
-    this.#used(producer, entry.index);
+    this.#used(producer, entry);
   }
 
   #applyParts(entry: Entry): void {
@@ -488,16 +489,16 @@ export class ProducerTable implements SideState {
       if (!this.#partitions.add(producer, part, batchIn(entry, header))) continue;
       // An entry can have several batches of one producer. The producer moves to the end of the
       // table once.
-      if (producer.lastIndex < entry.index) this.#used(producer, entry.index);
+      if (producer.lastIndex < entry.index) this.#used(producer, entry);
     }
   }
 
-  #used(producer: MutableProducer, index: number): void {
+  #used(producer: MutableProducer, { index, appendedAt }: Entry): void {
     producer.lastIndex = index;
     this.#byId.delete(producer.id);
     this.#byId.set(producer.id, producer);
     this.#shares.used(producer);
-    this.#transient.used(producer);
+    this.#transient.used(producer, appendedAt);
   }
 
   #applyCreated(entry: Entry): void {
@@ -508,7 +509,7 @@ export class ProducerTable implements SideState {
     if (holder !== undefined) this.#forget(holder);
     const { epoch, name } = created;
     const owner = storedOwner(name);
-    this.#insert({ id, epoch, name, owner, lastIndex: entry.index, batches: [] });
+    this.#insert({ id, epoch, name, owner, lastIndex: entry.index, batches: [] }, entry.appendedAt);
     while (this.#byId.size > this.#producersMax) this.#forgetOne();
   }
 
@@ -520,11 +521,11 @@ export class ProducerTable implements SideState {
     this.onDropped(first, "producers");
   }
 
-  #insert(created: Omit<MutableProducer, "successorName">): void {
+  #insert(created: Omit<MutableProducer, "successorName">, atMs?: number): void {
     const producer = withFields(created, { successorName: nameWithoutOwner(created.name) });
     this.#byId.set(producer.id, producer);
     this.#shares.add(producer);
-    this.#transient.add(producer);
+    this.#transient.add(producer, atMs);
     if (producer.name !== "") this.#idByName.set(producer.name, producer.id);
   }
 

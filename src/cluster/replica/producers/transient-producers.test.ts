@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ProducerIdentity, TRANSIENT_PRODUCER_ID_MIN } from "#base";
+import * as limits from "../limits.ts";
 import { decision, Feed } from "../testing/producer-feed.ts";
 import { ProducerPartitions } from "./producer-partitions.ts";
 import { ProducerTable } from "./producers.ts";
+import { TransientProducers } from "./transient-producers.ts";
 
 const register = (feed: Feed, subject?: string, nowMs = 1_000): ProducerIdentity =>
   feed.add(feed.table.nextTransient(feed.lastIndex + 1, nowMs, subject));
@@ -63,4 +65,46 @@ test("transient producers leave half of the room for batches to others", () => {
   }
   assert.equal(rows.bytes, 3_200);
   assert.ok(rows.reserve({ ...producer, id: 7 }, { topicId: 1, partition: 0 }, room));
+});
+
+test("transient rows that are no longer recent do not evict a quiet producer's row", () => {
+  const rows = new ProducerPartitions(() => undefined, 6_400);
+  const partition = { topicId: 1, partition: 0 };
+  let nowMs = 0;
+  const append = (id: number, epoch = 0): boolean => {
+    rows.beginRound((nowMs += limits.producerPartitionKeptMs));
+    const producer = { id, epoch, owner: "" };
+    const batch = { baseSequence: 0, recordCount: 1, baseOffset: 0, index: 1, term: 1 };
+    return (
+      rows.reserve(producer, partition, { isAlone: true, nowMs }) &&
+      rows.add(producer, partition, { ...batch, appendedAt: nowMs })
+    );
+  };
+  append(7);
+  for (let count = 0; count < 200; count++) {
+    append(TRANSIENT_PRODUCER_ID_MIN + count);
+    if (count % 30 === 0) rows.restore(rows.encode(), () => "");
+  }
+  assert.ok(rows.has({ id: 7, epoch: 0 }, partition), "the quiet row remains");
+  assert.ok(append(TRANSIENT_PRODUCER_ID_MIN, 1), "a reused id needs no room");
+  nowMs += limits.transientRowCountedMs;
+  assert.ok(append(TRANSIENT_PRODUCER_ID_MIN + 200), "abandoned rows stop counting");
+});
+
+test("an id is reused early only if its producer is idle and rows accumulate", () => {
+  const transient = new TransientProducers(new Map(), 100);
+  const id = TRANSIENT_PRODUCER_ID_MIN;
+  const producer = { id, epoch: 0, name: "", owner: "", lastIndex: 1, batches: [] };
+  const { producerPartitionKeptMs: idleMs, transientReuseRatio } = limits;
+  const isReused = (nowMs: number, rowsRatio = transientReuseRatio): boolean =>
+    transient.create("", 2, nowMs, 0, rowsRatio).id === id;
+  transient.add(producer, 0);
+  transient.used(producer, 1);
+  assert.deepEqual(
+    [isReused(idleMs), isReused(idleMs + 1, 0), isReused(idleMs + 1)],
+    [false, false, true],
+  );
+  transient.clear();
+  transient.add(producer, undefined);
+  assert.deepEqual([isReused(5 * idleMs), isReused(6 * idleMs)], [false, true], "after a restore");
 });

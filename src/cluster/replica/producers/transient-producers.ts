@@ -20,44 +20,61 @@ export class TransientProducers {
   /** With the share 0, the owner that has the most always loses one first. */
   readonly #shares = new ProducerShares(0);
   #count = 0;
+  /** The time of each producer's last entry. Restored producers count as used at the first `create`. */
+  readonly #usedAtMs = new Map<number, number>();
+  #firstCreateAtMs: number | undefined;
 
   constructor(table: ReadonlyMap<number, Producer>, producersMax: number) {
     this.#table = table;
     this.#producersMax = producersMax;
   }
 
-  add(producer: Producer): void {
+  add(producer: Producer, atMs: number | undefined): void {
     if (!isReplaceable(producer)) return;
     this.#shares.add(producer);
+    if (atMs !== undefined) this.#usedAtMs.set(producer.id, atMs);
     this.#count += 1;
   }
 
   remove(producer: Producer): void {
     if (!isReplaceable(producer)) return;
     this.#shares.remove(producer);
+    this.#usedAtMs.delete(producer.id);
     this.#count -= 1;
   }
 
-  used(producer: Producer): void {
-    if (isReplaceable(producer)) this.#shares.used(producer);
+  used(producer: Producer, atMs: number): void {
+    if (!isReplaceable(producer)) return;
+    this.#shares.used(producer);
+    this.#usedAtMs.set(producer.id, atMs);
   }
 
   clear(): void {
     this.#shares.clear();
+    this.#usedAtMs.clear();
+    this.#firstCreateAtMs = undefined;
     this.#count = 0;
   }
 
   /**
    * The payload of the entry at `index` that creates a transient producer. Reusing an id also reuses
-   * its rows in `ProducerPartitions`.
+   * its rows in `ProducerPartitions`, which is filled to `rowsRatio`.
    */
-  create(owner: string, index: number, appendedAt: number, idOffset: number): ProducerCreated {
+  create(
+    owner: string,
+    index: number,
+    appendedAt: number,
+    idOffset: number,
+    rowsRatio: number,
+  ): ProducerCreated {
     const name = uniqueName(owner, index);
     const ratio = this.#isFull
       ? limits.transientProducersRatioMin
       : limits.transientProducersRatioMax;
-    const replaced =
-      this.#count >= ratio * this.#producersMax ? this.#shares.firstAboveShare() : undefined;
+    this.#firstCreateAtMs ??= appendedAt;
+    let replaced: Producer | undefined;
+    if (this.#count >= ratio * this.#producersMax) replaced = this.#shares.firstAboveShare();
+    else if (rowsRatio >= limits.transientReuseRatio) replaced = this.#firstIdle(appendedAt);
     if (replaced !== undefined) return { id: replaced.id, epoch: replaced.epoch + 1, name };
     let id = TRANSIENT_PRODUCER_ID_MIN + Math.floor(appendedAt) * IDS_PER_MS + index + idOffset;
     while (this.#table.has(id)) id += 1;
@@ -71,6 +88,14 @@ export class TransientProducers {
     const first = this.#shares.firstAboveShare();
     const second = first && this.#shares.firstBeside(first);
     return first && second && { id: first.id, epoch: first.epoch + 1, name: second.name };
+  }
+
+  /** Its client registers again anyway before the next append. */
+  #firstIdle(nowMs: number): Producer | undefined {
+    const first = this.#shares.firstAboveShare();
+    if (first === undefined) return undefined;
+    const usedAtMs = this.#usedAtMs.get(first.id) ?? this.#firstCreateAtMs ?? nowMs;
+    return nowMs - usedAtMs >= limits.producerPartitionKeptMs ? first : undefined;
   }
 
   get #isFull(): boolean {
