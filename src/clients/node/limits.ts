@@ -19,6 +19,8 @@ export const producePartitionsMax = 100_000;
 export const produceDeadlineGraceMs = 20;
 /** Below the two minutes for which the servers remember a producer's batches in a partition. */
 export const produceRememberedMs = 100_000;
+/** A producer that was idle this long in a partition is replaced. The rest of the two minutes is for retries. */
+export const produceIdleMsMax = 60_000;
 /** A delayed record is sent again only if it is due this long after the call's deadline: clocks differ. */
 export const scheduleRepeatMarginMs = 10_000;
 /**

@@ -15,8 +15,7 @@ export class FreezeWatch {
   }
 
   /** Call this before a connection is used: the timer may fire only afterwards. */
-  check(): void {
-    const nowMs = Date.now();
+  check(nowMs: number = Date.now()): void {
     const wasFrozen = nowMs - this.#ranAtMs >= limits.freezeMsMin;
     this.#ranAtMs = nowMs;
     if (wasFrozen) this.#onThawed();

@@ -10,6 +10,7 @@ import {
   Deferred,
   limitError,
   ProglogError,
+  readBatchHeader,
   rejected,
   seededRandom,
 } from "#base";
@@ -17,6 +18,7 @@ import type { AppendAnswer } from "#base";
 import { LogServer } from "../../../../test/support/log-server.ts";
 import { ServedLog } from "../../../../test/support/served-log.ts";
 import { connect } from "../index.ts";
+import * as limits from "../limits.ts";
 
 type Append = () => Promise<AppendAnswer>;
 type Fault = (append: Append, values: readonly string[]) => Promise<AppendAnswer>;
@@ -65,7 +67,14 @@ async function start(t: TestContext, faults: Fault[], usual: Fault = validates) 
     return values;
   };
   const all = (...values: string[]) => Promise.all(values.map((value) => produce(value)));
-  return { produce, all, stored };
+  /** The number of producers that have written to the topic. */
+  const producerCount = async (topic = "default"): Promise<number> => {
+    const ids = new Set<number>();
+    for await (const batches of client.topic(topic).batches())
+      for (const batch of batches) ids.add(readBatchHeader(batch).producerId);
+    return ids.size;
+  };
+  return { client, produce, all, stored, producerCount };
 }
 
 test("records whose request or response is lost are stored once", async (t) => {
@@ -142,6 +151,49 @@ test("calls continue without a stamp at an older server, or if the table is full
 test("a conditional append is not retried after an unknown outcome", async (t) => {
   const { produce } = await start(t, [losesResponse]);
   assert.equal(await produce("a", { expectedOffset: 0 }), "UNAVAILABLE unknown");
+});
+
+test("a conditional append does not overtake a call that is sent again", async (t) => {
+  const { produce } = await start(t, [fails(FORGOTTEN)]);
+  assert.deepEqual(await Promise.all([produce("a"), produce("b", { expectedOffset: 1 })]), [0, 1]);
+});
+
+test("a request that is delivered twice is stored once, with an unknown outcome", async (t) => {
+  const { all, stored } = await start(t, [(append) => append().then(append)]);
+  assert.deepEqual(await all("a"), ["UNAVAILABLE unknown"]);
+  await all("b");
+  assert.deepEqual(await stored(), ["a", "b"]);
+});
+
+test("the first call after a thaw has a new producer", async (t) => {
+  const { produce, producerCount } = await start(t, []);
+  await produce("a");
+  const { now } = Date;
+  t.mock.method(Date, "now", () => now() + limits.freezeMsMin);
+  await produce("b");
+  assert.equal(await producerCount(), 2);
+});
+
+test("a producer is replaced after an idle time of its client, or in one partition", async (t) => {
+  t.mock.timers.enable({ apis: ["Date", "setInterval"], now: Date.now() });
+  const { client, produce, producerCount } = await start(t, []);
+  /** In small steps, so that it is no freeze. */
+  const passIdleTime = async (step?: () => Promise<unknown>): Promise<void> => {
+    for (let ms = 0; ms <= limits.produceIdleMsMax; ms += limits.freezeCheckIntervalMs) {
+      t.mock.timers.tick(limits.freezeCheckIntervalMs);
+      await step?.();
+    }
+  };
+  const toOther = (topic: string) => client.topic(topic, { create: true }).produce({ value: "a" });
+  await toOther("quiet");
+  await passIdleTime(() => produce("a"));
+  assert.equal(await producerCount(), 1, "a busy partition");
+  await toOther("quiet");
+  assert.equal(await producerCount("quiet"), 2, "a quiet partition");
+  await produce("a");
+  await passIdleTime();
+  await produce("a");
+  assert.equal(await producerCount(), 3, "a quiet client");
 });
 
 test("under random faults, valid calls succeed, once and in their order", async (t) => {

@@ -6,7 +6,7 @@ import * as limits from "../limits.ts";
 import { Backoff, maySucceedLater, type RetryBudget, type RetryPolicy } from "../retry.ts";
 import type { PlainCall } from "./plain-call.ts";
 import type { ProduceGroups } from "./produce-groups.ts";
-import type { Registration, TransientProducer } from "./registration.ts";
+import type { Registration } from "./registration.ts";
 import { StampedBatch } from "./stamped-batch.ts";
 
 /** The part of a client's `Calls` that is needed here. */
@@ -50,6 +50,7 @@ const OF_STAMP: ReadonlySet<ErrorCode> = new Set([
  *    return to the queue.
  * 5. A sequence is used for other records only if no earlier attempt with it can still arrive.
  *    Otherwise the producer is retired.
+ * 6. An unstamped call waits until no batch is open, or it would overtake calls that are sent again.
  */
 export class Lane {
   readonly #host: LaneHost;
@@ -138,23 +139,29 @@ export class Lane {
   #sendQueued(nowMs: number): void {
     const { registration } = this.#host;
     for (let call = this.#queue.peek(); call !== undefined; call = this.#queue.peek()) {
-      const { deadlineMs, isConditional, target } = call.given;
+      const { deadlineMs, isConditional } = call.given;
       if (call.isOver) this.#queue.shift();
       else if (deadlineMs <= nowMs) call.fail(call.lastError ?? timedOutInQueue());
       else if (this.#pause !== undefined) return;
-      else if (isConditional || registration.isSuspended(nowMs)) this.#host.sendUnstamped(call);
-      else if (registration.current === undefined) {
-        if (this.#batches.length === 0)
-          registration.request(target.log, deadlineMs - nowMs, this.#registered);
-        return;
-      } else if (!this.#sendNext(call, registration.current, nowMs)) return;
+      else if (isConditional || registration.isSuspended(nowMs)) {
+        if (this.#batches.length > 0) return;
+        this.#host.sendUnstamped(call);
+      } else if (!this.#sendNext(call, nowMs)) return;
     }
   }
 
-  /** Returns false if the next batch must wait for earlier ones. */
-  #sendNext(first: PlainCall, producer: TransientProducer, nowMs: number): boolean {
+  /** Returns false if the next batch must wait for earlier ones, or for a producer. */
+  #sendNext(first: PlainCall, nowMs: number): boolean {
+    const { registration } = this.#host;
     const room = baseLimits.producerBatchesMax - this.#batches.length;
-    if (room === 0 || (this.#batches[0]?.producer ?? producer) !== producer) return false;
+    if (room === 0) return false;
+    const producer = registration.use(this.#key);
+    if ((this.#batches[0]?.producer ?? producer) !== producer) return false;
+    if (producer === undefined) {
+      const { target, deadlineMs } = first.given;
+      registration.request(target.log, deadlineMs - nowMs, this.#registered);
+      return false;
+    }
     // A request carries one trace, so traced calls share one only if they would have to wait.
     if (first.given.trace !== undefined && this.#queue.length <= room) first.batchRecordsMax = 1;
     const { sequences } = producer;
@@ -162,7 +169,7 @@ export class Lane {
     const next = batch.stamp.sequence + batch.calls.length;
     sequences.set(this.#key, next);
     if (next > SEQUENCE_MAX || sequences.size > limits.producePartitionsMax) {
-      this.#host.registration.retire(producer);
+      registration.retire(producer);
     }
     this.#batches.push(batch);
     this.#send(batch, lastDeadlineOf(batch.calls));
@@ -208,9 +215,11 @@ export class Lane {
   #settle(batch: StampedBatch, outcome: AppendOutcome): void {
     if (outcome instanceof ProglogError) batch.fail(outcome);
     else if (outcome.duplicate && !batch.mayBeStored) {
-      // A restored log can assign an epoch again, and two clients can send equal records.
-      const message = `another client uses producer ${batch.stamp.id}`;
-      batch.fail(new ProglogError("PRODUCER_FENCED", message, { notAppended: true }));
+      // The stored records may be another client's equal ones: a restored log can assign an epoch again.
+      const message = `the server already has this append: either the request was delivered twice, or another client uses producer ${batch.stamp.id}. Read offset ${outcome.baseOffset} before you retry`;
+      this.#host.registration.retire(batch.producer);
+      batch.state = "stored";
+      for (const call of batch.calls) call.fail(new ProglogError("UNAVAILABLE", message));
     } else {
       const { baseOffset, topicEpoch } = outcome;
       const recordCount = batch.calls.length;

@@ -48,6 +48,7 @@ export class PlainAppends implements LaneHost {
   /** Call this when the connection rejects calls. The lanes then get that error without a pause. */
   close(): void {
     clearTimeout(this.#timer);
+    this.registration.close();
     for (const lane of this.#lanes.values()) lane.resume();
   }
 

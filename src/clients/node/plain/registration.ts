@@ -6,11 +6,14 @@ import {
   TRANSIENT_PRODUCER_NAME,
 } from "#base";
 import type { Connection } from "../connection/connection.ts";
+import { FreezeWatch } from "../connection/freeze-watch.ts";
 import * as limits from "../limits.ts";
 
 export interface TransientProducer extends ProducerIdentity {
   /** The next sequence, by `partitionKey`. */
   readonly sequences: Map<string, number>;
+  /** The wall-clock time of the last new batch, by `partitionKey`. */
+  readonly usedAtMs: Map<string, number>;
 }
 
 /** Called when a registration has ended. An error that is not retryable concerns the listener's topic. */
@@ -24,13 +27,35 @@ export class Registration {
   readonly #listeners = new Map<Listener, string>();
   #running: AbortController | undefined;
   #suspendedUntilMs = -Infinity;
+  /** When `#current` was registered or last used, by the wall clock. */
+  #usedAtMs = 0;
+  #thawCount = 0;
+  /** Clones of a snapshotted process would share sequences, so a new record could pass for a duplicate. */
+  readonly #freezes = new FreezeWatch(() => {
+    this.#current = undefined;
+    this.#thawCount += 1;
+  });
 
   constructor(connection: Connection) {
     this.#connection = connection;
   }
 
-  get current(): TransientProducer | undefined {
+  /**
+   * The producer for a new batch in a partition. It is retired if the servers may have forgotten it
+   * there: after a lost request, their rejection would leave the outcome unknown.
+   */
+  use(key: string): TransientProducer | undefined {
+    const nowMs = Date.now();
+    this.#freezes.check(nowMs);
+    const idleMs = nowMs - (this.#current?.usedAtMs.get(key) ?? this.#usedAtMs);
+    if (idleMs > limits.produceIdleMsMax) this.#current = undefined;
+    this.#current?.usedAtMs.set(key, nowMs);
+    this.#usedAtMs = nowMs;
     return this.#current;
+  }
+
+  close(): void {
+    this.#freezes.close();
   }
 
   /** New appends are sent without a stamp. */
@@ -63,6 +88,7 @@ export class Registration {
   async #register(log: string, timeoutMs: number): Promise<void> {
     const { signal } = (this.#running = new AbortController());
     const request = encodeCreateProducerRequest({ name: TRANSIENT_PRODUCER_NAME, log });
+    const thawCount = this.#thawCount;
     let error: ProglogError | undefined;
     try {
       const { id, epoch } = await this.#connection.unary(
@@ -71,8 +97,12 @@ export class Registration {
         decodeCreateProducerResponse,
         { signal, timeoutMs },
       );
-      if (isTransientProducer(id)) this.#current = { id, epoch, sequences: new Map() };
-      else this.suspend();
+      if (!isTransientProducer(id)) this.suspend();
+      // A snapshot can include the unread response.
+      else if (thawCount === this.#thawCount) {
+        this.#current = { id, epoch, sequences: new Map(), usedAtMs: new Map() };
+        this.#usedAtMs = Date.now();
+      }
     } catch (caught) {
       error = ProglogError.from(caught);
       if (isUnsupported(error)) this.suspend();
