@@ -131,7 +131,7 @@ test("a denied topic fails alone, and the client's other appends stay idempotent
 });
 
 /** The next successful call of `Schedule` has an unknown outcome. */
-function loseNextResponse(t: TestContext): void {
+function loseNextResponse(t: TestContext, meanwhile?: () => Promise<unknown>): void {
   const unary = Reflect.get(Connection.prototype, "unary");
   const { mock } = t.mock.method(
     Connection.prototype,
@@ -140,6 +140,7 @@ function loseNextResponse(t: TestContext): void {
       const response: unknown = await unary.apply(this, given);
       if (given[0] !== "Schedule") return response;
       mock.restore();
+      await meanwhile?.();
       throw new ProglogError("UNAVAILABLE", "the response was lost");
     },
   );
@@ -166,6 +167,22 @@ test("a delayed append is retried unless its record could be released twice", as
       notAppended: false,
     });
   }
+});
+
+test("a retry overwrites a concurrent change of its id, unless it has a dedupeId", async (t) => {
+  const { rpcAddress } = await startServer(t, RELAXED);
+  await using client = connect(rpcAddress);
+  await using other = connect(rpcAddress);
+  const [jobs, same] = [client.topic("jobs", { create: true }), other.topic("jobs")];
+  const options = { id: "a", delayMs: 3_600_000 };
+  for (const dedupeId of [undefined, "once"]) {
+    loseNextResponse(t, () => same.cancel("a"));
+    await jobs.produce({ value }, { ...options, dedupeId });
+    assert.equal(await jobs.tryCancel("a"), dedupeId === undefined);
+  }
+  loseNextResponse(t, () => same.produce({ value }, options));
+  await jobs.cancel("a");
+  assert.equal(await jobs.tryCancel("a"), false);
 });
 
 test("a server merges partial nested options with their defaults", async (t) => {

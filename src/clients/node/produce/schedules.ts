@@ -36,6 +36,9 @@ import * as limits from "../limits.ts";
 import { warnings } from "../warnings.ts";
 import { withTrace } from "./trace-headers.ts";
 
+/** Each id is random, because clones of a snapshotted process would share a prefix and a counter. */
+const ID_BYTES = 12;
+
 type Target = Omit<ScheduleRequest, "changes">;
 
 /** What is needed of the client's `Calls`. */
@@ -52,7 +55,7 @@ interface Waiting {
   readonly change: ScheduleChange;
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
-  /** Applying it twice has the same effect as applying it once. */
+  /** A retry adds no record. Like a slow first attempt, it overwrites concurrent changes of its id. */
   readonly isIdempotent: boolean;
   /** An attempt has had an unknown outcome. */
   mayBeApplied?: true;
@@ -63,8 +66,6 @@ interface Waiting {
 export class Schedules {
   readonly #calls: Calls;
   readonly #queues = new Map<string, Deque<Waiting>>();
-  readonly #idPrefix = randomBytes(8).toString("hex");
-  #idCount = 0;
 
   constructor(calls: Calls) {
     this.#calls = calls;
@@ -82,7 +83,7 @@ export class Schedules {
     // The server would generate another id for each attempt.
     const needsId = (given.id ?? given.dedupeId) === undefined && this.#outlastsCall(given);
     const change = needsId
-      ? withFields(given, { id: `${this.#idPrefix}-${(this.#idCount++).toString(36)}` })
+      ? withFields(given, { id: randomBytes(ID_BYTES).toString("hex") })
       : given;
     return scheduleAnswerOf(await this.change(target, change, options.signal));
   }
