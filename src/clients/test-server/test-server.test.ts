@@ -28,6 +28,34 @@ describe("a server for tests", () => {
     }
   });
 
+  test("keeps the default of a setting that is undefined", async () => {
+    const settings: object = { kafkaPort: undefined };
+    await using server = await startTestServer({ settings });
+    assert.notEqual(server.kafka, "");
+  });
+
+  test("stores each plain append once across clear, advance and reset", async () => {
+    await using server = await startTestServer({
+      topics: ["t"],
+      now: new Date("2001-01-01"),
+      fakeDate: true,
+    });
+    const topic = server.client().topic("t");
+    const countAfterAppend = async (): Promise<number> => {
+      const beforeMs = Math.floor(server.now());
+      const { timestampMs } = await topic.produce({ value: "same" });
+      assert.ok(beforeMs <= timestampMs && timestampMs <= server.now());
+      return (await server.records("t")).length;
+    };
+    await countAfterAppend();
+    await server.clear();
+    assert.equal(await countAfterAppend(), 1);
+    await server.advance(3_600_000);
+    assert.equal(await countAfterAppend(), 2);
+    await server.reset();
+    assert.equal(await countAfterAppend(), 1);
+  });
+
   // The timeout is below the default of `compactionInterval`.
   test("compacts without a setting of the server", { timeout: 9_000 }, async (t) => {
     const settings = { "cleanup.policy": "compact", "max.compaction.lag.ms": "1" };

@@ -8,6 +8,7 @@ import {
   ProglogError,
   TEST_SEAM,
   unknownOptions,
+  withDefaults,
 } from "#base";
 import {
   type Client,
@@ -164,7 +165,7 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
   if (now !== undefined && !(types.isDate(now) && now.getTime() >= 0)) {
     throw invalid(`"now" must be a valid Date from 1970 on, not ${String(now)}`);
   }
-  const config: Partial<AgentConfig> = {
+  const defaults: Partial<AgentConfig> = {
     ...(dataDir !== undefined && { dataDir }),
     bindAddr: "127.0.0.1:0",
     rpcPort: 0,
@@ -181,8 +182,8 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     compactionInterval: 250,
     bootstrap: true,
     fsync: "relaxed",
-    ...settings,
   };
+  const config = withDefaults(defaults, settings);
   const listener = host === undefined ? undefined : kafkaListenerOf(host);
   const { interceptsKafka = true } = (options as InternalOptions)[TEST_SEAM] ?? {};
   const planned = {
