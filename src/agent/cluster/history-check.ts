@@ -24,7 +24,11 @@ export class HistoryCheck {
   /** The commit index before the first leader that is not checked yet. Later entries are that leader's own. */
   #uncheckedIndex: number | undefined;
 
-  constructor(replica: Replica, calls: Pick<PeerCalls, "call" | "handle">, clock = systemClock) {
+  constructor(
+    replica: Replica,
+    calls: Pick<PeerCalls, "call" | "handle">,
+    clock: Clock = systemClock,
+  ) {
     this.#replica = replica;
     this.#calls = calls;
     this.#clock = clock;
