@@ -1,5 +1,5 @@
 import { hostname } from "node:os";
-import { formatAddress, ProglogError, silentCallObserver } from "#base";
+import { errorText, formatAddress, ProglogError, silentCallObserver } from "#base";
 import type { CallObserver, Observer, TopicSettings } from "#base";
 import type { GroupService } from "#groups/kafka/driver";
 import { GrpcServer } from "#protocols/grpc";
@@ -101,6 +101,7 @@ export class Listeners {
   /** The number is kept after a port is closed, because its last connections still need it. */
   readonly #ports = new Map<PortSetting | "registry", { mux: Mux; port: number }>();
   #advertisedKafka: string | undefined;
+  #hasLoggedTakenPort = false;
 
   constructor(config: AgentConfig, options: ListenersOptions) {
     this.#config = config;
@@ -305,6 +306,28 @@ export class Listeners {
   /** Sets the answer to gRPC health checks. */
   setServing(isServing: boolean): void {
     this.#grpc.setServing(isServing);
+  }
+
+  /**
+   * Closes Kafka's ports during an outage of this server. kafkajs reconnects to the same bootstrap server for as long
+   * as that accepts TCP connections, even if it resets each one. Each call retries a port that could not be reopened.
+   */
+  setOutage(isOutage: boolean): void {
+    // A test server holds its ports itself.
+    if (this.#seam !== undefined) return;
+    if (isOutage) this.#hasLoggedTakenPort = false;
+    for (const setting of ["kafkaPort", "kafkaExternalPort"] as const) {
+      const mux = this.#ports.get(setting)?.mux;
+      if (isOutage) mux?.pause();
+      else mux?.resume().catch((error: unknown) => this.#logTakenPort(error));
+    }
+  }
+
+  #logTakenPort(error: unknown): void {
+    if (this.#hasLoggedTakenPort) return;
+    this.#hasLoggedTakenPort = true;
+    const reason = `the port for Kafka clients cannot be reopened, and the server keeps trying: ${errorText(error)}`;
+    this.#observer.log("warn", "kafka.port-taken", { reason });
   }
 
   /** Rejects new calls and completes running ones. Connections of other servers stay open. */

@@ -471,6 +471,7 @@ function createListeners(
     metrics,
     seam,
   });
+  cluster.readiness.watchOutage((isOutage) => listeners.setOutage(isOutage));
   drains.started(() => listeners.drain());
   stops.started(() => listeners.close());
   return listeners;

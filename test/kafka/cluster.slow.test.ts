@@ -59,4 +59,13 @@ test("Metadata leaves out a server that is down, unless there is no leader", asy
     using client = await KafkaClient.open(third.kafkaAddress ?? "");
     return (await client.ask(METADATA, 6, { topics: [] }).catch(() => undefined)) === undefined;
   }, "a server without a leader keeps its clients");
+
+  // kafkajs sends no request when it reconnects to its bootstrap server, so only a closed port makes it try another.
+  const isOpen = async (): Promise<boolean> => {
+    using client = await KafkaClient.open(third.kafkaAddress ?? "").catch(() => undefined);
+    return client !== undefined;
+  };
+  await until(async () => !(await isOpen()), "the port stays open without a leader");
+  await servers.start(servers.agents.indexOf(second));
+  await until(isOpen, "the port stays closed with a leader");
 });

@@ -47,8 +47,10 @@ export class ClusterReadiness {
   #isBehind = true;
   #barrier: { readonly leader: number; isConfirmed: boolean; lagMs: number } | undefined;
   #leaderlessMs = 0;
-  /** For how long it has refused reads or been cut off. Infinite until it first serves. */
-  #unservedMs = Infinity;
+  /** For how long it has refused reads or been cut off. */
+  #unservedMs = 0;
+  #hasServed = false;
+  #onOutage: ((isOutage: boolean) => void) | undefined;
   #cancelTick: (() => void) | undefined;
 
   /** `onChange` gets the reason why the server is not ready, or undefined; at once and after each change. */
@@ -80,7 +82,12 @@ export class ClusterReadiness {
 
   /** Whether it has refused reads or been cut off since its start, or for `outOfServiceAfterMs`. */
   get isOutOfService(): boolean {
-    return this.#unservedMs >= limits.outOfServiceAfterMs;
+    return !this.#hasServed || this.#unservedMs >= limits.outOfServiceAfterMs;
+  }
+
+  /** Calls back at each tick and change, with whether it has refused reads or been cut off for `outOfServiceAfterMs`. */
+  watchOutage(listener: (isOutage: boolean) => void): void {
+    this.#onOutage = listener;
   }
 
   /** Calls back when the reads that wait for new records should end, so that their clients continue with another server. */
@@ -127,7 +134,11 @@ export class ClusterReadiness {
     // A leader has all committed entries, but knows which they are only when one of its own is committed.
     const isUnusable = lacksTopics || divergedIndex > 0;
     this.#refusal = isUnusable || (refuses && !isLeading) ? reason : undefined;
-    if (this.#refusal === undefined && !this.isCutOff) this.#unservedMs = 0;
+    if (this.#refusal === undefined && !this.isCutOff) {
+      this.#unservedMs = 0;
+      this.#hasServed = true;
+    }
+    this.#onOutage?.(this.#unservedMs >= limits.outOfServiceAfterMs);
     this.#onChange(reason);
     return reason;
   }

@@ -73,6 +73,8 @@ export interface MuxOptions {
  */
 export class Mux implements AsyncDisposable {
   #port: OpenPort | undefined;
+  readonly #open: (port: number) => Promise<OpenPort>;
+  #state: "open" | "paused" | "resuming" | "stopped" = "open";
   readonly #sockets = new Set<Socket>();
   readonly #protocols: readonly Protocol[];
   readonly #clock: Clock;
@@ -87,6 +89,12 @@ export class Mux implements AsyncDisposable {
   #fullToldAt = Number.NEGATIVE_INFINITY;
 
   private constructor(options: MuxOptions) {
+    const { host, opener } = options;
+    const accept = (socket: Socket): void => this.#take(socket);
+    this.#open = (port) => {
+      const listening = { host, port, observer: this.#observer, accept };
+      return opener?.(listening, openPort) ?? openPort(listening);
+    };
     this.#protocols = options.protocols;
     this.#clock = options.clock ?? systemClock;
     this.#observer = options.observer ?? silentObserver;
@@ -106,10 +114,7 @@ export class Mux implements AsyncDisposable {
   /** Throws `ADDRESS_IN_USE`, or `CONFIGURATION` if the address is not available. */
   static async listen(options: MuxOptions): Promise<Mux> {
     const mux = new Mux(options);
-    const { host, port, opener } = options;
-    const accept = (socket: Socket): void => mux.#take(socket);
-    const listening = { host, port, observer: mux.#observer, accept };
-    mux.#port = await (opener?.(listening, openPort) ?? openPort(listening));
+    mux.#port = await mux.#open(options.port);
     mux.#leaveSlots = mux.#slots.onFull(() => mux.#closeIdle());
     return mux;
   }
@@ -129,8 +134,31 @@ export class Mux implements AsyncDisposable {
     this.#tls?.renew(context);
   }
 
+  /** Stops listening until `resume`. Existing connections remain open. */
+  pause(): void {
+    if (this.#state !== "open") return;
+    this.#state = "paused";
+    this.#port?.stop();
+  }
+
+  /** Throws like `listen` if the address is no longer free. The port then stays paused. */
+  async resume(): Promise<void> {
+    if (this.#state !== "paused") return;
+    this.#state = "resuming";
+    const isStopped = (): boolean => this.#state === "stopped";
+    try {
+      this.#port = await this.#open(this.address.port);
+      if (isStopped()) this.#port.stop();
+      else this.#state = "open";
+    } catch (error) {
+      if (!isStopped()) this.#state = "paused";
+      throw error;
+    }
+  }
+
   /** Accepts no new connections. Existing ones remain open. */
   stop(): void {
+    this.#state = "stopped";
     this.#leaveSlots?.();
     this.#port?.stop();
   }
