@@ -37,17 +37,12 @@ export class BatchRun implements PartitionId {
     // This includes the first batch that does not fit, from which `found` learns that it is full.
     while (end < this.#count && (end === first || bytes <= found.roomBytes))
       bytes += this.#field(end++, BATCH_FIELD.length);
-    const source = Buffer.from(this.#window.bytes.buffer);
-    const copy = Buffer.allocUnsafe(bytes);
-    const { buffer, byteOffset } = copy;
+    const position = this.#field(first, BATCH_FIELD.position);
+    const { buffer, byteOffset } = Buffer.from(
+      this.#window.bytes.subarray(position, position + bytes),
+    );
     for (let row = first, at = 0; row < end; row++) {
-      const position = this.#field(row, BATCH_FIELD.position);
-      const length = source.copy(
-        copy,
-        at,
-        position,
-        position + this.#field(row, BATCH_FIELD.length),
-      );
+      const length = this.#field(row, BATCH_FIELD.length);
       const batch = new Uint8Array(buffer, byteOffset + at, length);
       const part = { topicId, partition, batch };
       const entry = {

@@ -154,6 +154,7 @@ export class SharedWindows {
       (++this.#noteDemand(id, found, first).loads <= limits.windowWholeTopicReadsMax
         ? "topic"
         : "demanded");
+    const countMax = kept === "topic" ? limits.windowsPerFirstReadMax : limits.windowsPerReadMax;
     let loadedBytes = 0;
     let count = 0;
     for (const [segment, number] of this.#placesFrom(
@@ -167,7 +168,7 @@ export class SharedWindows {
       // The other readers must find their batches before these are evicted.
       if (!found.wantsMore || (loadedBytes >= limits.windowBytes && found.batches.length > 0))
         return;
-      if (++count === limits.windowsPerReadMax) return;
+      if (++count === countMax) return;
     }
   }
 

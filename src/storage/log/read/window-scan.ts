@@ -9,7 +9,6 @@ import {
   BATCH_OVERHEAD_BYTES,
   batchBaseOffset,
   batchEndOffset,
-  freeBuffer,
   getU32,
   getU64,
   hasCode,
@@ -82,7 +81,7 @@ export interface ScannedRun extends PartitionId {
 
 /** Columns, because an object for each batch would take longer to send than to read. */
 export interface ScannedWindow {
-  /** The batches of all runs in the order of the log, with their trailers. It is the only view of its buffer. */
+  /** The batches of one run after the other, with their trailers. It is the only view of its buffer. */
   readonly bytes: Uint8Array;
   readonly runs: readonly ScannedRun[];
   /** A row for each batch: see `BATCH_FIELD`. */
@@ -109,15 +108,19 @@ export const scanWindow: Job<WindowToScan, ScannedWindow> = {
   name: "log.scan-window",
   async run(input) {
     const isThreaded = typeof input.file === "number";
-    const memory = (isThreaded ? spareMemory.pop() : undefined) ?? reusedMemory();
+    const memory = (isThreaded ? spareMemory.pop() : undefined) ?? {
+      file: reusedMemory(),
+      staged: reusedMemory(),
+    };
     const scan = new WindowScan(input, memory);
     try {
       await scan.run();
     } catch (error) {
       if (!isDiskError(error)) throw error;
     }
+    const scanned = scan.finish();
     if (isThreaded) spareMemory[0] = memory;
-    return scan.finish();
+    return scanned;
   },
 };
 
@@ -141,11 +144,10 @@ export async function runScan(
 }
 
 /** The memory of a thread's last scan, for its next one. A scan takes it out, so overlapping scans never share it. */
-const spareMemory: Allocate[] = [];
+const spareMemory: ScanMemory[] = [];
+type ScanMemory = Record<"file" | "staged", Allocate>;
 
 const ROWS_INITIAL = 256;
-/** If the batches fill less of their buffer, they are copied into a smaller one. */
-const USED_FRACTION_MIN = 0.75;
 
 /** A run during the scan. */
 interface OpenRun extends PartitionId {
@@ -173,13 +175,13 @@ class WindowScan {
   /** A batch did not fit into `#staged`. */
   #isFull = false;
 
-  constructor(input: WindowToScan, memory: Allocate) {
+  constructor(input: WindowToScan, memory: ScanMemory) {
     const { file, position, endPosition, wanted, rows } = input;
     const readable = typeof file === "number" ? readingSynchronously(file, input) : file;
     const stepBytes = rows === undefined ? limits.windowStepBytes : baseLimits.indexIntervalBytes;
     this.#input = input;
-    this.#file = new FileWindow(readable, endPosition, stepBytes, memory);
-    this.#staged = Buffer.allocUnsafeSlow(rows?.bytesMax ?? endPosition - position);
+    this.#file = new FileWindow(readable, endPosition, stepBytes, memory.file);
+    this.#staged = memory.staged(rows?.bytesMax ?? endPosition - position);
     for (const each of wanted?.partitions ?? []) this.#wanted.set(each, each);
   }
 
@@ -222,7 +224,10 @@ class WindowScan {
     return true;
   }
 
+  /** Sorts the batches by run, so that the event loop needs only one copy for each read. */
   finish(): ScannedWindow {
+    const bytes = Buffer.allocUnsafeSlow(this.#stagedBytes);
+    let position = 0;
     const batches = new Float64Array(this.#rowCount * BATCH_FIELDS);
     const runs: ScannedRun[] = [];
     let at = 0;
@@ -230,15 +235,16 @@ class WindowScan {
       if (run === false) continue;
       const { topicId, partition, rows } = run;
       runs.push({ topicId, partition, firstRow: at / BATCH_FIELDS, rowCount: rows.length });
-      for (const from of rows)
+      for (const from of rows) {
         for (let field = 0; field < BATCH_FIELDS; field++)
-          batches[at++] = this.#rows[from + field] as number;
+          batches[at + field] = this.#rows[from + field] as number;
+        const start = batches[at + BATCH_FIELD.position] as number;
+        const end = start + (batches[at + BATCH_FIELD.length] as number);
+        batches[at + BATCH_FIELD.position] = position;
+        position += this.#staged.copy(bytes, position, start, end);
+        at += BATCH_FIELDS;
+      }
     }
-    const { buffer } = this.#staged;
-    const used = new Uint8Array(buffer, 0, this.#stagedBytes);
-    if (used.length >= USED_FRACTION_MIN * buffer.byteLength) return { bytes: used, runs, batches };
-    const bytes = used.slice();
-    freeBuffer(buffer);
     return { bytes, runs, batches };
   }
 
