@@ -55,7 +55,7 @@ export const windowThreadBytesMin: number = 1 * MiB;
 export const windowLoadsMax = 2;
 export const windowsPerReadMax = 16;
 /** The first topic of a reader must not get so far ahead that the cache cannot hold the distance for the others. */
-export const windowsPerFirstReadMax = 2;
+export const windowFirstReadBytesMax: number = 2 * windowBytes;
 /** The batches that are kept of all windows, the number of those windows, and how long they stay unused. */
 export const windowCacheBytesMax: number = 32 * MiB;
 export const windowsMax = 1_024;

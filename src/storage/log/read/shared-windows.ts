@@ -154,7 +154,7 @@ export class SharedWindows {
       (++this.#noteDemand(id, found, first).loads <= limits.windowWholeTopicReadsMax
         ? "topic"
         : "demanded");
-    const countMax = kept === "topic" ? limits.windowsPerFirstReadMax : limits.windowsPerReadMax;
+    let scannedBytes = 0;
     let loadedBytes = 0;
     let count = 0;
     for (const [segment, number] of this.#placesFrom(
@@ -168,7 +168,9 @@ export class SharedWindows {
       // The other readers must find their batches before these are evicted.
       if (!found.wantsMore || (loadedBytes >= limits.windowBytes && found.batches.length > 0))
         return;
-      if (++count === countMax) return;
+      if (++count === limits.windowsPerReadMax) return;
+      scannedBytes += Math.min(limits.windowBytes, segment.sizeBytes);
+      if (kept === "topic" && scannedBytes >= limits.windowFirstReadBytesMax) return;
     }
   }
 
