@@ -1,5 +1,5 @@
 /** The option `fakeDate`. */
-import { misconfigured } from "#base";
+import { misconfigured, systemClock } from "#base";
 
 const IS_FOLLOWING = Symbol.for("proglog.fakeDate");
 
@@ -10,6 +10,14 @@ const IS_FOLLOWING = Symbol.for("proglog.fakeDate");
  */
 const CLIENT_TIMEOUTS =
   /\/(kafkajs\/src\/(network|consumer|cluster)\/|@platformatic\/kafka\/dist\/clients\/(base|consumer)\/)/;
+
+const realNow = Date.now;
+let isInstalled = false;
+
+/** The system time, even while `Date` follows a server. At other times, it follows a test's own mock of `Date.now`. */
+export function unfakedNow(): number {
+  return isInstalled ? realNow() : systemClock.now();
+}
 
 /** Makes the global `Date` follow a clock. Returns the function that ends this. */
 export function installFakeDate(serverNow: () => number): () => void {
@@ -40,7 +48,9 @@ export function installFakeDate(serverNow: () => number): () => void {
     UTC: Former.UTC,
   }) as unknown as DateConstructor;
   globalThis.Date = Fake;
+  isInstalled = true;
   return () => {
+    if (isFollowing) isInstalled = false;
     isFollowing = false;
     if (globalThis.Date === Fake) globalThis.Date = Former;
   };

@@ -1,7 +1,5 @@
 import { type Clock, systemClock } from "#base";
-
-/** Taken before `fakeDate` can replace it by a function that reads this clock. */
-const realNow = Date.now;
+import { unfakedNow } from "./fake-date.ts";
 
 /**
  * The real time plus what a test has skipped. Only `now` moves: leases, sessions and elections follow the
@@ -13,7 +11,7 @@ export class TestClock implements Clock {
   #heldAtMs: number | undefined;
 
   constructor(startMs?: number) {
-    this.#startOffsetMs = startMs === undefined ? 0 : startMs - realNow();
+    this.#startOffsetMs = startMs === undefined ? 0 : startMs - unfakedNow();
   }
 
   now(): number {
@@ -44,6 +42,6 @@ export class TestClock implements Clock {
   }
 
   #unskippedMs(): number {
-    return realNow() + this.#startOffsetMs;
+    return unfakedNow() + this.#startOffsetMs;
   }
 }
