@@ -40,7 +40,11 @@ async function setUp(t: TestContext, settings: Partial<AgentConfig>) {
     const voters = leader.replica.status.configuration.voters.length;
     const seeds = { startJoinAddrs: [leader.gossipAddress] };
     const joined = await servers.start(name, { ...own, ...seeds, nodeName: name });
-    await until(() => joined.replica.status.configuration.voters.length > voters);
+    await until(
+      () => joined.replica.status.configuration.voters.length > voters,
+      () =>
+        `${name} is no voter: ${JSON.stringify([joined.readiness, joined.replica.status, joined.replica.tiering])}`,
+    );
     return joined;
   };
   return { servers, packWith, joinTo };
@@ -220,6 +224,8 @@ test("a frozen pack is named, stays, and blocks no new server", async (t) => {
   });
   assert.match(stdout, /archive-frozen/);
   assert.doesNotMatch(stdout, /credentials|archive-damaged/);
+  // A server without tiering learns of the pack from `head`, which lists it a moment after the status does.
+  await until(async () => (await readArchive(servers.store))?.head.lostPacks.length === 1);
   const third = await joinTo(leader, "third", PLAIN);
   assert.deepEqual(await readsOn(third), expected);
   const { evictions } = leader.replica.tiering;

@@ -54,12 +54,19 @@ async function assertRefusesReads(server: Agent, reason: RegExp): Promise<void> 
   }
 }
 
+/** The server resets the connection at first, and later closes the port. */
+async function assertRefusesKafka({ kafkaAddress = "" }: Agent): Promise<void> {
+  await assert.rejects(async () => {
+    using kafka = await KafkaClient.open(kafkaAddress);
+    await kafka.ask(API_VERSIONS, 0, {});
+  }, /closed the connection|ECONNRESET|ECONNREFUSED/);
+}
+
 test("a server that belongs to no cluster refuses reads on all ports, and says why", async (t) => {
   const cluster = new TestCluster(t, { settings: { kafkaPort: "auto" } });
   const empty = await cluster.start(0, { bootstrap: false, startJoinAddrs: ["127.0.0.1:1"] });
   await assertRefusesReads(empty, /has not joined a cluster/);
-  using kafka = await KafkaClient.open(empty.kafkaAddress ?? "");
-  await assert.rejects(kafka.ask(API_VERSIONS, 0, {}), /closed the connection|ECONNRESET/);
+  await assertRefusesKafka(empty);
 
   const other = await startServer(t, { kafkaPort: "auto" });
   await using client = connect(other.rpcAddress);
@@ -87,8 +94,7 @@ test("clients do not notice a voter that catches up, which refuses reads", async
   const late = await cluster.start(at);
   await until(() => late.replica.leader !== undefined, "the server finds no leader");
   await assertRefusesReads(late, /catching up/);
-  using kafka = await KafkaClient.open(late.kafkaAddress ?? "");
-  await assert.rejects(kafka.ask(API_VERSIONS, 0, {}), /closed the connection|ECONNRESET/);
+  await assertRefusesKafka(late);
 
   const others = cluster.agents.filter((agent) => agent !== late);
   await until(() => others.every(({ commitLog }) => commitLog.highWatermark === 1), "no record");
@@ -152,8 +158,7 @@ test("a follower that starts with damage below its commit index answers nothing 
   assert.equal((await fetch(`${url}/subjects`)).ok, false, "schemas need a read barrier");
   await assertRefusesReads(damaged, /repairing damaged entries/);
   assert.equal((await fetch(`${url}/readyz`)).status, 503);
-  using kafka = await KafkaClient.open(damaged.kafkaAddress ?? "");
-  await assert.rejects(kafka.ask(API_VERSIONS, 0, {}), /closed the connection|ECONNRESET/);
+  await assertRefusesKafka(damaged);
 
   asking.mock.restore();
   await until(() => damaged.readiness.ready, "the server does not become ready");
