@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { makeFolder } from "../../../../test/support/program.ts";
@@ -14,6 +15,25 @@ const env = {};
 
 describe("a directory as a store", () => {
   testWriting((t) => openStore(join(makeFolder(t), "archive"), { env }));
+
+  test("a write succeeds if a deletion removes its empty folder meanwhile", async (t) => {
+    const root = makeFolder(t);
+    const store = openStore(root, { env });
+    const { rename } = fs.promises;
+    const { mock } = t.mock.method(fs.promises, "rename");
+    mock.mockImplementationOnce((from, to) => {
+      fs.rmdirSync(join(root, "tail", "1"));
+      return rename(from, to);
+    });
+    syncBuiltinESMExports();
+    t.after(() => {
+      mock.restore();
+      syncBuiltinESMExports();
+    });
+    await store.put("tail/1/a", text("a"));
+    assert.equal(mock.callCount(), 2);
+    assert.equal(fs.readFileSync(join(root, "tail", "1", "a"), "utf8"), "a");
+  });
 
   test("other users can read nothing, and only the newest head stays", async (t) => {
     const root = join(makeFolder(t), "archive");

@@ -36,6 +36,7 @@ import type {
 
 /** The names of files that are being written begin with this. */
 const PARTIAL = ".partial-";
+const RENAME_ATTEMPTS_MAX = 3;
 
 /**
  * Objects as files. The directory is created at the first write; its parent must exist, as a bucket
@@ -76,12 +77,7 @@ export class DirectoryStore implements ObjectStore {
     return this.#call(options, () =>
       this.#withPartialFile(key, body, options, async (partial) => {
         const path = this.#pathOf(key);
-        await this.#makeFolder(dirname(path));
-        await fs.rename(partial, path).catch((error: unknown) => {
-          // `delete` removes empty folders.
-          if (errnoOf(error) !== "ENOENT") throw error;
-          throw new ProglogError("UNAVAILABLE", `the folder of ${key} was deleted meanwhile`);
-        });
+        await this.#moveInto(key, partial);
         if (!key.includes("/")) {
           await this.#unlinkAll((await this.#filesOf(key)).filter(({ number }) => number > 0));
         }
@@ -152,6 +148,21 @@ export class DirectoryStore implements ObjectStore {
         if (isNested) await fs.rmdir(folder).catch(() => undefined);
       }
     });
+  }
+
+  /** `delete` removes empty folders, so the folder can disappear between its creation and the rename. */
+  async #moveInto(key: string, partial: string): Promise<void> {
+    const path = this.#pathOf(key);
+    for (let attempt = 0; attempt < RENAME_ATTEMPTS_MAX; attempt++) {
+      await this.#makeFolder(dirname(path));
+      try {
+        await fs.rename(partial, path);
+        return;
+      } catch (error) {
+        if (errnoOf(error) !== "ENOENT") throw error;
+      }
+    }
+    throw new ProglogError("UNAVAILABLE", `the folder of ${key} was deleted meanwhile`);
   }
 
   async #call<T>({ signal }: CallOptions, call: () => Promise<T>): Promise<T> {
