@@ -32,6 +32,7 @@ test(
     const client = Appender.everywhere(history, addresses, "everywhere");
     const at = addresses.map((address, i) => Appender.through(history, address, `at-${i}`));
     const appenders = [client, ...at];
+    t.after(() => Promise.allSettled(appenders.map((appender) => appender[Symbol.asyncDispose]())));
     const through = (place: number): Appender => at[place] ?? assert.fail();
     const lost: string[] = [];
 
@@ -71,9 +72,9 @@ test(
       async () => {
         const [old, ...others] = await roles();
         await using direct = cluster.only(old);
-        // Connects before the cut, because the leader soon steps down and rejects appends
-        // afterwards.
-        await direct.servers();
+        // The client connects and registers its producer before the cut, so that the next append reaches the log.
+        const first = "before the cut";
+        await history.append(first, false, () => direct.produce({ value: Buffer.from(first) }));
         for (const other of others) network.cut(old, other);
         const since = history.now;
         const value = "of the minority";
