@@ -217,8 +217,6 @@ test("a server whose live records are all on its disk begins a new archive witho
   await first.close();
   const agent = await servers.start("data", { ...TIERED, archive: servers.path("new") });
   await succeeds(["topic", "delete", "old", "--force", "--address", agent.rpcAddress]);
-  // Two waits, because the salvage and the writer's next claim can each back off for 30 seconds.
-  await until(() => agent.replica.tiering.coldSegments === 0 || agent.archiveStatus()?.lagMs === 0);
   await untilArchived(agent);
   await succeeds(["backup", servers.path("backup"), "--address", agent.rpcAddress]);
   await succeeds(["restore", servers.path("backup"), "--data-dir", servers.path("restored")]);

@@ -229,14 +229,14 @@ export class Merge {
     const { options, segments, appender, tiering } = this.#deps;
     const { result } = this;
     const inputs = this.#inputs;
-    const next = this.#next;
     const proven = await file.prove(result.end, expected);
     if (proven === undefined) throw damagedFile(file.path, "was not read back as it was written");
     const { sizeBytes, indexes } = proven;
     // The removals are final only when they are durable.
     if (!options.fsync) await appender.syncWritten();
     await this.#owner.change(async () => {
-      if (!segments.has(next)) throw changedMeanwhile();
+      // Not `#next`: a merge can replace that segment during a salvage. Its result has the same `.side` file.
+      const next = segments.after(inputs.at(-1) as Segment) as Segment;
       const side = await next.readSide();
       if (side === undefined) throw damagedFile(next.path("side"), "is damaged");
       const linked = followingSparse({

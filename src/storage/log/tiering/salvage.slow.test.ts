@@ -191,6 +191,36 @@ test("records are given up although a merge changes the head of their segment me
   assert.deepEqual([isGivenUp, log.tiering.isCold(58, 66)], [true, false]);
 });
 
+for (const [neighbours, lost] of [
+  ["the next segment", { from: 12, to: 17 }],
+  ["both neighbours", { from: 58, to: 66 }],
+] as const) {
+  test(`a salvage needs no backoff after a concurrent merge of ${neighbours}`, async () => {
+    const { disk, rig, archive } = await coldLog();
+    const log = await reopen(rig, disk);
+    Object.assign(archive, { lost, knowsLoss: true });
+    await removeOthers(rig);
+    const hasWritten = (suffix: string) => disk.calls.some(({ path }) => path.endsWith(suffix));
+    let hasRaced = false;
+    const read: ColdSource["read"] = async (...request) => {
+      if (!hasRaced && hasWritten(".salvage.tmp")) {
+        hasRaced = true;
+        await log.retention.reclaim.run();
+      }
+      return archive.read(...request);
+    };
+    connect(log, Object.assign(Object.create(archive) as ColdSource, { read }));
+    await log.tiering.giveUp(look);
+    await settle(log);
+    assert.ok(hasRaced && hasWritten(".merge.tmp"));
+    assert.equal(log.tiering.isCold(lost.from, lost.to), false);
+    connect(await reopen(rig, disk.crash({ keep: "none" })), archive);
+    await assertPlaces(rig.log, archive);
+    await rig.commit();
+    await rig.check();
+  });
+}
+
 test("the intact rest of a damaged pack is not given up", async () => {
   const { disk, rig, archive } = await coldLog();
   const log = await reopen(rig, disk);

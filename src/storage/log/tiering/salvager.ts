@@ -6,6 +6,7 @@ import type { PartitionRange } from "../replace/coverage.ts";
 import { firstLiveOffset } from "../replace/live-ranges.ts";
 import { originOf } from "../segment/kept-file.ts";
 import { changedMeanwhile } from "../segment/owners.ts";
+import { besideMerges } from "../segment/replaced.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { LostSegments } from "./lost-segments.ts";
 import { Salvage, type SalvageDeps } from "./salvage.ts";
@@ -57,7 +58,7 @@ export class Salvager {
 
   /** Surveys one segment, and salvages it if it has lost no live record. Returns false if none is due. */
   async step(mayMove: (segment: Segment) => boolean): Promise<boolean> {
-    const { options, owners, lost, allowsSparse, install } = this.#deps;
+    const { options, owners, lost, allowsSparse } = this.#deps;
     const { clock } = options;
     if (clock.monotonic() < this.#nextStepAtMs) return false;
     for (const segment of lost.segments.filter(mayMove)) {
@@ -66,7 +67,7 @@ export class Salvager {
       const waitFor = (ms: number, until: () => boolean): void =>
         owners.delay(segment, "salvage", ms, { until });
       waitFor(limits.lostPollMs, () => false);
-      const salvage = await Salvage.survey(this.#deps, segment).catch((error: unknown) => {
+      const salvage = await this.#survey(segment).catch((error: unknown) => {
         // The download has reported it.
         if (!hasCode(error, "UNAVAILABLE")) throw error;
         if (frozenRangeOf(error) !== undefined) waitFor(limits.salvageRetryMs, () => false);
@@ -76,7 +77,7 @@ export class Salvager {
       if (ranges.length > 0) {
         waitFor(limits.salvageRetryMs, () => ranges.every((range) => this.#isRemoved(range)));
       } else if (allowsSparse()) {
-        await install(salvage);
+        await this.#install(salvage);
       } else {
         this.#needsLevel ||= salvage.hasHoles;
         waitFor(limits.salvageRetryMs, allowsSparse);
@@ -93,7 +94,7 @@ export class Salvager {
     const salvages: Salvage[] = [];
     for (const segment of lost.segments) {
       if (salvages.at(-1)?.inputs.includes(segment) !== true)
-        salvages.push(await Salvage.survey(this.#deps, segment));
+        salvages.push(await this.#survey(segment));
     }
     const ranges = this.#named(salvages.flatMap((each) => each.lost));
     const loss = {
@@ -105,7 +106,7 @@ export class Salvager {
     if (salvages.length === 0 || !(await decide(loss))) return loss;
     assert(appender.control.featureLevel >= SPARSE_LEVEL, "the caller has raised the level");
     for (const salvage of salvages) {
-      await this.#installNow(salvage);
+      await this.#install(salvage);
       for (const { topic, partition, from, to } of this.#named(salvage.lost)) {
         const fields = { topic, partition, fromOffset: from, toOffset: to };
         options.observer.log("warn", "log.records-given-up", fields);
@@ -114,8 +115,12 @@ export class Salvager {
     return { ...loss, isGivenUp: true };
   }
 
+  #survey(segment: Segment): Promise<Salvage> {
+    return besideMerges(() => Salvage.survey(this.#deps, segment));
+  }
+
   /** Retries if a neighbour is merged meanwhile, which is likely after the salvage of that neighbour. */
-  async #installNow(salvage: Salvage): Promise<void> {
+  async #install(salvage: Salvage): Promise<void> {
     for (let attempts = 0; attempts < limits.mergedReadsMax; attempts++) {
       await this.#deps.install(salvage);
       if (!salvage.inputs.some((each) => this.#isStillCold(each))) return;
