@@ -7,6 +7,7 @@ import { KAFKA_ERROR } from "../../src/protocols/kafka/errors.ts";
 import { LIST_OFFSETS } from "../../src/protocols/kafka/messages/index.ts";
 import { recordReadsMax, searchesMax } from "../../src/server/service/limits.ts";
 import { DirectoryStore } from "../../src/storage/archive/stores/directory-store.ts";
+import { pluck, RawConsumer, WAITING } from "../kafka/raw-consumer.ts";
 import { ArchivedServers } from "../support/archived-server.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { digestBy, fetchOnce, READERS } from "./readers.ts";
@@ -170,6 +171,23 @@ test("cold records", async (t) => {
       assert.deepEqual(await retried, whole);
     },
   );
+
+  await t.test("reach a fetch session that does not list their partition again", async () => {
+    await restart();
+    let release = (): void => undefined;
+    const released = new Promise<void>((resolve) => (release = resolve));
+    beforeDownload = () => released;
+    using consumer = new RawConsumer(await KafkaClient.open(agent.kafkaAddress ?? ""));
+    const first = await consumer.fetch({ "old/0": 0, "new/0": 0 }, WAITING).finally(release);
+    assert.deepEqual(pluck(first, "nextOffset"), { "new/0": 2 });
+    assert.notEqual(consumer.sessionId, 0);
+    let offsets = pluck(first, "nextOffset");
+    for (let fetches = 0; offsets["old/0"] !== RECORDS; fetches++) {
+      assert.ok(fetches < RECORDS);
+      offsets = pluck(await consumer.fetch(offsets, WAITING), "nextOffset");
+      assert.deepEqual(Object.keys(offsets), ["old/0"]);
+    }
+  });
 
   await t.test("are erased by their key", async () => {
     await restart();
