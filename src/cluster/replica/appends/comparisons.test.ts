@@ -7,7 +7,6 @@ import { BATCH_OVERHEAD_BYTES, DEFAULT_TARGET, encodeBatch, ProglogError } from 
 import type { AppendAnswer, AppendStream, ProducerStamp, RecordInput } from "#base";
 import { inflateInPieces } from "#storage/compression";
 import * as limits from "../limits.ts";
-import type { ProducerBatch } from "../producers/codec.ts";
 import {
   bytesOf,
   FakeClock,
@@ -18,6 +17,7 @@ import {
   startFixture,
 } from "../testing/harness.ts";
 import type { Fixture } from "../testing/harness.ts";
+import { FIRST_BATCH } from "../testing/producer-feed.ts";
 import { PARTITION_OF_DEFAULT } from "../target-partition.ts";
 import { Comparisons } from "./comparisons.ts";
 import { Proposal } from "./proposals.ts";
@@ -168,14 +168,6 @@ test("for a deleted original, the stamp decides", async () => {
 test("while other servers may have the damaged batch, the error allows a retry", async () => {
   const { log, disk } = await startWithOriginal();
   disk.inject({ kind: "read", always: true }, { error: "EIO" });
-  const batch: ProducerBatch = {
-    baseSequence: 0,
-    recordCount: 1,
-    baseOffset: 0,
-    index: 1,
-    term: 1,
-    appendedAt: 0,
-  };
   const proposal = new Proposal(
     ...([{ kind: "record", record }, 1, {}, () => undefined, () => undefined] as const),
   );
@@ -188,7 +180,10 @@ test("while other servers may have the damaged batch, the error allows a retry",
       canRepair: () => true,
       onOutcome: () => resolve(),
     });
-    assert.equal(comparisons.compare(proposal, batch, undefined, PARTITION_OF_DEFAULT), undefined);
+    assert.equal(
+      comparisons.compare(proposal, FIRST_BATCH, undefined, PARTITION_OF_DEFAULT),
+      undefined,
+    );
   });
   const outcome = proposal.comparison?.outcome;
   assert.ok(outcome instanceof ProglogError);

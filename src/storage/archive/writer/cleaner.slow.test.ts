@@ -62,6 +62,15 @@ test("a frozen pack keeps removed records only in itself and the pack before it"
   assert.deepEqual(packsWithRemoved(rig), keys.slice(1, 3));
 });
 
+/** Purges the log, and returns the pack that still has offset 20. */
+async function packBelowLogStart(rig: Rig) {
+  await rig.purge();
+  await rig.append(30).then(() => rig.catchUp());
+  await rig.server.clean();
+  const [key = ""] = keysWith(rig.store, valueAt(ORDERS, 20));
+  return { key, intact: rig.store.objects.get(key) ?? assert.fail() };
+}
+
 for (const harm of ["damaged", "missing"]) {
   for (const beginsTiering of [() => false, () => true]) {
     const archive = beginsTiering() ? "an only copy" : "an archive";
@@ -70,11 +79,7 @@ for (const harm of ["damaged", "missing"]) {
       const options = { limits, beginsTiering, scrubBytesPerSecond: 1_000 * scrubRequestBytes };
       const rig = await leader(t, { ...options, program: orders(60) });
       const { program, store, time, writer } = rig;
-      await rig.purge();
-      await rig.append(30).then(() => rig.catchUp());
-      await rig.server.clean();
-      const [key = ""] = keysWith(store, valueAt(ORDERS, 20));
-      const intact = store.objects.get(key) ?? assert.fail();
+      const { key, intact } = await packBelowLogStart(rig);
       const harmPack = async (): Promise<void> => {
         const at = intact.length >> 1;
         if (harm === "missing") store.objects.delete(key);
@@ -102,11 +107,7 @@ test("a lost pack that was put back stays listed, even if it is frozen and block
   const scrubBytesPerSecond = 1_000 * scrubRequestBytes;
   const rig = await leader(t, { limits, scrubBytesPerSecond, program: orders(60) });
   const { program, store, time, writer } = rig;
-  await rig.purge();
-  await rig.append(30).then(() => rig.catchUp());
-  await rig.server.clean();
-  const [key = ""] = keysWith(store, valueAt(ORDERS, 20));
-  const intact = store.objects.get(key) ?? assert.fail();
+  const { key, intact } = await packBelowLogStart(rig);
   store.objects.set(key, new Uint8Array(intact.length));
   await time.until(() => /restores to the past/.test(writer.status.problem ?? ""), 60_000);
   store.objects.set(key, intact);
