@@ -276,3 +276,25 @@ test("under random faults, valid calls succeed, once and in their order", async 
     [...order].sort((a, b) => a - b),
   );
 });
+
+test("a record that reached a deleted topic keeps its unknown outcome without a stamp", async (t) => {
+  const faults: Fault[] = [];
+  const { client, log } = await start(t, faults);
+  const { appends } = log.fixture.replica;
+  const create = () => appends.changeTopic({ kind: "create", name: "t", partitions: 1 });
+  const remove = () => appends.changeTopic({ kind: "delete", name: "t" });
+  await create();
+  const topic = client.topic("t");
+  await topic.produce({ value: "old" });
+  const full = limitError("producer_batches", "full", { notAppended: true });
+  faults.push(
+    (append) => losesResponse(append, []).finally(() => remove().then(create)),
+    (append) => append(),
+    () => remove().then(() => Promise.reject(full)),
+  );
+  await assert.rejects(topic.produce({ value: "seen" }), {
+    code: "UNKNOWN_LOG",
+    notAppended: false,
+  });
+  assert.equal(faults.length, 0);
+});

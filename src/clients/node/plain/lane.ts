@@ -253,7 +253,7 @@ export class Lane {
     const error = oldest.error as ProglogError;
     if (oldest.mayBeStored && this.#isTopicRecreated(oldest, error)) {
       for (const { calls } of this.#batches) {
-        for (const call of calls) call.mayBeInDeletedTopic ||= call.isSent;
+        for (const call of calls) if (call.isSent) call.keepOutcomeUnknown();
       }
       this.#dissolveFrom(0);
       return;

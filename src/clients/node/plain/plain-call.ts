@@ -25,12 +25,10 @@ export interface ProduceCall {
 
 /** The state of a call in its `Lane`. It holds a slot of `Calls.appends` until it is over. */
 export class PlainCall {
-  readonly given: ProduceCall;
+  given: ProduceCall;
   isOver = false;
   /** The record is in a batch that may be in the log. */
   isSent = false;
-  /** An earlier attempt may have reached the topic before it was deleted and recreated. */
-  mayBeInDeletedTopic = false;
   /** The most records in its batch. It is halved until an invalid record is alone. */
   batchRecordsMax: number = apiLimits.produceRecordsMax;
   backoff: Backoff | undefined;
@@ -62,8 +60,15 @@ export class PlainCall {
   fail(error: ProglogError): void {
     if (!this.leave()) return;
     this.#slots.release();
-    const isUnknown = this.isSent || this.mayBeInDeletedTopic;
-    this.given.reject(isUnknown ? withUnknownOutcome(error) : notSent(error));
+    this.given.reject(this.isSent ? withUnknownOutcome(error) : notSent(error));
+  }
+
+  /** An attempt may have reached a topic that was then deleted, so no later error may say `notAppended`. */
+  keepOutcomeUnknown(): void {
+    const { given } = this;
+    const reject = (error: unknown): void =>
+      given.reject(error instanceof ProglogError ? withUnknownOutcome(error) : error);
+    this.given = { ...given, reject };
   }
 
   /** Ends the call here, but keeps its slot. Returns false if it was already over. */
