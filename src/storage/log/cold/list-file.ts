@@ -153,7 +153,7 @@ export async function findCold(where: LogDirectory, files: FoundFiles): Promise<
   const found: FoundSegment[] = [];
   for (let cold of rows) {
     let { head } = cold;
-    const { firstIndex, previousFirstIndex } = head;
+    const { firstIndex } = head;
     const readSideHead = (): Promise<SideHead | undefined> =>
       readHead(where.disk, segmentPath(where.directory, firstIndex, "side")).catch(
         unlessUnreadable,
@@ -164,8 +164,8 @@ export async function findCold(where: LogDirectory, files: FoundFiles): Promise<
       // A truncation clears the first segment's link to its deleted predecessor. It does so in the
       // `.side` file only, so that file is newer than the row.
       head = (await readSideHead()) ?? head;
-    } else if (!local.has(previousFirstIndex) && previousFirstIndex !== found.at(-1)?.firstIndex) {
-      // 0.5.0 could write a row that still named a merged predecessor. The `.side` file names the merge's result.
+    } else if (!describesPrevious(head, found.at(-1))) {
+      // 0.5.0 could write a row with the head from before a merge. The `.side` file describes the merge's result.
       const current = await readSideHead();
       if (current?.followsSparse === true && current.firstIndex === firstIndex) {
         head = current;
@@ -175,6 +175,12 @@ export async function findCold(where: LogDirectory, files: FoundFiles): Promise<
     found.push({ firstIndex, head, guessed: false, fileBytes: cold.sizeBytes, cold, isUnlisted });
   }
   return found;
+}
+
+/** Whether a head matches the cold segment before it, which saves a start from reading every `.side` file. */
+function describesPrevious(head: SideHead, previous: FoundSegment | undefined): boolean {
+  if (head.previousFirstIndex !== previous?.firstIndex) return false;
+  return head.followsSparse === true || head.previousBytes === previous.fileBytes;
 }
 
 /**

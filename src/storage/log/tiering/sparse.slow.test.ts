@@ -566,3 +566,23 @@ test("a log opens if 0.5.0 has left a link to a merged segment in cold.list", as
   await made.restart();
   await check(rig);
 });
+
+test("a segment is still sparse if 0.5.0 has dropped that mark from cold.list", async () => {
+  const made = await tiered();
+  const { rig, disk } = made;
+  rig.produce(undefined, "kept/0");
+  addBusy(rig, 30);
+  for (let n = 0; n < 5; n++) rig.produce(undefined, "kept/0", 1, SEGMENT_BYTES);
+  removeBusy(rig);
+  await made.upload();
+  await settle(rig.log);
+  const [, ...stale] = coldRowsOn(disk);
+  const { segmentCount } = rig.log.entries;
+  await rig.log.retention.reclaim.run();
+  assert.equal(rig.log.entries.segmentCount, segmentCount, "the merge had one input");
+  assert.equal(coldRowsOn(disk)[0]?.head.followsSparse, true);
+  await rig.log.close();
+  await writeWhole(disk, COLD_LIST, encodeColdList({ installIndex: 0, rows: stale }));
+  await made.restart();
+  assert.equal(rig.log.entries.isSparseAt(1), true);
+});
