@@ -147,25 +147,34 @@ export class LogRetention {
    * left to delete, which includes those under a hold.
    */
   async startAt(logStart: LogStart): Promise<number> {
-    const { options, segments, appender, start, owners, hold } = this.#deps;
+    const { options, segments, appender, start, owners } = this.#deps;
     start.apply(logStart);
     const isBelow = ({ end }: Segment): boolean => end.index <= start.index;
     await owners.cancel(isBelow);
-    const all = segments.sealed;
-    const below = all.filter(isBelow).length;
+    const { index } = start;
+    if (!segments.sealed.some(isBelow)) return 0;
     // A start accepts missing segments only if a log start explains them, so that entry must be durable first.
-    if (below > 0 && !options.fsync) await appender.syncWritten();
-    // A segment that is held or has an owner is deleted in a later pass, and so are all after it.
-    const held = below > 0 ? hold.firstHeld() : 0;
-    const isUsed = (each: Segment): boolean => owners.ownerOf(each) !== undefined;
-    const busy = all.findIndex((each) => isUsed(each) || (each.end.index > held && !each.isCold));
-    const free = busy < 0 ? below : Math.min(below, busy);
-    const gone = segments.takeFront(Math.min(free, dropCountMax(all.length + 1)));
+    if (!options.fsync) await appender.syncWritten();
+    // Truncations and repairs rewrite the first segment's `.side` file. During a deletion, that could recreate the
+    // file, or clear the link to a segment that still exists. The lock is per segment, because Raft may wait for it.
+    for (let left = dropCountMax(segments.all.length); left > 0; left--) {
+      if (!(await owners.changeExclusively(() => this.#deleteFirstBelow(index)))) break;
+    }
+    return segments.sealed.filter(isBelow).length;
+  }
+
+  /** Returns false if the first segment stays. One that is held or has an owner is deleted in a later pass. */
+  async #deleteFirstBelow(index: number): Promise<boolean> {
+    const { options, segments, start, owners, hold } = this.#deps;
+    const { first } = segments;
+    // A truncation can have lowered the log start.
+    if (first === segments.active || first.end.index > Math.min(index, start.index)) return false;
+    const isHeld = !first.isCold && first.end.index > hold.firstHeld();
+    if (isHeld || owners.ownerOf(first) !== undefined) return false;
+    segments.removeFirst();
     // Each deletion is durable before the next one. Otherwise a power failure could leave a gap.
-    const syncDirectory = (): Promise<void> =>
-      durably(options.disk.syncDirectory(options.directory));
-    for (const segment of gone) await segment.remove(syncDirectory);
-    return below - gone.length;
+    await first.remove(() => durably(options.disk.syncDirectory(options.directory)));
+    return true;
   }
 
   /** The first index that a topic needs. */

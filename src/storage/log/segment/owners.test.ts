@@ -17,7 +17,7 @@ function setUp() {
 
 test("a rewrite waits for a merge, and gives up if that has replaced its segment", async () => {
   const { a, b, segments, owners } = setUp();
-  const merge = owners.own([a, b], "merge", () => nothing().then(() => segments.takeFront(1)));
+  const merge = owners.own([a, b], "merge", () => nothing().then(() => segments.removeFirst()));
   assert.equal(await owners.own([a], "rewrite", unexpected), "unavailable");
   await merge;
   assert.equal(owners.ownerOf(b), undefined);
@@ -39,7 +39,7 @@ test("a guard rejects a change after a truncation, a replacement or a deletion",
   const before = owners.guard();
   const during = await owners.truncate(() => Promise.resolve(owners.guard()));
   const guards = [before, during, owners.guard([a]), owners.guard([b])];
-  segments.takeFront(1);
+  segments.removeFirst();
   Object.assign(b, { generation: 1 });
   for (const guard of guards)
     await assert.rejects(guard.change(unexpected), { code: "UNAVAILABLE" });

@@ -62,7 +62,8 @@ export class SegmentOwners {
   readonly #running = new Map<Owner, { stop: AbortController; ended: Promise<void> }>();
   /** Incremented when a truncation ends. */
   #truncationCount = 0;
-  #isTruncating = false;
+  /** Resolves when the running truncation has ended. */
+  #truncation: Promise<void> | undefined;
   #changing: Promise<unknown> = Promise.resolve();
 
   constructor(segments: SegmentList, clock: Clock) {
@@ -119,29 +120,34 @@ export class SegmentOwners {
     const truncationCount = this.#truncationCount;
     const generations = segments.map(({ generation }) => generation);
     const isTruncated = (): boolean =>
-      this.#isTruncating || truncationCount !== this.#truncationCount;
+      this.#truncation !== undefined || truncationCount !== this.#truncationCount;
     const isUnchanged = (segment: Segment, at: number): boolean =>
       segment.generation === generations[at] && this.#segments.has(segment);
-    const change: ChangeGuard["change"] = (work) => {
-      const changed = this.#changing.then(() => {
+    const change: ChangeGuard["change"] = (work) =>
+      this.#enqueue(() => {
         if (isTruncated() || !segments.every(isUnchanged)) throw changedMeanwhile();
         return work();
       });
-      this.#changing = changed.catch(() => undefined);
-      return changed;
-    };
     return { isTruncated, change };
+  }
+
+  /** Runs a change that has prepared nothing, so it waits for a truncation instead of failing. */
+  async changeExclusively<T>(work: () => Promise<T>): Promise<T> {
+    while (this.#truncation !== undefined) await this.#truncation;
+    return this.#enqueue(work);
   }
 
   /** Runs a truncation after the running change. Calls must not overlap. */
   async truncate<T>(work: () => Promise<T>): Promise<T> {
-    this.#isTruncating = true;
+    let onEnded = (): void => undefined;
+    this.#truncation = new Promise((resolve) => (onEnded = resolve));
     await this.#changing;
     try {
       return await work();
     } finally {
-      this.#isTruncating = false;
+      this.#truncation = undefined;
       this.#truncationCount++;
+      onEnded();
     }
   }
 
@@ -167,6 +173,12 @@ export class SegmentOwners {
   hasWaited(segment: Segment, kind: DelayKind, ms: number): boolean {
     if (this.delayOf(segment, kind) === undefined) this.delay(segment, kind, ms);
     return this.isDue(segment, kind);
+  }
+
+  #enqueue<T>(work: () => Promise<T>): Promise<T> {
+    const changed = this.#changing.then(work);
+    this.#changing = changed.catch(() => undefined);
+    return changed;
   }
 
   #recordOf(segment: Segment): SegmentRecord {

@@ -83,10 +83,9 @@ export class SegmentList {
     this.#segments.push(segment);
   }
 
-  /** Removes the first `count` segments from the list. */
-  takeFront(count: number): Segment[] {
-    assert(count < this.#segments.length, "the active segment is never removed");
-    return this.#forget(this.#segments.splice(0, count));
+  removeFirst(): void {
+    assert(this.#segments.length > 1, "the active segment is never removed");
+    this.#forget(this.#segments.splice(0, 1));
   }
 
   /** Removes all segments after `segment` from the list. */

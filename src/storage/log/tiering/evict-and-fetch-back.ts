@@ -63,23 +63,16 @@ export interface FetchBackOptions {
 /** Each move prepares its files without a lock, and then installs them as the owner of its segment. */
 export class Moves {
   readonly #deps: MovesDeps;
-  /**
-   * The segments that get a row in `cold.list`. They are not taken from `segments`, because
-   * retention removes several segments from there at once, and then deletes their files one by one.
-   * If a list without them were written meanwhile, a crash could leave an older local segment with
-   * a gap after it, and the log would not open.
-   */
-  #listed: Segment[] = [];
-  /** Whether this process has begun to write a list. A start deletes one without cold segments. */
+  /** Whether `cold.list` may exist. A start deletes a list without cold segments. */
   #mayHaveList = false;
 
   constructor(deps: MovesDeps) {
     this.#deps = deps;
-    this.findListed();
+    this.noteExistingList();
   }
 
-  findListed(): void {
-    this.#listed = this.#deps.segments.all.filter(({ isCold }) => isCold);
+  noteExistingList(): void {
+    this.#mayHaveList ||= this.#deps.segments.hasCold;
   }
 
   /**
@@ -87,12 +80,11 @@ export class Moves {
    * can have stale rows of the merged segments too, so any list is replaced. Call this through a `ChangeGuard`.
    */
   listWithout(merged: readonly Segment[], next: SideHead): StagedFiles {
-    const rows = this.#listed
+    if (!this.#mayHaveList) return new Map();
+    const rows = this.#deps.segments.all
       .filter((segment) => !merged.includes(segment))
       .flatMap(({ cold }) => cold ?? [])
-      .map((row) => (row.head.firstIndex === next.firstIndex ? { ...row, head: next } : row))
-      .sort((a, b) => a.head.firstIndex - b.head.firstIndex);
-    if (this.#listed.length === 0 && !this.#mayHaveList) return new Map();
+      .map((row) => (row.head.firstIndex === next.firstIndex ? { ...row, head: next } : row));
     const path = join(this.#deps.options.directory, COLD_FILE);
     return new Map([[path, encodeColdList({ installIndex: 0, rows })]]);
   }
@@ -131,7 +123,6 @@ export class Moves {
       owner.change(async () => {
         const row = { ...secured, keptBytes };
         await this.#writeList([row]);
-        this.#listed.push(segment);
         await segment.makeCold(row, kept, rename);
       }),
     );
@@ -257,8 +248,7 @@ export class Moves {
 
   #writeList(rows: ColdRow[]): Promise<void> {
     this.#mayHaveList = true;
-    this.#listed = this.#listed.filter(({ isCold }) => isCold);
-    for (const { cold } of this.#listed) rows.push(cold as ColdRow);
+    for (const { cold } of this.#deps.segments.all) if (cold !== undefined) rows.push(cold);
     rows.sort((a, b) => a.head.firstIndex - b.head.firstIndex);
     return writeColdList(this.#deps.options, { installIndex: 0, rows });
   }

@@ -344,7 +344,7 @@ export class Tiering {
 
   /** Call this when all segments were replaced. */
   reset(): void {
-    this.#moves.findListed();
+    this.#moves.noteExistingList();
     if (this.#source !== undefined) this.#loops.fetch.start(limits.tieringStepMs);
   }
 
