@@ -1,5 +1,5 @@
 import type { RequestedTarget } from "#api/codecs";
-import { type AppendAnswer, onAbort, ProglogError, type Semaphore } from "#base";
+import { type AppendAnswer, onAbort, ProglogError, type Semaphore, withFields } from "#base";
 import * as apiLimits from "../../../api/codecs/limits.ts";
 import { notSent } from "../not-sent.ts";
 import type { ProduceAnswer } from "../options.ts";
@@ -68,7 +68,7 @@ export class PlainCall {
     const { given } = this;
     const reject = (error: unknown): void =>
       given.reject(error instanceof ProglogError ? withUnknownOutcome(error) : error);
-    this.given = { ...given, reject };
+    this.given = withFields(given, { reject });
   }
 
   /** Ends the call here, but keeps its slot. Returns false if it was already over. */

@@ -201,7 +201,7 @@ for (const [neighbours, lost] of [
     Object.assign(archive, { lost, knowsLoss: true });
     await removeOthers(rig);
     const hasWritten = (suffix: string) => disk.calls.some(({ path }) => path.endsWith(suffix));
-    let hasRaced = false;
+    let hasRaced = false as boolean;
     const read: ColdSource["read"] = async (...request) => {
       if (!hasRaced && hasWritten(".salvage.tmp")) {
         hasRaced = true;
