@@ -1,11 +1,18 @@
-/** Lets a log open without some of its `.log` files, if `toleratesMissingFiles` is set. Their entries count as damaged. */
+/**
+ * Lets a log open without some of its `.log` files. Unless a file is known to have been empty, that needs
+ * `toleratesMissingFiles`, and its entries count as damaged.
+ */
 import { isListIntact } from "../cold/list-file.ts";
 import { durably } from "../disk/disk-errors.ts";
-import type { StateFile } from "../format/state-file.ts";
+import { cursorOfMarker } from "../format/side-file.ts";
+import { isSkip } from "../format/skip-entry.ts";
+import { type StateFile, syncedMarkAt } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { isShared } from "../segment/damage.ts";
 import { COLD_FILES, readHead, segmentPath } from "../segment/segment-files.ts";
-import type { FoundFiles, SegmentExtension } from "../segment/segment-files.ts";
+import type { FoundFiles, FoundSegment, SegmentExtension } from "../segment/segment-files.ts";
+import { Segment } from "../segment/segment.ts";
+import { isPlaceholder } from "../topics/log-state.ts";
 
 /**
  * Creates an empty `.log` file for a sealed segment that has only lost that file, and for such segments before it.
@@ -69,4 +76,29 @@ export async function replaceActiveFile(
   }
   await durably(disk.syncDirectory(directory));
   return true;
+}
+
+/**
+ * Makes `last` the active segment again if only an empty one is missing after it. Up to 0.5.0, a start could delete
+ * such a segment after an erasure. Only the mark of a clean stop proves that it was empty.
+ */
+export async function forgetEmptyActive(
+  options: ResolvedLogOptions,
+  state: StateFile,
+  { firstIndex, head, fileBytes, cold }: FoundSegment,
+): Promise<void> {
+  const { mark } = state;
+  const wasEmpty = mark?.clean === true && mark.segment === mark.index + 1;
+  if (!wasEmpty || mark.segment <= firstIndex || head === undefined || cold !== undefined) return;
+  const last = new Segment(options, head, fileBytes, cursorOfMarker(head));
+  // The state after a sparse segment cannot be computed, and was lost with the empty one.
+  const side = await last.readSide();
+  if (side === undefined || isPlaceholder(side)) return;
+  let isSparse = false as boolean;
+  const { cursor, damage } = await last.scan({
+    durable: mark,
+    onEntry: (entry) => (isSparse = isSkip(entry)),
+  });
+  if (isSparse || damage.length > 0 || cursor.index !== mark.segment) return;
+  await durably(state.lowerMark(syncedMarkAt(cursor, firstIndex, fileBytes)));
 }

@@ -25,7 +25,7 @@ import type { ChainLink, FoundFiles, FoundSegment } from "../segment/segment-fil
 import { createSegment, type Segment } from "../segment/segment.ts";
 import { finishInstallation, interruptedIn } from "../sparse/install.ts";
 import { provenCommitIndex } from "./history.ts";
-import { replaceActiveFile, replaceSealedFiles } from "./missing-files.ts";
+import { forgetEmptyActive, replaceActiveFile, replaceSealedFiles } from "./missing-files.ts";
 import { type Active, openActive, sealedSegments, unreadableSide } from "./open-segments.ts";
 import { finishCut, finishInstall, forgetPredecessor } from "./truncation-steps.ts";
 
@@ -109,7 +109,7 @@ async function recoverFrom(
   const isActiveReplaced =
     opened !== undefined && (await replaceActiveFile(options, opened, found));
   if (isActiveReplaced) found = await listFiles(disk, directory);
-  const chain = await findChain(options, found, stateFile?.mark);
+  const chain = await findChain(options, found, stateFile);
   if (chain.length === 0) chain.push(await createFirst(options, stateFile));
   const { configuration } = stateFile?.hard ?? freshHardState(options);
   const active = await openActive(options, chain, {
@@ -215,15 +215,18 @@ function createState(options: ResolvedLogOptions, hard: HardState): Promise<Stat
 async function findChain(
   options: ResolvedLogOptions,
   files: FoundFiles,
-  mark: SyncedMark | undefined,
+  stateFile: StateFile | undefined,
 ): Promise<ChainLink[]> {
   const { disk, directory } = options;
   const found: FoundSegment[] = [];
   for (const first of files.firstIndexes) found.push(await findSegment(disk, directory, first));
   for (const cold of await findCold(options, files)) found.push(cold);
   found.sort((a, b) => a.firstIndex - b.firstIndex);
-  while (await dropUnbornSegment(options, found));
+  while (await dropUnbornSegment(options, found, stateFile?.mark));
   const last = found[found.length - 1];
+  if (stateFile !== undefined && last !== undefined)
+    await forgetEmptyActive(options, stateFile, last);
+  const mark = stateFile?.mark;
   if (mark !== undefined && mark.index > 0 && mark.segment > (last?.firstIndex ?? 0)) {
     throw new MissingSegment(directory, mark.index + 1);
   }
@@ -280,13 +283,16 @@ async function acceptFront(
 async function dropUnbornSegment(
   { disk, directory }: ResolvedLogOptions,
   found: FoundSegment[],
+  mark: SyncedMark | undefined,
 ): Promise<boolean> {
   const last = found[found.length - 1];
   if (last === undefined || last.fileBytes > 0) return false;
   const before = found[found.length - 2];
   if (before?.cold !== undefined || last.head?.followsSparse === true) return false;
   const outgrown = before !== undefined && before.fileBytes > (last.head?.previousBytes ?? 0);
-  if (last.head !== undefined && !outgrown) return false;
+  // A roll ends by moving the mark. An erasure or a repair can enlarge the previous segment after that.
+  const isRollComplete = mark !== undefined && mark.segment >= last.firstIndex;
+  if (last.head !== undefined && (isRollComplete || !outgrown)) return false;
   if (last.head === undefined && before === undefined && last.firstIndex !== 1) return false;
   await removeSegmentFiles(disk, directory, last.firstIndex);
   found.pop();

@@ -613,7 +613,7 @@ export class Tiering {
     const { segments, appender } = this.#deps;
     const { end } = segment;
     // After a join, an empty active segment follows a cold one. The fetched file can be larger than
-    // the active one's `.side` file says. Recovery would conclude that the earlier segment has
+    // the active one's `.side` file says. After a downgrade, 0.5.0 would conclude that the earlier segment has
     // continued to grow after an interrupted roll, and would delete the active one.
     const isFollowed = end.index < segments.active.firstIndex || segments.active.sizeBytes > 0;
     return end.index > appender.control.logStart.index && isFollowed && this.#mayMove(segment);
