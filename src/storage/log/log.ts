@@ -62,6 +62,7 @@ export class Log implements AsyncDisposable {
   readonly #options: ResolvedLogOptions;
   readonly #stateFile: StateFile;
   readonly #segments: SegmentList;
+  readonly #owners: SegmentOwners;
   readonly #start: VisibleStart;
   readonly #appended: AppendedState;
   readonly #appender: Appender;
@@ -121,6 +122,7 @@ export class Log implements AsyncDisposable {
     this.#options = options;
     this.#stateFile = stateFile;
     this.#segments = segments;
+    this.#owners = owners;
     this.#start = start;
     this.#appended = appended;
     this.#appender = appender;
@@ -242,6 +244,7 @@ export class Log implements AsyncDisposable {
     await this.#reclaim.close();
     this.#windows.close();
     await this.#appender.close();
+    await this.#owners.settled();
     try {
       if (this.#appender.failure?.code === "CLOSED") await this.#writeClosingState();
     } finally {

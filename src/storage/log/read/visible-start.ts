@@ -68,7 +68,9 @@ export class VisibleStart {
    * entries, so the present one can come from a truncated entry.
    */
   lowerTo(start: LogStart): void {
-    if (start.offset < this.#logStart.offset) this.#logStart = start;
+    const { offset, index } = this.#logStart;
+    // Without records in `default`, only the index moves.
+    if (start.offset < offset || start.index < index) this.#logStart = start;
   }
 
   /** The log was replaced by a marker. Deleted records stay deleted, unless offsets begin at 0 again. */

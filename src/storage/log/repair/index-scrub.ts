@@ -38,7 +38,7 @@ export async function scrubIndexes(deps: IndexScrubDeps, segment: Segment): Prom
   const stored = await readStoredIndexes(disk, segment, { head, sizeBytes, hasParts });
   const isNewestDamaged = segment.isCold && (await hasDamagedNewest(disk, segment));
   // A replacement deletes the indexes before the segment knows of it, so this waits for the running change.
-  await owners.guard().change(() => Promise.resolve());
+  await owners.settled();
   if (guard.isTruncated() || generation !== segment.generation || !segments.has(segment)) return 0;
   const isDamaged = "damagedFile" in stored;
   if (segment.isCold) {

@@ -287,8 +287,9 @@ export class LogRepair {
 
   async #installActive(active: Segment, rebuild: Rebuild): Promise<void> {
     const { options, segments, stateFile, tail, appender, committedState } = this.#deps;
-    if (active !== segments.active) throw changedMeanwhile();
     const refused = await appender.exclusively(async () => {
+      // Not earlier, because `exclusively` first completes a running roll.
+      if (active !== segments.active) return { refusal: changedMeanwhile() };
       // Before the file becomes shorter: a start takes a mark above the end of the log for damage.
       if (rebuild.cut !== undefined) {
         const mark = syncedMarkAt(rebuild.cut, active.firstIndex, 0);

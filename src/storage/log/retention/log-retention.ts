@@ -156,7 +156,8 @@ export class LogRetention {
     // A start accepts missing segments only if a log start explains them, so that entry must be durable first.
     if (!options.fsync) await appender.syncWritten();
     // Truncations and repairs rewrite the first segment's `.side` file. During a deletion, that could recreate the
-    // file, or clear the link to a segment that still exists. The lock is per segment, because Raft may wait for it.
+    // file, or clear the link to a segment that still exists. Raft may wait for the lock, so it is released after
+    // each segment.
     for (let left = dropCountMax(segments.all.length); left > 0; left--) {
       if (!(await owners.changeExclusively(() => this.#deleteFirstBelow(index)))) break;
     }
@@ -165,15 +166,24 @@ export class LogRetention {
 
   /** Returns false if the first segment stays. One that is held or has an owner is deleted in a later pass. */
   async #deleteFirstBelow(index: number): Promise<boolean> {
-    const { options, segments, start, owners, hold } = this.#deps;
+    const { options, segments, appender, start, owners, hold } = this.#deps;
     const { first } = segments;
     // A truncation can have lowered the log start.
     if (first === segments.active || first.end.index > Math.min(index, start.index)) return false;
     const isHeld = !first.isCold && first.end.index > hold.firstHeld();
     if (isHeld || owners.ownerOf(first) !== undefined) return false;
+    if (appender.failure !== undefined) throw appender.failure;
     segments.removeFirst();
-    // Each deletion is durable before the next one. Otherwise a power failure could leave a gap.
-    await first.remove(() => durably(options.disk.syncDirectory(options.directory)));
+    // Each deletion must be durable before the next one, or the log could have a gap.
+    let isDurable = false as boolean;
+    try {
+      await first.remove(async () => {
+        await durably(options.disk.syncDirectory(options.directory));
+        isDurable = true;
+      });
+    } catch (error) {
+      throw isDurable ? error : appender.fail("deleting a segment failed", error);
+    }
     return true;
   }
 

@@ -2,7 +2,8 @@
  * Decides which task may replace the files of a segment, and when each task may try again.
  *
  * A segment has at most one *owner*. The owner prepares the new files without a lock, because that can take minutes,
- * and then installs them through its `ChangeGuard`. Retention does not delete a segment that has an owner.
+ * and then installs them through its `ChangeGuard`. Installations, truncations and retention's deletions run one at a
+ * time. Retention does not delete a segment that has an owner.
  *
  * | task               | if a rewrite or a merge owns the segment | if a move or a repair owns it |
  * | ------------------ | ---------------------------------------- | ----------------------------- |
@@ -14,7 +15,7 @@
  * A truncation never waits for an owner, because Raft waits for the truncation. The guard rejects files that were
  * prepared before it. They would bring truncated entries back, or replace a file that the appender now has open.
  */
-import { ProglogError } from "#base";
+import { hasCode, ProglogError } from "#base";
 import type { Clock } from "#base";
 import type { SegmentList } from "./segment-list.ts";
 import type { Segment } from "./segment.ts";
@@ -65,6 +66,8 @@ export class SegmentOwners {
   /** Resolves when the running truncation has ended. */
   #truncation: Promise<void> | undefined;
   #changing: Promise<unknown> = Promise.resolve();
+  /** A change has failed halfway. Only the next start can complete it, so no file may change until then. */
+  #failure: ProglogError | undefined;
 
   constructor(segments: SegmentList, clock: Clock) {
     this.#segments = segments;
@@ -137,12 +140,18 @@ export class SegmentOwners {
     return this.#enqueue(work);
   }
 
+  /** Resolves when the changes that are queued now have ended. */
+  async settled(): Promise<void> {
+    await this.#changing;
+  }
+
   /** Runs a truncation after the running change. Calls must not overlap. */
   async truncate<T>(work: () => Promise<T>): Promise<T> {
     let onEnded = (): void => undefined;
     this.#truncation = new Promise((resolve) => (onEnded = resolve));
     await this.#changing;
     try {
+      if (this.#failure !== undefined) throw this.#failure;
       return await work();
     } finally {
       this.#truncation = undefined;
@@ -176,8 +185,13 @@ export class SegmentOwners {
   }
 
   #enqueue<T>(work: () => Promise<T>): Promise<T> {
-    const changed = this.#changing.then(work);
-    this.#changing = changed.catch(() => undefined);
+    const changed = this.#changing.then(() => {
+      if (this.#failure !== undefined) throw this.#failure;
+      return work();
+    });
+    this.#changing = changed.catch((error: unknown) => {
+      if (hasCode(error, "STORAGE_FAILED")) this.#failure = error;
+    });
     return changed;
   }
 
