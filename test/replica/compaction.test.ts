@@ -348,6 +348,31 @@ test("records within the minimum lag stay, and replace nothing", async () => {
   assert.equal(await rig.read(), "1:a=2 2:a=3 3:a=4");
 });
 
+for (const [cause, trigger] of [
+  ["age", { "max.compaction.lag.ms": "100" }],
+  ["size", { "max.compaction.lag.ms": "", "segment.bytes": "1" }],
+] as const) {
+  test(`compaction by ${cause} continues after a clock was a day ahead, and keeps the minimum lag`, async () => {
+    const settings = { "min.compaction.lag.ms": "100", ...trigger };
+    await using rig = await Rig.start({ settings, limits: { recentMs: 1 } });
+    const { clock } = rig.cluster;
+    clock.wallOffsetMs = 86_400_000;
+    await rig.write("a=1");
+    clock.wallOffsetMs = 0;
+    await rig.write("a=2");
+    assert.ok(rig.leader.opened.lastAppendedAt > clock.now());
+    await rig.look();
+    await rig.look(50);
+    assert.equal(await rig.read(), "0:a=1 1:a=2");
+    await rig.write("a=3 a=4");
+    await rig.look(60);
+    assert.equal(await rig.read(), "1:a=2 2:a=3 3:a=4");
+    await rig.look();
+    await rig.look(110);
+    assert.equal(await rig.read(), "3:a=4");
+  });
+}
+
 test("a round that would remove too little writes nothing, and is not repeated without a change", async () => {
   const settings = { "max.compaction.lag.ms": "", "segment.bytes": "1" };
   await using rig = await Rig.start({ settings, limits: { recentMs: 1 } });

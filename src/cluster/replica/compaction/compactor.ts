@@ -6,8 +6,15 @@ import * as limits from "../limits.ts";
 import type { Allowance } from "./allowance.ts";
 import type { CompactedTopic, CompactedTopics } from "./compacted-topics.ts";
 import type { CompactorDeps } from "./dependencies.ts";
-import { causeOf, lagMsOf, REST_FACTOR, groupsForOneScan, tombstoneState } from "./due.ts";
-import type { Cause, Skipped, Waiting } from "./due.ts";
+import {
+  causeOf,
+  lagMsOf,
+  REST_FACTOR,
+  groupsForOneScan,
+  nextCheckpoint,
+  tombstoneState,
+} from "./due.ts";
+import type { Cause, Checkpoint, Skipped, Waiting } from "./due.ts";
 import type { Pace } from "./pace.ts";
 import { RunningCompactionRound } from "./round.ts";
 import type { RoundPlan, RoundResult } from "./round.ts";
@@ -17,13 +24,21 @@ const OUTCOME = labelsBy("outcome");
 const LOOK_WORK_BYTES = 256;
 const READ_WORK_BYTES = 64 * 1024;
 
+/** The batch at an own lowest offset. */
+interface FirstBatch {
+  readonly offset: number;
+  readonly appendedAt: number;
+  /** In monotonic time. */
+  readonly readAtMs: number;
+}
+
 /** What a leader knows about a partition. It is discarded after a change of settings or an erasure. */
 interface Notes {
   readonly compacted: CompactedTopic;
   /** The index of its last erasure. */
   readonly erasedAt: number;
-  /** The append time of the batch at an own lowest offset. */
-  first?: { readonly offset: number; readonly appendedAt: number } | undefined;
+  first?: FirstBatch | undefined;
+  checkpoint?: Checkpoint | undefined;
   skipped?: (Skipped & { readonly copyId: number | undefined }) | undefined;
   /** The last problem, the rounds in a row that had one, and the monotonic time of the next attempt. */
   retry?: { readonly code: string; readonly count: number; readonly atMs: number } | undefined;
@@ -194,6 +209,7 @@ export class Compactor {
     if (compaction.state === "invalid") return hasWaiting;
     const { rule } = compaction;
     const nowMs = this.#deps.clock.now();
+    if (hasWaiting && partition.lastAppendedAt > nowMs) this.#checkpoint(candidate, rule);
     const sinceMs = partition.copy?.state.tombstones?.sinceMs ?? nowMs;
     if (relocates || Math.abs(nowMs - sinceMs) > rule.deleteRetentionMs) return true;
     if (!hasWaiting) return false;
@@ -202,7 +218,14 @@ export class Compactor {
     if (first === undefined)
       return partition.ownBytes >= rule.segmentBytes || firstReads.left-- > 0;
     if (first.offset !== ownLowestOffset) return true;
-    return this.#dueUpTo(candidate, rule, first.appendedAt, stableOffset) !== undefined;
+    return this.#dueUpTo(candidate, rule, first, stableOffset) !== undefined;
+  }
+
+  #checkpoint(candidate: Candidate, rule: CompactionRule): void {
+    const { clock, limits: given } = this.#deps;
+    const notes = this.#notesOf(candidate);
+    const now = { endOffset: candidate.partition.stableOffset, atMs: clock.monotonic() };
+    notes.checkpoint = nextCheckpoint(notes.checkpoint, now, lagMsOf(rule, given.recentMs));
   }
 
   #reportInvalid(compacted: CompactedTopic): void {
@@ -271,7 +294,8 @@ export class Compactor {
       lagMsOf(rule, relocates ? 0 : given.recentMs),
       nowMs,
     ).to;
-    const due = await this.#dueByRecords(candidate, rule, appendedBefore, pace);
+    const agedOffset = this.#notesOf(candidate).checkpoint?.agedOffset ?? 0;
+    const due = await this.#dueByRecords(candidate, rule, { appendedBefore, agedOffset }, pace);
     const isOver = state === "expired" || state === "doubtful";
     const cause = isOver ? "tombstones" : relocates ? "relocation" : due?.cause;
     if (cause === undefined) return undefined;
@@ -287,6 +311,7 @@ export class Compactor {
       cause,
       endOffset,
       appendedBefore,
+      agedOffset,
       keptTombstones: state === "kept" ? tombstones : undefined,
       expiredOffset: state === "expired" ? (tombstones?.offset ?? 0) : 0,
       // Only the server reads its internal topics, and it waits for no record.
@@ -310,10 +335,10 @@ export class Compactor {
   async #dueByRecords(
     candidate: Candidate,
     rule: CompactionRule,
-    appendedBefore: number,
+    { appendedBefore, agedOffset }: Pick<RoundPlan, "appendedBefore" | "agedOffset">,
     pace: Pace,
   ): Promise<Due | undefined> {
-    const { log } = this.#deps;
+    const { log, clock } = this.#deps;
     const { partition } = candidate;
     const { ownLowestOffset: offset, stableOffset, nextOffset } = partition;
     if (stableOffset <= offset) return undefined;
@@ -323,32 +348,34 @@ export class Compactor {
       notes.first = {
         offset,
         appendedAt: await pace.fetching(() => this.#appendedAt(partition, offset)),
+        readAtMs: clock.monotonic(),
       };
     }
-    const { appendedAt } = notes.first;
-    if (appendedAt >= appendedBefore) return undefined;
-    const due = this.#dueUpTo(candidate, rule, appendedAt, stableOffset);
+    const { first } = notes;
+    if (first.appendedAt >= appendedBefore)
+      return agedOffset > offset ? this.#dueUpTo(candidate, rule, first, agedOffset) : undefined;
+    const due = this.#dueUpTo(candidate, rule, first, stableOffset);
     if (due === undefined || partition.lastAppendedAt < appendedBefore) return due;
     pace.count(READ_WORK_BYTES * Math.log2(1 + nextOffset - partition.lowestOffset));
     const young = await pace.fetching(() =>
       log.records.partition(partition).offsetAtTime(appendedBefore),
     );
-    const endOffset = Math.max(offset, Math.min(stableOffset, young ?? Infinity));
-    return this.#dueUpTo(candidate, rule, appendedAt, endOffset);
+    const endOffset = Math.max(offset, agedOffset, Math.min(stableOffset, young ?? Infinity));
+    return this.#dueUpTo(candidate, rule, first, endOffset);
   }
 
   /** Whether the records below an offset make a round due. Their size is estimated by their number. */
   #dueUpTo(
     candidate: Candidate,
     rule: CompactionRule,
-    firstAppendedAt: number,
+    first: FirstBatch,
     endOffset: number,
   ): Due | undefined {
     const { clock, limits: given } = this.#deps;
     const { ownLowestOffset, nextOffset, ownBytes, copy } = candidate.partition;
     const { skipped } = this.#notesOf(candidate);
     const bytes = (ownBytes * (endOffset - ownLowestOffset)) / (nextOffset - ownLowestOffset);
-    const ageMs = clock.now() - firstAppendedAt;
+    const ageMs = Math.max(clock.now() - first.appendedAt, clock.monotonic() - first.readAtMs);
     const waiting = { bytes, endOffset, ageMs, copyBytes: copy?.ownBytes ?? 0 };
     const inVain = skipped?.copyId === copy?.topicId ? skipped : undefined;
     const cause = causeOf(rule, waiting, given, inVain, clock.monotonic());

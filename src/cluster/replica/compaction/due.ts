@@ -37,6 +37,26 @@ export function lagMsOf(rule: CompactionRule, recentMs: number): number {
   return Math.max(rule.lagMsMin, Math.min(recentMs, rule.segmentMs, rule.lagMsMax));
 }
 
+/**
+ * After a leader's clock was ahead, all new records get its time until the other clocks reach it. Their age then
+ * counts from a checkpoint: the end of their partition at a monotonic time.
+ */
+export interface Checkpoint {
+  readonly endOffset: number;
+  readonly atMs: number;
+  /** The end at the previous checkpoint. The records below it are older than the lag. */
+  readonly agedOffset: number;
+}
+
+export function nextCheckpoint(
+  last: Checkpoint | undefined,
+  { endOffset, atMs }: Omit<Checkpoint, "agedOffset">,
+  lagMs: number,
+): Checkpoint {
+  if (last !== undefined && atMs - last.atMs <= lagMs) return last;
+  return { endOffset, atMs, agedOffset: last?.endOffset ?? 0 };
+}
+
 export function causeOf(
   rule: CompactionRule,
   { bytes, endOffset, ageMs, copyBytes }: Waiting,

@@ -58,6 +58,8 @@ export interface RoundPlan {
   readonly endOffset: number;
   /** The round ends before the first own batch that was not appended before this time. */
   readonly appendedBefore: number;
+  /** Batches below this offset are old enough, whatever their time. */
+  readonly agedOffset: number;
   /** The tombstones of the present copy, if they have not expired. */
   readonly keptTombstones: Tombstones | undefined;
   /** Tombstones below it are removed. */
@@ -340,7 +342,9 @@ export class RunningCompactionRound {
   }
 
   #endsBefore({ batch, from, appendedAt }: FoundBatch, extent: Extent): boolean {
-    if (from >= this.#ownLowestOffset && appendedAt >= this.#plan.appendedBefore) return true;
+    const { agedOffset, appendedBefore } = this.#plan;
+    if (from >= Math.max(this.#ownLowestOffset, agedOffset) && appendedAt >= appendedBefore)
+      return true;
     const recordCount = extent.spans.recordCount + batchRecordCount(batch);
     extent.isCut = recordCount > this.#deps.limits.recordsMax;
     return extent.isCut;
