@@ -89,6 +89,8 @@ export class Appender {
 
   #running: Promise<void> | undefined;
   #exclusive = false;
+  /** Resolves when the last call of `exclusively` has ended. */
+  #exclusiveEnded: Promise<unknown> | undefined;
   #isTruncating = false;
   #failure: ProglogError | undefined;
   #fenceWanted = false;
@@ -200,7 +202,13 @@ export class Appender {
    * Runs a truncation after all queued entries are written. Appends are not allowed meanwhile.
    * Rejects with `RESOURCE_EXHAUSTED` and leaves the log unchanged if the disk is full.
    */
-  async exclusively<T>(work: () => Promise<T>): Promise<T> {
+  exclusively<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#runExclusively(work);
+    this.#exclusiveEnded = result.catch(() => undefined);
+    return result;
+  }
+
+  async #runExclusively<T>(work: () => Promise<T>): Promise<T> {
     await this.#settle();
     if (this.#failure !== undefined) throw this.#failure;
     assert(!this.#exclusive, "only one truncation may run");
@@ -258,15 +266,21 @@ export class Appender {
     return this.#file;
   }
 
-  /** Writes all queued entries and a last fence, then closes the file. */
+  /** Completes a truncation, writes all queued entries and a last fence, then closes the file. */
   async close(): Promise<void> {
     this.#cancelFence?.();
-    await this.#settle();
-    if (this.#failure === undefined && this.#unfenced) {
-      this.#fenceWanted = true;
-      this.#runSoon();
+    // The caller of a truncation can append, or truncate again, when it has ended.
+    do {
+      await this.#exclusiveEnded;
       await this.#settle();
-    }
+      if (this.#failure === undefined && this.#unfenced && !this.#exclusive) {
+        this.#fenceWanted = true;
+        await this.#settle();
+      }
+    } while (
+      this.#exclusive ||
+      (this.#failure === undefined && (this.#hasWork() || this.#running !== undefined))
+    );
     this.#cancelFence?.();
     this.#failure ??= new ProglogError("CLOSED", "the log is closed");
     await this.#zeros.forget();
@@ -463,10 +477,10 @@ export class Appender {
     });
   }
 
-  /** Clears the "clean" flag before the first write after a clean stop. */
+  /** Clears the "clean" flag before the first write. A start trusts that flag, so this is always durable. */
   async #clearClean(): Promise<void> {
     const { mark } = this.#stateFile;
-    if (mark?.clean === true) await durably(this.#stateFile.saveMark({ ...mark, clean: false }));
+    if (mark?.clean === true) await durably(this.#stateFile.lowerMark({ ...mark, clean: false }));
   }
 
   async #keepMark(): Promise<void> {

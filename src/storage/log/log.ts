@@ -84,7 +84,9 @@ export class Log implements AsyncDisposable {
     committed.restore(topics.encode(), found.end.index - 1);
     const space = new SpaceGuard(options);
     const hold = new Hold(segments, space, options.observer);
-    const owners = new SegmentOwners(segments, options.clock);
+    const owners = new SegmentOwners(segments, options.clock, (error) => {
+      this.#appender.fail("rewriting or deleting a segment failed", error);
+    });
     const topicRetention = new TopicRetention(segments, committed);
     const state = { options, stateFile, segments, owners, start, tail, committed, space, hold };
 

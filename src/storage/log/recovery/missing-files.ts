@@ -79,17 +79,25 @@ export async function replaceActiveFile(
 }
 
 /**
- * Makes `last` the active segment again if only an empty one is missing after it. Up to 0.5.0, a start could delete
- * such a segment after an erasure. Only the mark of a clean stop proves that it was empty.
+ * Moves the mark back to the previous segment if the active one was empty, and is missing or has no readable head.
+ * Up to 0.5.0, a start could delete such a segment after an erasure.
  */
 export async function forgetEmptyActive(
   options: ResolvedLogOptions,
   state: StateFile,
-  { firstIndex, head, fileBytes, cold }: FoundSegment,
+  found: readonly FoundSegment[],
 ): Promise<void> {
   const { mark } = state;
-  const wasEmpty = mark?.clean === true && mark.segment === mark.index + 1;
-  if (!wasEmpty || mark.segment <= firstIndex || head === undefined || cold !== undefined) return;
+  if (mark === undefined || mark.segment !== mark.index + 1) return;
+  const active = found.findLast(({ firstIndex }) => firstIndex >= mark.segment);
+  // After a crash the mark can be behind, so only the file can show that it was empty.
+  const isEmptyAndLost =
+    active === undefined
+      ? mark.clean
+      : active.firstIndex === mark.segment && active.fileBytes === 0 && active.head === undefined;
+  const previous = found.findLast(({ firstIndex }) => firstIndex < mark.segment);
+  if (!isEmptyAndLost || previous?.head === undefined || previous.cold !== undefined) return;
+  const { firstIndex, head, fileBytes } = previous;
   const last = new Segment(options, head, fileBytes, cursorOfMarker(head));
   // The state after a sparse segment cannot be computed, and was lost with the empty one.
   const side = await last.readSide();

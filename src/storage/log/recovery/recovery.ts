@@ -222,11 +222,10 @@ async function findChain(
   for (const first of files.firstIndexes) found.push(await findSegment(disk, directory, first));
   for (const cold of await findCold(options, files)) found.push(cold);
   found.sort((a, b) => a.firstIndex - b.firstIndex);
-  while (await dropUnbornSegment(options, found, stateFile?.mark));
-  const last = found[found.length - 1];
-  if (stateFile !== undefined && last !== undefined)
-    await forgetEmptyActive(options, stateFile, last);
+  if (stateFile !== undefined) await forgetEmptyActive(options, stateFile, found);
   const mark = stateFile?.mark;
+  while (await dropUnbornSegment(options, found, mark));
+  const last = found[found.length - 1];
   if (mark !== undefined && mark.index > 0 && mark.segment > (last?.firstIndex ?? 0)) {
     throw new MissingSegment(directory, mark.index + 1);
   }
@@ -287,12 +286,12 @@ async function dropUnbornSegment(
 ): Promise<boolean> {
   const last = found[found.length - 1];
   if (last === undefined || last.fileBytes > 0) return false;
+  // A roll ends by moving the mark. An erasure or a repair can enlarge the previous segment after that.
+  if (mark !== undefined && mark.index > 0 && mark.segment >= last.firstIndex) return false;
   const before = found[found.length - 2];
   if (before?.cold !== undefined || last.head?.followsSparse === true) return false;
   const outgrown = before !== undefined && before.fileBytes > (last.head?.previousBytes ?? 0);
-  // A roll ends by moving the mark. An erasure or a repair can enlarge the previous segment after that.
-  const isRollComplete = mark !== undefined && mark.segment >= last.firstIndex;
-  if (last.head !== undefined && (isRollComplete || !outgrown)) return false;
+  if (last.head !== undefined && !outgrown) return false;
   if (last.head === undefined && before === undefined && last.firstIndex !== 1) return false;
   await removeSegmentFiles(disk, directory, last.firstIndex);
   found.pop();

@@ -1,6 +1,6 @@
 import { AssertionError, BackgroundLoop, errorText, hasCode, sameThread } from "#base";
 import type { JobRunner } from "#base";
-import { durably } from "../disk/disk-errors.ts";
+import { durably, isMissingFile } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
 import type { DamagedRange } from "../format/entry.ts";
 import * as limits from "../limits.ts";
@@ -206,10 +206,15 @@ export class Scrub {
     };
   }
 
-  /** A merge has read back its result, so the round continues behind it. */
-  async #afterMerge(error: unknown): Promise<boolean> {
-    if (!(error instanceof SegmentReplaced)) throw error;
-    await error.untilInstalled();
+  /** Continues after a segment that was deleted or merged. A merge has read back its result. */
+  async #skipIfGone(error: unknown): Promise<boolean> {
+    if (error instanceof SegmentReplaced) await error.untilInstalled();
+    else if (
+      !isMissingFile(error) ||
+      this.#at === undefined ||
+      this.#segments.has(this.#at.segment)
+    )
+      throw error;
     this.#at = this.#firstFrom((this.#at?.segment.firstIndex ?? 0) + 1);
     return this.#at === undefined;
   }
@@ -220,7 +225,7 @@ export class Scrub {
     const bytes = (this.#options.scrubBytesPerSecond * this.#stepMs) / 1000;
     let isRoundOver = true;
     try {
-      isRoundOver = await this.step(bytes).catch((error: unknown) => this.#afterMerge(error));
+      isRoundOver = await this.step(bytes).catch((error: unknown) => this.#skipIfGone(error));
       this.#options.observer.count("log_scrub_bytes_total", bytes);
     } catch (error) {
       if (error instanceof AssertionError) throw error;

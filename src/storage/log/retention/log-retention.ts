@@ -182,7 +182,8 @@ export class LogRetention {
         isDurable = true;
       });
     } catch (error) {
-      throw isDurable ? error : appender.fail("deleting a segment failed", error);
+      if (!isDurable) segments.restoreFirst(first);
+      throw error;
     }
     return true;
   }

@@ -12,7 +12,7 @@ const unexpected = () => assert.fail("this work must not run");
 function setUp() {
   const [a, b] = [1, 2].map((firstIndex) => ({ firstIndex, generation: 0 })) as [Segment, Segment];
   const segments = new SegmentList([a, b]);
-  return { a, b, segments, owners: new SegmentOwners(segments, systemClock) };
+  return { a, b, segments, owners: new SegmentOwners(segments, systemClock, assert.ifError) };
 }
 
 test("a rewrite waits for a merge, and gives up if that has replaced its segment", async () => {

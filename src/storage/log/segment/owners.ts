@@ -59,6 +59,7 @@ type SegmentRecord = { [Kind in DelayKind]?: Delay | undefined } & { owner?: Own
 export class SegmentOwners {
   readonly #segments: SegmentList;
   readonly #clock: Clock;
+  readonly #onFailure: (error: ProglogError) => void;
   readonly #records = new WeakMap<Segment, SegmentRecord>();
   readonly #running = new Map<Owner, { stop: AbortController; ended: Promise<void> }>();
   /** Incremented when a truncation ends. */
@@ -69,9 +70,11 @@ export class SegmentOwners {
   /** A change has failed halfway. Only the next start can complete it, so no file may change until then. */
   #failure: ProglogError | undefined;
 
-  constructor(segments: SegmentList, clock: Clock) {
+  /** `onFailure` must stop the log. */
+  constructor(segments: SegmentList, clock: Clock, onFailure: (error: ProglogError) => void) {
     this.#segments = segments;
     this.#clock = clock;
+    this.#onFailure = onFailure;
   }
 
   ownerOf(segment: Segment | undefined): Owner | undefined {
@@ -190,7 +193,9 @@ export class SegmentOwners {
       return work();
     });
     this.#changing = changed.catch((error: unknown) => {
-      if (hasCode(error, "STORAGE_FAILED")) this.#failure = error;
+      if (!hasCode(error, "STORAGE_FAILED")) return;
+      this.#failure = error;
+      this.#onFailure(error);
     });
     return changed;
   }

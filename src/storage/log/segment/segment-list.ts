@@ -88,6 +88,12 @@ export class SegmentList {
     this.#forget(this.#segments.splice(0, 1));
   }
 
+  /** Undoes `removeFirst`. */
+  restoreFirst(segment: Segment): void {
+    assert(segment.end.index === this.first.firstIndex, "a segment ends where the next one starts");
+    this.#segments.unshift(segment);
+  }
+
   /** Removes all segments after `segment` from the list. */
   takeAfter(segment: Segment): Segment[] {
     return this.#forget(this.#segments.splice(this.#segments.indexOf(segment) + 1));
