@@ -95,8 +95,8 @@ describe("cfssl's files", skipUnless(missing.length === 0, missing.join(", ")), 
     for (const name of ["Makefile", "deploy/certs"]) {
       cpSync(join(root, name), join(home, name), { recursive: true });
     }
-    runProgram("make", ["gencert", "CONFIG_PATH=~/my certs"], { cwd: home, env: { HOME: home } });
-    assert.ok(existsSync(join(home, "my certs", "root-client.pem")));
+    runProgram("make", ["gencert", "CONFIG_PATH=~/my  certs"], { cwd: home, env: { HOME: home } });
+    assert.ok(existsSync(join(home, "my  certs", "root-client.pem")));
   });
 
   test("certificates of proglog certs work as well, and cfssl's authority can sign them", (t) => {
