@@ -7,7 +7,8 @@ CONFIG_PATH ?= $(HOME)/.proglog
 
 # The shell reads these paths from the environment, so they may contain spaces and quotes.
 # zsh and sh do not expand the tilde in `make CONFIG_PATH=~/certs`.
-gencert: export OUTPUT = $(patsubst ~/%,$(HOME)/%,$(CONFIG_PATH))
+# <start> anchors the match, because patsubst would collapse consecutive spaces.
+gencert: export OUTPUT = $(subst <start>,,$(subst <start>~/,$(HOME)/,<start>$(CONFIG_PATH)))
 gencert: export CERTS = $(CURDIR)/deploy/certs
 
 # Install what package-lock.json names, and compile src/ into dist/.
