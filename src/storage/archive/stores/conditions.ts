@@ -49,7 +49,8 @@ export async function checkConditions(
   const unsafe = (what: string): ProglogError =>
     misconfigured(
       `${store.location} ${what}, so two writers could destroy the archive. ` +
-        "Use a store with conditional writes, or a newer version of this one",
+        "Use a store with conditional writes, or a newer version of this one. " +
+        "On Ceph, use an unversioned bucket: versioned buckets can ignore conditions",
     );
   // Some servers create a missing bucket at the first write, so a misspelt name would succeed.
   await retry(() => store.list(key, { signal })[Symbol.asyncIterator]().next());

@@ -432,7 +432,7 @@ describe("the S3 client", () => {
     s3.replyWith(page([], LAST), STORED, STORED, deleted);
     await assert.rejects(checkConditions(store), {
       code: "CONFIGURATION",
-      message: /ignores If-None-Match/,
+      message: /ignores If-None-Match.*Ceph, use an unversioned bucket/,
     });
     s3.replyWith(page([], LAST), STORED, failed, STORED, STORED, STORED, STORED, deleted);
     await assert.rejects(checkConditions(store), {
