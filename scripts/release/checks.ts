@@ -11,11 +11,15 @@ const isDevelopment = version.endsWith("-dev");
 
 export const TAG = `v${version}`;
 
+/** A page that installs from npm names no tarball, so this pattern may have no match. */
+const TARBALL = /proglog-(\d\S*)\.tgz/g;
+
 /** The files that repeat the version of `package.json`. */
 const VERSION_PLACES = [
   ["package-lock.json", /"name": "proglog",\s+"version": "(.+)"/g],
-  ["README.md", /proglog-(\d\S*)\.tgz/g],
-  ["deploy/systemd/README.md", /proglog-(\d\S*)\.tgz/g],
+  ["README.md", TARBALL],
+  ["docs/client.md", TARBALL],
+  ["deploy/systemd/README.md", TARBALL],
   ["deploy/README.md", /(?:VERSION=|proglog:)(\d\S*)/g],
   ["deploy/gke/README.md", /proglog:(\d\S*)/g],
   ["deploy/metacontroller/decoratorcontroller.yaml", /proglog:(\d\S*)/g],
@@ -33,6 +37,7 @@ export function findVersionFaults(): string[] {
   }
   return VERSION_PLACES.flatMap(([name, pattern]) => {
     const named = new Set(Array.from(read(name).matchAll(pattern), ([, each]) => each));
+    if (named.size === 0 && pattern === TARBALL) return [];
     if (named.size === 1 && named.has(version)) return [];
     return [`${name} names ${[...named].join(" and ") || "no version"}: change it to ${version}`];
   });

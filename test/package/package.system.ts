@@ -3,7 +3,16 @@
  * README, and from a git URL.
  */
 import assert from "node:assert/strict";
-import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { pathToFileURL } from "node:url";
@@ -22,6 +31,18 @@ import { firstSession } from "../support/sessions.ts";
 import { useLibraries } from "./use-libraries.ts";
 
 const README = readFileSync(join(root, "README.md"), "utf8");
+/** The vendoring steps move here once the package is published. See RELEASING.md. */
+const CLIENT_GUIDE = readFileSync(join(root, "docs", "client.md"), "utf8");
+
+/** Git-ignored files in the directories that the package includes. */
+const LEFTOVERS = [
+  "examples/orders/.env",
+  "examples/orders/proglog-data/logs/key",
+  "examples/orders/package-lock.json",
+  "examples/orders/node_modules/a/index.js",
+  "deploy/aws/node_modules/a/index.js",
+  "deploy/helm/proglog.tgz",
+];
 
 function createProject(folder: string): string {
   const cwd = join(folder, "project");
@@ -31,7 +52,8 @@ function createProject(folder: string): string {
 }
 
 function commitProject(cwd: string): void {
-  writeFileSync(join(cwd, ".gitignore"), "node_modules\n");
+  // GitHub's .gitignore template for Node has both patterns.
+  writeFileSync(join(cwd, ".gitignore"), "node_modules/\n*.tgz\n");
   // The developer's own git configuration could sign commits or ignore tarballs.
   const config = join(cwd, "..", "project.gitconfig");
   writeFileSync(config, "[user]\nname = test\nemail = test@example.org\n[core]\nexcludesFile =\n");
@@ -64,10 +86,11 @@ test(
   "a clone of a project set up by the README passes npm ci and the example without the checkout",
   needsClone,
   async (t) => {
-    const [, commands] = /^## In your project\n[^]*?^```sh\n([^]*?)^```/m.exec(README) ?? [];
-    assert.ok(commands !== undefined, "the README has install commands");
+    const [, commands] = /^```sh\n([^`]*^npm pack [^`]*)^```/m.exec(README + CLIENT_GUIDE) ?? [];
+    assert.ok(commands !== undefined, "the README or the client guide has the vendoring steps");
     const original = makeFolder(t);
     renameSync(clone(original), join(original, "proglog"));
+    for (const name of LEFTOVERS) cpSync(join(root, "LICENSE"), join(original, "proglog", name));
     const project = createProject(original);
     runProgram("sh", ["-euc", commands], { cwd: project });
     commitProject(project);
@@ -80,6 +103,10 @@ test(
     runProgram("npm", ["ci", "--no-audit", "--cache", join(elsewhere, "cache")], { cwd });
     assert.deepEqual(installedPackages(cwd), ["kafkajs", "proglog"]);
     assert.match(readFileSync(join(cwd, "package.json"), "utf8"), /"file:vendor\//);
+    assert.deepEqual(
+      LEFTOVERS.filter((name) => existsSync(join(cwd, "node_modules", "proglog", name))),
+      [],
+    );
     await usePackage(t, cwd, async (server) => {
       saveExamples(README, cwd, server);
       await runExamples(t, README, cwd, server);
@@ -93,6 +120,7 @@ test(
   async (t) => {
     const folder = makeFolder(t);
     const cwd = createProject(folder);
+    writeFileSync(join(cwd, ".npmrc"), "allow-git=root\n");
     const url = `git+${pathToFileURL(clone(folder)).href}`;
     runProgram("npm", ["install", url, "--omit=dev", "--no-audit", "--no-fund"], { cwd });
     assert.deepEqual(installedPackages(cwd), ["proglog"]);

@@ -51,6 +51,10 @@ test("npm run release", { ...needsHelm, ...needsClone, ...needsTrustedPublishing
   const release = (...args: string[]) => run("npm", ["run", "--silent", "release", ...args]);
   const tagsOf = (repository: string) => run("git", ["tag"], join(home, repository));
   await setVersion(site);
+  // The last setup step in RELEASING.md.
+  for (const name of ["README.md", "deploy/systemd/README.md"]) {
+    edit(site, name, (text) => text.replaceAll(/[\w./-]*proglog-\S+\.tgz/g, "@example/proglog"));
+  }
 
   await t.test("names each fault of the version, the changelog and the settings", async () => {
     edit(site, "CHANGELOG.md", () => CHANGELOG.replace("[Unreleased]\n", "$&\n- Forgotten.\n"));
