@@ -1,6 +1,7 @@
 /** A program can use `engine` without the lock that retention takes. An assertion in a pass would end its process. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import type { TestContext } from "node:test";
 import { FaultDisk } from "../../../sim/disk/index.ts";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
@@ -65,8 +66,11 @@ test("a deletion of segments ends with `CLOSED` when the engine is closed meanwh
   const deleting = disk.hold({ kind: "unlink", path: /\.log$/ });
   const deleted = log.truncateFront(25);
   await deleting.arrived;
-  await log.engine.close();
+  // This waits for the running deletion.
+  const closed = log.engine.close();
+  await nextTurn();
   deleting.release();
   await assert.rejects(deleted, { code: "CLOSED" });
+  await closed;
   await log.close();
 });

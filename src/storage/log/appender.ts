@@ -89,8 +89,8 @@ export class Appender {
 
   #running: Promise<void> | undefined;
   #exclusive = false;
-  /** Resolves when the last call of `exclusively` has ended. */
-  #exclusiveEnded: Promise<unknown> | undefined;
+  /** Resolves when the running truncation has ended. */
+  #exclusiveEnded: Promise<void> | undefined;
   #isTruncating = false;
   #failure: ProglogError | undefined;
   #fenceWanted = false;
@@ -202,17 +202,13 @@ export class Appender {
    * Runs a truncation after all queued entries are written. Appends are not allowed meanwhile.
    * Rejects with `RESOURCE_EXHAUSTED` and leaves the log unchanged if the disk is full.
    */
-  exclusively<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#runExclusively(work);
-    this.#exclusiveEnded = result.catch(() => undefined);
-    return result;
-  }
-
-  async #runExclusively<T>(work: () => Promise<T>): Promise<T> {
+  async exclusively<T>(work: () => Promise<T>): Promise<T> {
     await this.#settle();
     if (this.#failure !== undefined) throw this.#failure;
     assert(!this.#exclusive, "only one truncation may run");
     this.#exclusive = true;
+    let onEnded = (): void => undefined;
+    this.#exclusiveEnded = new Promise((resolve) => (onEnded = resolve));
     this.#cancelFence?.();
     try {
       await this.#cutZeros();
@@ -223,6 +219,7 @@ export class Appender {
       throw this.fail("truncating the log failed", error);
     } finally {
       this.#exclusive = false;
+      onEnded();
       this.#scheduleFence();
     }
   }

@@ -56,7 +56,7 @@ export interface RoundPlan {
   readonly cause: Cause;
   /** A batch boundary from the partition's own lowest offset up to its stable offset. */
   readonly endOffset: number;
-  /** The round ends before the first own batch that was not appended before this time. */
+  /** The round ends before the first own batch from `agedOffset` on that was not appended before this time. */
   readonly appendedBefore: number;
   /** Batches below this offset are old enough, whatever their time. */
   readonly agedOffset: number;

@@ -1,3 +1,4 @@
+import { hasCode } from "#base";
 import type { Log, LogStart } from "#storage/log";
 
 /**
@@ -34,7 +35,7 @@ export class Trimmer {
 
   /** Continues if segments were left, such as held ones. */
   more(): void {
-    if (this.#segmentsLeft > 0 && this.#last !== undefined) this.start(this.#last);
+    if (this.#segmentsLeft > 0 && this.#last !== undefined) this.start(this.#wanted ?? this.#last);
   }
 
   /** Resolves when no deletion is running or requested. Many segments can be left for `more`. */
@@ -56,7 +57,9 @@ export class Trimmer {
         }
       }
     } catch (error) {
-      this.#onFailed(error);
+      // The log has reported a rejected deletion, and `more` retries it.
+      if (hasCode(error, "UNAVAILABLE")) this.#segmentsLeft = Math.max(1, this.#segmentsLeft);
+      else this.#onFailed(error);
     } finally {
       this.#running = undefined;
     }

@@ -184,7 +184,7 @@ export class StateFile {
 
   /**
    * Resolves when the mark is durable, even with relaxed fsync, because a mark that is too high
-   * would mean damage.
+   * would mean damage, and a stale `clean` flag could hide a loss.
    */
   lowerMark(mark: SyncedMark): Promise<void> {
     return this.#inOrder(async () => {

@@ -59,7 +59,7 @@ test("a log continues after a full disk has rejected the deletion of a segment",
   await addSegments(log, 1);
   const start = await removeAll(log);
   disk.inject({ kind: "unlink", path: /\.log$/ }, { error: "ENOSPC" });
-  await assert.rejects(log.retention.startAt(start));
+  await assert.rejects(log.retention.startAt(start), { code: "UNAVAILABLE" });
   assert.equal(await log.retention.startAt(start), 0);
   appendBatch(log, ["later"]);
   await commit(log);
@@ -104,12 +104,16 @@ test("the scrub continues its round when retention deletes its segment", async (
   assert.notDeepEqual(await readWhole(disk, third), damaged, "the fence is repaired");
 });
 
-test("a log opens after a crash if the .side file of its empty active segment is damaged", async () => {
+test("an empty active segment with a damaged .side file is dropped only after a clean stop", async () => {
   const { disk, log } = await newLog();
   await addSegments(log, 1);
-  const stopped = disk.kill("none");
-  await damageHead(stopped, segmentPath(DIRECTORY, 2, "side"));
-  assert.equal((await openOn(stopped)).lastIndex, 1);
+  const killed = disk.clone();
+  await log.close();
+  const side = segmentPath(DIRECTORY, 2, "side");
+  for (const each of [disk, killed]) await damageHead(each, side);
+  assert.equal((await openOn(disk)).lastIndex, 1);
+  await assert.rejects(openOn(killed), { code: "DATA_LOSS", message: /2\.side is damaged/ });
+  assert.notEqual(await readWhole(killed, side), undefined);
 });
 
 test("a log that is closed during a truncation opens without damage", async () => {

@@ -88,15 +88,14 @@ export async function forgetEmptyActive(
   found: readonly FoundSegment[],
 ): Promise<void> {
   const { mark } = state;
-  if (mark === undefined || mark.segment !== mark.index + 1) return;
+  // After a crash the mark can be behind, so only that of a clean stop proves that the segment was empty.
+  if (mark?.clean !== true || mark.segment !== mark.index + 1) return;
   const active = found.findLast(({ firstIndex }) => firstIndex >= mark.segment);
-  // After a crash the mark can be behind, so only the file can show that it was empty.
-  const isEmptyAndLost =
-    active === undefined
-      ? mark.clean
-      : active.firstIndex === mark.segment && active.fileBytes === 0 && active.head === undefined;
+  const isLost =
+    active === undefined ||
+    (active.firstIndex === mark.segment && active.fileBytes === 0 && active.head === undefined);
   const previous = found.findLast(({ firstIndex }) => firstIndex < mark.segment);
-  if (!isEmptyAndLost || previous?.head === undefined || previous.cold !== undefined) return;
+  if (!isLost || previous?.head === undefined || previous.cold !== undefined) return;
   const { firstIndex, head, fileBytes } = previous;
   const last = new Segment(options, head, fileBytes, cursorOfMarker(head));
   // The state after a sparse segment cannot be computed, and was lost with the empty one.

@@ -1,6 +1,6 @@
-import { TOPICS_LEVEL } from "#base";
+import { errorText, ProglogError, TOPICS_LEVEL } from "#base";
 import type { ReclaimStatus } from "#base";
-import { durably } from "../disk/disk-errors.ts";
+import { durably, isDiskError } from "../disk/disk-errors.ts";
 import type { LogStart } from "../format/log-start.ts";
 import type { Removal } from "../format/topic-entry.ts";
 import type { LogParts } from "../parts.ts";
@@ -144,7 +144,8 @@ export class LogRetention {
   /**
    * Applies a committed, durable log start: hides the records below it and deletes segments that
    * are completely below it, at most a tenth of all per call. Resolves with the number of segments
-   * left to delete, which includes those under a hold.
+   * left to delete, which includes those under a hold. Throws `UNAVAILABLE` if the disk rejects a
+   * deletion; a later call retries it.
    */
   async startAt(logStart: LogStart): Promise<number> {
     const { options, segments, appender, start, owners } = this.#deps;
@@ -182,8 +183,15 @@ export class LogRetention {
         isDurable = true;
       });
     } catch (error) {
+      // A cold segment loses its `.side` file first, so it cannot return to the log.
+      if (!isDiskError(error) || (first.isCold && !isDurable))
+        throw appender.fail("deleting a segment failed", error);
       if (!isDurable) segments.restoreFirst(first);
-      throw error;
+      const reason = errorText(error);
+      options.observer.log("warn", "log.deletion-failed", { reason });
+      throw new ProglogError("UNAVAILABLE", `a segment could not be deleted: ${reason}`, {
+        cause: error,
+      });
     }
     return true;
   }
