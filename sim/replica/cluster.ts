@@ -143,7 +143,7 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
     // The table of a damaged log is incomplete until the log is repaired.
     if (this.topicLog === undefined || !replica || !log || status.damaged || !isWhole) return;
     const served = new Map([...replica.topicTable.all].map((topic) => [topic.id, topic]));
-    this.topicLog.served(replicaId, status.commitIndex, describeTopics(served));
+    this.topicLog.served(replicaId, machine.topicsIndex, describeTopics(served));
     if (log.truncation.isRunning) return;
     this.topicLog.state(`replica ${replicaId}`, log.lastIndex, log.lastTerm, machine.stateDigest);
   }

@@ -59,6 +59,16 @@ export abstract class DiskMachine extends Machine {
     return this.log?.repairs.damage.length === 0;
   }
 
+  /**
+   * The index that the served topics must match. A piece has only committed entries, so the log serves its topics
+   * while the installation is still finishing, before the replica's commit index follows.
+   */
+  get topicsIndex(): number {
+    const { replica, log } = this;
+    const installedIndex = log ? Math.min(log.commitIndex, log.committedTopics.index) : 0;
+    return Math.max(replica?.consensus.commitIndex ?? 0, installedIndex);
+  }
+
   override crash(how: "kill" | "power"): void {
     this.process.end();
     this.close(how);

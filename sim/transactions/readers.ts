@@ -38,7 +38,7 @@ export class Readers {
     const { ledger, report } = this.#stage;
     // The table of a damaged log is incomplete until the log is repaired.
     if (served === undefined || !machine.isWhole || served.replica.status.damaged) return;
-    const index = served.replica.consensus.commitIndex;
+    const index = machine.topicsIndex;
     if (index > ledger.index) return;
     for (const target of TARGETS) {
       const reader = served.topics.partition(target);
