@@ -106,7 +106,7 @@ export class CompactionRun {
   }
 
   /** L7 and W5. Then all members are read, and their files are searched. */
-  async settle(): Promise<void> {
+  async settle(erasureMsMax: number = SETTLE_MS): Promise<void> {
     const { stage, play } = this;
     await play.until("all members agree", () => stage.cluster.hasConverged(), SETTLE_MS);
     let problem = this.#unsettled();
@@ -120,17 +120,21 @@ export class CompactionRun {
       problem = this.#unsettled();
     }
     if (problem !== undefined) stage.report(problem[0], `without writes and faults, ${problem[1]}`);
-    await this.readAll();
+    await this.readAll(erasureMsMax);
   }
 
   /** Damage that a read finds is repaired, so a failed one is repeated. */
-  async readAll(): Promise<void> {
+  async readAll(erasureMsMax: number = SETTLE_MS): Promise<void> {
     const { stage, play } = this;
     const { cluster, servers } = stage;
     await play.until("all members agree", () => cluster.hasConverged(), SETTLE_MS);
     for (const { number, name } of cluster.members()) {
       const server = servers[number - 1] as Server;
-      await this.repeat(`${name} has no pending erasure`, () => this.operator.reclaim(server));
+      await this.repeat(
+        `${name} has no pending erasure`,
+        () => this.operator.reclaim(server),
+        erasureMsMax,
+      );
       for (const target of [STATE, MIXED, FORMER]) {
         await this.repeat(`${name} is read`, () => this.readers.readAll(server, target, SETTLE_MS));
       }
@@ -138,9 +142,13 @@ export class CompactionRun {
   }
 
   /** Until the attempt has a result. */
-  async repeat<T>(what: string, attempt: () => Promise<T | undefined>): Promise<T | undefined> {
+  async repeat<T>(
+    what: string,
+    attempt: () => Promise<T | undefined>,
+    msMax: number = SETTLE_MS,
+  ): Promise<T | undefined> {
     const { play, stage } = this;
-    const endMs = stage.world.nowMs + SETTLE_MS;
+    const endMs = stage.world.nowMs + msMax;
     const isSound = (): boolean => play.violations.length === 0;
     while (isSound()) {
       const result = await play.answer(attempt(), SETTLE_MS);
