@@ -1,0 +1,66 @@
+import { rest } from "../common-operations.ts";
+import type { State, Tuning } from "../driver.ts";
+import { damageFile, hasEmptyActiveSegment } from "../files.ts";
+import type { Machine } from "../machine/machine.ts";
+import { Program } from "./program.ts";
+
+/** The deletions and erasures come last, so that a truncation removes their entries and must repeat them. */
+async function withBacklog(machine: Machine, tuning?: Tuning): Promise<Program> {
+  const program = await Program.open(machine, tuning);
+  await program.append("scratch");
+  await program.appendRounds(8);
+  await program.deleteTopic("scratch");
+  await program.truncateFront("busy", 4);
+  await program.truncateFront("default", 2);
+  await program.erase("default", 2);
+  await program.erase("busy", 5);
+  return program;
+}
+
+function hasBacklog({ log }: Program): boolean {
+  return log.retention.reclaimStatus.pendingErasures > 0 && log.entries.segmentCount > 3;
+}
+
+export const EMBEDDED_STATES: Readonly<Record<string, State<Program>>> = {
+  // The rate limit makes rewrites pause, which they do without any lock.
+  "embedded-backlog": {
+    prepare: (machine) => withBacklog(machine, { reclaimBytesPerSecond: 1_000 }),
+    isReached: (program) => hasBacklog(program) && program.log.entries.firstIndex === 1,
+  },
+  // The first segment names a deleted predecessor, so a truncation needs disk space.
+  "embedded-trimmed": {
+    async prepare(machine) {
+      const program = await withBacklog(machine);
+      await program.truncateFront("rare", 1);
+      return program;
+    },
+    isReached: (program) => hasBacklog(program) && program.log.entries.firstIndex > 1,
+  },
+  "embedded-reclaimed": {
+    async prepare(machine) {
+      const program = await withBacklog(machine);
+      await program.erase("rare", await program.append("rare"));
+      await rest(program);
+      await program.embedded.reclaim();
+      return program;
+    },
+    isReached: (program) =>
+      hasEmptyActiveSegment(program) && program.log.retention.reclaimStatus.reclaimedBytes > 0,
+  },
+  "embedded-relaxed": {
+    prepare: (machine) => withBacklog(machine, { fsync: false, tailCacheBytesMax: 50_000 }),
+    resume: (program) => program.appendRounds(1),
+    isReached: ({ machine, log }) =>
+      machine.disk.medium.unsyncedBytes() > 0 &&
+      log.records.readCached(8, { maxBytes: 1, limitOffset: 9 }) !== undefined,
+  },
+  "embedded-bad-indexes": {
+    async prepare(machine) {
+      const program = await withBacklog(machine);
+      damageFile(program, ".index", 1, 12);
+      damageFile(program, ".parts", 2, 24);
+      return program;
+    },
+    isReached: (program) => hasBacklog(program) && program.damage !== undefined,
+  },
+};

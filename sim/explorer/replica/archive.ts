@@ -1,0 +1,104 @@
+/** Connects a replica to real packs in a store in memory. */
+import assert from "node:assert/strict";
+import { seededRandom } from "../../../src/base/index.ts";
+import { ColdPacks } from "../../../src/storage/archive/cold-source/cold-packs.ts";
+import { keyOf } from "../../../src/storage/archive/packs/row.ts";
+import { logSource, type PackSource } from "../../../src/storage/archive/packs/source.ts";
+import { MemoryStore } from "../../../src/storage/archive/testing/memory-store.ts";
+import { ArchiveWriter } from "../../../src/storage/archive/writer/archive-writer.ts";
+import { noSideState } from "../../../src/storage/log/format/control-entries.ts";
+import type { IndexRange, Log } from "../../../src/storage/log/index.ts";
+import { Time, viewOf } from "../../../test/archive/writer-rig.ts";
+import type { Machine } from "../machine/machine.ts";
+import type { History, ModelledLog } from "./history.ts";
+
+/** Schedules only read the archive, so they share it. */
+export interface Archive {
+  readonly store: MemoryStore;
+  readonly id: string;
+  /** The entries from which it was written. */
+  readonly history: History;
+  readonly localBytes: number;
+  readonly lost?: IndexRange;
+  readonly peersHaveLost?: boolean;
+}
+
+export function packSourceOf(log: Log, packBytesMax?: number): PackSource {
+  return logSource(log, {
+    clusterId: () => "ab".repeat(16),
+    barrier: () => Promise.resolve(),
+    newState: () => noSideState,
+    packBytesMax,
+  });
+}
+
+/** Uploads and verifies the sealed segments. */
+export async function writeArchive(
+  { log, history }: ModelledLog,
+  { store = new MemoryStore(), retentionMs = 0, packBytesMax = 1e6 } = {},
+): Promise<Archive> {
+  const time = new Time();
+  const writer = new ArchiveWriter({
+    store,
+    source: packSourceOf(log, packBytesMax),
+    clock: time.clock,
+    random: seededRandom(1),
+    intervalMs: 1_000,
+    retentionMs,
+    reliance: { archiveId: undefined, isCold: () => false, takeDoubted: () => [] },
+    beginsTiering: () => true,
+    limits: { maintenanceIntervalMs: 1_000, checkIntervalMs: 1_000 },
+  });
+  writer.setLeading(true);
+  for (let steps = 0; steps < 100; steps++) await time.pass(50);
+  await time.answer(writer.close());
+  log.entries.committed.hold(Infinity);
+  const { head } = await viewOf(store);
+  return { store, id: String(head.archiveId), history, localBytes: Infinity };
+}
+
+/** Deletes the pack with an entry, and returns its range. */
+export async function losePack({ store }: Archive, index: number): Promise<IndexRange> {
+  const { packs } = await viewOf(store);
+  const row = packs.find(({ after }) => after.index > index) ?? assert.fail("no such pack");
+  store.objects.delete(keyOf(row));
+  return { from: row.before.index, to: row.after.index };
+}
+
+/** A client of the store whose requests pass the machine's gate. */
+export function connect(machine: Machine, { objects }: MemoryStore): MemoryStore {
+  const client = new MemoryStore(objects);
+  client.intercept = ({ method, key }, respond) =>
+    machine.request("archive", `${method} ${key}`, respond);
+  return client;
+}
+
+export function startTiering({ log, machine }: ModelledLog, archive: Archive): void {
+  const { id, history, localBytes, lost, peersHaveLost } = archive;
+  const source = new ColdPacks({
+    store: connect(machine, archive.store),
+    clock: machine.clock,
+    random: machine.ports.random,
+    // Retries would hide every failed request from the log.
+    giveUpAfterMs: 0,
+    log: packSourceOf(log),
+    reliance: {
+      archiveId: id,
+      isCold: (from, to) => log.tiering.isCold(from, to),
+      takeDoubted: () => [],
+    },
+    storeArchiveId: () => machine.request("archive", "bind", () => undefined),
+    foundLost: () => (lost === undefined ? [] : [lost]),
+  });
+  log.tiering.start({ source, localBytes });
+  if (lost === undefined) return;
+  log.tiering.copyLostFrom({
+    exist: () => true,
+    haveLeader: () => true,
+    read: ({ from, to }) =>
+      machine.request("peer", `lost entries ${from}`, () => {
+        const [first, ...rest] = peersHaveLost === true ? history.entries(from, to - 1) : [];
+        return first && { server: "b", entries: [first, ...rest] as const };
+      }),
+  });
+}

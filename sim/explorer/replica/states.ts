@@ -1,0 +1,196 @@
+import { SPARSE_LEVEL } from "../../../src/base/index.ts";
+import { zerosAfterGroups } from "../../../src/storage/log/limits.ts";
+import { scrubSides } from "../common-operations.ts";
+import type { State } from "../driver.ts";
+import { bytesOf, damageFile, damageRecord, filesOf, hasEmptyActiveSegment } from "../files.ts";
+import { LEDGER, nextOffsetOf, PRICES, produce, putLogStart, removeBefore } from "./entries.ts";
+import { join } from "./operations.ts";
+import {
+  backlog,
+  built,
+  compacted,
+  evicted,
+  foreignArchive,
+  lostPack,
+  records,
+  seal,
+  tail,
+  transactions,
+} from "./recipes.ts";
+import type { Replica } from "./replica.ts";
+
+function hasBacklog({ log }: Replica): boolean {
+  return (
+    log.control.logStart.index > log.entries.firstIndex &&
+    log.retention.reclaimStatus.pendingErasures > 0
+  );
+}
+
+function hasCold({ log }: Replica): boolean {
+  return log.tiering.status.coldSegments > 0;
+}
+
+function hasLostPack({ log }: Replica): boolean {
+  return log.tiering.awaitsOthers;
+}
+
+function hasOpenTransaction(replica: Replica): boolean {
+  return replica.boundsOf(LEDGER).endOffset < nextOffsetOf(replica, LEDGER);
+}
+
+function hasCopy({ log }: Replica): boolean {
+  return log.topics.named(PRICES)?.partitions[0]?.copy !== undefined;
+}
+
+/** Damage is known only in memory, so a state applies it after the start, and lets the log find it. */
+function discovered(damage: (replica: Replica) => void): (replica: Replica) => Promise<unknown> {
+  return (replica) => {
+    damage(replica);
+    return replica.log.repairs.verify();
+  };
+}
+
+export const REPLICA_STATES: Readonly<Record<string, State<Replica>>> = {
+  backlog: {
+    prepare: built([records(), backlog(), tail], { tuning: { reclaimBytesPerSecond: 1_000 } }),
+    isReached: (replica) => hasBacklog(replica) && replica.log.lastIndex > replica.commitIndex,
+  },
+  // Below the sparse level, segments are rewritten instead of merged.
+  "old-level": {
+    prepare: built([records(SPARSE_LEVEL - 1), backlog(), tail]),
+    isReached: (replica) => hasBacklog(replica) && replica.log.control.featureLevel < SPARSE_LEVEL,
+  },
+  "empty-active": {
+    prepare: built([records(), backlog(), seal]),
+    isReached: hasEmptyActiveSegment,
+  },
+  sparse: {
+    prepare: built([records(), backlog(1), (replica) => replica.finishWork(), tail]),
+    isReached: ({ log }) => log.entries.isSparseAt(log.entries.firstIndex),
+  },
+  relaxed: {
+    prepare: built([records(), backlog()], { tuning: { fsync: false, tailCacheBytesMax: 50_000 } }),
+    resume: tail,
+    isReached: ({ machine }) => machine.disk.medium.unsyncedBytes() > 0,
+  },
+  "zeros-ahead": {
+    prepare: built([records(), backlog(), seal]),
+    async resume(replica) {
+      for (let groups = 0; groups < zerosAfterGroups; groups++) {
+        produce(replica, "default");
+        await replica.sync();
+      }
+    },
+    isReached: (replica) =>
+      bytesOf(replica, filesOf(replica, ".log").at(-1) as string)
+        .subarray(-100)
+        .every((byte) => byte === 0),
+  },
+  held: {
+    prepare: built([records(), backlog(), tail]),
+    resume(replica) {
+      replica.hold((replica.log.entries.committed.segmentEnds(1)[0] as number) + 1);
+      return replica.trim();
+    },
+    isReached: (replica) =>
+      hasBacklog(replica) && replica.log.entries.firstIndex === replica.heldIndex,
+  },
+  features: {
+    prepare: built([transactions, compacted, backlog(1), tail]),
+    isReached: (replica) => hasOpenTransaction(replica) && hasCopy(replica),
+  },
+
+  "damaged-sealed": {
+    prepare: built([records(), backlog(), tail]),
+    resume: discovered((replica) => damageRecord(replica, "default", 4)),
+    isReached: ({ log }) => log.repairs.damage.length === 1 && log.repairs.tailDamage.length === 0,
+  },
+  "damaged-active": {
+    prepare: built([records(), backlog()]),
+    resume: discovered((replica) => damageRecord(replica, "rare", -1)),
+    isReached: ({ log }) => log.repairs.tailDamage.length === 1,
+  },
+  "damaged-uncommitted": {
+    prepare: built([records(), backlog(), tail, tail]),
+    resume: discovered((replica) =>
+      damageRecord(replica, "default", -2, replica.history.contentAt()),
+    ),
+    isReached: ({ log, commitIndex }) =>
+      log.repairs.damage.some(({ fromIndex }) => fromIndex > commitIndex),
+  },
+  "damaged-metadata": {
+    prepare: built([records(), backlog(), tail]),
+    resume: discovered((replica) => {
+      damageFile(replica, ".side", 3, 200);
+      damageFile(replica, ".parts", 2, 24);
+      damageFile(replica, ".index", 5, 12);
+      // A segment begins with a fence.
+      damageFile(replica, ".log", 4, 24);
+    }),
+    isReached: ({ log }) => log.repairs.damagedFiles.some((file) => file.endsWith(".side")),
+  },
+  // A sole voter repairs damage to removed records by a merge.
+  "damaged-alone": {
+    prepare: built([records(), backlog()], { isAlone: true }),
+    resume: discovered((replica) => {
+      damageRecord(replica, "busy", 6);
+      damageFile(replica, ".side", 4, 200);
+    }),
+    isReached: ({ log }) => log.repairs.damagedFiles.length === 2,
+  },
+
+  tiered: {
+    prepare: built([records(), evicted(4, 1), backlog(), tail]),
+    isReached: (replica) => hasCold(replica) && hasBacklog(replica),
+  },
+  "tiered-features": {
+    prepare: built([transactions, compacted, evicted(5, 1), backlog(1), tail]),
+    isReached: (replica) => hasCold(replica) && hasOpenTransaction(replica) && hasCopy(replica),
+  },
+  "fetching-back": {
+    prepare: built([records(), evicted(4, 0), backlog(), tail]),
+    isReached: (replica) => hasCold(replica) && !replica.log.tiering.evicts,
+  },
+  "damaged-cold": {
+    prepare: built([records(), evicted(4, 1), backlog(), tail]),
+    resume(replica) {
+      damageFile(replica, ".parts", 2, 24);
+      damageFile(replica, ".kept", 3, 100);
+      return scrubSides(replica);
+    },
+    isReached: (replica) => hasCold(replica) && replica.machine.alarms.length > 0,
+  },
+  "lost-pack-on-peer": {
+    prepare: built([records(), evicted(4, 1), backlog(), lostPack(6, "peers"), tail]),
+    isReached: hasLostPack,
+  },
+  "lost-pack-removed": {
+    prepare: built([
+      records(),
+      evicted(4, 1),
+      backlog(),
+      (replica) =>
+        replica.write(() => {
+          removeBefore(replica, "rare", 4);
+          putLogStart(replica, { ...replica.log.control.logStart, offset: 8 });
+        }),
+      lostPack(6, "none-live"),
+      tail,
+    ]),
+    isReached: hasLostPack,
+  },
+  "lost-pack-live": {
+    prepare: built([records(), evicted(4, 1), backlog(), lostPack(6, "give-up"), tail]),
+    isReached: hasLostPack,
+  },
+  joining: {
+    prepare: built([foreignArchive]),
+    isReached: ({ log }) => log.lastIndex === 0,
+    only: ["join", "scrub", "scrub-sides", "verify", "close"],
+  },
+  joined: {
+    prepare: built([foreignArchive, join]),
+    isReached: (replica) =>
+      hasCold(replica) && hasEmptyActiveSegment(replica) && filesOf(replica, ".kept").length === 0,
+  },
+};
