@@ -134,9 +134,9 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   },
   {
     name: "cut-not-synced",
-    file: "src/storage/log/recovery/log-truncation.ts",
-    find: "    await file.truncate(position);\n    await durably(file.sync());",
-    replace: "    await file.truncate(position);",
+    file: "src/storage/log/recovery/truncation-steps.ts",
+    find: "await file.truncate(sizeBytes);\n    await durably(file.sync());",
+    replace: "await file.truncate(sizeBytes);",
     why: "deleted entries at the end of the log return after a power cut",
   },
   {
@@ -191,9 +191,8 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   {
     name: "side-gone-before-its-entries",
     file: "src/storage/log/segment/segment.ts",
-    find: "      await gone();\n    });\n",
-    replace:
-      '      for (const extension of [...INDEX_FILES, "side"] as const)\n        await unlinkIfThere(this.#disk, this.path(extension));\n      await gone();\n    });\n',
+    find: 'await unlinkIfThere(this.#disk, this.path("log"));',
+    replace: 'await unlinkIfThere(this.#disk, this.path("log")); await this.removeOtherFiles();',
     why: "a power cut leaves entries without the state before them",
   },
   {

@@ -47,9 +47,10 @@ export const YEARS_BUGS: readonly Mistake[] = [
   },
   {
     name: "read-across-merge",
-    file: "src/storage/log/segment/segment.ts",
-    find: "if (this.#replaced !== undefined) throw new SegmentReplaced(this.#replaced);",
-    replace: "",
+    file: "src/storage/log/segment/segment-editor.ts",
+    find: "await Promise.all(inputs.map((each) => each.beginSwap(progress, !staying.has(each))));",
+    replace:
+      'if (edit.kind !== "merge") await Promise.all(inputs.map((each) => each.beginSwap(progress, !staying.has(each))));',
     why: "a read continues in segments that a merge has replaced",
   },
   {

@@ -13,13 +13,22 @@ import {
   zeroKeepsAll,
 } from "#base";
 import type { ProducerRecord, RetentionLimit } from "#base";
-import { Log, openDataDirectory, Partitions, realLogOf, releasedLogOf } from "#storage/log";
+import {
+  directoryError,
+  isDiskError,
+  Log,
+  openDataDirectory,
+  Partitions,
+  realLogOf,
+  releasedLogOf,
+} from "#storage/log";
 import type { DataDirectory, LogOptions, ReleasedLog } from "#storage/log";
 import { ProducerTable } from "#cluster/replica";
 import { EmbeddedRecords } from "./records.ts";
 import { EmbeddedRetention } from "./retention.ts";
 import { EmbeddedTopics } from "./topics.ts";
 import type { CreateTopicOptions } from "./topics.ts";
+import { EmbeddedTruncation } from "./truncation.ts";
 import { warnings } from "./warnings.ts";
 import { EmbeddedWriter } from "./writer.ts";
 
@@ -157,6 +166,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
   readonly #writer: EmbeddedWriter;
   readonly #retention: EmbeddedRetention;
   readonly #topics: EmbeddedTopics;
+  readonly #truncation: EmbeddedTruncation;
 
   constructor(data: DataDirectory, engine: ReleasedLog, options: OpenLogOptions) {
     const log = realLogOf(engine);
@@ -172,6 +182,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
       retentionMs: limitOf(options, "retentionMs"),
     });
     this.#topics = new EmbeddedTopics(writer, this.#retention, partitions);
+    this.#truncation = new EmbeddedTruncation(writer, this.#retention);
     this.#retention.schedule();
   }
 
@@ -184,10 +195,10 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
     const embedded = new EmbeddedLog(data, engine, options);
     const log = embedded.#log;
     try {
-      await embedded.#topics.repeatDeletions();
+      await embedded.#truncation.recover();
     } catch (error) {
-      await log.close();
-      throw error;
+      await embedded.#closeLog();
+      throw embedded.#withCode(error);
     }
     log.retention.reclaim.start();
     return embedded;
@@ -275,7 +286,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
    * `engine.reclaimStatus.pendingErasures` is 0 only when all erased content is gone.
    */
   reclaim(): Promise<void> {
-    return this.#log.retention.reclaim.run();
+    return this.#writer.betweenTruncations(() => this.#log.retention.reclaim.run());
   }
 
   /**
@@ -298,7 +309,11 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
           "a server has committed these records; committed records cannot be truncated";
         throw new ProglogError("CONFIGURATION", message);
       }
-      await this.#writer.whileAppendsWait(() => this.#topics.truncateBack(entry.index));
+      await this.#writer
+        .whileAppendsWait(() => this.#truncation.removeFrom(entry.index))
+        .catch((error: unknown) => {
+          throw this.#withCode(error);
+        });
     });
   }
 
@@ -334,8 +349,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
 
   /** Completes in-flight appends. Later ones fail with `CLOSED`. */
   async close(): Promise<void> {
-    await this.#closeLog();
-    await this.#data.close();
+    await this.#closeLog().finally(() => this.#data.close());
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -345,6 +359,10 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
   async #closeLog(): Promise<void> {
     this.#retention.stop();
     await this.#writer.close();
+  }
+
+  #withCode(error: unknown): unknown {
+    return isDiskError(error) ? directoryError(this.#data.path, error) : error;
   }
 
   #outOfRange(offset: number): ProglogError {

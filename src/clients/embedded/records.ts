@@ -133,6 +133,10 @@ export abstract class EmbeddedRecords {
     if (!Number.isSafeInteger(offset) || offset < 0) {
       throw invalid(`an offset must be an integer from 0, not ${offset}`);
     }
+    return await this.#writer.betweenTruncations(() => this.#recordAt(offset));
+  }
+
+  async #recordAt(offset: number): Promise<EmbeddedRecord> {
     const found = this.#find();
     const { lowestOffset, highWatermark, stableOffset } = found;
     const options = { maxBytes: 1, limitOffset: stableOffset };
@@ -148,17 +152,30 @@ export abstract class EmbeddedRecords {
   async *batches(options: BatchesOptions = {}): AsyncGenerator<Uint8Array, void, undefined> {
     warnings.ofOptions("reading with openLog", options, BATCHES_OPTIONS);
     const { maxBytes = baseLimits.readChunkBytes, signal } = options;
-    const found = this.#find();
+    const writer = this.#writer;
+    let found = this.#find();
+    const { stableOffset } = found;
+    let limitOffset = stableOffset;
+    let { truncationEpoch } = writer;
     const ends = partitionEnds(found);
-    const limitOffset = found.stableOffset;
+    const readPage = async (offset: number): Promise<Uint8Array[]> => {
+      if (truncationEpoch !== writer.truncationEpoch) {
+        ({ truncationEpoch } = writer);
+        found = this.#find();
+        limitOffset = Math.min(limitOffset, found.stableOffset);
+      }
+      return offset < limitOffset ? this.#read(found, offset, { maxBytes, limitOffset }) : [];
+    };
     const pageFrom = (offset: number): Promise<Uint8Array[]> | undefined =>
-      offset < limitOffset ? this.#read(found, offset, { maxBytes, limitOffset }) : undefined;
-    const from = await this.#offsetOf(found, options.from);
+      offset < limitOffset ? writer.betweenTruncations(() => readPage(offset)) : undefined;
+    const from = await this.#offsetOf(options.from);
     let page = pageFrom(from);
     try {
       while (page !== undefined) {
         signal?.throwIfAborted();
         const batches: Uint8Array[] = await page;
+        // A truncation has removed the remaining records.
+        if (batches.length === 0 && limitOffset < stableOffset) break;
         // The next page is read while this one is used. Its error is thrown when it is needed.
         page = pageFrom(endOf(batches));
         page?.catch(() => undefined);
@@ -182,7 +199,7 @@ export abstract class EmbeddedRecords {
    */
   async *records(options: BatchesOptions = {}): AsyncGenerator<EmbeddedRecord, void, undefined> {
     let count = 0;
-    const from = await this.#offsetOf(this.#find(), options.from);
+    const from = await this.#offsetOf(options.from);
     for await (const batch of this.batches({ ...options, from })) {
       const cursor = isCompressed(batch) ? await openBatch(batch) : cursorIn(batch, undefined);
       cursor.skipTo(from);
@@ -210,14 +227,16 @@ export abstract class EmbeddedRecords {
     return isCached ? batches.map((batch) => new Uint8Array(batch)) : batches;
   }
 
-  async #offsetOf(found: DurableRecords, from: number | Date | undefined): Promise<number> {
+  async #offsetOf(from: number | Date | undefined): Promise<number> {
     this.#writer.refuseClosed();
-    if (from === undefined) return found.lowestOffset;
+    if (from === undefined) return this.lowestOffset;
     if (typeof from === "number") return from;
     if (Number.isNaN(from.getTime())) {
       throw invalid('"from" is an invalid Date');
     }
-    return (await found.offsetAtTime(from.getTime())) ?? found.highWatermark;
+    return this.#writer.betweenTruncations(
+      async () => (await this.#find().offsetAtTime(from.getTime())) ?? this.nextOffset,
+    );
   }
 }
 

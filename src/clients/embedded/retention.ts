@@ -36,10 +36,18 @@ export class EmbeddedRetention {
 
   /** Stores a new start of the log, and deletes the segments before it. Call it within `exclusively`. */
   async startAt(start: LogStart): Promise<void> {
-    const { log } = this.#writer;
     this.#writer.put(ENTRY_TYPE.logStart, encodeLogStart(start));
     await this.#writer.sync();
-    while ((await log.retention.startAt(start)) > 0);
+    await this.deleteSegmentsBefore(start);
+  }
+
+  /** Applies a durable log start. Segments that a program holds through `engine` stay until the next call. */
+  async deleteSegmentsBefore(start: LogStart): Promise<void> {
+    for (let before = Infinity; before > 0;) {
+      const left = await this.#writer.log.retention.startAt(start);
+      if (left >= before) return;
+      before = left;
+    }
   }
 
   /** Deletes the segments without a record that can still be read. Call it within `exclusively`. */

@@ -148,10 +148,10 @@ test("a truncated end takes the later records and topics with it, but no deletio
     const { truncation } = realLogOf(log.engine);
     const cut = truncation.removeFrom.bind(truncation);
     let appended: Promise<unknown> = Promise.resolve();
-    truncation.removeFrom = async (index) => {
+    truncation.removeFrom = async (...call) => {
       await nextTurn();
       appended = put(log.topic("deleted"), "new");
-      await cut(index);
+      await cut(...call);
     };
     await log.truncateBack(0);
     await appended;

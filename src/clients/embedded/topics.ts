@@ -1,7 +1,6 @@
 import {
   assert,
   checkTopicName,
-  DEFAULT_TOPIC_ID,
   ENTRY_TYPE,
   hasAppendTimes,
   LARGE_RECORDS_LEVEL,
@@ -9,12 +8,10 @@ import {
   ProglogError,
   recordLimitOf,
   rejected,
-  SPARSE_LEVEL,
   stampAppendTime,
   stampBatch,
   TOPICS_LEVEL,
   topicSettingNotices,
-  TRANSACTIONS_LEVEL,
   unknownOptions,
   validatedParts,
 } from "#base";
@@ -30,12 +27,10 @@ import {
   Partitions,
   planChange,
   realLogOf,
-  REMOVALS_MAX,
-  topicsIn,
   TopicTable,
   tryErasure,
 } from "#storage/log";
-import type { Erasure, Log, Partition, ReleasedLog, Removal, TopicChange } from "#storage/log";
+import type { Partition, ReleasedLog, TopicChange } from "#storage/log";
 import * as baseLimits from "../../base/limits.ts";
 import { EmbeddedRecords } from "./records.ts";
 import type { DurableRecords } from "./records.ts";
@@ -142,15 +137,7 @@ export class EmbeddedTopics {
   /** Forgets the ranges whose records have left the log. Older releases cannot open it afterwards. */
   async #forgetErasures(): Promise<void> {
     const { table } = this.#writer.log.committedTopics;
-    this.#putForgotten(await goneErasures(table, (id) => this.#partitions.recordsOf(id)));
-  }
-
-  #putForgotten(ranges: readonly Erasure[]): void {
-    if (ranges.length > 0) this.#writer.raiseLevel(SPARSE_LEVEL);
-    for (let at = 0; at < ranges.length; at += REMOVALS_MAX) {
-      const payload = encodeRemovals([], [], ranges.slice(at, at + REMOVALS_MAX));
-      this.#writer.put(ENTRY_TYPE.removal, payload);
-    }
+    this.#writer.putForgotten(await goneErasures(table, (id) => this.#partitions.recordsOf(id)));
   }
 
   /** The partition for an append, which creates a missing topic. */
@@ -162,41 +149,6 @@ export class EmbeddedTopics {
       );
     }
     return rowOf(this.#table, { topic: name, partition });
-  }
-
-  /**
-   * Truncates the end of the log, and repeats the later deletions: what was deleted can be gone from
-   * the disk already. After a crash, the next start repeats them.
-   */
-  async truncateBack(fromIndex: number): Promise<void> {
-    const { log } = this.#writer;
-    await checkTruncation(log, fromIndex);
-    await log.truncation.saveDeletions();
-    await log.truncation.removeFrom(fromIndex);
-    try {
-      await this.repeatDeletions();
-    } catch (error) {
-      // Nothing may be appended before the deletions are repeated, which the next start does.
-      await log.close();
-      throw error;
-    }
-  }
-
-  /** Repeats the deletions that a truncation has removed from the log. */
-  async repeatDeletions(): Promise<void> {
-    const { log } = this.#writer;
-    const before = await log.truncation.formerState();
-    if (before === undefined) return;
-    const former = new TopicTable();
-    former.restore(topicsIn(before.state));
-    for (const topic of [...this.#table.all]) {
-      if (former.withId(topic.id) === undefined) this.#put({ kind: "delete", topicId: topic.id });
-    }
-    this.#putRemovals(former);
-    const { logStart } = log.control;
-    if (before.logStart.offset > logStart.offset) await this.#retention.startAt(before.logStart);
-    else await this.#writer.sync();
-    await log.truncation.forgetDeletions();
   }
 
   /** The topics after the last appended entry, durable or not. */
@@ -213,68 +165,6 @@ export class EmbeddedTopics {
 
   #put(change: TopicChange | undefined): void {
     if (change !== undefined) this.#writer.put(ENTRY_TYPE.topic, encodeTopicChange(change));
-  }
-
-  /** Raises the lowest offsets to the former ones, and erases again what was erased. */
-  #putRemovals(former: TopicTable): void {
-    let removals: Removal[] = [];
-    const put = (): void => {
-      this.#writer.put(ENTRY_TYPE.removal, encodeRemovals(removals));
-      removals = [];
-    };
-    for (const { partitions } of this.#table.all) {
-      for (const partition of partitions) {
-        const before = former.partition(partition);
-        const { lowestOffset = 0, removedBytes = 0 } = before?.copy ?? before ?? {};
-        const offset = Math.min(lowestOffset, partition.nextOffset);
-        if (offset <= partition.lowestOffset) continue;
-        const { topicId, partition: number, appendedBytes } = partition;
-        const bytes = Math.min(removedBytes, appendedBytes);
-        removals.push({ topicId, partition: number, offset, removedBytes: bytes });
-        if (removals.length === REMOVALS_MAX) put();
-      }
-    }
-    if (removals.length > 0) put();
-    const stored = (erasure: Erasure): Erasure[] => {
-      const isDefault = erasure.topicId === DEFAULT_TOPIC_ID;
-      const { nextOffset } = isDefault ? this.#writer.log : (this.#table.partition(erasure) ?? {});
-      // The content of a deleted topic can still be on the disk.
-      const end = nextOffset ?? erasure.to;
-      return erasure.from < end ? [{ ...erasure, to: Math.min(erasure.to, end) }] : [];
-    };
-    const erasures = former.erasures.all.flatMap(stored);
-    // The truncation can have removed the entry that raised it.
-    if (erasures.length > 0) this.#writer.raiseLevel(TOPICS_LEVEL);
-    for (let at = 0; at < erasures.length; at += REMOVALS_MAX) {
-      const payload = encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX));
-      this.#writer.put(ENTRY_TYPE.removal, payload);
-    }
-    this.#putForgotten(former.erasures.forgotten.all.flatMap(stored));
-  }
-}
-
-/**
- * What a server has done in entries that are never truncated here. Nothing would end a transaction
- * again, and the records that a round has replaced may have left the disk.
- */
-const FINAL_ENTRIES: ReadonlyMap<number, string> = new Map([
-  [ENTRY_TYPE.transaction, "changed a transaction"],
-  [ENTRY_TYPE.compaction, "compacted a topic"],
-]);
-
-async function checkTruncation(log: Log, fromIndex: number): Promise<void> {
-  if (log.control.featureLevel < TRANSACTIONS_LEVEL) return;
-  // Only servers write such entries, so appends that are not durable yet have none.
-  for (let index = fromIndex; index <= log.entries.syncedIndex;) {
-    const entries = await log.entries.read(index, { maxBytes: baseLimits.readChunkBytes });
-    for (const { type } of entries) {
-      const what = FINAL_ENTRIES.get(type);
-      if (what === undefined) continue;
-      const message = `a server has ${what} after these records; they cannot be truncated`;
-      throw new ProglogError("CONFIGURATION", message);
-    }
-    // No skip is among them: a sparse segment is committed, and the caller has refused that.
-    index = (entries.at(-1)?.index ?? log.entries.syncedIndex) + 1;
   }
 }
 

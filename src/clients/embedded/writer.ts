@@ -1,14 +1,23 @@
-import { encodeBatch, encodeTexts, ENTRY_TYPE, ProglogError, putU32, throwToCaller } from "#base";
+import {
+  encodeBatch,
+  encodeTexts,
+  ENTRY_TYPE,
+  problemOf,
+  ProglogError,
+  putU32,
+  SPARSE_LEVEL,
+  throwToCaller,
+} from "#base";
 import type { Clock, EntryType, ProducerRecord } from "#base";
-import { diskFull, nextAppendedAt } from "#storage/log";
-import type { Log } from "#storage/log";
+import { diskFull, encodeRemovals, nextAppendedAt, REMOVALS_MAX } from "#storage/log";
+import type { Erasure, Log } from "#storage/log";
 import { fieldWarnings } from "./warnings.ts";
 
 const utf8 = (text: string): Uint8Array => Buffer.from(text);
 
 /**
  * Orders the changes of an embedded log. Appends run concurrently and share an fsync. Changes of the
- * log's start or end run one after another, and appends wait while the end is truncated.
+ * log's start or end run one after another, and appends and reads wait while the end is truncated.
  */
 export class EmbeddedWriter {
   readonly log: Log;
@@ -17,7 +26,10 @@ export class EmbeddedWriter {
   #changed: Promise<unknown> = Promise.resolve();
   /** A running truncation; appends wait for it. */
   #cutting: Promise<unknown> | undefined;
+  #truncationEpoch = 0;
   #isClosed = false;
+  /** See `abandon`. */
+  #failure: ProglogError | undefined;
 
   constructor(log: Log, clock: Clock) {
     this.log = log;
@@ -28,9 +40,15 @@ export class EmbeddedWriter {
     return this.#isClosed;
   }
 
+  /** Changes when a truncation or a reset begins, and when it ends. */
+  get truncationEpoch(): number {
+    return this.#truncationEpoch;
+  }
+
   refuseClosed(): void {
-    if (!this.#isClosed) return;
-    throw new ProglogError("CLOSED", "the log is closed", { notAppended: true });
+    if (this.#isClosed)
+      throw new ProglogError("CLOSED", "the log is closed", { notAppended: true });
+    if (this.#failure !== undefined) throw this.#failure;
   }
 
   /** Passes the records as one batch to `appendEntry`, which puts them into an entry, and syncs it. */
@@ -63,6 +81,7 @@ export class EmbeddedWriter {
   async write<T>(work: () => T): Promise<T> {
     while (this.#cutting !== undefined) await this.#cutting;
     this.refuseClosed();
+    if (this.log.failure !== undefined) throw this.log.failure;
     // `work` would look at incomplete topics, and could report one as unknown.
     if (this.log.truncation.isRunning) throw diskFull("appended");
     const full = this.log.space.admission();
@@ -92,6 +111,15 @@ export class EmbeddedWriter {
     });
   }
 
+  /** Adds the entries that forget erased ranges. */
+  putForgotten(ranges: readonly Erasure[]): void {
+    if (ranges.length > 0) this.raiseLevel(SPARSE_LEVEL);
+    for (let at = 0; at < ranges.length; at += REMOVALS_MAX) {
+      const payload = encodeRemovals([], [], ranges.slice(at, at + REMOVALS_MAX));
+      this.put(ENTRY_TYPE.removal, payload);
+    }
+  }
+
   /** Before the first entry that needs the level, so that older versions refuse the log. */
   raiseLevel(level: number, appendedAt: number = this.#nextTime()): void {
     if (this.log.control.featureLevel >= level) return;
@@ -118,19 +146,47 @@ export class EmbeddedWriter {
       // After a full disk, the topics are incomplete until the failed appends are rejected.
       if (this.log.truncation.isRunning) await this.log.sync().catch(() => undefined);
       this.refuseClosed();
+      // The topics of a stopped log include entries that were never written.
+      if (this.log.failure !== undefined) throw this.log.failure;
       return work();
     });
     this.#changed = done.catch(() => undefined);
     return done.catch(throwToCaller);
   }
 
+  /**
+   * Runs work that must see the log either before or after a truncation, because offsets and topic ids are reused. If
+   * one overlaps the work, the result is discarded. The second attempt keeps truncations out, so it cannot starve.
+   */
+  async betweenTruncations<T>(work: () => Promise<T>): Promise<T> {
+    const epoch = this.#truncationEpoch;
+    if (this.#cutting === undefined) {
+      try {
+        const result = await work();
+        if (epoch === this.#truncationEpoch) return result;
+      } catch (error) {
+        if (epoch === this.#truncationEpoch || !(error instanceof ProglogError)) throw error;
+      }
+    }
+    return this.exclusively(work);
+  }
+
+  /** Rejects all further reads and changes, after a failure that only the next `openLog` can repair. */
+  async abandon(): Promise<void> {
+    // The caller reports the first error.
+    await this.log.close().catch(problemOf);
+    this.#failure = this.log.failure;
+  }
+
   async whileAppendsWait(work: () => Promise<void>): Promise<void> {
+    this.#truncationEpoch++;
     const cut = work();
     this.#cutting = cut.catch(() => undefined);
     try {
       await cut;
     } finally {
       this.#cutting = undefined;
+      this.#truncationEpoch++;
     }
   }
 

@@ -1,4 +1,4 @@
-import { assert, Deque, errorText, hasCode, ProglogError } from "#base";
+import { assert, Deque, errorText, ProglogError } from "#base";
 import type { Entry } from "#base";
 import { diskFull, durably, isDiskFull } from "./disk/disk-errors.ts";
 import type { DiskFile } from "./disk/disk.ts";
@@ -13,6 +13,7 @@ import type { ResolvedLogOptions } from "./options.ts";
 import type { TailCache } from "./read/tail-cache.ts";
 import { cursorAfter } from "./segment/scan.ts";
 import type { Cursor } from "./segment/scan.ts";
+import type { SegmentEditor } from "./segment/segment-editor.ts";
 import type { SegmentList } from "./segment/segment-list.ts";
 import { defaultBytesOf } from "./segment/segment-sizes.ts";
 import { createSegment } from "./segment/segment.ts";
@@ -36,6 +37,7 @@ interface Waiter {
 export interface AppenderDeps {
   readonly options: ResolvedLogOptions;
   readonly segments: SegmentList;
+  readonly editor: SegmentEditor;
   readonly stateFile: StateFile;
   readonly tail: TailCache;
   readonly space: ZerosAheadDeps["space"];
@@ -44,8 +46,8 @@ export interface AppenderDeps {
   readonly commitIndex: number;
   /** The file of the active segment, open for writing. */
   readonly file: DiskFile;
-  /** Restores the side and control state to the end of the active segment. */
-  readonly replay: () => Promise<Control>;
+  /** Restores the state to the end of the active segment. Calls back in the tick in which readers get that state. */
+  readonly replay: (onReplayed: (control: Control) => void) => Promise<void>;
 }
 
 /**
@@ -63,11 +65,12 @@ export interface AppenderDeps {
 export class Appender {
   readonly #options: ResolvedLogOptions;
   readonly #segments: SegmentList;
+  readonly #editor: SegmentEditor;
   readonly #stateFile: StateFile;
   readonly #tail: TailCache;
   readonly #zeros: ZerosAhead;
   readonly #state: SideState;
-  readonly #replay: () => Promise<Control>;
+  readonly #replay: AppenderDeps["replay"];
 
   #control: Control;
   /** The positions after the last appended, the last written, and the last durable entry. */
@@ -103,6 +106,7 @@ export class Appender {
   constructor(deps: AppenderDeps) {
     this.#options = deps.options;
     this.#segments = deps.segments;
+    this.#editor = deps.editor;
     this.#stateFile = deps.stateFile;
     this.#tail = deps.tail;
     this.#zeros = new ZerosAhead({
@@ -198,25 +202,22 @@ export class Appender {
     return this.#failure === undefined ? durably(this.#file.sync()) : Promise.reject(this.#failure);
   }
 
-  /**
-   * Runs a truncation after all queued entries are written. Appends are not allowed meanwhile.
-   * Rejects with `RESOURCE_EXHAUSTED` and leaves the log unchanged if the disk is full.
-   */
+  /** Runs an edit of the active segment after all queued entries are written. Appends are not allowed meanwhile. */
   async exclusively<T>(work: () => Promise<T>): Promise<T> {
-    await this.#settle();
+    do {
+      await this.#exclusiveEnded;
+      await this.#settle();
+    } while (this.#exclusive || this.#running !== undefined);
     if (this.#failure !== undefined) throw this.#failure;
-    assert(!this.#exclusive, "only one truncation may run");
     this.#exclusive = true;
     let onEnded = (): void => undefined;
     this.#exclusiveEnded = new Promise((resolve) => (onEnded = resolve));
     this.#cancelFence?.();
     try {
-      await this.#cutZeros();
+      await this.#cutZeros().catch((error: unknown) => {
+        throw this.fail("truncating the log failed", error);
+      });
       return await work();
-    } catch (error) {
-      // The disk was full before the truncation began; the log is unchanged.
-      if (hasCode(error, "RESOURCE_EXHAUSTED")) throw error;
-      throw this.fail("truncating the log failed", error);
     } finally {
       this.#exclusive = false;
       onEnded();
@@ -224,14 +225,19 @@ export class Appender {
     }
   }
 
-  /** Continues at the end of the active segment after a truncation. */
-  async restart(file: DiskFile): Promise<void> {
-    if (file !== this.#file) await this.#switchTo(file);
-    this.#control = await this.#replay();
-    this.#continueAtEnd();
+  /** Continues after a swap of the active segment. `onRestarted` runs before any reader sees the new end, and may append. */
+  async restart(onRestarted?: () => void): Promise<void> {
+    await this.#switchTo(await this.#options.disk.open(this.#segments.active.path("log"), "write"));
+    await this.#replay((control) => {
+      this.#control = control;
+      this.#continueAtEnd();
+      this.#exclusive = false;
+      onRestarted?.();
+      this.#exclusive = true;
+    });
   }
 
-  /** Cleanup may fsync `file` at any time, so that is never one that is being closed. */
+  /** `syncWritten` can be called at any time, so `#file` is never one that is being closed. */
   #switchTo(file: DiskFile): Promise<void> {
     const former = this.#file;
     this.#file = file;
@@ -257,10 +263,6 @@ export class Appender {
   get mark(): SyncedMark {
     const { firstIndex, sizeBytes } = this.#segments.active;
     return syncedMarkAt(this.#durable, firstIndex, sizeBytes);
-  }
-
-  get file(): DiskFile {
-    return this.#file;
   }
 
   /** Completes a truncation, writes all queued entries and a last fence, then closes the file. */
@@ -497,18 +499,20 @@ export class Appender {
     // Recovery compares the length of the file with that in the next segment's `.side`.
     await this.#cutZeros();
     const ended = this.#segments.active;
-    const { segment, file } = await createSegment(this.#options, {
-      ...roll,
-      previousFirstIndex: ended.firstIndex,
-      previousBytes: ended.sizeBytes,
-      previousDefaultBytes: ended.defaultBytes,
+    const next = await this.#editor.apply({ kind: "roll" }, async (swap) => {
+      const { segment, file } = await createSegment(this.#options, {
+        ...roll,
+        previousFirstIndex: ended.firstIndex,
+        previousBytes: ended.sizeBytes,
+        previousDefaultBytes: ended.defaultBytes,
+      });
+      this.#queue.shift();
+      await ended.writeIndexes(roll.featureLevel);
+      await swap({ inputs: [], outputs: [segment] });
+      return file;
     });
-    this.#queue.shift();
-    await ended.writeIndexes(roll.featureLevel);
-    this.#segments.push(segment);
     this.#segments.markIndexesUsed(ended);
-    this.#segments.markIndexesUsed(segment);
-    await this.#switchTo(file);
+    await this.#switchTo(next);
     await this.#saveMark();
   }
 
@@ -551,7 +555,9 @@ export class Appender {
       this.#queue.clear();
       // The side state is incomplete during a replay. If only a new segment failed, no `sync` is
       // pending that keeps a leader from deciding meanwhile, and the state is still correct.
-      if (this.#appended.index > this.#written.index) this.#control = await this.#replay();
+      if (this.#appended.index > this.#written.index) {
+        await this.#replay((control) => (this.#control = control));
+      }
       this.#continueAtEnd();
     } catch (failed) {
       this.fail("truncating an incomplete write on the full disk failed", failed);

@@ -100,7 +100,7 @@ export {
   directoryState,
   openDataDirectory,
 } from "./directory/data-directory.ts";
-export { diskFull, isDiskFull } from "./disk/disk-errors.ts";
+export { directoryError, diskFull, isDiskError, isDiskFull } from "./disk/disk-errors.ts";
 export { callsOf, type Disk, type DiskFile, type DurableWriter } from "./disk/disk.ts";
 export { overlayDisk } from "./disk/overlay-disk.ts";
 export {

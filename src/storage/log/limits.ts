@@ -195,8 +195,8 @@ export const mergeHoldMsMax = 30_000;
 export const sparseLocalFractionMax = 0.25;
 /** Those of one page are never evicted, unless that is more than this fraction of a segment. */
 export const sparseTinyFractionMax: number = 1 / 16;
-/** How often one read begins again because its segments were merged. */
-export const mergedReadsMax = 16;
+/** How often one read or task starts again because an edit has changed its segments. */
+export const editRetriesMax = 16;
 /** How often, and at which interval, an erasure looks whether the segment that it has ended is committed. */
 export const erasureCommitChecksMax = 50;
 export const erasureCommitCheckMs = 100;

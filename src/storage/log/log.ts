@@ -29,6 +29,7 @@ import { LogRetention } from "./retention/log-retention.ts";
 import { TopicRetention } from "./retention/topic-retention.ts";
 import { Hold } from "./segment/hold.ts";
 import { SegmentOwners } from "./segment/owners.ts";
+import { SegmentEditor } from "./segment/segment-editor.ts";
 import { SegmentList } from "./segment/segment-list.ts";
 import { writeClosingSide } from "./segment/segment.ts";
 import { Tiering } from "./tiering/tiering.ts";
@@ -62,7 +63,7 @@ export class Log implements AsyncDisposable {
   readonly #options: ResolvedLogOptions;
   readonly #stateFile: StateFile;
   readonly #segments: SegmentList;
-  readonly #owners: SegmentOwners;
+  readonly #editor: SegmentEditor;
   readonly #start: VisibleStart;
   readonly #appended: AppendedState;
   readonly #appender: Appender;
@@ -84,16 +85,20 @@ export class Log implements AsyncDisposable {
     committed.restore(topics.encode(), found.end.index - 1);
     const space = new SpaceGuard(options);
     const hold = new Hold(segments, space, options.observer);
-    const owners = new SegmentOwners(segments, options.clock, (error) => {
-      this.#appender.fail("rewriting or deleting a segment failed", error);
+    const owners = new SegmentOwners(segments, options.clock);
+    const editor = new SegmentEditor({
+      segments,
+      owners,
+      failure: () => this.failure,
+      fail: (what, cause) => this.#appender.fail(what, cause),
     });
     const topicRetention = new TopicRetention(segments, committed);
-    const state = { options, stateFile, segments, owners, start, tail, committed, space, hold };
+    const state = { options, stateFile, segments, editor, start, tail, committed, space, hold };
 
     // The writer.
     const appended = new AppendedState({ ...state, topics, topicRetention });
     const { control, end, commitIndex, file } = found;
-    const replay: typeof appended.replay = () => appended.replay();
+    const replay: typeof appended.replay = (onReplayed) => appended.replay(onReplayed);
     const appender = new Appender({ ...state, control, end, commitIndex, file, replay });
     const committedState = new CommittedState({ ...state, appender, appended });
 
@@ -101,7 +106,7 @@ export class Log implements AsyncDisposable {
     const reader = new Reader(segments, tail);
     this.#windows = new SharedWindows(segments, options);
     const finder = new BatchFinder(segments, this.#windows, () => appender.isBusy);
-    const parts = { ...state, appender, appended, reader, finder };
+    const parts = { ...state, owners, appender, appended, reader, finder };
     const lazy = { tiering: () => this.tiering, committedEntries: () => this.entries.committed };
     const background = { ...parts, ...lazy };
     const reclaim = new Reclaim(background, (merger) => new SelfRepair(background, merger));
@@ -124,7 +129,7 @@ export class Log implements AsyncDisposable {
     this.#options = options;
     this.#stateFile = stateFile;
     this.#segments = segments;
-    this.#owners = owners;
+    this.#editor = editor;
     this.#start = start;
     this.#appended = appended;
     this.#appender = appender;
@@ -232,7 +237,9 @@ export class Log implements AsyncDisposable {
    * Idempotent.
    */
   close(): Promise<void> {
-    this.#closing ??= this.#close();
+    this.#closing ??= this.#close().catch((error: unknown) => {
+      throw isDiskError(error) ? directoryError(this.#options.directory, error) : error;
+    });
     return this.#closing;
   }
 
@@ -245,12 +252,12 @@ export class Log implements AsyncDisposable {
     await this.#scrub.close();
     await this.#reclaim.close();
     this.#windows.close();
-    await this.#appender.close();
-    await this.#owners.settled();
     try {
+      await this.#appender.close().finally(() => this.#editor.settled());
       if (this.#appender.failure?.code === "CLOSED") await this.#writeClosingState();
     } finally {
       await this.#options.files.close();
+      for (const segment of this.#segments.all) await segment.cachesWritten;
       await this.#stateFile.close();
     }
   }

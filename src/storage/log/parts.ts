@@ -6,6 +6,7 @@ import type { Reader } from "./read/reader.ts";
 import type { VisibleStart } from "./read/visible-start.ts";
 import type { Hold } from "./segment/hold.ts";
 import type { SegmentOwners } from "./segment/owners.ts";
+import type { SegmentEditor } from "./segment/segment-editor.ts";
 import type { SegmentList } from "./segment/segment-list.ts";
 import type { CommittedTopics } from "./topics/committed-topics.ts";
 import type { Removed } from "./topics/removed.ts";
@@ -17,6 +18,7 @@ export interface LogParts {
   readonly start: VisibleStart;
   readonly segments: SegmentList;
   readonly owners: SegmentOwners;
+  readonly editor: SegmentEditor;
   readonly committed: CommittedTopics;
   readonly space: SpaceGuard;
   readonly hold: Hold;

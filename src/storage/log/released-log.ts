@@ -427,8 +427,8 @@ export class ReleasedLog implements AsyncDisposable {
    * Stores what is deleted, for `formerState`. Call this before a truncation that can remove the
    * entries of deletions. Throws `RESOURCE_EXHAUSTED` if the disk is full.
    */
-  saveDeletions(): Promise<void> {
-    return this.#log.truncation.saveDeletions();
+  async saveDeletions(): Promise<void> {
+    await this.#log.truncation.saveDeletions();
   }
 
   /** The log start and the topics before a truncation whose deletions were not repeated yet. */

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { equalBytes, LAST_COPY_ADVICE, TOPICS_LEVEL } from "#base";
 import type { Observer, ProglogError } from "#base";
-import { durably, isDiskFull, isIoError } from "../disk/disk-errors.ts";
+import { durably, isDiskFull, unlessUnreadable } from "../disk/disk-errors.ts";
 import { decodeColdList, encodeColdList } from "../format/cold-list.ts";
 import type { ColdList, ColdRow } from "../format/cold-list.ts";
 import { decodeSideHead, type SideHead } from "../format/side-file.ts";
@@ -56,7 +56,7 @@ async function readColdList({ disk, directory }: LogDirectory): Promise<ColdList
   try {
     const half = new Uint8Array(Math.min((await file.size()) >>> 1, limits.sideFileBytesMax));
     for (const position of [0, half.length]) {
-      await file.read(half, position).catch(unlessUnreadable);
+      await unlessUnreadable(() => file.read(half, position));
       const list = decodeColdList(half);
       if (list !== undefined) return list;
     }
@@ -126,12 +126,6 @@ async function rebuildRow(
   return { head, sizeBytes, ...sizes, termRuns: stored.termRuns };
 }
 
-/** For `catch`: a file that the disk cannot read counts as damaged. */
-export function unlessUnreadable(error: unknown): undefined {
-  if (!isIoError(error)) throw error;
-  return undefined;
-}
-
 /**
  * For a start: the rows of the list that are cold segments. A lost list is rebuilt in memory. The list is written before an eviction,
  * and after the other changes, so it can have three kinds of rows that are not:
@@ -155,8 +149,8 @@ export async function findCold(where: LogDirectory, files: FoundFiles): Promise<
     let { head } = cold;
     const { firstIndex } = head;
     const readSideHead = (): Promise<SideHead | undefined> =>
-      readHead(where.disk, segmentPath(where.directory, firstIndex, "side")).catch(
-        unlessUnreadable,
+      unlessUnreadable(() =>
+        readHead(where.disk, segmentPath(where.directory, firstIndex, "side")),
       );
     if (local.has(firstIndex) || firstIndex > lastLocal) continue;
     if (found.length === 0 && firstIndex < firstLocal) {

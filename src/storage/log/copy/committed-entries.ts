@@ -9,7 +9,7 @@ import * as limits from "../limits.ts";
 import { type LogParts, removedFor } from "../parts.ts";
 import { copyEntries } from "../replace/copy-entry.ts";
 import { ProofFailed } from "../replace/proof.ts";
-import { besideMerges } from "../segment/replaced.ts";
+import { retryAfterEdits } from "../segment/segment-changed.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
 import type { Segment } from "../segment/segment.ts";
@@ -95,7 +95,7 @@ export class CommittedEntries {
     above: SideState,
     signal?: AbortSignal,
   ): Promise<PrefixMarker | undefined> {
-    const start = await besideMerges(() => this.#markerUpTo(index));
+    const start = await retryAfterEdits(() => this.#markerUpTo(index));
     if (start.firstIndex === index) return { ...start, commitIndex: index - 1 };
     if (isPlaceholder(start)) return undefined;
     const state = new ReplayedState(start, above);
@@ -114,7 +114,7 @@ export class CommittedEntries {
    * segment, and this is the state after it. Only the entries show that the archive has merged a cold segment.
    */
   stateAfterSparse(index: number, entries: readonly Entry[]): Promise<PrefixMarker | undefined> {
-    return besideMerges(async () => {
+    return retryAfterEdits(async () => {
       const { segments } = this.#deps;
       this.#refuseDeleted(index);
       const segment = segments.forIndex(index) as Segment;
@@ -164,9 +164,7 @@ export class CommittedEntries {
     const used = segments.all.filter(
       ({ firstIndex, end }) => firstIndex <= toIndex && end.index > fromIndex,
     );
-    const generations = used.map(({ generation }) => generation);
-    const isUnchanged = (segment: Segment, at: number): boolean =>
-      segment.generation === generations[at] && segments.has(segment);
+    const unchanged = segments.expect(used);
     const isPlain = (segment: Segment): boolean =>
       !segment.isCold && !segments.isSparse(segment) && segment.damage.length === 0;
     // An erasure is after its records.
@@ -192,7 +190,7 @@ export class CommittedEntries {
       };
     });
     const result = await read({ fromIndex, toIndex, files });
-    return used.every(isUnchanged) ? result : undefined;
+    return unchanged.holds() ? result : undefined;
   }
 
   /** See `removedBatches`. They can have the content of erased records. */
@@ -212,11 +210,7 @@ export class CommittedEntries {
 
   async #read(from: number, toIndex: number, maxBytes = limits.copyStepBytes): Promise<Entry[]> {
     assert(from <= toIndex, "a copy reads at least one entry");
-    // A damaged follower can truncate committed entries during a copy (`LogTruncation.giveUpFrom`).
-    if (toIndex > this.lastIndex) {
-      const message = `this server is catching up, and lacks the committed entry ${toIndex}: try again, or use another server`;
-      throw new ProglogError("UNAVAILABLE", message);
-    }
+    this.#refuseTruncated(toIndex);
     this.#refuseDeleted(from);
     let entries: Entry[];
     try {
@@ -227,7 +221,15 @@ export class CommittedEntries {
     }
     if (entries[0] !== undefined && entries[0].index <= from) return entries;
     this.#refuseDeleted(from);
+    this.#refuseTruncated(toIndex);
     throw new ProglogError("DATA_LOSS", `entry ${from} is damaged on this server's disk`);
+  }
+
+  /** A damaged follower can truncate committed entries during a copy (`LogTruncation.giveUpFrom`). */
+  #refuseTruncated(index: number): void {
+    if (index <= this.lastIndex) return;
+    const message = `this server is catching up, and lacks the committed entry ${index}: try again, or use another server`;
+    throw new ProglogError("UNAVAILABLE", message);
   }
 
   #refuseDeleted(index: number): void {

@@ -5,7 +5,7 @@ import type { TermRun } from "../format/cursor.ts";
 import { markerOf, type PrefixMarker } from "../format/side-file.ts";
 import { type ReadEntriesOptions, type Reader, readTwice } from "../read/reader.ts";
 import type { VisibleStart } from "../read/visible-start.ts";
-import { besideMerges } from "../segment/replaced.ts";
+import { retryAfterEdits } from "../segment/segment-changed.ts";
 import { damagedFile } from "../segment/segment-files.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { topicsIn } from "../topics/log-state.ts";
@@ -82,7 +82,7 @@ export class LogEntries {
 
   /** The term of an entry in the log, or of the entry before the first one; otherwise undefined. */
   termAt(index: number): Promise<number | undefined> {
-    return besideMerges(() => this.#termAt(index));
+    return retryAfterEdits(() => this.#termAt(index));
   }
 
   async #termAt(index: number): Promise<number | undefined> {
@@ -101,7 +101,7 @@ export class LogEntries {
    * does not depend on the length of the log.
    */
   termRuns(): Promise<TermRun[]> {
-    return besideMerges(() => this.#termRuns());
+    return retryAfterEdits(() => this.#termRuns());
   }
 
   async #termRuns(): Promise<TermRun[]> {
@@ -109,7 +109,7 @@ export class LogEntries {
     const { head } = segments.first;
     const runs: TermRun[] = [{ fromIndex: head.firstIndex - 1, term: head.previousTerm }];
     let term = head.previousTerm;
-    for (const segment of [...segments.all]) {
+    for (const segment of segments.all) {
       if (segment.end.term === term) continue;
       for (const run of segment.cold?.termRuns ?? (await segment.indexes()).offsets.termRuns()) {
         if (run.term !== term) runs.push(run);
@@ -124,7 +124,11 @@ export class LogEntries {
    * The last configuration set by an entry in (`afterIndex`, `upToIndex`]. Reads backwards and stops
    * early, because the `.side` file of a segment has the configuration before it.
    */
-  async lastConfiguration(
+  lastConfiguration(afterIndex: number, upToIndex: number): Promise<ConfigurationAt | undefined> {
+    return retryAfterEdits(() => this.#lastConfiguration(afterIndex, upToIndex));
+  }
+
+  async #lastConfiguration(
     afterIndex: number,
     upToIndex: number,
   ): Promise<ConfigurationAt | undefined> {
@@ -143,8 +147,9 @@ export class LogEntries {
       });
       if (found !== undefined) return found;
       const side = await segment.readSide();
-      const before = segments.forIndex(upToIndex);
-      if (side === undefined && before !== segment && before?.isCold === false) continue;
+      // If the file is damaged or unreadable, the previous segment may have a later configuration than the caller.
+      if (side === undefined && segments.forIndex(segment.firstIndex - 1)?.isCold === false)
+        continue;
       if (side === undefined || side.configurationIndex <= afterIndex) return undefined;
       if (side.configurationIndex <= upToIndex) {
         return { index: side.configurationIndex, configuration: side.configuration };
@@ -155,7 +160,7 @@ export class LogEntries {
 
   /** The state before the first entry; undefined if its file is damaged. */
   async prefixMarker(): Promise<PrefixMarker | undefined> {
-    const side = await besideMerges(() => this.#segments.first.readSide());
+    const side = await retryAfterEdits(() => this.#segments.first.readSide());
     return side && markerOf(side);
   }
 
@@ -170,7 +175,7 @@ export class LogEntries {
    * and complete. Undefined if the entry is deleted. Throws `DATA_LOSS` if there is no such state.
    */
   markerAfter(index: number): Promise<PrefixMarker | undefined> {
-    return besideMerges(async () => {
+    return retryAfterEdits(async () => {
       const segments = this.#segments;
       const first = segments.forIndex(index);
       if (first === undefined) return undefined;

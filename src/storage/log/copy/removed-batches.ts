@@ -5,7 +5,7 @@ import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
 import type { PartitionId, TopicPart } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { LogParts } from "../parts.ts";
-import { SegmentReplaced } from "../segment/replaced.ts";
+import { SegmentChanged } from "../segment/segment-changed.ts";
 import type { Segment } from "../segment/segment.ts";
 import { readRun } from "../read/batch-finder.ts";
 import type { FoundBatch } from "../read/found-batches.ts";
@@ -39,13 +39,13 @@ export async function* removedBatches(
     try {
       if (!segment.isCold) yield* removedIn(segment, deps, topicIds, withDeleted);
     } catch (error) {
-      if (error instanceof SegmentReplaced && attempts++ < limits.mergedReadsMax) {
-        await error.untilInstalled();
+      if (error instanceof SegmentChanged && attempts++ < limits.editRetriesMax) {
+        await error.swap?.ended;
         continue;
       }
-      if (error instanceof SegmentReplaced || !(segment.isCold || isDiskError(error))) throw error;
-      // Otherwise, it was evicted or retention has deleted it meanwhile.
-      if (!segment.isCold && segments.all.includes(segment)) throw unreadable(error);
+      // The search passes over a segment that was evicted meanwhile.
+      if (error instanceof SegmentChanged || !segment.isCold)
+        throw isDiskError(error) ? unreadable(error) : error;
     }
     if (isLast) return;
     index = segment.end.index;
@@ -83,8 +83,7 @@ async function* removedOfDefault(deps: RemovedBatchesDeps): AsyncGenerator<Store
   const { start, segments, reader } = deps;
   const limitOffset = start.lowestOffset;
   for (let offset = 0; ;) {
-    const { first } = segments;
-    offset = Math.max(offset, first.start.offset);
+    offset = Math.max(offset, segments.first.start.offset);
     if (offset >= limitOffset) return;
     try {
       const batches = await reader.batches(offset, { maxBytes: limits.copyStepBytes, limitOffset });
@@ -94,7 +93,6 @@ async function* removedOfDefault(deps: RemovedBatchesDeps): AsyncGenerator<Store
         offset = batchEndOffset(batch);
       }
     } catch (error) {
-      if (isDiskError(error) && segments.first !== first) continue;
       if (!(error instanceof ProglogError)) throw isDiskError(error) ? unreadable(error) : error;
       // The batches there are emptied, skipped, damaged or cold.
       const next = Number(error.details["to_offset"] ?? error.details["lowest"]);

@@ -12,6 +12,29 @@ export async function durably(sync: Promise<void>): Promise<void> {
   }
 }
 
+/** Waits for a rename or an unlink. After `EIO`, POSIX leaves open whether it took effect, so that is `STORAGE_FAILED`. */
+export async function atomically(change: Promise<void>): Promise<void> {
+  await change.catch((cause: unknown) => {
+    throw isIoError(cause)
+      ? new ProglogError("STORAGE_FAILED", errorText(cause), { cause })
+      : cause;
+  });
+}
+
+/**
+ * Reads data that has another source; undefined if the disk cannot read it. The caller must treat that as damage, and
+ * never as an absent file. A single error can be transient, so the read is tried twice.
+ */
+export function unlessUnreadable<T>(read: () => Promise<T>): Promise<T | undefined> {
+  const onIoError = (fallback: () => Promise<T> | undefined) => (error: unknown) => {
+    if (!isIoError(error)) throw error;
+    return fallback();
+  };
+  return read()
+    .catch(onIoError(read))
+    .catch(onIoError(() => undefined));
+}
+
 /** Whether this is an error of the operating system, not a bug. */
 export function isDiskError(error: unknown): boolean {
   return isError(error) && "code" in error && "syscall" in error;

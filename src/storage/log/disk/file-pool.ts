@@ -25,11 +25,16 @@ export class FilePool {
   /** The files that are being freed, or wait for it. */
   #unfreed = 0;
   #isClosed = false;
+  #temporaryCount = 0;
 
   constructor(disk: Disk, openMax: number) {
     this.#disk = disk;
     this.#openMax = openMax;
     disk.idleFileClosers?.add(this.#closeIdle);
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
   }
 
   async use<T>(path: string, work: (file: DiskFile) => Promise<T>): Promise<T> {
@@ -51,6 +56,11 @@ export class FilePool {
       if (slot.users === 0 && this.#leaving.has(slot)) await this.#left(slot);
       await this.#evict();
     }
+  }
+
+  /** A unique name for the next version of a file. A cancelled task may still be writing an earlier one. */
+  temporaryPath(path: string, suffix: string = ""): string {
+    return `${path.replace(/\.\w+$/, `.${++this.#temporaryCount}$&`)}${suffix}.tmp`;
   }
 
   /** Drops a file that was removed or replaced. Current readers finish on the old file. */
@@ -130,7 +140,7 @@ export class FilePool {
 
   async #evict(): Promise<void> {
     for (const [path, slot] of this.#slots) {
-      if (this.#slots.size <= this.#openMax) return;
+      if (this.#slots.size <= (this.#isClosed ? 0 : this.#openMax)) return;
       if (slot.users === 0) await this.forget(path);
     }
   }

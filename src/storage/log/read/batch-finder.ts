@@ -18,7 +18,7 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import { lossesIn } from "../segment/damage.ts";
 import type { PartRow } from "../segment/parts-index.ts";
-import { besideMerges } from "../segment/replaced.ts";
+import { retryAfterEdits } from "../segment/segment-changed.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
 import type { TopicRow } from "../topics/topic-table.ts";
@@ -85,7 +85,7 @@ export class BatchFinder {
    */
   offsetsAround(id: PartitionId, timestampMs: number): Promise<OffsetRange> | undefined {
     if (!this.#segments.hasCold) return undefined;
-    return besideMerges(async () => {
+    return retryAfterEdits(async () => {
       const segment = this.#segments.forTime(timestampMs);
       const next = this.#segments.after(segment);
       const [before, after] = await Promise.all([segment.topicsBefore(), next?.topicsBefore()]);
@@ -101,7 +101,7 @@ export class BatchFinder {
    * segment.
    */
   read(id: PartitionId, offset: number, options: TopicReadOptions): Promise<FoundBatch[]> {
-    return besideMerges(() => this.#read(id, offset, options));
+    return retryAfterEdits(() => this.#read(id, offset, options));
   }
 
   async #read(id: PartitionId, offset: number, options: TopicReadOptions): Promise<FoundBatch[]> {
@@ -109,10 +109,8 @@ export class BatchFinder {
     const found = new FoundBatches(offset, options);
     if (found.shape !== undefined && this.#windows.takeCached(id, found)) return found.batches;
     // The first batch usually follows the creation of its topic closely, and a search costs several reads.
-    const first =
-      offset === 0
-        ? this.#segments.all[creationAt(this.#segments.all, id)]
-        : await this.segmentWith(id, offset, this.#starts);
+    const creation = offset === 0 ? this.#segments.forIndex(id.topicId) : undefined;
+    const first = creation ?? (await this.segmentWith(id, offset, this.#starts));
     if (first !== undefined) await this.#readSegment(first, id, found);
     if (first !== undefined && found.wantsMore) await this.#readAfter(first, id, found);
     return found.batches.length > 0 ? found.batches : this.#search(id, offset, options);
@@ -132,7 +130,7 @@ export class BatchFinder {
     }
     const read = this.read.bind(this, id);
     const deps = { segments: this.#segments, committed, read };
-    return besideMerges(() => new TransactionFilter(id, deps).apply(found, isolation));
+    return retryAfterEdits(() => new TransactionFilter(id, deps).apply(found, isolation));
   }
 
   /** Continues in later segments. While each has only a few batches, several are read at once. */
@@ -257,7 +255,7 @@ export class BatchFinder {
   /** Reads a batch that was not found where it should be. Uses only verified data. */
   async #search(id: PartitionId, offset: number, options: TimedReadOptions): Promise<FoundBatch[]> {
     this.#starts.clear();
-    const all = [...this.#segments.all];
+    const { all } = this.#segments;
     const removed = (await (all[0] as Segment).topicsBefore())?.find(id)?.nextOffset ?? 0;
     if (offset < removed) throw offsetOutOfRange(offset, { lowestOffset: removed });
     const start = await lastThat(all, id, async (segment) =>
@@ -336,11 +334,10 @@ function creationAt(segments: readonly Segment[], { topicId }: PartitionId): num
 
 /** The last segment for which `holds` is true, if it is true for all since the topic's creation. */
 async function lastThat(
-  segments: readonly Segment[],
+  all: readonly Segment[],
   id: PartitionId,
   holds: (segment: Segment) => Promise<boolean>,
 ): Promise<Segment> {
-  const all = [...segments];
   let low = creationAt(all, id);
   let high = all.length - 1;
   while (low < high) {
@@ -452,7 +449,6 @@ function wantedOf(rows: readonly PartRow[], found: FoundBatches): readonly PartR
  */
 async function scanWhole(segment: Segment, id: PartitionId, found: FoundBatches): Promise<void> {
   found.retry();
-  const { generation } = segment;
   const isKnown = segment.damage.length > 0;
   const { damage } = await segment.scan({
     onEntry: (entry) => {
@@ -461,8 +457,7 @@ async function scanWhole(segment: Segment, id: PartitionId, found: FoundBatches)
       return isDone && isKnown;
     },
   });
-  if (!isKnown && damage.length > 0 && generation === segment.generation)
-    segment.noteDamage(damage);
+  if (!isKnown && damage.length > 0) segment.noteDamage(damage);
 }
 
 function batchesIn(entry: Entry, id: PartitionId): FoundBatch[] {

@@ -1,5 +1,6 @@
 import { hasCompactPolicy, ProglogError, unknownTopic, withFields } from "#base";
 import type { PartitionId } from "../format/topic-entry.ts";
+import { SegmentChanged } from "../segment/segment-changed.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { withoutErased } from "../topics/erasures.ts";
 import type { Partition } from "../topics/topic-table.ts";
@@ -172,6 +173,7 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     for (let routes = 0; routes < ROUTES_MAX; routes++) {
       const copy = this.#copyWith(offset);
       const id = copy ?? this;
+      const state = this.#state;
       const limitOffset = Math.min(options.limitOffset, copy?.nextOffset ?? Infinity);
       const { maxBytes, isDue, lastBatchBytes, companions } = options;
       const shape = this.#shape;
@@ -183,7 +185,9 @@ export class CommittedPartition implements PartitionReads, PartitionId {
         if (!hasMoved()) return result;
       } catch (error) {
         if (!(error instanceof ProglogError)) throw error;
-        if (!hasMoved()) throw this.#markedIfBehind(error, offset);
+        // A truncation replaces the state, and its records are missing without any damage.
+        if (error.code === "DATA_LOSS" && offset >= this.highWatermark) throw new SegmentChanged();
+        if (!hasMoved() && state === this.#state) throw this.#markedIfBehind(error, offset);
       }
     }
     const message = `the topic "${this.#name}" was compacted ${ROUTES_MAX} times during one read: try again`;

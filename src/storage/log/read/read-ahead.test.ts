@@ -10,7 +10,7 @@ test("the result of a segment that has changed is dropped, and the budget return
     firstIndex,
     generation: 0,
     indexMemoryBytes: 0,
-    refuseIfReplaced: () => undefined,
+    throwIfRemoved: () => undefined,
   }));
   const segments = all as unknown as [Segment, Segment, Segment, Segment];
   const budget = new AheadBudget(() => true);

@@ -13,7 +13,7 @@ import type { DamagedRange } from "../format/entry.ts";
 import { clippedToSegment, decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import { DEFAULT_PARTITION, type PartitionId } from "../format/topic-entry.ts";
 import type { IndexRow } from "../segment/indexes.ts";
-import { besideMerges } from "../segment/replaced.ts";
+import { retryAfterEdits } from "../segment/segment-changed.ts";
 import { type Cursor, cursorAfter } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
@@ -94,7 +94,7 @@ export class Reader {
     const { maxBytes, limitOffset } = options;
     if (offset >= limitOffset) return [];
     const cached = this.cached(offset, options);
-    return cached ?? besideMerges(() => this.#batches(offset, maxBytes, limitOffset));
+    return cached ?? retryAfterEdits(() => this.#batches(offset, maxBytes, limitOffset));
   }
 
   async #batches(offset: number, maxBytes: number, limitOffset: number): Promise<Uint8Array[]> {
@@ -127,7 +127,7 @@ export class Reader {
         return bytes >= maxBytes;
       },
     };
-    await this.#searchFrom(this.#segments.forOffset(offset), search);
+    await this.#searchFrom(this.#segmentWith(offset), search);
     if (removedTo !== undefined) throw offsetOutOfRange(offset, { lowestOffset: removedTo });
     return batches;
   }
@@ -137,7 +137,7 @@ export class Reader {
    * returned whole, so it can begin before `fromIndex` and end after `toIndex`.
    */
   entries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
-    return besideMerges(() => withFetches(() => this.#entries(fromIndex, options)));
+    return retryAfterEdits(() => withFetches(() => this.#entries(fromIndex, options)));
   }
 
   async #entries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
@@ -167,12 +167,12 @@ export class Reader {
 
   /** The entry with the record at `offset`, which may be removed. */
   entryAt(offset: number): Promise<Entry | undefined> {
-    return besideMerges(() => this.#entryAt(offset));
+    return retryAfterEdits(() => this.#entryAt(offset));
   }
 
   async #entryAt(offset: number): Promise<Entry | undefined> {
     let found: Entry | undefined;
-    await this.#searchFrom(this.#segments.forOffset(offset), {
+    await this.#searchFrom(this.#segmentWith(offset), {
       first: offset,
       chunkBytes: 4096,
       hasSome: () => found !== undefined,
@@ -194,7 +194,7 @@ export class Reader {
    * entry is older than the time, so that a reader gets their error and does not skip them.
    */
   offsetAtTime(timestampMs: number, lowestOffset = 0): Promise<number | undefined> {
-    return besideMerges(() => this.#offsetAtTime(timestampMs, lowestOffset));
+    return retryAfterEdits(() => this.#offsetAtTime(timestampMs, lowestOffset));
   }
 
   async #offsetAtTime(timestampMs: number, lowestOffset: number): Promise<number | undefined> {
@@ -249,6 +249,12 @@ export class Reader {
       else low = entry.baseOffset + entry.recordCount;
     }
     return low < this.#segments.active.end.offset ? low : undefined;
+  }
+
+  /** An edit can delete the segment between two attempts of a read, which must not skip its records then. */
+  #segmentWith(offset: number): Segment | undefined {
+    refuseBelow(this.#segments.first.head.nextOffset, offset);
+    return this.#segments.forOffset(offset);
   }
 
   async #searchFrom(start: Segment | undefined, search: Search): Promise<void> {
@@ -386,9 +392,8 @@ function dataLoss(segment: Segment, range: DamagedRange): ProglogError {
 }
 
 /**
- * Reads from an offset, and retries once if the disk returns an error: the file may have been
- * deleted by retention, or the error may be temporary. Throws `OFFSET_OUT_OF_RANGE` below the
- * lowest offset. `unreadable` classifies a second error.
+ * Reads from an offset, and retries once if the disk returns an error, which may be temporary. Throws
+ * `OFFSET_OUT_OF_RANGE` below the lowest offset. `unreadable` classifies a second error.
  */
 export async function readTwice<T>(
   offset: number,

@@ -141,7 +141,7 @@ export class SharedWindows {
     return spacing <= readers * limits.windowBytesPerBatchMax;
   }
 
-  /** Loads the window with a position and the following ones, and adds their batches. Do not call this in `reading`. */
+  /** Loads the window with a position and the following ones, and adds their batches. */
   async load(
     id: PartitionId,
     found: FoundBatches,
@@ -217,8 +217,7 @@ export class SharedWindows {
   }
 
   #isCurrent({ segment, generation }: Window): boolean {
-    if (this.#isClosed) return false;
-    return segment.generation === generation && this.#segments.has(segment);
+    return !this.#isClosed && segment.generation === generation;
   }
 
   /** Resolves when the window has the partition's run, as far as that can be read. */

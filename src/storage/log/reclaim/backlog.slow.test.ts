@@ -33,7 +33,8 @@ class Rig {
     const rig = new Rig();
     await prepare(rig.disk);
     rig.disk.onCall = ({ kind, path }) => {
-      if (kind === "rename" && path.endsWith(".rewrite.tmp")) rig.rewritten.push(path);
+      if (kind === "rename" && path.endsWith(".rewrite.tmp"))
+        rig.rewritten.push(path.replace(/\.\d+\.log/, ".log"));
       if (kind === "open" && path.endsWith(".side")) rig.sides.push(path);
     };
     rig.#options = { segmentBytesMax: 8_000, clock: rig.clock, ...options };
@@ -295,7 +296,7 @@ test("a slow erasure does not delay the freeing of other segments", async () => 
   await rig.fill(3, { people: 3_900 });
   await rig.fill(40, { people: 0, busy: 3_900 });
   await rig.erase("people", [0]);
-  const hold = rig.disk.hold({ kind: "open", path: "00001.log.rewrite.tmp" });
+  const hold = rig.disk.hold({ kind: "open", path: /00001\.\d+\.log\.rewrite\.tmp$/ });
   await rig.remove("busy");
   await rig.run(PROMPT_MS);
   assert.ok(rig.onDisk("busy").length <= 2 && rig.onDisk("people").includes(0));

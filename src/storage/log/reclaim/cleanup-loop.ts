@@ -1,9 +1,7 @@
 import { AssertionError, BackgroundLoop, errorText, hasCode } from "#base";
-import { isMissingFile } from "../disk/disk-errors.ts";
 import * as limits from "../limits.ts";
 import type { LogParts } from "../parts.ts";
-import { changedMeanwhile } from "../segment/owners.ts";
-import { SegmentReplaced } from "../segment/replaced.ts";
+import { retryAfterEdits } from "../segment/segment-changed.ts";
 
 /** Runs the passes of one kind of cleanup, one after another: in the background, or for a caller. */
 export class CleanupLoop {
@@ -41,7 +39,7 @@ export class CleanupLoop {
     this.#loop.endPauses();
     try {
       await first?.();
-      await this.#loop.run(() => this.#passBesideDeletions({ isForCaller: true }));
+      await this.#loop.run(() => this.#runPass({ isForCaller: true }));
     } finally {
       this.#callers -= 1;
     }
@@ -58,12 +56,9 @@ export class CleanupLoop {
 
   /** Runs the part of a pass that concerns one segment. In the background, its failure does not stop the others. */
   async attempt(work: () => Promise<boolean>): Promise<boolean> {
-    const { segments } = this.#deps;
-    const { first } = segments;
     try {
       return await work();
     } catch (error) {
-      if (isMissingFile(error) && segments.first !== first) return false;
       if (this.#isForCaller || hasCode(error, "STORAGE_FAILED")) throw error;
       this.#report(error);
       return false;
@@ -72,36 +67,18 @@ export class CleanupLoop {
 
   async #step(): Promise<number> {
     try {
-      return await this.#passBesideDeletions({ isForCaller: false });
+      return await this.#runPass({ isForCaller: false });
     } catch (error) {
       this.#report(error);
       return limits.reclaimPauseMs;
     }
   }
 
-  /**
-   * Deletions wait only for a rewrite that has begun, not for the search that comes before it. Each
-   * repetition follows the deletion of a segment, or a merge.
-   */
-  async #passBesideDeletions({ isForCaller }: { isForCaller: boolean }): Promise<number> {
-    const { segments, owners } = this.#deps;
+  #runPass({ isForCaller }: { isForCaller: boolean }): Promise<number> {
     this.#isForCaller = isForCaller;
-    for (let attempts = 1; !this.signal.aborted; attempts++) {
-      const { first } = segments;
-      const guard = owners.guard();
-      try {
-        return await this.#pass();
-      } catch (error) {
-        if (error instanceof SegmentReplaced) {
-          await error.untilInstalled();
-          if (attempts < limits.mergedReadsMax) continue;
-        }
-        if (!isMissingFile(error)) throw error;
-        if (segments.first !== first) continue;
-        throw guard.isTruncated() ? changedMeanwhile() : error;
-      }
-    }
-    return limits.reclaimPauseMs;
+    return retryAfterEdits(async () =>
+      this.signal.aborted ? limits.reclaimPauseMs : this.#pass(),
+    );
   }
 
   #report(error: unknown): void {

@@ -110,7 +110,8 @@ describe("the space of compacted records", () => {
     const [original = "", copy = ""] = segmentsWith(disk, priceAt(100));
     const begun = new Set<string>();
     disk.onCall = ({ kind, path }) => {
-      if (kind === "open" && path.includes(".log.")) begun.add(path.replace(/\.log.*/, ".log"));
+      if (kind === "open" && path.includes(".log."))
+        begun.add(path.replace(/\.\d+\.log.*/, ".log"));
     };
     await log.retention.reclaim.run();
     assert.deepEqual([begun.has(original), begun.has(copy)], [true, false]);
@@ -247,7 +248,7 @@ describe("an erasure", () => {
     const rewritten = new Set<string>();
     disk.onCall = ({ kind, path }) => {
       if (kind === "rename" && path.includes(".log"))
-        rewritten.add(path.replace(/\.log.*/, ".log"));
+        rewritten.add(path.replace(/\.\d+\.log.*/, ".log"));
     };
     await prices.erase(0);
     assert.deepEqual(

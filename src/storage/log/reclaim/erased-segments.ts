@@ -12,7 +12,7 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import { type LogParts, removedFor } from "../parts.ts";
 import { readRun } from "../read/batch-finder.ts";
 import type { ReadBatchesOptions } from "../read/reader.ts";
-import { besideMerges } from "../segment/replaced.ts";
+import { retryAfterEdits } from "../segment/segment-changed.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 import { DELETED_TOPICS, Erasures } from "../topics/erasures.ts";
@@ -251,7 +251,7 @@ class ErasedCopies {
     // By index, so that a merge repeats only the look at its own segments.
     for (let index = firstIndex; index < endIndex && !signal.aborted;) {
       const from = index;
-      index = await besideMerges(async () => {
+      index = await retryAfterEdits(async () => {
         const segment = segments.forIndex(from) ?? segments.first;
         const next = segments.forIndex(segment.end.index);
         const sealed = next === segment ? undefined : next;
@@ -268,15 +268,12 @@ class ErasedCopies {
   }
 
   async #hasContent(segment: Segment, next: Segment | undefined): Promise<boolean> {
-    const { segments, committed } = this.#deps;
-    const { table } = committed;
+    const { table } = this.#deps.committed;
     const { generation, firstIndex } = segment;
     const isBeforeCopies = next !== undefined && next.head.featureLevel < COMPACTION_LEVEL;
     const lacksCopies = isBeforeCopies || this.#withoutCopies.get(segment) === generation;
     const seeksDeleted = firstIndex < this.#deletedIndex;
     if (segment.isCold || (lacksCopies && !seeksDeleted)) return false;
-    // Retention has deleted it during the search.
-    if (firstIndex < segments.first.firstIndex) return false;
     const ids = (await segment.topicIds()).filter((id) => table.withId(id) === undefined);
     for (const id of ids) {
       if (await this.#copyHasContent(segment, id)) return true;

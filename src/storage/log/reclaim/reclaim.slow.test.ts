@@ -212,9 +212,10 @@ test("a log can be replaced during the search for erased records", async () => {
   // The old files are deleted then, and the log still lists them.
   const hold = disk.hold({ kind: "open", path: `0${marker.firstIndex}.log` });
   const reset = log.truncation.reset(marker);
-  await assert.rejects(reclaimed, { code: "UNAVAILABLE" });
+  await hold.arrived;
   hold.release();
-  await reset;
+  await Promise.all([reset, reclaimed]);
+  assert.equal(log.retention.reclaimStatus.pendingErasures, 0);
 });
 
 /** Changes one byte of the given text in the segments. */

@@ -113,7 +113,8 @@ export class Reclaim {
 
   async close(): Promise<void> {
     const loops = [this.#erasing, this.#freeing, this.#downloading, this.#repairing];
-    await Promise.all([...loops.map((loop) => loop.close()), this.#deps.owners.cancel(() => true)]);
+    this.#deps.owners.cancel();
+    await Promise.all(loops.map((loop) => loop.close()));
   }
 
   get status(): ReclaimStatus {
@@ -344,7 +345,7 @@ export class Reclaim {
     let found = await erased.find(pending, loop.signal);
     const { segments } = found;
     let hasWorked = false;
-    for (let left = limits.mergedReadsMax; found.segments.length > 0 && left > 0; left--) {
+    for (let left = limits.editRetriesMax; found.segments.length > 0 && left > 0; left--) {
       const tried = found.segments;
       if (await this.#eraseIn(tried)) hasWorked = true;
       // Only what the files have now shows that an erasure is complete.

@@ -87,7 +87,7 @@ export class RemovedSegments {
     const { appender, segments, committed } = this.#deps;
     await this.#findMoved();
     const found: RemovedSegment[] = [];
-    const all = [...segments.all];
+    const { all } = segments;
     let movedIndex = this.#firstMovedIndex();
     /** The topics before a segment, from the look at the one before. */
     let known: { readonly segment: Segment; readonly rows: TopicRows | undefined } | undefined;

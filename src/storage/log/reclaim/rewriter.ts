@@ -2,7 +2,7 @@ import { type LogParts, removedFor } from "../parts.ts";
 import { ProofFailed } from "../replace/proof.ts";
 import type { Pace, ProvenFile } from "../replace/replacement.ts";
 import { type Dropping, rewrite } from "../replace/rewrite.ts";
-import type { ChangeGuard, Owner } from "../segment/owners.ts";
+import type { Owner } from "../segment/owners.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { CleanupLoop } from "./cleanup-loop.ts";
 import { StepSizes } from "./pace.ts";
@@ -38,12 +38,12 @@ export class Rewriter {
     const { owners, hold } = this.#deps;
     // A merge of cold segments can wait for the archive, and must not delay an erasure.
     if (isErasing && owners.ownerOf(segment)?.segments.some(({ isCold }) => isCold) === true)
-      await owners.cancel((each) => each === segment);
-    return this.run([segment], "rewrite", job, async (guard, pace) => {
+      owners.cancel((owner) => owner.task === "merge" && owner.segments.includes(segment));
+    return this.run([segment], "rewrite", job, async (owner, pace) => {
       if (segment.isCold) return "skipped";
-      const setup = { options: this.#deps.options, removed: removedFor(this.#deps), guard, pace };
+      const setup = { options: this.#deps.options, removed: removedFor(this.#deps), owner, pace };
       const install = async (file: ProvenFile): Promise<boolean> =>
-        (isErasing || file.sizeBytes < segment.sizeBytes) && this.#install(segment, file, guard);
+        (isErasing || file.sizeBytes < segment.sizeBytes) && this.#install(segment, file, owner);
       // The archive still needs the removed records of a held segment.
       const attempts: Dropping[] = segment.end.index > hold.firstHeld() ? [] : ["all"];
       // An erasure must complete even if the proof fails, so each further attempt drops less.
@@ -116,16 +116,14 @@ export class Rewriter {
     };
   }
 
-  async #install(segment: Segment, file: ProvenFile, guard: ChangeGuard): Promise<true> {
-    const { options, appender, segments } = this.#deps;
+  async #install(segment: Segment, file: ProvenFile, owner: Owner): Promise<true> {
+    const { options, appender, editor } = this.#deps;
     const { sizeBytes } = segment;
     // The removals are final only when they are durable.
     if (!options.fsync) await appender.syncWritten();
-    await guard.change(async () => {
-      await file.install();
-      await segment.writeIndexes(appender.control.featureLevel);
-    });
-    segments.markIndexesUsed(segment);
+    await editor.apply({ kind: "rewrite", expects: owner }, (swap) =>
+      file.install(swap, () => segment.writeIndexes(appender.control.featureLevel)),
+    );
     const savedBytes = Math.max(0, sizeBytes - segment.sizeBytes);
     options.observer.count("log_reclaimed_bytes_total", savedBytes);
     options.observer.log("info", "log.segment-rewritten", {

@@ -61,7 +61,7 @@ export class AppendedState {
   }
 
   /** Computes the state at the end of the active segment, and drops later entries from the committed topics. */
-  async replay(): Promise<Control> {
+  async replay(onReplayed: (control: Control) => void): Promise<void> {
     const { segments, options, committed, topicRetention } = this.#deps;
     const { active } = segments;
     const control = await replay(active, options.state);
@@ -82,6 +82,6 @@ export class AppendedState {
       committed.cut(last + 1);
       if (committed.awaitsEntries) committed.completeFrom(this.wholeTopics, last, control);
     }
-    return control;
+    onReplayed(control);
   }
 }

@@ -69,7 +69,7 @@ export async function topicsBefore(
   upToIndex: number,
   repaired: readonly Entry[] = [],
 ): Promise<PastTopics | undefined> {
-  const all = [...segments.all];
+  const { all } = segments;
   let first = Math.max(
     0,
     all.findLastIndex(({ firstIndex }) => firstIndex <= upToIndex + 1),

@@ -104,16 +104,20 @@ test("the scrub continues its round when retention deletes its segment", async (
   assert.notDeepEqual(await readWhole(disk, third), damaged, "the fence is repaired");
 });
 
-test("an empty active segment with a damaged .side file is dropped only after a clean stop", async () => {
+test("an empty active segment with a damaged .side file is dropped, even after a crash", async () => {
   const { disk, log } = await newLog();
   await addSegments(log, 1);
   const killed = disk.clone();
   await log.close();
   const side = segmentPath(DIRECTORY, 2, "side");
-  for (const each of [disk, killed]) await damageHead(each, side);
+  const withoutFile = killed.clone();
+  await withoutFile.unlink(segmentPath(DIRECTORY, 2, "log"));
+  for (const each of [disk, killed, withoutFile]) await damageHead(each, side);
   assert.equal((await openOn(disk)).lastIndex, 1);
-  await assert.rejects(openOn(killed), { code: "DATA_LOSS", message: /2\.side is damaged/ });
-  assert.notEqual(await readWhole(killed, side), undefined);
+  assert.equal((await openOn(killed)).lastIndex, 1);
+  // Nothing shows that a missing file was empty.
+  await assert.rejects(openOn(withoutFile), { code: "DATA_LOSS" });
+  assert.notEqual(await readWhole(withoutFile, side), undefined);
 });
 
 test("a log that is closed during a truncation opens without damage", async () => {

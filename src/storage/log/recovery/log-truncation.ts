@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { assert, SPARSE_LEVEL } from "#base";
+import { assert, hasCode, SPARSE_LEVEL } from "#base";
 import { stageCold } from "../cold/join-segments.ts";
 import type { ColdPacks } from "../cold/source.ts";
 import { diskFull, durably, isDiskFull } from "../disk/disk-errors.ts";
@@ -9,23 +9,29 @@ import { type StateFile, syncedMarkAt } from "../format/state-file.ts";
 import type { LogParts } from "../parts.ts";
 import type { TailCache } from "../read/tail-cache.ts";
 import type { Reclaim } from "../reclaim/reclaim.ts";
-import type { TopicRetention } from "../retention/topic-retention.ts";
 import { lossesIn } from "../segment/damage.ts";
-import { changedMeanwhile } from "../segment/owners.ts";
-import { DELETIONS_FILE, readReplaceable, unlinkIfThere } from "../segment/segment-files.ts";
+import { SegmentChanged } from "../segment/segment-changed.ts";
+import type { EditKind, RunSwap } from "../segment/segment-editor.ts";
+import { damagedFile, DELETIONS_FILE, readWhole, unlinkIfThere } from "../segment/segment-files.ts";
 import { closingSide, emptySegment, Segment } from "../segment/segment.ts";
 import { commitInstallation, finishInstallation } from "../sparse/install.ts";
 import { type CheckedPiece, Piece } from "../sparse/piece.ts";
 import type { Tiering } from "../tiering/tiering.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 import type { AppendedState } from "./appended-state.ts";
-import { forgetPredecessor, installMarker, writeBeforeCut } from "./truncation-steps.ts";
+import { lastLogStart } from "./history.ts";
+import {
+  commitMarker,
+  finishInstall,
+  forgetPredecessor,
+  truncateFile,
+  writeBeforeCut,
+} from "./truncation-steps.ts";
 
 export interface LogTruncationDeps extends LogParts {
   readonly stateFile: StateFile;
   readonly tail: TailCache;
   readonly appendedTopics: TopicTable;
-  readonly topicRetention: Pick<TopicRetention, "forgetFirstNeededIndex">;
   readonly tiering: Pick<Tiering, "reset">;
   readonly appended: Pick<AppendedState, "awaitsRepair">;
   readonly reclaim: Pick<Reclaim, "lookAgain">;
@@ -51,13 +57,13 @@ export class LogTruncation {
     return this.#deps.appender.isTruncating;
   }
 
-  /** Removes all entries from `fromIndex`. None of them may be committed. */
-  async removeFrom(fromIndex: number): Promise<void> {
+  /** Removes all entries from `fromIndex`. None of them may be committed. See `Appender.restart` for `onTruncated`. */
+  async removeFrom(fromIndex: number, onTruncated?: () => void): Promise<void> {
     const { appender, segments } = this.#deps;
     assert(fromIndex > appender.commitIndex, "committed entries are never truncated");
     assert(fromIndex >= segments.first.firstIndex, "a truncation starts inside the log");
-    await this.#exclusively(async () => {
-      if (fromIndex <= appender.lastIndex) await this.#cut(fromIndex);
+    await this.#edit("truncation", async (swap) => {
+      if (fromIndex <= appender.lastIndex) await this.#cut(swap, fromIndex, onTruncated);
     });
   }
 
@@ -66,19 +72,17 @@ export class LogTruncation {
    * only for a replica that is stored as `damaged`: it has no influence until it has them again.
    */
   async giveUpFrom(fromIndex: number): Promise<void> {
-    const { segments, owners } = this.#deps;
-    await owners.cancel(({ end }) => end.index > fromIndex);
-    await this.#exclusively(async () => {
-      const segment = segments.forIndex(fromIndex);
+    await this.#edit("truncation", async (swap) => {
+      const segment = this.#deps.segments.forIndex(fromIndex);
       // The state is computed from the rest of the segment, so that must be intact.
       const [first] = segment === undefined ? [] : lossesIn(segment);
-      if (first !== undefined) await this.#cut(first.fromIndex);
+      if (first !== undefined) await this.#cut(swap, first.fromIndex);
     });
   }
 
   /** Replaces the whole log by a prefix marker; the log continues after it. */
   async reset(marker: PrefixMarker): Promise<void> {
-    await this.#exclusively(() => this.#replaceAll(marker));
+    await this.#edit("marker", (swap) => this.#replaceAll(swap, marker));
   }
 
   /** The same for an empty log, with a cold segment for each of the consecutive packs before the marker. */
@@ -87,7 +91,7 @@ export class LogTruncation {
     assert(appender.lastIndex === 0, "only an empty log gets cold segments");
     const { salt } = segments.active.head;
     const cold = await stageCold(options, packs, { installIndex: marker.firstIndex, salt });
-    await this.#exclusively(() => this.#replaceAll(marker, cold));
+    await this.#edit("marker", (swap) => this.#replaceAll(swap, marker, cold));
     // An archive has only committed entries.
     appender.setCommitIndex(appender.lastIndex);
   }
@@ -108,39 +112,43 @@ export class LogTruncation {
    * `UNAVAILABLE` or `RESOURCE_EXHAUSTED`, the log is unchanged.
    */
   async installPiece(piece: Piece): Promise<void> {
-    const { segments, appender, owners, reclaim } = this.#deps;
+    const { segments, appender, reclaim } = this.#deps;
     const { replaced, sideAfter } = piece.checked;
     assert(sideAfter.firstIndex > appender.commitIndex, "committed entries are never truncated");
-    await owners.cancel(({ firstIndex }) => firstIndex >= replaced.firstIndex);
-    const fits = await this.#exclusively(async () => {
-      if (!segments.has(replaced) || replaced.isCold) return false;
-      await this.#replaceEnd(piece.checked);
-      return true;
+    await this.#edit("piece", async (swap) => {
+      if (!segments.has(replaced) || replaced.isCold) throw new SegmentChanged();
+      await this.#replaceEnd(swap, piece.checked);
     });
-    if (!fits) throw changedMeanwhile();
     // The source may still have had records that are removed or erased.
     reclaim.lookAgain();
   }
 
   /**
-   * Stores what is deleted, for `formerState`. Call this before a truncation that can remove the
+   * Stores and returns the state for `formerState`. Call this before a truncation that can remove the
    * entries of deletions. Throws `RESOURCE_EXHAUSTED` if the disk is full.
    */
-  async saveDeletions(): Promise<void> {
+  async saveDeletions(): Promise<PrefixMarker> {
     const { options, segments, appender } = this.#deps;
+    // The file must not outlive the entries that it describes.
+    if (!options.fsync) await appender.syncWritten();
     const side = closingSide(options, segments.active, appender);
     await writeBeforeCut(options.disk, options.directory, this.#deletionsPath, side);
+    return side;
   }
 
-  /** The log start and the topics before a truncation whose deletions were not repeated yet. */
-  async formerState(): Promise<Pick<PrefixMarker, "logStart" | "state"> | undefined> {
-    const bytes = await readReplaceable(this.#deps.options.disk, this.#deletionsPath);
-    return bytes && decodeSide(bytes);
+  /** The state before a truncation whose deletions were not repeated yet. No other file has it, so damage is an error. */
+  async formerState(): Promise<PrefixMarker | undefined> {
+    const bytes = await readWhole(this.#deps.options.disk, this.#deletionsPath);
+    const side = bytes && decodeSide(bytes);
+    if (bytes === undefined || side !== undefined) return side;
+    const advice = "delete it, open the log, and repeat your latest deletions and erasures";
+    throw damagedFile(this.#deletionsPath, `is damaged, and deleted records may return: ${advice}`);
   }
 
-  /** Call this when the deletions are repeated and durable, and before anything else is appended. */
+  /** Call this when the deletions are repeated and synced, and before anything else is appended. */
   async forgetDeletions(): Promise<void> {
-    const { disk, directory } = this.#deps.options;
+    const { disk, directory, fsync } = this.#deps.options;
+    if (!fsync) await this.#deps.appender.syncWritten();
     await unlinkIfThere(disk, this.#deletionsPath);
     await durably(disk.syncDirectory(directory));
   }
@@ -149,45 +157,63 @@ export class LogTruncation {
     return join(this.#deps.options.directory, DELETIONS_FILE);
   }
 
-  /** Runs while nothing is appended, and no file of a segment is replaced. */
-  #exclusively<T>(work: () => Promise<T>): Promise<T> {
-    const { appender, owners } = this.#deps;
-    return appender.exclusively(() => owners.truncate(work));
+  /** Raft cannot continue without its truncation, so every error stops the log unless a retry can succeed. */
+  async #edit(kind: EditKind, work: (swap: RunSwap) => Promise<void>): Promise<void> {
+    const { appender, editor } = this.#deps;
+    try {
+      await appender.exclusively(() => editor.apply({ kind }, work));
+    } catch (error) {
+      if (hasCode(error, "RESOURCE_EXHAUSTED") || error instanceof SegmentChanged) throw error;
+      throw appender.fail("truncating the log failed", error);
+    }
   }
 
-  async #cut(fromIndex: number): Promise<void> {
-    const { options, stateFile, segments, appender, tail, start } = this.#deps;
+  async #cut(swap: RunSwap, fromIndex: number, onTruncated?: () => void): Promise<void> {
+    const { options, stateFile, segments, owners, appender, tail, start } = this.#deps;
     const { disk, directory } = options;
-    const syncDirectory = (): Promise<void> => durably(disk.syncDirectory(directory));
+    const { first } = segments;
     // Done first, because it is the only step that needs disk space.
-    await forgetPredecessor(options, segments.first);
+    if (!(await forgetPredecessor(options, first))) {
+      const { index = 0 } = (await lastLogStart(segments, fromIndex - 1)) ?? {};
+      if (index < first.firstIndex) throw damagedFile(first.path("side"), "is damaged");
+    }
     const segment = segments.forIndex(fromIndex) as Segment;
+    const inputs = segments.from(segment);
     const { position, before } = await segment.positionBefore(fromIndex);
+    const indexes = await segment.loadIndexes(appender.control.featureLevel);
     // The mark says that all entries before it are durable.
-    if (!options.fsync) await durably(appender.file.sync());
-    // A start takes a mark above the end of the log for damage, so the mark is lowered before a file changes.
-    const mark = syncedMarkAt(before, segment.firstIndex, position);
-    await durably(stateFile.lowerMark({ ...mark, cutting: true }));
-    // Newest first, each durably. Otherwise a power failure could leave a gap.
-    const gone = segments.takeAfter(segment).reverse();
-    for (const later of gone) await later.remove(syncDirectory);
-    const file = gone.length === 0 ? appender.file : await disk.open(segment.path("log"), "write");
-    await segment.loadIndexes(appender.control.featureLevel);
-    // Before the file shrinks: a scan that expected the former length would report damage.
-    segment.shrink(position, before);
-    await file.truncate(position);
-    await durably(file.sync());
-    await segment.removeIndexes();
-    await syncDirectory();
-    // Before the next append: at a start, everything after an unfinished truncation is deleted.
-    await durably(stateFile.lowerMark({ ...mark, cutting: false }));
-    tail.cut(fromIndex);
-    await appender.restart(file);
-    start.lowerTo(appender.control.logStart);
+    if (!options.fsync) await appender.syncWritten();
+    const steps = async (): Promise<void> => {
+      // A start takes a mark above the end of the log for damage, so the mark is lowered before a file changes.
+      const mark = syncedMarkAt(before, segment.firstIndex, position);
+      await durably(stateFile.lowerMark({ ...mark, cutting: true }));
+      // Newest first, each durably. Otherwise a power failure could leave a gap.
+      for (const later of inputs.slice(1).reverse()) {
+        await later.removeEntries();
+        await later.removeOtherFiles();
+      }
+      await truncateFile(disk, segment.path("log"), position);
+      await segment.removeIndexes();
+      await durably(disk.syncDirectory(directory));
+      // Before the next append: at a start, everything after an unfinished truncation is deleted.
+      await durably(stateFile.lowerMark({ ...mark, cutting: false }));
+    };
+    const publish = (): Promise<void> => {
+      segment.useIndexes(indexes);
+      segment.shrink(position, before);
+      return appender.restart(() => {
+        // A task on an earlier segment may have dropped records whose removal is now truncated.
+        owners.cancel();
+        tail.cut(fromIndex);
+        onTruncated?.();
+        start.lowerTo(appender.control.logStart);
+      });
+    };
+    await swap({ inputs, outputs: [segment], steps, publish });
   }
 
-  async #replaceEnd({ replaced, file, sideAfter }: CheckedPiece): Promise<void> {
-    const { options, stateFile, segments, appender, tail, start } = this.#deps;
+  async #replaceEnd(swap: RunSwap, { replaced, file, sideAfter }: CheckedPiece): Promise<void> {
+    const { options, stateFile, segments, appender, start } = this.#deps;
     const { committed, appendedTopics } = this.#deps;
     const { firstIndex } = replaced;
     const installation = { kind: "piece", firstIndex, endIndex: sideAfter.firstIndex } as const;
@@ -196,39 +222,35 @@ export class LogTruncation {
     await commitInstallation(options, installation, file, staged).catch((error: unknown) => {
       throw isDiskFull(error) ? diskFull("cut", error) : error;
     });
-    const old = segments.all.slice(segments.all.indexOf(replaced));
     const sparse = new Segment(options, replaced.head, file.sizeBytes, active.start);
     sparse.useIndexes(file.indexes);
-    await Segment.replaceAll(old, async () => {
-      await finishInstallation(options, installation, stateFile);
-      segments.replaceRange(old, [sparse, active]);
-    });
-    segments.markIndexesUsed(active);
-    tail.clear();
-    start.apply(sideAfter.logStart);
-    await appender.restart(await options.disk.open(active.path("log"), "write"));
-    committed.restore(appendedTopics.encode(), appender.lastIndex);
-    appender.setCommitIndex(appender.lastIndex);
-    await sparse.writeIndexes(SPARSE_LEVEL);
-    segments.markIndexesUsed(sparse);
+    const steps = (): Promise<void> => finishInstallation(options, installation, stateFile);
+    const publish = async (): Promise<void> => {
+      await sparse.writeIndexes(SPARSE_LEVEL);
+      await appender.restart(() => {
+        start.apply(sideAfter.logStart);
+        committed.restore(appendedTopics.encode(), appender.lastIndex);
+        appender.setCommitIndex(appender.lastIndex);
+      });
+    };
+    await swap({ inputs: segments.from(replaced), outputs: [sparse, active], steps, publish });
     // After a crash before this, a start finds the configuration in the `.side` file.
     const { configuration, configurationIndex } = sideAfter;
     if (configuration.voters.length > 0 && configurationIndex >= stateFile.hard.configurationIndex)
       await durably(stateFile.saveHard({ ...stateFile.hard, configuration, configurationIndex }));
   }
 
-  async #replaceAll(marker: PrefixMarker, cold: readonly ColdRow[] = []): Promise<void> {
-    const { options, stateFile, segments, appender, tail, start, tiering } = this.#deps;
-    const { topicRetention, committed, appendedTopics } = this.#deps;
-    const installed = await installMarker(options, stateFile, marker, cold);
-    for (const old of segments.replaceAll(installed)) await old.forgetFiles();
-    const { active } = segments;
-    tiering.reset();
-    segments.markIndexesUsed(active);
-    tail.clear();
-    start.reset(marker);
-    topicRetention.forgetFirstNeededIndex();
-    await appender.restart(await options.disk.open(active.path("log"), "write"));
-    committed.restore(appendedTopics.encode(), appender.lastIndex);
+  async #replaceAll(swap: RunSwap, marker: PrefixMarker, cold: ColdRow[] = []): Promise<void> {
+    const { options, stateFile, segments, appender, start, tiering } = this.#deps;
+    const { committed, appendedTopics } = this.#deps;
+    const outputs = await commitMarker(options, stateFile, marker, cold);
+    const steps = (): Promise<void> => finishInstall(options, stateFile);
+    const publish = (): Promise<void> =>
+      appender.restart(() => {
+        tiering.reset();
+        start.reset(marker);
+        committed.restore(appendedTopics.encode(), appender.lastIndex);
+      });
+    await swap({ inputs: segments.all, outputs, steps, publish });
   }
 }

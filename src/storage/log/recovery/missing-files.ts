@@ -88,12 +88,13 @@ export async function forgetEmptyActive(
   found: readonly FoundSegment[],
 ): Promise<void> {
   const { mark } = state;
-  // After a crash the mark can be behind, so only that of a clean stop proves that the segment was empty.
-  if (mark?.clean !== true || mark.segment !== mark.index + 1) return;
+  if (mark === undefined || mark.segment !== mark.index + 1) return;
   const active = found.findLast(({ firstIndex }) => firstIndex >= mark.segment);
+  // After a crash the mark can be behind, so only that of a clean stop proves that a missing file was empty.
   const isLost =
-    active === undefined ||
-    (active.firstIndex === mark.segment && active.fileBytes === 0 && active.head === undefined);
+    active === undefined
+      ? mark.clean
+      : active.firstIndex === mark.segment && active.fileBytes === 0 && active.head === undefined;
   const previous = found.findLast(({ firstIndex }) => firstIndex < mark.segment);
   if (!isLost || previous?.head === undefined || previous.cold !== undefined) return;
   const { firstIndex, head, fileBytes } = previous;

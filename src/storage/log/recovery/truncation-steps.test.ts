@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { FaultDisk } from "../../../../sim/disk/index.ts";
 import { appendBatch, openOn, prepare } from "../../../../test/log/workload.ts";
 import { seededRandom } from "#base";
@@ -22,10 +23,11 @@ test("a scan during a truncation finds no damage", async () => {
   const syncing = disk.hold({ kind: "sync", path: /0001\.log/ });
   shortening.release();
   await syncing.arrived;
-  const found = await log.repairs.verify();
+  const verifying = log.repairs.verify();
+  await nextTurn();
   syncing.release();
   await cut;
-  assert.deepEqual([...found], []);
+  assert.deepEqual([...(await verifying)], []);
 });
 
 test("a truncation that rebuilds the indexes of its segment finds no damage", async () => {

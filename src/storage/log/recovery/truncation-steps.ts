@@ -19,7 +19,7 @@ import {
   unlinkIfThere,
   writeSide,
 } from "../segment/segment-files.ts";
-import { emptySegment, newSalt, Segment } from "../segment/segment.ts";
+import { emptySegment, headOnly, newSalt, Segment } from "../segment/segment.ts";
 
 /**
  * Completes a truncation that was interrupted by a crash. A half-truncated log cannot be checked by
@@ -38,31 +38,38 @@ export async function finishCut(
     await durably(disk.syncDirectory(directory));
   }
   if (firstIndexes.includes(mark.segment)) {
-    const file = await disk.open(segmentPath(directory, mark.segment, "log"), "write");
-    try {
-      if ((await file.size()) > mark.segmentBytes) await file.truncate(mark.segmentBytes);
-      await durably(file.sync());
-    } finally {
-      await file.close();
-    }
+    await truncateFile(disk, segmentPath(directory, mark.segment, "log"), mark.segmentBytes);
   }
   await durably(state.lowerMark({ ...mark, cutting: false }));
   observer.log("info", "log.cut-finished", { index: mark.index });
 }
 
+export async function truncateFile(disk: Disk, path: string, sizeBytes: number): Promise<void> {
+  const file = await disk.open(path, "write");
+  try {
+    if ((await file.size()) > sizeBytes) await file.truncate(sizeBytes);
+    await durably(file.sync());
+  } finally {
+    await file.close();
+  }
+}
+
 /**
  * Run before the end of the log is truncated: records in the first segment that no segment precedes
  * it. The truncation may remove the log start entry that explains why the earlier segments are
- * missing.
+ * missing. Returns false if the link stays, because the file is damaged or unreadable.
  */
 export async function forgetPredecessor(
   { disk, directory }: ResolvedLogOptions,
   first: Segment,
-): Promise<void> {
+): Promise<boolean> {
   const side = await first.readSide();
-  if (side === undefined || side.previousFirstIndex === 0) return;
+  if ((side ?? first.head).previousFirstIndex === 0) return true;
+  if (side === undefined) return false;
   const alone = { ...side, previousFirstIndex: 0, previousBytes: 0, followsSparse: false };
   await writeBeforeCut(disk, directory, first.path("side"), alone);
+  first.relink(headOnly(alone));
+  return true;
 }
 
 /**
@@ -86,13 +93,13 @@ export async function writeBeforeCut(
 }
 
 /**
- * Replaces the whole log by a prefix marker; the log continues after it. There are three steps: the
+ * Commits the replacement of the whole log by a prefix marker. There are three steps: the
  * marker is made durable in a separate file, the intent is made durable in `raft.state`, and then
- * the old segments are deleted and the marker is renamed. After a crash from the second step on,
+ * `finishInstall` deletes the old segments and renames the marker. After a crash from the second step on,
  * the next start completes the work. Returns the new segments: the `cold` ones of `stageCold`, and an
  * empty one.
  */
-export async function installMarker(
+export async function commitMarker(
   options: ResolvedLogOptions,
   stateFile: StateFile,
   prefix: PrefixMarker,
@@ -110,7 +117,6 @@ export async function installMarker(
   if (cold.length > 0 && hard.term < marker.previousTerm)
     Object.assign(hard, { term: marker.previousTerm, vote: 0 });
   await durably(stateFile.saveHard(hard));
-  await finishInstall(options, stateFile);
   const before = cold.map((row, at) => {
     const end = cursorOfMarker(cold[at + 1]?.head ?? marker);
     return new Segment(options, row.head, row.sizeBytes, end, row);

@@ -12,13 +12,12 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import type { LogParts } from "../parts.ts";
 import type { AppendedState } from "../recovery/appended-state.ts";
 import { lossesIn } from "../segment/damage.ts";
-import { changedMeanwhile } from "../segment/owners.ts";
+import { SegmentChanged } from "../segment/segment-changed.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import { withTopics } from "../topics/log-state.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
 import { flagsOfTable, TopicTable } from "../topics/topic-table.ts";
-import { overwriteSide } from "./side-repair.ts";
 
 export interface IncompleteTopicsDeps extends LogParts {
   readonly appended: Pick<AppendedState, "topics">;
@@ -50,11 +49,11 @@ export class IncompleteTopics {
 
   /** Returns whether it has cleared the mark. */
   async clear(signal: AbortSignal): Promise<boolean> {
-    const { appended, committed, options, owners, segments } = this.#deps;
-    const guard = owners.guard();
+    const { appended, committed, editor, segments } = this.#deps;
+    const expects = segments.expect([segments.active]);
     // A start would skip these entries again, so the segment must be sealed first.
     if (await lacksEntries(segments.active)) return false;
-    const all = [...segments.all];
+    const { all } = segments;
     const known = this.orphanedSegment;
     if (known !== undefined && all.includes(known) && this.#hasOrphans(known)) return false;
     this.orphanedSegment = undefined;
@@ -73,13 +72,13 @@ export class IncompleteTopics {
       return false;
     // Oldest first, so that a start after a crash still finds the mark, and repeats this.
     for (const segment of marked) {
-      await guard.change(async () => {
+      await editor.apply({ kind: "metadata", expects }, async () => {
         const side = await segment.readSide();
-        if (side === undefined) throw changedMeanwhile();
-        await overwriteSide(options, segment, { ...side, state: withTopics(side.state, complete) });
+        if (side === undefined) throw new SegmentChanged();
+        await segment.overwriteSide({ ...side, state: withTopics(side.state, complete) });
       });
     }
-    if (guard.isTruncated()) return false;
+    if (!expects.holds()) return false;
     appended.topics.markComplete();
     committed.table.markComplete();
     return true;
@@ -151,7 +150,6 @@ async function findOrphans(
     table.apply(entry);
     return false;
   };
-  const { generation } = segment;
   const { damage } = await segment.scan({
     signal,
     onEntry,
@@ -161,7 +159,7 @@ async function findOrphans(
   });
   // Only segments between complete states are merged.
   if (isSparse) return [];
-  if (generation === segment.generation) segment.noteDamage(damage);
+  segment.noteDamage(damage);
   if (doubtedCopy !== undefined && doubtedCopy === table.unfinishedCopy)
     add(doubtedCopy, Infinity, true);
   if (after === undefined) return [...orphans];

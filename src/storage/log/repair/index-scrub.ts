@@ -14,10 +14,11 @@ export interface IndexScrubDeps extends LogParts {
 }
 
 /** Replaces a damaged `cold.list` before a start needs it. The file is too small to count for the rate of the scrub. */
-export async function scrubColdList({ options, segments, tiering }: IndexScrubDeps): Promise<void> {
-  if (!segments.hasCold || (await isListIntact(options))) return;
-  // The list is deleted with the last cold segment.
-  if (!(segments.hasCold as boolean)) return;
+export async function scrubColdList(deps: IndexScrubDeps): Promise<void> {
+  const { options, segments, editor, tiering } = deps;
+  const isIntact = async (): Promise<boolean> => !segments.hasCold || isListIntact(options);
+  // An edit can delete the list before it removes the last cold segment.
+  if ((await isIntact()) || (await editor.apply({ kind: "metadata" }, isIntact))) return;
   reportDamage(options.observer, join(options.directory, COLD_FILE));
   tiering.saveListSoon();
 }
@@ -27,26 +28,26 @@ export async function scrubColdList({ options, segments, tiering }: IndexScrubDe
  * The indexes of a local segment are rebuilt here. A cold segment is marked, and `Tiering` repairs it.
  */
 export async function scrubIndexes(deps: IndexScrubDeps, segment: Segment): Promise<number> {
-  const { options, segments, owners } = deps;
+  const { options, segments, editor } = deps;
   const { disk, observer } = options;
   const next = segments.after(segment);
   if (next === undefined || segment.needsFile) return 0;
-  const guard = owners.guard([segment]);
-  const { generation, head, sizeBytes } = segment;
+  const edit = { kind: "metadata", expects: segments.expect([segment]) } as const;
+  const { head, sizeBytes } = segment;
   const { featureLevel } = next.head;
   const hasParts = featureLevel >= TOPICS_LEVEL;
-  const stored = await readStoredIndexes(disk, segment, { head, sizeBytes, hasParts });
-  const isNewestDamaged = segment.isCold && (await hasDamagedNewest(disk, segment));
-  // A replacement deletes the indexes before the segment knows of it, so this waits for the running change.
-  await owners.settled();
-  if (guard.isTruncated() || generation !== segment.generation || !segments.has(segment)) return 0;
+  const stored = await segment.reading(() =>
+    readStoredIndexes(disk, segment, { head, sizeBytes, hasParts }),
+  );
   const isDamaged = "damagedFile" in stored;
   if (segment.isCold) {
     segment.needsFile ||= isDamaged;
+    if (isDamaged) reportDamage(observer, stored.damagedFile);
     // `.newest` and the indexes of local segments are not fsynced, so a power failure can damage them on a sound disk.
     // A search by time works without `.newest`, so that file is not worth a download.
-    if (isNewestDamaged) await unlinkIfThere(disk, segment.path("newest"));
-    if (isDamaged) reportDamage(observer, stored.damagedFile);
+    if (await hasDamagedNewest(disk, segment)) {
+      await editor.apply(edit, () => unlinkIfThere(disk, segment.path("newest")));
+    }
     const { kept } = segment;
     // An open descriptor would hide that the file was deleted.
     await options.files.forget(segment.path("kept"));
@@ -55,11 +56,11 @@ export async function scrubIndexes(deps: IndexScrubDeps, segment: Segment): Prom
     return (segment.cold?.indexBytes ?? 0) + (kept?.sizeBytes ?? 0);
   }
   if (!isDamaged) return stored.bytes;
-  if (lossesIn(segment).length === 0) await segment.reading(() => segment.rebuildIndexes());
+  if (lossesIn(segment).length === 0) await segment.rebuildIndexes();
   segments.markIndexesUsed(segment);
   // Indexes from a damaged segment lack rows. Its repair replaces them.
   if (lossesIn(segment).length > 0) return sizeBytes;
-  await guard.change(() => segment.writeIndexes(featureLevel));
+  await editor.apply(edit, () => segment.writeIndexes(featureLevel));
   observer.log("info", "log.indexes-rebuilt", { file: stored.damagedFile });
   return sizeBytes;
 }

@@ -5,7 +5,7 @@ import { clipped, indexAfter, isSkip, skipBetween } from "../format/skip-entry.t
 import { batchesOf, offsetsOf } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import { type ProvenFile, Replacement, type ReplacementSetup } from "../replace/replacement.ts";
-import { continues, type Cursor, cursorAfter, type ScanResult } from "../segment/scan.ts";
+import { continues, type Cursor, cursorAfter } from "../segment/scan.ts";
 import { damagedFile } from "../segment/segment-files.ts";
 import type { Segment } from "../segment/segment.ts";
 import { isRemovedIn, type RemovalRules } from "../topics/removed.ts";
@@ -16,7 +16,7 @@ import { isRemovedIn, type RemovalRules } from "../topics/removed.ts";
  */
 export type EntrySource = (fromIndex: number, toIndex: number) => Promise<readonly Entry[]>;
 
-export interface RebuildOptions extends Pick<ReplacementSetup, "options" | "guard"> {
+export interface RebuildOptions extends Pick<ReplacementSetup, "options" | "owner"> {
   readonly sealed: boolean;
   readonly source: EntrySource;
   /** The copy ends before the first damaged entry above this index. */
@@ -54,8 +54,6 @@ export class Rebuild {
   #copiedTo = 0;
   #cut: Cursor | undefined;
   #hasSkips = false;
-  /** Set by `prepare` for a sealed segment, which cannot grow. So the lock is not held during its check. */
-  #proven: ProvenFile | undefined;
 
   private constructor(segment: Segment, sealed: boolean, file: Replacement) {
     this.#segment = segment;
@@ -78,9 +76,8 @@ export class Rebuild {
         await rebuild.#copyTo(gap.range.position);
         await rebuild.#fill(gap, options);
       }
-      if (options.sealed) rebuild.#proven = await rebuild.#complete();
-      // Entries written meanwhile are copied in `install`, when nothing is appended.
-      else if (rebuild.#cut === undefined) await rebuild.#copyTo(segment.sizeBytes);
+      // Entries written meanwhile are copied in `complete`, when nothing is appended.
+      if (rebuild.#cut === undefined) await rebuild.#copyTo(segment.sizeBytes);
       return rebuild;
     } catch (error) {
       await rebuild.drop();
@@ -98,14 +95,8 @@ export class Rebuild {
     return this.#hasSkips;
   }
 
-  /** Copies what was appended since, and replaces the old file. Durable when it resolves. */
-  async install(): Promise<ScanResult> {
-    const proven = this.#proven ?? (await this.#complete());
-    await proven.install();
-    return proven.result;
-  }
-
-  async #complete(): Promise<ProvenFile> {
+  /** Copies what was appended since, and proves the file. */
+  async complete(): Promise<ProvenFile> {
     const { sizeBytes, end } = this.#segment;
     if (this.#cut === undefined) await this.#copyTo(sizeBytes);
     // The next segment's `.side` file has the former length. A start accepts another one only if the

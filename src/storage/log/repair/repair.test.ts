@@ -84,18 +84,20 @@ test("a repair during a truncation does not replace the writer's file", async ()
   await cutAndGoOn(disk, log, Promise.resolve());
 });
 
-test("retention does not delete a segment whose repair has begun", async () => {
+test("retention cancels a repair, which does not bring the deleted segment back", async () => {
   const disk = new FaultDisk({ random: seededRandom(1) });
   const { log, lost } = await damagedLog(disk);
   log.setCommitIndex(30);
   const start = log.retention.logStartAt(20);
-  // Both first wait until no rewrite of the segment is running.
-  const deleting = log.retention.startAt(start);
-  const repairing = log.repairs.run(() => Promise.resolve(lost), 30);
-  await deleting;
-  assert.equal(log.entries.firstIndex, 1);
-  assert.equal(await repairing, true);
-  while ((await log.retention.startAt(start)) > 0);
+  const slowSource = async () => {
+    while ((await log.retention.startAt(start)) > 0);
+    return lost;
+  };
+  await assert.rejects(log.repairs.run(slowSource, 30), { code: "UNAVAILABLE" });
+  assert.deepEqual(
+    disk.medium.names(DIRECTORY).filter((name) => name.includes("00001.")),
+    [],
+  );
   assert.equal(log.entries.firstIndex, start.index);
   await log.close();
 });

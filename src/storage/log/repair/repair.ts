@@ -45,7 +45,7 @@
  * 1. The start scans the segment. A later fence says that 117 and 118 were durable, so they are damage
  *    and not an incomplete write. They are skipped: the topic still exists, and `lacksEntries` is true.
  * 2. The replica is marked as damaged, and calls `run` with a `keepIndex` of 130.
- * 3. `Rebuild` copies the entries 101 to 116 to `….log.repair.tmp`, and gets 117 and 118 from the leader.
+ * 3. `Rebuild` copies the entries 101 to 116 to a temporary file, and gets 117 and 118 from the leader.
  *    They take 3,968 bytes, so two fences of 64 bytes fill the gap. It then copies 119 to 140.
  * 4. The power fails again. The next start deletes the `.tmp` file, and repeats steps 1 to 3.
  * 5. While nothing is appended, the copy is fsynced, scanned and renamed, and the directory is fsynced.
@@ -73,7 +73,6 @@
  * If the damaged file is there, its damage must be found again. A start scans the active segment unless
  * the log was closed cleanly. Damage in a sealed one waits for the next scan that meets it.
  */
-import { hasCode } from "#base";
 import type { Entry } from "#base";
 import { durably } from "../disk/disk-errors.ts";
 import type { DamagedRange } from "../format/entry.ts";
@@ -85,8 +84,8 @@ import type { AppendedState } from "../recovery/appended-state.ts";
 import type { CommittedState } from "../recovery/committed-state.ts";
 import type { RecoveryReport } from "../recovery/recovery.ts";
 import { lossesBefore, lossesIn } from "../segment/damage.ts";
-import { changedMeanwhile, type ChangeGuard } from "../segment/owners.ts";
-import { besideMerges } from "../segment/replaced.ts";
+import { type Owner } from "../segment/owners.ts";
+import { retryAfterEdits, SegmentChanged } from "../segment/segment-changed.ts";
 import { damagedFile, readReplaceable } from "../segment/segment-files.ts";
 import type { Segment } from "../segment/segment.ts";
 import { markAsFollowingSparse } from "../sparse/install.ts";
@@ -174,32 +173,32 @@ export class LogRepair {
 
   /** For a log that continues without the other replicas, after its entry `lastIndex`. See `loseSkips`. */
   async loseSkipsThatNeedMore(lastIndex: number): Promise<void> {
-    const { options, segments, owners } = this.#deps;
-    await owners.guard().change(async () => {
+    const { options, segments, editor } = this.#deps;
+    await editor.apply({ kind: "repair" }, async (swap) => {
       for (const segment of segments.sealed) {
         if (segment.isCold || !segments.isSparse(segment)) continue;
-        const { requiredCommitIndex } = await segment.reading(() => segment.abortedRanges());
-        if (requiredCommitIndex > lastIndex) await loseSkips(options, segment, lastIndex);
+        const { requiredCommitIndex } = await segment.abortedRanges();
+        if (requiredCommitIndex > lastIndex) await loseSkips(options, segment, lastIndex, swap);
       }
     });
   }
 
   /** Reads all frames and `.side` files on the disk at full speed. Notes the damaged ranges, and returns them by file. */
-  verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
-    return besideMerges(() => this.#verify(signal));
-  }
-
-  async #verify(signal: AbortSignal | undefined): Promise<Map<string, readonly DamagedRange[]>> {
+  async verify(signal?: AbortSignal): Promise<Map<string, readonly DamagedRange[]>> {
+    const { segments } = this.#deps;
     const damaged = new Map<string, readonly DamagedRange[]>();
-    for (const segment of [...this.#deps.segments.all]) {
+    // By index, so that an edit repeats only the check of its own segments.
+    const verifyAt = async (index: number): Promise<number> => {
+      const segment = segments.forIndex(index) ?? segments.first;
       await segment.readSide();
       if (segment.sideFault === "damaged")
         damaged.set(segment.path("side"), [await this.#wholeSideOf(segment)]);
-      if (segment.isCold) continue;
-      const { generation } = segment;
-      const { damage } = await segment.scan({ signal });
-      if (generation === segment.generation) segment.noteDamage(damage);
-      if (damage.length > 0) damaged.set(segment.path("log"), damage);
+      if (!segment.isCold) segment.noteDamage((await segment.scan({ signal })).damage);
+      if (segment.damage.length > 0) damaged.set(segment.path("log"), segment.damage);
+      return segment === segments.active ? Infinity : segment.end.index;
+    };
+    for (let index = 0, last = segments.active.firstIndex; index <= last;) {
+      index = await retryAfterEdits(() => verifyAt(index));
     }
     return damaged;
   }
@@ -229,26 +228,26 @@ export class LogRepair {
     const [first = this.hiddenDamage[0]] = this.damage;
     const segment = first && segments.all.find(({ damage }) => damage.includes(first));
     if (segment === undefined) return false;
-    const repair = (guard: ChangeGuard): Promise<void> =>
-      this.#repair(segment, first as DamagedRange, { source, keepIndex, guard }, exclusively);
+    const repair = (owner: Owner): Promise<void> =>
+      this.#repair(segment, first as DamagedRange, { source, keepIndex, owner }, exclusively);
     if ((await owners.own([segment], "repair", repair, () => !segment.isCold)) === "unavailable")
-      throw changedMeanwhile();
+      throw new SegmentChanged();
     return true;
   }
 
   async #repair(
     segment: Segment,
     first: DamagedRange,
-    { source, keepIndex, guard }: Required<Pick<RebuildOptions, "source" | "keepIndex" | "guard">>,
+    { source, keepIndex, owner }: Required<Pick<RebuildOptions, "source" | "keepIndex" | "owner">>,
     exclusively: Exclusively,
   ): Promise<void> {
-    const { options, segments, committed, committedState, reclaim } = this.#deps;
+    const { options, segments, editor, appender, committed, committedState, reclaim } = this.#deps;
     const sealed = segment !== segments.active;
     const takesSkips = this.awaitedForSkips(first) === "nothing";
     const knowsRemovals = !committed.table.isIncomplete && !committed.awaitsEntries;
     const dropsRemoved = takesSkips && knowsRemovals && segments.isSparse(segment);
     const repaired: Entry[] = [];
-    const common = { options, committed, guard, source, sealed, takesSkips };
+    const common = { options, committed, owner, source, sealed, takesSkips };
     const rebuild = await Rebuild.prepare(segment, {
       ...common,
       // A sealed segment cannot end early, because the next one continues it.
@@ -259,17 +258,18 @@ export class LogRepair {
     });
     try {
       if (sealed) {
-        await guard.change(async () => {
+        const file = await rebuild.complete();
+        await editor.apply({ kind: "repair", expects: owner }, async (swap) => {
           // The topics come first. The replica can commit these entries as soon as it can read them,
           // and readers must then find them in the topics.
           await committedState.completeTopics(repaired);
           if (rebuild.hasSkips) await this.#markAsSparse(segment);
-          await rebuild.install();
+          await file.install(swap);
         });
         // The source may still have had records that are removed or erased.
         reclaim.lookAgain();
       } else {
-        await exclusively(() => guard.change(() => this.#installActive(segment, rebuild)));
+        await exclusively(() => appender.exclusively(() => this.#installActive(owner, rebuild)));
       }
       await this.#raiseStart();
     } catch (error) {
@@ -285,43 +285,32 @@ export class LogRepair {
       throw damagedFile(next.path("side"), "is damaged");
   }
 
-  async #installActive(active: Segment, rebuild: Rebuild): Promise<void> {
-    const { options, segments, stateFile, tail, appender, committedState } = this.#deps;
-    const refused = await appender.exclusively(async () => {
-      // Not earlier, because `exclusively` first completes a running roll.
-      if (active !== segments.active) return { refusal: changedMeanwhile() };
+  async #installActive(owner: Owner, rebuild: Rebuild): Promise<void> {
+    const { segments, editor, stateFile, tail, appender, committedState } = this.#deps;
+    const { active } = segments;
+    // A roll changes no file of the segment, so it has not cancelled this task.
+    if (active !== owner.segments[0]) throw new SegmentChanged();
+    const file = await rebuild.complete();
+    await editor.apply({ kind: "repair", expects: owner }, async (swap) => {
       // Before the file becomes shorter: a start takes a mark above the end of the log for damage.
       if (rebuild.cut !== undefined) {
         const mark = syncedMarkAt(rebuild.cut, active.firstIndex, 0);
         await durably(stateFile.lowerMark({ ...mark, cutting: false }));
       }
-      const result = await rebuild.install().catch(refusalOf);
-      if ("refusal" in result) return result;
-      active.shrink(result.endPosition, result.cursor);
-      tail.clear();
-      await appender.restart(await options.disk.open(active.path("log"), "write"));
-      // Entries about topics may have been among the repaired ones.
-      await committedState.restoreTopics(appender.commitIndex);
-      return undefined;
+      await file.install(swap, async () => {
+        active.shrink(file.result.endPosition, file.result.cursor);
+        tail.clear();
+        await appender.restart();
+        // Entries about topics may have been among the repaired ones.
+        await committedState.restoreTopics(appender.commitIndex);
+      });
     });
-    if (refused !== undefined) throw refused.refusal;
   }
 
   /** The entry that moved the log start may have been among the repaired ones. */
   async #raiseStart(): Promise<void> {
-    const { owners, committedState, appender, start } = this.#deps;
-    const guard = owners.guard();
-    const logStart = await committedState.logStartAsOf(appender.commitIndex);
-    // After a truncation, what was read can belong to a log that was replaced.
-    if (logStart !== undefined && !guard.isTruncated()) start.raiseTo(logStart);
+    const { committedState, appender, start } = this.#deps;
+    const logStart = await retryAfterEdits(() => committedState.logStartAsOf(appender.commitIndex));
+    if (logStart !== undefined) start.raiseTo(logStart);
   }
-}
-
-/**
- * Turns an error into a result, because `Appender.exclusively` stops the log after an error. That is right
- * for a failed fsync of the directory. A failed copy, for example on a full disk, leaves the log unchanged.
- */
-function refusalOf(error: unknown): { readonly refusal: unknown } {
-  if (hasCode(error, "STORAGE_FAILED")) throw error;
-  return { refusal: error };
 }

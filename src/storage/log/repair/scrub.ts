@@ -1,24 +1,22 @@
 import { AssertionError, BackgroundLoop, errorText, hasCode, sameThread } from "#base";
 import type { JobRunner } from "#base";
-import { durably, isMissingFile } from "../disk/disk-errors.ts";
-import type { DiskFile } from "../disk/disk.ts";
+import { durably } from "../disk/disk-errors.ts";
 import type { DamagedRange } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { Chunks, verifyChunk } from "../segment/chunks.ts";
 import type { ScannedChunk } from "../segment/chunks.ts";
 import { rewriteFences } from "../segment/damage.ts";
-import { changedMeanwhile } from "../segment/owners.ts";
-import { SegmentReplaced } from "../segment/replaced.ts";
+import { SegmentChanged } from "../segment/segment-changed.ts";
 import type { Cursor, ScanResult } from "../segment/scan.ts";
-import type { SegmentList } from "../segment/segment-list.ts";
+import type { Expectation, SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import { type IndexScrubDeps, scrubColdList, scrubIndexes } from "./index-scrub.ts";
 
 interface Progress {
   readonly segment: Segment;
-  /** The segment's `generation` when its check started. */
-  readonly generation: number;
+  /** The position is valid only while this holds. */
+  readonly expects: Expectation;
   position: number;
   cursor: Cursor;
   readonly damage: DamagedRange[];
@@ -104,7 +102,7 @@ export class Scrub {
       if (isLast) await scrubColdList(this.#deps);
       else bytes += await scrubIndexes(this.#deps, segment);
     } catch (error) {
-      // A merge or a truncation came first, or the disk has failed for a moment. The next round checks again.
+      // An edit came first, or the disk has failed for a moment. The next round checks again.
       if (error instanceof AssertionError) throw error;
     }
     const readMs = (1_000 * bytes) / this.#options.scrubBytesPerSecond;
@@ -113,13 +111,11 @@ export class Scrub {
 
   /** Checks the next part. Returns true after all sealed segments have been checked. */
   async step(bytes: number): Promise<boolean> {
-    const at = (this.#at ??= this.#firstFrom(0));
+    if (this.#at?.expects.holds() !== true)
+      this.#at = this.#firstFrom(this.#at?.segment.firstIndex ?? 0);
+    const at = this.#at;
     if (at === undefined) return true;
-    const result = await this.#scan(at, bytes);
-    if (result === undefined || at.segment.generation !== at.generation) {
-      this.#at = this.#firstFrom(at.segment.firstIndex);
-      return this.#at === undefined;
-    }
+    const result = await at.segment.reading(() => this.#scan(at, bytes));
     for (const range of result.damage) this.#report(at, range);
     if (result.damage.some(({ fence }) => fence !== undefined)) {
       await this.#mendFences(at, result.damage);
@@ -132,20 +128,11 @@ export class Scrub {
     return this.#at === undefined;
   }
 
-  /** Undefined if the segment's file is gone or replaced. */
-  async #scan(at: Progress, bytesMax: number): Promise<ScanResult | undefined> {
-    const { segment, position, cursor } = at;
-    // A job can wait for its thread, so it runs outside `reading`, which would delay a replacement and its readers.
-    const reading = <T>(read: () => Promise<T>): Promise<T | undefined> =>
-      segment.reading(async () =>
-        segment.isCold || segment.generation !== at.generation ? undefined : read(),
-      );
+  async #scan({ segment, position, cursor }: Progress, bytesMax: number): Promise<ScanResult> {
     const chunks = (this.#chunks ??= new Chunks(this.#jobs));
     const start = { sizeBytes: segment.sizeBytes, salt: segment.head.salt, position, cursor };
     const stepBytes = Math.min(bytesMax, limits.threadStepMax.bytes);
-    const load = (file: DiskFile): Promise<boolean> =>
-      chunks.load(file, start, stepBytes).then(() => true);
-    if ((await reading(() => segment.withFile(load))) === undefined) return undefined;
+    await segment.withFile((file) => chunks.load(file, start, stepBytes));
     const { bytes, result } = await chunks
       .run(verifyChunk, (chunk) => ({ bytes: chunk, start }))
       .catch((error: unknown) => this.#afterThreadEnd(error));
@@ -155,7 +142,7 @@ export class Scrub {
     if (result !== undefined && !lacksEnd) return result;
     const { signal } = this.#loop;
     const chunkBytes = Math.min(bytesMax, limits.threadChunkBytesMin);
-    return reading(() => segment.scan({ position, cursor, bytesMax, chunkBytes, signal }));
+    return segment.scan({ position, cursor, bytesMax, chunkBytes, signal });
   }
 
   /** The chunk is lost with its thread. The scan checks these bytes instead, so the round continues. */
@@ -177,12 +164,11 @@ export class Scrub {
   }
 
   async #mendFences(
-    { segment, generation }: Progress,
+    { segment, expects }: Progress,
     damage: readonly DamagedRange[],
   ): Promise<void> {
     const { disk, observer } = this.#options;
-    await this.#deps.owners.guard().change(async () => {
-      if (segment.generation !== generation) throw changedMeanwhile();
+    await this.#deps.editor.apply({ kind: "metadata", expects }, async () => {
       const file = await disk.open(segment.path("log"), "write");
       try {
         await rewriteFences(file, damage, segment.head.salt);
@@ -197,26 +183,8 @@ export class Scrub {
   #firstFrom(index: number): Progress | undefined {
     const segment = this.#segments.sealed.find((each) => each.firstIndex >= index && !each.isCold);
     if (segment === undefined) return undefined;
-    return {
-      segment,
-      generation: segment.generation,
-      position: 0,
-      cursor: segment.start,
-      damage: [],
-    };
-  }
-
-  /** Continues after a segment that was deleted or merged. A merge has read back its result. */
-  async #skipIfGone(error: unknown): Promise<boolean> {
-    if (error instanceof SegmentReplaced) await error.untilInstalled();
-    else if (
-      !isMissingFile(error) ||
-      this.#at === undefined ||
-      this.#segments.has(this.#at.segment)
-    )
-      throw error;
-    this.#at = this.#firstFrom((this.#at?.segment.firstIndex ?? 0) + 1);
-    return this.#at === undefined;
+    const expects = this.#segments.expect([segment]);
+    return { segment, expects, position: 0, cursor: segment.start, damage: [] };
   }
 
   /** Checks the bytes that the rate allows for one step, and returns the pause before the next. */
@@ -225,10 +193,11 @@ export class Scrub {
     const bytes = (this.#options.scrubBytesPerSecond * this.#stepMs) / 1000;
     let isRoundOver = true;
     try {
-      isRoundOver = await this.step(bytes).catch((error: unknown) => this.#skipIfGone(error));
+      isRoundOver = await this.step(bytes);
       this.#options.observer.count("log_scrub_bytes_total", bytes);
     } catch (error) {
       if (error instanceof AssertionError) throw error;
+      if (error instanceof SegmentChanged) return this.#stepMs;
       this.#at = undefined;
       if (this.#loop.signal.aborted) return Infinity;
       this.#options.observer.log("warn", "log.scrub-stopped", { reason: errorText(error) });

@@ -126,7 +126,7 @@ export class SelfRepair implements LocalRepairs {
 
   /** The previous segment, this one, and all that follow with a damaged `.side` file. */
   async #aroundSideOf(segment: Segment): Promise<Segment[]> {
-    const all = [...this.#deps.segments.all];
+    const { all } = this.#deps.segments;
     const at = all.indexOf(segment);
     let end = at + 1;
     while (end < all.length - 1 && (await all[end]?.readSide()) === undefined) end += 1;

@@ -11,14 +11,10 @@
  */
 import { ENTRY_TYPE, hasCode } from "#base";
 import type { CommittedEntries } from "../copy/committed-entries.ts";
-import { durably } from "../disk/disk-errors.ts";
 import type { SideState } from "../format/control-entries.ts";
 import { markerAt } from "../format/side-file.ts";
 import type { PrefixMarker, Side } from "../format/side-file.ts";
 import { encodeTopicChange } from "../format/topic-entry.ts";
-import type { ResolvedLogOptions } from "../options.ts";
-import { changedMeanwhile } from "../segment/owners.ts";
-import { writeSide } from "../segment/segment-files.ts";
 import { headOnly, type Segment } from "../segment/segment.ts";
 import { markAsFollowingSparse } from "../sparse/install.ts";
 import type { MergeDeps } from "../sparse/merge.ts";
@@ -36,8 +32,8 @@ export async function recomputeSide(
   segment: Segment,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const { options, segments, owners, appender } = deps;
-  const guard = owners.guard();
+  const { options, segments, editor, appender } = deps;
+  const expects = segments.expect([segment]);
   const previous = segments.forIndex(segment.firstIndex - 1);
   let marker: PrefixMarker | undefined;
   if (segment.firstIndex === 1) {
@@ -57,7 +53,7 @@ export async function recomputeSide(
       previousDefaultBytes: previous.defaultBytes,
     };
   const side = { ...segment.head, ...marker, ...link };
-  await guard.change(() => replaceSide(deps, segment, side));
+  await editor.apply({ kind: "metadata", expects }, () => replaceSide(segment, side));
   return true;
 }
 
@@ -82,9 +78,9 @@ async function replayUpTo(
  * is a valid lower bound for its offsets. The segment must be committed. Returns false if the next file is damaged too.
  */
 export async function writePlaceholderSide(deps: SideRepairDeps, first: Segment): Promise<boolean> {
-  const { options, segments, owners, tiering } = deps;
-  const guard = owners.guard();
+  const { options, segments, editor, tiering } = deps;
   const next = segments.after(first) as Segment;
+  const expects = segments.expect([first, next]);
   const after = await next.readSide();
   if (after === undefined) return false;
   const { start } = first;
@@ -100,13 +96,12 @@ export async function writePlaceholderSide(deps: SideRepairDeps, first: Segment)
   };
   const state = withTopics(after.state, (topics) => emptyTopicsBefore(start.index, topics));
   const side = { ...first.head, ...markerAt(start, control, start.index - 1, state) };
-  await guard.change(async () => {
+  return editor.apply({ kind: "metadata", expects }, async () => {
     // The mark must be durable first, because a replay from the placeholder would compute a wrong state.
-    if (segments.after(first) !== next || !(await markAsFollowingSparse(options, next, tiering())))
-      throw changedMeanwhile();
-    await replaceSide(deps, first, side);
+    const isMarked = await markAsFollowingSparse(options, next, tiering());
+    if (isMarked) await replaceSide(first, side);
+    return isMarked;
   });
-  return true;
 }
 
 /** The topics that were created before an index, without their records. */
@@ -121,20 +116,7 @@ function emptyTopicsBefore(index: number, later: TopicTable): Uint8Array {
   return asPlaceholder(table.encode());
 }
 
-async function replaceSide(deps: SideRepairDeps, segment: Segment, side: Side): Promise<void> {
-  if (!deps.segments.has(segment)) throw changedMeanwhile();
-  await overwriteSide(deps.options, segment, side);
+async function replaceSide(segment: Segment, side: Side): Promise<void> {
+  await segment.overwriteSide(side);
   segment.relink(headOnly(side));
-}
-
-/** Call this through a `ChangeGuard`. Durable when it resolves. */
-export async function overwriteSide(
-  { disk, directory, files }: ResolvedLogOptions,
-  segment: Segment,
-  side: Side,
-): Promise<void> {
-  await writeSide(disk, segment.path("side"), side);
-  await files.forget(segment.path("side"));
-  await durably(disk.syncDirectory(directory));
-  segment.sideFault = undefined;
 }

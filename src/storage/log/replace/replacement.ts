@@ -1,13 +1,15 @@
 import { sameThread } from "#base";
 import type { Entry, Job, JobRunner } from "#base";
+import { atomically } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { Chunks, type ChunkToScan, scanChunk, type ScannedChunk } from "../segment/chunks.ts";
 import { Indexes } from "../segment/indexes.ts";
 import type { AddedRows, IndexesEnd } from "../segment/indexes.ts";
-import { changedMeanwhile, type ChangeGuard } from "../segment/owners.ts";
+import { type Owner } from "../segment/owners.ts";
 import type { Cursor, ScanResult } from "../segment/scan.ts";
+import type { RunSwap, Swap } from "../segment/segment-editor.ts";
 import { unlinkIfThere } from "../segment/segment-files.ts";
 import type { NewFile, Segment } from "../segment/segment.ts";
 import { copyEntry, type CopyRules } from "./copy-entry.ts";
@@ -22,18 +24,18 @@ export type ProvenFile = Proven<CheckedFile>;
 type ReadBack = NewFile & { readonly result: ScanResult };
 
 interface CheckedFile extends ReadBack {
-  /** Replaces the file of the segment. Call this through a `ChangeGuard`. Durable when it resolves. */
-  readonly install: () => Promise<void>;
+  /** Replaces the file of the segment in place. Durable when it resolves. */
+  readonly install: (swap: RunSwap, publish?: Swap["publish"]) => Promise<void>;
   /** For a file that replaces several segments (`sparse/install.ts`). The caller makes the name durable. */
   readonly renameTo: (path: string) => Promise<void>;
 }
 
 export interface ReplacementSetup {
-  readonly options: Pick<ResolvedLogOptions, "disk" | "observer">;
+  readonly options: Pick<ResolvedLogOptions, "disk" | "files" | "observer">;
   /** Appears in the name of the file, and in the alert. */
   readonly purpose: "rewrite" | "merge" | "fetch" | "salvage" | "repair" | "piece" | "lost";
   readonly rules?: CopyRules;
-  readonly guard?: ChangeGuard;
+  readonly owner?: Owner;
   readonly pace?: Pace;
 }
 
@@ -82,7 +84,7 @@ export class Replacement {
 
   /** Creates an empty file. Always call `drop` in the end. */
   static async open(segment: Segment, setup: ReplacementSetup): Promise<Replacement> {
-    const path = `${segment.path("log")}.${setup.purpose}.tmp`;
+    const path = setup.options.files.temporaryPath(segment.path("log"), `.${setup.purpose}`);
     return new Replacement(segment, setup, path, await setup.options.disk.open(path, "replace"));
   }
 
@@ -113,6 +115,7 @@ export class Replacement {
 
   /** Appends bytes. Fsyncs them in small parts, so that the log's own fsyncs never wait for long. */
   async write(bytes: Uint8Array): Promise<void> {
+    this.#setup.owner?.signal.throwIfAborted();
     await this.#file.write(bytes, this.#writtenBytes);
     this.#writtenBytes += bytes.length;
     this.#unsyncedBytes += bytes.length;
@@ -132,21 +135,23 @@ export class Replacement {
    * Throws `ProofFailed`, and raises the alert if the writer has dropped a live record.
    */
   async prove(end: Cursor, expected?: Expected): Promise<ProvenFile | undefined> {
-    const { options, purpose, guard } = this.#setup;
+    const { options, purpose, owner } = this.#setup;
     const segment = this.#segment;
     const found = new Coverage();
     const read = await this.#readBack(end, found);
     if (read === undefined) return undefined;
     const renameTo = async (path: string): Promise<void> => {
       await this.#close();
-      await options.disk.rename(this.path, path);
+      await atomically(options.disk.rename(this.path, path));
     };
-    const install = (): Promise<void> => segment.replaceFile(read, renameTo);
+    const steps = (): Promise<void> => segment.replaceFile(read, renameTo);
+    const install: CheckedFile["install"] = (swap, publish) =>
+      swap({ inputs: [segment], isAtomic: true, steps, publish });
     try {
       return await this.proof.check({ ...read, install, renameTo }, found, expected);
     } catch (error) {
-      // A truncation can undo removals, so this failure is not a bug.
-      if (guard?.isTruncated() === true) throw changedMeanwhile();
+      // A truncation can undo removals, so the failure of a cancelled task is not a bug.
+      owner?.signal.throwIfAborted();
       if (error instanceof ProofFailed && error.wasRead)
         error.alert(options.observer, "log", { file: segment.path("log"), writer: purpose });
       throw error;
@@ -186,8 +191,7 @@ export class Replacement {
 
   /** Deletes the file, unless it has replaced the segment's. */
   async drop(): Promise<void> {
-    await this.#close();
-    await unlinkIfThere(this.#setup.options.disk, this.path);
+    await this.#close().finally(() => unlinkIfThere(this.#setup.options.disk, this.path));
   }
 
   async #close(): Promise<void> {

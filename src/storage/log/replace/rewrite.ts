@@ -16,7 +16,7 @@ import { removedIn } from "./table-excerpt.ts";
 /** The removed records that a rewrite drops. It always erases. See `CopyRules` for `forgotten`. */
 export type Dropping = "all" | "forgotten" | "none";
 
-export interface RewriteSetup extends Pick<ReplacementSetup, "options" | "guard"> {
+export interface RewriteSetup extends Pick<ReplacementSetup, "options" | "owner"> {
   readonly removed: RemovalRules;
   readonly drops: Dropping;
   readonly pace: Pace;
@@ -24,7 +24,7 @@ export interface RewriteSetup extends Pick<ReplacementSetup, "options" | "guard"
 
 /**
  * Writes a sealed segment without its removed and erased records into a second file, and passes that to `install`.
- * Each entry keeps its index, term, offsets and time. Returns false if the segment is damaged or has changed.
+ * Each entry keeps its index, term, offsets and time. Returns false if the segment is damaged.
  */
 export function rewrite(
   segment: Segment,
@@ -47,7 +47,7 @@ function rulesOf(removed: RemovalRules, drops: Dropping): CopyRules {
 /** Returns whether the file has all entries. */
 async function copy(segment: Segment, file: Replacement, setup: RewriteSetup): Promise<boolean> {
   const { removed, drops, pace } = setup;
-  const { sizeBytes, generation } = segment;
+  const { sizeBytes } = segment;
   const { salt } = segment.head;
   const { writer } = file;
   const chunks = new Chunks(pace.jobs);
@@ -55,13 +55,13 @@ async function copy(segment: Segment, file: Replacement, setup: RewriteSetup): P
     const start = { sizeBytes, salt, position, cursor };
     const wanted = { from: cursor.index, to: Infinity };
     const bytesMax = pace.stepBytes();
-    await segment.reading(() => segment.withFile((old) => chunks.load(old, start, bytesMax)));
+    await segment.withFile((old) => chunks.load(old, start, bytesMax));
     const survey = await chunks.run(surveyChunk, (bytes) => ({ bytes, start, wanted }));
     if (survey.result === undefined) {
       // If only a fence is damaged, the rewrite continues.
       const onEntry = (entry: Entry): void => file.copy(entry);
       const scan = { position, cursor, bytesMax, chunkBytes: limits.replacementStepBytes, onEntry };
-      return segment.reading(() => segment.scan(scan));
+      return segment.scan(scan);
     }
     const taskOf = (): RewriteTask => ({ salt, drops, writer: writer.save() });
     const copied = await copyChunk(chunks, survey, { job: rewriteChunk, taskOf, removed, file });
@@ -73,13 +73,12 @@ async function copy(segment: Segment, file: Replacement, setup: RewriteSetup): P
     const position = result?.endPosition ?? 0;
     const { writtenBytes } = file;
     result = await step(position, result?.cursor ?? segment.start);
-    const isLost = result.damage.some(({ fence }) => fence === undefined);
-    if (isLost || segment.generation !== generation) return false;
+    if (result.damage.some(({ fence }) => fence === undefined)) return false;
     await writer.flush();
     await pace.pause(result.endPosition - position, file.writtenBytes - writtenBytes);
   }
   await writer.end();
-  return segment.generation === generation;
+  return true;
 }
 
 export interface RewriteTask {

@@ -18,7 +18,7 @@ import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { TOPIC_ROWS } from "../topics/topic-table.ts";
 import type { Partition, TopicRow } from "../topics/topic-table.ts";
 import type { TimeRange } from "./segment-ages.ts";
-import { SegmentReplaced } from "../segment/replaced.ts";
+import { SegmentChanged } from "../segment/segment-changed.ts";
 
 /** Reads begin with one batch, because often no more is due, and grow to this size. */
 const READ_BYTES_MAX = 128 * 1024;
@@ -182,8 +182,8 @@ export class BatchRetention {
   /** Damage has its own reports, and must not stop the retention of other partitions. */
   #pause(front: Front, error: unknown, pass: Pass): void {
     if (!(error instanceof ProglogError)) throw error;
-    // After a merge, the next pass can read at once.
-    if (error instanceof SegmentReplaced) return;
+    // After an edit, the next pass can read immediately.
+    if (error instanceof SegmentChanged) return;
     front.pausedUntil = this.#passes + limits.retentionFailedPasses;
     pass.leftBytes -= limits.retentionReadBytesMin;
   }

@@ -1,12 +1,13 @@
 import { errorText, ProglogError, TOPICS_LEVEL } from "#base";
 import type { ReclaimStatus } from "#base";
-import { durably, isDiskError } from "../disk/disk-errors.ts";
+import { isDiskError } from "../disk/disk-errors.ts";
 import type { LogStart } from "../format/log-start.ts";
 import type { Removal } from "../format/topic-entry.ts";
 import type { LogParts } from "../parts.ts";
 import type { LogRecords } from "../read/log-records.ts";
 import type { Reclaim } from "../reclaim/reclaim.ts";
-import { besideMerges } from "../segment/replaced.ts";
+import { retryAfterEdits } from "../segment/segment-changed.ts";
+import type { RunSwap } from "../segment/segment-editor.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { Tiering } from "../tiering/tiering.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
@@ -90,7 +91,7 @@ export class LogRetention {
   async planTopicRemovals(nowMs: number): Promise<Removal[]> {
     const { topicRetention, appender } = this.#deps;
     await topicRetention.findFirstNeededIndex();
-    return besideMerges(() =>
+    return retryAfterEdits(() =>
       topicRetention.planRemovals({
         term: appender.appended.term,
         agesMs: (segmentsThen, limitMs) => this.#ages.of(segmentsThen, nowMs, limitMs),
@@ -128,7 +129,7 @@ export class LogRetention {
   planTotalCut(rule: TotalRule): Promise<TotalCut | undefined> {
     const { segments, committed, appender, start, appendedTopics, space } = this.#deps;
     const sized = { control: appender.control, start, topics: appendedTopics, space };
-    return besideMerges(() => planTotalCut(segments.all, committed, sized, rule));
+    return retryAfterEdits(() => planTotalCut(segments.all, committed, sized, rule));
   }
 
   /** The log start that makes `offset` the lowest one, for a `logStart` entry. */
@@ -148,51 +149,39 @@ export class LogRetention {
    * deletion; a later call retries it.
    */
   async startAt(logStart: LogStart): Promise<number> {
-    const { options, segments, appender, start, owners } = this.#deps;
+    const { options, segments, appender, start, editor } = this.#deps;
     start.apply(logStart);
     const isBelow = ({ end }: Segment): boolean => end.index <= start.index;
-    await owners.cancel(isBelow);
     const { index } = start;
     if (!segments.sealed.some(isBelow)) return 0;
     // A start accepts missing segments only if a log start explains them, so that entry must be durable first.
     if (!options.fsync) await appender.syncWritten();
-    // Truncations and repairs rewrite the first segment's `.side` file. During a deletion, that could recreate the
-    // file, or clear the link to a segment that still exists. Raft may wait for the lock, so it is released after
-    // each segment.
-    for (let left = dropCountMax(segments.all.length); left > 0; left--) {
-      if (!(await owners.changeExclusively(() => this.#deleteFirstBelow(index)))) break;
+    try {
+      // Each segment is an edit of its own, so that a roll waits for at most one.
+      const deleteFirst = (swap: RunSwap): Promise<boolean> => this.#deleteFirstBelow(swap, index);
+      for (let left = dropCountMax(segments.all.length); left > 0; left--) {
+        if (!(await editor.apply({ kind: "deletion" }, deleteFirst))) break;
+      }
+    } catch (cause) {
+      if (!isDiskError(cause)) throw cause;
+      const reason = errorText(cause);
+      options.observer.log("warn", "log.deletion-failed", { reason });
+      throw new ProglogError("UNAVAILABLE", `a segment could not be deleted: ${reason}`, { cause });
     }
     return segments.sealed.filter(isBelow).length;
   }
 
-  /** Returns false if the first segment stays. One that is held or has an owner is deleted in a later pass. */
-  async #deleteFirstBelow(index: number): Promise<boolean> {
-    const { options, segments, appender, start, owners, hold } = this.#deps;
+  /** Returns false if the first segment stays. A held one is deleted in a later pass. */
+  async #deleteFirstBelow(swap: RunSwap, index: number): Promise<boolean> {
+    const { segments, start, hold } = this.#deps;
     const { first } = segments;
     // A truncation can have lowered the log start.
     if (first === segments.active || first.end.index > Math.min(index, start.index)) return false;
-    const isHeld = !first.isCold && first.end.index > hold.firstHeld();
-    if (isHeld || owners.ownerOf(first) !== undefined) return false;
-    if (appender.failure !== undefined) throw appender.failure;
-    segments.removeFirst();
-    // Each deletion must be durable before the next one, or the log could have a gap.
-    let isDurable = false as boolean;
-    try {
-      await first.remove(async () => {
-        await durably(options.disk.syncDirectory(options.directory));
-        isDurable = true;
-      });
-    } catch (error) {
-      // A cold segment loses its `.side` file first, so it cannot return to the log.
-      if (!isDiskError(error) || (first.isCold && !isDurable))
-        throw appender.fail("deleting a segment failed", error);
-      if (!isDurable) segments.restoreFirst(first);
-      const reason = errorText(error);
-      options.observer.log("warn", "log.deletion-failed", { reason });
-      throw new ProglogError("UNAVAILABLE", `a segment could not be deleted: ${reason}`, {
-        cause: error,
-      });
-    }
+    if (!first.isCold && first.end.index > hold.firstHeld()) return false;
+    // A cold segment loses its `.side` file first, so it cannot stay in the log after an error.
+    const isAtomic = !first.isCold;
+    await swap({ inputs: [first], outputs: [], isAtomic, steps: () => first.removeEntries() });
+    await first.removeOtherFiles();
     return true;
   }
 

@@ -9,7 +9,7 @@ import type { TopicRows } from "../segment/side-search.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { Partition, StoredTopic, TopicTable } from "../topics/topic-table.ts";
 import type { TimeRange } from "./segment-ages.ts";
-import { besideMerges } from "../segment/replaced.ts";
+import { retryAfterEdits } from "../segment/segment-changed.ts";
 
 /** Removals in one entry. */
 export const REMOVALS_MAX = 10_000;
@@ -58,7 +58,7 @@ export class TopicRetention {
 
   /** Looks for the first segment with a record of a topic, within `retentionReadBytesMax`. The next call continues. */
   findFirstNeededIndex(): Promise<void> {
-    return besideMerges(() => this.#findFirstNeededIndex());
+    return retryAfterEdits(() => this.#findFirstNeededIndex());
   }
 
   async #findFirstNeededIndex(): Promise<void> {
@@ -75,8 +75,7 @@ export class TopicRetention {
       if (before === undefined) return;
       leftBytes -= readBytesOf(before);
       const partition = await this.#firstWithRecords(before);
-      // The log may have been replaced meanwhile.
-      if (!this.#segments.all.includes(next)) return;
+      next.throwIfRemoved();
       if (partition !== undefined) {
         this.#holder = { partition, ownLowestOffset: partition.ownLowestOffset };
         this.#firstNeededIndex = Math.max(this.#firstNeededIndex, segment.firstIndex);
@@ -209,7 +208,7 @@ export class TopicRetention {
 
   /** The removal of all records below `offset`. Inside the copy, its bytes are those of the copy. */
   removalBefore(partition: Partition, offset: number): Promise<Removal> {
-    return besideMerges(() => this.#removalBefore(partition, offset));
+    return retryAfterEdits(() => this.#removalBefore(partition, offset));
   }
 
   async #removalBefore(partition: Partition, offset: number): Promise<Removal> {

@@ -55,13 +55,11 @@ export async function firstKept(
 
 /** Reads the states before some segments, and no records. Undefined if the log is within the limit. */
 export async function planTotalCut(
-  all: readonly Segment[],
+  segments: readonly Segment[],
   committed: CommittedTopics,
   log: SizedLog,
   rule: TotalRule,
 ): Promise<TotalCut | undefined> {
-  // Segments are added and deleted during the search.
-  const segments = [...all];
   // An open transaction keeps its segments, so that no cut passes a stable offset.
   const open = committed.table.transactions.oldestOpenIndex ?? Infinity;
   const size = new TotalSize(segments, log, committed.table);

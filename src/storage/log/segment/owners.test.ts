@@ -12,12 +12,12 @@ const unexpected = () => assert.fail("this work must not run");
 function setUp() {
   const [a, b] = [1, 2].map((firstIndex) => ({ firstIndex, generation: 0 })) as [Segment, Segment];
   const segments = new SegmentList([a, b]);
-  return { a, b, segments, owners: new SegmentOwners(segments, systemClock, assert.ifError) };
+  return { a, b, segments, owners: new SegmentOwners(segments, systemClock) };
 }
 
 test("a rewrite waits for a merge, and gives up if that has replaced its segment", async () => {
   const { a, b, segments, owners } = setUp();
-  const merge = owners.own([a, b], "merge", () => nothing().then(() => segments.removeFirst()));
+  const merge = owners.own([a, b], "merge", () => nothing().then(() => segments.replace([a], [])));
   assert.equal(await owners.own([a], "rewrite", unexpected), "unavailable");
   await merge;
   assert.equal(owners.ownerOf(b), undefined);
@@ -28,20 +28,24 @@ test("a repair cancels a merge, and no rewrite waits for the repair", async () =
   const merge = owners.own([a, b], "merge", ({ signal }) => once(signal, "abort"));
   const result = await owners.own([b], "repair", async ({ signal }) => {
     await merge;
-    await owners.cancel(() => true);
     return [signal.aborted, await owners.own([b], "rewrite", unexpected)];
   });
   assert.deepEqual(result, [false, "unavailable"]);
 });
 
-test("a guard rejects a change after a truncation, a replacement or a deletion", async () => {
+test("an owner's claim ends with a cancellation, a replacement or a deletion", async () => {
   const { a, b, segments, owners } = setUp();
-  const before = owners.guard();
-  const during = await owners.truncate(() => Promise.resolve(owners.guard()));
-  const guards = [before, during, owners.guard([a]), owners.guard([b])];
-  segments.removeFirst();
-  Object.assign(b, { generation: 1 });
-  for (const guard of guards)
-    await assert.rejects(guard.change(unexpected), { code: "UNAVAILABLE" });
-  await owners.guard([b]).change(nothing);
+  const changes = [
+    [a, () => owners.cancel()],
+    [b, () => Object.assign(b, { generation: 1 })],
+    [a, () => segments.replace([a], [])],
+  ] as const;
+  for (const [segment, change] of changes) {
+    const held = await owners.own([segment], "move", ({ holds }) => {
+      const before = holds();
+      change();
+      return Promise.resolve([before, holds()]);
+    });
+    assert.deepEqual(held, [true, false]);
+  }
 });

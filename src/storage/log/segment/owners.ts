@@ -2,8 +2,7 @@
  * Decides which task may replace the files of a segment, and when each task may try again.
  *
  * A segment has at most one *owner*. The owner prepares the new files without a lock, because that can take minutes,
- * and then installs them through its `ChangeGuard`. Installations, truncations and retention's deletions run one at a
- * time. Retention does not delete a segment that has an owner.
+ * and then installs them in an edit (`segment-editor.ts`). Any other swap of the segment cancels the owner.
  *
  * | task               | if a rewrite or a merge owns the segment | if a move or a repair owns it |
  * | ------------------ | ---------------------------------------- | ----------------------------- |
@@ -11,27 +10,19 @@
  * | `move`, `repair`   | cancels it                               | waits                         |
  *
  * Moves and repairs can be blocked on the network, so the tasks that free space or erase must not wait for them.
- *
- * A truncation never waits for an owner, because Raft waits for the truncation. The guard rejects files that were
- * prepared before it. They would bring truncated entries back, or replace a file that the appender now has open.
  */
-import { hasCode, ProglogError } from "#base";
+import { hasCode } from "#base";
 import type { Clock } from "#base";
-import type { SegmentList } from "./segment-list.ts";
+import { SegmentChanged } from "./segment-changed.ts";
+import type { Expectation, SegmentList } from "./segment-list.ts";
 import type { Segment } from "./segment.ts";
 
 /** A `move` is any work of tiering: an eviction, a fetch back, a salvage, or the renewal of a `.kept` file. */
-export type Task = "rewrite" | "merge" | "move" | "repair";
+export const TASKS = ["rewrite", "merge", "move", "repair"] as const;
+export type Task = (typeof TASKS)[number];
 
-/** An optimistic lock on some segments, as they were when the guard was created. */
-export interface ChangeGuard {
-  /** Whether a truncation of the log is running, or has run since then. */
-  readonly isTruncated: () => boolean;
-  /** Runs a change of files, one at a time. Throws `UNAVAILABLE` after a truncation, or if a segment has changed. */
-  readonly change: (work: () => Promise<void>) => Promise<void>;
-}
-
-export interface Owner extends ChangeGuard {
+/** It holds until the task is cancelled, or one of its segments changes. */
+export interface Owner extends Expectation {
   readonly task: Task;
   readonly segments: readonly Segment[];
   /** The monotonic time at which the task began. */
@@ -59,22 +50,12 @@ type SegmentRecord = { [Kind in DelayKind]?: Delay | undefined } & { owner?: Own
 export class SegmentOwners {
   readonly #segments: SegmentList;
   readonly #clock: Clock;
-  readonly #onFailure: (error: ProglogError) => void;
   readonly #records = new WeakMap<Segment, SegmentRecord>();
   readonly #running = new Map<Owner, { stop: AbortController; ended: Promise<void> }>();
-  /** Incremented when a truncation ends. */
-  #truncationCount = 0;
-  /** Resolves when the running truncation has ended. */
-  #truncation: Promise<void> | undefined;
-  #changing: Promise<unknown> = Promise.resolve();
-  /** A change has failed halfway. Only the next start can complete it, so no file may change until then. */
-  #failure: ProglogError | undefined;
 
-  /** `onFailure` must stop the log. */
-  constructor(segments: SegmentList, clock: Clock, onFailure: (error: ProglogError) => void) {
+  constructor(segments: SegmentList, clock: Clock) {
     this.#segments = segments;
     this.#clock = clock;
-    this.#onFailure = onFailure;
   }
 
   ownerOf(segment: Segment | undefined): Owner | undefined {
@@ -93,18 +74,24 @@ export class SegmentOwners {
     for (let other = findOther(); other !== undefined; other = findOther()) {
       if (hasPriority(other.task) && !hasPriority(task)) return "unavailable";
       const running = this.#running.get(other);
-      if (hasPriority(task) && !hasPriority(other.task)) running?.stop.abort(changedMeanwhile());
+      if (hasPriority(task) && !hasPriority(other.task)) running?.stop.abort(new SegmentChanged());
       await running?.ended;
     }
     if (!segments.every((each) => this.#segments.has(each)) || !mayStart()) return "unavailable";
     const stop = new AbortController();
     const sinceMs = this.#clock.monotonic();
-    const owner = { ...this.guard(segments), task, segments, sinceMs, signal: stop.signal };
+    const unchanged = this.#segments.expect(segments);
+    const holds = (): boolean => !stop.signal.aborted && unchanged.holds();
+    const owner = { task, segments, sinceMs, signal: stop.signal, holds };
     let onEnded = (): void => undefined;
     this.#running.set(owner, { stop, ended: new Promise((resolve) => (onEnded = resolve)) });
     for (const segment of segments) this.#recordOf(segment).owner = owner;
     try {
       return await work(owner);
+    } catch (error) {
+      // A cancelled task may have read a log without its entries, which looks like damage.
+      if (hasCode(error, "DATA_LOSS")) stop.signal.throwIfAborted();
+      throw error;
     } finally {
       for (const segment of segments) this.#recordOf(segment).owner = undefined;
       this.#running.delete(owner);
@@ -112,55 +99,10 @@ export class SegmentOwners {
     }
   }
 
-  /** Cancels the rewrites and merges of these segments, and waits until they have ended. */
-  async cancel(isAffected: (segment: Segment) => boolean): Promise<void> {
-    const affected = [...this.#running].filter(
-      ([{ task, segments }]) => !hasPriority(task) && segments.some(isAffected),
-    );
-    for (const [, { stop }] of affected) stop.abort(changedMeanwhile());
-    for (const [, { ended }] of affected) await ended;
-  }
-
-  /** Changes that move no entry need only a guard: those of indexes, fences, `.side` files and `cold.list`. */
-  guard(segments: readonly Segment[] = []): ChangeGuard {
-    const truncationCount = this.#truncationCount;
-    const generations = segments.map(({ generation }) => generation);
-    const isTruncated = (): boolean =>
-      this.#truncation !== undefined || truncationCount !== this.#truncationCount;
-    const isUnchanged = (segment: Segment, at: number): boolean =>
-      segment.generation === generations[at] && this.#segments.has(segment);
-    const change: ChangeGuard["change"] = (work) =>
-      this.#enqueue(() => {
-        if (isTruncated() || !segments.every(isUnchanged)) throw changedMeanwhile();
-        return work();
-      });
-    return { isTruncated, change };
-  }
-
-  /** Runs a change that has prepared nothing, so it waits for a truncation instead of failing. */
-  async changeExclusively<T>(work: () => Promise<T>): Promise<T> {
-    while (this.#truncation !== undefined) await this.#truncation;
-    return this.#enqueue(work);
-  }
-
-  /** Resolves when the changes that are queued now have ended. */
-  async settled(): Promise<void> {
-    await this.#changing;
-  }
-
-  /** Runs a truncation after the running change. Calls must not overlap. */
-  async truncate<T>(work: () => Promise<T>): Promise<T> {
-    let onEnded = (): void => undefined;
-    this.#truncation = new Promise((resolve) => (onEnded = resolve));
-    await this.#changing;
-    try {
-      if (this.#failure !== undefined) throw this.#failure;
-      return await work();
-    } finally {
-      this.#truncation = undefined;
-      this.#truncationCount++;
-      onEnded();
-    }
+  /** Does not wait for the tasks. They can no longer edit the log, and write only their own temporary files. */
+  cancel(isAffected: (owner: Owner) => boolean = () => true): void {
+    for (const [owner, { stop }] of this.#running)
+      if (isAffected(owner)) stop.abort(new SegmentChanged());
   }
 
   delay(segment: Segment, kind: DelayKind, ms: number, more?: Omit<Delay, "dueAtMs">): void {
@@ -187,19 +129,6 @@ export class SegmentOwners {
     return this.isDue(segment, kind);
   }
 
-  #enqueue<T>(work: () => Promise<T>): Promise<T> {
-    const changed = this.#changing.then(() => {
-      if (this.#failure !== undefined) throw this.#failure;
-      return work();
-    });
-    this.#changing = changed.catch((error: unknown) => {
-      if (!hasCode(error, "STORAGE_FAILED")) return;
-      this.#failure = error;
-      this.#onFailure(error);
-    });
-    return changed;
-  }
-
   #recordOf(segment: Segment): SegmentRecord {
     const record = this.#records.get(segment) ?? {};
     this.#records.set(segment, record);
@@ -209,16 +138,4 @@ export class SegmentOwners {
 
 export function hasPriority(task: Task | undefined): boolean {
   return task === "move" || task === "repair";
-}
-
-const CHANGED_MEANWHILE =
-  "the end of the log, or this segment, was changed while its copy was written";
-
-/** The error if a segment was changed while its new file was written. */
-export function changedMeanwhile(): ProglogError {
-  return new ProglogError("UNAVAILABLE", CHANGED_MEANWHILE);
-}
-
-export function isChangedMeanwhile(error: unknown): boolean {
-  return error instanceof ProglogError && error.message === CHANGED_MEANWHILE;
 }

@@ -326,9 +326,10 @@ function merge(a: Float64Array, b: Float64Array, into: Float64Array, at: number)
 function rowsByPosition(rows: Uint8Array): Uint32Array {
   const count = rows.length / ROW_BYTES;
   let order = Uint32Array.from({ length: count }, (_, row) => row);
+  const positionOf = (row: number): number => getU32(rows, row * ROW_BYTES + 20);
+  if (count <= PAGE_ROWS) return order.sort((a, b) => positionOf(a) - positionOf(b));
   for (const shift of [0, 16]) {
-    const digitOf = (row: number): number =>
-      (getU32(rows, row * ROW_BYTES + 20) >>> shift) & 0xffff;
+    const digitOf = (row: number): number => (positionOf(row) >>> shift) & 0xffff;
     // The position of the next row with each digit.
     const positions = new Uint32Array(0x1_0001);
     for (const row of order)

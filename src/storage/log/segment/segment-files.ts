@@ -1,6 +1,6 @@
 import { join } from "node:path";
 import { equalBytes, ProglogError } from "#base";
-import { durably, isIoError } from "../disk/disk-errors.ts";
+import { durably, unlessUnreadable } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { ColdRow } from "../format/cold-list.ts";
 import { FENCE_BYTES, FENCE_SALT_AT, isIntactFence, readFence } from "../format/entry.ts";
@@ -84,11 +84,7 @@ export async function findSegment(
   try {
     const fileBytes = await log.size();
     const sidePath = segmentPath(directory, firstIndex, "side");
-    const head = await readHead(disk, sidePath).catch((error: unknown) => {
-      // An empty segment has no other source.
-      if (fileBytes === 0 || !isIoError(error)) throw error;
-      return undefined;
-    });
+    const head = await unlessUnreadable(() => readHead(disk, sidePath));
     if (head?.firstIndex === firstIndex) return { firstIndex, head, guessed: false, fileBytes };
     const fence = new Uint8Array(FENCE_BYTES);
     const read = await log.read(fence, 0);
@@ -147,14 +143,9 @@ export async function lastFence(
   if (fileBytes < FENCE_BYTES) return undefined;
   const bytes = new Uint8Array(FENCE_BYTES);
   const file = await disk.open(path, "read");
-  try {
-    await file.read(bytes, fileBytes - FENCE_BYTES);
-  } catch (error) {
-    if (isIoError(error)) return undefined;
-    throw error;
-  } finally {
-    await file.close();
-  }
+  await unlessUnreadable(() => file.read(bytes, fileBytes - FENCE_BYTES)).finally(() =>
+    file.close(),
+  );
   const isWhole = isIntactFence(bytes, 0) && equalBytes(bytes.subarray(FENCE_SALT_AT), salt);
   return isWhole ? readFence(bytes, 0) : undefined;
 }
@@ -223,7 +214,7 @@ export function writeSide(disk: Disk, path: string, side: Side): Promise<void> {
   return writeWhole(disk, path, encodeSide(side));
 }
 
-/** The same for any small file, which is replaced atomically. */
+/** Replaces any small file atomically. Writes of one path must not overlap, because they share a temporary name. */
 export async function writeWhole(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
   const temporary = `${path}.tmp`;
   const file = await disk.open(temporary, "replace");
@@ -256,17 +247,9 @@ export async function readWhole(disk: Disk, path: string): Promise<Uint8Array | 
   }
 }
 
-/**
- * Like `readWhole`, for a file that can be rebuilt: also returns undefined if the disk cannot read
- * it.
- */
-export async function readReplaceable(disk: Disk, path: string): Promise<Uint8Array | undefined> {
-  try {
-    return await readWhole(disk, path);
-  } catch (error) {
-    if (isIoError(error)) return undefined;
-    throw error;
-  }
+/** Like `readWhole`, for a file that can be rebuilt. See `unlessUnreadable`. */
+export function readReplaceable(disk: Disk, path: string): Promise<Uint8Array | undefined> {
+  return unlessUnreadable(() => readWhole(disk, path));
 }
 
 export async function unlinkIfThere(disk: Disk, path: string): Promise<void> {

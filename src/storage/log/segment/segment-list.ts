@@ -2,13 +2,18 @@ import { assert, firstIndexWhere } from "#base";
 import { indexCacheBytesMax } from "../limits.ts";
 import type { Segment } from "./segment.ts";
 
+/** An optimistic lock: what a task has read before its edit. */
+export interface Expectation {
+  readonly holds: () => boolean;
+}
+
 /**
  * The segments of a log in order, and the cache of their indexes. Invariants: there is at least one
  * segment; each starts where the previous one ends; only the last one, the active segment, is
  * written to.
  */
 export class SegmentList {
-  #segments: Segment[];
+  #segments: readonly Segment[];
   /** Segments with indexes in memory, least recently used first. */
   #indexed = new Set<Segment>();
 
@@ -17,6 +22,7 @@ export class SegmentList {
     this.#segments = [...segments];
   }
 
+  /** The array never changes, so callers can keep it across an edit. */
   get all(): readonly Segment[] {
     return this.#segments;
   }
@@ -42,6 +48,14 @@ export class SegmentList {
     return this.forIndex(segment.firstIndex) === segment;
   }
 
+  /** Holds while the list has these segments, and their files and heads are unchanged. */
+  expect(segments: readonly Segment[]): Expectation {
+    const generations = segments.map(({ generation }) => generation);
+    const isUnchanged = (segment: Segment, at: number): boolean =>
+      segment.generation === generations[at] && this.has(segment);
+    return { holds: () => segments.every(isUnchanged) };
+  }
+
   /** The segment that contains the offset, or would contain it. */
   forOffset(offset: number): Segment | undefined {
     return this.#lastWhere((segment) => segment.head.nextOffset <= offset);
@@ -60,9 +74,9 @@ export class SegmentList {
     return this.#segments.findLast(isBefore) ?? this.first;
   }
 
-  /** The next segment; the first one if retention has removed this one. Throws `SegmentReplaced`. */
+  /** The next segment. Throws `SegmentChanged` if an edit has removed this one. */
   after(segment: Segment): Segment | undefined {
-    segment.refuseIfReplaced();
+    segment.throwIfRemoved();
     return this.#segments[this.#segments.indexOf(segment) + 1];
   }
 
@@ -75,50 +89,26 @@ export class SegmentList {
     return segment.hasSparsePack || (next !== segment && next?.head.followsSparse === true);
   }
 
-  push(segment: Segment): void {
-    assert(
-      segment.firstIndex === this.active.end.index,
-      "a segment starts where the previous one ends",
-    );
-    this.#segments.push(segment);
+  /** This segment and all later ones. */
+  from(segment: Segment): readonly Segment[] {
+    return this.#segments.slice(this.#segments.indexOf(segment));
   }
 
-  removeFirst(): void {
-    assert(this.#segments.length > 1, "the active segment is never removed");
-    this.#forget(this.#segments.splice(0, 1));
-  }
-
-  /** Undoes `removeFirst`. */
-  restoreFirst(segment: Segment): void {
-    assert(segment.end.index === this.first.firstIndex, "a segment ends where the next one starts");
-    this.#segments.unshift(segment);
-  }
-
-  /** Removes all segments after `segment` from the list. */
-  takeAfter(segment: Segment): Segment[] {
-    return this.#forget(this.#segments.splice(this.#segments.indexOf(segment) + 1));
-  }
-
-  /** Replaces consecutive segments. The list is a new array then, so positions in the former one stay valid. */
-  replaceRange(old: readonly Segment[], segments: readonly Segment[]): void {
-    const at = this.#segments.indexOf(old[0] as Segment);
-    assert(
-      at >= 0 && this.#segments[at + old.length - 1] === old.at(-1),
-      "the log has the segments",
-    );
-    this.#segments = this.#segments.toSpliced(at, old.length, ...segments);
-    this.#forget([...old]);
-  }
-
-  /** Replaces the first segment by one with the same end. */
-  replaceFirst(segment: Segment): void {
-    this.#forget(this.#segments.splice(0, 1, segment));
-  }
-
-  replaceAll(segments: Segment[]): Segment[] {
+  /** The only change of the list. Only `SegmentEditor` calls it, and `Swap` describes the arguments. */
+  replace(inputs: readonly Segment[], outputs: readonly Segment[]): void {
     const old = this.#segments;
-    this.#segments = segments;
-    return this.#forget(old);
+    const start = inputs[0] === undefined ? old.length : old.indexOf(inputs[0]);
+    assert(
+      inputs.every((each, at) => old[start + at] === each),
+      "the inputs of a swap are consecutive segments of the log",
+    );
+    const next = old.slice(0, start).concat(outputs, old.slice(start + inputs.length));
+    const isLinked = next.every(
+      (each, at) => at === 0 || each.firstIndex === next[at - 1]?.end.index,
+    );
+    assert(next.length > 0 && isLinked, "each segment starts where the previous one ends");
+    this.#segments = next;
+    for (const segment of inputs) this.#indexed.delete(segment);
   }
 
   /** Marks a segment's indexes as used, and drops the least recently used ones beyond the limit. */
@@ -134,11 +124,6 @@ export class SegmentList {
       each.dropIndexes();
       this.#indexed.delete(each);
     }
-  }
-
-  #forget(segments: Segment[]): Segment[] {
-    for (const segment of segments) this.#indexed.delete(segment);
-    return segments;
   }
 
   #lastWhere(holds: (segment: Segment) => boolean): Segment | undefined {

@@ -1,6 +1,6 @@
 import { assert, ProglogError, putU32, TOPICS_LEVEL } from "#base";
 import type { Random } from "#base";
-import { durably, isDiskFull, isIoError, isMissingFile } from "../disk/disk-errors.ts";
+import { atomically, durably, isDiskFull, isIoError, isMissingFile } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";
 import type { ColdRow } from "../format/cold-list.ts";
@@ -17,8 +17,7 @@ import { Indexes, writePieces } from "./indexes.ts";
 import { KeptFile } from "./kept-file.ts";
 import { PartsFile, PartsIndex } from "./parts-index.ts";
 import type { PartRow, Readable } from "./parts-index.ts";
-import { ReadGate } from "./read-gate.ts";
-import { SegmentReplaced } from "./replaced.ts";
+import { SegmentChanged, type SwapProgress } from "./segment-changed.ts";
 import { cursorAfter, scanSegment } from "./scan.ts";
 import type { Cursor, ScanOptions, ScanResult } from "./scan.ts";
 import {
@@ -48,7 +47,7 @@ export class Segment {
   /** Only its link to the previous segment changes. */
   head: SideHead;
   readonly directory: string;
-  /** Set while only the archive has its entries. No read inside `reading` sees `isCold` change. */
+  /** Set while only the archive has its entries. */
   cold: ColdRow | undefined;
   kept: KeptFile | undefined;
   /** Whether it is cold, and must be fetched back for a read or for the repair of its other files. */
@@ -72,10 +71,12 @@ export class Segment {
   #partsGeneration = 0;
   #oldestOpenIndex: number | undefined;
   #damage: readonly DamagedRange[] = [];
-  readonly #gate = new ReadGate();
   #generation = 0;
-  /** Set when a sparse segment takes over. Resolves when the log has that one. */
-  #replaced: Promise<void> | undefined;
+  /** The last swap that had this segment as an input or an output. */
+  #swap: SwapProgress | undefined;
+  #isRemoved = false;
+  /** The last write of a cache file. Readers write them too, outside any edit. */
+  #cacheWrite = Promise.resolve(true);
 
   /** `end` is the position after its last entry. */
   constructor(
@@ -117,7 +118,12 @@ export class Segment {
     return this.#end;
   }
 
-  /** Incremented when the file is truncated or replaced, which makes earlier reads obsolete. */
+  /** Resolves when no cache file is being written. */
+  get cachesWritten(): Promise<unknown> {
+    return this.#cacheWrite;
+  }
+
+  /** Incremented by each swap and each new head, which makes earlier reads obsolete. */
   get generation(): number {
     return this.#generation;
   }
@@ -154,7 +160,6 @@ export class Segment {
 
   /** Updates the end after a truncation. */
   shrink(sizeBytes: number, end: Cursor): void {
-    this.#generation++;
     this.#sizeBytes = sizeBytes;
     this.#end = end;
     this.#damage = this.#damage.filter(({ position }) => position < sizeBytes);
@@ -167,48 +172,57 @@ export class Segment {
   }
 
   /**
-   * Runs a read that uses positions in the file, from an index or an earlier read. The file is not
-   * replaced meanwhile. Such a read must not start another one.
+   * Runs a read of several steps, such as an index lookup and a scan. Throws `SegmentChanged` if a swap overlaps it.
+   * Each single use of the files has the same check.
    */
   reading<T>(read: () => Promise<T>): Promise<T> {
-    return this.#gate.read(() => this.#unlessReplaced(read));
+    if (this.#swap?.phase === "publishing") return Promise.reject(this.#interruption());
+    return this.#unlessSwapped(read);
   }
 
-  /** Throws `SegmentReplaced` if a sparse segment has taken over. */
-  refuseIfReplaced(): void {
-    if (this.#replaced !== undefined) throw new SegmentReplaced(this.#replaced);
+  throwIfRemoved(): void {
+    if (this.#isRemoved) throw this.#interruption();
   }
 
-  /** The second check also replaces an error: a file that was deleted during the work would seem damaged. */
-  async #unlessReplaced<T>(work: () => Promise<T>): Promise<T> {
-    this.refuseIfReplaced();
-    try {
-      return await work();
-    } finally {
-      this.refuseIfReplaced();
-    }
+  /** The check after the work replaces its error too, because a file that changes during a read looks damaged. */
+  async #unlessSwapped<T>(work: () => Promise<T>): Promise<T> {
+    const swap = this.#swap;
+    const check = (): void => {
+      if (this.#isRemoved || this.#swap !== swap || swap?.phase === "steps")
+        throw this.#interruption();
+    };
+    check();
+    return await work().finally(check);
   }
 
-  /** Ends the use of segments after their running reads, and lets `install` replace their files. */
-  static async replaceAll(
-    segments: readonly Segment[],
-    install: () => Promise<void>,
-  ): Promise<void> {
-    let onInstalled = (): void => undefined;
-    const replaced = new Promise<void>((resolve) => (onInstalled = resolve));
-    try {
-      for (const segment of segments) {
-        await segment.#gate.replace(() => {
-          segment.#replaced = replaced;
-          segment.#generation++;
-          return Promise.resolve();
-        });
-      }
-      await install();
-      for (const segment of segments) segment.cold = segment.kept = undefined;
-    } finally {
-      onInstalled();
-    }
+  /** For the `.side` file, which a swap in place does not change. */
+  async #unlessRemoved<T>(work: () => Promise<T>): Promise<T> {
+    this.throwIfRemoved();
+    return await work().finally(() => this.throwIfRemoved());
+  }
+
+  #interruption(): ProglogError {
+    return this.#swap?.failure ?? new SegmentChanged(this.#swap);
+  }
+
+  /** For `SegmentEditor`: interrupts the readers, and closes the files, because others may take their names. */
+  async beginSwap(swap: SwapProgress, isRemoved: boolean): Promise<void> {
+    this.#swap = swap;
+    this.#isRemoved = isRemoved;
+    this.#generation++;
+    this.#loading = undefined;
+    await this.#cacheWrite;
+    await this.#forgetParts();
+    for (const extension of ["log", "side", "kept"] as const)
+      await this.#files.forget(this.path(extension));
+  }
+
+  /** For `SegmentEditor`, when the files no longer change. */
+  endSteps(swap: SwapProgress, isRemoved: boolean): void {
+    this.#swap = swap;
+    this.#isRemoved = isRemoved;
+    this.#generation++;
+    if (isRemoved) this.cold = this.kept = undefined;
   }
 
   /** Takes the head of a new `.side` file. A change that was prepared with the former one is refused. */
@@ -218,55 +232,51 @@ export class Segment {
     this.#generation++;
   }
 
-  /**
-   * Replaces the file by a proven one (`ProvenFile.install`). Readers with positions wait
-   * meanwhile; others finish on the old file. Durable when it resolves.
-   */
-  replaceFile(file: NewFile, renameTo: (path: string) => Promise<void>): Promise<void> {
-    const replace = async (): Promise<void> => {
-      const change = async (): Promise<void> => {
-        await this.removeIndexes();
-        await renameTo(this.path("log"));
-        const forgotten = this.#files.forget(this.path("log"));
-        this.#generation++;
-        this.#sizeBytes = file.sizeBytes;
-        this.#damage = [];
-        this.#indexes = file.indexes;
-        this.cold = this.kept = undefined;
-        this.needsFile = this.hasSparsePack = false;
-        await forgotten;
-      };
-      // The old file stays open, so that reads that begin during the rename belong to it.
-      await (this.isCold ? change() : this.withFile(change));
-      await durably(this.#disk.syncDirectory(this.directory));
-    };
-    return this.#gate.replace(() => this.#files.removing(this.path("log"), replace));
+  /** Replaces the `.side` file durably. Call this in an edit. */
+  async overwriteSide(side: Side): Promise<void> {
+    await writeSide(this.#disk, this.path("side"), side);
+    await this.#files.forget(this.path("side"));
+    await this.#syncDirectory();
+    this.sideFault = undefined;
   }
 
-  /** Replaces the `.kept` file by calling `installKept`, and then deletes the `.log` file if it is still there. */
-  async makeCold(
+  /** The steps of an atomic swap that replaces the file by a proven one (`ProvenFile.install`). */
+  replaceFile(file: NewFile, renameTo: (path: string) => Promise<void>): Promise<void> {
+    return this.#files.removing(this.path("log"), async () => {
+      await this.removeIndexes();
+      await renameTo(this.path("log"));
+      await this.#syncDirectory();
+      this.#sizeBytes = file.sizeBytes;
+      this.#damage = [];
+      this.#indexes = file.indexes;
+      this.cold = this.kept = undefined;
+      this.needsFile = this.hasSparsePack = false;
+    });
+  }
+
+  /** The steps of an atomic swap: `installKept` replaces the `.kept` file, and then any `.log` file is deleted. */
+  makeCold(
     row: ColdRow,
     kept: KeptFile | undefined,
     installKept: () => Promise<void>,
   ): Promise<void> {
-    const { isCold: wasCold } = this;
-    const sync = (): Promise<void> => durably(this.#disk.syncDirectory(this.directory));
-    const replace = async (): Promise<void> => {
+    return this.#files.removing(this.path("log"), async () => {
       await installKept();
       await this.#files.forget(this.path("kept"));
-      if (!wasCold) {
-        if (kept !== undefined) await sync();
-        await this.#disk.unlink(this.path("log"));
+      if (!this.isCold) {
+        if (kept !== undefined) await this.#syncDirectory();
+        await atomically(this.#disk.unlink(this.path("log")));
       }
       this.cold = row;
       this.kept = kept;
-      this.#generation++;
       this.#damage = [];
       this.dropIndexes();
-      await this.#files.forget(this.path("log"));
-      await sync();
-    };
-    await this.#gate.replace(() => this.#files.removing(this.path("log"), replace));
+      await this.#syncDirectory();
+    });
+  }
+
+  #syncDirectory(): Promise<void> {
+    return durably(this.#disk.syncDirectory(this.directory));
   }
 
   async removeColdFiles(): Promise<void> {
@@ -292,24 +302,10 @@ export class Segment {
 
   /**
    * Rebuilds the indexes from the segment. Entries written meanwhile are only in the old indexes,
-   * so the scan continues until it has reached them. If the segment is truncated meanwhile, the
-   * scan starts again.
+   * so the scan continues until it has reached them.
    */
   async rebuildIndexes(): Promise<Indexes> {
     this.needsFile = this.isCold;
-    for (;;) {
-      const generation = this.#generation;
-      const rebuilt = await this.#walkForIndexes(generation);
-      if (generation !== this.#generation) continue;
-      this.#damage = rebuilt.damage;
-      this.#indexes = rebuilt.indexes;
-      return rebuilt.indexes;
-    }
-  }
-
-  async #walkForIndexes(
-    generation: number,
-  ): Promise<{ readonly indexes: Indexes; readonly damage: readonly DamagedRange[] }> {
     const indexes = new Indexes(this.head.previousTerm);
     const damage: DamagedRange[] = [];
     let position = 0;
@@ -323,13 +319,11 @@ export class Segment {
       damage.push(...result.damage);
       position = result.endPosition;
       cursor = result.cursor;
-    } while (
-      generation === this.#generation &&
-      position < this.#sizeBytes &&
-      cursor.index < this.#end.index
-    );
+    } while (position < this.#sizeBytes && cursor.index < this.#end.index);
     indexes.parts?.aborted.noteDamage(damage);
-    return { indexes, damage };
+    this.#damage = damage;
+    this.#indexes = indexes;
+    return indexes;
   }
 
   /** Scans the frames from the start of the segment, or from the given position. */
@@ -382,14 +376,14 @@ export class Segment {
 
   /** The only way to the entries. It refuses a cold segment, so no scan can take one for damaged. */
   withFile<T>(work: (file: DiskFile) => Promise<T>): Promise<T> {
-    return this.#unlessReplaced(() =>
+    return this.#unlessSwapped(() =>
       this.isCold ? Promise.reject(notLocal(this)) : this.#files.use(this.path("log"), work),
     );
   }
 
   /** Reads the `.side` file; undefined if it is damaged. */
   async readSide(): Promise<Side | undefined> {
-    const bytes = await this.#unlessReplaced(() => readReplaceable(this.#disk, this.path("side")));
+    const bytes = await this.#unlessRemoved(() => readReplaceable(this.#disk, this.path("side")));
     const side = bytes === undefined ? undefined : decodeSide(bytes);
     // A server that joined while a pack was lost has never had that state.
     if (side === undefined) this.sideFault = this.cold?.indexBytes === 0 ? undefined : "damaged";
@@ -462,7 +456,7 @@ export class Segment {
       if (generation === this.#partsGeneration) this.#partsFile = parts;
       return parts && read(parts, file);
     };
-    return this.#unlessReplaced(() =>
+    return this.#unlessSwapped(() =>
       this.#files.use(this.path("parts"), open).catch(() => undefined),
     );
   }
@@ -471,17 +465,18 @@ export class Segment {
    * Loads all indexes, so that entries can be added to the segment again. `featureLevel` is that of
    * its last entry.
    */
-  async loadIndexes(featureLevel: number): Promise<void> {
+  async loadIndexes(featureLevel: number): Promise<Indexes> {
     const indexes = await this.indexes();
-    if (indexes.parts !== undefined) return;
+    if (indexes.parts !== undefined) return indexes;
     const load = (file: DiskFile): Promise<PartsIndex | undefined> =>
       PartsIndex.load(file, this.#sizeBytes);
     const parts =
       featureLevel < TOPICS_LEVEL
         ? new PartsIndex()
         : await this.#files.use(this.path("parts"), load).catch(() => undefined);
-    if (parts === undefined) await this.rebuildIndexes();
-    else indexes.useParts(parts);
+    if (parts === undefined) return this.rebuildIndexes();
+    indexes.useParts(parts);
+    return indexes;
   }
 
   /**
@@ -490,7 +485,7 @@ export class Segment {
    */
   async rowBefore(id: PartitionId, hint: RowHint = {}): Promise<TopicRow | undefined> {
     try {
-      return await this.#unlessReplaced(() =>
+      return await this.#unlessRemoved(() =>
         this.#files.use(this.path("side"), (file) => findTopicRow(file, id, hint)),
       );
     } catch (error) {
@@ -512,8 +507,8 @@ export class Segment {
   async writeIndexes(featureLevel: number): Promise<void> {
     const indexes = await this.indexes();
     const { offsets, times, parts } = indexes;
-    await this.#writeCache("index", (file) => writePieces(file, offsets.pieces(this.#sizeBytes)));
-    await this.#writeCache("time", (file) => writePieces(file, times.pieces(this.#sizeBytes)));
+    await this.writeCache("index", (file) => writePieces(file, offsets.pieces(this.#sizeBytes)));
+    await this.writeCache("time", (file) => writePieces(file, times.pieces(this.#sizeBytes)));
     if (parts !== undefined && (await this.#writeParts(parts, featureLevel))) indexes.dropParts();
   }
 
@@ -523,8 +518,7 @@ export class Segment {
    */
   async #writeParts(parts: PartsIndex, featureLevel: number): Promise<boolean> {
     if (parts.isEmpty && featureLevel < TOPICS_LEVEL) return false;
-    await this.#forgetParts();
-    return this.#writeCache("parts", (file) => parts.write(file, this.#sizeBytes));
+    return this.writeCache("parts", (file) => parts.write(file, this.#sizeBytes));
   }
 
   async #forgetParts(): Promise<void> {
@@ -533,12 +527,8 @@ export class Segment {
     await this.#files.forget(this.path("parts"));
   }
 
-  /**
-   * Deletes the segment's files. The entries are deleted first; the other files follow after `gone`
-   * has made that durable. Remaining files are deleted at the next start. Entries without their
-   * `.side` file would be an error.
-   */
-  async remove(gone: () => Promise<void>): Promise<void> {
+  /** The first step of a removal. It is durable before the next segment's, or the log could have a gap. */
+  async removeEntries(): Promise<void> {
     if (this.isCold) {
       // A cold segment exists as long as its `.side` file does.
       await unlinkIfThere(this.#disk, this.path("side"));
@@ -546,23 +536,14 @@ export class Segment {
     }
     await this.#files.removing(this.path("log"), async () => {
       await unlinkIfThere(this.#disk, this.path("log"));
-      await this.#files.forget(this.path("log"));
-      await gone();
+      await this.#syncDirectory();
     });
-    for (const extension of [...INDEX_FILES, "side"] as const) {
-      await unlinkIfThere(this.#disk, this.path(extension));
-    }
-    this.cold = this.kept = undefined;
-    await this.forgetFiles();
   }
 
-  /** Closes the files, because others with the same names will follow. */
-  async forgetFiles(): Promise<void> {
-    await this.#forgetParts();
-    if (this.kept !== undefined) await this.#files.forget(this.path("kept"));
-    for (const extension of ["log", "side"] as const) {
-      await this.#files.forget(this.path(extension));
-    }
+  /** The second step, because a start rejects entries without their `.side` file. It deletes what a crash leaves. */
+  async removeOtherFiles(): Promise<void> {
+    await this.removeIndexes();
+    await unlinkIfThere(this.#disk, this.path("side"));
   }
 
   /**
@@ -571,12 +552,11 @@ export class Segment {
    * deletion durable.
    */
   async removeIndexes(): Promise<void> {
-    await this.#forgetParts();
     for (const extension of INDEX_FILES) await unlinkIfThere(this.#disk, this.path(extension));
   }
 
   async #load(): Promise<Indexes> {
-    const [index, time] = await this.#unlessReplaced(() =>
+    const [index, time] = await this.#unlessSwapped(() =>
       Promise.all([
         readReplaceable(this.#disk, this.path("index")),
         readReplaceable(this.#disk, this.path("time")),
@@ -588,23 +568,25 @@ export class Segment {
     return loaded;
   }
 
-  async #writeCache(
-    extension: (typeof INDEX_FILES)[number],
+  /** Returns whether the file was written. A swap waits for this, so the write cannot hit a later segment's file. */
+  writeCache(
+    extension: (typeof INDEX_FILES)[number] | "newest",
     write: (file: DiskFile) => Promise<void>,
   ): Promise<boolean> {
-    this.refuseIfReplaced();
-    try {
-      const file = await this.#disk.open(this.path(extension), "replace");
+    const replace = async (): Promise<boolean> => {
+      // A read can outlast its log, whose directory may have another owner by now.
+      if (this.#files.isClosed) return false;
       try {
-        await write(file);
-      } finally {
-        await file.close();
+        if (extension === "parts") await this.#forgetParts();
+        const file = await this.#disk.open(this.path(extension), "replace");
+        await write(file).finally(() => file.close());
+        return true;
+      } catch {
+        await unlinkIfThere(this.#disk, this.path(extension)).catch(() => undefined);
+        return false;
       }
-      return true;
-    } catch {
-      await unlinkIfThere(this.#disk, this.path(extension)).catch(() => undefined);
-      return false;
-    }
+    };
+    return this.#unlessSwapped(() => (this.#cacheWrite = this.#cacheWrite.then(replace)));
   }
 }
 

@@ -1,4 +1,4 @@
-import { isIoError } from "../disk/disk-errors.ts";
+import { isMissingFile, unlessUnreadable } from "../disk/disk-errors.ts";
 import type { Disk } from "../disk/disk.ts";
 import type { TermRun } from "../format/cursor.ts";
 import type { SideHead } from "../format/side-file.ts";
@@ -34,7 +34,7 @@ export async function readStoredIndexes(
   if (time === undefined || TimeIndex.decode(time, sizeBytes) === undefined)
     return { damagedFile: files.path("time") };
   const parts = hasParts
-    ? await readParts(disk, files.path("parts"), sizeBytes)
+    ? await unlessUnreadable(() => readParts(disk, files.path("parts"), sizeBytes))
     : { bytes: 0, lacksEntries: false };
   if (parts === undefined) return { damagedFile: files.path("parts") };
   const bytes = index.length + time.length + parts.bytes;
@@ -56,7 +56,7 @@ async function readParts(
       await file.close();
     }
   } catch (error) {
-    if (isIoError(error) || (error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
+    if (isMissingFile(error)) return undefined;
     throw error;
   }
 }

@@ -137,7 +137,7 @@ export function finishInstallation(
 
 /**
  * For a segment that gets skips by a repair or a fetch back, and keeps its bounds: changes the head of the `next` one as
- * a merge does, also in `cold.list`. Call this through a `ChangeGuard`, before the file is replaced. The mark is
+ * a merge does, also in `cold.list`. Call this in an edit, before the file is replaced. The mark is
  * harmless on a dense segment, because it only prevents replay. Returns false if the `.side` file is damaged.
  */
 export async function markAsFollowingSparse(

@@ -4,6 +4,7 @@ import type { ResolvedLogOptions } from "../options.ts";
 import { Replacement } from "../replace/replacement.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { ScanResult } from "../segment/scan.ts";
+import type { RunSwap } from "../segment/segment-editor.ts";
 import type { Segment } from "../segment/segment.ts";
 
 /**
@@ -16,6 +17,7 @@ export function loseSkips(
   options: ResolvedLogOptions,
   segment: Segment,
   lastIndex: number,
+  swap: RunSwap,
 ): Promise<void> {
   return Replacement.with(segment, { options, purpose: "lost" }, async (file) => {
     let result: ScanResult | undefined;
@@ -35,6 +37,6 @@ export function loseSkips(
       await file.writer.flush();
     }
     await file.writer.end();
-    await (await file.prove(segment.end))?.install();
+    await (await file.prove(segment.end))?.install(swap);
   });
 }

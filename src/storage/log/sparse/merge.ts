@@ -15,7 +15,7 @@
  *    That file says that everything before it is committed, so no start and no truncation goes back there.
  * 4. The last sealed segment is not merged. If the `.side` file of the active one is damaged, a start computes
  *    it from that segment. A repair is the exception, because that segment could not be replayed anyway.
- * 5. No read continues across a merge (`SegmentReplaced`).
+ * 5. No read continues across a merge (`SegmentChanged`).
  * 6. Until a server has committed the `requiredCommitIndex` of a skip, it reports a missing record as `UNAVAILABLE`,
  *    not `DATA_LOSS`, and does not take a missing abort for a commit. That happens after a restart, or if the skip
  *    came from another server.
@@ -33,7 +33,7 @@
  *
  * `install.ts` has all steps, and what a start finds after each.
  */
-import { hasCode, unlessAborted } from "#base";
+import { unlessAborted } from "#base";
 import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { encodeSide, followingSparse, type SideHead } from "../format/side-file.ts";
@@ -44,7 +44,7 @@ import { type Expected, ProofFailed } from "../replace/proof.ts";
 import { type Pace, Replacement } from "../replace/replacement.ts";
 import { Chunks } from "../segment/chunks.ts";
 import { lossesIn } from "../segment/damage.ts";
-import { changedMeanwhile, type Owner } from "../segment/owners.ts";
+import { type Owner } from "../segment/owners.ts";
 import { damagedFile } from "../segment/segment-files.ts";
 import { sizesOf } from "../segment/segment-sizes.ts";
 import { headOnly, Segment } from "../segment/segment.ts";
@@ -114,13 +114,9 @@ export class Merge {
 
   run(pace: Pace): Promise<MergeResult> {
     const rules = { removed: this.#removed };
-    const setup = { options: this.#deps.options, guard: this.#owner, rules, pace };
+    const setup = { options: this.#deps.options, owner: this.#owner, rules, pace };
     return Replacement.with(this.result, { ...setup, purpose: "merge" }, (file) =>
-      this.#merge(file, pace).catch((error: unknown) => {
-        // Files that a prefix marker has deleted look damaged.
-        if (hasCode(error, "DATA_LOSS")) this.#throwIfTruncated();
-        throw error;
-      }),
+      this.#merge(file, pace),
     );
   }
 
@@ -134,11 +130,6 @@ export class Merge {
       if (error instanceof ProofFailed) return this.#explain(error);
       throw error;
     }
-  }
-
-  /** A truncation does not wait for a merge, and one for a prefix marker deletes its inputs. */
-  #throwIfTruncated(): void {
-    if (this.#owner.isTruncated()) throw changedMeanwhile();
   }
 
   /** Undefined if this replica is behind, or the file becomes too large. */
@@ -157,9 +148,7 @@ export class Merge {
       const next = this.#isRepair ? undefined : this.#inputs[at + 1];
       const before = this.#isRepair ? first : after;
       after = await statesBefore(next ?? this.#next);
-      const { requiredCommitIndex, lastDamagedIndex } = await segment.reading(() =>
-        segment.abortedRanges(),
-      );
+      const { requiredCommitIndex, lastDamagedIndex } = await segment.abortedRanges();
       const losses = this.#isRepair ? lossesIn(segment) : [];
       // Indexes that were built while entries were damaged can lack the start of a term.
       if (lastDamagedIndex > 0 && losses.length === 0) await this.#rebuildIndexes(segment);
@@ -174,7 +163,6 @@ export class Merge {
       const copy = new SegmentCopy(segment, { ...target, committed, losses, reader });
       let { writtenBytes } = file;
       for await (const readBytes of copy.steps(ranges, pace)) {
-        this.#throwIfTruncated();
         if (writtenBytes > baseLimits.segmentBytesHighest) return undefined;
         await pace.pause(readBytes, file.writtenBytes - writtenBytes);
         ({ writtenBytes } = file);
@@ -193,7 +181,8 @@ export class Merge {
     const entries: typeof reader.entries = async (...request) => {
       const reading = reader.entries(...request);
       const found = await (segment.isCold ? unlessAborted(reading, pace.signal) : reading);
-      this.#throwIfTruncated();
+      // The reader retries after an edit, so a cancelled merge can get entries of other segments.
+      this.#owner.signal.throwIfAborted();
       return found;
     };
     return { entries };
@@ -210,7 +199,7 @@ export class Merge {
     for (const segment of this.#inputs) {
       if (segment.isCold || failure.wasRead) continue;
       this.reading = segment;
-      await segment.reading(() => segment.scan({ onEntry }));
+      await segment.scan({ onEntry });
       if (this.#isBehind) return { kind: "behind" };
       await this.#rebuildIndexes(segment);
     }
@@ -219,14 +208,14 @@ export class Merge {
 
   /** Throws `DATA_LOSS` if the segment is damaged. */
   async #rebuildIndexes(segment: Segment): Promise<void> {
-    if (!segment.isCold) await segment.reading(() => segment.rebuildIndexes());
+    if (!segment.isCold) await segment.rebuildIndexes();
     if (segment.isCold || lossesIn(segment).length > 0)
       throw damagedFile(segment.path("log"), "is damaged, and is merged only after its repair");
   }
 
   /** Proves the file, and replaces the inputs by it. The files in `more` change in the same step. */
   async install(file: Replacement, expected: Expected, more?: StagedFiles): Promise<void> {
-    const { options, segments, appender, tiering } = this.#deps;
+    const { options, segments, editor, appender, tiering } = this.#deps;
     const { result } = this;
     const inputs = this.#inputs;
     const proven = await file.prove(result.end, expected);
@@ -234,7 +223,7 @@ export class Merge {
     const { sizeBytes, indexes } = proven;
     // The removals are final only when they are durable.
     if (!options.fsync) await appender.syncWritten();
-    await this.#owner.change(async () => {
+    await editor.apply({ kind: "merge", expects: this.#owner }, async (swap) => {
       // Not `#next`: a merge can replace that segment during a salvage. Its result has the same `.side` file.
       const next = segments.after(inputs.at(-1) as Segment) as Segment;
       const side = await next.readSide();
@@ -253,18 +242,17 @@ export class Merge {
       const { firstIndex } = result;
       const installation = { kind: "merge", firstIndex, endIndex: next.firstIndex } as const;
       await commitInstallation(options, installation, proven, staged);
-      await Segment.replaceAll(inputs, async () => {
-        await finishInstallation(options, installation, undefined);
+      const steps = (): Promise<void> => finishInstallation(options, installation, undefined);
+      const publish = (): Promise<void> => {
         result.grow(sizeBytes, result.end);
         if (inputs.every(({ defaultBytes }) => defaultBytes !== undefined))
           result.defaultBytes = inputs.reduce((sum, { defaultBytes = 0 }) => sum + defaultBytes, 0);
         result.useIndexes(indexes);
         next.relink(head);
-        segments.replaceRange(inputs, [result]);
-      });
-      await result.writeIndexes(appender.control.featureLevel);
+        return result.writeIndexes(appender.control.featureLevel);
+      };
+      await swap({ inputs, outputs: [result], steps, publish });
     });
-    segments.markIndexesUsed(result);
   }
 
   /** The size of the inputs before any rewrite. */

@@ -34,7 +34,7 @@ import { Replacement } from "../replace/replacement.ts";
 import { lossesIn } from "../segment/damage.ts";
 import { isInternal, KeptFile, originOf, writeKept } from "../segment/kept-file.ts";
 import type { Owner } from "../segment/owners.ts";
-import { damagedFile, INDEX_FILES, unlinkIfThere, writeSide } from "../segment/segment-files.ts";
+import { damagedFile, INDEX_FILES, unlinkIfThere } from "../segment/segment-files.ts";
 import { COLD_FILE } from "../segment/segment-files.ts";
 import { headOnly, Segment } from "../segment/segment.ts";
 import { readStoredIndexes } from "../segment/stored-indexes.ts";
@@ -77,7 +77,7 @@ export class Moves {
 
   /**
    * The `cold.list` for the time after a merge, which gives the next segment another head. A list that a crash has left
-   * can have stale rows of the merged segments too, so any list is replaced. Call this through a `ChangeGuard`.
+   * can have stale rows of the merged segments too, so any list is replaced. Call this in an edit.
    */
   listWithout(merged: readonly Segment[], next: SideHead): StagedFiles {
     if (!this.#mayHaveList) return new Map();
@@ -91,7 +91,7 @@ export class Moves {
 
   /** Brings `cold.list` up to date. */
   saveList(): Promise<void> {
-    return this.#deps.owners.guard().change(() => this.#writeList([]));
+    return this.#deps.editor.apply({ kind: "metadata" }, () => this.#writeList([]));
   }
 
   /**
@@ -102,7 +102,7 @@ export class Moves {
    * `writeNewest`.
    */
   async evict(owner: Owner, keepsDelayed: boolean, inflates: boolean): Promise<void> {
-    const { options, segments } = this.#deps;
+    const { options, segments, editor } = this.#deps;
     const segment = owner.segments[0] as Segment;
     const next = segments.after(segment) as Segment;
     const head = headOnly(intact(segment, await segment.readSide()));
@@ -110,22 +110,18 @@ export class Moves {
     let indexes = await secureIndexes(options, segment, featureLevel);
     if (indexes === undefined) {
       await segment.rebuildIndexes();
-      await owner.change(() => segment.writeIndexes(featureLevel));
+      await editor.apply({ kind: "metadata", expects: owner }, () =>
+        segment.writeIndexes(featureLevel),
+      );
       indexes = await secureIndexes(options, segment, featureLevel);
     }
     // Indexes that were built from a damaged file lack rows, and a cold segment cannot rebuild
     // them.
     if (indexes === undefined || lossesIn(segment).length > 0)
       throw damagedFile(segment.path("log"), "is damaged, or its indexes cannot be written");
-    await writeNewest(options.disk, this.#deps.reader, segment, inflates);
+    await writeNewest(this.#deps.reader, segment, inflates);
     const secured = { ...indexes, head, sizeBytes: segment.sizeBytes };
-    await this.#withKept(segment, keepsDelayed, (keptBytes, kept, rename) =>
-      owner.change(async () => {
-        const row = { ...secured, keptBytes };
-        await this.#writeList([row]);
-        await segment.makeCold(row, kept, rename);
-      }),
-    );
+    await this.#makeCold(owner, secured, keepsDelayed);
   }
 
   /**
@@ -142,9 +138,7 @@ export class Moves {
       segment.cold &&= { ...segment.cold, keptBytes: old.sizeBytes };
       return;
     }
-    await this.#withKept(segment, keepsDelayed, (keptBytes, kept, rename) =>
-      owner.change(() => segment.makeCold({ ...cold, keptBytes }, kept, rename)),
-    );
+    await this.#makeCold(owner, cold, keepsDelayed);
   }
 
   /**
@@ -158,8 +152,7 @@ export class Moves {
    * The file has skips where the indexes or the packs have them. It is sparse then, like the result of a merge.
    */
   async fetchBack(owner: Owner, { source, checkRoom, signal }: FetchBackOptions): Promise<void> {
-    const { options, segments, appender, committed } = this.#deps;
-    const { disk, directory } = options;
+    const { options, segments, editor, appender, committed } = this.#deps;
     const cold = owner.segments[0] as Segment;
     const start =
       cold === segments.first ? await source.startAfter(cold.firstIndex, signal) : undefined;
@@ -174,27 +167,34 @@ export class Moves {
     const side = isShorter ? { ...start, ...linkTo(), salt: cold.head.salt } : undefined;
     const segment = side === undefined ? cold : new Segment(options, side, 0, cold.end, cold.cold);
     const rules = { removed: droppableIn(this.#deps), erasures: committed.table.erasures };
-    const setup = { options, purpose: "fetch", rules, guard: owner } as const;
+    const setup = { options, purpose: "fetch", rules, owner } as const;
     await Replacement.with(segment, setup, async (file) => {
       await this.#download(segment, await skipsWithout(source, cold), file, checkRoom);
       const proven = await file.prove(segment.end);
       if (proven === undefined) throw behindArchive();
-      await owner.change(async () => {
+      await editor.apply({ kind: "move", expects: owner }, async (swap) => {
         const next = segments.after(cold) as Segment;
         const hasSkips = (proven.indexes.parts?.aborted.requiredCommitIndex ?? 0) > 0;
         if (hasSkips && !(await markAsFollowingSparse(options, next, this)))
           throw damagedFile(next.path("side"), "is damaged");
-        if (side !== undefined) {
-          await writeSide(disk, segment.path("side"), side);
-          await durably(disk.syncDirectory(directory));
+        const publish = (): Promise<void> => segment.writeIndexes(appender.control.featureLevel);
+        if (side === undefined) await proven.install(swap, publish);
+        else {
+          await segment.overwriteSide(side);
+          // The list does not have this segment yet, so its file needs no swap.
+          await segment.replaceFile(proven, proven.renameTo);
+          await swap({
+            inputs: [cold],
+            outputs: [segment],
+            steps: () => cold.removeEntries(),
+            publish,
+          });
+          await cold.removeOtherFiles();
+          await linkToShorter(next, segment);
         }
-        await proven.install();
-        if (side !== undefined) await this.#replaceFirst(cold, segment);
-        await segment.writeIndexes(appender.control.featureLevel);
         await segment.removeColdFiles();
         await this.#writeList([]);
       });
-      segments.markIndexesUsed(segment);
     });
   }
 
@@ -228,24 +228,6 @@ export class Moves {
     await writer.end();
   }
 
-  async #replaceFirst(former: Segment, shorter: Segment): Promise<void> {
-    const { segments, options } = this.#deps;
-    const { disk, directory } = options;
-    segments.replaceFirst(shorter);
-    await former.remove(() => durably(disk.syncDirectory(directory)));
-    // The next segment still names the former one as its predecessor. Recovery accepts that, so a
-    // crash here does no harm. But releases without cold segments do not, and they must be able to
-    // open the directory once all segments are back.
-    const next = segments.after(shorter) as Segment;
-    const side = await next.readSide();
-    const link = {
-      previousFirstIndex: shorter.firstIndex,
-      previousBytes: shorter.sizeBytes,
-      previousDefaultBytes: shorter.defaultBytes,
-    };
-    if (side !== undefined) await writeSide(disk, next.path("side"), { ...side, ...link });
-  }
-
   #writeList(rows: ColdRow[]): Promise<void> {
     this.#mayHaveList = true;
     for (const { cold } of this.#deps.segments.all) if (cold !== undefined) rows.push(cold);
@@ -253,24 +235,30 @@ export class Moves {
     return writeColdList(this.#deps.options, { installIndex: 0, rows });
   }
 
-  /**
-   * Writes the next `.kept` file of a segment under a temporary name, and lets `use` install it.
-   */
-  async #withKept(
-    segment: Segment,
+  /** Writes the next `.kept` file of a segment, and installs it with its row. */
+  async #makeCold(
+    owner: Owner,
+    known: Omit<ColdRow, "keptBytes">,
     keepsDelayed: boolean,
-    use: (bytes: number, kept: KeptFile | undefined, rename: () => Promise<void>) => Promise<void>,
   ): Promise<void> {
     const { disk, files } = this.#deps.options;
+    const segment = owner.segments[0] as Segment;
     const path = segment.path("kept");
-    const temporary = `${path}.tmp`;
+    const temporary = files.temporaryPath(path);
     // The index is taken before the batches are read. An erasure that is committed meanwhile is
     // then later than it, and causes a renewal.
     const kept = new KeptFile(files, path, this.#deps.committed.index);
     try {
       const bytes = await writeKept(disk, temporary, this.#internalIn(segment, keepsDelayed));
-      if (bytes === 0) await use(0, undefined, () => unlinkIfThere(disk, path));
-      else await use(bytes, kept, () => disk.rename(temporary, path));
+      const row = { ...known, keptBytes: bytes };
+      const steps = (): Promise<void> =>
+        bytes === 0
+          ? segment.makeCold(row, undefined, () => unlinkIfThere(disk, path))
+          : segment.makeCold(row, kept, () => disk.rename(temporary, path));
+      await this.#deps.editor.apply({ kind: "move", expects: owner }, async (swap) => {
+        if (!segment.isCold) await this.#writeList([row]);
+        await swap({ inputs: [segment], isAtomic: true, steps });
+      });
     } catch (error) {
       await unlinkIfThere(disk, temporary);
       throw error;
@@ -321,6 +309,20 @@ export class Moves {
       }
     }
   }
+}
+
+/**
+ * The next segment still names the former first one as its predecessor. Recovery accepts that, so a crash before this
+ * does no harm. But releases without cold segments do not, and they must open the directory once all segments are back.
+ */
+async function linkToShorter(next: Segment, shorter: Segment): Promise<void> {
+  const side = await next.readSide();
+  const link = {
+    previousFirstIndex: shorter.firstIndex,
+    previousBytes: shorter.sizeBytes,
+    previousDefaultBytes: shorter.defaultBytes,
+  };
+  if (side !== undefined) await next.overwriteSide({ ...side, ...link });
 }
 
 /**

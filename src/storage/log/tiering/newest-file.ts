@@ -37,7 +37,6 @@ type Row = PartitionId & Record<keyof ColdSpan | "bytes", number>;
  * Unless it `inflates`, spans with compressed batches get an unknown timestamp.
  */
 export async function writeNewest(
-  disk: Disk,
   reader: Reader,
   segment: Segment,
   inflates: boolean,
@@ -51,8 +50,7 @@ export async function writeNewest(
       [from, to, newestMs].forEach((each, i) => putU64(bytes, at * ROW_BYTES + 12 + 8 * i, each));
     }
     putU32(bytes, bytes.length - 4, crc32(bytes.subarray(0, -4)));
-    const file = await disk.open(segment.path("newest"), "replace");
-    await file.write(bytes, 0).finally(() => file.close());
+    await segment.writeCache("newest", (file) => file.write(bytes, 0));
   } catch (error) {
     if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;
   }

@@ -24,7 +24,7 @@ import type { Entry } from "#base";
 import type { Fetcher } from "../cold/fetcher.ts";
 import { behindArchive } from "../cold/reads.ts";
 import { absentRangeOf, type IndexRange, lostRangeOf } from "../cold/source.ts";
-import { encodeSide } from "../format/side-file.ts";
+import { decodeSide, encodeSide } from "../format/side-file.ts";
 import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
 import { skippableFor } from "../parts.ts";
@@ -32,8 +32,9 @@ import { Coverage, type OffsetGap, type PartitionRange } from "../replace/covera
 import { liveRanges, type LogSpan } from "../replace/live-ranges.ts";
 import type { Expected } from "../replace/proof.ts";
 import { Replacement } from "../replace/replacement.ts";
-import { changedMeanwhile, type Owner } from "../segment/owners.ts";
-import { damagedFile } from "../segment/segment-files.ts";
+import { type Owner } from "../segment/owners.ts";
+import { SegmentChanged } from "../segment/segment-changed.ts";
+import { damagedFile, readWhole } from "../segment/segment-files.ts";
 import type { Segment } from "../segment/segment.ts";
 import { TopicRows } from "../segment/side-search.ts";
 import type { StagedFiles } from "../sparse/install.ts";
@@ -76,9 +77,9 @@ export class Salvage {
     const { segments, committed } = deps;
     const inputs = [segment];
     let [first, next] = [segment, segments.after(segment) as Segment];
-    while (first !== segments.first && (await lacksState(first)))
+    while (first !== segments.first && (await lacksState(deps, first)))
       inputs.unshift((first = segments.forIndex(first.firstIndex - 1) as Segment));
-    for (; await lacksState(next); next = segments.after(next) as Segment) inputs.push(next);
+    for (; await lacksState(deps, next); next = segments.after(next) as Segment) inputs.push(next);
     // A topic that the committed table lacks would count as deleted.
     const isKnown = !committed.table.isIncomplete && !committed.awaitsEntries;
     if (!isKnown || next.firstIndex > committed.index + 1) {
@@ -86,7 +87,7 @@ export class Salvage {
         "this server is catching up or repairing its disk, so it cannot tell which records are lost";
       throw new ProglogError("UNAVAILABLE", message);
     }
-    const before = (await lacksState(first))
+    const before = (await lacksState(deps, first))
       ? new TopicRows(new Uint8Array())
       : await statesBefore(first);
     const span = { start: first.start, end: next.start, before, after: await statesBefore(next) };
@@ -114,7 +115,7 @@ export class Salvage {
     const { options, committed } = this.#deps;
     const merge = new Merge(this.#deps, owner);
     const rules = { removed: skippableFor(this.#deps), erasures: committed.table.erasures };
-    const setup = { options, purpose: "salvage", rules, guard: owner } as const;
+    const setup = { options, purpose: "salvage", rules, owner } as const;
     return Replacement.with(merge.result, setup, async (file) => {
       for (const segment of this.inputs) {
         const remains = await this.#remainsOf(segment, (entry) => file.copy(entry));
@@ -192,7 +193,7 @@ export class Salvage {
     for (let next = from; next < to;) {
       const wanted = { maxBytes: limits.copyStepBytes, toIndex: to - 1 };
       const entries = await tiering().reader.entries(next, wanted);
-      if (entries.length === 0) throw changedMeanwhile();
+      if (entries.length === 0) throw new SegmentChanged();
       await checked(entries);
       next = indexAfter(entries.at(-1) as Entry);
     }
@@ -220,7 +221,7 @@ export class Salvage {
     const probe = (index: number): Promise<Hole | undefined> =>
       this.#holeIn(segment, { from: index, to: index + 1 }, () => undefined);
     const own = isArchiveAbsent ? { to } : await probe(from);
-    if (own === undefined) throw changedMeanwhile();
+    if (own === undefined) throw new SegmentChanged();
     if (own.to > from + 1) return own.to;
     let [lost, readable] = [from, to];
     for (let step = 1; readable - lost > 1; step *= 2) {
@@ -246,7 +247,7 @@ export class Salvage {
    */
   async #missingSide(): Promise<StagedFiles> {
     const first = this.inputs[0] as Segment;
-    if (!(await lacksState(first))) return new Map();
+    if (!(await lacksState(this.#deps, first))) return new Map();
     const next = this.#deps.segments.after(this.inputs.at(-1) as Segment) as Segment;
     const after = await next.readSide();
     if (after === undefined) throw damagedFile(next.path("side"), "is damaged");
@@ -256,6 +257,9 @@ export class Salvage {
 }
 
 /** Whether it stands for lost packs, and the state before them was lost with them. */
-async function lacksState(segment: Segment): Promise<boolean> {
-  return segment.cold?.indexBytes === 0 && (await segment.readSide()) === undefined;
+async function lacksState({ options }: SalvageDeps, segment: Segment): Promise<boolean> {
+  if (segment.cold?.indexBytes !== 0) return false;
+  // An unreadable file may still have the state, so its error is thrown.
+  const bytes = await segment.reading(() => readWhole(options.disk, segment.path("side")));
+  return bytes === undefined || decodeSide(bytes) === undefined;
 }

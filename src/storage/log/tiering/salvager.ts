@@ -5,8 +5,7 @@ import { skippableFor } from "../parts.ts";
 import type { PartitionRange } from "../replace/coverage.ts";
 import { firstLiveOffset } from "../replace/live-ranges.ts";
 import { originOf } from "../segment/kept-file.ts";
-import { changedMeanwhile } from "../segment/owners.ts";
-import { besideMerges } from "../segment/replaced.ts";
+import { retryAfterEdits, SegmentChanged } from "../segment/segment-changed.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { LostSegments } from "./lost-segments.ts";
 import { Salvage, type SalvageDeps } from "./salvage.ts";
@@ -116,16 +115,16 @@ export class Salvager {
   }
 
   #survey(segment: Segment): Promise<Salvage> {
-    return besideMerges(() => Salvage.survey(this.#deps, segment));
+    return retryAfterEdits(() => Salvage.survey(this.#deps, segment));
   }
 
   /** Retries if a neighbour is merged meanwhile, which is likely after the salvage of that neighbour. */
   async #install(salvage: Salvage): Promise<void> {
-    for (let attempts = 0; attempts < limits.mergedReadsMax; attempts++) {
+    for (let attempts = 0; attempts < limits.editRetriesMax; attempts++) {
       await this.#deps.install(salvage);
       if (!salvage.inputs.some((each) => this.#isStillCold(each))) return;
     }
-    throw changedMeanwhile();
+    throw new SegmentChanged();
   }
 
   #isStillCold(segment: Segment): boolean {

@@ -504,7 +504,7 @@ test("an eviction lets a running merge finish, but not forever", async (t) => {
   removeBusy(rig);
   await made.upload();
   const hold = disk.hold({ kind: "sync", path: /merge\.tmp$/ });
-  const merging = assert.rejects(log.retention.reclaim.run(), { code: "UNAVAILABLE" });
+  const merging = log.retention.reclaim.run();
   await hold.arrived;
   await settle(log);
   assert.equal(log.tiering.status.coldSegments, 0);
@@ -512,6 +512,9 @@ test("an eviction lets a running merge finish, but not forever", async (t) => {
   const own = t.mock.method(SegmentOwners.prototype, "own");
   const evicting = settle(log);
   await until(() => own.mock.callCount() > 0);
+  const [move] = own.mock.calls;
+  const merge = (move?.this as SegmentOwners).ownerOf(move?.arguments[0][0]);
+  assert.deepEqual([merge?.task, merge?.signal.aborted], ["merge", true]);
   hold.release();
   await Promise.all([merging, evicting]);
   assert.ok(log.tiering.status.evictions > 0);

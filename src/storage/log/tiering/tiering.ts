@@ -53,8 +53,8 @@
  * 1. The segments begin at the entries 1, 101, 201 and 301, and exceed `localBytes`. Verified packs
  *    have the entries 1 to 250. So segment 1 is evicted.
  * 2. `meta.json` gets the archive's id. `1.index`, `1.time` and `1.parts` are checked and synced.
- *    Two batches of consumer groups are copied to `1.kept.tmp`.
- * 3. `cold.list` gets a row for segment 1, and `1.kept.tmp` becomes `1.kept`. Both are durable.
+ *    Two batches of consumer groups are copied to a temporary file.
+ * 3. `cold.list` gets a row for segment 1, and that file becomes `1.kept`. Both are durable.
  * 4. `1.log` is deleted, and the power fails before the directory is synced.
  * 5. If the deletion has survived, the start finds the row and no `1.log`. The segment is cold. A
  *    read of entry 40 fetches it from its pack, and the groups load from `1.kept`.
@@ -116,9 +116,9 @@ import type { Reclaim } from "../reclaim/reclaim.ts";
 import { copyEntries } from "../replace/copy-entry.ts";
 import { ProofFailed } from "../replace/proof.ts";
 import { lossesIn } from "../segment/damage.ts";
-import { changedMeanwhile, hasPriority, isChangedMeanwhile } from "../segment/owners.ts";
+import { hasPriority } from "../segment/owners.ts";
 import type { Owner } from "../segment/owners.ts";
-import { SegmentReplaced } from "../segment/replaced.ts";
+import { SegmentChanged } from "../segment/segment-changed.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { StagedFiles } from "../sparse/install.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
@@ -531,7 +531,7 @@ export class Tiering {
     const { inputs } = salvage;
     const first = inputs[0] as Segment;
     const source = this.#source;
-    if (source === undefined) throw changedMeanwhile();
+    if (source === undefined) throw new SegmentChanged();
     await this.#move(inputs, async (owner) => {
       await this.#checkRoom(first, salvage.foundBytes);
       // A damaged pack is replaced as a whole, so the leader needs the segments with its intact entries too.
@@ -631,27 +631,24 @@ export class Tiering {
   async #move(segments: readonly Segment[], work: (owner: Owner) => Promise<void>): Promise<true> {
     const { options, appender, committed, owners, space } = this.#deps;
     const segment = segments[0] as Segment;
-    const { head } = segment;
     try {
       const result = await owners.own(segments, "move", async (owner) => {
         // A truncation during the wait for the previous owner can have made it the active segment.
-        if (segments.includes(this.#deps.segments.active)) throw changedMeanwhile();
+        if (segments.includes(this.#deps.segments.active)) throw new SegmentChanged();
         // A move drops removed records for good. Without fsync, a power failure could lose the entry
         // that removes them, and the log would then offer records that it no longer has.
         if (!options.fsync) await appender.syncWritten();
         await work(owner);
       });
-      if (result === "unavailable") throw changedMeanwhile();
+      if (result === "unavailable") throw new SegmentChanged();
       await space.refresh();
       return true;
     } catch (error) {
-      // A merge of the segments before or after it has made the prepared files obsolete.
-      if (error instanceof SegmentReplaced) await error.untilInstalled();
-      if (
-        error instanceof SegmentReplaced ||
-        (segment.head !== head && hasCode(error, "UNAVAILABLE"))
-      )
+      // An edit has made the prepared files obsolete. The next step chooses again.
+      if (error instanceof SegmentChanged) {
+        await error.swap?.ended;
         return true;
+      }
       // If the move has failed because this replica is behind the archive, it is repeated as soon
       // as the replica has caught up. A new server can be elected from then on, and needs its
       // `.kept` files.
@@ -695,8 +692,8 @@ export class Tiering {
       return;
     }
     if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;
-    // A merge or a truncation came first. An operator has nothing to do about that.
-    if (isChangedMeanwhile(error) || error instanceof SegmentReplaced) return;
+    // An edit came first. An operator has nothing to do about that.
+    if (error instanceof SegmentChanged) return;
     if (options.clock.monotonic() - this.#reportedAtMs >= limits.tieringReportMs) {
       this.#reportedAtMs = options.clock.monotonic();
       options.observer.log("warn", "log.tiering-failed", { reason: errorText(error) });

@@ -1,0 +1,164 @@
+import {
+  DEFAULT_TOPIC_ID,
+  ENTRY_TYPE,
+  hasCode,
+  problemOf,
+  ProglogError,
+  TOPICS_LEVEL,
+  TRANSACTIONS_LEVEL,
+} from "#base";
+import {
+  encodeLogStart,
+  encodeRemovals,
+  encodeTopicChange,
+  REMOVALS_MAX,
+  topicsIn,
+  TopicTable,
+} from "#storage/log";
+import type { Erasure, Log, PrefixMarker, Removal } from "#storage/log";
+import * as baseLimits from "../../base/limits.ts";
+import type { EmbeddedRetention } from "./retention.ts";
+import type { EmbeddedWriter } from "./writer.ts";
+
+/**
+ * Truncates the end of an embedded log. Deletions and erasures are entries too, but their records may have left the
+ * disk, so they must outlast a truncation. They are saved in `deletions.side` first, and appended again afterwards.
+ *
+ * Invariants: no reader sees the log without them; nothing else is appended while that file exists.
+ */
+export class EmbeddedTruncation {
+  readonly #writer: EmbeddedWriter;
+  readonly #retention: EmbeddedRetention;
+
+  constructor(writer: EmbeddedWriter, retention: EmbeddedRetention) {
+    this.#writer = writer;
+    this.#retention = retention;
+  }
+
+  /** Call this within `whileAppendsWait`. */
+  async removeFrom(fromIndex: number): Promise<void> {
+    const { log } = this.#writer;
+    await checkTruncation(log, fromIndex);
+    // If a running append fills the disk, the topics are incomplete until it is rejected.
+    await this.#writer.sync().catch(problemOf);
+    const rejection = await this.#truncate(fromIndex).catch(async (error: unknown) => {
+      await this.#writer.abandon();
+      throw error;
+    });
+    if (rejection !== undefined) throw rejection;
+  }
+
+  /** Completes a truncation that a crash or an error has interrupted. */
+  async recover(): Promise<void> {
+    const { log } = this.#writer;
+    const before = await log.truncation.formerState();
+    if (before === undefined) return;
+    this.#repeatDeletions(before);
+    await this.#finish();
+    await this.#retention.deleteSegmentsBefore(log.control.logStart);
+  }
+
+  /** Returns the error if the disk is too full to begin. After any other error, `deletions.side` may still exist. */
+  async #truncate(fromIndex: number): Promise<ProglogError | undefined> {
+    const { truncation } = this.#writer.log;
+    try {
+      const before = await truncation.saveDeletions();
+      await truncation.removeFrom(fromIndex, () => this.#repeatDeletions(before));
+    } catch (error) {
+      if (!hasCode(error, "RESOURCE_EXHAUSTED")) throw error;
+      await truncation.forgetDeletions();
+      return error;
+    }
+    await this.#finish();
+    return undefined;
+  }
+
+  async #finish(): Promise<void> {
+    await this.#writer.sync();
+    await this.#writer.log.truncation.forgetDeletions();
+  }
+
+  #repeatDeletions(before: PrefixMarker): void {
+    const { log } = this.#writer;
+    const former = new TopicTable();
+    former.restore(topicsIn(before.state));
+    for (const { id } of [...this.#table.all]) {
+      // Up to 0.6.0, a rejected truncation left the file behind, so the log can have newer topics.
+      if (id >= before.firstIndex || former.withId(id) !== undefined) continue;
+      this.#writer.put(ENTRY_TYPE.topic, encodeTopicChange({ kind: "delete", topicId: id }));
+    }
+    this.#putRemovals(former);
+    if (before.logStart.offset > log.control.logStart.offset) {
+      this.#writer.put(ENTRY_TYPE.logStart, encodeLogStart(before.logStart));
+    }
+    // Readers need not wait for the fsync, because `deletions.side` already makes these entries durable.
+    log.committedTopics.commit(log.lastIndex);
+  }
+
+  /** The topics after the last appended entry, durable or not. */
+  get #table(): TopicTable {
+    return this.#writer.log.topics;
+  }
+
+  /** Raises the lowest offsets to the former ones, and erases again what was erased. */
+  #putRemovals(former: TopicTable): void {
+    let removals: Removal[] = [];
+    const put = (): void => {
+      this.#writer.put(ENTRY_TYPE.removal, encodeRemovals(removals));
+      removals = [];
+    };
+    for (const { partitions } of this.#table.all) {
+      for (const partition of partitions) {
+        const before = former.partition(partition);
+        const { lowestOffset = 0, removedBytes = 0 } = before?.copy ?? before ?? {};
+        const offset = Math.min(lowestOffset, partition.nextOffset);
+        if (offset <= partition.lowestOffset) continue;
+        const { topicId, partition: number, appendedBytes } = partition;
+        const bytes = Math.min(removedBytes, appendedBytes);
+        removals.push({ topicId, partition: number, offset, removedBytes: bytes });
+        if (removals.length === REMOVALS_MAX) put();
+      }
+    }
+    if (removals.length > 0) put();
+    const stored = (erasure: Erasure): Erasure[] => {
+      const isDefault = erasure.topicId === DEFAULT_TOPIC_ID;
+      const { nextOffset } = isDefault ? this.#writer.log : (this.#table.partition(erasure) ?? {});
+      // The content of a deleted topic can still be on the disk.
+      const end = nextOffset ?? erasure.to;
+      return erasure.from < end ? [{ ...erasure, to: Math.min(erasure.to, end) }] : [];
+    };
+    const erasures = former.erasures.all.flatMap(stored);
+    // The truncation can have removed the entry that raised it.
+    if (erasures.length > 0) this.#writer.raiseLevel(TOPICS_LEVEL);
+    for (let at = 0; at < erasures.length; at += REMOVALS_MAX) {
+      const payload = encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX));
+      this.#writer.put(ENTRY_TYPE.removal, payload);
+    }
+    this.#writer.putForgotten(former.erasures.forgotten.all.flatMap(stored));
+  }
+}
+
+/**
+ * What a server has done in entries that are never truncated here. Nothing would end a transaction
+ * again, and the records that a round has replaced may have left the disk.
+ */
+const FINAL_ENTRIES: ReadonlyMap<number, string> = new Map([
+  [ENTRY_TYPE.transaction, "changed a transaction"],
+  [ENTRY_TYPE.compaction, "compacted a topic"],
+]);
+
+async function checkTruncation(log: Log, fromIndex: number): Promise<void> {
+  if (log.control.featureLevel < TRANSACTIONS_LEVEL) return;
+  // Only servers write such entries, so appends that are not durable yet have none.
+  for (let index = fromIndex; index <= log.entries.syncedIndex;) {
+    const entries = await log.entries.read(index, { maxBytes: baseLimits.readChunkBytes });
+    for (const { type } of entries) {
+      const what = FINAL_ENTRIES.get(type);
+      if (what === undefined) continue;
+      const message = `a server has ${what} after these records; they cannot be truncated`;
+      throw new ProglogError("CONFIGURATION", message);
+    }
+    // No skip is among them: a sparse segment is committed, and the caller has refused that.
+    index = (entries.at(-1)?.index ?? log.entries.syncedIndex) + 1;
+  }
+}

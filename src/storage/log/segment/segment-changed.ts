@@ -1,0 +1,43 @@
+import { ProglogError } from "#base";
+import * as limits from "../limits.ts";
+
+/** What a segment and its readers know about the swap that last changed it. See `segment-editor.ts`. */
+export interface SwapProgress {
+  /** During `steps` the files are unusable. During `publishing` only the log's state in memory is outdated. */
+  phase: "steps" | "publishing" | "ended";
+  /** Set if the swap has stopped the log. It then stays in its phase. */
+  failure?: ProglogError;
+  readonly isDeletion: boolean;
+  readonly ended: Promise<void>;
+}
+
+/**
+ * An edit has changed or removed a segment that a reader or a task was using. Its files may be gone, or have other
+ * content under the same name, so the work must start again from the segment list.
+ */
+export class SegmentChanged extends ProglogError {
+  readonly #swap: SwapProgress | undefined;
+
+  constructor(swap?: SwapProgress) {
+    super("UNAVAILABLE", "a segment of the log changed during the operation: try again");
+    this.#swap = swap;
+  }
+
+  get swap(): SwapProgress | undefined {
+    return this.#swap;
+  }
+}
+
+/** Runs a read, and repeats it after each edit that interrupts it. An edit must not call this during its own swap. */
+export async function retryAfterEdits<T>(read: () => Promise<T>): Promise<T> {
+  for (let attempts = 0; ;) {
+    try {
+      return await read();
+    } catch (error) {
+      if (!(error instanceof SegmentChanged)) throw error;
+      // Retention can delete thousands of segments in a row. The length of the log bounds those retries.
+      if (error.swap?.isDeletion !== true && ++attempts === limits.editRetriesMax) throw error;
+      await error.swap?.ended;
+    }
+  }
+}

@@ -1,0 +1,134 @@
+/**
+ * The commit point of a log. An *edit* is any change of the segment list, or of the files of a sealed segment. Edits
+ * run one at a time. A task does its long work first, in a temporary file, because a roll waits for the running edit.
+ *
+ * An edit makes the changes that readers could notice in a *swap*:
+ *
+ * 1. The other owners of its inputs are cancelled, and their readers are interrupted. An edit waits for neither.
+ * 2. The durable steps run. An error stops the log, and the next start completes or undoes the steps.
+ * 3. The outputs replace the inputs in the list, and the log's state in memory is updated.
+ * 4. The readers retry (`retryAfterEdits`).
+ *
+ * Lock order: an edit of the active segment takes `Appender.exclusively` first. No edit waits for the appender.
+ */
+import { hasCode, type ProglogError } from "#base";
+import type { SegmentOwners } from "./owners.ts";
+import { SegmentChanged, type SwapProgress } from "./segment-changed.ts";
+import type { Expectation, SegmentList } from "./segment-list.ts";
+import type { Segment } from "./segment.ts";
+
+/** Appends or Raft wait for these edits, so they go to the front of the queue. */
+const URGENT_KINDS = ["roll", "truncation", "marker", "piece"] as const;
+/** A `metadata` edit moves no entry. It changes indexes, fences, `.side` files or `cold.list`. */
+const BACKGROUND_KINDS = ["deletion", "rewrite", "merge", "move", "repair", "metadata"] as const;
+
+export type EditKind = (typeof URGENT_KINDS)[number] | (typeof BACKGROUND_KINDS)[number];
+export const EDIT_KINDS: readonly EditKind[] = [...URGENT_KINDS, ...BACKGROUND_KINDS];
+
+export interface Edit {
+  readonly kind: EditKind;
+  /** The edit is rejected with `SegmentChanged` unless this still holds when its turn comes. */
+  readonly expects?: Expectation;
+}
+
+export interface Swap {
+  /** The consecutive segments whose files change. Without any, the outputs are added at the end of the list. */
+  readonly inputs: readonly Segment[];
+  /** Default: the inputs, which then change in place. */
+  readonly outputs?: readonly Segment[];
+  readonly steps?: () => Promise<void>;
+  /** Whether the steps have changed nothing if they throw an error other than `STORAGE_FAILED`. */
+  readonly isAtomic?: boolean;
+  /** Starts in the same tick as the list changes. It can scan the outputs, but cannot use `Segment.reading`. */
+  readonly publish?: (() => Promise<void>) | undefined;
+}
+
+export type RunSwap = (swap: Swap) => Promise<void>;
+
+export interface SegmentEditorDeps {
+  readonly segments: SegmentList;
+  readonly owners: SegmentOwners;
+  /** Set once the log has stopped or is closed. No file may change after that. */
+  readonly failure: () => ProglogError | undefined;
+  readonly fail: (what: string, cause: unknown) => ProglogError;
+}
+
+export class SegmentEditor {
+  readonly #deps: SegmentEditorDeps;
+  /** Each task of the log has at most one edit here. */
+  readonly #waiting: (() => void)[] = [];
+  #isBusy = false;
+
+  constructor(deps: SegmentEditorDeps) {
+    this.#deps = deps;
+  }
+
+  /** Runs `work` while no other edit runs. Outside its swap, only a `STORAGE_FAILED` error stops the log. */
+  async apply<T>(edit: Edit, work: (swap: RunSwap) => Promise<T>): Promise<T> {
+    await this.#enter(URGENT_KINDS.some((kind) => kind === edit.kind));
+    try {
+      const failure = this.#deps.failure();
+      if (failure !== undefined) throw failure;
+      if (edit.expects?.holds() === false) throw new SegmentChanged();
+      return await work((swap) => this.#swap(edit, swap));
+    } catch (error) {
+      throw hasCode(error, "STORAGE_FAILED") ? this.#fail(edit, error) : error;
+    } finally {
+      this.#leave();
+    }
+  }
+
+  /** Resolves when the edits that are queued now have ended. */
+  async settled(): Promise<void> {
+    await this.#enter(false);
+    this.#leave();
+  }
+
+  async #swap(edit: Edit, swap: Swap): Promise<void> {
+    const { segments, owners } = this.#deps;
+    const { inputs, outputs = inputs } = swap;
+    let onEnded = (): void => undefined;
+    const ended = new Promise<void>((resolve) => (onEnded = resolve));
+    const progress: SwapProgress = { phase: "steps", isDeletion: edit.kind === "deletion", ended };
+    const staying = new Set(outputs);
+    owners.cancel(
+      (owner) => owner !== edit.expects && owner.segments.some((each) => inputs.includes(each)),
+    );
+    try {
+      await Promise.all(inputs.map((each) => each.beginSwap(progress, !staying.has(each))));
+      await swap.steps?.();
+      segments.replace(inputs, outputs);
+      for (const each of [...inputs, ...outputs]) each.endSteps(progress, !staying.has(each));
+      progress.phase = "publishing";
+      await swap.publish?.();
+    } catch (error) {
+      const isUnchanged =
+        swap.isAtomic === true && progress.phase === "steps" && !hasCode(error, "STORAGE_FAILED");
+      if (isUnchanged) for (const each of inputs) each.endSteps(progress, false);
+      else progress.failure = this.#fail(edit, error);
+      throw progress.failure ?? error;
+    } finally {
+      if (progress.failure === undefined) progress.phase = "ended";
+      onEnded();
+    }
+    for (const each of outputs) if (!each.isCold) segments.markIndexesUsed(each);
+  }
+
+  #fail({ kind }: Edit, error: unknown): ProglogError {
+    return this.#deps.fail(`changing the log's segments (${kind}) failed`, error);
+  }
+
+  #enter(isUrgent: boolean): Promise<void> {
+    return new Promise((resolve) => {
+      if (!this.#isBusy) resolve();
+      else if (isUrgent) this.#waiting.unshift(resolve);
+      else this.#waiting.push(resolve);
+      this.#isBusy = true;
+    });
+  }
+
+  #leave(): void {
+    this.#isBusy = this.#waiting.length > 0;
+    this.#waiting.shift()?.();
+  }
+}
