@@ -55,7 +55,7 @@ export const TIERING_BUGS: readonly Mistake[] = [
     name: "unlink-before-mark",
     file: "src/storage/log/tiering/evict-and-fetch-back.ts",
     find: "await this.#writeList([row]);",
-    replace: "await segment.makeCold(row, kept, rename); return this.#writeList([]);",
+    replace: "return swap({ inputs: [segment], steps }).then(() => this.#writeList([]));",
     why: "a crash leaves a segment that is neither on the disk nor listed as cold",
   },
   {

@@ -294,6 +294,9 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
    * record and everything that was appended after it, in all topics. Topics that were created later
    * are removed too. What was deleted stays deleted. Throws `CONFIGURATION` for records that a server
    * has committed, or after which it has changed a transaction or compacted a topic.
+   *
+   * A concurrent read sees the log either before or after the call. If the disk fails or fills up halfway, the log
+   * rejects all further calls, and the next `openLog` finds it either unchanged or fully truncated.
    */
   truncateBack(offset: number): Promise<void> {
     return this.#writer.exclusively(async () => {

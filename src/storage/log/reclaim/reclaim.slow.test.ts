@@ -215,6 +215,7 @@ test("a log can be replaced during the search for erased records", async () => {
   await hold.arrived;
   hold.release();
   await Promise.all([reset, reclaimed]);
+  await log.retention.reclaim.run();
   assert.equal(log.retention.reclaimStatus.pendingErasures, 0);
 });
 

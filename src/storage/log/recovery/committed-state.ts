@@ -59,14 +59,18 @@ export class CommittedState {
       return undefined;
     }
     const past = await topicsBefore(segments, commitIndex);
-    if (past === undefined) return undefined;
-    committed.restorePast(past);
+    // Without a readable `.side` file, only the appended topics are known. They can include uncommitted entries.
+    if (past === undefined)
+      committed.restore(appended.topics.encode(), commitIndex, { fromIndex: 0 });
+    else committed.restorePast(past);
     // The appended topics begin at the `.side` file of the active segment, so damage before that is
     // not missing from them. They are right for readers as soon as `lastIndex` is committed.
-    if (past.lacked) committed.completeFrom(appended.wholeTopics, lastIndex, appender.control);
+    if (past === undefined || past.lacked) {
+      committed.completeFrom(appended.wholeTopics, lastIndex, appender.control);
+    }
     // More may have been committed meanwhile.
     committed.commit(appender.commitIndex);
-    return past.lacked;
+    return past?.lacked;
   }
 
   /**

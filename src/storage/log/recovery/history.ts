@@ -77,9 +77,11 @@ export async function topicsBefore(
   let side = await (all[first] as Segment).readSide();
   while (side === undefined && all[first - 1]?.isCold === false)
     side = await (all[--first] as Segment).readSide();
-  if (side === undefined || (isPlaceholder(side) && side.firstIndex <= upToIndex)) return undefined;
+  // The state before the first entry of all is empty, so it needs no file.
+  if (side === undefined && all[first]?.firstIndex !== 1) return undefined;
+  if (side !== undefined && isPlaceholder(side) && side.firstIndex <= upToIndex) return undefined;
   const table = new TopicTable();
-  table.restore(topicsIn(side.state));
+  if (side !== undefined) table.restore(topicsIn(side.state));
   const later: Entry[] = [];
   let lacked: DamagedRange | undefined;
   const onEntry = (entry: Entry): void => {

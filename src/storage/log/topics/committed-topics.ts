@@ -198,7 +198,7 @@ export class CommittedTopics {
   }
 
   /** Replaces everything by the encoded state after the entry `index`. See `lacksEntries` for `lacked`. */
-  restore(topics: Uint8Array, index: number, lacked?: DamagedRange): void {
+  restore(topics: Uint8Array, index: number, lacked?: Pick<DamagedRange, "fromIndex">): void {
     this.#replacement = undefined;
     this.#lackedIndex = lacked?.fromIndex ?? Infinity;
     this.#pending.clear();

@@ -1,0 +1,127 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { FaultDisk } from "../../../sim/disk/index.ts";
+import { ProglogError, seededRandom } from "#base";
+import { type EmbeddedLog, openLog } from "./open-log.ts";
+
+const DELETIONS = "/data/logs/default/deletions.side";
+const SECRET = 3;
+const MISTAKE = 4;
+
+const open = (disk: FaultDisk) =>
+  openLog("/data", { disk, segmentBytesMax: 2_000, freeBytesMin: 0, tailCacheBytesMax: 0 });
+
+/** A truncation at `MISTAKE` removes the entries of an erasure, a topic deletion and a log start. */
+async function withDeletions() {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  const log = await open(disk);
+  for (let n = 0; n < SECRET; n++) await log.append([{ value: "x".repeat(1_000) }]);
+  for (const name of ["orders", "deleted"]) await log.topic(name).append([{ value: "early" }]);
+  for (const value of ["personal data", "a mistake"]) await log.append([{ value }]);
+  await log.topic("orders").append([{ value: "late" }]);
+  await log.erase(SECRET);
+  await log.deleteTopic("deleted");
+  await log.truncateFront(2);
+  return { disk, log };
+}
+
+async function assertStillDeleted(log: EmbeddedLog) {
+  assert.deepEqual([log.topics().includes("deleted"), log.lowestOffset], [false, 2]);
+  assert.equal((await log.read(SECRET)).value?.length ?? 0, 0);
+}
+
+test("a read during a truncation sees neither deleted data nor damage", async () => {
+  const { disk, log } = await withDeletions();
+  const reads: Promise<unknown>[] = [];
+  disk.onCall = ({ kind }) => {
+    if (kind !== "sync" && kind !== "syncDirectory") return;
+    reads.push(assertStillDeleted(log));
+    reads.push(assert.rejects(log.topic("orders").read(1), { code: "OFFSET_OUT_OF_RANGE" }));
+  };
+  await log.truncateBack(MISTAKE);
+  disk.onCall = undefined;
+  assert.ok(reads.length > 0);
+  await Promise.all(reads);
+  await log.close();
+});
+
+test("a loop over the records ends at the new end after a truncation", async () => {
+  await using log = (await withDeletions()).log;
+  const offsets = [];
+  for await (const { offset } of log.records({ maxBytes: 1 })) {
+    if (offsets.push(offset) === 1) await log.truncateBack(MISTAKE);
+  }
+  assert.deepEqual(offsets, [2, SECRET]);
+});
+
+for (const [kind, error] of [
+  ["write", "ENOSPC"],
+  ["read", "EIO"],
+  ["unlink", "EIO"],
+] as const) {
+  test(`${error} in any ${kind} of a truncation undoes no deletion, and deletes no later topic`, async () => {
+    for (let nth = 1; nth <= 8; nth++) {
+      const made = await withDeletions();
+      const { disk } = made;
+      let { log } = made;
+      const fault = disk.inject({ kind, nth }, { error });
+      await log
+        .truncateBack(MISTAKE)
+        .catch((thrown: unknown) => assert.ok(thrown instanceof ProglogError));
+      fault.remove();
+      if (log.engine.failure !== undefined) {
+        await assert.rejects(log.read(SECRET));
+        await log.close();
+        log = await open(disk);
+      }
+      assert.ok(!disk.medium.names("/data/logs/default").includes("deletions.side"));
+      await log.topic("invoices").append([{ value: "paid" }]);
+      await log.close();
+      await using again = await open(disk);
+      await assertStillDeleted(again);
+      assert.equal(again.topic("invoices").nextOffset, 1);
+    }
+  });
+}
+
+test("a deletions.side that an earlier release left behind deletes no newer topic", async () => {
+  const { disk, log } = await withDeletions();
+  await log.engine.saveDeletions();
+  await log.topic("invoices").append([{ value: "paid" }]);
+  await log.close();
+  await using again = await open(disk);
+  assert.deepEqual(again.topics(), ["orders", "invoices"]);
+});
+
+test("a log does not open without the content of its deletions.side", async () => {
+  const { disk, log } = await withDeletions();
+  await log.engine.saveDeletions();
+  await log.close();
+  const fault = disk.inject({ kind: "read", path: DELETIONS, always: true }, { error: "EIO" });
+  await assert.rejects(open(disk), { code: "STORAGE_FAILED" });
+  fault.remove();
+  await (await disk.open(DELETIONS, "write")).truncate(10);
+  await assert.rejects(open(disk), { code: "DATA_LOSS", message: /deletions\.side is damaged/ });
+});
+
+test("a rewrite from before a reset does not touch the new segment of the same name", async () => {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  await using log = await open(disk);
+  await log.append([{ value: "keeps the first segment" }]);
+  for (let n = 0; n < 4; n++) await log.topic("scratch").append([{ value: "x".repeat(1_200) }]);
+  await log.deleteTopic("scratch");
+  const hold = disk.hold({ kind: "write", path: /0001\..*rewrite\.tmp$/, nth: 2 });
+  const oldRewrite = log.engine.reclaim().catch(() => undefined);
+  await hold.arrived;
+  await log.reset();
+  for (const value of ["kept", "erased"]) await log.append([{ value }]);
+  await log.erase(1);
+  const install = disk.hold({ kind: "rename", path: /0001\..*rewrite\.tmp$/ });
+  const erasure = log.reclaim();
+  await install.arrived;
+  install.release();
+  hold.release();
+  await Promise.all([oldRewrite, erasure]);
+  assert.deepEqual([...(await log.engine.verify())], []);
+  assert.equal((await log.read(0)).text(), "kept");
+});

@@ -1,0 +1,83 @@
+/** A file that the disk cannot read is never taken for one that is absent or has nothing to say. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { FaultDisk } from "../../../../sim/disk/index.ts";
+import { newLog, rigOf } from "../../../../test/log/sparse-rig.ts";
+import { appendBatch, DIRECTORY, openOn } from "../../../../test/log/workload.ts";
+import { encodeConfiguration, ENTRY_TYPE } from "#base";
+import { FilePool } from "../disk/file-pool.ts";
+import { encodeLogStart } from "../format/log-start.ts";
+import type { Log } from "../log.ts";
+import { KeptFile } from "../segment/kept-file.ts";
+import { segmentPath } from "../segment/segment-files.ts";
+import { put } from "../testing/tiered-log.ts";
+
+function breakSide(disk: FaultDisk, firstIndex: number) {
+  const path = segmentPath(DIRECTORY, firstIndex, "side");
+  return disk.inject({ kind: "read", path, always: true }, { error: "EIO" });
+}
+
+/** Leaves the entries 2 and 3. The second one is the log start that explains why entry 1 is missing. */
+async function deleteFirstSegment(log: Log) {
+  appendBatch(log, ["deleted"]);
+  await log.repairs.endSegment();
+  appendBatch(log, ["kept"]);
+  await log.repairs.endSegment();
+  const start = log.retention.logStartAt(1);
+  put(log, ENTRY_TYPE.logStart, encodeLogStart(start));
+  await log.sync();
+  await log.retention.startAt(start);
+  assert.equal(log.entries.firstIndex, 2);
+}
+
+test("a single read error does not mark a .side file as damaged", async () => {
+  const { disk, log } = await newLog();
+  disk.inject({ kind: "read", path: ".side" }, { error: "EIO" });
+  assert.deepEqual([...(await log.repairs.verify())], []);
+});
+
+test("a truncation keeps the log start if it cannot unlink the first segment from a deleted one", async () => {
+  const { disk, log } = await newLog();
+  await deleteFirstSegment(log);
+  appendBatch(log, ["truncated"]);
+  const fault = breakSide(disk, 2);
+  await log.truncation.removeFrom(4);
+  await assert.rejects(log.truncation.removeFrom(3), /2\.side is damaged/);
+  fault.remove();
+  assert.equal((await openOn(disk.kill("none"))).lastIndex, 3);
+});
+
+test("the search for the last configuration continues before an unreadable .side file", async () => {
+  const { disk, log } = await newLog();
+  put(log, ENTRY_TYPE.configuration, encodeConfiguration(log.hardState.configuration));
+  await log.repairs.endSegment();
+  appendBatch(log, ["record"]);
+  await log.sync();
+  breakSide(disk, 2);
+  assert.equal((await log.entries.lastConfiguration(0, 2))?.index, 1);
+});
+
+for (const firstIndex of [1, 2]) {
+  test(`a start without ${firstIndex}.side does not take appended topics for committed ones`, async () => {
+    const { disk, log: first } = await newLog();
+    if (firstIndex === 2) await deleteFirstSegment(first);
+    rigOf(first);
+    await first.close();
+    await using log = await openOn(disk);
+    breakSide(disk, firstIndex);
+    await log.startAsOf(1);
+    const { committedTopics } = log;
+    const isServed = () => !committedTopics.lacksEntries && committedTopics.table.size > 0;
+    assert.equal(isServed(), false);
+    log.setCommitIndex(log.lastIndex);
+    assert.equal(isServed(), true);
+  });
+}
+
+test("a salvage does not take a .kept file that it cannot open for an empty one", async () => {
+  const { disk } = await newLog();
+  const kept = new KeptFile(new FilePool(disk, 1), segmentPath(DIRECTORY, 1, "kept"));
+  assert.deepEqual(await kept.entries(), []);
+  disk.inject({ kind: "open", path: ".kept" }, { error: "EIO" });
+  await assert.rejects(kept.entries(), { code: "EIO" });
+});
