@@ -27,6 +27,8 @@ export async function runOnWorkers(job: Job, count: number): Promise<JobResult> 
 
 async function runHere(job: Job): Promise<JobResult> {
   const { explore } = await loadExplorer(job.bug);
+  // The engine handles many errors, and only `--repeat` prints their stacks.
+  Error.stackTraceLimit = 0;
   const exploration = await explore(job, (finding) => print(describeFinding(finding, job.bug)));
   const { user, system } = process.cpuUsage();
   return { exploration, cpuSeconds: (user + system) / 1e6 };

@@ -68,7 +68,7 @@ export class Machine {
 
   /** Whether the schedule has failed a read. The log reports unreadable bytes as damage. */
   get hasFailedRead(): boolean {
-    return ["open", "size", "read"].includes(this.failedCall?.kind ?? "");
+    return ["open", "size", "read", "close"].includes(this.failedCall?.kind ?? "");
   }
 
   static withEmptyDisk(): Machine {
