@@ -77,9 +77,9 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   {
     name: "segments-gone-before-marker",
     file: "src/storage/log/recovery/truncation-steps.ts",
-    find: "  await writeBeforeCut(disk, directory, join(directory, INSTALL_FILE), marker);",
+    find: "  await writeBeforeCut(disk, directory, join(directory, INSTALL_FILE), encodeSide(marker));",
     replace:
-      "  const { firstIndexes } = await listFiles(disk, directory);\n  for (const old of [...firstIndexes].reverse()) await removeSegmentFiles(disk, directory, old);\n  await durably(disk.syncDirectory(directory));\n  await writeBeforeCut(disk, directory, join(directory, INSTALL_FILE), marker);",
+      "  const { firstIndexes } = await listFiles(disk, directory);\n  for (const old of [...firstIndexes].reverse()) await removeSegmentFiles(disk, directory, old);\n  await durably(disk.syncDirectory(directory));\n  await writeBeforeCut(disk, directory, join(directory, INSTALL_FILE), encodeSide(marker));",
     why: "segments are deleted before the marker that replaces them is durable",
   },
   {

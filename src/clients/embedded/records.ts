@@ -152,34 +152,30 @@ export abstract class EmbeddedRecords {
   async *batches(options: BatchesOptions = {}): AsyncGenerator<Uint8Array, void, undefined> {
     warnings.ofOptions("reading with openLog", options, BATCHES_OPTIONS);
     const { maxBytes = baseLimits.readChunkBytes, signal } = options;
-    const writer = this.#writer;
-    let found = this.#find();
-    const { stableOffset } = found;
-    let limitOffset = stableOffset;
-    let { truncationEpoch } = writer;
+    const found = this.#find();
     const ends = partitionEnds(found);
-    const readPage = async (offset: number): Promise<Uint8Array[]> => {
-      if (truncationEpoch !== writer.truncationEpoch) {
-        ({ truncationEpoch } = writer);
-        found = this.#find();
-        limitOffset = Math.min(limitOffset, found.stableOffset);
-      }
-      return offset < limitOffset ? this.#read(found, offset, { maxBytes, limitOffset }) : [];
+    const { stableOffset } = found;
+    // The offsets after a truncation are reused, so the loop must end there.
+    const truncatedAt = this.#writer.watchTruncations(this.#of);
+    const readPage = async (offset: number): Promise<Uint8Array[] | undefined> => {
+      const limitOffset = Math.min(stableOffset, truncatedAt());
+      return offset < limitOffset
+        ? this.#read(found, offset, { maxBytes, limitOffset })
+        : undefined;
     };
-    const pageFrom = (offset: number): Promise<Uint8Array[]> | undefined =>
-      offset < limitOffset ? writer.betweenTruncations(() => readPage(offset)) : undefined;
+    const pageFrom = (offset: number): Promise<Uint8Array[] | undefined> | undefined =>
+      offset < stableOffset ? this.#writer.betweenTruncations(() => readPage(offset)) : undefined;
     const from = await this.#offsetOf(options.from);
     let page = pageFrom(from);
     try {
       while (page !== undefined) {
         signal?.throwIfAborted();
-        const batches: Uint8Array[] = await page;
-        // A truncation has removed the remaining records.
-        if (batches.length === 0 && limitOffset < stableOffset) break;
+        const batches: Uint8Array[] | undefined = await page;
+        if (batches === undefined) break;
         // The next page is read while this one is used. Its error is thrown when it is needed.
         page = pageFrom(endOf(batches));
         page?.catch(() => undefined);
-        yield* batches;
+        for (const batch of batches) if (batchEndOffset(batch) <= truncatedAt()) yield batch;
       }
     } finally {
       // If the caller stops early, wait for the pending read.

@@ -125,3 +125,31 @@ test("a rewrite from before a reset does not touch the new segment of the same n
   assert.deepEqual([...(await log.engine.verify())], []);
   assert.equal((await log.read(0)).text(), "kept");
 });
+
+test("a loop over the records does not continue in the records after a reset", async () => {
+  await using log = (await withDeletions()).log;
+  const offsets = [];
+  for await (const { offset } of log.records({ maxBytes: 1 })) {
+    if (offsets.push(offset) > 1) continue;
+    await log.reset();
+    for (let n = 0; n <= MISTAKE; n++) await log.append([{ value: "new" }]);
+  }
+  assert.deepEqual(offsets, [2]);
+});
+
+test("the log stays in use after an error before the truncation begins", async () => {
+  const { disk, log } = await withDeletions();
+  disk.inject({ kind: "open", path: "deletions.side.tmp" }, { error: "EIO" });
+  await assert.rejects(log.truncateBack(MISTAKE), { code: "STORAGE_FAILED" });
+  assert.deepEqual(await log.append([{ value: "next" }]), { baseOffset: MISTAKE + 1 });
+  await log.close();
+});
+
+test("a failed fsync in a truncation stops a log with relaxed fsync", async () => {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  await using log = await openLog("/data", { disk, fsync: false, freeBytesMin: 0 });
+  await log.append([{ value: "a mistake" }]);
+  disk.inject({ kind: "sync", path: ".log" }, { error: "EIO" });
+  await assert.rejects(log.truncateBack(0));
+  assert.equal(log.engine.failure?.code, "STORAGE_FAILED");
+});

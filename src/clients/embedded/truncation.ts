@@ -1,7 +1,6 @@
 import {
   DEFAULT_TOPIC_ID,
   ENTRY_TYPE,
-  hasCode,
   problemOf,
   ProglogError,
   TOPICS_LEVEL,
@@ -41,11 +40,16 @@ export class EmbeddedTruncation {
     await checkTruncation(log, fromIndex);
     // If a running append fills the disk, the topics are incomplete until it is rejected.
     await this.#writer.sync().catch(problemOf);
-    const rejection = await this.#truncate(fromIndex).catch(async (error: unknown) => {
-      await this.#writer.abandon();
+    try {
+      const before = await log.truncation.saveDeletions();
+      await log.truncation.removeFrom(fromIndex, () => this.#repeatDeletions(before));
+    } catch (error) {
+      // A truncation that fails halfway stops the log. Otherwise the log is unchanged, and stays in use.
+      if (log.failure !== undefined) await this.#writer.abandon(error);
+      await log.truncation.forgetDeletions().catch(() => this.#writer.abandon(error));
       throw error;
-    });
-    if (rejection !== undefined) throw rejection;
+    }
+    await this.#finish().catch((error: unknown) => this.#writer.abandon(error));
   }
 
   /** Completes a truncation that a crash or an error has interrupted. */
@@ -56,21 +60,6 @@ export class EmbeddedTruncation {
     this.#repeatDeletions(before);
     await this.#finish();
     await this.#retention.deleteSegmentsBefore(log.control.logStart);
-  }
-
-  /** Returns the error if the disk is too full to begin. After any other error, `deletions.side` may still exist. */
-  async #truncate(fromIndex: number): Promise<ProglogError | undefined> {
-    const { truncation } = this.#writer.log;
-    try {
-      const before = await truncation.saveDeletions();
-      await truncation.removeFrom(fromIndex, () => this.#repeatDeletions(before));
-    } catch (error) {
-      if (!hasCode(error, "RESOURCE_EXHAUSTED")) throw error;
-      await truncation.forgetDeletions();
-      return error;
-    }
-    await this.#finish();
-    return undefined;
   }
 
   async #finish(): Promise<void> {

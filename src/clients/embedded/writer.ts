@@ -1,19 +1,28 @@
 import {
+  DEFAULT_TOPIC,
   encodeBatch,
   encodeTexts,
   ENTRY_TYPE,
+  errorText,
   problemOf,
   ProglogError,
   putU32,
   SPARSE_LEVEL,
   throwToCaller,
 } from "#base";
-import type { Clock, EntryType, ProducerRecord } from "#base";
+import type { Clock, EntryType, ProducerRecord, TopicPartition } from "#base";
 import { diskFull, encodeRemovals, nextAppendedAt, REMOVALS_MAX } from "#storage/log";
 import type { Erasure, Log } from "#storage/log";
 import { fieldWarnings } from "./warnings.ts";
 
 const utf8 = (text: string): Uint8Array => Buffer.from(text);
+
+/** The time between two truncations or resets. Only running readers keep the earlier ones in memory. */
+interface Epoch {
+  next?: Epoch;
+  /** The ends of each topic's partitions after the truncation that has ended this epoch. */
+  endOffsets?: ReadonlyMap<string, readonly number[]>;
+}
 
 /**
  * Orders the changes of an embedded log. Appends run concurrently and share an fsync. Changes of the
@@ -26,7 +35,7 @@ export class EmbeddedWriter {
   #changed: Promise<unknown> = Promise.resolve();
   /** A running truncation; appends wait for it. */
   #cutting: Promise<unknown> | undefined;
-  #truncationEpoch = 0;
+  #epoch: Epoch = {};
   #isClosed = false;
   /** See `abandon`. */
   #failure: ProglogError | undefined;
@@ -40,9 +49,16 @@ export class EmbeddedWriter {
     return this.#isClosed;
   }
 
-  /** Changes when a truncation or a reset begins, and when it ends. */
-  get truncationEpoch(): number {
-    return this.#truncationEpoch;
+  /** Returns a function for the lowest end that a partition has had after any truncation from now on. */
+  watchTruncations({ topic, partition }: TopicPartition): () => number {
+    let epoch = this.#epoch;
+    let lowestEnd = Infinity;
+    return () => {
+      for (; epoch.next !== undefined; epoch = epoch.next) {
+        lowestEnd = Math.min(lowestEnd, epoch.endOffsets?.get(topic)?.[partition] ?? 0);
+      }
+      return lowestEnd;
+    };
   }
 
   refuseClosed(): void {
@@ -159,35 +175,49 @@ export class EmbeddedWriter {
    * one overlaps the work, the result is discarded. The second attempt keeps truncations out, so it cannot starve.
    */
   async betweenTruncations<T>(work: () => Promise<T>): Promise<T> {
-    const epoch = this.#truncationEpoch;
-    if (this.#cutting === undefined) {
+    const epoch = this.#epoch;
+    const isUndisturbed = (): boolean => epoch === this.#epoch && this.#cutting === undefined;
+    if (isUndisturbed()) {
       try {
         const result = await work();
-        if (epoch === this.#truncationEpoch) return result;
+        if (isUndisturbed()) return result;
       } catch (error) {
-        if (epoch === this.#truncationEpoch || !(error instanceof ProglogError)) throw error;
+        if (isUndisturbed() || !(error instanceof ProglogError)) throw error;
       }
     }
     return this.exclusively(work);
   }
 
-  /** Rejects all further reads and changes, after a failure that only the next `openLog` can repair. */
-  async abandon(): Promise<void> {
-    // The caller reports the first error.
+  /** Closes the log after an error that only the next `openLog` can repair, and throws that error. */
+  async abandon(cause: unknown): Promise<never> {
+    const message = `the log was closed because truncateBack() failed: ${errorText(cause)}. Call close(), and open it again`;
+    this.#failure =
+      this.log.failure ?? new ProglogError("CLOSED", message, { cause, notAppended: true });
     await this.log.close().catch(problemOf);
-    this.#failure = this.log.failure;
+    throw cause;
   }
 
   async whileAppendsWait(work: () => Promise<void>): Promise<void> {
-    this.#truncationEpoch++;
     const cut = work();
     this.#cutting = cut.catch(() => undefined);
     try {
       await cut;
     } finally {
       this.#cutting = undefined;
-      this.#truncationEpoch++;
+      this.#endEpoch();
     }
+  }
+
+  #endEpoch(): void {
+    const endOffsets = new Map([[DEFAULT_TOPIC, [this.log.entries.syncedOffset]]]);
+    for (const { name, partitions } of this.log.committedTopics.table.all) {
+      endOffsets.set(
+        name,
+        partitions.map(({ nextOffset }) => nextOffset),
+      );
+    }
+    this.#epoch.endOffsets = endOffsets;
+    this.#epoch = this.#epoch.next = {};
   }
 
   /** Resolves when the running changes are complete. Later ones are refused with `CLOSED`. */

@@ -198,8 +198,11 @@ export class Appender {
    * Makes everything durable that was written, also if fsync is relaxed. Rejects if the log is closed, and after
    * a failure: an fsync could then succeed although the kernel has dropped the pages.
    */
-  syncWritten(): Promise<void> {
-    return this.#failure === undefined ? durably(this.#file.sync()) : Promise.reject(this.#failure);
+  async syncWritten(): Promise<void> {
+    if (this.#failure !== undefined) throw this.#failure;
+    await this.#file.sync().catch((error: unknown) => {
+      throw this.fail("fsync failed", error);
+    });
   }
 
   /** Runs an edit of the active segment after all queued entries are written. Appends are not allowed meanwhile. */

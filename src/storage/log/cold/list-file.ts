@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { equalBytes, LAST_COPY_ADVICE, TOPICS_LEVEL } from "#base";
 import type { Observer, ProglogError } from "#base";
-import { durably, isDiskFull, unlessUnreadable } from "../disk/disk-errors.ts";
+import { durably, ignoreMissing, isDiskFull, unlessUnreadable } from "../disk/disk-errors.ts";
 import { decodeColdList, encodeColdList } from "../format/cold-list.ts";
 import type { ColdList, ColdRow } from "../format/cold-list.ts";
 import { decodeSideHead, type SideHead } from "../format/side-file.ts";
@@ -49,9 +49,7 @@ export async function writeColdList(
 
 /** The first intact half of the file; undefined if it has none, or is missing. */
 async function readColdList({ disk, directory }: LogDirectory): Promise<ColdList | undefined> {
-  const file = await disk.open(join(directory, COLD_FILE), "read").catch((error: unknown) => {
-    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
-  });
+  const file = await disk.open(join(directory, COLD_FILE), "read").catch(ignoreMissing);
   if (file === undefined) return undefined;
   try {
     const half = new Uint8Array(Math.min((await file.size()) >>> 1, limits.sideFileBytesMax));

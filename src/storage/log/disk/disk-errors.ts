@@ -140,3 +140,8 @@ export function givenUp(from: number, to: number, more?: object): ProglogError {
 export function isMissingFile(error: unknown): boolean {
   return isError(error) && "code" in error && error.code === "ENOENT";
 }
+
+/** For `catch`. */
+export function ignoreMissing(error: unknown): undefined {
+  if (!isMissingFile(error)) throw error;
+}

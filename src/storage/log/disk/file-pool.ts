@@ -1,4 +1,5 @@
 import * as limits from "../limits.ts";
+import { ignoreMissing } from "./disk-errors.ts";
 import type { Disk, DiskFile } from "./disk.ts";
 
 interface Slot {
@@ -26,6 +27,8 @@ export class FilePool {
   #unfreed = 0;
   #isClosed = false;
   #temporaryCount = 0;
+  /** Temporary files whose deletion has failed. They can have records that are erased later. */
+  readonly #undeleted = new Set<string>();
 
   constructor(disk: Disk, openMax: number) {
     this.#disk = disk;
@@ -61,6 +64,15 @@ export class FilePool {
   /** A unique name for the next version of a file. A cancelled task may still be writing an earlier one. */
   temporaryPath(path: string, suffix: string = ""): string {
     return `${path.replace(/\.\w+$/, `.${++this.#temporaryCount}$&`)}${suffix}.tmp`;
+  }
+
+  /** Deletes temporary files if they exist, and retries the deletions that have failed. */
+  async discard(...paths: readonly string[]): Promise<void> {
+    for (const path of paths) this.#undeleted.add(path);
+    for (const path of [...this.#undeleted].reverse()) {
+      await this.#disk.unlink(path).catch(ignoreMissing);
+      this.#undeleted.delete(path);
+    }
   }
 
   /** Drops a file that was removed or replaced. Current readers finish on the old file. */

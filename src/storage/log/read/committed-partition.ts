@@ -190,7 +190,7 @@ export class CommittedPartition implements PartitionReads, PartitionId {
         if (!hasMoved() && state === this.#state) throw this.#markedIfBehind(error, offset);
       }
     }
-    const message = `the topic "${this.#name}" was compacted ${ROUTES_MAX} times during one read: try again`;
+    const message = `the topic "${this.#name}" was compacted or truncated ${ROUTES_MAX} times during one read: try again`;
     throw new ProglogError("UNAVAILABLE", message);
   }
 

@@ -339,6 +339,7 @@ export class Reclaim {
     const { options } = this.#deps;
     const erased = this.#erased;
     const loop = this.#erasing;
+    await loop.attempt(() => options.files.discard().then(() => false));
     const { pending } = erased;
     if (pending.ranges.length + pending.spans.length === 0) return limits.reclaimPauseMs;
     const begunAtMs = options.clock.monotonic();

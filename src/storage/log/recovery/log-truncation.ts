@@ -132,7 +132,7 @@ export class LogTruncation {
     // The file must not outlive the entries that it describes.
     if (!options.fsync) await appender.syncWritten();
     const side = closingSide(options, segments.active, appender);
-    await writeBeforeCut(options.disk, options.directory, this.#deletionsPath, side);
+    await writeBeforeCut(options.disk, options.directory, this.#deletionsPath, encodeSide(side));
     return side;
   }
 
@@ -175,7 +175,7 @@ export class LogTruncation {
     // Done first, because it is the only step that needs disk space.
     if (!(await forgetPredecessor(options, first))) {
       const { index = 0 } = (await lastLogStart(segments, fromIndex - 1)) ?? {};
-      if (index < first.firstIndex) throw damagedFile(first.path("side"), "is damaged");
+      if (index < first.firstIndex) throw damagedFile(first.path("side"), "cannot be read");
     }
     const segment = segments.forIndex(fromIndex) as Segment;
     const inputs = segments.from(segment);

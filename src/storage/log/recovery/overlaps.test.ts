@@ -7,6 +7,7 @@ import type { TransactionRig } from "../../../../test/log/transaction-rig.ts";
 import { appendBatch, DIRECTORY, openOn } from "../../../../test/log/workload.ts";
 import { ENTRY_TYPE } from "#base";
 import { encodeLogStart, type LogStart } from "../format/log-start.ts";
+import { retryAfterEdits, SegmentChanged } from "../segment/segment-changed.ts";
 import { segmentPath } from "../segment/segment-files.ts";
 import { commit, entriesOf } from "../testing/tiered-log.ts";
 
@@ -111,4 +112,23 @@ test("a repair of the active segment that overlaps a roll loses no entry", async
   await commit(log);
   const reopened = await openOn(disk.kill("none"));
   assert.equal(reopened.lastIndex, log.lastIndex);
+});
+
+test("a read that insists on a deleted segment fails instead of retrying forever", async () => {
+  const deletion = { phase: "ended", isDeletion: true, ended: Promise.resolve() } as const;
+  let attempts = 0;
+  const read = () =>
+    Promise.reject(++attempts < 1_000 ? new SegmentChanged(deletion) : new Error("no limit"));
+  await assert.rejects(retryAfterEdits(read), { code: "UNAVAILABLE" });
+});
+
+test("the next cleanup deletes a temporary file whose deletion has failed", async () => {
+  const { disk, log } = await logWithTraffic();
+  const hasTemporary = () => disk.medium.names(DIRECTORY).some((name) => name.endsWith(".tmp"));
+  for (const kind of ["sync", "unlink"] as const)
+    disk.inject({ kind, path: ".merge.tmp" }, { error: "EIO" });
+  await assert.rejects(log.retention.reclaim.run());
+  assert.equal(hasTemporary(), true);
+  await log.retention.reclaim.run();
+  assert.equal(hasTemporary(), false);
 });

@@ -17,7 +17,9 @@ import {
   findSegment,
   listFiles,
   MissingSegment,
+  readHead,
   removeSegmentFiles,
+  segmentPath,
   STATE_FILE,
   sweep,
 } from "../segment/segment-files.ts";
@@ -293,6 +295,8 @@ async function dropUnbornSegment(
   const outgrown = before !== undefined && before.fileBytes > (last.head?.previousBytes ?? 0);
   if (last.head !== undefined && !outgrown) return false;
   if (last.head === undefined && before === undefined && last.firstIndex !== 1) return false;
+  // Without a mark, only the head shows whether the file has the state after a sparse segment, so a read error is fatal.
+  if (mark === undefined) await readHead(disk, segmentPath(directory, last.firstIndex, "side"));
   await removeSegmentFiles(disk, directory, last.firstIndex);
   found.pop();
   return true;

@@ -1,11 +1,17 @@
 /** The steps of `LogTruncation` on the files, and how a start completes them after a crash. */
 import { join } from "node:path";
-import { assert } from "#base";
+import { assert, NO_MEMBERS } from "#base";
 import { linkTo, removeCold } from "../cold/list-file.ts";
-import { diskFull, durably, isDiskFull } from "../disk/disk-errors.ts";
+import { diskFull, durably, isDiskFull, unlessUnreadable } from "../disk/disk-errors.ts";
 import type { Disk } from "../disk/disk.ts";
 import type { ColdRow } from "../format/cold-list.ts";
-import { cursorOfMarker, decodeSide } from "../format/side-file.ts";
+import {
+  cursorOfMarker,
+  decodeSide,
+  decodeSideHead,
+  encodeSide,
+  SIDE_HEAD_BYTES,
+} from "../format/side-file.ts";
 import type { PrefixMarker, Side } from "../format/side-file.ts";
 import { type StateFile, type SyncedMark, syncedMarkAt } from "../format/state-file.ts";
 import type { ResolvedLogOptions } from "../options.ts";
@@ -17,7 +23,7 @@ import {
   removeSegmentFiles,
   segmentPath,
   unlinkIfThere,
-  writeSide,
+  writeWhole,
 } from "../segment/segment-files.ts";
 import { emptySegment, headOnly, newSalt, Segment } from "../segment/segment.ts";
 
@@ -57,17 +63,29 @@ export async function truncateFile(disk: Disk, path: string, sizeBytes: number):
 /**
  * Run before the end of the log is truncated: records in the first segment that no segment precedes
  * it. The truncation may remove the log start entry that explains why the earlier segments are
- * missing. Returns false if the link stays, because the file is damaged or unreadable.
+ * missing. Returns false if the link may remain, because the disk cannot read the file.
  */
 export async function forgetPredecessor(
   { disk, directory }: ResolvedLogOptions,
   first: Segment,
 ): Promise<boolean> {
-  const side = await first.readSide();
-  if ((side ?? first.head).previousFirstIndex === 0) return true;
-  if (side === undefined) return false;
-  const alone = { ...side, previousFirstIndex: 0, previousBytes: 0, followsSparse: false };
-  await writeBeforeCut(disk, directory, first.path("side"), alone);
+  const path = first.path("side");
+  const bytes = await unlessUnreadable(
+    async () => (await readWhole(disk, path)) ?? Uint8Array.of(),
+  );
+  if (bytes === undefined) return false;
+  const head = decodeSideHead(bytes);
+  if (head === undefined || head.previousFirstIndex === 0) return true;
+  const side = decodeSide(bytes);
+  const body = side ?? { configuration: NO_MEMBERS, configurationIndex: 0, state: bytes };
+  const alone = { ...body, ...head, ...linkTo(), followsSparse: false };
+  // A damaged body is left out, so the file still counts as damaged.
+  await writeBeforeCut(
+    disk,
+    directory,
+    path,
+    encodeSide(alone).subarray(0, side ? undefined : SIDE_HEAD_BYTES),
+  );
   first.relink(headOnly(alone));
   return true;
 }
@@ -80,10 +98,10 @@ export async function writeBeforeCut(
   disk: Disk,
   directory: string,
   path: string,
-  side: Side,
+  bytes: Uint8Array,
 ): Promise<void> {
   try {
-    await writeSide(disk, path, side);
+    await writeWhole(disk, path, bytes);
   } catch (error) {
     if (!isDiskFull(error)) throw error;
     await unlinkIfThere(disk, `${path}.tmp`);
@@ -107,7 +125,7 @@ export async function commitMarker(
 ): Promise<Segment[]> {
   const { disk, directory } = options;
   const marker = { ...prefix, salt: newSalt(options.random), ...linkTo(cold.at(-1)) };
-  await writeBeforeCut(disk, directory, join(directory, INSTALL_FILE), marker);
+  await writeBeforeCut(disk, directory, join(directory, INSTALL_FILE), encodeSide(marker));
   const { firstIndex } = marker;
   // A marker without members is from before the first change of the configuration.
   const { configuration, configurationIndex } =

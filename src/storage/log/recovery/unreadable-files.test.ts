@@ -42,7 +42,7 @@ test("a truncation keeps the log start if it cannot unlink the first segment fro
   appendBatch(log, ["truncated"]);
   const fault = breakSide(disk, 2);
   await log.truncation.removeFrom(4);
-  await assert.rejects(log.truncation.removeFrom(3), /2\.side is damaged/);
+  await assert.rejects(log.truncation.removeFrom(3), /2\.side cannot be read/);
   fault.remove();
   assert.equal((await openOn(disk.kill("none"))).lastIndex, 3);
 });
@@ -80,4 +80,14 @@ test("a salvage does not take a .kept file that it cannot open for an empty one"
   assert.deepEqual(await kept.entries(), []);
   disk.inject({ kind: "open", path: ".kept" }, { error: "EIO" });
   await assert.rejects(kept.entries(), { code: "EIO" });
+});
+
+test("a truncation unlinks the first segment from a deleted one despite a damaged state", async () => {
+  const { disk, log } = await newLog();
+  await deleteFirstSegment(log);
+  const file = await disk.open(segmentPath(DIRECTORY, 2, "side"), "write");
+  await file.truncate((await file.size()) - 1);
+  await log.truncation.removeFrom(3);
+  const reopened = await openOn(disk.kill("none"));
+  assert.deepEqual([reopened.lastIndex, await reopened.entries.prefixMarker()], [2, undefined]);
 });

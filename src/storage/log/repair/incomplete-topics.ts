@@ -12,7 +12,7 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import type { LogParts } from "../parts.ts";
 import type { AppendedState } from "../recovery/appended-state.ts";
 import { lossesIn } from "../segment/damage.ts";
-import { SegmentChanged } from "../segment/segment-changed.ts";
+import { damagedFile } from "../segment/segment-files.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import { withTopics } from "../topics/log-state.ts";
@@ -74,7 +74,7 @@ export class IncompleteTopics {
     for (const segment of marked) {
       await editor.apply({ kind: "metadata", expects }, async () => {
         const side = await segment.readSide();
-        if (side === undefined) throw new SegmentChanged();
+        if (side === undefined) throw damagedFile(segment.path("side"), "is damaged");
         await segment.overwriteSide({ ...side, state: withTopics(side.state, complete) });
       });
     }

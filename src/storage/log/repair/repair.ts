@@ -259,10 +259,10 @@ export class LogRepair {
     try {
       if (sealed) {
         const file = await rebuild.complete();
+        // The topics come first. The replica can commit these entries as soon as it can read them,
+        // and readers must then find them in the topics.
+        await committedState.completeTopics(repaired);
         await editor.apply({ kind: "repair", expects: owner }, async (swap) => {
-          // The topics come first. The replica can commit these entries as soon as it can read them,
-          // and readers must then find them in the topics.
-          await committedState.completeTopics(repaired);
           if (rebuild.hasSkips) await this.#markAsSparse(segment);
           await file.install(swap);
         });

@@ -10,7 +10,6 @@ import type { AddedRows, IndexesEnd } from "../segment/indexes.ts";
 import { type Owner } from "../segment/owners.ts";
 import type { Cursor, ScanResult } from "../segment/scan.ts";
 import type { RunSwap, Swap } from "../segment/segment-editor.ts";
-import { unlinkIfThere } from "../segment/segment-files.ts";
 import type { NewFile, Segment } from "../segment/segment.ts";
 import { copyEntry, type CopyRules } from "./copy-entry.ts";
 import { Coverage } from "./coverage.ts";
@@ -191,7 +190,7 @@ export class Replacement {
 
   /** Deletes the file, unless it has replaced the segment's. */
   async drop(): Promise<void> {
-    await this.#close().finally(() => unlinkIfThere(this.#setup.options.disk, this.path));
+    await this.#close().finally(() => this.#setup.options.files.discard(this.path));
   }
 
   async #close(): Promise<void> {

@@ -178,6 +178,7 @@ export class LogRetention {
     // A truncation can have lowered the log start.
     if (first === segments.active || first.end.index > Math.min(index, start.index)) return false;
     if (!first.isCold && first.end.index > hold.firstHeld()) return false;
+    // No reader needs a local segment below the log start, so its deletion can be retried even after `EIO`.
     // A cold segment loses its `.side` file first, so it cannot stay in the log after an error.
     const isAtomic = !first.isCold;
     await swap({ inputs: [first], outputs: [], isAtomic, steps: () => first.removeEntries() });

@@ -5,7 +5,7 @@
  */
 import { concatBytes, getU64, isInternalTopic, putU64 } from "#base";
 import type { Entry } from "#base";
-import { isDiskError, isMissingFile } from "../disk/disk-errors.ts";
+import { ignoreMissing, isDiskError } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";
 import { FileWindow } from "../disk/file-window.ts";
@@ -109,11 +109,7 @@ export class KeptFile {
     const entries: Entry[] = [];
     const take = (entry: Entry): void =>
       void entries.push({ ...entry, payload: Buffer.from(entry.payload) });
-    const content = await this.withFile((file) => readContent(file, take)).catch(
-      (error: unknown) => {
-        if (!isMissingFile(error)) throw error;
-      },
-    );
+    const content = await this.withFile((file) => readContent(file, take)).catch(ignoreMissing);
     return content === undefined ? [] : entries;
   }
 

@@ -30,13 +30,16 @@ export class SegmentChanged extends ProglogError {
 
 /** Runs a read, and repeats it after each edit that interrupts it. An edit must not call this during its own swap. */
 export async function retryAfterEdits<T>(read: () => Promise<T>): Promise<T> {
+  let last: SwapProgress | undefined;
   for (let attempts = 0; ;) {
     try {
       return await read();
     } catch (error) {
       if (!(error instanceof SegmentChanged)) throw error;
-      // Retention can delete thousands of segments in a row. The length of the log bounds those retries.
-      if (error.swap?.isDeletion !== true && ++attempts === limits.editRetriesMax) throw error;
+      // Retention can delete thousands of segments in a row, so each deletion allows one extra attempt.
+      const isNewDeletion = error.swap?.isDeletion === true && error.swap !== last;
+      if (!isNewDeletion && ++attempts === limits.editRetriesMax) throw error;
+      last = error.swap;
       await error.swap?.ended;
     }
   }

@@ -4,7 +4,8 @@
  *
  * An edit makes the changes that readers could notice in a *swap*:
  *
- * 1. The other owners of its inputs are cancelled, and their readers are interrupted. An edit waits for neither.
+ * 1. The other owners of its inputs are cancelled, and their readers are interrupted. The swap waits only for a
+ *    running write of an index file.
  * 2. The durable steps run. An error stops the log, and the next start completes or undoes the steps.
  * 3. The outputs replace the inputs in the list, and the log's state in memory is updated.
  * 4. The readers retry (`retryAfterEdits`).

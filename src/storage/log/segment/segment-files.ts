@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { equalBytes, ProglogError } from "#base";
-import { durably, unlessUnreadable } from "../disk/disk-errors.ts";
-import type { Disk, DiskFile } from "../disk/disk.ts";
+import { durably, ignoreMissing, unlessUnreadable } from "../disk/disk-errors.ts";
+import type { Disk } from "../disk/disk.ts";
 import type { ColdRow } from "../format/cold-list.ts";
 import { FENCE_BYTES, FENCE_SALT_AT, isIntactFence, readFence } from "../format/entry.ts";
 import type { Fence } from "../format/entry.ts";
@@ -96,19 +96,11 @@ export async function findSegment(
 }
 
 export async function readHead(disk: Disk, path: string): Promise<SideHead | undefined> {
-  try {
-    const file = await disk.open(path, "read");
-    try {
-      const bytes = new Uint8Array(SIDE_HEAD_BYTES);
-      const read = await file.read(bytes, 0);
-      return decodeSideHead(bytes.subarray(0, read));
-    } finally {
-      await file.close();
-    }
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
-    throw error;
-  }
+  const file = await disk.open(path, "read").catch(ignoreMissing);
+  if (file === undefined) return undefined;
+  const bytes = new Uint8Array(SIDE_HEAD_BYTES);
+  const read = await file.read(bytes, 0).finally(() => file.close());
+  return decodeSideHead(bytes.subarray(0, read));
 }
 
 /**
@@ -229,13 +221,8 @@ export async function writeWhole(disk: Disk, path: string, bytes: Uint8Array): P
 
 /** The content of a small file; undefined if it does not exist or is too large to be valid. */
 export async function readWhole(disk: Disk, path: string): Promise<Uint8Array | undefined> {
-  let file: DiskFile;
-  try {
-    file = await disk.open(path, "read");
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return undefined;
-    throw error;
-  }
+  const file = await disk.open(path, "read").catch(ignoreMissing);
+  if (file === undefined) return undefined;
   try {
     const size = await file.size();
     if (size > limits.sideFileBytesMax) return undefined;
@@ -253,9 +240,5 @@ export function readReplaceable(disk: Disk, path: string): Promise<Uint8Array | 
 }
 
 export async function unlinkIfThere(disk: Disk, path: string): Promise<void> {
-  try {
-    await disk.unlink(path);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
-  }
+  await disk.unlink(path).catch(ignoreMissing);
 }

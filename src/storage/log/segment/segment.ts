@@ -261,7 +261,7 @@ export class Segment {
     installKept: () => Promise<void>,
   ): Promise<void> {
     return this.#files.removing(this.path("log"), async () => {
-      await installKept();
+      await atomically(installKept());
       await this.#files.forget(this.path("kept"));
       if (!this.isCold) {
         if (kept !== undefined) await this.#syncDirectory();

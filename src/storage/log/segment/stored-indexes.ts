@@ -1,4 +1,4 @@
-import { isMissingFile, unlessUnreadable } from "../disk/disk-errors.ts";
+import { ignoreMissing, unlessUnreadable } from "../disk/disk-errors.ts";
 import type { Disk } from "../disk/disk.ts";
 import type { TermRun } from "../format/cursor.ts";
 import type { SideHead } from "../format/side-file.ts";
@@ -46,17 +46,13 @@ async function readParts(
   path: string,
   segmentBytes: number,
 ): Promise<Omit<IntactIndexes, "termRuns"> | undefined> {
+  const file = await disk.open(path, "read").catch(ignoreMissing);
+  if (file === undefined) return undefined;
   try {
-    const file = await disk.open(path, "read");
-    try {
-      const parts = await PartsFile.open(file, segmentBytes);
-      const aborted = (await parts?.allRows(file)) && (await parts?.aborted(file));
-      return aborted && { bytes: await file.size(), lacksEntries: aborted.lastDamagedIndex > 0 };
-    } finally {
-      await file.close();
-    }
-  } catch (error) {
-    if (isMissingFile(error)) return undefined;
-    throw error;
+    const parts = await PartsFile.open(file, segmentBytes);
+    const aborted = (await parts?.allRows(file)) && (await parts?.aborted(file));
+    return aborted && { bytes: await file.size(), lacksEntries: aborted.lastDamagedIndex > 0 };
+  } finally {
+    await file.close();
   }
 }

@@ -260,7 +260,7 @@ export class Moves {
         await swap({ inputs: [segment], isAtomic: true, steps });
       });
     } catch (error) {
-      await unlinkIfThere(disk, temporary);
+      await files.discard(temporary);
       throw error;
     }
   }

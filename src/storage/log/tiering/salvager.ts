@@ -92,8 +92,9 @@ export class Salvager {
     const { options, appender, lost } = this.#deps;
     const salvages: Salvage[] = [];
     for (const segment of lost.segments) {
-      if (salvages.at(-1)?.inputs.includes(segment) !== true)
-        salvages.push(await this.#survey(segment));
+      if (salvages.at(-1)?.inputs.includes(segment) === true) continue;
+      const salvage = await this.#survey(segment);
+      if (salvage !== undefined) salvages.push(salvage);
     }
     const ranges = this.#named(salvages.flatMap((each) => each.lost));
     const loss = {
@@ -114,8 +115,11 @@ export class Salvager {
     return { ...loss, isGivenUp: true };
   }
 
-  #survey(segment: Segment): Promise<Salvage> {
-    return retryAfterEdits(() => Salvage.survey(this.#deps, segment));
+  /** Undefined if the segment was deleted or merged meanwhile. */
+  #survey(segment: Segment): Promise<Salvage | undefined> {
+    return retryAfterEdits(async () =>
+      this.#deps.segments.has(segment) ? Salvage.survey(this.#deps, segment) : undefined,
+    );
   }
 
   /** Retries if a neighbour is merged meanwhile, which is likely after the salvage of that neighbour. */

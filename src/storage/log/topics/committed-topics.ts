@@ -197,7 +197,7 @@ export class CommittedTopics {
     for (const entry of later) this.#pending.push(entry);
   }
 
-  /** Replaces everything by the encoded state after the entry `index`. See `lacksEntries` for `lacked`. */
+  /** Replaces everything by the encoded state after the entry `index`, and clears the cache. See `lacksEntries` for `lacked`. */
   restore(topics: Uint8Array, index: number, lacked?: Pick<DamagedRange, "fromIndex">): void {
     this.#replacement = undefined;
     this.#lackedIndex = lacked?.fromIndex ?? Infinity;
