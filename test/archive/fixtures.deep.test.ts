@@ -141,7 +141,7 @@ test("the archives of release-0.5.0 have merged packs", async (t) => {
     assert.ok((await mergedEndIn(copyOf(t, "release-0.5.0", name))) > 0, name);
 });
 
-for (const release of ["release-0.3.0", "release-0.4.0", "release-0.5.0"]) {
+for (const release of ["release-0.3.0", "release-0.4.0", "release-0.5.0", "release-0.6.0"]) {
   for (const source of ["archive", "backup"]) {
     test(`the ${source} of ${release} restores whole, and its open transaction is aborted`, async (t) => {
       const { killed, restored } = expectedOf(release);

@@ -68,7 +68,13 @@ test("the directories of release-0.5.0 have local and cold sparse segments", (t)
   }
 });
 
-for (const release of ["release-0.2.0", "release-0.3.0", "release-0.4.0", "release-0.5.0"]) {
+for (const release of [
+  "release-0.2.0",
+  "release-0.3.0",
+  "release-0.4.0",
+  "release-0.5.0",
+  "release-0.6.0",
+]) {
   const fixtures = expectedOf(release);
   for (const [name, isMerged] of VARIANTS) {
     const expected = fixtures[name];

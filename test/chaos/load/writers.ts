@@ -2,7 +2,6 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { below, chance, DEFAULT_TOPIC, ProglogError } from "../../../src/base/index.ts";
 import type { Random } from "../../../src/base/index.ts";
 import type { Client } from "../../../src/clients/node/index.ts";
-import { produceUnstampedMs } from "../../../src/clients/node/limits.ts";
 import { IDLE_MACHINE, type Waits } from "../waits.ts";
 import type { History, Target } from "./history.ts";
 import { textOf } from "./history.ts";
@@ -98,26 +97,22 @@ async function produce(
 /**
  * Appends each value once, and sometimes aborts early.
  *
- * produce-failed: after the upgrade, any other call fails only at its deadline, and only if a disk was full or the majority
- * was healthy for less than the longest wait in a storm.
+ * produce-failed: any other call fails only at its deadline, and only if a disk was full or the majority was
+ * healthy for less than the longest wait in a storm.
  */
 export async function plainWriter(
   load: Load<Target>,
   name: string,
-  { lab, waits }: { readonly lab: { readonly isUpgraded: boolean }; readonly waits: Waits },
+  { waits }: { readonly waits: Waits },
 ): Promise<void> {
   const { history, random, signal, rest } = load;
   await using client = load.client(DEADLINE_MS, Infinity);
-  let strictFromMs = lab.isUpgraded ? 0 : Infinity;
   const log = history.on(client);
   for (let n = 0; !signal.aborted; n++) {
     const text = textOf(`${name}@${history.name}`, n);
     const cancel = chance(random, 0.02) ? AbortSignal.timeout(below(random, 20)) : undefined;
     const begun = history.begin("plain", text);
     const { healthyMs } = waits;
-    // A client that has met an older server asks for a producer again only after some time.
-    if (lab.isUpgraded) strictFromMs = Math.min(strictFromMs, begun.invokedMs + produceUnstampedMs);
-    const isStrict = begun.invokedMs >= strictFromMs;
     try {
       const { offset, term } = await log.produce({ value: bytesOf(text) }, { signal: cancel });
       history.end(begun, offset, term);
@@ -127,12 +122,7 @@ export async function plainWriter(
       const isEarly = performance.now() - begun.invokedMs < DEADLINE_MS - LAST_PAUSE_MS_MAX;
       const wasHealthy =
         waits.healthyMs - healthyMs > IDLE_MACHINE.stormMs && code !== "RESOURCE_EXHAUSTED";
-      if (
-        isStrict &&
-        (isEarly || wasHealthy) &&
-        !cancel?.aborted &&
-        !history.mayBeDeleted?.(begun)
-      ) {
+      if ((isEarly || wasHealthy) && !cancel?.aborted && !history.mayBeDeleted?.(begun)) {
         history.violate("produce-failed", `${name} got ${code}: ${message}`);
       }
       await sleep(AFTER_FAILURE_MS);

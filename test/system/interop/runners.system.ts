@@ -34,8 +34,10 @@ test("the packed file works in test runners", async (t) => {
     const page = readFileSync(join(root, "docs", name), "utf8");
     for (const [path, text] of findFiles(page)) write(join(folder, path), text);
   }
-  for (const [path, text] of findFiles(readFileSync(join(folder, "examples-0.5.0.md"), "utf8"))) {
-    write(join(folder, dirname(path), `released-${basename(path)}`), text);
+  for (const release of ["0.5.0", "0.6.0"]) {
+    const examples = readFileSync(join(folder, `examples-${release}.md`), "utf8");
+    for (const [path, text] of findFiles(examples))
+      write(join(folder, dirname(path), `released-${release}-${basename(path)}`), text);
   }
   for (const project of ["jest", "jest-global"]) write(join(folder, project, "package.json"), "{}");
 
@@ -57,13 +59,13 @@ test("the packed file works in test runners", async (t) => {
 
   const jest = [...JEST, "--testTimeout=60000"];
   const vitest = [...VITEST, "--testTimeout=60000", "--hookTimeout=60000"];
-  await t.test("Jest", () => passes("jest", jest, /Tests: +17 passed, 17 total/));
+  await t.test("Jest", () => passes("jest", jest, /Tests: +20 passed, 20 total/));
   await t.test("Jest, global setup", () => passes("jest-global", jest, /Tests: +1 passed/));
   await t.test("ts-jest, as in NestJS", () => passes("nest", jest, /Tests: +1 passed/));
-  await t.test("Vitest", () => passes("vitest", vitest, /Tests +12 passed/));
+  await t.test("Vitest", () => passes("vitest", vitest, /Tests +15 passed/));
   await t.test("Vitest, global setup", () => passes("vitest-global", vitest, /Tests +1 passed/));
   await t.test("Mocha and sinon", () => passes("mocha", [...MOCHA, "."], /5 passing/));
-  const guide = ["--test-reporter=tap", "released-application.test.mjs"];
+  const guide = ["--test-reporter=tap", "released-0.5.0-application.test.mjs"];
   await t.test("node:test, the guide of 0.5.0", () => passes("node", guide, /# pass 4\n/));
   for (const when of ["before the import", "before the start", "after the start"]) {
     const args = ["--test-reporter=tap", "scenarios.test.mjs"];

@@ -39,8 +39,8 @@ export async function upgradeAndGoBack(
   plan: UpgradePlan,
 ): Promise<void> {
   const { released, isModern = false } = plan;
-  // The rollback to 0.5.0 must work without a setting.
-  const hold = released.release === "0.5.0" ? [] : HOLD;
+  // The rollback to 0.5.0 or later must work without a setting.
+  const hold = released.release === "0.5.0" || released.release === "0.6.0" ? [] : HOLD;
   const upgraded = { ...plan.upgraded, flags: [...(plan.upgraded.flags ?? []), ...hold] };
   const { addresses, kafkaAddresses: servers } = cluster;
   await using program = await KafkaProgram.start("confluent");
@@ -96,6 +96,9 @@ export async function upgradeAndGoBack(
   }
 
   await Promise.all([old.finish(), present.finish(), stopLoad(program, cluster, "orders")]);
+  // From 0.6.0 on, `produce()` is idempotent, so the client retries it after a leader change.
+  if (released.release === "0.6.0")
+    assert.deepEqual([old.unknown, present.unknown], [0, 0], "appends with an unknown outcome");
   const count = await group.complete();
   const changesAtEnd = members.map((member) => member.changes);
   assert.deepEqual(changesAtEnd, changes, "there was no rebalance");

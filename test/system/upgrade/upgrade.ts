@@ -9,6 +9,9 @@ import { Acks } from "../support/acks.ts";
 import { MAIN, proglog } from "../support/agent.ts";
 import type { ClusterProcesses } from "../support/cluster.ts";
 
+export const RELEASES = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"] as const;
+export type Release = (typeof RELEASES)[number];
+
 /** The compiled programs of a version. */
 export interface Version {
   /** The number of a release. */
@@ -32,10 +35,7 @@ export const HOLD: readonly string[] = ["--feature-level-max", "5"];
  * Installs a release in a folder. To start its servers, pass `main` to `AgentProcess`, to
  * `ClusterProcesses.start`, or to `install` for one server of a cluster.
  */
-export function installRelease(
-  folder: string,
-  version: "0.1.0" | "0.2.0" | "0.3.0" | "0.4.0" | "0.5.0",
-): Version {
+export function installRelease(folder: string, version: Release): Version {
   installOffline(folder, join(root, "test", "fixtures", `release-${version}`, "package.tar.gz"));
   const dist = join(folder, "node_modules", "proglog", "dist");
   const [main, client] = [join(dist, "cli", "main.js"), join(dist, "client", "index.js")];
