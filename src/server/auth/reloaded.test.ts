@@ -7,6 +7,7 @@ import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
 import { needsSymlinks } from "../../../test/support/capabilities.ts";
 import { credentials } from "../../../test/support/credentials.ts";
+import { failCalls } from "../../../test/support/file-errors.ts";
 import { makeFolder } from "../../../test/support/program.ts";
 import { silentObserver } from "#base";
 import type { Clock, Observer } from "#base";
@@ -71,6 +72,21 @@ describe("files that are read again", () => {
     assert.deepEqual([files.value, observer.told], ["one", []]);
     await files.check();
     assert.equal(files.value, "another");
+  });
+
+  test("a read error is logged once, and the change takes effect when the file is readable", async (t) => {
+    const { path, files, observer } = await openText(t);
+    writeFileSync(path, "another");
+    {
+      using _failing = failCalls(promises, "readFile", path);
+      await lookTwice(files);
+      await lookTwice(files);
+    }
+    assert.match(observer.told.join("\n"), /^error file\.refused .+ cannot be read: EIO.*$/);
+    await lookTwice(files);
+    assert.equal(files.value, "another");
+    await lookTwice(files);
+    assert.equal(files.version, 2);
   });
 
   test("a change is used after two equal checks, and logged", async (t) => {

@@ -28,7 +28,8 @@ export interface Current<T> {
  * `stat`, because file notifications miss the way in which Kubernetes replaces files (it swaps a
  * symbolic link above the directory). A change is read after two checks with the same result, so
  * that files that are replaced one after the other are read together. If the new files are invalid,
- * that is reported once, and the old value stays.
+ * that is reported once, and the old value stays. Unreadable files are also retried, because a read
+ * error can end without a change to the files.
  */
 export class Reloaded<T> implements Current<T>, Disposable {
   readonly #options: ReloadedOptions<T>;
@@ -39,6 +40,8 @@ export class Reloaded<T> implements Current<T>, Disposable {
   #version = 1;
   /** The signature of the files when they were last read, successfully or not. */
   #seen: string;
+  /** Whether that read failed before the contents could be checked. */
+  #isUnread = false;
   #changed: string | undefined;
 
   private constructor(options: ReloadedOptions<T>, value: T, seen: string) {
@@ -56,7 +59,7 @@ export class Reloaded<T> implements Current<T>, Disposable {
   static async open<T>(options: ReloadedOptions<T>): Promise<Reloaded<T>> {
     const seen = await signatureOf(options.paths);
     try {
-      return new Reloaded(options, await readAndLoad(options), seen);
+      return new Reloaded(options, await options.load(await readAll(options.paths)), seen);
     } catch (cause) {
       throw new ProglogError("CONFIGURATION", reasonOf(cause), { cause });
     }
@@ -78,7 +81,7 @@ export class Reloaded<T> implements Current<T>, Disposable {
   /** Checks the files once. Never rejects because of their contents. */
   async check(): Promise<void> {
     const signature = await signatureOf(this.#options.paths);
-    if (signature === this.#seen) {
+    if (signature === this.#seen && !this.#isUnread) {
       this.#changed = undefined;
       return;
     }
@@ -100,10 +103,12 @@ export class Reloaded<T> implements Current<T>, Disposable {
   }
 
   async #reload(signature: string): Promise<void> {
-    const { name, paths } = this.#options;
+    const { name, paths, load } = this.#options;
+    let contents: Buffer[] | undefined;
     let value: T;
     try {
-      value = await readAndLoad(this.#options);
+      contents = await readAll(paths);
+      value = await load(contents);
     } catch (caught) {
       if (this.#loop.signal.aborted) return;
       if (isShortage(caught)) {
@@ -111,6 +116,8 @@ export class Reloaded<T> implements Current<T>, Disposable {
         this.#changed = signature;
         return;
       }
+      this.#isUnread = contents === undefined;
+      if (this.#isUnread && signature === this.#seen) return;
       this.#seen = signature;
       this.#observer.count(`${name}_reload_failures_total`);
       this.#observer.gauge(`${name}_reload_failed`, 1);
@@ -120,6 +127,7 @@ export class Reloaded<T> implements Current<T>, Disposable {
     }
     if (this.#loop.signal.aborted) return;
     this.#seen = signature;
+    this.#isUnread = false;
     this.#value = value;
     this.#version += 1;
     this.#observer.count(`${name}_reloads_total`);
@@ -129,8 +137,8 @@ export class Reloaded<T> implements Current<T>, Disposable {
   }
 }
 
-async function readAndLoad<T>({ paths, load }: ReloadedOptions<T>): Promise<T> {
-  return load(await Promise.all(paths.map(readBounded)));
+function readAll(paths: readonly string[]): Promise<Buffer[]> {
+  return Promise.all(paths.map(readBounded));
 }
 
 async function readBounded(path: string): Promise<Buffer> {

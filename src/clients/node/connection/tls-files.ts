@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
-import { BackgroundLoop, isShortage, misconfigured, ProglogError, systemClock } from "#base";
+import { BackgroundLoop, misconfigured, ProglogError, systemClock } from "#base";
 import * as limits from "../limits.ts";
 import type { ClientTls, TlsMaterial } from "./credentials.ts";
 
@@ -61,15 +61,14 @@ export class TlsFiles implements Disposable {
     const isSettled = signature === this.#changed;
     this.#changed = signature;
     if (!isSettled || signature === this.#seen) return;
+    // A read error can end without a change to the files, so the next check reads them again.
+    const material = await this.#readAll().catch(() => undefined);
+    if (material === undefined || this.#loop.signal.aborted) return;
     try {
-      const material = await this.#readAll();
-      if (this.#loop.signal.aborted) return;
       const content = contentOf(material);
       if (content !== this.#inUse) this.#onChange(material);
       this.#inUse = content;
-    } catch (error) {
-      // Too few file descriptors or too little memory: the next check reads the files again.
-      if (isShortage(error)) return;
+    } catch {
       // A partly written file, or a key without its certificate: wait for the next change.
     }
     this.#seen = signature;
