@@ -1,4 +1,3 @@
-import { existsSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import { homedir } from "node:os";
 import {
@@ -13,6 +12,7 @@ import {
 } from "#base";
 import * as authLimits from "../../server/auth/limits.ts";
 import { conflictsOf } from "./conflicts.ts";
+import { pathExists } from "./path-exists.ts";
 import { keyOf, SETTINGS, variableOf } from "./settings.ts";
 import type { AgentConfig, SettingName } from "./settings.ts";
 
@@ -59,7 +59,7 @@ const OTHER_VARIABLES = new Set([
 const SHOWN_CHARS_MAX = 80;
 
 /** Expands `~`, and finds out whether a path exists. */
-const PATH_LOOKUP = { home: homedir, exists: existsSync };
+const PATH_LOOKUP = { home: homedir, exists: pathExists };
 
 const NAMES = Object.keys(SETTINGS) as SettingName[];
 

@@ -1,12 +1,21 @@
 import assert from "node:assert/strict";
-import { chmodSync, chownSync, mkdirSync, renameSync, symlinkSync, writeFileSync } from "node:fs";
+import fs, {
+  chmodSync,
+  chownSync,
+  mkdirSync,
+  renameSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
 import { needsFileModes, needsSymlinks } from "../../../test/support/capabilities.ts";
+import { failCalls } from "../../../test/support/file-errors.ts";
 import { hearing } from "../../../test/support/heard.ts";
 import { makeFolder } from "../../../test/support/program.ts";
 import { exceptOnWindows, isRoot, skipUnless } from "../../../test/support/require.ts";
+import { loadConfig } from "./config.ts";
 import { defaultDataDir, warnOfFormerDataDir } from "./default-data-dir.ts";
 
 interface Directories {
@@ -50,6 +59,19 @@ function makeData(directory: string): void {
   writeFileSync(path.join(directory, "meta.json"), "{}");
 }
 
+function makeUnreadable(directory: string, code: string): Disposable {
+  const failing = (["existsSync", "lstatSync", "accessSync"] as const).map((name) =>
+    failCalls(fs, name, directory, code),
+  );
+  return { [Symbol.dispose]: () => failing.forEach((each) => each[Symbol.dispose]()) };
+}
+
+test("a read error does not redirect a path with quotes to another directory", async () => {
+  const dataDir = "'quoted-data'";
+  using _failing = makeUnreadable(dataDir, "EIO");
+  await assert.rejects(loadConfig({ env: { PROGLOG_DATA_DIR: dataDir } }), /quoted-data.*EIO/);
+});
+
 describe(
   "the default data directory",
   { ...needsFileModes, ...needsSymlinks, ...exceptOnWindows("HOME and TMPDIR") },
@@ -78,6 +100,28 @@ describe(
       makeData(durable);
       const expected = { chosen: durable, events: ["data.other-ignored"] };
       assert.deepEqual(choose(), expected);
+    });
+
+    for (const unreadable of ["durable", "former"] as const) {
+      test(`is not the other one after a read error in the ${unreadable} one`, (t) => {
+        const directories = directoriesFor(t);
+        makeData(directories.former);
+        makeData(directories[unreadable]);
+        using _failing = makeUnreadable(directories[unreadable], "EIO");
+        assert.throws(() => directories.choose(), { code: "STORAGE_FAILED", message: /EIO/ });
+      });
+    }
+
+    test("is the former one if access is denied to the whole home directory, but not just to the data", (t) => {
+      const { durable, former, choose } = directoriesFor(t);
+      makeData(former);
+      makeData(durable);
+      {
+        using _failing = makeUnreadable(durable, "EACCES");
+        assert.throws(() => choose(), { code: "CONFIGURATION", message: /may not write/ });
+      }
+      using _failing = makeUnreadable(path.join(durable, "..", ".."), "EACCES");
+      assert.equal(choose().chosen, former);
     });
 
     const others: readonly (readonly [string, (former: string) => void])[] = [

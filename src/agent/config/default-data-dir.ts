@@ -3,6 +3,7 @@ import { homedir, tmpdir } from "node:os";
 import * as path from "node:path";
 import { asMeant, misconfigured } from "#base";
 import type { Observer } from "#base";
+import { pathExists } from "./path-exists.ts";
 
 /** Files that every used data directory has. */
 const DATA_FILES = ["meta.json", "logs"] as const;
@@ -13,13 +14,14 @@ const WRITABLE_BY_OTHERS = 0o022;
  *
  * Version 0.1.0 used `proglog` in the temporary directory, which a reboot may empty. Data there is still used, if it
  * belongs to this user, no other user may write to it, and the home directory has none. Nothing is moved or deleted.
- * Throws `CONFIGURATION` if the user has no writable home directory.
+ * Throws `CONFIGURATION` if the user has no writable home directory, and `STORAGE_FAILED` for a read error.
  */
 export function defaultDataDir(): string {
   const durable = durableDataDir();
   const former = formerDataDir();
   const hasMoved = durable !== undefined && hasData(durable);
-  if (!hasMoved && hasData(former) && whyNotOurs(former) === undefined) return former;
+  if (!hasMoved && pathExists(former) && whyNotOurs(former) === undefined && hasData(former))
+    return former;
   if (durable !== undefined && canBeMade(durable)) return durable;
   const reason = durable === undefined ? "has no home directory" : `may not write to ${durable}`;
   throw misconfigured(
@@ -46,7 +48,10 @@ export function warnOfFormerDataDir(dataDir: string, observer: Observer): void {
       "the data is in the temporary directory, which a reboot may empty. Stop the server and move it to " +
       `${better}the directory in --data-dir`;
     observer.log("warn", "data.temporary", { directory, reason });
-  } else if (directory === durable && hasData(former)) {
+  } else if (
+    directory === durable &&
+    DATA_FILES.some((name) => fs.existsSync(path.join(former, name)))
+  ) {
     const why = whyNotOurs(former) ?? `${durable} has data of its own`;
     const reason = `the log in the former default directory is not used, because ${why}. To use it, set --data-dir`;
     observer.log("warn", "data.other-ignored", { directory: former, reason });
@@ -67,8 +72,10 @@ function formerDataDir(): string {
   return path.resolve(tmpdir(), "proglog");
 }
 
+/** A directory that denies access may have data, unless its parent is hidden too, as in another user's home directory. */
 function hasData(directory: string): boolean {
-  return DATA_FILES.some((name) => fs.existsSync(path.join(directory, name)));
+  const ifDenied = pathExists(path.dirname(directory));
+  return DATA_FILES.some((name) => pathExists(path.join(directory, name), ifDenied));
 }
 
 /**

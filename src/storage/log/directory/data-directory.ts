@@ -3,7 +3,7 @@ import { dirname, join, resolve } from "node:path";
 import { assert, hasCode, ProglogError, systemRandom } from "#base";
 import type { Observer, Random } from "#base";
 import { retryingDisk, SpareDescriptors } from "../disk/descriptor-retry.ts";
-import { directoryError } from "../disk/disk-errors.ts";
+import { directoryError, isMissingFile } from "../disk/disk-errors.ts";
 import type { Disk } from "../disk/disk.ts";
 import { overlayDisk } from "../disk/overlay-disk.ts";
 import { ownersDisk, realDisk } from "../disk/real-disk.ts";
@@ -21,7 +21,7 @@ import type { Meta } from "../format/meta-file.ts";
 import { spareSpaceDisk } from "../free-space.ts";
 import * as limits from "../limits.ts";
 import { unlinkIfThere } from "../segment/segment-files.ts";
-import { logDirectories, refuseSharedDirectory } from "./directory-owner.ts";
+import { logDirectories, refuseSharedDirectory, unlessAbsent } from "./directory-owner.ts";
 import { lockDirectory, refuseLocked } from "./lock.ts";
 import type { DirectoryLock } from "./lock.ts";
 
@@ -166,7 +166,7 @@ export async function openDataDirectory(
  * - `none`: no server has begun a log here, and no restore.
  * - `incomplete`: a restore has begun, and has not ended.
  * - `unnamed`: a restore has ended, and no server has started since.
- * - `used`: everything else, also a directory that cannot be read. Opening it reports the error.
+ * - `used`: everything else. If `meta.json` cannot be read, opening the directory reports why.
  */
 export async function directoryState(
   directory: string,
@@ -180,10 +180,11 @@ export async function directoryState(
       );
       return hasIdentity ? "used" : "none";
     }
-    if (await hasIncompleteRestore(disk, directory)) return "incomplete";
+    if (await hasIncompleteRestore(disk, directory).catch(() => false)) return "incomplete";
     return names.includes(UNNAMED_FILE) ? "unnamed" : "used";
   } catch (error) {
-    return (error as NodeJS.ErrnoException).code === "ENOENT" ? "none" : "used";
+    if (isMissingFile(error)) return "none";
+    throw directoryError(directory, error);
   }
 }
 
@@ -387,14 +388,12 @@ async function writeDurably(
   }
 }
 
-/**
- * Rejects a log without `meta.json`: with a new identity, its records would belong to another
- * replica.
- */
+/** Rejects a log without `meta.json`: with a new identity, its records would belong to another replica. */
 async function refuseLogs(disk: Disk, directory: string): Promise<void> {
   for (const log of await disk.list(join(directory, LOGS))) {
-    const files = await disk.list(join(directory, LOGS, log)).catch(() => []);
-    if (files.some((name) => LOG_FILE.test(name))) {
+    if (!LOG_NAME.test(log)) continue;
+    const files = await disk.list(join(directory, LOGS, log)).catch(unlessAbsent);
+    if (files?.some((name) => LOG_FILE.test(name)) === true) {
       throw unsupported(directory, `it holds the log "${log}", but no ${META_FILE}`);
     }
   }

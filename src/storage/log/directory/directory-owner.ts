@@ -47,7 +47,7 @@ export async function refuseSharedDirectory(directory: string): Promise<void> {
  * `CONFIGURATION` if one of them is a symbolic link.
  */
 export async function logDirectories(logs: string): Promise<string[]> {
-  const found = await lstat(logs).catch(() => undefined);
+  const found = await lstat(logs).catch(unlessAbsent);
   if (found?.isSymbolicLink() === true) throw symbolicLinkError(logs);
   if (found?.isDirectory() !== true) return [];
   const directories = [logs];
@@ -56,6 +56,12 @@ export async function logDirectories(logs: string): Promise<string[]> {
     if (entry.isDirectory()) directories.push(join(logs, entry.name));
   }
   return directories;
+}
+
+/** For `catch`: gives undefined if there is no such directory, and rethrows read errors. */
+export function unlessAbsent(error: unknown): undefined {
+  const { code } = error as NodeJS.ErrnoException;
+  if (code !== "ENOENT" && code !== "ENOTDIR") throw error;
 }
 
 /** Whether the directory is a mount point; always false if this is not Linux. */

@@ -2,13 +2,23 @@ import assert from "node:assert/strict";
 import { fork, spawnSync } from "node:child_process";
 import type { ChildProcess, ForkOptions } from "node:child_process";
 import { once } from "node:events";
-import { mkdir, mkdtemp, readdir, rename, rm, symlink, utimes, writeFile } from "node:fs/promises";
-import { createServer } from "node:net";
+import promises, {
+  mkdir,
+  mkdtemp,
+  readdir,
+  rename,
+  rm,
+  symlink,
+  utimes,
+  writeFile,
+} from "node:fs/promises";
+import { createServer, Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { needsSymlinks } from "../../../../test/support/capabilities.ts";
+import { failCalls, systemError } from "../../../../test/support/file-errors.ts";
 import { skipUnless } from "../../../../test/support/require.ts";
 import { ProglogError } from "#base";
 import { lockByName, lockDirectory, refuseLocked } from "./lock.ts";
@@ -121,6 +131,19 @@ test("a reader without write permission is refused while another process has the
     await assert.rejects(refuseLocked(directory), isLockedBy(process.pid));
     await lock.release();
   }));
+
+test(
+  "a reader without free file descriptors does not assume that the lock is free",
+  skipUnless(process.platform === "linux", "Linux"),
+  (t) =>
+    withDirectory(async (directory) => {
+      await using _lock = await lockByName(directory);
+      t.mock.method(Socket.prototype, "connect", function (this: Socket): Socket {
+        return this.destroy(systemError("EMFILE", "connect"));
+      });
+      await assert.rejects(refuseLocked(directory), { code: "STORAGE_FAILED", message: /EMFILE/ });
+    }),
+);
 
 test("a stopped process keeps its lock and is named in the error", () =>
   withDirectory(async (directory) => {
@@ -337,6 +360,10 @@ test("on macOS, a claim that refuses connections counts while its process exists
     const details = { directory, pid: String(process.ppid) };
     const message = /if that is no proglog, delete LOCK\.\d+\.0+\.sock/;
     await assert.rejects(lockDirectory(directory), { code: "LOCKED", details, message });
+    {
+      using _failing = failCalls(promises, "stat", `LOCK.${process.ppid}.`);
+      await assert.rejects(lockDirectory(directory), { code: "LOCKED" }, "an unreadable claim");
+    }
     // A claim from before the start of the machine, and one of a process that has ended.
     await utimes(ofLiving, 1, 1);
     await refusingClaim(spawnSync("true").pid);

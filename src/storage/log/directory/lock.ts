@@ -5,8 +5,8 @@ import type { Server, Socket } from "node:net";
 import { hostname, uptime } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { assert, ProglogError } from "#base";
-import { directoryError } from "../disk/disk-errors.ts";
+import { assert, isShortage, ProglogError } from "#base";
+import { directoryError, isDiskError } from "../disk/disk-errors.ts";
 import * as limits from "../limits.ts";
 import { openSocketDirectory } from "./socket-directory.ts";
 import type { SocketDirectory } from "./socket-directory.ts";
@@ -169,8 +169,9 @@ async function mayBeStopped(folder: LockFolder, name: string): Promise<boolean> 
     if (mtimeMs < Date.now() - uptime() * 1_000) return false;
     return process.kill(Number(CLAIM_FILE.exec(name)?.[1]), 0);
   } catch (error) {
-    // The process belongs to another user.
-    return (error as NodeJS.ErrnoException).code === "EPERM";
+    // An unreadable claim, or that of another user's process (`EPERM`), may still be alive.
+    const { code } = error as NodeJS.ErrnoException;
+    return isDiskError(error) && code !== "ENOENT" && code !== "ESRCH";
   }
 }
 
@@ -338,7 +339,7 @@ async function holderByName(directory: string): Promise<Rival | undefined> {
   const path = await nameOutside(directory);
   return answerOf(path).then(
     (answer) => rivalFrom(path, answer),
-    () => undefined,
+    (error: unknown) => (isShortage(error) ? Promise.reject(error as Error) : undefined),
   );
 }
 

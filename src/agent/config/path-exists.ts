@@ -1,0 +1,29 @@
+import { lstatSync } from "node:fs";
+import { ProglogError } from "#base";
+
+/** Errors that prove that no file has this path. */
+const ABSENT: readonly unknown[] = [
+  "ENOENT",
+  "ENOTDIR",
+  "ELOOP",
+  "ENAMETOOLONG",
+  "EINVAL",
+  "ERR_INVALID_ARG_VALUE",
+];
+
+/**
+ * Unlike `existsSync`, this throws `STORAGE_FAILED` for a read error, which must not send the server to another data
+ * directory. Returns `ifDenied` if this user may not search a parent directory.
+ */
+export function pathExists(path: string, ifDenied: boolean = false): boolean {
+  try {
+    lstatSync(path);
+    return true;
+  } catch (cause) {
+    const { code, message } = cause as NodeJS.ErrnoException;
+    if (ABSENT.includes(code)) return false;
+    if (code === "EACCES" || code === "EPERM") return ifDenied;
+    const text = `${path} cannot be read (${message}): check its disk or mount, and try again`;
+    throw new ProglogError("STORAGE_FAILED", text, { cause });
+  }
+}
