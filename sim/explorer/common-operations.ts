@@ -41,7 +41,7 @@ export const COMMON_OPERATIONS: Readonly<Record<string, Operation>> = {
   read: { run: (driver) => readConcurrently(driver, 900), evidence: READS },
   verify: { run: checkVerify, evidence: READS },
   scrub: { run: scrub, evidence: READS },
-  "scrub-sides": { run: scrubSides, evidence: /^read \d+\.index$/m },
-  erasure: { run: eraseInBackground, evidence: REWRITES, tasks: ["rewrite"] },
+  "scrub-sides": { run: scrubSides, evidence: /^read \d+\.index$/m, covers: ["edit metadata"] },
+  erasure: { run: eraseInBackground, evidence: REWRITES, covers: ["task rewrite", "edit rewrite"] },
   close: { run: (driver) => driver.close(), evidence: /^close raft\.state$/m },
 };

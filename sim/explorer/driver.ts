@@ -1,6 +1,7 @@
 import type { ProglogError } from "../../src/base/index.ts";
 import type { Log, LogOptions } from "../../src/storage/log/index.ts";
 import type { Task } from "../../src/storage/log/segment/owners.ts";
+import type { EditKind } from "../../src/storage/log/segment/segment-editor.ts";
 import type { Machine } from "./machine/machine.ts";
 import type { Content } from "./model/content.ts";
 import type { Timeline } from "./model/timeline.ts";
@@ -55,8 +56,8 @@ export interface Operation<D extends Driver = Driver> {
   readonly evidence: RegExp;
   /** The errors with which it may lose a race. */
   readonly mayReject?: readonly ProglogError["code"][];
-  /** The kinds of segment owners that it runs. A test compares them with what the engine does. */
-  readonly tasks?: readonly Task[];
+  /** Tests check that some operation lists each kind of task and edit, and that it really runs them. */
+  readonly covers?: readonly (`task ${Task}` | `edit ${EditKind}`)[];
 }
 
 export interface State<D extends Driver = Driver> {
@@ -64,8 +65,8 @@ export interface State<D extends Driver = Driver> {
   prepare(machine: Machine): Promise<D>;
   /** Runs before each schedule, for the part of the state that is only in memory. */
   resume?(driver: D): Promise<unknown>;
-  /** Whether the log really is in this state. */
-  isReached(driver: D): boolean;
+  /** Whether the log really is in this state. It gets its own copy, which it may change. */
+  isReached(driver: D): boolean | Promise<boolean>;
   /** Limits the operations, if a real caller runs no others in this state. */
   readonly only?: readonly string[];
 }

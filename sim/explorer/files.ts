@@ -33,8 +33,15 @@ export function damageRecord(
   content: Content = driver.timeline.current[0] as Content,
 ): void {
   const { value } = topicOf(content, topic).slots.at(offset) ?? assert.fail("no such record");
-  const path = filesOf(driver, ".log").find((each) => bytesOf(driver, each).includes(value));
+  damageStored(driver, value, Buffer.from(value));
+}
+
+/** Flips a bit in the bytes that a segment has for a record. */
+export function damageStored(driver: Driver, value: string, stored: Uint8Array): void {
+  const path = filesOf(driver, ".log").find((each) =>
+    bytesOf(driver, each).includes(Buffer.from(stored)),
+  );
   assert.ok(path !== undefined, `no segment has ${value}`);
-  driver.machine.disk.medium.flipBit(path, 8 * bytesOf(driver, path).indexOf(value));
+  driver.machine.disk.medium.flipBit(path, 8 * bytesOf(driver, path).indexOf(stored));
   driver.damage = { ...driver.damage, values: [...(driver.damage?.values ?? []), value] };
 }

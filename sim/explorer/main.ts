@@ -95,7 +95,7 @@ async function list(states: readonly string[]): Promise<void> {
     const snapshot = await snapshotOf(state);
     const texts: string[] = [];
     for (const [name, operation] of snapshot.operations) {
-      const { calls, hasWorked } = await runSolo(snapshot, operation);
+      const { calls, hasWorked } = await runSolo(await snapshot.open(), operation);
       texts.push(hasWorked ? `${name} ${calls.length}` : `(${name} ${calls.length})`);
     }
     print(`  ${state}: ${texts.join(", ")}`);

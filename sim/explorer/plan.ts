@@ -57,7 +57,7 @@ export async function findCells(filter: Filter): Promise<Cell[]> {
     const solos = new Map<string, Solo>();
     for (const [name, operation] of snapshot.operations) {
       if (selects("first", name) || selects("second", name))
-        solos.set(name, await runSolo(snapshot, operation));
+        solos.set(name, await runSolo(await snapshot.open(), operation));
     }
     for (const [first, solo] of solos) {
       const points = new Deck(pointsOf(solo, filter.outcomes ?? OUTCOMES));

@@ -13,22 +13,31 @@ export function resultOf(value: Uint8Array | null): string {
   return Buffer.from(value.buffer, value.byteOffset, value.length).toString("latin1").trimEnd();
 }
 
-/** Reads all topics while the log may change. Each result must have been right at some time during its read. */
+/** Reads all topics while the log may change. */
 export async function readConcurrently(driver: Driver, maxBytes: number): Promise<void> {
   for (const name of driver.topics) {
     const bounds = driver.boundsOf(name);
-    for (let offset = bounds.lowestOffset; offset < bounds.endOffset;) {
-      const possible = driver.timeline.watch();
-      const results = await readPage(driver, name, offset, maxBytes);
-      const topics = possible().map((content) => topicOf(content, name));
-      for (const result of results) {
-        const at = offset++;
-        if (result === LOST && driver.machine.hasFailedRead) continue;
-        if (!topics.some((topic) => allows(driver, topic, at, result)))
-          throw mismatch("wrong-read", name, topics[0] as Topic, at, result);
-      }
-    }
+    for (let offset = bounds.lowestOffset; offset < bounds.endOffset;)
+      offset = await checkRead(driver, name, offset, maxBytes);
   }
+}
+
+/** Each result must have been right at some time during the read. Returns the next offset. */
+export async function checkRead(
+  driver: Driver,
+  name: string,
+  from: number,
+  maxBytes: number,
+): Promise<number> {
+  const possible = driver.timeline.watch();
+  const results = await readPage(driver, name, from, maxBytes);
+  const topics = possible().map((content) => topicOf(content, name));
+  for (const [at, result] of results.entries()) {
+    if (result === LOST && driver.machine.hasFailedRead) continue;
+    if (!topics.some((topic) => allows(driver, topic, from + at, result)))
+      throw mismatch("wrong-read", name, topics[0] as Topic, from + at, result);
+  }
+  return from + results.length;
 }
 
 /** Reads all topics of an idle log. Together they must match one content of the model. */

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { below, chance, ProglogError, type Random, seededRandom } from "../../src/base/index.ts";
 import type { CrashOptions } from "../disk/index.ts";
 import { checkErasedBytes, checkHealth, checkRepaired, checkVerify } from "./checks.ts";
+import { checkDirectory } from "./directory-checks.ts";
 import type { Driver, Operation } from "./driver.ts";
 import { type Breakpoint, type CallError, describeCall } from "./machine/call-gate.ts";
 import type { Trace } from "./machine/machine.ts";
@@ -83,11 +84,14 @@ class Run {
     this.#hasOverlapped = machine.gate.count > count;
 
     if (outcome === "crash" && heldToo === undefined) return;
+    if (chance(this.#random, 0.5)) machine.gate.jitter = seededRandom(this.#random.u32());
     await this.#release(held, outcome === "EIO" || outcome === "ENOSPC" ? outcome : undefined);
     if (outcome === "crash") return;
     if (heldToo !== undefined) await this.#release(heldToo, undefined);
     await machine.complete(Promise.all(running));
+    machine.gate.jitter = undefined;
     checkHealth(this.#driver);
+    checkDirectory(this.#driver);
   }
 
   async #release({ call, released }: Breakpoint, error: CallError | undefined): Promise<void> {

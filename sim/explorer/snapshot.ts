@@ -44,7 +44,7 @@ async function prepare(name: string): Promise<Snapshot> {
     return machine.complete(resume(machine));
   };
   const driver = await open();
-  assert.ok(state.isReached(driver), `the starting state "${name}" was not reached`);
+  assert.ok(await state.isReached(await open()), `the starting state "${name}" was not reached`);
   const operations = Object.entries(subject.operations).filter(
     ([each, operation]) => state.only?.includes(each) ?? operation.appliesTo?.(driver) ?? true,
   );

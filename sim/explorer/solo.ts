@@ -1,6 +1,5 @@
-import type { Operation } from "./driver.ts";
+import type { Driver, Operation } from "./driver.ts";
 import { type CallKind, describeCall } from "./machine/call-gate.ts";
-import type { Snapshot } from "./snapshot.ts";
 
 /** What an operation does without an overlap. */
 export interface Solo {
@@ -9,8 +8,7 @@ export interface Solo {
   readonly hasWorked: boolean;
 }
 
-export async function runSolo(snapshot: Snapshot, operation: Operation): Promise<Solo> {
-  const driver = await snapshot.open();
+export async function runSolo(driver: Driver, operation: Operation): Promise<Solo> {
   const { machine } = driver;
   const calls: Solo["calls"][number][] = [];
   const lines: string[] = [];

@@ -9,6 +9,8 @@ export type Rule =
   | "stopped"
   | "broken-hold"
   | "after-close"
+  | "stray-file"
+  | "stale-link"
   | "hang"
   | "error";
 

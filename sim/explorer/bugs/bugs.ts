@@ -1,11 +1,5 @@
-import type { Mistake } from "../../bugs/bug.ts";
-import type { Filter } from "../plan.ts";
+import type { OverlapBug } from "./bug.ts";
+import { FORMER_BUGS } from "./former-bugs.ts";
+import { REMOVED_GUARDS } from "./removed-guards.ts";
 
-export interface OverlapBug extends Mistake {
-  /** Where the explorer searches. No call number is recorded, because most changes of the engine shift them. */
-  readonly search: Filter;
-  /** The violation that the bug must cause. */
-  readonly violation: RegExp;
-}
-
-export const OVERLAP_BUGS: readonly OverlapBug[] = [];
+export const OVERLAP_BUGS: readonly OverlapBug[] = [...FORMER_BUGS, ...REMOVED_GUARDS];

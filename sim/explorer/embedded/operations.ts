@@ -9,7 +9,7 @@ import {
   ROLLS,
 } from "../common-operations.ts";
 import type { Operation } from "../driver.ts";
-import { readConcurrently } from "../reads.ts";
+import { checkRead, readConcurrently } from "../reads.ts";
 import type { Program } from "./program.ts";
 
 const TRUNCATES = /^truncate \d+\.log$/m;
@@ -22,9 +22,39 @@ async function refill(program: Program): Promise<void> {
   await eraseInBackground(program);
 }
 
+/** Like `Promise.all`, but leaves nothing running after an error. */
+async function allEnded(calls: readonly Promise<unknown>[]): Promise<void> {
+  await Promise.allSettled(calls);
+  await Promise.all(calls);
+}
+
+/** Reads through `engine` do not wait for a truncation. They may lose the race, but must not report damage. */
+async function readThroughEngine({ embedded: { engine } }: Program): Promise<void> {
+  for (const partition of engine.committedTopics.table.named("busy")?.partitions ?? []) {
+    const limitOffset = partition.nextOffset;
+    if (limitOffset > 0)
+      await engine.partition(partition).readBatches(limitOffset - 1, { maxBytes: 1, limitOffset });
+  }
+}
+
 export const EMBEDDED_OPERATIONS: Readonly<Record<string, Operation<Program>>> = {
   ...COMMON_OPERATIONS,
   "read-each": { run: (program) => readConcurrently(program, 1), evidence: READS },
+  // These reads start together. In a loop, the first one that waits would keep the others out of the overlap.
+  "read-erased": {
+    run: (program) =>
+      allEnded([
+        checkRead(program, "default", 2, 1),
+        checkRead(program, "busy", 5, 1),
+        checkRead(program, "scratch", 0, 1),
+      ]),
+    evidence: READS,
+  },
+  "read-engine": {
+    run: readThroughEngine,
+    evidence: READS,
+    mayReject: ["UNAVAILABLE", "UNKNOWN_LOG", "OFFSET_OUT_OF_RANGE"],
+  },
   append: {
     async run(program) {
       await program.appendRounds(2);
@@ -75,14 +105,11 @@ export const EMBEDDED_OPERATIONS: Readonly<Record<string, Operation<Program>>> =
     },
     evidence: REWRITES,
   },
-  reclaim: { run: reclaimInBackground, evidence: REWRITES, tasks: ["rewrite"] },
+  reclaim: { run: reclaimInBackground, evidence: REWRITES },
   "reclaim-now": {
     run: ({ embedded }) => embedded.reclaim(),
     evidence: REWRITES,
     mayReject: ["UNAVAILABLE"],
   },
-  retention: {
-    run: ({ machine }) => machine.clock.step("embedded.retention"),
-    evidence: /^read /m,
-  },
+  retention: { run: (program) => program.expire(), evidence: /^write \d+\.log$/m },
 };

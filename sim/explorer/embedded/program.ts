@@ -9,10 +9,12 @@ import type { Timeline } from "../model/timeline.ts";
 import { resultOf, resultOfError } from "../reads.ts";
 import { Linearizer } from "./linearizer.ts";
 
+const RETENTION_MS = 3_600_000;
+
 /** A program that uses `openLog`. It takes no locks, because the public API allows any calls to overlap. */
 export class Program implements Driver {
   readonly directory: string = "/data/logs/default";
-  readonly topics: readonly string[] = ["default", "busy", "rare", "scratch", "late"];
+  readonly topics: readonly string[] = ["default", "busy", "rare", "scratch", "late", "expiring"];
   readonly machine: Machine;
   readonly embedded: EmbeddedLog;
   readonly log: Log;
@@ -131,6 +133,23 @@ export class Program implements Driver {
 
   reset(): Promise<void> {
     return this.#change(model.reset(), () => this.embedded.reset());
+  }
+
+  /** Creates a topic with one record for `expire`. */
+  async addExpiring(): Promise<void> {
+    await this.embedded.createTopic("expiring", {
+      settings: { "retention.ms": String(RETENTION_MS) },
+    });
+    await this.append("expiring");
+  }
+
+  /** Runs a pass of retention. It reports no result, so the record may still exist afterwards. */
+  async expire(): Promise<void> {
+    const change = model.removeBefore("expiring", 1);
+    this.#linearizer.begin(change);
+    this.machine.clock.skip(2 * RETENTION_MS);
+    await this.machine.clock.step("embedded.retention");
+    this.#linearizer.end(change, () => true);
   }
 
   /** The other operation can make the arguments invalid. The log may then reject them, if the model agrees. */

@@ -1,4 +1,4 @@
-import { rest } from "../common-operations.ts";
+import { rest, scrubSides } from "../common-operations.ts";
 import type { State, Tuning } from "../driver.ts";
 import { damageFile, hasEmptyActiveSegment } from "../files.ts";
 import type { Machine } from "../machine/machine.ts";
@@ -8,12 +8,23 @@ import { Program } from "./program.ts";
 async function withBacklog(machine: Machine, tuning?: Tuning): Promise<Program> {
   const program = await Program.open(machine, tuning);
   await program.append("scratch");
-  await program.appendRounds(8);
+  await program.appendRounds(4);
+  await program.addExpiring();
+  await program.appendRounds(4);
   await program.deleteTopic("scratch");
   await program.truncateFront("busy", 4);
   await program.truncateFront("default", 2);
   await program.erase("default", 2);
   await program.erase("busy", 5);
+  return program;
+}
+
+/** The erasure of the newest record leaves the active segment empty. */
+async function reclaimed(machine: Machine): Promise<Program> {
+  const program = await withBacklog(machine);
+  await program.erase("rare", await program.append("rare"));
+  await rest(program);
+  await program.embedded.reclaim();
   return program;
 }
 
@@ -37,13 +48,7 @@ export const EMBEDDED_STATES: Readonly<Record<string, State<Program>>> = {
     isReached: (program) => hasBacklog(program) && program.log.entries.firstIndex > 1,
   },
   "embedded-reclaimed": {
-    async prepare(machine) {
-      const program = await withBacklog(machine);
-      await program.erase("rare", await program.append("rare"));
-      await rest(program);
-      await program.embedded.reclaim();
-      return program;
-    },
+    prepare: reclaimed,
     isReached: (program) =>
       hasEmptyActiveSegment(program) && program.log.retention.reclaimStatus.reclaimedBytes > 0,
   },
@@ -61,6 +66,20 @@ export const EMBEDDED_STATES: Readonly<Record<string, State<Program>>> = {
       damageFile(program, ".parts", 2, 24);
       return program;
     },
-    isReached: (program) => hasBacklog(program) && program.damage !== undefined,
+    async isReached(program) {
+      const lines: string[] = [];
+      program.machine.trace = (line) => void lines.push(line);
+      await scrubSides(program);
+      return lines.filter((line) => line.includes("log.indexes-rebuilt")).length === 2;
+    },
+  },
+  "embedded-bad-side": {
+    prepare: reclaimed,
+    resume(program) {
+      damageFile(program, ".side", -1, 20);
+      return program.log.repairs.verify();
+    },
+    isReached: (program) =>
+      hasEmptyActiveSegment(program) && program.log.repairs.damagedFiles.length === 1,
   },
 };

@@ -1,4 +1,5 @@
-import { Deferred } from "../../../src/base/index.ts";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { chance, Deferred, type Random } from "../../../src/base/index.ts";
 import type { DiskCallKind } from "../../disk/index.ts";
 import type { Phase } from "../schedule.ts";
 
@@ -23,10 +24,15 @@ export interface Breakpoint {
 
 /** Calls complete in microtasks, so an endless retry loop would otherwise block the event loop. */
 const CALLS_MAX = 30_000;
+const DELAYED_SHARE = 0.2;
 
 /** Numbers the disk, archive and peer calls of one process, and holds those that have a breakpoint. */
 export class CallGate {
   count = 0;
+  /** Whether the latest call is held or delayed. */
+  isLastCallHeld = false;
+  /** While set, it delays some calls by a turn of the event loop. Concurrent tasks otherwise advance in lockstep. */
+  jitter: Random | undefined;
   /** Called when a call takes effect. */
   onEffect: ((call: Call) => void) | undefined;
   readonly #breakpoints = new Map<number, Breakpoint>();
@@ -34,10 +40,6 @@ export class CallGate {
 
   get isExhausted(): boolean {
     return this.count > CALLS_MAX;
-  }
-
-  get isLastCallHeld(): boolean {
-    return this.#breakpoints.has(this.count);
   }
 
   /** Holds the `nth` call from now. */
@@ -55,7 +57,10 @@ export class CallGate {
   perform<T>(call: Call<T>): Promise<T> {
     if (this.#isFrozen || this.isExhausted) return new Promise(() => undefined);
     const breakpoint = this.#breakpoints.get(++this.count);
-    return breakpoint === undefined ? this.#run(call) : this.#hold(call, breakpoint);
+    const isDelayed = this.jitter !== undefined && chance(this.jitter, DELAYED_SHARE);
+    this.isLastCallHeld = breakpoint !== undefined || isDelayed;
+    if (breakpoint !== undefined) return this.#hold(call, breakpoint);
+    return isDelayed ? nextTurn().then(() => this.#run(call)) : this.#run(call);
   }
 
   #run<T>(call: Call<T>): Promise<T> {

@@ -9,8 +9,8 @@ import { GatedDisk } from "./gated-disk.ts";
 import { LoopClock } from "./loop-clock.ts";
 
 const START_MS = Date.UTC(2026, 5, 1);
-/** Work counts as blocked after this many turns of the event loop without a call. */
-const IDLE_TURNS = 3;
+/** The longest wait for an event loop that stays busy without any call. */
+const IDLE_TURNS_MAX = 100;
 /** Blocked work counts as hanging after this many attempts to wake it with a timer. */
 const WAKEUPS_MAX = 200;
 
@@ -104,9 +104,11 @@ export class Machine {
 
   /** Resolves when all work has finished or is blocked. The gate's limit of calls bounds the wait. */
   async untilIdle(): Promise<void> {
-    for (let idleTurns = 0; idleTurns < IDLE_TURNS;) {
+    for (let idleTurns = 0; idleTurns < IDLE_TURNS_MAX;) {
       const { count } = this.gate;
       await nextTurn();
+      // With simulated ports, work can only wait for a call, a simulated timer or the next turn.
+      if (!process.getActiveResourcesInfo().includes("Immediate")) break;
       idleTurns = count === this.gate.count ? idleTurns + 1 : 0;
     }
     if (this.gate.isExhausted) throw new Violation("hang", "a loop makes calls without a pause");

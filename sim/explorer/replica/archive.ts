@@ -23,24 +23,23 @@ export interface Archive {
   readonly peersHaveLost?: boolean;
 }
 
-export function packSourceOf(log: Log, packBytesMax?: number): PackSource {
+export function packSourceOf(log: Log): PackSource {
   return logSource(log, {
     clusterId: () => "ab".repeat(16),
     barrier: () => Promise.resolve(),
     newState: () => noSideState,
-    packBytesMax,
   });
 }
 
 /** Uploads and verifies the sealed segments. */
 export async function writeArchive(
   { log, history }: ModelledLog,
-  { store = new MemoryStore(), retentionMs = 0, packBytesMax = 1e6 } = {},
+  { store = new MemoryStore(), retentionMs = 0 } = {},
 ): Promise<Archive> {
   const time = new Time();
   const writer = new ArchiveWriter({
     store,
-    source: packSourceOf(log, packBytesMax),
+    source: packSourceOf(log),
     clock: time.clock,
     random: seededRandom(1),
     intervalMs: 1_000,

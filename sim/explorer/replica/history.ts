@@ -38,6 +38,11 @@ export class History {
     return index === 0 ? 0 : this.steps[index - 1]?.entry.term;
   }
 
+  /** The entry with a record. */
+  indexOf(value: string): number {
+    return this.steps.findIndex((step) => step.value === value) + 1;
+  }
+
   entries(fromIndex: number, toIndex: number): Entry[] {
     return this.steps.slice(fromIndex - 1, toIndex).map(({ entry }) => entry);
   }

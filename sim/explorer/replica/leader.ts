@@ -19,14 +19,25 @@ import { Replica } from "./replica.ts";
 
 /** Higher than any term that the follower reaches by itself. */
 const LEADER_TERM = 9;
+const PEER_SEGMENT_ENTRIES = 7;
+
+/** Another replica with the same committed entries, and other segment boundaries. */
+export async function peerOf({ history, commitIndex }: Replica): Promise<Replica> {
+  const peer = await Replica.create(Machine.withEmptyDisk());
+  peer.history = history.upTo(commitIndex);
+  for (const { entry } of peer.history.steps) {
+    peer.log.append(entry);
+    if (entry.index % PEER_SEGMENT_ENTRIES === 0 || entry.index === commitIndex)
+      await peer.log.repairs.endSegment();
+  }
+  await peer.commit();
+  return peer;
+}
 
 /** Continues the committed entries of a follower on another machine. */
-export async function continuationOf({ history, commitIndex }: Replica): Promise<Continuation> {
-  const leader = await Replica.create(Machine.withEmptyDisk());
+export async function continuationOf(follower: Replica): Promise<Continuation> {
+  const leader = await peerOf(follower);
   const { log } = leader;
-  leader.history = history.upTo(commitIndex);
-  for (const { entry } of leader.history.steps) log.append(entry);
-  await leader.commit();
   leader.history.term = LEADER_TERM;
   const piece =
     log.control.featureLevel >= SPARSE_LEVEL ? await addSparseSegment(leader) : undefined;
@@ -43,7 +54,7 @@ export async function continuationOf({ history, commitIndex }: Replica): Promise
   await leader.commit();
   const marker = await log.entries.committed.stateAt(log.lastIndex + 1, noSideState);
   await leader.close();
-  return { history: leader.history, fromIndex: commitIndex + 1, piece, marker };
+  return { history: leader.history, fromIndex: follower.commitIndex + 1, piece, marker };
 }
 
 async function addSparseSegment(leader: Replica): Promise<Continuation["piece"]> {

@@ -61,6 +61,7 @@ export const REPLICA_OPERATIONS: Readonly<Record<string, Operation<Replica>>> = 
       await rest(replica);
     },
     evidence: ROLLS,
+    covers: ["edit roll"],
   },
   truncate: {
     appliesTo: ({ log, commitIndex }) => log.lastIndex > commitIndex,
@@ -73,6 +74,7 @@ export const REPLICA_OPERATIONS: Readonly<Record<string, Operation<Replica>>> = 
         await replica.commit();
       }),
     evidence: TRUNCATES,
+    covers: ["edit truncation"],
   },
   "give-up-tail": {
     appliesTo: (replica) => uncommittedDamage(replica) !== undefined,
@@ -87,30 +89,33 @@ export const REPLICA_OPERATIONS: Readonly<Record<string, Operation<Replica>>> = 
       );
     },
     evidence: TRUNCATES,
+    covers: ["edit truncation"],
   },
   marker: {
     appliesTo: ({ setup }) => setup.leader !== undefined,
     run: installMarker,
+    covers: ["edit marker"],
     evidence: DELETES,
   },
   piece: {
     appliesTo: ({ setup }) => setup.leader?.piece !== undefined,
     run: installPiece,
+    covers: ["edit piece"],
     evidence: /^rename \S+piece to/m,
     mayReject: ["UNAVAILABLE"],
   },
-  delete: { run: (replica) => replica.trim(), evidence: DELETES },
+  delete: { run: (replica) => replica.trim(), evidence: DELETES, covers: ["edit deletion"] },
   expire: {
     async run(replica) {
-      await replica.as("persister", () => expireBefore(replica, 8));
+      await replica.as("persister", () => expireBefore(replica, 10));
       await replica.trim();
     },
     evidence: DELETES,
   },
   reclaim: {
     run: reclaimInBackground,
-    evidence: /^rename \S+ to \d+\.log$/m,
-    tasks: ["merge", "rewrite"],
+    evidence: /^rename \S+merge to \d+\.log$/m,
+    covers: ["task merge", "edit merge"],
   },
   erase: {
     async run(replica) {
@@ -140,19 +145,19 @@ export const REPLICA_OPERATIONS: Readonly<Record<string, Operation<Replica>>> = 
     run: (replica) => replica.repair(),
     evidence: REWRITES,
     mayReject: ["UNAVAILABLE"],
-    tasks: ["repair"],
+    covers: ["task repair", "edit repair"],
   },
   evict: {
     appliesTo: ({ log }) => log.tiering.evicts,
     run: (replica) => move(replica, "evict"),
     evidence: /log\.segment-evicted/,
-    tasks: ["move"],
+    covers: ["task move", "edit move"],
   },
   fetch: {
     appliesTo: ({ log }) => log.tiering.hasArchive,
     run: (replica) => move(replica, "fetch"),
     evidence: /log\.segment-(fetched|salvaged)|to \d+\.kept/,
-    tasks: ["move"],
+    covers: ["task move", "edit move"],
   },
   "give-up-records": {
     appliesTo: ({ damage }) => damage?.isPermanent === true,

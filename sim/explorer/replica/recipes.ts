@@ -15,9 +15,10 @@ import {
   LEDGER,
   PRICES,
   produce,
+  putLogStart,
   removeBefore,
 } from "./entries.ts";
-import { continuationOf } from "./leader.ts";
+import { continuationOf, peerOf } from "./leader.ts";
 import { Replica, type Setup } from "./replica.ts";
 
 export type Recipe = (replica: Replica) => unknown;
@@ -104,9 +105,13 @@ export async function seal(replica: Replica): Promise<void> {
 }
 
 /** Archives the log, and evicts its first segments. `localBytes` applies from the next start. */
-export function evicted(segments: number, localBytes: number, packBytesMax: number = 1e6): Recipe {
+export function evicted(
+  segments: number,
+  localBytes: number,
+  archivedBy: "self" | "peer" = "self",
+): Recipe {
   return async (replica) => {
-    const archive = await writeArchive(replica, { packBytesMax });
+    const archive = await writeArchive(archivedBy === "self" ? replica : await peerOf(replica));
     startTiering(replica, { ...archive, localBytes: 1 });
     for (let done = 0; done < segments; done++) await replica.log.tiering.step();
     assert.equal(replica.log.tiering.status.coldSegments, segments);
@@ -114,18 +119,33 @@ export function evicted(segments: number, localBytes: number, packBytesMax: numb
   };
 }
 
+/** Moves the log start into the first segment, as a leader with other boundaries does, and lets the archive follow. */
+export async function archiveRetention(replica: Replica): Promise<void> {
+  const { log, setup, history } = replica;
+  const { store } = setup.archive ?? assert.fail();
+  const index = history.indexOf("<default 1 t1>");
+  await replica.write(() => {
+    for (const topic of ["busy", "rare"]) removeBefore(replica, topic, 1);
+    putLogStart(replica, { ...log.control.logStart, index, offset: 1 });
+  });
+  await seal(replica);
+  replica.machine.clock.skip(1_000);
+  await replica.continueUse();
+  await seal(replica);
+  await writeArchive(replica, { store, retentionMs: 1 });
+}
+
 /** Deletes the pack with a record of `busy`. `remedy` says what becomes of its live records. */
 export function lostPack(offset: number, remedy: "peers" | "none-live" | "give-up"): Recipe {
   return async (replica) => {
-    const {
-      setup,
-      history: { steps },
-    } = replica;
+    const { setup, history } = replica;
     const archive = setup.archive ?? assert.fail();
-    const index = steps.findIndex(({ value }) => value?.startsWith(`<busy ${offset} `)) + 1;
+    const index = history.indexOf(`<busy ${offset} t1>`);
     const lost = await losePack(archive, index);
     setup.archive = { ...archive, lost, peersHaveLost: remedy === "peers" };
-    const values = steps.slice(lost.from - 1, lost.to - 1).flatMap(({ value }) => value ?? []);
+    const values = history.steps
+      .slice(lost.from - 1, lost.to - 1)
+      .flatMap(({ value }) => value ?? []);
     replica.damage = remedy === "give-up" ? { values, isPermanent: true } : { values: [] };
   };
 }

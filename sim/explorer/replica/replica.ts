@@ -16,6 +16,7 @@ import {
   Partitions,
 } from "../../../src/storage/log/index.ts";
 import { mergeHoldMsMax, salvageRetryMs } from "../../../src/storage/log/limits.ts";
+import type { Reclaim } from "../../../src/storage/log/reclaim/reclaim.ts";
 import { settle } from "../../../src/storage/log/testing/tiered-log.ts";
 import { scrub, scrubSides } from "../common-operations.ts";
 import { type Bounds, type Damage, type Driver, SMALL_LOG, type Tuning } from "../driver.ts";
@@ -123,6 +124,9 @@ export class Replica implements Driver {
     await log.startAsOf(log.commitIndex);
     if (log.repairs.damage.length > 0) await this.#repairAll();
     this.#setCommitIndex(commitIndex);
+    // Merges wait until the entries are committed that the log had when it first checked its feature level. A server
+    // checks soon after its start. Without this, an uncommitted tail would prevent every merge.
+    void (log.retention.reclaim as Reclaim).allowsSparse;
   }
 
   get topics(): readonly string[] {

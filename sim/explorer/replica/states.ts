@@ -1,8 +1,15 @@
-import { SPARSE_LEVEL } from "../../../src/base/index.ts";
+import { type Entry, GROUPS_TOPIC, SPARSE_LEVEL } from "../../../src/base/index.ts";
 import { zerosAfterGroups } from "../../../src/storage/log/limits.ts";
-import { scrubSides } from "../common-operations.ts";
+import { eraseInBackground, reclaimInBackground, scrubSides } from "../common-operations.ts";
 import type { State } from "../driver.ts";
-import { bytesOf, damageFile, damageRecord, filesOf, hasEmptyActiveSegment } from "../files.ts";
+import {
+  bytesOf,
+  damageFile,
+  damageRecord,
+  damageStored,
+  filesOf,
+  hasEmptyActiveSegment,
+} from "../files.ts";
 import { LEDGER, nextOffsetOf, PRICES, produce, putLogStart, removeBefore } from "./entries.ts";
 import { join } from "./operations.ts";
 import {
@@ -10,8 +17,10 @@ import {
   built,
   compacted,
   evicted,
+  archiveRetention,
   foreignArchive,
   lostPack,
+  type Recipe,
   records,
   seal,
   tail,
@@ -24,6 +33,12 @@ function hasBacklog({ log }: Replica): boolean {
     log.control.logStart.index > log.entries.firstIndex &&
     log.retention.reclaimStatus.pendingErasures > 0
   );
+}
+
+async function merges(replica: Replica): Promise<boolean> {
+  const { segmentCount } = replica.log.entries;
+  await replica.machine.complete(reclaimInBackground(replica));
+  return replica.log.entries.segmentCount < segmentCount;
 }
 
 function hasCold({ log }: Replica): boolean {
@@ -43,17 +58,18 @@ function hasCopy({ log }: Replica): boolean {
 }
 
 /** Damage is known only in memory, so a state applies it after the start, and lets the log find it. */
-function discovered(damage: (replica: Replica) => void): (replica: Replica) => Promise<unknown> {
-  return (replica) => {
-    damage(replica);
+function discovered(...recipes: readonly Recipe[]): (replica: Replica) => Promise<unknown> {
+  return async (replica) => {
+    for (const recipe of recipes) await recipe(replica);
     return replica.log.repairs.verify();
   };
 }
 
 export const REPLICA_STATES: Readonly<Record<string, State<Replica>>> = {
   backlog: {
-    prepare: built([records(), backlog(), tail], { tuning: { reclaimBytesPerSecond: 1_000 } }),
-    isReached: (replica) => hasBacklog(replica) && replica.log.lastIndex > replica.commitIndex,
+    prepare: built([records(), backlog()], { tuning: { reclaimBytesPerSecond: 1_000 } }),
+    resume: tail,
+    isReached: (replica) => hasBacklog(replica) && merges(replica),
   },
   // Below the sparse level, segments are rewritten instead of merged.
   "old-level": {
@@ -65,7 +81,8 @@ export const REPLICA_STATES: Readonly<Record<string, State<Replica>>> = {
     isReached: hasEmptyActiveSegment,
   },
   sparse: {
-    prepare: built([records(), backlog(1), (replica) => replica.finishWork(), tail]),
+    prepare: built([records(), backlog(1), (replica) => replica.finishWork()]),
+    resume: tail,
     isReached: ({ log }) => log.entries.isSparseAt(log.entries.firstIndex),
   },
   relaxed: {
@@ -87,8 +104,9 @@ export const REPLICA_STATES: Readonly<Record<string, State<Replica>>> = {
         .every((byte) => byte === 0),
   },
   held: {
-    prepare: built([records(), backlog(), tail]),
-    resume(replica) {
+    prepare: built([records(), backlog()]),
+    async resume(replica) {
+      await tail(replica);
       replica.hold((replica.log.entries.committed.segmentEnds(1)[0] as number) + 1);
       return replica.trim();
     },
@@ -96,14 +114,30 @@ export const REPLICA_STATES: Readonly<Record<string, State<Replica>>> = {
       hasBacklog(replica) && replica.log.entries.firstIndex === replica.heldIndex,
   },
   features: {
-    prepare: built([transactions, compacted, backlog(1), tail]),
+    prepare: built([transactions, compacted, backlog(1)]),
+    resume: tail,
     isReached: (replica) => hasOpenTransaction(replica) && hasCopy(replica),
   },
 
   "damaged-sealed": {
-    prepare: built([records(), backlog(), tail]),
-    resume: discovered((replica) => damageRecord(replica, "default", 4)),
+    prepare: built([records(), backlog()]),
+    resume: discovered(tail, (replica) => damageRecord(replica, "default", 4)),
     isReached: ({ log }) => log.repairs.damage.length === 1 && log.repairs.tailDamage.length === 0,
+  },
+  // The peer has not completed the erasure, so a repair brings the value back.
+  "damaged-erased": {
+    prepare: built([records(), backlog(), eraseInBackground]),
+    async resume(replica) {
+      await eraseInBackground(replica);
+      const value = "<busy 10 t1>";
+      const [entry] = await replica.log.entries.read(replica.history.indexOf(value), {
+        maxBytes: 1,
+      });
+      damageStored(replica, value, (entry as Entry).payload);
+      await replica.log.repairs.verify();
+    },
+    isReached: ({ log }) =>
+      log.repairs.damage.length === 1 && log.retention.reclaimStatus.pendingErasures === 0,
   },
   "damaged-active": {
     prepare: built([records(), backlog()]),
@@ -119,8 +153,8 @@ export const REPLICA_STATES: Readonly<Record<string, State<Replica>>> = {
       log.repairs.damage.some(({ fromIndex }) => fromIndex > commitIndex),
   },
   "damaged-metadata": {
-    prepare: built([records(), backlog(), tail]),
-    resume: discovered((replica) => {
+    prepare: built([records(), backlog()]),
+    resume: discovered(tail, (replica) => {
       damageFile(replica, ".side", 3, 200);
       damageFile(replica, ".parts", 2, 24);
       damageFile(replica, ".index", 5, 12);
@@ -140,20 +174,69 @@ export const REPLICA_STATES: Readonly<Record<string, State<Replica>>> = {
   },
 
   tiered: {
-    prepare: built([records(), evicted(4, 1), backlog(), tail]),
+    prepare: built([records(), evicted(4, 1), backlog()]),
+    resume: tail,
     isReached: (replica) => hasCold(replica) && hasBacklog(replica),
   },
+  // The first segment names a deleted predecessor, so a truncation rewrites its `.side` file.
+  "tiered-trimming": {
+    prepare: built([
+      records(),
+      evicted(4, 1),
+      backlog(3),
+      ({ log }) => log.retention.startAt(log.control.logStart),
+    ]),
+    resume: tail,
+    isReached: (replica) =>
+      hasCold(replica) && hasBacklog(replica) && replica.log.entries.firstIndex > 1,
+  },
   "tiered-features": {
-    prepare: built([transactions, compacted, evicted(5, 1), backlog(1), tail]),
+    prepare: built([transactions, compacted, evicted(5, 1, "peer"), backlog(1)]),
+    resume: tail,
     isReached: (replica) => hasCold(replica) && hasOpenTransaction(replica) && hasCopy(replica),
   },
+  // Cold segments without live records are merged without a download.
+  "cold-removed": {
+    prepare: built([
+      records(),
+      evicted(4, 1),
+      (replica) =>
+        replica.write(() => {
+          removeBefore(replica, "busy", 4);
+          for (const topic of ["rare", GROUPS_TOPIC]) removeBefore(replica, topic, 2);
+          putLogStart(replica, { ...replica.log.control.logStart, offset: 4 });
+        }),
+    ]),
+    resume: tail,
+    isReached: async (replica) =>
+      (await merges(replica)) && replica.log.tiering.status.coldSegments === 2,
+  },
+  // The first segment comes back shorter, because the archive has deleted the pack in which it begins.
+  "first-pack-expired": {
+    prepare: built([records(SPARSE_LEVEL - 1), evicted(2, 0, "peer"), archiveRetention, tail]),
+    async isReached({ log, machine }) {
+      await machine.complete(machine.clock.step("tiering.fetch"));
+      return log.entries.firstIndex > 1 && log.tiering.status.coldSegments === 0;
+    },
+  },
+  // The archive has merged its packs, so they have skips where the indexes of cold segments have entries.
+  "sparse-packs": {
+    prepare: built([records(), evicted(2, 0, "peer"), archiveRetention]),
+    resume: tail,
+    async isReached({ log, machine }) {
+      await machine.complete(machine.clock.step("tiering.fetch"));
+      return log.entries.isSparseAt(1);
+    },
+  },
   "fetching-back": {
-    prepare: built([records(), evicted(4, 0), backlog(), tail]),
+    prepare: built([records(), evicted(4, 0), backlog()]),
+    resume: tail,
     isReached: (replica) => hasCold(replica) && !replica.log.tiering.evicts,
   },
   "damaged-cold": {
-    prepare: built([records(), evicted(4, 1), backlog(), tail]),
-    resume(replica) {
+    prepare: built([records(), evicted(4, 1), backlog()]),
+    async resume(replica) {
+      await tail(replica);
       damageFile(replica, ".parts", 2, 24);
       damageFile(replica, ".kept", 3, 100);
       return scrubSides(replica);
@@ -161,7 +244,8 @@ export const REPLICA_STATES: Readonly<Record<string, State<Replica>>> = {
     isReached: (replica) => hasCold(replica) && replica.machine.alarms.length > 0,
   },
   "lost-pack-on-peer": {
-    prepare: built([records(), evicted(4, 1), backlog(), lostPack(6, "peers"), tail]),
+    prepare: built([records(), evicted(4, 1), backlog(), lostPack(6, "peers")]),
+    resume: tail,
     isReached: hasLostPack,
   },
   "lost-pack-removed": {
@@ -175,12 +259,13 @@ export const REPLICA_STATES: Readonly<Record<string, State<Replica>>> = {
           putLogStart(replica, { ...replica.log.control.logStart, offset: 8 });
         }),
       lostPack(6, "none-live"),
-      tail,
     ]),
+    resume: tail,
     isReached: hasLostPack,
   },
   "lost-pack-live": {
-    prepare: built([records(), evicted(4, 1), backlog(), lostPack(6, "give-up"), tail]),
+    prepare: built([records(), evicted(4, 1), backlog(), lostPack(6, "give-up")]),
+    resume: tail,
     isReached: hasLostPack,
   },
   joining: {

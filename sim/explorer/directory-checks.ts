@@ -1,0 +1,37 @@
+/** Finds mistakes in a log's directory that the next start would repair, and so hide. */
+import { basename } from "node:path";
+import { decodeColdList } from "../../src/storage/log/format/cold-list.ts";
+import { decodeSide } from "../../src/storage/log/index.ts";
+import { COLD_FILE, segmentPath } from "../../src/storage/log/segment/segment-files.ts";
+import type { Driver } from "./driver.ts";
+import { bytesOf, filesOf } from "./files.ts";
+import { Violation } from "./violation.ts";
+
+/** Call this when no work is running. A failed call may leave such mistakes, so it turns the checks off. */
+export function checkDirectory(driver: Driver): void {
+  if (driver.machine.failedCall !== undefined) return;
+  const paths = new Set(filesOf(driver));
+  for (const path of paths) {
+    const side = path.replace(/(?<=\d)\.(log|index|time|parts|kept|newest)$/, ".side");
+    if (path.endsWith(".tmp") || !paths.has(side))
+      throw new Violation("stray-file", `${basename(path)} belongs to no segment`);
+  }
+  if (paths.has(`${driver.directory}/${COLD_FILE}`)) checkColdLinks(driver, paths);
+}
+
+/** Release 0.5.0 trusts the links in `cold.list`, so a stale one would prevent a downgrade. */
+function checkColdLinks(driver: Driver, paths: ReadonlySet<string>): void {
+  const { directory, log } = driver;
+  const copies = bytesOf(driver, `${directory}/${COLD_FILE}`);
+  const list = decodeColdList(copies.subarray(0, copies.length / 2));
+  for (const { head } of list?.rows ?? []) {
+    const { firstIndex, previousFirstIndex } = head;
+    if (firstIndex <= log.entries.firstIndex || !log.tiering.isCold(firstIndex, firstIndex))
+      continue;
+    const path = segmentPath(directory, firstIndex, "side");
+    const side = paths.has(path) ? decodeSide(bytesOf(driver, path)) : undefined;
+    if (side === undefined || side.previousFirstIndex === previousFirstIndex) continue;
+    const message = `cold.list links segment ${firstIndex} to ${previousFirstIndex} instead of ${side.previousFirstIndex}`;
+    throw new Violation("stale-link", message);
+  }
+}
