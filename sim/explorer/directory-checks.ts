@@ -2,7 +2,6 @@
 import { basename } from "node:path";
 import { decodeColdList } from "../../src/storage/log/format/cold-list.ts";
 import { decodeSide } from "../../src/storage/log/index.ts";
-import { COLD_FILE, segmentPath } from "../../src/storage/log/segment/segment-files.ts";
 import type { Driver } from "./driver.ts";
 import { bytesOf, filesOf } from "./files.ts";
 import { Violation } from "./violation.ts";
@@ -16,20 +15,22 @@ export function checkDirectory(driver: Driver): void {
     if (path.endsWith(".tmp") || !paths.has(side))
       throw new Violation("stray-file", `${basename(path)} belongs to no segment`);
   }
-  if (paths.has(`${driver.directory}/${COLD_FILE}`)) checkColdLinks(driver, paths);
+  if (paths.has(`${driver.directory}/cold.list`)) checkColdLinks(driver);
 }
 
 /** Release 0.5.0 trusts the links in `cold.list`, so a stale one would prevent a downgrade. */
-function checkColdLinks(driver: Driver, paths: ReadonlySet<string>): void {
+function checkColdLinks(driver: Driver): void {
   const { directory, log } = driver;
-  const copies = bytesOf(driver, `${directory}/${COLD_FILE}`);
+  const copies = bytesOf(driver, `${directory}/cold.list`);
   const list = decodeColdList(copies.subarray(0, copies.length / 2));
   for (const { head } of list?.rows ?? []) {
     const { firstIndex, previousFirstIndex } = head;
     if (firstIndex <= log.entries.firstIndex || !log.tiering.isCold(firstIndex, firstIndex))
       continue;
-    const path = segmentPath(directory, firstIndex, "side");
-    const side = paths.has(path) ? decodeSide(bytesOf(driver, path)) : undefined;
+    const path = filesOf(driver, ".side").find(
+      (each) => Number.parseInt(basename(each), 10) === firstIndex,
+    );
+    const side = path === undefined ? undefined : decodeSide(bytesOf(driver, path));
     if (side === undefined || side.previousFirstIndex === previousFirstIndex) continue;
     const message = `cold.list links segment ${firstIndex} to ${previousFirstIndex} instead of ${side.previousFirstIndex}`;
     throw new Violation("stale-link", message);

@@ -1,7 +1,5 @@
 import type { ProglogError } from "../../src/base/index.ts";
 import type { Log, LogOptions } from "../../src/storage/log/index.ts";
-import type { Task } from "../../src/storage/log/segment/owners.ts";
-import type { EditKind } from "../../src/storage/log/segment/segment-editor.ts";
 import type { Machine } from "./machine/machine.ts";
 import type { Content } from "./model/content.ts";
 import type { Timeline } from "./model/timeline.ts";
@@ -57,7 +55,7 @@ export interface Operation<D extends Driver = Driver> {
   /** The errors with which it may lose a race. */
   readonly mayReject?: readonly ProglogError["code"][];
   /** Tests check that some operation lists each kind of task and edit, and that it really runs them. */
-  readonly covers?: readonly (`task ${Task}` | `edit ${EditKind}`)[];
+  readonly covers?: readonly `${"task" | "edit"} ${string}`[];
 }
 
 export interface State<D extends Driver = Driver> {

@@ -33,7 +33,7 @@ describe("the pair explorer", () => {
           apply.resetCalls();
           if ((await runSolo(driver, operation)).hasWorked) missing.delete("evidence");
           for (const call of own.calls) missing.delete(`task ${call.arguments[1]}`);
-          for (const call of apply.calls) missing.delete(`edit ${call.arguments[0]?.kind}`);
+          for (const call of apply.calls) missing.delete(`edit ${call.arguments[0].kind}`);
         }
         assert.deepEqual([...missing], []);
       });

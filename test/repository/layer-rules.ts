@@ -124,6 +124,7 @@ export const SIM_MAY_IMPORT: readonly string[] = [
   "cluster/transport",
   "api/codecs",
   "clients/core",
+  "clients/embedded",
 ];
 
 /**
@@ -147,6 +148,7 @@ export const SIM_ENTERS: ReadonlySet<string> = new Set([
   "src/storage/archive/catalog/head.ts",
   "src/storage/archive/packs/row.ts",
   "src/storage/archive/testing/memory-store.ts",
+  "src/storage/log/format/cold-list.ts",
   "src/protocols/kafka/api.ts",
   "src/protocols/kafka/messages/index.ts",
   "src/protocols/kafka/request-memory.ts",

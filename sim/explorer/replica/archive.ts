@@ -1,16 +1,23 @@
 /** Connects a replica to real packs in a store in memory. */
 import assert from "node:assert/strict";
 import { seededRandom } from "../../../src/base/index.ts";
-import { ColdPacks } from "../../../src/storage/archive/cold-source/cold-packs.ts";
 import { keyOf } from "../../../src/storage/archive/packs/row.ts";
-import { logSource, type PackSource } from "../../../src/storage/archive/packs/source.ts";
 import { MemoryStore } from "../../../src/storage/archive/testing/memory-store.ts";
-import { ArchiveWriter } from "../../../src/storage/archive/writer/archive-writer.ts";
-import { noSideState } from "../../../src/storage/log/format/control-entries.ts";
+import {
+  ArchiveWriter,
+  ColdPacks,
+  logSource,
+  type PackSource,
+  readArchive,
+} from "../../../src/storage/archive/index.ts";
+import { ProducerTable } from "../../../src/cluster/replica/index.ts";
 import type { IndexRange, Log } from "../../../src/storage/log/index.ts";
-import { Time, viewOf } from "../../../test/archive/writer-rig.ts";
+import { World } from "../../world/index.ts";
 import type { Machine } from "../machine/machine.ts";
 import type { History, ModelledLog } from "./history.ts";
+
+/** The simulated time in which the writer uploads, verifies and cleans its packs. */
+const WRITING_MS = 5_000;
 
 /** Schedules only read the archive, so they share it. */
 export interface Archive {
@@ -27,20 +34,20 @@ export function packSourceOf(log: Log): PackSource {
   return logSource(log, {
     clusterId: () => "ab".repeat(16),
     barrier: () => Promise.resolve(),
-    newState: () => noSideState,
+    newState: () => new ProducerTable(),
   });
 }
 
 /** Uploads and verifies the sealed segments. */
 export async function writeArchive(
-  { log, history }: ModelledLog,
+  { log, history, machine }: ModelledLog,
   { store = new MemoryStore(), retentionMs = 0 } = {},
 ): Promise<Archive> {
-  const time = new Time();
+  const world = new World(1);
   const writer = new ArchiveWriter({
     store,
     source: packSourceOf(log),
-    clock: time.clock,
+    clock: world.clock(machine.clock.now() - world.clock().now()),
     random: seededRandom(1),
     intervalMs: 1_000,
     retentionMs,
@@ -49,16 +56,19 @@ export async function writeArchive(
     limits: { maintenanceIntervalMs: 1_000, checkIntervalMs: 1_000 },
   });
   writer.setLeading(true);
-  for (let steps = 0; steps < 100; steps++) await time.pass(50);
-  await time.answer(writer.close());
+  const untilMs = world.nowMs + WRITING_MS;
+  do {
+    await machine.untilIdle();
+  } while (world.step(untilMs));
+  await writer.close();
   log.entries.committed.hold(Infinity);
-  const { head } = await viewOf(store);
+  const { head } = (await readArchive(store)) ?? assert.fail("the store has no archive");
   return { store, id: String(head.archiveId), history, localBytes: Infinity };
 }
 
 /** Deletes the pack with an entry, and returns its range. */
 export async function losePack({ store }: Archive, index: number): Promise<IndexRange> {
-  const { packs } = await viewOf(store);
+  const { packs } = (await readArchive(store)) ?? assert.fail("the store has no archive");
   const row = packs.find(({ after }) => after.index > index) ?? assert.fail("no such pack");
   store.objects.delete(keyOf(row));
   return { from: row.before.index, to: row.after.index };

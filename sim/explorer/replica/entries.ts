@@ -1,10 +1,17 @@
 /** Each function appends entries to a log, and applies their meaning to its model. */
 import assert from "node:assert/strict";
-import { asTransactional, encodeBatch, ENTRY_TYPE } from "../../../src/base/index.ts";
+import {
+  asTransactional,
+  CopyBatchBuilder,
+  encodeBatch,
+  ENTRY_TYPE,
+  RecordCursor,
+} from "../../../src/base/index.ts";
 import type { TopicSettings, TransactionResult } from "../../../src/base/index.ts";
 import {
-  decodeCompaction,
+  checkCompaction,
   DEFAULT_PARTITION,
+  encodeCompaction,
   encodeEnd,
   encodeLogStart,
   encodeParts,
@@ -14,7 +21,6 @@ import {
   NEW_PRODUCER_ID,
 } from "../../../src/storage/log/index.ts";
 import type { LogStart, Partition, TransactionRow } from "../../../src/storage/log/index.ts";
-import { compactByHand, type Put } from "../../../test/log/rounds.ts";
 import * as model from "../model/content.ts";
 import type { ModelledLog } from "./history.ts";
 
@@ -22,6 +28,8 @@ import type { ModelledLog } from "./history.ts";
 export const LEDGER = "ledger";
 export const PRICES = "prices";
 const TRANSACTIONAL_ID = "writer";
+/** All surviving records fit into one batch. */
+const COPY_BATCH_BYTES = 1_000;
 
 interface RecordOptions {
   readonly bytes?: number;
@@ -131,15 +139,46 @@ export function endTransaction(target: ModelledLog, result: TransactionResult): 
   );
 }
 
-/** Runs and commits one round of compaction. */
+/** Commits each step of a round of compaction. The model selects the surviving records. */
 export async function compact(target: ModelledLog): Promise<void> {
-  const put: Put = (type, payload) => {
-    const isSwitch = type === ENTRY_TYPE.compaction && decodeCompaction(payload).kind === "switch";
-    target.put(type, payload, isSwitch ? model.compact(PRICES) : undefined);
-    return target.commit();
-  };
+  const { history, machine } = target;
   produce(target, PRICES, { key: "a" });
-  await compactByHand(target.log, put, partitionOf(target, PRICES));
+  const { topicId, partition, lowestOffset, nextOffset, appendedBytes } = partitionOf(
+    target,
+    PRICES,
+  );
+  const id = { topicId, partition };
+  target.put(
+    ENTRY_TYPE.compaction,
+    encodeCompaction({ kind: "begin", ...id, offset: lowestOffset }),
+  );
+  const copyId = history.lastIndex;
+  await target.commit();
+
+  const change = model.compact(PRICES);
+  const builder = new CopyBatchBuilder(lowestOffset, COPY_BATCH_BYTES);
+  for (const [baseOffset, { key = "", value, status }] of model
+    .topicOf(change(history.contentAt()), PRICES)
+    .slots.entries()) {
+    if (baseOffset < lowestOffset || status === "hidden") continue;
+    const record = { key: Buffer.from(key), value: Buffer.from(value) };
+    const cursor = new RecordCursor();
+    cursor.open(encodeBatch([record], { nowMs: 1, baseOffset }));
+    assert.ok(cursor.next() && builder.add(cursor));
+  }
+  const origin = { ...id, appendedAt: machine.clock.now() };
+  for (const batch of builder.finish(history.term))
+    target.put(
+      ENTRY_TYPE.topicRecords,
+      encodeParts([{ topicId: copyId, partition: 0, origin, batch }]),
+    );
+  await target.commit();
+
+  const removed = { removedBytes: appendedBytes, removedRecords: 0, tombstones: undefined };
+  const step = { kind: "switch", ...id, copyId, offset: nextOffset, ...removed } as const;
+  checkCompaction(step, target.log.topics);
+  target.put(ENTRY_TYPE.compaction, encodeCompaction(step), change);
+  await target.commit();
 }
 
 function partitionOf({ log }: ModelledLog, topic: string): Partition {

@@ -1,9 +1,8 @@
 /** Catching up from a leader that has merged or deleted the entries that a follower lacks. */
 import assert from "node:assert/strict";
 import { SPARSE_LEVEL } from "../../../src/base/index.ts";
-import { noSideState } from "../../../src/storage/log/format/control-entries.ts";
+import { ProducerTable } from "../../../src/cluster/replica/index.ts";
 import { cursorOfMarker, isSkip, type PrefixMarker } from "../../../src/storage/log/index.ts";
-import { entriesOf } from "../../../src/storage/log/testing/tiered-log.ts";
 import { Machine } from "../machine/machine.ts";
 import {
   endTransaction,
@@ -52,7 +51,7 @@ export async function continuationOf(follower: Replica): Promise<Continuation> {
     offset: log.nextOffset,
   });
   await leader.commit();
-  const marker = await log.entries.committed.stateAt(log.lastIndex + 1, noSideState);
+  const marker = await log.entries.committed.stateAt(log.lastIndex + 1, new ProducerTable());
   await leader.close();
   return { history: leader.history, fromIndex: follower.commitIndex + 1, piece, marker };
 }
@@ -70,9 +69,10 @@ async function addSparseSegment(leader: Replica): Promise<Continuation["piece"]>
   await leader.commit();
   await log.retention.reclaim.run();
   const marker = (await log.entries.markerAfter(fromIndex)) ?? assert.fail();
-  const entries = (await entriesOf(log)).filter(
-    ({ index }) => index >= fromIndex && index < marker.firstIndex,
-  );
+  const entries = await log.entries.read(fromIndex, {
+    maxBytes: 100_000,
+    toIndex: marker.firstIndex - 1,
+  });
   assert.ok(entries.some(isSkip), "the leader has merged its segment");
   return { entries, marker };
 }

@@ -1,12 +1,8 @@
 import assert from "node:assert/strict";
 import { GROUPS_TOPIC } from "../../../src/base/index.ts";
-import {
-  fillForJoin,
-  planJoin,
-} from "../../../src/storage/archive/cold-source/join-and-restore.ts";
 import { MemoryStore } from "../../../src/storage/archive/testing/memory-store.ts";
-import { runOneTimeBackup } from "../../../src/storage/archive/writer/backup.ts";
-import { noSideState } from "../../../src/storage/log/format/control-entries.ts";
+import { fillForJoin, planJoin, runOneTimeBackup } from "../../../src/storage/archive/index.ts";
+import { ProducerTable } from "../../../src/cluster/replica/index.ts";
 import { mergeHoldMsMax } from "../../../src/storage/log/limits.ts";
 import {
   COMMON_OPERATIONS,
@@ -221,7 +217,7 @@ export function join(replica: Replica): Promise<void> {
     const plan = (await planJoin(ports)) ?? assert.fail("the archive has too few packs");
     const { before } = plan.packs.at(-1) ?? assert.fail();
     await replica.install(history.upTo(before.index - 1), () =>
-      fillForJoin({ ...ports, ...plan, log, newState: () => noSideState }),
+      fillForJoin({ ...ports, ...plan, log, newState: () => new ProducerTable() }),
     );
   });
 }

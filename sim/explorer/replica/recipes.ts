@@ -125,7 +125,8 @@ export async function archiveRetention(replica: Replica): Promise<void> {
   const { store } = setup.archive ?? assert.fail();
   const index = history.indexOf("<default 1 t1>");
   await replica.write(() => {
-    for (const topic of ["busy", "rare"]) removeBefore(replica, topic, 1);
+    removeBefore(replica, "busy", 4);
+    removeBefore(replica, "rare", 1);
     putLogStart(replica, { ...log.control.logStart, index, offset: 1 });
   });
   await seal(replica);

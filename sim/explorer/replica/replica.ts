@@ -1,3 +1,4 @@
+import assert from "node:assert/strict";
 import {
   batchEndOffset,
   decodeBatch,
@@ -16,8 +17,7 @@ import {
   Partitions,
 } from "../../../src/storage/log/index.ts";
 import { mergeHoldMsMax, salvageRetryMs } from "../../../src/storage/log/limits.ts";
-import type { Reclaim } from "../../../src/storage/log/reclaim/reclaim.ts";
-import { settle } from "../../../src/storage/log/testing/tiered-log.ts";
+import { ProducerTable } from "../../../src/cluster/replica/index.ts";
 import { scrub, scrubSides } from "../common-operations.ts";
 import { type Bounds, type Damage, type Driver, SMALL_LOG, type Tuning } from "../driver.ts";
 import type { Machine } from "../machine/machine.ts";
@@ -89,7 +89,14 @@ export class Replica implements Driver {
             { replicaId: 3, name: "c" },
           ];
     const initial = { configuration: { ...soleVoter(self), voters: [self, ...peers] }, vote: 1 };
-    const options = { ...SMALL_LOG, ...machine.ports, ...setup.tuning };
+    const newState = (): ProducerTable => new ProducerTable();
+    const options = {
+      ...SMALL_LOG,
+      state: newState(),
+      newState,
+      ...machine.ports,
+      ...setup.tuning,
+    };
     const log = await Log.open({ ...options, directory: DIRECTORY, replicaId: 1, initial });
     return new Replica(machine, log, setup);
   }
@@ -126,7 +133,7 @@ export class Replica implements Driver {
     this.#setCommitIndex(commitIndex);
     // Merges wait until the entries are committed that the log had when it first checked its feature level. A server
     // checks soon after its start. Without this, an uncommitted tail would prevent every merge.
-    void (log.retention.reclaim as Reclaim).allowsSparse;
+    assert.equal(typeof Reflect.get(log.retention.reclaim, "allowsSparse"), "boolean");
   }
 
   get topics(): readonly string[] {
@@ -193,9 +200,9 @@ export class Replica implements Driver {
     await this.#repairAll();
     await this.commit();
     await this.trim();
-    await settle(log);
+    await this.#moveAll();
     await log.retention.reclaim.run();
-    if (log.tiering.hasArchive) await settle(log);
+    await this.#moveAll();
     // Only the scrub repairs fences. Its current round may have passed the damage already.
     for (let rounds = 0; this.damage !== undefined && rounds < 2; rounds++) await scrub(this);
   }
@@ -319,6 +326,12 @@ export class Replica implements Driver {
     return this.as("repairer", () =>
       this.log.repairs.run(source, Number.MAX_SAFE_INTEGER, (work) => this.as("persister", work)),
     );
+  }
+
+  async #moveAll(): Promise<void> {
+    for (let done = 0; await this.log.tiering.step(); done++) {
+      if (done === SEGMENTS_MAX) throw new Violation("hang", "tiering never runs out of work");
+    }
   }
 
   async #repairAll(): Promise<void> {

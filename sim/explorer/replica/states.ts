@@ -225,7 +225,7 @@ export const REPLICA_STATES: Readonly<Record<string, State<Replica>>> = {
     resume: tail,
     async isReached({ log, machine }) {
       await machine.complete(machine.clock.step("tiering.fetch"));
-      return log.entries.isSparseAt(1);
+      return log.entries.isSparseAt(log.entries.firstIndex);
     },
   },
   "fetching-back": {
