@@ -227,7 +227,9 @@ export class CommittedEntries {
 
   /** A damaged follower can truncate committed entries during a copy (`LogTruncation.giveUpFrom`). */
   #refuseTruncated(index: number): void {
-    if (index <= this.lastIndex) return;
+    // An embedded log commits only its topics, and replays entries to repair a `.side` file.
+    const { appender, committed } = this.#deps;
+    if (index <= Math.max(this.lastIndex, Math.min(committed.index, appender.syncedIndex))) return;
     const message = `this server is catching up, and lacks the committed entry ${index}: try again, or use another server`;
     throw new ProglogError("UNAVAILABLE", message);
   }

@@ -52,7 +52,9 @@ export async function recomputeSide(
       previousBytes: previous.sizeBytes,
       previousDefaultBytes: previous.defaultBytes,
     };
-  const side = { ...segment.head, ...marker, ...link };
+  // An embedded log must still be able to truncate the replayed entries.
+  const commitIndex = Math.min(marker.commitIndex, appender.commitIndex);
+  const side = { ...segment.head, ...marker, ...link, commitIndex };
   await editor.apply({ kind: "metadata", expects }, () => replaceSide(segment, side));
   return true;
 }

@@ -535,7 +535,11 @@ export class Segment {
       await this.removeColdFiles();
     }
     await this.#files.removing(this.path("log"), async () => {
-      await unlinkIfThere(this.#disk, this.path("log"));
+      await unlinkIfThere(this.#disk, this.path("log")).catch(async (error: unknown) => {
+        // An I/O error can follow the deletion. The segment must then leave the list.
+        const names = await this.#disk.list(this.directory);
+        if (names.includes(segmentPath("", this.firstIndex, "log"))) throw error;
+      });
       await this.#syncDirectory();
     });
   }

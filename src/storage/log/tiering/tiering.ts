@@ -481,10 +481,11 @@ export class Tiering {
     const stale = segments.all.findLast(
       (each) => each.kept?.isCurrent(committed.table) === false && this.#mayMove(each),
     );
-    const wanted = segments.all.findLast(
+    const fetchable = segments.all.filter(
       (each) =>
         each.isCold && (isOff || each.needsFile) && !this.#isLost(each) && this.#mayFetch(each),
     );
+    const wanted = fetchable.findLast(({ needsFile }) => needsFile) ?? fetchable.at(-1);
     if (stale !== undefined && wanted?.needsFile !== true) {
       return this.#move([stale], async (owner) => {
         await this.#moves.renewKept(owner, this.#keepsDelayed);
