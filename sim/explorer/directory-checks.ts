@@ -25,7 +25,8 @@ function checkColdLinks(driver: Driver): void {
   const list = decodeColdList(copies.subarray(0, copies.length / 2));
   for (const { head } of list?.rows ?? []) {
     const { firstIndex, previousFirstIndex } = head;
-    if (firstIndex <= log.entries.firstIndex || !log.tiering.isCold(firstIndex, firstIndex))
+    // A link may point before the log: to a deleted segment, or to one that was fetched back shorter.
+    if (previousFirstIndex < log.entries.firstIndex || !log.tiering.isCold(firstIndex, firstIndex))
       continue;
     const path = filesOf(driver, ".side").find(
       (each) => Number.parseInt(basename(each), 10) === firstIndex,

@@ -123,7 +123,9 @@ class Run {
       return (error as NodeJS.ErrnoException).code === this.#schedule.outcome;
     if (machine.failedCall !== undefined || mayReject.includes(error.code)) return true;
     if (error.code === "DATA_LOSS") return damage !== undefined;
-    return machine.lifecycle !== "open" && ["CLOSED", "UNAVAILABLE"].includes(error.code);
+    return (
+      machine.lifecycle !== "open" && ["CLOSED", "CANCELLED", "UNAVAILABLE"].includes(error.code)
+    );
   }
 
   async #aftermath(): Promise<void> {

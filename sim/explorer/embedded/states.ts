@@ -76,7 +76,7 @@ export const EMBEDDED_STATES: Readonly<Record<string, State<Program>>> = {
   "embedded-bad-side": {
     prepare: reclaimed,
     resume(program) {
-      damageFile(program, ".side", -1, 20);
+      damageFile(program, ".side", -1, 200);
       return program.log.repairs.verify();
     },
     isReached: (program) =>

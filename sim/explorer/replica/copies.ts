@@ -7,7 +7,7 @@ import type { ModelledLog, Step } from "./history.ts";
 const PAGE_BYTES = 2_000;
 
 /** Reads the committed entries. They must have every live record, and no erased one. */
-export async function copyEntries(source: ModelledLog, fromIndex: number): Promise<void> {
+async function copyEntries(source: ModelledLog, fromIndex: number): Promise<void> {
   const { log, history, commitIndex } = source;
   const { committed } = log.entries;
   const { erasedValues } = history.contentAt(commitIndex);
@@ -28,6 +28,17 @@ export async function copyEntries(source: ModelledLog, fromIndex: number): Promi
       next = indexAfter(entry);
     }
   }
+}
+
+export async function copyAll(source: ModelledLog): Promise<void> {
+  const { entries, control } = source.log;
+  const isExpired = entries.firstIndex < control.logStart.index;
+  await copyEntries(source, entries.firstIndex).catch((error: unknown) => {
+    // If the first pack has expired, the read waits for a fetch back, which any truncation cancels.
+    const isBehindArchive =
+      hasCode(error, "UNAVAILABLE") && error.message.includes("the archive has removed");
+    if (!isExpired || !isBehindArchive) throw error;
+  });
 }
 
 export async function checkHeldEntries(source: ModelledLog): Promise<void> {

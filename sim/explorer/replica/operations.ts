@@ -16,7 +16,7 @@ import {
 } from "../common-operations.ts";
 import type { Operation } from "../driver.ts";
 import { connect, packSourceOf } from "./archive.ts";
-import { copyEntries } from "./copies.ts";
+import { copyAll } from "./copies.ts";
 import {
   compact,
   endTransaction,
@@ -167,7 +167,7 @@ export const REPLICA_OPERATIONS: Readonly<Record<string, Operation<Replica>>> = 
     evidence: /to cold\.list/,
   },
   copy: {
-    run: (replica) => copyEntries(replica, replica.log.entries.firstIndex),
+    run: copyAll,
     evidence: READS,
     mayReject: ["OFFSET_OUT_OF_RANGE"],
   },
