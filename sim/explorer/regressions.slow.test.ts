@@ -18,6 +18,17 @@ describe("the storage engine", () => {
     assert.deepEqual(describeKinds(findings), []);
   });
 
+  test("leaves no .newest file after a marker has cancelled an eviction", async () => {
+    const filter = {
+      states: ["tiered"],
+      first: ["evict"],
+      second: ["marker"],
+      outcomes: ["resume"],
+    } as const;
+    const { findings } = await explore({ ...filter, seed: 1, schedules: 20 });
+    assert.deepEqual(describeKinds(findings), []);
+  });
+
   test("repairs a .side file of an embedded log without committing its entries", async () => {
     const driver = await (await snapshotOf("embedded-bad-side")).open();
     await driver.finishWork();

@@ -80,7 +80,7 @@ export const FORMER_BUGS: readonly OverlapBug[] = [
   {
     name: "rejected-truncation-remembered",
     file: "src/clients/embedded/truncation.ts",
-    find: "await truncation.forgetDeletions();",
+    find: "await log.truncation.forgetDeletions().catch(() => this.#writer.abandon(error));",
     replace: "",
     unguarded: { find: "id >= before.firstIndex || ", replace: "" },
     why: "a truncation that a full disk has rejected leaves deletions.side, and the next start deletes newer topics",
@@ -95,9 +95,9 @@ export const FORMER_BUGS: readonly OverlapBug[] = [
   {
     name: "deletions-repeated-late",
     file: "src/clients/embedded/truncation.ts",
-    find: "await truncation.removeFrom(fromIndex, () => this.#repeatDeletions(before));",
+    find: "await log.truncation.removeFrom(fromIndex, () => this.#repeatDeletions(before));",
     replace:
-      "await truncation.removeFrom(fromIndex);\nthis.#repeatDeletions(await truncation.formerState());",
+      "await log.truncation.removeFrom(fromIndex);\nthis.#repeatDeletions(await log.truncation.formerState());",
     unguarded: {
       find: "this.#writer = writer;",
       replace: "this.#writer = writer;\nwriter.betweenTruncations = (work) => work();",
@@ -137,9 +137,9 @@ export const FORMER_BUGS: readonly OverlapBug[] = [
   {
     name: "unreadable-deletions-ignored",
     file: "src/clients/embedded/truncation.ts",
-    find: "const before = await truncation.saveDeletions();",
+    find: "const before = await log.truncation.saveDeletions();",
     replace:
-      "await truncation.saveDeletions();\nconst before = await truncation.formerState().catch(() => undefined);\nif (before === undefined) return await truncation.removeFrom(fromIndex);",
+      "await log.truncation.saveDeletions();\nconst before = await log.truncation.formerState().catch(() => undefined);\nif (before === undefined) return await log.truncation.removeFrom(fromIndex);",
     why: "a truncation takes an unreadable deletions.side for a missing one, and undoes an erasure",
     search: {
       states: ["embedded-backlog"],

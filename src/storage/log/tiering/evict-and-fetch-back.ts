@@ -119,9 +119,13 @@ export class Moves {
     // them.
     if (indexes === undefined || lossesIn(segment).length > 0)
       throw damagedFile(segment.path("log"), "is damaged, or its indexes cannot be written");
-    await writeNewest(this.#deps.reader, segment, inflates);
-    const secured = { ...indexes, head, sizeBytes: segment.sizeBytes };
-    await this.#makeCold(owner, secured, keepsDelayed);
+    try {
+      await writeNewest(this.#deps.reader, segment, inflates);
+      await this.#makeCold(owner, { ...indexes, head, sizeBytes: segment.sizeBytes }, keepsDelayed);
+    } finally {
+      // The removal of a local segment would leave this file behind.
+      if (!segment.isCold) await options.disk.unlink(segment.path("newest")).catch(() => undefined);
+    }
   }
 
   /**
