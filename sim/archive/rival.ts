@@ -38,6 +38,7 @@ export class Rival extends Archiver {
     const site = {
       ...{ world, report, swarm: mixture.swarm, syncMs: () => 1 },
       addedSyncMs: () => 0,
+      count: () => undefined,
       exited: () => this.restart(),
       startFailed: (_: unknown, error: unknown) => {
         const { code } = ProglogError.from(error);

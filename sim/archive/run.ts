@@ -52,7 +52,7 @@ export async function runArchive(options: RunOptions): Promise<RunResult> {
     acknowledged: load.acknowledged,
     topicRecords: load.topicRecords,
     leaders: cluster.watch.elections.leaders.size,
-    counts: { ...stage.counts, ...cluster.sparseCounts },
+    counts: { ...stage.counts, ...cluster.counts },
   };
 }
 

@@ -45,7 +45,7 @@ export function resultOf(run: CompactionRun, violations: RunResult["violations"]
     acknowledged: run.writers.acknowledged,
     topicRecords: stage.ledger.partitions.reduce((sum, { records }) => sum + records.length, 0),
     leaders: stage.cluster.watch.elections.leaders.size,
-    counts: { ...stage.counts, ...stage.cluster.sparseCounts },
+    counts: { ...stage.counts, ...stage.cluster.counts },
   };
 }
 

@@ -1,6 +1,7 @@
 import { below, chance, type Clock, type Random } from "../../src/base/index.ts";
 import {
   diskError,
+  isSync,
   Rules,
   type CallMatch,
   type DiskCall,
@@ -37,6 +38,8 @@ export interface CallQueueOptions {
   readonly random: Random;
   readonly clock?: Clock | undefined;
   readonly callsMax?: number | undefined;
+  readonly effectShare?: (() => number) | undefined;
+  readonly onOvertaken?: ((call: DiskCall) => void) | undefined;
 }
 
 interface HeldCall {
@@ -56,8 +59,8 @@ const CALLS_MAX = 100_000;
 
 /**
  * Decides the result of each disk call. A call is counted, reported to `onCall`, matched against
- * the rules and delayed; then it completes, or does not. It takes effect at its completion in one
- * step, so a caller that changes a buffer before that changes the written bytes.
+ * the rules and delayed; then it completes, or does not. It takes effect in one step, by default
+ * at its completion, so a caller that changes a buffer before that changes the written bytes.
  */
 export class CallQueue {
   readonly calls: DiskCall[] = [];
@@ -71,10 +74,16 @@ export class CallQueue {
   readonly #callsMax: number;
   readonly #rules: Rules<Effect | HeldCall> = new Rules();
   readonly #waiting: Set<Waiting> = new Set();
+  readonly #effectShare: CallQueueOptions["effectShare"];
+  readonly #onOvertaken: CallQueueOptions["onOvertaken"];
+  /** The highest number of a call that has completed. */
+  #latestCompleted = 0;
   #takenOver = false;
   #resolveStopped: () => void = () => undefined;
 
-  constructor({ random, clock, callsMax }: CallQueueOptions) {
+  constructor({ random, clock, callsMax, effectShare, onOvertaken }: CallQueueOptions) {
+    this.#effectShare = effectShare;
+    this.#onOvertaken = onOvertaken;
     this.#random = random;
     this.#clock = clock;
     this.#callsMax = callsMax ?? CALLS_MAX;
@@ -103,7 +112,7 @@ export class CallQueue {
     return new Promise((resolve, reject) => {
       const waiting: Waiting = { call, action };
       this.#waiting.add(waiting);
-      this.#schedule(call, rule, () => {
+      this.#schedule(call, rule, (responseMs) => {
         if (!this.#waiting.delete(waiting)) return;
         const effect = rule !== undefined && "hold" in rule ? undefined : rule;
         try {
@@ -111,11 +120,10 @@ export class CallQueue {
             action.runPart?.(effect.keep ?? 0);
           } else {
             const value = run(action, call, effect);
-            if (!this.#dead) resolve(value);
+            this.#respond(call, responseMs, resolve, value);
           }
-        } catch (caught) {
-          const error: Error = caught as Error;
-          if (!this.#dead) reject(error);
+        } catch (error) {
+          this.#respond(call, responseMs, reject, error);
         }
       });
     });
@@ -129,7 +137,7 @@ export class CallQueue {
     if (inFlight === "none") return;
     for (const { call, action } of waiting) {
       // Whether the sync took effect is unknown, so its pages stay uncertain.
-      if (call.kind === "sync" || call.kind === "syncDirectory") continue;
+      if (isSync(call)) continue;
       try {
         if (inFlight === "all" || chance(this.#random, 0.5)) action.run(undefined);
         else action.runPart?.(below(this.#random, call.bytes + 1));
@@ -157,16 +165,39 @@ export class CallQueue {
     return call;
   }
 
-  #schedule(call: DiskCall, rule: Effect | HeldCall | undefined, complete: () => void): void {
+  /** `takeEffect` gets the rest of the call's duration. */
+  #schedule(
+    call: DiskCall,
+    rule: Effect | HeldCall | undefined,
+    takeEffect: (responseMs: number) => void,
+  ): void {
     if (rule !== undefined && "hold" in rule) {
       rule.arrived(call);
-      void rule.released.then(complete);
+      void rule.released.then(() => takeEffect(0));
       return;
     }
     const delayMs = this.delayMs?.(call, this.#random) ?? 0;
-    if (delayMs > 0 && this.#clock !== undefined) this.#clock.after(delayMs, complete);
-    // A promise instead of `queueMicrotask`, which creates an async resource for every call.
-    else void Promise.resolve().then(complete);
+    // An fsync that took effect early would hide a caller that does not wait for it.
+    const effectMs =
+      delayMs === 0 || isSync(call) ? delayMs : delayMs * (this.#effectShare?.() ?? 1);
+    const responseMs = delayMs - effectMs;
+    if (effectMs > 0 && this.#clock !== undefined) {
+      this.#clock.after(effectMs, () => takeEffect(responseMs));
+    } else {
+      // A promise instead of `queueMicrotask`, which creates an async resource for every call.
+      void Promise.resolve(responseMs).then(takeEffect);
+    }
+  }
+
+  #respond<T>(call: DiskCall, afterMs: number, settle: (outcome: T) => void, outcome: T): void {
+    if (this.#dead) return;
+    if (afterMs > 0 && this.#clock !== undefined) {
+      this.#clock.after(afterMs, () => this.#respond(call, 0, settle, outcome));
+      return;
+    }
+    if (call.number < this.#latestCompleted) this.#onOvertaken?.(call);
+    else this.#latestCompleted = call.number;
+    settle(outcome);
   }
 
   #remember(call: DiskCall): void {
@@ -182,7 +213,7 @@ export class CallQueue {
 function run<T>(action: CallAction<T>, call: DiskCall, effect: Effect | undefined): T {
   if (effect === undefined || !("error" in effect)) return action.run(effect);
   // A failed sync has an effect: its pages become clean. A failed write may have stored a part.
-  if (call.kind === "sync" || call.kind === "syncDirectory") action.run(effect);
+  if (isSync(call)) action.run(effect);
   else action.runPart?.(effect.keep ?? 0);
   throw diskError(effect.error, call.kind, call.path);
 }

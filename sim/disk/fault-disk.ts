@@ -15,6 +15,10 @@ export interface FaultDiskOptions {
   readonly clock?: Clock | undefined;
   /** The duration of a call; needs a clock. */
   readonly delayMs?: ((call: DiskCall, random: Random) => number) | undefined;
+  /** The share of a call's duration that passes before its effect. Default, and for each fsync: 1. */
+  readonly effectShare?: (() => number) | undefined;
+  /** Called with each call that completes after a later one. */
+  readonly onOvertaken?: ((call: DiskCall) => void) | undefined;
   /** The capacity, allocated in pages of 4 KiB. */
   readonly capacityBytes?: number | undefined;
   /** The maximum number of open files; further ones fail with `EMFILE`. */

@@ -30,6 +30,10 @@ export interface DiskCall {
   readonly bytes: number;
 }
 
+export function isSync({ kind }: DiskCall): boolean {
+  return kind === "sync" || kind === "syncDirectory";
+}
+
 const MESSAGES = {
   EACCES: "permission denied",
   EAGAIN: "resource temporarily unavailable",

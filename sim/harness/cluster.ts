@@ -34,6 +34,8 @@ export abstract class Cluster<M extends Machine = Machine> implements Site {
   readonly machines: M[] = [];
   abstract readonly network: Links;
   readonly violations: Violation[] = [];
+  /** How often each kind of event has happened. */
+  readonly counts: Record<string, number> = {};
   readonly watch: Watch;
   readonly logStart: LogStart;
   /** After the faults have ended, all members must agree within this time. */
@@ -192,6 +194,10 @@ export abstract class Cluster<M extends Machine = Machine> implements Site {
   }
 
   // Called by the machines.
+
+  count(event: string): void {
+    this.counts[event] = (this.counts[event] ?? 0) + 1;
+  }
 
   syncMs(): number {
     const mean = this.#faultsEnded ? 1 : this.swarm.syncMsMean;

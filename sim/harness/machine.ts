@@ -17,6 +17,8 @@ export interface Site {
   readonly world: World;
   readonly swarm: Swarm;
   readonly report: Report;
+  /** Adds one to a total of the run. */
+  count(event: string): void;
   /** The duration of the next fsync. */
   syncMs(): number;
   /** Added to every fsync and every durable write. */

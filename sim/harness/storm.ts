@@ -69,6 +69,7 @@ export async function runStorm(
     acknowledged: acknowledged.size,
     topicRecords: clients.guests?.acknowledged ?? 0,
     leaders: watch.elections.leaders.size,
+    counts: cluster.counts,
   };
 }
 

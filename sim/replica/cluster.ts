@@ -36,8 +36,6 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
   /** Watches the topics; undefined in runs without them. */
   readonly topicLog: TopicLog | undefined;
   readonly fullLog: FullLog = new FullLog(this.report);
-  /** The files with skips that servers have installed. The others come from repairs, fetches and rewrites. */
-  readonly sparseCounts = { merges: 0, pieces: 0, otherSparseFiles: 0 };
   readonly #digests = new ContentDigests();
   /** The number of replicas at the start. */
   readonly #replicas: number;
@@ -168,9 +166,8 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
     // A single replica sends no entries, so they are not known.
     if (purpose === undefined || this.#replicas === 1 || !disk.medium.has(path)) return;
     const skips = this.fullLog.checkFile(`a ${purpose} of ${name}`, disk.medium.bytes(path));
-    const counter =
-      purpose === "merge" || purpose === "piece" ? (`${purpose}s` as const) : "otherSparseFiles";
-    if (skips > 0) this.sparseCounts[counter] += 1;
+    const counter = purpose === "merge" || purpose === "piece" ? `${purpose}s` : "otherSparseFiles";
+    if (skips > 0) this.count(counter);
   }
 
   #add(initial: ConstructorParameters<typeof ReplicaMachine>[2]): ReplicaMachine {

@@ -21,7 +21,7 @@ import {
   type ReplicaTiming,
 } from "../../src/cluster/replica/index.ts";
 import type { VoteFacts } from "../checkers/index.ts";
-import type { DiskCall } from "../disk/faults.ts";
+import { type DiskCall, isSync } from "../disk/faults.ts";
 import { FaultDisk } from "../disk/index.ts";
 import { Machine, type ServedLog, type Site } from "../harness/index.ts";
 import * as raftLimits from "../../src/cluster/raft/limits.ts";
@@ -40,7 +40,10 @@ export abstract class DiskMachine extends Machine {
   disk: FaultDisk;
   /** Gets the log events of the replica. */
   logged: Observer["log"] | undefined;
+  /** Each gets the calls of the disk before they have an effect. */
+  readonly diskWatchers: Set<(call: DiskCall) => void> = new Set();
   readonly #durableEnd: DurableEnd = new DurableEnd(DIRECTORY);
+  #wasTruncating = false;
 
   constructor(site: Site, number: number, name?: string) {
     super(site, number, name);
@@ -67,6 +70,11 @@ export abstract class DiskMachine extends Machine {
     const { replica, log } = this;
     const installedIndex = log ? Math.min(log.commitIndex, log.committedTopics.index) : 0;
     return Math.max(replica?.consensus.commitIndex ?? 0, installedIndex);
+  }
+
+  override start(): void {
+    this.disk.onCall = (call) => this.#onCall(call);
+    super.start();
   }
 
   override crash(how: "kill" | "power"): void {
@@ -138,6 +146,7 @@ export abstract class DiskMachine extends Machine {
     log: (level, event, fields) => {
       if (event === "replica.append-failed") this.coreRestarted = true;
       if (event === "replica.log-given-up") this.givesUp = this.wasDamaged;
+      if (event === "replica.segment-mended") this.site.count("repairs");
       if (event === "log.merge-proof-failed") this.failedProof(fields);
       if (event === "replica.diverged")
         this.site.report("I4", `${this.name} reports a diverged log: ${JSON.stringify(fields)}`);
@@ -160,11 +169,26 @@ export abstract class DiskMachine extends Machine {
     };
   }
 
+  #onCall(call: DiskCall): void {
+    const isTruncating = this.log?.truncation.isRunning === true;
+    if (isTruncating && !this.#wasTruncating) this.site.count("truncations");
+    this.#wasTruncating = isTruncating;
+    for (const watcher of this.diskWatchers) watcher(call);
+  }
+
+  #onOvertaken(call: DiskCall): void {
+    // An fsync is slow, so other calls overtake it even if their delays are constant.
+    if (isSync(call)) return;
+    this.site.count("overtakenCalls");
+    if (this.#wasTruncating) this.site.count("overtakenInTruncations");
+  }
+
   #newDisk(): FaultDisk {
     return new FaultDisk({
       random: this.random,
       clock: this.process.clock,
       callsMax: 0,
+      onOvertaken: (call) => this.#onOvertaken(call),
       delayMs: ({ kind }) => {
         const { site } = this;
         if (kind === "sync" || kind === "syncDirectory") return site.syncMs() + site.addedSyncMs();
@@ -189,8 +213,6 @@ export class ReplicaMachine extends DiskMachine {
   replica: Replica | undefined;
   log: Log | undefined;
   companion: Companion | undefined;
-  /** Each gets the calls of the disk before they have an effect. */
-  readonly diskWatchers: Set<(call: DiskCall) => void> = new Set();
   #served: ServedReplica | undefined;
   #producers: ProducerTable = new ProducerTable();
   /** The configuration of an empty log. */
@@ -237,9 +259,6 @@ export class ReplicaMachine extends DiskMachine {
   protected override async open(): Promise<void> {
     const { disk, random } = this;
     const { clock, life } = this.process;
-    disk.onCall = (call) => {
-      for (const watcher of this.diskWatchers) watcher(call);
-    };
     await disk.makeDirectory(DIRECTORY);
     for (const parent of ["/", "/data", "/data/logs"]) await disk.syncDirectory(parent);
     const producers = new ProducerTable();

@@ -6,9 +6,9 @@ import type { ReplicaMachine } from "./machine.ts";
 import { TopicClients } from "./topic-clients.ts";
 
 /** Runs whole replicas. Most requests go to the leader, because nothing forwards them. */
-export async function runReplica(options: RunOptions): Promise<RunResult> {
+export function runReplica(options: RunOptions): Promise<RunResult> {
   const cluster = new ReplicaCluster(worldOf(options), options.replicas);
   const clients = new ReplicaClients<ReplicaMachine>(cluster, 0.8);
   if (cluster.swarm.topics) clients.guests = new TopicClients(clients, cluster);
-  return { ...(await runStorm(options, cluster, clients)), counts: cluster.sparseCounts };
+  return runStorm(options, cluster, clients);
 }

@@ -43,7 +43,7 @@ export async function runTransactions(options: RunOptions): Promise<RunResult> {
     acknowledged: producers.reduce((sum, producer) => sum + producer.commits, 0),
     topicRecords: records,
     leaders: cluster.watch.elections.leaders.size,
-    counts: { commits, aborts, ...stage.counts, ...cluster.sparseCounts },
+    counts: { commits, aborts, ...stage.counts, ...cluster.counts },
   };
 }
 

@@ -99,7 +99,7 @@ async function judge(site: YearsSite): Promise<void> {
   await site.until("Y4", () => objects.withValue(stage.ledger.erasedValues));
   if (site.isSound && objects.head !== undefined)
     await play.answer(restore(site, objects.head.packsEnd - 1));
-  const { merges, pieces } = stage.cluster.sparseCounts;
+  const { merges = 0, pieces = 0 } = stage.cluster.counts;
   const { packMerges = 0 } = stage.counts;
   const hasAll = merges > 0 && pieces > 0 && (packMerges > 0 || site.storage === "disks");
   const counts = `${merges} merges, ${pieces} pieces and ${packMerges} merges of packs`;

@@ -411,7 +411,7 @@ export const readBeforeRemoval: Script = script(async (lab) => {
     const front = shortened(envelope, (entries) =>
       entries.findIndex(({ type }) => type === REMOVAL_ENTRY),
     );
-    if (to !== machine.replicaId || front === undefined || cluster.sparseCounts.pieces === 0)
+    if (to !== machine.replicaId || front === undefined || cluster.counts["pieces"] === undefined)
       return false;
     return (isHeld = true);
   };
