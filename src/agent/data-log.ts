@@ -3,7 +3,7 @@ import * as path from "node:path";
 import { NO_MEMBERS, ProglogError, soleVoter } from "#base";
 import type { Observer } from "#base";
 import { inflateInPieces } from "#storage/compression";
-import { Log, openDataDirectory, syncDirectory } from "#storage/log";
+import { directoryError, isDiskError, Log, openDataDirectory, syncDirectory } from "#storage/log";
 import type { DataDirectory, Disk } from "#storage/log";
 import { ProducerTable, Replica } from "#cluster/replica";
 import type { ReplicaOptions } from "#cluster/replica";
@@ -122,7 +122,7 @@ export async function openDataLog(
     return { directory, log, producers, close, [Symbol.asyncDispose]: close };
   } catch (error) {
     await directory.close();
-    throw error;
+    throw isDiskError(error) ? directoryError(directory.path, error) : error;
   }
 }
 

@@ -68,7 +68,9 @@ export class Bootstrapper {
   /** Restores the state of the last run, then answers other servers. */
   static async open(deps: BootstrapperDeps): Promise<Bootstrapper> {
     const bootstrapper = new Bootstrapper(deps);
-    const bytes = await deps.store.load();
+    const bytes = await deps.store.load().catch((error: unknown) => {
+      throw ProglogError.from(error, "STORAGE_FAILED");
+    });
     if (bytes !== undefined) bootstrapper.#state = decodeBootstrapState(bytes);
     const state = bootstrapper.#state;
     // If the log was deleted, the file can be that of an earlier replica in this directory, whose promises do not

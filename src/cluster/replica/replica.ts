@@ -10,7 +10,7 @@ import {
   systemRandom,
 } from "#base";
 import type { Configuration, ConfigurationMember, Observer, ServerInfo, ServersInfo } from "#base";
-import { Partitions } from "#storage/log";
+import { isDiskError, Partitions } from "#storage/log";
 import type { Log, PartitionRecords, TopicTable } from "#storage/log";
 import type { ReadState, ReplicaId } from "#cluster/raft";
 import { Appends } from "./appends/appends.ts";
@@ -222,6 +222,8 @@ export class Replica implements AsyncDisposable {
       random,
       observer,
       schedule,
+    }).catch((error: unknown) => {
+      throw isDiskError(error) ? ProglogError.from(error, "STORAGE_FAILED") : error;
     });
     const replica = new Replica(options, ports, consensus);
     await replica.#start();
