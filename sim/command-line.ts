@@ -1,8 +1,7 @@
 /** The options and output that `npm run sim` and `npm run sweep` share. */
 import { bugNamed } from "./bugs/index.ts";
+import { DEFAULT_MINUTES } from "./outcome.ts";
 import { SUBJECTS, type RunOptions, type Subject } from "./run.ts";
-
-const DEFAULT_MINUTES = 1;
 
 export function refuse(text: string): never {
   process.stderr.write(`${text}\n`);

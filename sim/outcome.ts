@@ -21,6 +21,9 @@ export type Subject =
   | "tiering"
   | "years";
 
+/** The default of `RunOptions.minutes`. */
+export const DEFAULT_MINUTES = 1;
+
 export interface RunOptions {
   readonly seed: number;
   readonly subject: Subject;

@@ -3,6 +3,7 @@ import { runModernGroups } from "./groups/modern-run.ts";
 import { runGroups } from "./groups/run.ts";
 import type { RunOptions, RunResult, Subject } from "./outcome.ts";
 import { runReplica } from "./replica/run.ts";
+import { withRequiredEvents } from "./required-events.ts";
 
 export type { RunOptions, RunResult, Subject } from "./outcome.ts";
 
@@ -24,7 +25,11 @@ export const SUBJECTS: readonly Subject[] = [
 ];
 
 /** Runs one seed. */
-export async function run(options: RunOptions): Promise<RunResult> {
+export function run(options: RunOptions): Promise<RunResult> {
+  return withRequiredEvents(options, runOnce);
+}
+
+async function runOnce(options: RunOptions): Promise<RunResult> {
   switch (options.subject) {
     case "core":
       return runCore(options);

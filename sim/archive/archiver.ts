@@ -90,6 +90,10 @@ export class Archiver implements Companion {
     tell();
   }
 
+  async stopping(): Promise<void> {
+    await this.writer?.close();
+  }
+
   /** Begins a new session, as a new leader would. */
   claimAgain(): void {
     this.#hasClaimed = false;

@@ -7,6 +7,8 @@ import { isIncomplete } from "../../src/storage/archive/index.ts";
 import { below, DEFAULT_TARGET, ProglogError, type Random } from "../../src/base/index.ts";
 import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
 import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
+import { finale } from "../replica/finale.ts";
+import { type DiskCluster, startStorageFaults } from "../replica/storage-faults.ts";
 import { ReplicaCluster } from "../replica/cluster.ts";
 import type { ReplicaMachine } from "../replica/machine.ts";
 import { Archiver, CLUSTER_ID, isExpected } from "./archiver.ts";
@@ -37,6 +39,8 @@ export async function runArchive(options: RunOptions): Promise<RunResult> {
   try {
     await run.storm(60_000 * options.minutes);
     await run.settle();
+    await finale(play);
+    if (violations.length === 0) await run.settle(false);
   } catch (error) {
     violations.push(violationOf(error));
   } finally {
@@ -59,7 +63,7 @@ export async function runArchive(options: RunOptions): Promise<RunResult> {
 export class ArchiveRun {
   readonly stage: Stage;
   readonly cluster: ReplicaCluster;
-  readonly play: Play;
+  readonly play: Play<DiskCluster>;
   readonly load: Load;
   readonly archivers: Archiver[] = [];
   readonly rivals: readonly [Rival, Rival];
@@ -97,6 +101,7 @@ export class ArchiveRun {
     const { world, mixture, archive } = stage;
     const random = this.#random;
     const nemesis = new Nemesis(cluster);
+    startStorageFaults(cluster);
     const anyArchiver = (): Archiver =>
       this.archivers[below(random, this.archivers.length)] as Archiver;
     const rivals = this.rivals.slice(
@@ -147,7 +152,7 @@ export class ArchiveRun {
   }
 
   /** First only the store stays down. Then the archive must catch up, and become whole and clean. */
-  async settle(): Promise<void> {
+  async settle(harmsAgain: boolean = this.stage.mixture.harms > 0): Promise<void> {
     const { stage, cluster, play, load } = this;
     const { archive, backups } = stage;
     archive.bucket.downUntilMs = Infinity;
@@ -191,7 +196,7 @@ export class ArchiveRun {
     if (play.violations.length > 0) return;
     for (const auditor of [archive, backups])
       await play.answer(this.operator.restoreEmptiest(auditor));
-    if (stage.mixture.harms === 0) return;
+    if (!harmsAgain) return;
     await this.repairs.harmAny(true);
     await this.#restoreWhenWhole();
   }

@@ -19,6 +19,7 @@
  * - G4: a log does not begin above its commit index.
  * - X1: a full disk does not end a process.
  * - X2: a scenario reaches the result that it names.
+ * - X3: a closed log changes no file.
  *
  * Servers:
  *
@@ -40,6 +41,7 @@
  * - P1: a producer's record has one offset.
  * - P2: the sequence of a producer's records has no gap.
  * - V1: records were appended and read.
+ * - V2: the events that the subject exists for have happened; see `sim/required-events.ts`.
  *
  * Topics, whose partitions also follow the rules of histories:
  *

@@ -3,7 +3,6 @@ import { below, chance, ProglogError, type Random } from "../../src/base/index.t
 import type { ReplicaStatus } from "../../src/cluster/replica/index.ts";
 import { OneCluster, Participants } from "../checkers/index.ts";
 import { Cluster } from "../harness/index.ts";
-import { violationOf } from "../outcome.ts";
 import type { Swarm, World } from "../world/index.ts";
 import { type Services, Host, type HostSite } from "./host.ts";
 import { Rumours, type RumourOptions } from "./rumours.ts";
@@ -12,8 +11,6 @@ import { Wires } from "./wires.ts";
 
 const SPARES = 2;
 const START_MS_MAX = 3_000;
-/** An init system kills a process that does not stop within this time. */
-const STOP_MS = 10_000;
 /**
  * If there is no cluster this long after the end of the faults, the servers will not bootstrap one.
  */
@@ -108,7 +105,7 @@ export class Fleet extends Cluster<Host> implements HostSite {
 
   /** Some processes are stopped with a signal instead; one that is still starting is killed. */
   override crash(host: Host, how: "kill" | "power"): void {
-    if (how === "kill" && host.services !== undefined && chance(this.random, 0.3)) this.#stop(host);
+    if (how === "kill" && host.services !== undefined && chance(this.random, 0.3)) this.stop(host);
     else host.crash(how);
   }
 
@@ -145,7 +142,7 @@ export class Fleet extends Cluster<Host> implements HostSite {
    * them. With five servers and `expect` 3, three empty disks would correctly create a second
    * cluster.
    */
-  protected override mayLoseDisk(host: Host): boolean {
+  override mayLoseDisk(host: Host): boolean {
     const { expect, hosts } = this.#options;
     const voters = this.leader()?.status?.configuration.voters.length ?? 0;
     const count = this.oneCluster.isMade ? voters : hosts;
@@ -194,17 +191,6 @@ export class Fleet extends Cluster<Host> implements HostSite {
         if (!(error instanceof ProglogError)) throw error;
       });
     }, true);
-  }
-
-  #stop(host: Host): void {
-    this.world.note("stop", host.number);
-    const { life } = host.process;
-    host.stop().catch((error: unknown) => {
-      if (!(error instanceof ProglogError)) this.violations.push(violationOf(error));
-    });
-    this.world.after(STOP_MS, () => {
-      if (host.process.life === life) this.exited(host);
-    });
   }
 
   #add(expect: number): Host {

@@ -49,7 +49,6 @@ export class Host extends DiskMachine {
   accept: ((socket: SimulatedSocket) => void) | undefined;
   /** The machine has power, so its kernel responds even if no process runs. */
   isPowered = true;
-  #isStopping = false;
   readonly #site: HostSite;
 
   constructor(site: HostSite, number: number, expect: number) {
@@ -92,24 +91,20 @@ export class Host extends DiskMachine {
   /**
    * Stops as after SIGTERM: transfers leadership, completes open requests, and closes everything.
    */
-  async stop(): Promise<void> {
+  protected override async closeGracefully(): Promise<void> {
     const { services, data } = this;
-    const { life } = this.process;
-    if (services === undefined || data === undefined || this.#isStopping) return;
-    this.#isStopping = true;
+    if (services === undefined || data === undefined) return;
     await services.changes.close();
     await services.cluster.retire();
     services.tails.close(new ProglogError("UNAVAILABLE", "the server is shutting down"));
     await services.cluster.close();
     await data.close();
-    if (life === this.process.life) this.site.exited(this);
   }
 
   protected override close(how: "kill" | "power"): void {
     this.data = undefined;
     this.services = undefined;
     this.accept = undefined;
-    this.#isStopping = false;
     this.isPowered = how === "kill";
     this.#site.disconnect(this, how);
   }

@@ -1,6 +1,8 @@
 import { below, chance, type Random } from "../../src/base/index.ts";
 import { runStorm, worldOf } from "../harness/index.ts";
 import type { RunOptions, RunResult } from "../outcome.ts";
+import { finale } from "../replica/finale.ts";
+import { startStorageFaults } from "../replica/storage-faults.ts";
 import { ServerClients } from "./clients.ts";
 import { Fleet, type FleetOptions } from "./fleet.ts";
 
@@ -10,7 +12,8 @@ const EXPECT = 3;
 export function runCluster(options: RunOptions): Promise<RunResult> {
   const world = worldOf(options);
   const fleet = new Fleet(world, drawOptions(world.random("options"), options.replicas));
-  return runStorm(options, fleet, new ServerClients(fleet, 0.3));
+  startStorageFaults(fleet);
+  return runStorm(options, fleet, new ServerClients(fleet, 0.3), { finale });
 }
 
 /** The bootstrap waits for all servers, or for three; the others join later. */

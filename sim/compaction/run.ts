@@ -4,6 +4,8 @@
  */
 import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
 import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
+import { finale } from "../replica/finale.ts";
+import { type DiskCluster, startStorageFaults } from "../replica/storage-faults.ts";
 import { Ambush } from "./ambush.ts";
 import { lastRecordOf, nameOf, survivorsOf, isCompacted } from "./ledger.ts";
 import { drawMixture } from "./mixture.ts";
@@ -28,6 +30,8 @@ export async function runCompaction(options: RunOptions): Promise<RunResult> {
   const violations = await run.watch(async () => {
     await run.storm(60_000 * options.minutes);
     await run.settle();
+    await finale(run.play);
+    await run.readAll();
   });
   return resultOf(run, violations);
 }
@@ -51,7 +55,7 @@ export function resultOf(run: CompactionRun, violations: RunResult["violations"]
 
 export class CompactionRun {
   readonly stage: Stage;
-  readonly play: Play;
+  readonly play: Play<DiskCluster>;
   readonly writers: Writers;
   readonly readers: Readers;
   readonly operator: Operator;
@@ -90,6 +94,7 @@ export class CompactionRun {
     const { stage, readers } = this;
     const { cluster } = stage;
     const nemesis = new Nemesis(cluster);
+    startStorageFaults(cluster);
     stage.isStormy = true;
     this.#workers = new Workers(stage);
     for (let i = 0; i < stage.mixture.group.workers; i++) this.#workers.start();

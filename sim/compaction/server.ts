@@ -81,6 +81,13 @@ export class Server implements Companion {
     this.tier?.started(replica);
   }
 
+  stopping(): Promise<void> | void {
+    this.#served?.tails.close(connectionEnded());
+    this.#served?.consumers.close();
+    this.#served = undefined;
+    return this.tier?.stopping();
+  }
+
   /** Calls the server. If its process ends, the call is rejected at the next start. */
   call<T>(work: (served: Served) => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {

@@ -177,7 +177,7 @@ export class CoreCluster extends Cluster<CoreMachine> {
   }
 
   /** During a change of members, the majority that the damage counts against is not defined. */
-  protected override mayLoseDisk({ number, storage }: CoreMachine): boolean {
+  override mayLoseDisk({ number, storage }: CoreMachine): boolean {
     const newest = this.#newest();
     if (newest === undefined || newest.raft.configuration.votersOutgoing.length > 0) return false;
     const isChange = ({ type }: Entry): boolean => type === ENTRY_TYPE.configuration;

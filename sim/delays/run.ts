@@ -101,8 +101,14 @@ class DelayRun {
     await this.#run(DUE_MS, () => false);
     await this.#run(CALM_MS, () => this.#checker.missing === undefined);
     const { missing } = this.#checker;
-    if (missing === undefined || this.#violations.length > 0) return;
-    this.#violations.push({ rule: "Q1", message: `${missing.number} was never released` });
+    if (this.#violations.length > 0) return;
+    if (missing !== undefined) {
+      this.#violations.push({ rule: "Q1", message: `${missing.number} was never released` });
+      return;
+    }
+    // The next leader has only the log, and must release nothing again.
+    this.#servers.elect(true);
+    await this.#run(DUE_MS, () => false);
   }
 
   async end(): Promise<RunResult> {

@@ -1,21 +1,24 @@
 import { assert } from "../../src/base/index.ts";
 
-export type DiskCallKind =
-  | "open"
-  | "read"
-  | "write"
+export const DISK_CALL_KINDS = [
+  "open",
+  "read",
+  "write",
   /** The first half of a write with `O_DSYNC`. A `sync` follows before the caller gets a response. */
-  | "durableWrite"
-  | "truncate"
-  | "sync"
-  | "size"
-  | "close"
-  | "list"
-  | "makeDirectory"
-  | "rename"
-  | "unlink"
-  | "syncDirectory"
-  | "free";
+  "durableWrite",
+  "truncate",
+  "sync",
+  "size",
+  "close",
+  "list",
+  "makeDirectory",
+  "rename",
+  "unlink",
+  "syncDirectory",
+  "free",
+] as const;
+
+export type DiskCallKind = (typeof DISK_CALL_KINDS)[number];
 
 /** One disk call, as it arrived. */
 export interface DiskCall {

@@ -47,6 +47,11 @@ export class GroupChecker {
   readonly #holders = new Map<string, Holder>();
   readonly #offsets = new Map<string, OffsetHistory>();
 
+  /** The number of generations whose assignment has reached a member. */
+  get assignments(): number {
+    return this.#assigned.size;
+  }
+
   report(rule: string, message: string): void {
     this.violations.push({ rule, message });
   }

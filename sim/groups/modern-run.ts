@@ -102,6 +102,7 @@ class ModernRun {
       acknowledged: counts.acknowledged,
       topicRecords: 0,
       leaders: this.#servers.term,
+      counts: { assignments: this.stage.grants.size },
     };
   }
 

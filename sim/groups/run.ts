@@ -109,6 +109,7 @@ class GroupRun {
       acknowledged: sum(({ acknowledged }) => acknowledged),
       topicRecords: 0,
       leaders: this.#servers.term,
+      counts: { assignments: this.checker.assignments },
     };
   }
 

@@ -13,6 +13,8 @@ import { drawSwarm, type Links, type Swarm, type World } from "../world/index.ts
 import type { Machine, Site } from "./machine.ts";
 
 const RESTART_MS = 500;
+/** An init system kills a process that does not stop within this time. */
+const STOP_MS = 10_000;
 /** The state of a replica before the first observation. */
 const UNKNOWN: StateFacts = { role: "follower", term: 0, vote: 0, commit: 0, voters: [] };
 const NO_FAULTS: Swarm["network"] = {
@@ -59,6 +61,10 @@ export abstract class Cluster<M extends Machine = Machine> implements Site {
   readonly report = (rule: string, message: string): void => {
     this.violations.push({ rule, message });
   };
+
+  get haveFaultsEnded(): boolean {
+    return this.#faultsEnded;
+  }
 
   /** Whether members that do not agree at the end of a run are a violation. */
   get mustSettle(): boolean {
@@ -149,6 +155,30 @@ export abstract class Cluster<M extends Machine = Machine> implements Site {
     machine.crash(how);
   }
 
+  /** Shuts a running machine down gracefully. It restarts by itself. */
+  stop(machine: M): void {
+    if (machine.served === undefined || machine.isStopping) return;
+    this.world.note("stop", machine.number);
+    machine.isStopping = true;
+    const { life } = machine.process;
+    const mustComplete = this.#faultsEnded;
+    const exit = (): void => {
+      if (machine.process.life === life) this.exited(machine);
+    };
+    machine.run(() => {
+      machine.shutDown().then(exit, (error: unknown) => {
+        if (error instanceof ProglogError) exit();
+        else this.violations.push(violationOf(error));
+      });
+    });
+    this.world.after(STOP_MS, () => {
+      if (mustComplete && machine.process.life === life) {
+        this.report("I11", `${machine.name} does not shut down within ${STOP_MS} ms`);
+      }
+      exit();
+    });
+  }
+
   restart(machine: M): void {
     if (machine.isUp) return;
     // The new life learns the commit index again; the checkers keep the votes of the earlier one.
@@ -167,11 +197,14 @@ export abstract class Cluster<M extends Machine = Machine> implements Site {
     if (!this.mayLoseDisk(machine)) return false;
     if (machine.isUp) machine.crash(chance(random, 0.5) ? "kill" : "power");
     const what = machine.damage(random);
-    if (what === undefined) return true;
+    if (what !== undefined) this.noteDamage(machine, what);
+    return true;
+  }
+
+  noteDamage(machine: M, what: string): void {
     machine.wasDamaged = true;
     this.watch.wiped(machine.replicaId);
     this.world.note(what, machine.number);
-    return true;
   }
 
   /** Blocks all links between a machine and the others. */
@@ -220,5 +253,5 @@ export abstract class Cluster<M extends Machine = Machine> implements Site {
   }
 
   /** Loss and damage of disks are tolerated at a minority of the voters only. */
-  protected abstract mayLoseDisk(machine: M): boolean;
+  abstract mayLoseDisk(machine: M): boolean;
 }

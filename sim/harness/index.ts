@@ -18,4 +18,5 @@ export { drain, recordsIn } from "./drain.ts";
 export { logUpTo, Machine, type ServedLog, type Site, stateOf } from "./machine.ts";
 export { Play } from "./play.ts";
 export { Nemesis } from "./nemesis.ts";
+export { restartAll } from "./restart-all.ts";
 export { collectRejections, runStorm, worldOf } from "./storm.ts";

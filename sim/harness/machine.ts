@@ -17,6 +17,7 @@ export interface Site {
   readonly world: World;
   readonly swarm: Swarm;
   readonly report: Report;
+  readonly haveFaultsEnded: boolean;
   /** Adds one to a total of the run. */
   count(event: string): void;
   /** The duration of the next fsync. */
@@ -41,6 +42,8 @@ export abstract class Machine {
   coreRestarted = false;
   /** The replica is about to cut committed entries behind damage that no other one can repair. */
   givesUp = false;
+  /** A graceful shutdown has begun in this life. */
+  isStopping = false;
   readonly random: Random;
   protected readonly site: Site;
 
@@ -69,6 +72,7 @@ export abstract class Machine {
 
   start(): void {
     const life = this.process.begin();
+    this.isStopping = false;
     this.open().catch((error: unknown) => {
       if (life === this.process.life) this.site.startFailed(this, error);
     });
@@ -79,6 +83,11 @@ export abstract class Machine {
    * of the rest.
    */
   abstract crash(how: "kill" | "power"): void;
+
+  /** The graceful shutdown after SIGTERM. The caller then ends the process. */
+  shutDown(): Promise<void> {
+    return Promise.resolve();
+  }
 
   /** Runs an external input: a message, or a request of a client. */
   run(action: () => void, isClient = false): void {

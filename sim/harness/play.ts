@@ -43,8 +43,11 @@ export class Play<C extends Cluster = Cluster> {
   /** Runs until a condition holds; if it does not hold in time, liveness (I11) is violated. */
   async until(what: string, holds: () => boolean, msMax = 20_000): Promise<void> {
     await this.run(msMax, holds);
-    if (this.violations.length === 0)
-      this.expect("I11", holds(), `not reached within ${msMax} ms: ${what}`);
+    if (this.violations.length > 0 || holds()) return;
+    this.cluster.report(
+      "I11",
+      `not reached within ${msMax} ms: ${what}; ${this.cluster.describe()}`,
+    );
   }
 
   /** The value of a promise while time passes; undefined if it rejects or takes too long. */

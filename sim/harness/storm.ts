@@ -10,6 +10,7 @@ import type { Clients } from "./clients.ts";
 import type { Cluster } from "./cluster.ts";
 import { Nemesis } from "./nemesis.ts";
 import { Play } from "./play.ts";
+import { restartAll } from "./restart-all.ts";
 import { World } from "../world/index.ts";
 
 /** One of this many seeds lets the event loop run after every event. */
@@ -22,16 +23,23 @@ export function worldOf({ seed, replicas }: RunOptions): World {
   return new World(seed * 16 + replicas);
 }
 
+export interface StormPhases<C extends Cluster> {
+  /** By default, time only passes. */
+  readonly storm?: (play: Play<C>, nemesis: Nemesis) => Promise<void>;
+  /** Runs between the two comparisons, and includes `restartAll`. */
+  readonly finale?: (play: Play<C>) => Promise<void>;
+}
+
 /**
  * Runs a storm: clients work during faults; then the faults end until all members agree; finally
- * all records are read and compared with the responses to the clients. `storm` replaces the first
- * part, in which time only passes.
+ * all records are read and compared with the responses to the clients. That is repeated after a
+ * restart of all members.
  */
-export async function runStorm(
+export async function runStorm<C extends Cluster>(
   { seed, minutes, isStrict = seed % STRICT_SEEDS === 0 }: RunOptions,
-  cluster: Cluster,
+  cluster: C,
   clients: Clients,
-  storm: (play: Play, nemesis: Nemesis) => Promise<void> = (play) => play.run(60_000 * minutes),
+  { storm = (play) => play.run(60_000 * minutes), finale = restartAll }: StormPhases<C> = {},
 ): Promise<RunResult> {
   const { world, violations, watch } = cluster;
   const nemesis = new Nemesis(cluster);
@@ -52,7 +60,9 @@ export async function runStorm(
       cluster.report("I11", message);
     }
     await play.run(clients.timeoutMs + LAST_REQUESTS_MS);
-    if (violations.length === 0 && hasSettled) await judge(play, clients);
+    for (const phase of [judge, finale, judge]) {
+      if (violations.length === 0 && hasSettled) await phase(play, clients);
+    }
   } catch (error) {
     violations.push(violationOf(error));
   } finally {

@@ -127,7 +127,7 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
     this.#join(machine);
   }
 
-  protected override mayLoseDisk(machine: ReplicaMachine): boolean {
+  override mayLoseDisk(machine: ReplicaMachine): boolean {
     const damaged = this.machines.filter(({ wasDamaged }) => wasDamaged).length;
     const isMinority = damaged + 1 <= Math.floor((this.#replicas - 1) / 2);
     return !machine.wasDamaged && isMinority && !this.#isChanging;

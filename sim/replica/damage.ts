@@ -5,11 +5,16 @@ import { lastFenceAt, segmentNames } from "./disk-log.ts";
 const STATE_COPY_BYTES = 8_192;
 
 /**
- * Damages a disk at rest, in a place where damage differs from a torn write: in a segment (in the
+ * Damages a disk in a place where damage differs from a torn write: in a segment (in the
  * last one before its last fence), or in one or both copies of `raft.state`. Returns a description,
  * or undefined if the disk has nothing to damage.
  */
-export function damageDisk(disk: FaultDisk, directory: string, random: Random): string | undefined {
+export function damageDisk(
+  disk: FaultDisk,
+  directory: string,
+  random: Random,
+  targets: "segments" | "all" = "all",
+): string | undefined {
   const { medium } = disk;
   // A killed process can leave deletions that are not durable. The next start does not see those files.
   const segments = segmentNames(disk, directory, "durable").filter((name) =>
@@ -23,7 +28,7 @@ export function damageDisk(disk: FaultDisk, directory: string, random: Random): 
   };
   const segment = sealed[below(random, Math.max(1, sealed.length))];
   const last = segments.at(-1);
-  switch (below(random, 6)) {
+  switch (targets === "all" ? below(random, 6) : 2 + below(random, 4)) {
     case 0:
       if (!medium.has(`${directory}/raft.state`)) return undefined;
       flip("raft.state", 0, STATE_COPY_BYTES);

@@ -11,7 +11,7 @@ import {
   type ProglogError,
   type Random,
 } from "../../src/base/index.ts";
-import { Log, type TopicTable } from "../../src/storage/log/index.ts";
+import { directoryError, Log, type TopicTable } from "../../src/storage/log/index.ts";
 import {
   type CompactionOptions,
   type PeerMessage,
@@ -21,16 +21,25 @@ import {
   type ReplicaTiming,
 } from "../../src/cluster/replica/index.ts";
 import type { VoteFacts } from "../checkers/index.ts";
-import { type DiskCall, isSync } from "../disk/faults.ts";
+import { type DiskCall, type DiskCallKind, isSync } from "../disk/faults.ts";
 import { FaultDisk } from "../disk/index.ts";
 import { Machine, type ServedLog, type Site } from "../harness/index.ts";
 import * as raftLimits from "../../src/cluster/raft/limits.ts";
 import { damageDisk } from "./damage.ts";
 import { DurableEnd, durableVote, type LastEntry } from "./disk-log.ts";
+import { DiskTiming } from "./disk-timing.ts";
 
 /** The directory of a replica's log. */
 export const DIRECTORY = "/data/logs/default";
-const WRITE_MS = 0.05;
+/** A process outlives its closed log for this time, so that a task that still runs shows itself. */
+const LINGER_MS = 200;
+const CHANGING_KINDS: ReadonlySet<DiskCallKind> = new Set([
+  "write",
+  "durableWrite",
+  "truncate",
+  "rename",
+  "unlink",
+]);
 
 type ServedWithProducers = ServedLog & Pick<Replica["appends"], "append" | "createProducer">;
 type ServedReplica = ServedWithProducers & { readonly replica: Replica };
@@ -43,10 +52,20 @@ export abstract class DiskMachine extends Machine {
   /** Each gets the calls of the disk before they have an effect. */
   readonly diskWatchers: Set<(call: DiskCall) => void> = new Set();
   readonly #durableEnd: DurableEnd = new DurableEnd(DIRECTORY);
+  readonly #timing: DiskTiming;
+  /** By kind: how many calls pass before one fails. It outlasts a restart, because only a start makes some kinds. */
+  readonly #failures: Map<DiskCallKind, number> = new Map();
   #wasTruncating = false;
+  #isClosed = false;
+  /**
+   * An fsync of a directory has failed, so its new names can never become durable. No later process could know that.
+   * Like a file system with an aborted journal, the disk is therefore mounted again before the next start.
+   */
+  #needsRemount = false;
 
   constructor(site: Site, number: number, name?: string) {
     super(site, number, name);
+    this.#timing = new DiskTiming(site, number);
     this.disk = this.#newDisk();
   }
 
@@ -74,14 +93,25 @@ export abstract class DiskMachine extends Machine {
 
   override start(): void {
     this.disk.onCall = (call) => this.#onCall(call);
+    this.#isClosed = false;
     super.start();
+  }
+
+  override async shutDown(): Promise<void> {
+    const { clock, life } = this.process;
+    await this.closeGracefully();
+    if (life !== this.process.life) return;
+    this.#isClosed = true;
+    this.site.count("gracefulStops");
+    await new Promise<void>((resolve) => void clock.after(LINGER_MS, resolve));
   }
 
   override crash(how: "kill" | "power"): void {
     this.process.end();
     this.close(how);
-    if (how === "kill") this.disk = this.disk.kill();
+    if (how === "kill" && !this.#needsRemount) this.disk = this.disk.kill();
     else this.disk = this.disk.crash({ keep: chance(this.random, 0.3) ? "none" : "random" });
+    this.#needsRemount = false;
   }
 
   /** Installs a new, empty disk, and with it a new identity. */
@@ -97,6 +127,11 @@ export abstract class DiskMachine extends Machine {
   override failDisk(random: Random): void {
     const kind = chance(random, 0.5) ? "sync" : (["write", "durableWrite"] as const);
     this.disk.inject({ kind }, { error: "EIO", keep: below(random, 3) });
+  }
+
+  /** One call of this kind fails with `EIO`, after `skippedCalls` others. */
+  failCall(kind: DiskCallKind, skippedCalls: number): void {
+    this.#failures.set(kind, skippedCalls);
   }
 
   override limitDisk(freeBytes: number): void {
@@ -126,6 +161,9 @@ export abstract class DiskMachine extends Machine {
       `a replacement on ${this.name} fails its proof: ${JSON.stringify(fields)}`,
     );
   }
+
+  /** Closes the log and everything that uses it. */
+  protected abstract closeGracefully(): Promise<void>;
 
   /** The process has ended: drops everything in its memory. */
   protected abstract close(how: "kill" | "power"): void;
@@ -173,7 +211,28 @@ export abstract class DiskMachine extends Machine {
     const isTruncating = this.log?.truncation.isRunning === true;
     if (isTruncating && !this.#wasTruncating) this.site.count("truncations");
     this.#wasTruncating = isTruncating;
+    if (this.#isClosed && CHANGING_KINDS.has(call.kind)) {
+      this.site.report(
+        "X3",
+        `${this.name} calls ${call.kind} on ${call.path} after its log is closed`,
+      );
+    }
+    this.#failIfDue(call);
     for (const watcher of this.diskWatchers) watcher(call);
+  }
+
+  #failIfDue({ kind, path }: DiskCall): void {
+    const skippedCalls = this.#failures.get(kind);
+    if (skippedCalls === undefined || this.site.haveFaultsEnded) return;
+    if (skippedCalls > 0) {
+      this.#failures.set(kind, skippedCalls - 1);
+      return;
+    }
+    this.#failures.delete(kind);
+    this.disk.inject({ kind }, { error: "EIO" });
+    this.#needsRemount ||= kind === "syncDirectory";
+    this.site.count("failedCalls");
+    this.world.note(`failed ${kind} of ${path}`, this.number);
   }
 
   #onOvertaken(call: DiskCall): void {
@@ -189,12 +248,8 @@ export abstract class DiskMachine extends Machine {
       clock: this.process.clock,
       callsMax: 0,
       onOvertaken: (call) => this.#onOvertaken(call),
-      delayMs: ({ kind }) => {
-        const { site } = this;
-        if (kind === "sync" || kind === "syncDirectory") return site.syncMs() + site.addedSyncMs();
-        if (kind === "durableWrite") return WRITE_MS + site.addedSyncMs();
-        return kind === "write" ? WRITE_MS : site.swarm.readMs;
-      },
+      delayMs: (call) => this.#timing.delayMs(call),
+      effectShare: () => this.#timing.effectShare(),
     });
   }
 }
@@ -206,6 +261,8 @@ export interface Companion {
   /** The replica starts when this resolves. */
   opened(log: Log): Promise<void> | void;
   started(replica: Replica): void;
+  /** A graceful shutdown closes the replica when this resolves. */
+  stopping(): Promise<void> | void;
 }
 
 /** A replica without a server around it: its messages go to `send`. */
@@ -250,6 +307,21 @@ export class ReplicaMachine extends DiskMachine {
     return swarm.holdsLevel ?? Math.floor(world.seed / 16) % 4 === 3;
   }
 
+  /** A server closes its listeners before its replica. */
+  override run(action: () => void, isClient = false): void {
+    super.run(() => {
+      if (!isClient || !this.isStopping) action();
+    }, isClient);
+  }
+
+  protected override async closeGracefully(): Promise<void> {
+    const { companion, replica, log } = this;
+    await companion?.stopping();
+    await replica?.close();
+    if (this.replica === replica) this.close();
+    await log?.close();
+  }
+
   protected override close(): void {
     this.replica = undefined;
     this.#served = undefined;
@@ -259,8 +331,12 @@ export class ReplicaMachine extends DiskMachine {
   protected override async open(): Promise<void> {
     const { disk, random } = this;
     const { clock, life } = this.process;
-    await disk.makeDirectory(DIRECTORY);
-    for (const parent of ["/", "/data", "/data/logs"]) await disk.syncDirectory(parent);
+    try {
+      await disk.makeDirectory(DIRECTORY);
+      for (const parent of ["/", "/data", "/data/logs"]) await disk.syncDirectory(parent);
+    } catch (error) {
+      throw directoryError(DIRECTORY, error);
+    }
     const producers = new ProducerTable();
     const log = await Log.open({
       directory: DIRECTORY,

@@ -2,7 +2,9 @@ import { runStorm, worldOf } from "../harness/index.ts";
 import type { RunOptions, RunResult } from "../outcome.ts";
 import { ReplicaClients } from "./clients.ts";
 import { ReplicaCluster } from "./cluster.ts";
+import { finale } from "./finale.ts";
 import type { ReplicaMachine } from "./machine.ts";
+import { startStorageFaults } from "./storage-faults.ts";
 import { TopicClients } from "./topic-clients.ts";
 
 /** Runs whole replicas. Most requests go to the leader, because nothing forwards them. */
@@ -10,5 +12,6 @@ export function runReplica(options: RunOptions): Promise<RunResult> {
   const cluster = new ReplicaCluster(worldOf(options), options.replicas);
   const clients = new ReplicaClients<ReplicaMachine>(cluster, 0.8);
   if (cluster.swarm.topics) clients.guests = new TopicClients(clients, cluster);
-  return runStorm(options, cluster, clients);
+  startStorageFaults(cluster);
+  return runStorm(options, cluster, clients, { finale });
 }

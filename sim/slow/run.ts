@@ -14,6 +14,7 @@ import { below, chance, type Random } from "../../src/base/index.ts";
 import { Fleet } from "../cluster/fleet.ts";
 import { type Nemesis, type Play, runStorm, worldOf } from "../harness/index.ts";
 import type { RunOptions, RunResult } from "../outcome.ts";
+import { restartAndVerify } from "../replica/finale.ts";
 import { drawSwarm, QUIET, type Swarm } from "../world/index.ts";
 import { PatientClients } from "./clients.ts";
 import { applySpell, describeSpell, drawSpell, NO_SPELL, type Spell } from "./spell.ts";
@@ -37,13 +38,14 @@ export async function runSlow(options: RunOptions): Promise<RunResult> {
   const swarm = swarmOf(drawSwarm(world.random("swarm")), hasStorm);
   const fleet = new Fleet(world, { hosts: replicas, expect: replicas, rumours }, swarm);
   const clients = new PatientClients(fleet, 0.3);
-  return runStorm(options, fleet, clients, async (play, nemesis) => {
+  const storm = async (play: Play, nemesis: Nemesis): Promise<void> => {
     const trial = new Trial(play, fleet, clients, random);
     await (hasStorm ? trial.afterStorm(seed, nemesis) : trial.afterBootstrap(seed));
     for (let n = 1; world.nowMs < 60_000 * minutes && fleet.violations.length === 0; n++) {
       await trial.afterBootstrap(seed + n);
     }
-  });
+  };
+  return runStorm(options, fleet, clients, { storm, finale: restartAndVerify });
 }
 
 /**
@@ -53,7 +55,15 @@ export async function runSlow(options: RunOptions): Promise<RunResult> {
 function swarmOf(drawn: Swarm, hasStorm: boolean): Swarm {
   const { crashes, powerCuts, pauses, partitions, clogs, resets, transfers, tickMs } = drawn;
   const storm = { crashes, powerCuts, pauses, partitions, clogs, resets, transfers };
-  return { ...QUIET, ...(hasStorm && storm), tickMs, tiny: false, load: 1, topics: false };
+  return {
+    ...QUIET,
+    ...(hasStorm && storm),
+    tickMs,
+    tiny: false,
+    load: 1,
+    topics: false,
+    variesDiskDelays: true,
+  };
 }
 
 /** Leads a cluster through spells. */
@@ -103,6 +113,7 @@ class Trial {
     }
     await this.#demandProgress("after all servers had started");
     this.#apply(NO_SPELL);
+    fleet.count("spells");
   }
 
   #apply(spell: Spell): void {

@@ -31,6 +31,7 @@ import { FORMER, MIXED, STATE } from "../compaction/writers.ts";
 import type { DiskCall } from "../disk/faults.ts";
 import { worldOf } from "../harness/index.ts";
 import type { RunOptions, RunResult } from "../outcome.ts";
+import { finale } from "../replica/finale.ts";
 import { Objects, valueIn } from "./objects.ts";
 import { CLUSTER_ID, Tier } from "./tier.ts";
 
@@ -120,6 +121,9 @@ class TieringRun {
         stopAudits();
         return this.#loseEvictedPack();
       },
+      () => finale(base.play),
+      () => base.readAll(ERASURE_MS_MAX),
+      () => this.#audit(),
       () => this.#withoutArchive(),
     ];
     for (const phase of phases) if (base.play.violations.length === 0) await phase();

@@ -93,6 +93,10 @@ export class Tier implements Companion {
     tell();
   }
 
+  async stopping(): Promise<void> {
+    await this.writer?.close();
+  }
+
   get isVoter(): boolean {
     const { status, replicaId } = this.machine;
     return status?.configuration.voters.some((each) => each.replicaId === replicaId) === true;

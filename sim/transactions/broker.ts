@@ -84,6 +84,11 @@ export class Broker implements Companion {
     this.#served = { replica, topics, coordinator, server };
   }
 
+  stopping(): void {
+    this.#served?.coordinator.close();
+    this.#served = undefined;
+  }
+
   /** Calls the server without a connection. Any `ProglogError` is an allowed answer. */
   ask(call: (served: Served) => Promise<unknown>): void {
     this.machine.run(() => {

@@ -5,6 +5,8 @@
 import { below, chance, type Random } from "../../src/base/index.ts";
 import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
 import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
+import { finale } from "../replica/finale.ts";
+import { type DiskCluster, startStorageFaults } from "../replica/storage-faults.ts";
 import type { Broker, Served } from "./broker.ts";
 import { createTopics, Operator, WORKERS } from "./operator.ts";
 import { Producer } from "./producer.ts";
@@ -31,6 +33,8 @@ export async function runTransactions(options: RunOptions): Promise<RunResult> {
   const violations = await run.watch(async () => {
     await run.storm(60_000 * options.minutes);
     await run.settle();
+    await finale(play);
+    await run.readAll();
   });
   const { commits, aborts, records } = ledger.ended;
   return {
@@ -49,7 +53,7 @@ export async function runTransactions(options: RunOptions): Promise<RunResult> {
 
 export class TransactionsRun {
   readonly stage: Stage;
-  readonly play: Play;
+  readonly play: Play<DiskCluster>;
   readonly network: ClientNetwork;
   readonly readers: Readers;
   /** All that were started. */
@@ -94,6 +98,7 @@ export class TransactionsRun {
     const { world, cluster, mixture } = stage;
     const random = this.#random;
     const nemesis = new Nemesis(cluster);
+    startStorageFaults(cluster);
     for (let worker = 0; worker < WORKERS; worker++) this.#start(worker);
     const stops = [
       ...new Operator(this.network).start(),

@@ -33,8 +33,10 @@ export interface Swarm {
    * behind for seconds. 0: no limit.
    */
   readonly catchUpBytesPerSecond: number;
-  /** The duration of disk calls other than writes and fsyncs; other events run meanwhile. */
+  /** The mean duration of disk calls other than writes and fsyncs; other events run meanwhile. */
   readonly readMs: number;
+  /** Otherwise only fsyncs vary, and each call takes effect at its completion, which scripts rely on. */
+  readonly variesDiskDelays: boolean;
   /** Clients also create, delete and use topics. */
   readonly topics: boolean;
   /** The newest records that a log keeps in memory, in runs with topics. Default: a few. */
@@ -77,6 +79,7 @@ export function drawSwarm(random: Random): Swarm {
     deletions: rate(0.5, 20),
     catchUpBytesPerSecond: pick([0, 64 * 1_024]),
     readMs: pick([0, 0, 0.1, 3]),
+    variesDiskDelays: true,
     topics: chance(random, 0.4),
   };
 }
@@ -92,6 +95,7 @@ export const QUIET: Swarm = {
   },
   syncMsMean: 1,
   readMs: 0,
+  variesDiskDelays: false,
   crashes: 0,
   powerCuts: 0,
   pauses: 0,

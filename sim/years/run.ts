@@ -21,6 +21,7 @@ import { drawMixture, type Mixture } from "../compaction/mixture.ts";
 import { resultOf } from "../compaction/run.ts";
 import { worldOf } from "../harness/index.ts";
 import type { RunOptions, RunResult } from "../outcome.ts";
+import { finale } from "../replica/finale.ts";
 import { checkGrowth } from "./growth.ts";
 import { restore, restoreAny } from "./restores.ts";
 import { BUSY, type Storage, YearsSite } from "./site.ts";
@@ -42,6 +43,8 @@ export async function runYears(options: RunOptions): Promise<RunResult> {
     () => site.settle(),
     () => site.repeat("the level is raised", () => site.raiseLevel()),
     () => checkGrowth(site),
+    () => judge(site),
+    () => finale(site.play),
     () => judge(site),
   ];
   const violations = await site.watch(async () => {
