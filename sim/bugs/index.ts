@@ -15,6 +15,7 @@ import { COMPACTION_BUGS } from "./compaction-bugs.ts";
 import { CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { CORE_BUGS } from "./core-bugs.ts";
 import { DELAY_BUGS } from "./delay-bugs.ts";
+import { DISK_BUGS } from "./disk-bugs.ts";
 import { FOUND_BY } from "./found-by.ts";
 import { GROUP_BUGS } from "./group-bugs.ts";
 import { REPLICA_BUGS } from "./replica-bugs.ts";
@@ -34,6 +35,7 @@ export { findAgain, plant } from "./workshop.ts";
 export const MISTAKES: readonly Mistake[] = [
   ...CORE_BUGS,
   ...REPLICA_BUGS,
+  ...DISK_BUGS,
   ...TOPIC_BUGS,
   ...SERVER_BUGS,
   ...SLOW_BUGS,

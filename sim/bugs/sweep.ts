@@ -5,6 +5,7 @@ import type { Finder, Mistake, Trial } from "./bug.ts";
 import { COMPACTION_BUGS } from "./compaction-bugs.ts";
 import { BATCH_BUGS, CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { DELAY_BUGS } from "./delay-bugs.ts";
+import { DISK_BUGS } from "./disk-bugs.ts";
 import { brokenRule } from "./rule.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
 import { SLOW_BUGS } from "./slow-bugs.ts";
@@ -36,6 +37,7 @@ const SCRIPT_PREFIXES: Partial<Record<Subject, string>> = {
 function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: number } {
   // Servers cost several times as much as replicas, and reach more states in a short time.
   if (SERVER_BUGS.includes(bug)) return { subject: "cluster", minutes: 0.4 };
+  if (DISK_BUGS.includes(bug)) return { subject: "replica", minutes: 0.3 };
   if (SLOW_BUGS.includes(bug)) return { subject: "slow", minutes: 0.1 };
   if (BATCH_BUGS.includes(bug)) return { subject: "batches", minutes: 0.2 };
   if (CONSUMER_BUGS.includes(bug)) return { subject: "consumers", minutes: 0.5 };

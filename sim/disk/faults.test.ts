@@ -437,6 +437,30 @@ test("bytes are read at the completion, so a buffer that is reused too early is 
   assert.equal(text(disk.medium.bytes("/log")), "oops!");
 });
 
+test("a call can take effect before it completes, but an fsync cannot", async () => {
+  const clock = new ManualClock();
+  const overtaken: string[] = [];
+  const disk = newDisk({
+    clock,
+    effectShare: () => 0.5,
+    onOvertaken: ({ kind }) => overtaken.push(kind),
+  });
+  disk.medium.load("/log", bytes(""));
+  disk.delayMs = ({ kind }) => (kind === "list" ? 0 : 10);
+  const renamed = disk.rename("/log", "/moved");
+  clock.advance(5);
+  assert.deepEqual(await disk.list("/"), ["moved"]);
+  clock.advance(5);
+  await renamed;
+  assert.deepEqual(overtaken, ["rename"]);
+  const synced = disk.syncDirectory("/");
+  clock.advance(9);
+  assert.equal(disk.medium.has("/moved", "durable"), false);
+  clock.advance(1);
+  await synced;
+  assert.equal(disk.medium.has("/moved", "durable"), true);
+});
+
 function bitsOf(byte: number): number {
   let count = 0;
   for (let rest = byte; rest > 0; rest >>= 1) count += rest & 1;

@@ -55,6 +55,7 @@ export abstract class DiskMachine extends Machine {
   readonly #timing: DiskTiming;
   /** By kind: how many calls pass before one fails. It outlasts a restart, because only a start makes some kinds. */
   readonly #failures: Map<DiskCallKind, number> = new Map();
+  #lastFailedPath = "";
   #wasTruncating = false;
   #isClosed = false;
   /**
@@ -228,6 +229,9 @@ export abstract class DiskMachine extends Machine {
       this.#failures.set(kind, skippedCalls - 1);
       return;
     }
+    // A file that also fails its retry counts as damaged, and damage has a fault limit.
+    if (path === this.#lastFailedPath) return;
+    this.#lastFailedPath = path;
     this.#failures.delete(kind);
     this.disk.inject({ kind }, { error: "EIO" });
     this.#needsRemount ||= kind === "syncDirectory";
