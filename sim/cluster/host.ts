@@ -133,6 +133,7 @@ export class Host extends DiskMachine {
     );
     if (life !== this.process.life) return;
     this.data = data;
+    this.countTruncations(data.log);
     this.replicaId = data.directory.meta.replicaId;
     const cluster = await Cluster.start(data, {
       security: {

@@ -56,7 +56,6 @@ export abstract class DiskMachine extends Machine {
   /** By kind: how many calls pass before one fails. It outlasts a restart, because only a start makes some kinds. */
   readonly #failures: Map<DiskCallKind, number> = new Map();
   #lastFailedPath = "";
-  #wasTruncating = false;
   #isClosed = false;
   /**
    * An fsync of a directory has failed, so its new names can never become durable. No later process could know that.
@@ -193,6 +192,15 @@ export abstract class DiskMachine extends Machine {
     },
   };
 
+  /** Counts the removals of conflicting entries. The log has no event for them. */
+  protected countTruncations(log: Log): void {
+    const removeFrom = log.truncation.removeFrom.bind(log.truncation);
+    log.truncation.removeFrom = (fromIndex) => {
+      if (fromIndex <= log.lastIndex) this.site.count("truncations");
+      return removeFrom(fromIndex);
+    };
+  }
+
   protected get segmentBytesMax(): number {
     return this.site.swarm.tiny ? 2_048 : 64 * 1024;
   }
@@ -209,9 +217,6 @@ export abstract class DiskMachine extends Machine {
   }
 
   #onCall(call: DiskCall): void {
-    const isTruncating = this.log?.truncation.isRunning === true;
-    if (isTruncating && !this.#wasTruncating) this.site.count("truncations");
-    this.#wasTruncating = isTruncating;
     if (this.#isClosed && CHANGING_KINDS.has(call.kind)) {
       this.site.report(
         "X3",
@@ -243,7 +248,7 @@ export abstract class DiskMachine extends Machine {
     // An fsync is slow, so other calls overtake it even if their delays are constant.
     if (isSync(call)) return;
     this.site.count("overtakenCalls");
-    if (this.#wasTruncating) this.site.count("overtakenInTruncations");
+    if (this.log?.truncation.isRunning === true) this.site.count("overtakenInTruncations");
   }
 
   #newDisk(): FaultDisk {
@@ -363,6 +368,7 @@ export class ReplicaMachine extends DiskMachine {
     });
     if (life !== this.process.life) return;
     this.log = log;
+    this.countTruncations(log);
     this.#producers = producers;
     if (this.companion !== undefined) await this.companion.opened(log);
     const replica = await Replica.start({
