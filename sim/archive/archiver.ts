@@ -4,14 +4,20 @@ import {
   type PackSource,
   runBackup,
 } from "../../src/storage/archive/index.ts";
-import { type Fields, ProglogError, type Random, silentObserver } from "../../src/base/index.ts";
+import {
+  type Fields,
+  type JobRunner,
+  ProglogError,
+  type Random,
+  silentObserver,
+} from "../../src/base/index.ts";
 import type { Log } from "../../src/storage/log/index.ts";
 import { ProducerTable, type Replica } from "../../src/cluster/replica/index.ts";
 import type { Companion, ReplicaMachine } from "../replica/machine.ts";
 import { isAbout } from "./harm.ts";
 import { ancestorAt } from "./history.ts";
 import type { Stage } from "./stage.ts";
-import { withThreads } from "./threads.ts";
+import { withJobs, withThreads } from "./threads.ts";
 
 export const CLUSTER_ID = "cluster";
 
@@ -33,6 +39,8 @@ export class Archiver implements Companion {
   readonly machine: ReplicaMachine;
   clusterId: string = CLUSTER_ID;
   writer: ArchiveWriter | undefined;
+  /** A script's replacement for the threads, from the next start on. */
+  jobs: JobRunner | undefined;
   /** The gauge `archive_damaged_objects` at the last `collect` of the writer. */
   damagedObjects = 0;
   protected readonly stage: Stage;
@@ -68,7 +76,9 @@ export class Archiver implements Companion {
     const client = stage.archive.bucket.clientOf(machine.process, () => this.#look());
     this.writer = new ArchiveWriter({
       ...{ source, intervalMs, retentionMs, limits, random, scrubBytesPerSecond, onLost },
-      store: withThreads(client, machine, (name) => stage.count(name)),
+      store: this.jobs
+        ? withJobs(client, machine, this.jobs, 0)
+        : withThreads(client, machine, (name) => stage.count(name)),
       clock: machine.process.clock,
       observer: {
         ...silentObserver,

@@ -1,7 +1,13 @@
 /** Scripts for `sim/scenarios`: servers with their archive, and a successor that takes it over. */
 import type { Row } from "../../src/storage/archive/packs/row.ts";
 import type { StoreRequest } from "../../src/storage/archive/testing/memory-store.ts";
-import { DEFAULT_TARGET, SPARSE_LEVEL, type TopicPartition } from "../../src/base/index.ts";
+import {
+  DEFAULT_TARGET,
+  Deferred,
+  sameThread,
+  SPARSE_LEVEL,
+  type TopicPartition,
+} from "../../src/base/index.ts";
 import type { Log } from "../../src/storage/log/index.ts";
 import { ProducerTable, recordsAt } from "../../src/cluster/replica/index.ts";
 import type { Replica } from "../../src/cluster/replica/index.ts";
@@ -138,6 +144,36 @@ export function latePack(): Promise<readonly Violation[]> {
 /** The listing shows objects that the former owner does not know, and must not delete. */
 export function lateSweep(): Promise<readonly Violation[]> {
   return lateRequest(CALM, "list", "tail/");
+}
+
+/** A sweep begins while a job builds a pack, and lists the store after that pack's upload. */
+export function sweepBesideJob(): Promise<readonly Violation[]> {
+  return playScript(SMALL_SEGMENTS, async (script) => {
+    const { play, owner, stage } = script;
+    const sweepBegun = new Deferred<void>();
+    let isBuilding = false;
+    owner.jobs = {
+      async run(job, input, options) {
+        if (job.name === "archive.pack") {
+          isBuilding = true;
+          await sweepBegun.promise;
+        }
+        return sameThread.run(job, input, options);
+      },
+    };
+    script.cluster.crash(owner.machine, "kill");
+    script.cluster.restart(owner.machine);
+    await script.append(owner, 30);
+    await play.until("a job builds a pack", () => isBuilding);
+    // A sweep that began earlier ends meanwhile.
+    await play.run(INTERVAL_MS);
+    const listing = stage.archive.bucket.hold(owner.machine.process, "list", "packs/");
+    await play.until("a sweep lists the packs", () => !listing.isEmpty);
+    sweepBegun.resolve();
+    await play.run(INTERVAL_MS);
+    listing.release();
+    await play.run(INTERVAL_MS);
+  });
 }
 
 /** The owner reads a pack to erase a record. Its successor has done that, so the pack is not lost. */

@@ -38,10 +38,21 @@ export function withThreads(
       return output;
     },
   };
+  return withJobs(store, machine, jobs, BYTES_MIN[below(ofRun, 2)] as number);
+}
+
+/** Lets `jobs` build the objects of at least `bytesMin` bytes. */
+export function withJobs(
+  store: Client,
+  machine: ReplicaMachine,
+  jobs: JobRunner,
+  bytesMin: number,
+): Client {
+  const { clock } = machine.process;
   store.threads = {
     jobs,
     address: () => Promise.resolve({ kind: "simulated", store, clock }),
-    simulated: { disk: machine.disk, bytesMin: BYTES_MIN[below(ofRun, 2)] as number },
+    simulated: { disk: machine.disk, bytesMin },
   };
   return store;
 }

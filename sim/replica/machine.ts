@@ -195,9 +195,9 @@ export abstract class DiskMachine extends Machine {
   /** Counts the removals of conflicting entries. The log has no event for them. */
   protected countTruncations(log: Log): void {
     const removeFrom = log.truncation.removeFrom.bind(log.truncation);
-    log.truncation.removeFrom = (fromIndex) => {
+    log.truncation.removeFrom = (fromIndex, onTruncated) => {
       if (fromIndex <= log.lastIndex) this.site.count("truncations");
-      return removeFrom(fromIndex);
+      return removeFrom(fromIndex, onTruncated);
     };
   }
 

@@ -36,8 +36,11 @@ export function startStorageFaults(cluster: DiskCluster): void {
     if (cluster.members().length < 3) return;
     // More damage to the same disk stays within the fault limit.
     const damaged = cluster.machines.find(({ wasDamaged }) => wasDamaged);
-    if (damaged !== undefined || cluster.mayLoseDisk(machine))
+    // Replaced disks and damage at rest need that limit too, and would rarely get their turn.
+    const isLimitFree = cluster.swarm.damages === 0 && cluster.swarm.membershipChanges === 0;
+    if (damaged !== undefined || (isLimitFree && cluster.mayLoseDisk(machine))) {
       damageRunning(cluster, damaged ?? machine, random);
+    }
   });
 }
 

@@ -122,8 +122,7 @@ class TieringRun {
         return this.#loseEvictedPack();
       },
       () => finale(base.play),
-      () => base.readAll(ERASURE_MS_MAX),
-      () => this.#audit(),
+      () => base.readAll(ERASURE_MS_MAX).then(() => this.#audit()),
       () => this.#withoutArchive(),
     ];
     for (const phase of phases) if (base.play.violations.length === 0) await phase();

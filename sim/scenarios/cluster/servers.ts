@@ -3,6 +3,8 @@ import { ProglogError } from "../../../src/base/index.ts";
 import { consume } from "../../../src/server/service/consume.ts";
 import type { Violation } from "../../checkers/index.ts";
 import type { Host } from "../../cluster/host.ts";
+import { collectRejections } from "../../harness/index.ts";
+import { violationOf } from "../../outcome.ts";
 import { FleetLab } from "./fleet-lab.ts";
 
 /**
@@ -34,6 +36,23 @@ export async function twoBootstraps(): Promise<readonly Violation[]> {
       `${host.name} has records of another cluster`,
     );
   }
+  return lab.violations;
+}
+
+/** A follower returns with an empty disk. The leader rejects it at first, and then lets it replace its former replica. */
+export async function replacedDisk(): Promise<readonly Violation[]> {
+  const lab = new FleetLab({ hosts: 3, expect: 3 });
+  const { cluster } = lab;
+  const leader = await lab.leader();
+  await lab.until("all members agree", () => cluster.hasConverged());
+  const follower = cluster.machines.find((host) => host !== leader) as Host;
+  follower.crash("power");
+  follower.replaceDisk(0);
+  cluster.restart(follower);
+  const restore = collectRejections((error) => lab.violations.push(violationOf(error)));
+  await lab
+    .until("the new replica votes", () => cluster.hasConverged(), cluster.settleMs)
+    .finally(restore);
   return lab.violations;
 }
 
