@@ -1,6 +1,5 @@
 /** The faults that make the tasks of a running log meet: failed calls, repairs, truncations and shutdowns. */
 import { below, ProglogError, type Random } from "../../src/base/index.ts";
-import { isIoError } from "../../src/storage/log/disk/disk-errors.ts";
 import { DISK_CALL_KINDS } from "../disk/faults.ts";
 import type { Cluster } from "../harness/index.ts";
 import { damageDisk } from "./damage.ts";
@@ -72,7 +71,8 @@ export function damageRunning(cluster: DiskCluster, machine: DiskMachine, random
 }
 
 function allowFailure(error: unknown): void {
-  if (!(error instanceof ProglogError) && !isIoError(error)) throw error;
+  if (!(error instanceof ProglogError) && (error as NodeJS.ErrnoException).code !== "EIO")
+    throw error;
 }
 
 function pick<T>(random: Random, of: readonly T[]): T {
