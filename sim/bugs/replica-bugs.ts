@@ -191,8 +191,8 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   {
     name: "side-gone-before-its-entries",
     file: "src/storage/log/segment/segment.ts",
-    find: 'await unlinkIfThere(this.#disk, this.path("log"));',
-    replace: 'await unlinkIfThere(this.#disk, this.path("log")); await this.removeOtherFiles();',
+    find: '"log"))) throw error;\n      });',
+    replace: '"log"))) throw error;\n      }); await this.removeOtherFiles();',
     why: "a power cut leaves entries without the state before them",
   },
   {
