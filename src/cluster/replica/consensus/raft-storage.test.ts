@@ -107,6 +107,21 @@ describe("entries for a follower that is behind", () => {
     );
   });
 
+  test("correct the terms that were assumed for damaged entries", async (t) => {
+    const { log, storage, ask } = await behind();
+    const assumed = [
+      { fromIndex: 0, term: 0 },
+      { fromIndex: 10, term: 1 },
+    ];
+    t.mock.method(log.entries, "termRuns", () => Promise.resolve(assumed), { times: 1 });
+    await storage.reread(() => Promise.resolve());
+    await ask(1);
+    assert.deepEqual(
+      [0, 1, 9, 10].map((index) => storage.term(index)),
+      [0, 1, 1, 1],
+    );
+  });
+
   test("are read at once if pending appends are not committed during the pause", async () => {
     const { clock, asked, ask } = await behind({ commitIndex: ENTRIES - 1 });
     await ask(1);

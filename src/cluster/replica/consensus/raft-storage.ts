@@ -286,9 +286,9 @@ export class RaftStorage implements Storage {
     const options = { maxBytes: baseLimits.raftMessageBytesMax, toIndex: this.#lastIndex };
     const isSparse = (): boolean => this.#log.entries.isSparseAt(low);
     const entries = isSparse() ? [] : await this.#log.entries.read(low, options);
-    const misjudged = entries.find(({ index, term }) => term < (this.term(index) ?? 0));
+    const misjudged = entries.find(({ index, term }) => term !== (this.term(index) ?? term));
     if (misjudged !== undefined && generation === this.#generation)
-      await this.#correctTerms(misjudged.index);
+      await this.#correctTerms(misjudged);
     // The segment can have been merged during the read, and the archive can have skips for a cold one.
     if (isSparse() || entries.some(isSkip)) return this.#readPieceEnd(low, generation);
     if (generation !== this.#generation || entries[0]?.index !== low) return;
@@ -315,16 +315,17 @@ export class RaftStorage implements Storage {
   }
 
   /**
-   * A server that has joined while a pack was lost assumes the term of its last entry for all of them. Once the
-   * pack is back, followers would reject that term. Later runs stay, because appends continue meanwhile.
+   * A server that has joined while a pack was lost assumes the term of its last entry for all of them. A start
+   * that finds damaged entries without an index assumes the term before them. Once the entries are back,
+   * followers would reject that term. Later runs stay, because appends continue meanwhile.
    */
-  async #correctTerms(index: number): Promise<void> {
+  async #correctTerms({ index, term: actual }: Entry): Promise<void> {
     if (index > this.#log.commitIndex) return;
     const generation = this.#generation;
-    const assumed = this.term(index) as number;
-    const earlier = (await this.#log.entries.termRuns()).filter(({ term }) => term <= assumed);
+    const termMax = Math.max(this.term(index) as number, actual);
+    const earlier = (await this.#log.entries.termRuns()).filter(({ term }) => term <= termMax);
     if (generation === this.#generation)
-      this.#runs = [...earlier, ...this.#runs.filter(({ term }) => term > assumed)];
+      this.#runs = [...earlier, ...this.#runs.filter(({ term }) => term > termMax)];
   }
 
   /**
