@@ -27,10 +27,9 @@ import {
   Partitions,
   planChange,
   realLogOf,
-  TopicTable,
   tryErasure,
 } from "#storage/log";
-import type { Partition, ReleasedLog, TopicChange } from "#storage/log";
+import type { Partition, ReleasedLog, TopicChange, TopicTable } from "#storage/log";
 import * as baseLimits from "../../base/limits.ts";
 import { EmbeddedRecords } from "./records.ts";
 import type { DurableRecords } from "./records.ts";

@@ -378,16 +378,15 @@ test("after a restart, deleted records stay deleted, and the retention rule is k
     {
       await using server = await open(directory);
       await fill(server);
-      const { segmentCount } = server.log.entries;
       await server.replica.retention.removeBefore(DEFAULT_TARGET, 100);
       lowest = server.replica.partitions.default.lowestOffset;
       assert.equal(lowest, 100);
       await server.replica.retention.set(rule);
       await server.replica.appends.append({ value: null });
-      assert.ok(server.log.entries.segmentCount < segmentCount, "segments were deleted");
       await assert.rejects(server.replica.reader().read(99, 10), { code: "OFFSET_OUT_OF_RANGE" });
     }
     await using server = await open(directory);
+    assert.ok(server.log.entries.firstIndex > 1, "segments were deleted");
     assert.equal(server.replica.partitions.default.lowestOffset, lowest);
     const { retentionBytes, retentionMs } = server.log.control.logStart;
     assert.deepEqual({ retentionBytes, retentionMs }, rule);

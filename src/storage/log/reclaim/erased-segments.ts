@@ -12,6 +12,7 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import { type LogParts, removedFor } from "../parts.ts";
 import { readRun } from "../read/batch-finder.ts";
 import type { ReadBatchesOptions } from "../read/reader.ts";
+import { lossesIn } from "../segment/damage.ts";
 import { retryAfterEdits } from "../segment/segment-changed.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
@@ -21,8 +22,6 @@ import { isRemovedIn } from "../topics/removed.ts";
 
 /** Reads begin with one batch, and grow to this size while the erased records are close together. */
 const READ_BYTES_MAX = 256 * 1024;
-/** Errors of reads after which the rest of a range can still be looked at. */
-const SKIPPED: ReadonlySet<string> = new Set(["OFFSET_OUT_OF_RANGE", "DATA_LOSS"]);
 
 /** Both are sorted. `topics/forgetting.ts` explains the spans. */
 export interface Pending {
@@ -173,7 +172,8 @@ class ErasedOriginals {
       }
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
-      if (end === from) return afterError(error, { from, to: erasure.to });
+      const isDamaged = this.#deps.segments.all.some((each) => lossesIn(each).length > 0);
+      if (end === from) return afterError(error, { from, to: erasure.to }, isDamaged);
     }
     return { end: end > from ? end : erasure.to, isClean: true, readBytes };
   }
@@ -208,9 +208,11 @@ class ErasedOriginals {
 }
 
 /** Where a search continues after it has failed at the start of a range. */
-function afterError({ code, details }: ProglogError, { from, to }: OffsetRange): Looked {
-  // Damaged records are looked at again after their repair.
-  const isSkipped = SKIPPED.has(code) || ("cold" in details && "to_offset" in details);
+function afterError(error: ProglogError, { from, to }: OffsetRange, isDamaged: boolean): Looked {
+  const { code, details } = error;
+  // Damaged or unreadable records can still have their content, so they stay pending until their repair.
+  const isGone = code === "OFFSET_OUT_OF_RANGE" || (code === "DATA_LOSS" && !isDamaged);
+  const isSkipped = isGone || ("cold" in details && "to_offset" in details);
   const next = Number(details["to_offset"] ?? details["lowest"]);
   return { end: next > from ? next : to, isClean: isSkipped, readBytes: 0 };
 }

@@ -7,6 +7,7 @@ import { appendBatch, DIRECTORY, openOn } from "../../../../test/log/workload.ts
 import { encodeConfiguration, ENTRY_TYPE } from "#base";
 import { FilePool } from "../disk/file-pool.ts";
 import { encodeLogStart } from "../format/log-start.ts";
+import { encodeRemovals } from "../format/topic-entry.ts";
 import type { Log } from "../log.ts";
 import { KeptFile } from "../segment/kept-file.ts";
 import { segmentPath } from "../segment/segment-files.ts";
@@ -90,4 +91,21 @@ test("a truncation unlinks the first segment from a deleted one despite a damage
   await log.truncation.removeFrom(3);
   const reopened = await openOn(disk.kill("none"));
   assert.deepEqual([reopened.lastIndex, await reopened.entries.prefixMarker()], [2, undefined]);
+});
+
+test("an erasure stays pending while its record is unreadable", async () => {
+  const { disk, log } = await newLog();
+  const rig = rigOf(log);
+  appendBatch(log, ["personal data"]);
+  rig.put(ENTRY_TYPE.removal, encodeRemovals([], [{ topicId: 0, partition: 0, from: 0, to: 1 }]));
+  await rig.commit();
+  await log.repairs.endSegment();
+  const fault = disk.inject({ kind: "read", path: "01.log", always: true }, { error: "EIO" });
+  await assert.rejects(log.records.entryAt(0), { code: "DATA_LOSS" });
+  await log.retention.reclaim.run();
+  assert.equal(log.retention.reclaimStatus.pendingErasures, 1);
+  fault.remove();
+  await log.repairs.verify();
+  await log.retention.reclaim.run();
+  assert.equal(log.retention.reclaimStatus.pendingErasures, 0);
 });
