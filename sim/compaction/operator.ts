@@ -95,7 +95,7 @@ export class Operator {
   }
 
   /** L6. Resolves with true if the server has no pending erasure afterwards. */
-  reclaim(server: Server): Promise<true | undefined> {
+  reclaim(server: Server, timeoutMs: number = RECLAIM_TIMEOUT_MS): Promise<true | undefined> {
     const work = async ({ replica, log }: Served): Promise<true | undefined> => {
       const index = replica.consensus.commitIndex;
       await reclaim(log, server.machine);
@@ -104,7 +104,7 @@ export class Operator {
       this.#searchFiles(server, index);
       return true;
     };
-    return this.#stage.ask(server, work, RECLAIM_TIMEOUT_MS);
+    return this.#stage.ask(server, work, timeoutMs);
   }
 
   #searchFiles({ machine }: Server, index: number): void {

@@ -137,7 +137,8 @@ export class CompactionRun {
       const server = servers[number - 1] as Server;
       await this.repeat(
         `${name} has no pending erasure`,
-        () => this.operator.reclaim(server),
+        // Each call restarts the search for erased records, so an early retry would keep a long search from ending.
+        () => this.operator.reclaim(server, SETTLE_MS),
         erasureMsMax,
       );
       for (const target of [STATE, MIXED, FORMER]) {
