@@ -272,17 +272,18 @@ export class Appender {
   async close(): Promise<void> {
     this.#cancelFence?.();
     // The caller of a truncation can append, or truncate again, when it has ended.
+    let fenced: Cursor;
+    const isIdle = (): boolean => !this.#hasWork() && this.#running === undefined;
     do {
       await this.#exclusiveEnded;
       await this.#settle();
+      // With relaxed fsync, only a fence makes entries durable, so later ones need another.
+      fenced = this.#written;
       if (this.#failure === undefined && this.#unfenced && !this.#exclusive) {
         this.#fenceWanted = true;
         await this.#settle();
       }
-    } while (
-      this.#exclusive ||
-      (this.#failure === undefined && (this.#hasWork() || this.#running !== undefined))
-    );
+    } while (this.#exclusive || (!this.#failure && (!isIdle() || fenced !== this.#written)));
     this.#cancelFence?.();
     this.#failure ??= new ProglogError("CLOSED", "the log is closed");
     await this.#zeros.forget();

@@ -132,3 +132,16 @@ test("the next cleanup deletes a temporary file whose deletion has failed", asyn
   await log.retention.reclaim.run();
   assert.equal(hasTemporary(), false);
 });
+
+test("close() makes an entry durable that is appended during its last fence", async () => {
+  const { disk, log } = await newLog({ fsync: false });
+  appendBatch(log, ["first"]);
+  await log.sync();
+  const hold = disk.hold({ kind: "sync", path: ".log" });
+  const closing = log.close();
+  await hold.arrived;
+  appendBatch(log, ["second"]);
+  hold.release();
+  await Promise.all([log.sync(), closing]);
+  assert.equal((await openOn(disk.crash({ keep: "none" }))).lastIndex, 2);
+});
