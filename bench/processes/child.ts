@@ -43,16 +43,18 @@ export class Child implements AsyncDisposable {
     });
   }
 
-  /** Starts a file of this folder, given by its name without suffix. `node` is another Node to run it. */
+  /** Starts a file of this folder, given by its name without suffix. `node` is another Node to run it, and `wrapper` a command that runs Node. */
   static async start(
     name: string,
     args: readonly string[] = [],
     node: string = execPath,
+    wrapper: readonly string[] = [],
   ): Promise<Child> {
     const file = fileURLToPath(new URL(`./${name}.js`, import.meta.url));
+    const [program, ...execArgv] = [...wrapper, node, ...profilingFlags()];
     const process = fork(file, [...args], {
-      execPath: node,
-      execArgv: profilingFlags(),
+      execPath: program,
+      execArgv,
       serialization: "advanced",
     });
     await once(process, "spawn");

@@ -67,6 +67,7 @@ export type RowName =
   | "cluster-produce"
   | "cluster-calls"
   | "cluster-catch-up"
+  | "cluster-slow-reads"
   | "cluster-tails"
   | "backup"
   | "archive-appends"
@@ -329,6 +330,12 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "the latency of producers while a follower catches up a million records",
     load: () => import("./cluster/cluster-catch-up.ts"),
     minutesMax: 5,
+  },
+  "cluster-slow-reads": {
+    subject: "Replication",
+    title: "appends and short reads while 50 consumers catch up from a slow disk; needs strace",
+    load: () => import("./cluster/cluster-slow-reads.ts"),
+    minutesMax: 8,
   },
   "cluster-tails": {
     subject: "Replication",

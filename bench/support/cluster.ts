@@ -21,6 +21,7 @@ export class AgentCluster implements AsyncDisposable {
     directory: string,
     count = 3,
     more: Partial<AgentConfig> = {},
+    wrapper?: readonly string[],
   ): Promise<AgentCluster> {
     const servers: AgentServer[] = [];
     const cluster = new AgentCluster(servers);
@@ -30,7 +31,7 @@ export class AgentCluster implements AsyncDisposable {
         const nodeName = `server-${at}`;
         const bootstrap = at === 0;
         const settings = { nodeName, bootstrap, startJoinAddrs, ...more };
-        const server = await AgentServer.start(join(directory, nodeName), settings);
+        const server = await AgentServer.start(join(directory, nodeName), settings, wrapper);
         servers.push(server);
         startJoinAddrs = [...startJoinAddrs, await server.gossipAddress()];
       }

@@ -60,9 +60,13 @@ export class EchoServer extends ServerProcess {
 
 /** A complete server (`agent-process.ts`). */
 export class AgentServer extends ServerProcess {
-  static async start(directory: string, settings: Partial<AgentConfig> = {}): Promise<AgentServer> {
+  static async start(
+    directory: string,
+    settings: Partial<AgentConfig> = {},
+    wrapper?: readonly string[],
+  ): Promise<AgentServer> {
     const args = [join(directory, "data"), JSON.stringify(settings)];
-    const child = await Child.start("agent-process", args);
+    const child = await Child.start("agent-process", args, undefined, wrapper);
     return new AgentServer(child, (await child.call("address")) as string);
   }
 

@@ -2,6 +2,7 @@ import { promisify } from "node:util";
 import { constants, gzip } from "node:zlib";
 import { inflateBatch } from "#storage/compression";
 import type { CompactionCodecs } from "#cluster/replica";
+import { COMPUTE_FLOW, scheduled } from "#threads";
 
 const gzipInPool = promisify(gzip);
 /** Each round compresses all live data again. The default level takes three times as long. */
@@ -9,5 +10,5 @@ const GZIP = { level: constants.Z_BEST_SPEED, chunkSize: 128 * 1024 };
 
 export const COMPACTION_CODECS: CompactionCodecs = {
   inflate: async (batch) => (await inflateBatch(batch)).records,
-  gzip: (records) => gzipInPool(records, GZIP),
+  gzip: (records) => scheduled(COMPUTE_FLOW, () => gzipInPool(records, GZIP)),
 };

@@ -1,7 +1,10 @@
 import tls from "node:tls";
 import { Worker, type WorkerOptions } from "node:worker_threads";
 
-interface ThreadOptions extends Pick<WorkerOptions, "workerData" | "resourceLimits"> {
+interface ThreadOptions extends Pick<
+  WorkerOptions,
+  "workerData" | "transferList" | "resourceLimits"
+> {
   /** The thread inherits the current CAs and TLS defaults, and the environment variables that may configure them. */
   readonly usesTls?: boolean;
 }

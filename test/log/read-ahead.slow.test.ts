@@ -68,12 +68,9 @@ async function hangingCalls({ disk, log }: Spread): Promise<number> {
   return hanging;
 }
 
-test("segments are read concurrently, and fewer of them while the log is written to", async () => {
+test("segments are read concurrently", async () => {
   const idle = await spread();
   assert.equal(await hangingCalls(idle), limits.segmentsAheadMax);
-  const busy = await spread();
-  await busy.log.topic("other").append([{ value: new Uint8Array(1) }]);
-  assert.equal(await hangingCalls(busy), limits.segmentsAheadWhileWritingMax);
 });
 
 test("a read needs only the directory and one page of each index", async () => {

@@ -31,6 +31,7 @@ import type {
   Protocol,
   Refused,
 } from "#cluster/transport";
+import { scheduledLookup } from "#threads";
 import { PREPARED_FOR_FILE } from "../data-log.ts";
 import type { AgentPorts } from "../environment.ts";
 import type { Security } from "../security.ts";
@@ -342,6 +343,7 @@ function peerDial(security: PeerSecurity): PeerDial {
         ...context,
         host,
         port,
+        lookup: scheduledLookup,
         // Not a host name: it selects the certificate for servers. The name in it is checked below.
         servername: PEER_SERVER_NAME,
         checkServerIdentity: () => undefined,

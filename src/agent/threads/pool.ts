@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { availableParallelism } from "node:os";
-import type { Worker } from "node:worker_threads";
+import { MessageChannel, type Worker } from "node:worker_threads";
 import {
   abortError,
   errorText,
@@ -13,7 +13,7 @@ import {
   throwIfAborted,
 } from "#base";
 import type { Clock, Job, JobOptions, JobRunner, JobSession, Observer } from "#base";
-import { startThread } from "#threads";
+import { acquireThread, grantLeases, startThread } from "#threads";
 import * as limits from "../limits.ts";
 import { errorOf } from "./messages.ts";
 import type { Answer, Request } from "./messages.ts";
@@ -117,7 +117,15 @@ class Thread implements JobRunner {
 
   async #start(program: () => Promise<string>): Promise<Worker> {
     const resourceLimits = { maxYoungGenerationSizeMb: limits.poolThreadYoungHeapMiBMax };
-    const worker = startThread(await program(), { resourceLimits, usesTls: true });
+    const source = await program();
+    const { port1, port2 } = new MessageChannel();
+    const worker = startThread(source, {
+      resourceLimits,
+      usesTls: true,
+      workerData: port2,
+      transferList: [port2],
+    });
+    grantLeases(port1, acquireThread);
     const exit = new AbortController();
     worker.on("error", (error) => void this.end(error));
     worker.on("exit", (code) => {

@@ -1,6 +1,7 @@
-import { parentPort } from "node:worker_threads";
+import { type MessagePort, parentPort, workerData } from "node:worker_threads";
 import { assert, JobSession } from "#base";
 import type { Job } from "#base";
+import { delegateScheduling, requestLeases } from "#threads";
 import { failureOf } from "./messages.ts";
 import type { Answer, Request } from "./messages.ts";
 
@@ -8,6 +9,7 @@ import type { Answer, Request } from "./messages.ts";
 export function serve(jobs: readonly Job<never, unknown>[]): void {
   const port = parentPort;
   assert(port !== null, "only a thread serves jobs");
+  delegateScheduling(requestLeases(workerData as MessagePort));
   const byName = new Map(jobs.map((job) => [job.name, job]));
   assert(byName.size === jobs.length, "two jobs have the same name");
   const running = new Map<number, AbortController>();

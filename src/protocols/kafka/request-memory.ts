@@ -18,8 +18,8 @@
  * Fetch sessions and batches that are read ahead (`fetch/`) belong to no request, and use memory that is spare.
  */
 import { ProglogError, Quota } from "#base";
-import { processMeter } from "#server/service";
-import type { Account, Meter } from "#server/service";
+import { processMeter, readQueueOf } from "#server/service";
+import type { Account, Meter, PartitionReader } from "#server/service";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { Allocation, Pool } from "./memory-pool.ts";
@@ -211,12 +211,16 @@ export class RequestMemory {
    * Runs a read of about `bytes` from the disk when there is room for it. It can return a whole batch
    * whatever it was asked for. The reads of one request run one after the other.
    */
-  reading<T>(bytes: number, read: () => Promise<T>): Promise<T> {
+  reading<T>(
+    log: Pick<PartitionReader, "topicId">,
+    bytes: number,
+    read: () => Promise<T>,
+  ): Promise<T> {
     const run = async (): Promise<T> => {
       const { reads } = this.#memory;
       const needed = Math.max(bytes, baseLimits.batchBytesMax);
       if (reads.tryTake(this.#read, needed)) this.#charge();
-      else await this.#wait(reads, this.#read, needed);
+      else await this.#wait(reads, this.#read, needed, readQueueOf(this.#account.subject, log));
       try {
         return await read();
       } finally {
@@ -263,9 +267,13 @@ export class RequestMemory {
     return this.mayArrive ? 0 : this.#frameBytes;
   }
 
-  async #wait(pool: Pool, allocation: Allocation, bytes: number): Promise<void> {
-    const isGranted =
-      !this.#isCancelled && (await pool.wait(allocation, bytes, this.#account.subject));
+  async #wait(
+    pool: Pool,
+    allocation: Allocation,
+    bytes: number,
+    queue: string = this.#account.subject,
+  ): Promise<void> {
+    const isGranted = !this.#isCancelled && (await pool.wait(allocation, bytes, queue));
     if (!isGranted) throw new ProglogError("CANCELLED", "the connection is closed");
     this.#charge();
   }

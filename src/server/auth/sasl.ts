@@ -36,7 +36,7 @@ const PLAIN_MECHANISM = "SCRAM-SHA-256";
 /** Authenticates the users of a file by their passwords (SASL, RFC 4422). */
 export class Passwords {
   readonly #users: Current<Users>;
-  /** PBKDF2 shares Node's thread pool with the files of the log. */
+  /** Limits the CPU time that clients can use before they are authenticated. */
   readonly #slots = new Semaphore(limits.passwordChecksMax);
   readonly #observer: Observer;
 

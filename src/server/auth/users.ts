@@ -1,6 +1,7 @@
 import { createHash, createHmac, pbkdf2, randomBytes } from "node:crypto";
 import { promisify } from "node:util";
 import { invalid, misconfigured } from "#base";
+import { COMPUTE_FLOW, scheduled } from "#threads";
 import { isClientName } from "./identity.ts";
 import * as limits from "./limits.ts";
 import { keysOfSalted } from "./scram.ts";
@@ -41,7 +42,9 @@ export function saltedPassword(
   { salt, iterations }: Pick<ScramKeys, "salt" | "iterations">,
 ): Promise<Buffer> {
   const length = HASH_BYTES[mechanism];
-  return derive(password, salt, iterations, length, SCRAM_HASHES[mechanism]);
+  return scheduled(COMPUTE_FLOW, () =>
+    derive(password, salt, iterations, length, SCRAM_HASHES[mechanism]),
+  );
 }
 
 /** The line of a user for the file. Throws `INVALID_ARGUMENT` for a name that no client can have. */

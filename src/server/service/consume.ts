@@ -16,6 +16,7 @@ import type { RecordCursor, Span } from "#base";
 import { cursorIn } from "#storage/compression";
 import type { CallAccess } from "./access/call-access.ts";
 import * as baseLimits from "../../base/limits.ts";
+import { readQueueOf } from "./read-queue.ts";
 import { asPlainRun, inflateRun } from "./tails/inflate.ts";
 import { readLargeRecord } from "./tails/large-read.ts";
 import type { Run } from "./tails/page.ts";
@@ -105,16 +106,19 @@ async function readStable<T>(
   for (let next = offset; next < log.stableOffset;) {
     // A gap can have many batches.
     const maxBytes = next === offset ? 1 : baseLimits.readChunkBytes;
-    const { found, endOffset, isLarge } = await all.recordReads.run(async () => {
-      const batches = await traced(span, "log.read", () => log.read(next, maxBytes, signal()));
-      const batch = batches.find((each) => !isGapBatch(each)) ?? batches.at(-1);
-      assert(batch !== undefined, "a read below the stable offset has a batch");
-      next = Math.max(next, batchBaseOffset(batch));
-      const run = await inflateRun([batch], subject);
-      const { isLarge = false } = run;
-      const found = isLarge ? undefined : recordOf(run, next, encode);
-      return { found, endOffset: batchEndOffset(batch), isLarge };
-    }, subject);
+    const { found, endOffset, isLarge } = await all.recordReads.run(
+      async () => {
+        const batches = await traced(span, "log.read", () => log.read(next, maxBytes, signal()));
+        const batch = batches.find((each) => !isGapBatch(each)) ?? batches.at(-1);
+        assert(batch !== undefined, "a read below the stable offset has a batch");
+        next = Math.max(next, batchBaseOffset(batch));
+        const run = await inflateRun([batch], subject);
+        const { isLarge = false } = run;
+        const found = isLarge ? undefined : recordOf(run, next, encode);
+        return { found, endOffset: batchEndOffset(batch), isLarge };
+      },
+      readQueueOf(subject, log),
+    );
     // This may wait long, so it does not hold a slot of `recordReads`.
     const range = { offset: next, endOffset };
     const { chunk: record, nextOffset } = isLarge

@@ -93,3 +93,4 @@ export {
   topicDeleted,
 } from "./whole-topic.ts";
 export { isPoll, workBudget, WorkCalls } from "./work-calls.ts";
+export { readQueueOf } from "./read-queue.ts";

@@ -1,5 +1,6 @@
 import { createGunzip, gunzipSync } from "node:zlib";
 import { claimedInflatedBytes, isError, ProglogError } from "#base";
+import { COMPUTE_FLOW, scheduled } from "#threads";
 import { damaged, tooLarge, trailingBytes } from "./failures.ts";
 import * as limits from "./limits.ts";
 
@@ -31,6 +32,14 @@ export function gunzipNow(block: Uint8Array, bytesMax: number): Uint8Array {
 
 /** Decompresses a block in the thread pool, in pieces of `limits.inflatedPieceBytes`. */
 export function gunzipInPool(
+  block: Uint8Array,
+  bytesMax: number,
+  take: (piece: Uint8Array) => void,
+): Promise<void> {
+  return scheduled(COMPUTE_FLOW, () => gunzip(block, bytesMax, take));
+}
+
+function gunzip(
   block: Uint8Array,
   bytesMax: number,
   take: (piece: Uint8Array) => void,

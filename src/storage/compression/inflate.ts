@@ -8,10 +8,7 @@ import type { LzDecoder } from "./lz-output.ts";
 import { decodeLz4 } from "./lz4.ts";
 import { decodeSnappy } from "./snappy.ts";
 
-/**
- * The limit applies to all callers on the event loop, because the thread pool of the process does the work. A round
- * of compaction in another thread adds one block.
- */
+/** The limit applies to all callers on the event loop. A round of compaction in another thread adds one block. */
 const slots: Semaphore = new Semaphore(limits.inflationsMax);
 
 /** Up to these sizes, the wait for a slot or the detour through the thread pool takes longer than the work. */

@@ -1,7 +1,7 @@
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** Concurrent decompressions. Half of libuv's four threads must remain free for fsync. */
+/** Concurrent decompressions. Each holds the memory of its result. */
 export const inflationsMax = 2;
 /** Decompressed bytes validated per event loop turn: about 1 ms for very small records. */
 export const inflatedPieceBytes: number = 256 * KiB;

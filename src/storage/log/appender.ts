@@ -148,10 +148,6 @@ export class Appender {
   get isTruncating(): boolean {
     return this.#exclusive || this.#isTruncating;
   }
-  /** Whether a write is running, or the idle fence after the last one is still to come. */
-  get isBusy(): boolean {
-    return this.#running !== undefined || this.#unfenced;
-  }
   get failure(): ProglogError | undefined {
     return this.#failure;
   }

@@ -132,8 +132,8 @@ export function spareSpaceDisk(below: Disk, sparePath: string): Disk {
   const spare = new SpareFile(below, sparePath);
   return {
     idleFileClosers: below.idleFileClosers,
-    open: async (path, mode) => {
-      const file = await below.open(path, mode);
+    open: async (path, mode, flow) => {
+      const file = await below.open(path, mode, flow);
       return mode === "read" ? file : overwritableFile(file, spare, EVICTION_FILE.test(path));
     },
     list: (directory) => below.list(directory),

@@ -84,12 +84,10 @@ export const rowScanMsPerRead = 0.05;
 export const rowScanBytesPerMs: number = 512 * KiB;
 /** Segment files that are open for reading. */
 export const openSegmentsMax = 64;
-/**
- * Segments that all readers of a log together read ahead, each with one disk call at a time. While
- * the log is written to, they leave one of libuv's four threads for fsyncs.
- */
+/** Segments that all readers of a log together read ahead. Each takes an open file and the memory of its batches. */
 export const segmentsAheadMax = 12;
-export const segmentsAheadWhileWritingMax = 3;
+/** A read up to this size takes turns at the disk with the larger reads of its topic, instead of queueing behind them. */
+export const shortReadBytesMax: number = 64 * KiB;
 /** Large entries that all readers of a process load at a time. Their size is not known when a read begins. */
 export const largeEntryReadsMax = 2;
 /** Bytes per read when a whole segment is scanned. */

@@ -105,7 +105,7 @@ export class Log implements AsyncDisposable {
     // Background tasks.
     const reader = new Reader(segments, tail);
     this.#windows = new SharedWindows(segments, options);
-    const finder = new BatchFinder(segments, this.#windows, () => appender.isBusy);
+    const finder = new BatchFinder(segments, this.#windows);
     const parts = { ...state, owners, appender, appended, reader, finder };
     const lazy = { tiering: () => this.tiering, committedEntries: () => this.entries.committed };
     const background = { ...parts, ...lazy };

@@ -3,6 +3,7 @@ import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { assert, silentObserver, systemClock, systemRandom } from "#base";
 import type { Clock, ConfigurationMember, Observer, Random } from "#base";
+import { scheduledLookup } from "#threads";
 import * as baseLimits from "../../../base/limits.ts";
 import { PeerComplaints } from "./complaints.ts";
 import { firstReached } from "./first-reached.ts";
@@ -159,7 +160,7 @@ export function dialPlain(
   { signal }: { readonly signal: AbortSignal },
 ): Promise<Socket> {
   return new Promise((resolve, reject) => {
-    const socket = connect({ host, port, noDelay: true, signal });
+    const socket = connect({ host, port, noDelay: true, signal, lookup: scheduledLookup });
     socket.once("error", reject);
     socket.once("connect", () => {
       socket.off("error", reject);

@@ -164,7 +164,7 @@ export class PartitionRead {
     const { isolation, memory, signal } = this.#context;
     try {
       const readAt = (offset: number): Promise<Batches> =>
-        memory.reading(wanted, () => log.read(offset, wanted, signal, isolation));
+        memory.reading(log, wanted, () => log.read(offset, wanted, signal, isolation));
       let read =
         cached ??
         (await this.#context.ahead.take(log, this.#next, isolation)) ??

@@ -1,4 +1,5 @@
 import type { Semaphore } from "#base";
+import { readQueueOf } from "../read-queue.ts";
 import type { PartitionReader } from "../topics.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import type { Run, TailFormat } from "./page.ts";
@@ -64,7 +65,7 @@ export class TailReads {
       this.#byOffset.set(offset, read);
     }
     read.waiting.add(reader);
-    this.#ask(read, reader.subject);
+    this.#ask(read, readQueueOf(reader.subject, this.#log));
     return read;
   }
 

@@ -18,6 +18,7 @@ import {
   FILE_MODE,
   fileChunks,
   fileError,
+  inPool,
   once,
   rangeIn,
   unlessMissing,
@@ -65,7 +66,7 @@ export class DirectoryStore implements ObjectStore {
     return this.#call(options, async () => {
       if (!key.includes("/")) return this.#getNumbered(key, options);
       const path = this.#pathOf(key);
-      const stats = await fs.stat(path).catch(unlessMissing);
+      const stats = await inPool(() => fs.stat(path)).catch(unlessMissing);
       if (stats === undefined) return this.#namesAtTop().then(() => undefined);
       const range = rangeIn(stats.size, options);
       const chunks = fileChunks(this.location, path, range, options.signal);
@@ -81,7 +82,7 @@ export class DirectoryStore implements ObjectStore {
         if (!key.includes("/")) {
           await this.#unlinkAll((await this.#filesOf(key)).filter(({ number }) => number > 0));
         }
-        await syncDirectory(dirname(path));
+        await inPool(() => syncDirectory(dirname(path)));
       }),
     );
   }
@@ -99,13 +100,13 @@ export class DirectoryStore implements ObjectStore {
         if (current?.version !== expected) return undefined;
         const number = (current?.number ?? 0) + 1;
         try {
-          await fs.link(partial, this.#pathOf(`${key}.${number}`));
+          await inPool(() => fs.link(partial, this.#pathOf(`${key}.${number}`)));
         } catch (error) {
           if (errnoOf(error) !== "EEXIST") throw error;
           // NFS repeats a link whose answer was lost, and then reports the link's own result.
-          if ((await fs.stat(partial)).nlink === 1) return undefined;
+          if ((await inPool(() => fs.stat(partial))).nlink === 1) return undefined;
         }
-        await syncDirectory(this.#root);
+        await inPool(() => syncDirectory(this.#root));
         const files = await this.#filesOf(key);
         // There is a higher number. Either another writer has already built on this version, or the
         // number was free only because its file had been replaced and deleted since the comparison.
@@ -136,16 +137,17 @@ export class DirectoryStore implements ObjectStore {
       const folders = new Set<string>();
       for (const key of keys) {
         throwIfAborted(options.signal);
-        if (key.includes("/")) await fs.unlink(this.#pathOf(key)).catch(unlessMissing);
+        if (key.includes("/"))
+          await inPool(() => fs.unlink(this.#pathOf(key))).catch(unlessMissing);
         // The oldest first, so that no former version counts again.
         else await this.#unlinkAll((await this.#filesOf(key)).reverse());
         folders.add(dirname(this.#pathOf(key)));
       }
       for (const folder of folders) {
-        await syncDirectory(folder).catch(unlessMissing);
+        await inPool(() => syncDirectory(folder)).catch(unlessMissing);
         // Each epoch has a folder of its own. One that still has files stays.
         const isNested = folder !== this.#root && dirname(folder) !== this.#root;
-        if (isNested) await fs.rmdir(folder).catch(() => undefined);
+        if (isNested) await inPool(() => fs.rmdir(folder)).catch(() => undefined);
       }
     });
   }
@@ -156,7 +158,7 @@ export class DirectoryStore implements ObjectStore {
     for (let attempt = 0; attempt < RENAME_ATTEMPTS_MAX; attempt++) {
       await this.#makeFolder(dirname(path));
       try {
-        await fs.rename(partial, path);
+        await inPool(() => fs.rename(partial, path));
         return;
       } catch (error) {
         if (errnoOf(error) !== "ENOENT") throw error;
@@ -183,10 +185,10 @@ export class DirectoryStore implements ObjectStore {
   }
 
   async #namesAtTop(): Promise<string[]> {
-    const names = await fs.readdir(this.#root).catch(unlessMissing);
+    const names = await inPool(() => fs.readdir(this.#root)).catch(unlessMissing);
     if (names !== undefined) return names;
     const parent = dirname(this.#root);
-    if ((await fs.stat(parent).catch(unlessMissing)) !== undefined) return [];
+    if ((await inPool(() => fs.stat(parent)).catch(unlessMissing)) !== undefined) return [];
     throw misconfigured(
       `${this.location} cannot be used: ${printable(parent)} does not exist. Create or mount it`,
     );
@@ -218,7 +220,7 @@ export class DirectoryStore implements ObjectStore {
   async #newestContent(files: readonly Numbered[]): Promise<Uint8Array | undefined> {
     let newest: Uint8Array | undefined;
     for (const { name } of files) {
-      const bytes = await fs.readFile(this.#pathOf(name));
+      const bytes = await inPool(() => fs.readFile(this.#pathOf(name)));
       if (newest === undefined || isCopyNewer(bytes, newest)) newest = bytes;
     }
     return newest;
@@ -238,7 +240,9 @@ export class DirectoryStore implements ObjectStore {
     options: CallOptions,
   ): AsyncGenerator<ListedObject> {
     const path = join(this.#root, folder);
-    const entries = await fs.readdir(path, { withFileTypes: true }).catch(unlessMissing);
+    const entries = await inPool(() => fs.readdir(path, { withFileTypes: true })).catch(
+      unlessMissing,
+    );
     const newest = new Map<string, Numbered>();
     for (const entry of entries ?? []) {
       const { name } = entry;
@@ -253,7 +257,7 @@ export class DirectoryStore implements ObjectStore {
         const overlaps = key.startsWith(prefix) || prefix.startsWith(key);
         if (overlaps) yield* this.#listFolder(key, prefix, options);
       } else if (key.startsWith(prefix)) {
-        const stats = await fs.stat(join(path, name)).catch(unlessMissing);
+        const stats = await inPool(() => fs.stat(join(path, name))).catch(unlessMissing);
         // At the top, a newer file may have replaced it.
         const sizeBytes =
           stats?.size ?? (folder === "" ? (await this.#readNewest(key))?.bytes.length : undefined);
@@ -273,17 +277,17 @@ export class DirectoryStore implements ObjectStore {
     await this.#deleteAbandoned();
     const partial = join(this.#root, PARTIAL + randomUUID());
     try {
-      const file = await fs.open(partial, "wx", FILE_MODE);
+      const file = await inPool(() => fs.open(partial, "wx", FILE_MODE));
       try {
-        await giveToOwner(file.fd, this.#root);
+        await inPool(() => giveToOwner(file.fd, this.#root));
         await writeChunks(file, checkedChunks(key, body, signal));
-        await file.datasync();
+        await inPool(() => file.datasync());
       } finally {
-        await file.close();
+        await inPool(() => file.close());
       }
       return await publish(partial);
     } finally {
-      await fs.unlink(partial).catch(() => undefined);
+      await inPool(() => fs.unlink(partial)).catch(() => undefined);
     }
   }
 
@@ -294,22 +298,23 @@ export class DirectoryStore implements ObjectStore {
     this.#tidiedAtMs = nowMs;
     for (const name of await this.#namesAtTop()) {
       if (!name.startsWith(PARTIAL)) continue;
-      const stats = await fs.stat(join(this.#root, name)).catch(unlessMissing);
+      const stats = await inPool(() => fs.stat(join(this.#root, name))).catch(unlessMissing);
       if (stats === undefined || nowMs - stats.mtimeMs < partialFileAgeMsMax) continue;
-      await fs.unlink(join(this.#root, name)).catch(unlessMissing);
+      await inPool(() => fs.unlink(join(this.#root, name))).catch(unlessMissing);
     }
   }
 
   async #makeFolder(folder: string): Promise<void> {
-    if ((await fs.stat(folder).catch(unlessMissing)) !== undefined) return;
+    if ((await inPool(() => fs.stat(folder)).catch(unlessMissing)) !== undefined) return;
     if (folder === this.#root) await this.#namesAtTop();
     else await this.#makeFolder(dirname(folder));
-    await (folder === this.#root ? realDisk : ownersDisk).makeDirectory(folder);
-    await syncDirectory(dirname(folder));
+    await inPool(() => (folder === this.#root ? realDisk : ownersDisk).makeDirectory(folder));
+    await inPool(() => syncDirectory(dirname(folder)));
   }
 
   async #unlinkAll(files: readonly Numbered[]): Promise<void> {
-    for (const { name } of files) await fs.unlink(this.#pathOf(name)).catch(unlessMissing);
+    for (const { name } of files)
+      await inPool(() => fs.unlink(this.#pathOf(name))).catch(unlessMissing);
   }
 }
 

@@ -2,6 +2,7 @@
 import { open } from "node:fs/promises";
 import type { FileHandle } from "node:fs/promises";
 import { isError, misconfigured, printable, ProglogError, throwIfAborted } from "#base";
+import { scheduled } from "#threads";
 import { fileChunkBytes, fileWriteBytes } from "./limits.ts";
 import type { ByteRange, GetOptions } from "./object-store.ts";
 
@@ -20,6 +21,11 @@ const NEEDS_OPERATOR: Readonly<Record<string, string>> = {
   ENAMETOOLONG: "its path is too long",
   EPIPE: "the program that reads it has ended",
 };
+
+/** Runs one call of the file system. An archive can be on a network file system that hangs. */
+export function inPool<T>(call: () => Promise<T>): Promise<T> {
+  return scheduled({ kind: "archive" }, call);
+}
 
 export function errnoOf(error: unknown): string | undefined {
   return error instanceof ProglogError ? undefined : (error as NodeJS.ErrnoException).code;
@@ -67,19 +73,19 @@ export async function* fileChunks(
   const changed = (): ProglogError =>
     new ProglogError("UNAVAILABLE", `${printable(path)} was deleted or cut while it was read`);
   try {
-    const file = await open(path, "r").catch(unlessMissing);
+    const file = await inPool(() => open(path, "r")).catch(unlessMissing);
     if (file === undefined) throw changed();
     try {
       for (let position = from; position < to;) {
         throwIfAborted(signal);
         const chunk = Buffer.allocUnsafeSlow(Math.min(fileChunkBytes, to - position));
-        const { bytesRead } = await file.read(chunk, 0, chunk.length, position);
+        const { bytesRead } = await inPool(() => file.read(chunk, 0, chunk.length, position));
         if (bytesRead === 0) throw changed();
         position += bytesRead;
         yield chunk.subarray(0, bytesRead);
       }
     } finally {
-      await file.close();
+      await inPool(() => file.close());
     }
   } catch (error) {
     throw fileError(location, error);
@@ -94,10 +100,10 @@ export async function writeChunks(
   let gathered: Uint8Array[] = [];
   let gatheredBytes = 0;
   const write = async (): Promise<void> => {
-    const { bytesWritten } = await file.writev(gathered);
+    const { bytesWritten } = await inPool(() => file.writev(gathered));
     // A full disk cuts a write short, and only the next write reports it.
     if (bytesWritten < gatheredBytes)
-      await file.writeFile(Buffer.concat(gathered).subarray(bytesWritten));
+      await inPool(() => file.writeFile(Buffer.concat(gathered).subarray(bytesWritten)));
     gathered = [];
     gatheredBytes = 0;
   };

@@ -1,6 +1,7 @@
 /** Reads committed entries straight from the files of their segments. This needs no `Log`, so a job can do it. */
 import { ProglogError, throwIfAborted } from "#base";
 import type { Entry } from "#base";
+import { BACKGROUND_FLOW } from "#threads";
 import { isDiskError } from "../disk/disk-errors.ts";
 import type { Disk } from "../disk/disk.ts";
 import { reusedMemory } from "../disk/file-window.ts";
@@ -70,7 +71,7 @@ async function* stepsOf(
   toIndex: number,
   memory: Pick<ScanOptions, "allocate" | "chunkBytes">,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
-  const file = await disk.open(path, "read");
+  const file = await disk.open(path, "read", BACKGROUND_FLOW);
   try {
     const scan = { ...memory, file, salt, sizeBytes, enough: () => true };
     for (let at = { position, cursor }; at.position < sizeBytes;) {

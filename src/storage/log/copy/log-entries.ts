@@ -1,5 +1,6 @@
 import { decodeConfiguration, ENTRY_TYPE } from "#base";
 import type { Configuration, Entry } from "#base";
+import { CATCH_UP_FLOW } from "#threads";
 import type { Appender } from "../appender.ts";
 import type { TermRun } from "../format/cursor.ts";
 import { markerOf, type PrefixMarker } from "../format/side-file.ts";
@@ -77,7 +78,9 @@ export class LogEntries {
   /** Written entries from `fromIndex`. Waits for those of cold segments. See `Reader.entries` for skips. */
   async read(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
     const lowestOffset = (): number => this.#start.lowestOffset;
-    return readTwice(lowestOffset(), lowestOffset, () => this.#reader.entries(fromIndex, options));
+    return readTwice(lowestOffset(), lowestOffset, () =>
+      this.#reader.entries(fromIndex, options, CATCH_UP_FLOW),
+    );
   }
 
   /** The term of an entry in the log, or of the entry before the first one; otherwise undefined. */

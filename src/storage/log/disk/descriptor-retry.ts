@@ -27,8 +27,8 @@ export function retryingDisk(below: Disk, options: RetryingDiskOptions = {}): Di
   const retries = new DescriptorRetries(options);
   return {
     idleFileClosers: retries.idleFileClosers,
-    open: async (path, mode) =>
-      retryingFile(await retries.repeat(() => below.open(path, mode)), retries),
+    open: async (path, mode, flow) =>
+      retryingFile(await retries.repeat(() => below.open(path, mode, flow)), retries),
     list: (directory) => retries.repeat(() => below.list(directory)),
     makeDirectory: (directory) => retries.repeat(() => below.makeDirectory(directory)),
     rename: (from, to) => retries.repeat(() => below.rename(from, to)),
@@ -84,7 +84,7 @@ class DescriptorRetries {
 function retryingFile(file: DiskFile, retries: DescriptorRetries): DiskFile {
   return {
     ...callsOf(file),
-    read: (into, position) => retries.repeat(() => file.read(into, position)),
+    read: (into, position, flow) => retries.repeat(() => file.read(into, position, flow)),
     write: (bytes, position) => retries.repeat(() => file.write(bytes, position)),
     truncate: (length) => retries.repeat(() => file.truncate(length)),
     size: () => retries.repeat(() => file.size()),

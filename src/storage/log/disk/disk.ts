@@ -1,3 +1,5 @@
+import type { IoFlow } from "#threads";
+
 /**
  * The operations on the disk that the log needs; tests replace it. Errors are those of the
  * operating system (`code` is `ENOENT`, `ENOSPC`, `EIO`, …); the caller interprets them.
@@ -7,8 +9,14 @@ export interface Disk {
    * - `read` and `write` open an existing file.
    * - `create` creates an empty file and fails with `EEXIST` if it exists.
    * - `replace` creates an empty file or truncates the existing one.
+   *
+   * `flow` is a scheduling hint for this call and for those of the file. Without it, a writable file never waits.
    */
-  open(path: string, mode: "read" | "write" | "create" | "replace"): Promise<DiskFile>;
+  open(
+    path: string,
+    mode: "read" | "write" | "create" | "replace",
+    flow?: IoFlow,
+  ): Promise<DiskFile>;
   /** The names in a directory, unsorted. */
   list(directory: string): Promise<string[]>;
   /** Creates a directory with its parents. No error if it exists. */
@@ -33,9 +41,9 @@ export interface DiskFile {
   readonly descriptor?: number | undefined;
   /**
    * Fills `into` from `position`. Returns the number of bytes, which is smaller only at the end of
-   * the file.
+   * the file. `flow` overrides that of the file.
    */
-  read(into: Uint8Array, position: number): Promise<number>;
+  read(into: Uint8Array, position: number, flow?: IoFlow): Promise<number>;
   /** Writes all of `bytes` at `position`. */
   write(bytes: Uint8Array, position: number): Promise<void>;
   truncate(length: number): Promise<void>;
@@ -67,7 +75,7 @@ export interface DurableWriter {
 /** Passes all calls to a file. A wrapper spreads the result, and replaces the calls that it changes. */
 export function callsOf(file: DiskFile): DiskFile {
   return {
-    read: (into, position) => file.read(into, position),
+    read: (into, position, flow) => file.read(into, position, flow),
     write: (bytes, position) => file.write(bytes, position),
     truncate: (length) => file.truncate(length),
     sync: () => file.sync(),

@@ -1,6 +1,7 @@
+import { BACKGROUND_FLOW, type IoFlow } from "#threads";
 import * as limits from "../limits.ts";
 import { ignoreMissing } from "./disk-errors.ts";
-import type { Disk, DiskFile } from "./disk.ts";
+import { callsOf, type Disk, type DiskFile } from "./disk.ts";
 
 interface Slot {
   readonly path: string;
@@ -40,7 +41,7 @@ export class FilePool {
     return this.#isClosed;
   }
 
-  async use<T>(path: string, work: (file: DiskFile) => Promise<T>): Promise<T> {
+  async use<T>(path: string, work: (file: DiskFile) => Promise<T>, flow?: IoFlow): Promise<T> {
     const slot = this.#slots.get(path) ?? {
       path,
       file: this.#disk.open(path, "read"),
@@ -50,7 +51,11 @@ export class FilePool {
     this.#slots.set(path, slot);
     slot.users++;
     try {
-      return await work(await slot.file);
+      const file = await slot.file;
+      return await work({
+        ...callsOf(file),
+        read: (into, position) => file.read(into, position, flow),
+      });
     } catch (error) {
       if (this.#slots.get(path) === slot) this.#drop(slot);
       throw error;
@@ -89,7 +94,7 @@ export class FilePool {
    * ext4 100 ms for 128 MiB.
    */
   async removing(path: string, remove: () => Promise<void>): Promise<void> {
-    const file = await this.#disk.open(path, "write").catch(() => undefined);
+    const file = await this.#disk.open(path, "write", BACKGROUND_FLOW).catch(() => undefined);
     try {
       await remove();
     } catch (error) {

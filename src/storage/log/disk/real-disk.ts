@@ -2,6 +2,7 @@ import * as fs from "node:fs";
 import { dirname } from "node:path";
 import { promisify } from "node:util";
 import { assert } from "#base";
+import { acquireThread, type IoFlow, METADATA_FLOW, scheduled, WRITE_FLOW } from "#threads";
 import { symbolicLinkError } from "./disk-errors.ts";
 import type { Disk, DiskFile, DurableWriter } from "./disk.ts";
 import { withPosixRules } from "./windows-disk.ts";
@@ -38,8 +39,11 @@ const FILE_MODE = 0o640;
 const DIRECTORY_MODE = 0o750;
 
 const systemDisk: Disk = {
-  async open(path, mode) {
-    return new RealFile(path, await openFile(path, mode), mode !== "read");
+  async open(path, mode, flow = mode === "read" ? METADATA_FLOW : WRITE_FLOW) {
+    // Other calls can wait for this one: readers share open files, and Windows changes one name at a time.
+    const openFlow = mode === "read" && flow !== WRITE_FLOW ? METADATA_FLOW : WRITE_FLOW;
+    const descriptor = await scheduled(openFlow, () => openFile(path, mode));
+    return new RealFile(path, descriptor, mode !== "read", flow);
   },
   list: (directory) => readdir(directory),
   makeDirectory: (directory) => makeDirectory(directory),
@@ -66,11 +70,11 @@ export const realDisk: Disk = withPosixRules(systemDisk);
  */
 export const ownersDisk: Disk = withPosixRules({
   ...systemDisk,
-  async open(path, mode) {
-    const descriptor = await openFile(path, mode);
+  async open(path, mode, flow) {
+    const file = await systemDisk.open(path, mode, flow);
     const isNew = mode === "create" || mode === "replace";
-    if (isNew) await giveToOwner(descriptor, dirname(path));
-    return new RealFile(path, descriptor, mode !== "read");
+    if (isNew) await giveToOwner(file.descriptor as number, dirname(path));
+    return file;
   },
   makeDirectory: (directory) => makeDirectory(directory, isRoot() ? giveFolderToOwner : undefined),
 });
@@ -145,22 +149,24 @@ class RealFile implements DiskFile {
   readonly #path: string;
   readonly descriptor: number;
   readonly #isWritable: boolean;
+  readonly #flow: IoFlow;
   /**
-   * The number of running system calls. The file is closed after them, because its descriptor may
+   * The number of waiting and running system calls. The file is closed after them, because its descriptor may
    * be reused.
    */
   #callsUnderWay = 0;
   #closed: Promise<void> | undefined;
   #idle: (() => void) | undefined;
 
-  constructor(path: string, descriptor: number, isWritable: boolean) {
+  constructor(path: string, descriptor: number, isWritable: boolean, flow: IoFlow) {
+    this.#flow = flow;
     this.#path = path;
     this.descriptor = descriptor;
     this.#isWritable = isWritable;
   }
 
   /** Repeats short reads until the end of the file. */
-  read(into: Uint8Array, position: number): Promise<number> {
+  read(into: Uint8Array, position: number, flow?: IoFlow): Promise<number> {
     return this.#call((end) => {
       const readFrom = (at: number): void => {
         fs.read(this.descriptor, into, at, into.length - at, position + at, (error, count) => {
@@ -169,7 +175,7 @@ class RealFile implements DiskFile {
         });
       };
       readFrom(0);
-    });
+    }, flow);
   }
 
   /** Repeats short writes. On a full disk or at a size limit, the next write returns the error. */
@@ -207,7 +213,12 @@ class RealFile implements DiskFile {
 
   async openDurable(): Promise<DurableWriter | undefined> {
     if (!hasDurableOverwrites(process.platform, (await statfs(this.#path)).type)) return undefined;
-    const other = new RealFile(this.#path, await open(this.#path, FLAGS.write | O_DSYNC), true);
+    const other = new RealFile(
+      this.#path,
+      await open(this.#path, FLAGS.write | O_DSYNC),
+      true,
+      this.#flow,
+    );
     // The name may belong to another file by now.
     const isSame = await Promise.all([this.#stats(), other.#stats()]).then(
       ([mine, its]) => mine.dev === its.dev && mine.ino === its.ino,
@@ -218,9 +229,9 @@ class RealFile implements DiskFile {
     return undefined;
   }
 
-  /** With `bigint`, because the number of an inode can exceed 2^53. */
+  /** With `bigint`, because the number of an inode can exceed 2^53. An open inode is in memory, so this need not wait. */
   #stats(): Promise<fs.BigIntStats> {
-    return this.#call((end) => fs.fstat(this.descriptor, { bigint: true }, end));
+    return this.#call((end) => fs.fstat(this.descriptor, { bigint: true }, end), WRITE_FLOW);
   }
 
   /** Waits for running calls. Idempotent; no other call is allowed afterwards. */
@@ -230,15 +241,26 @@ class RealFile implements DiskFile {
   }
 
   /** `end` is a callback in Node's style, and must be called once. */
-  #call<T>(start: (end: (error: Error | null, value?: T) => void) => void): Promise<T> {
+  #call<T>(
+    start: (end: (error: Error | null, value?: T) => void) => void,
+    flow: IoFlow = this.#flow,
+  ): Promise<T> {
     assert(this.#closed === undefined, `${this.#path} is open`);
     this.#callsUnderWay++;
     return new Promise((resolve, reject) => {
-      start((error, value) => {
-        this.#callsUnderWay--;
-        if (this.#callsUnderWay === 0) this.#idle?.();
-        if (error === null) resolve(value as T);
-        else reject(error);
+      acquireThread(flow, (release) => {
+        const end = (error: Error | null, value?: T): void => {
+          release();
+          this.#callsUnderWay--;
+          if (this.#callsUnderWay === 0) this.#idle?.();
+          if (error === null) resolve(value as T);
+          else reject(error);
+        };
+        try {
+          start(end);
+        } catch (error) {
+          end(error as Error);
+        }
       });
     });
   }

@@ -49,7 +49,7 @@ export function windowsDisk(below: Disk, wait: (ms: number) => Promise<unknown> 
     }
   }
   return {
-    open: (path, mode) => repeat(IS_HELD, [path], () => below.open(path, mode)),
+    open: (path, mode, flow) => repeat(IS_HELD, [path], () => below.open(path, mode, flow)),
     list: (directory) => repeat(IS_HELD, [directory], () => names.list(directory)),
     makeDirectory: (directory) => below.makeDirectory(directory),
     rename: (from, to) => repeat(MAY_BE_HELD, [from, to], () => names.rename(from, to)),

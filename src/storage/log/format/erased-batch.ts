@@ -23,6 +23,7 @@ import {
 } from "#base";
 import type { RecordCursor } from "#base";
 import { cursorIn, inflateBatch, inflateSmallBatch, isUnreadable } from "#storage/compression";
+import { BACKGROUND_FLOW, scheduled } from "#threads";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 
@@ -191,13 +192,15 @@ async function withGzip(
 ): Promise<Uint8Array> {
   const block: Uint8Array[] = [];
   let bytes = BATCH_OVERHEAD_BYTES;
-  await pipeline(joinShort(pieces), createGzip(), async (packed: AsyncIterable<Uint8Array>) => {
-    for await (const part of packed) {
-      bytes += part.length;
-      if (bytes > bytesMax) return;
-      block.push(part);
-    }
-  }).catch((error: unknown) => {
+  const compress = (): Promise<void> =>
+    pipeline(joinShort(pieces), createGzip(), async (packed: AsyncIterable<Uint8Array>) => {
+      for await (const part of packed) {
+        bytes += part.length;
+        if (bytes > bytesMax) return;
+        block.push(part);
+      }
+    });
+  await scheduled(BACKGROUND_FLOW, compress).catch((error: unknown) => {
     if (bytes <= bytesMax) throw error;
   });
   if (bytes > bytesMax) throw cannotShrink(batch);

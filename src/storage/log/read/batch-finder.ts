@@ -1,4 +1,4 @@
-import { isTransactionalBatch, offsetOutOfRange, Semaphore } from "#base";
+import { isTransactionalBatch, offsetOutOfRange, Quota, Semaphore } from "#base";
 import type { Entry, Isolation, ProglogError } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { behindArchive, type ColdReads } from "../cold/reads.ts";
@@ -25,8 +25,9 @@ import type { TopicRow } from "../topics/topic-table.ts";
 import { AWAITS, missingCopy } from "./awaited.ts";
 import { FoundBatches, foundBatch, ROW_READ_BYTES } from "./found-batches.ts";
 import type { FoundBatch, TopicReadOptions } from "./found-batches.ts";
-import { AheadBudget, SegmentsAhead } from "./read-ahead.ts";
+import { SegmentsAhead } from "./read-ahead.ts";
 import type { TimedReadOptions } from "./reader.ts";
+import { clientFlow } from "./reader.ts";
 import { scanRows } from "./row-scan.ts";
 import { SegmentStarts } from "./segment-starts.ts";
 import { interleavingOf, type SharedWindows, windowStart } from "./shared-windows.ts";
@@ -56,27 +57,19 @@ const EMPTY_SEGMENTS_MAX = 8;
 export class BatchFinder {
   readonly #segments: SegmentList;
   readonly #windows: SharedWindows;
-  readonly #aheadBudget: AheadBudget;
-  readonly #isWriting: () => boolean;
+  readonly #aheadBudget = new Quota(limits.segmentsAheadMax);
   readonly #cold: ColdReads | undefined;
   readonly #starts = new SegmentStarts();
 
   /** Without `cold`, reads of cold segments throw `notLocal`. */
-  constructor(
-    segments: SegmentList,
-    windows: SharedWindows,
-    isWriting: () => boolean,
-    cold?: ColdReads,
-  ) {
+  constructor(segments: SegmentList, windows: SharedWindows, cold?: ColdReads) {
     this.#windows = windows;
-    this.#isWriting = isWriting;
     this.#cold = cold;
-    this.#aheadBudget = new AheadBudget(isWriting);
     this.#segments = segments;
   }
 
   withCold(cold: ColdReads): BatchFinder {
-    return new BatchFinder(this.#segments, this.#windows, this.#isWriting, cold);
+    return new BatchFinder(this.#segments, this.#windows, cold);
   }
 
   /**
@@ -179,11 +172,12 @@ export class BatchFinder {
     found: FoundBatches,
   ): Promise<PartRow | undefined> {
     const windows = this.#windows;
-    let rows = segment.isCold ? undefined : await segment.partRows(id, found.next, ROWS_MAX);
+    const flow = clientFlow(id, found.maxBytes);
+    let rows = segment.isCold ? undefined : await segment.partRows(id, found.next, ROWS_MAX, flow);
     if (rows !== undefined && windows.isWorthScanningRows(id, found, segment, rows)) {
       if (await scanRows(windows.ports, segment, id, found)) found.end();
       if (!found.wantsMore) return undefined;
-      rows = await segment.partRows(id, found.next, ROWS_MAX);
+      rows = await segment.partRows(id, found.next, ROWS_MAX, flow);
     }
     if (rows !== undefined && windows.isWorthLoading(id, found, rows)) return rows[0];
     await this.#readIndexed(segment, id, found, rows);
@@ -377,14 +371,13 @@ async function readSegment(
   found: FoundBatches,
   firstRows?: readonly PartRow[],
 ): Promise<void> {
+  const flow = clientFlow(id, found.maxBytes);
   for (let known = firstRows; ; known = undefined) {
     const before = found.next;
-    const rows = known ?? (await segment.partRows(id, before, ROWS_MAX));
+    const rows = known ?? (await segment.partRows(id, before, ROWS_MAX, flow));
     for (let at = 0; at < rows.length;) {
       const runs = runsOf(wantedOf(rows.slice(at), found), found.bulkBytes).slice(0, RUNS_MAX);
-      const reads = runs.map((run, i) =>
-        readRun(segment, run, id, found.onRead, i > 0, found.largeBytes),
-      );
+      const reads = runs.map((run, i) => readRun(segment, run, id, found, i > 0, found.largeBytes));
       for (const { batches, isDamaged, isPostponed } of await Promise.all(reads)) {
         for (const batch of batches) if (!found.take(batch)) return;
         if (isPostponed) break;
@@ -416,12 +409,17 @@ async function readSparse(
 ): Promise<SparseRead> {
   const batches: FoundBatch[] = [];
   if (segment.isCold) return { batches, isComplete: false };
-  const rows = await segment.indexedPartRows(id, found.next, RUNS_MAX + 1);
+  const rows = await segment.indexedPartRows(
+    id,
+    found.next,
+    RUNS_MAX + 1,
+    clientFlow(id, found.maxBytes),
+  );
   if (rows === undefined || rows.length > RUNS_MAX) return { batches, isComplete: false };
   let bytes = 0;
   for (const run of runsOf(rows)) {
     if (!found.wantsMore || bytes >= found.roomBytes) return { batches, isComplete: false };
-    const read = await readRun(segment, run, id, found.onRead, true);
+    const read = await readRun(segment, run, id, found, true);
     if (read.isDamaged || read.isPostponed) return { batches, isComplete: false };
     for (const each of read.batches) {
       batches.push(each);
@@ -503,14 +501,15 @@ export function readRun(
   segment: BatchFile,
   run: readonly PartRow[],
   id: PartitionId,
-  onRead?: (bytes: number) => void,
+  reader?: Pick<FoundBatches, "maxBytes" | "onRead">,
   isAhead = false,
   expectedBytes = 0,
 ): Promise<RunRead> {
   const first = (run[0] as PartRow).position;
   const last = (run.at(-1) as PartRow).position;
   const loadEnd = last + expectedBytes + ROW_READ_BYTES;
-  onRead?.(last - first + ROW_READ_BYTES);
+  const flow = reader && clientFlow(id, reader.maxBytes);
+  reader?.onRead?.(last - first + ROW_READ_BYTES);
   return segment.withFile(async (file) => {
     const { sizeBytes } = segment;
     const window = new FileWindow(file, sizeBytes, ROW_READ_BYTES);
@@ -540,7 +539,7 @@ export function readRun(
       }
     }
     return { batches, isDamaged: false };
-  });
+  }, flow);
 }
 
 const largeReads = new Semaphore(limits.largeEntryReadsMax);

@@ -1,28 +1,7 @@
+import type { Quota } from "#base";
 import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
-
-/** Counts the segments that all readers of a log read ahead. */
-export class AheadBudget {
-  readonly #isWriting: () => boolean;
-  #taken = 0;
-
-  constructor(isWriting: () => boolean) {
-    this.#isWriting = isWriting;
-  }
-
-  /** Returns false if the budget is used up. */
-  take(): boolean {
-    const max = this.#isWriting() ? limits.segmentsAheadWhileWritingMax : limits.segmentsAheadMax;
-    if (this.#taken >= max) return false;
-    this.#taken += 1;
-    return true;
-  }
-
-  release(): void {
-    this.#taken -= 1;
-  }
-}
 
 interface Begun<T> {
   readonly segment: Segment;
@@ -32,17 +11,17 @@ interface Begun<T> {
 
 /**
  * Reads consecutive segments concurrently, for one reader that takes the results in order. A read
- * counts against the budget until its result is taken, so the budget limits threads, open files and
+ * counts against the budget until its result is taken, so the budget limits open files and
  * memory. A reader never waits for the budget: without a result, it reads the segment by itself.
  */
 export class SegmentsAhead<T> {
   readonly #segments: SegmentList;
-  readonly #budget: AheadBudget;
+  readonly #budget: Quota;
   readonly #read: (segment: Segment) => Promise<T>;
   readonly #begun: Begun<T>[] = [];
   #width = 1;
 
-  constructor(segments: SegmentList, budget: AheadBudget, read: (segment: Segment) => Promise<T>) {
+  constructor(segments: SegmentList, budget: Quota, read: (segment: Segment) => Promise<T>) {
     this.#segments = segments;
     this.#budget = budget;
     this.#read = read;
@@ -62,7 +41,8 @@ export class SegmentsAhead<T> {
     while (this.#begun.length < this.#width) {
       const last = this.#begun.at(-1)?.segment;
       const next = last === undefined ? segment : this.#segments.after(last);
-      if (next === undefined || next.isCold || !this.#budget.take()) break;
+      if (next === undefined || next.isCold || !this.#budget.admits("", 1)) break;
+      this.#budget.add("", 1);
       const result = this.#read(next).catch(() => undefined);
       this.#begun.push({ segment: next, generation: next.generation, result });
     }
@@ -78,7 +58,7 @@ export class SegmentsAhead<T> {
     const first = this.#begun.shift();
     if (first === undefined) return undefined;
     const result = await first.result;
-    this.#budget.release();
+    this.#budget.add("", -1);
     if (first.generation !== first.segment.generation) return undefined;
     this.#segments.markIndexesUsed(first.segment);
     return result;

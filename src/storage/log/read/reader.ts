@@ -7,11 +7,13 @@ import {
   withFetches,
 } from "#base";
 import type { Entry, Isolation } from "#base";
+import { BACKGROUND_FLOW, type IoFlow } from "#threads";
 import { behindArchive, type ColdReads } from "../cold/reads.ts";
 import { givenUp, lostInArchive, unreadable } from "../disk/disk-errors.ts";
 import type { DamagedRange } from "../format/entry.ts";
 import { clippedToSegment, decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import { DEFAULT_PARTITION, type PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
 import type { IndexRow } from "../segment/indexes.ts";
 import { retryAfterEdits } from "../segment/segment-changed.ts";
 import { type Cursor, cursorAfter } from "../segment/scan.ts";
@@ -50,6 +52,14 @@ export interface ReadEntriesOptions {
   readonly toIndex?: number;
 }
 
+/** Topics share the disk equally, however many readers each has. That works without authentication too. */
+export function clientFlow({ topicId }: PartitionId, maxBytes: number): IoFlow {
+  return {
+    kind: "client",
+    name: `${topicId}${maxBytes > limits.shortReadBytesMax ? "" : " short"}`,
+  };
+}
+
 /** The parameters of a search through segments. */
 interface Search {
   /** For cold segments: the first wanted offset or index, and the one up to which to fetch ahead. */
@@ -66,6 +76,7 @@ interface Search {
   readonly chunkBytes: number;
   /** Search all entries, not only records of `default`. */
   readonly forEntries?: boolean;
+  readonly flow?: IoFlow;
 }
 
 /** Reads the log by offset, index or time. Stateless. */
@@ -136,16 +147,21 @@ export class Reader {
    * Entries from `fromIndex`, at least one if it exists. Their payloads are views. Fetches cold ones. A skip is
    * returned whole, so it can begin before `fromIndex` and end after `toIndex`.
    */
-  entries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
-    return retryAfterEdits(() => withFetches(() => this.#entries(fromIndex, options)));
+  entries(
+    fromIndex: number,
+    options: ReadEntriesOptions,
+    flow: IoFlow = BACKGROUND_FLOW,
+  ): Promise<Entry[]> {
+    return retryAfterEdits(() => withFetches(() => this.#entries(fromIndex, options, flow)));
   }
 
-  async #entries(fromIndex: number, options: ReadEntriesOptions): Promise<Entry[]> {
+  async #entries(fromIndex: number, options: ReadEntriesOptions, flow: IoFlow): Promise<Entry[]> {
     const { maxBytes, toIndex = Number.MAX_SAFE_INTEGER } = options;
     const entries: Entry[] = [];
     let bytes = 0;
     await this.#searchFrom(this.#segments.forIndex(fromIndex), {
       forEntries: true,
+      flow,
       first: fromIndex,
       limit: toIndex + 1,
       chunkBytes: maxBytes,
@@ -333,6 +349,7 @@ export class Reader {
       position: row?.position ?? 0,
       cursor: row === undefined ? segment.start : cursorOf(row, segment),
       chunkBytes: Math.max(search.chunkBytes, 4096),
+      flow: search.flow ?? clientFlow(DEFAULT_PARTITION, search.chunkBytes),
       enough: search.hasSome,
       onEntry: (entry) => {
         if (gap || search.take(entry)) return true;

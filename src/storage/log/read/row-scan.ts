@@ -8,6 +8,7 @@ import * as limits from "../limits.ts";
 import type { Segment } from "../segment/segment.ts";
 import { BatchRun } from "./batch-run.ts";
 import type { FoundBatches } from "./found-batches.ts";
+import { clientFlow } from "./reader.ts";
 import { runScan, type ScanPorts, wholePartition } from "./window-scan.ts";
 
 /**
@@ -20,7 +21,8 @@ export async function scanRows(
   id: PartitionId,
   found: FoundBatches,
 ): Promise<boolean> {
-  const rows = await segment.partRows(id, found.next, limits.rowScanRowsMax);
+  const flow = clientFlow(id, found.maxBytes);
+  const rows = await segment.partRows(id, found.next, limits.rowScanRowsMax, flow);
   const [first] = rows;
   if (first === undefined) return false;
   const bytesMax = Math.min(found.roomBytes, limits.windowBytes) + limits.windowBatchBytesMax;
@@ -34,7 +36,7 @@ export async function scanRows(
   };
   heldEntries.bytes += 2 * bytesMax;
   try {
-    const scanned = await segment.withFile((file) => runScan(ports, file, range));
+    const scanned = await segment.withFile((file) => runScan(ports, file, range), flow);
     const run = scanned.runs[0] && new BatchRun(scanned.runs[0], scanned);
     // Otherwise `found` would take the start of the run for the end of a gap.
     if (run !== undefined && run.from <= found.next && found.next < run.to) run.addTo(found);

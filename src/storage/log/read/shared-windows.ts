@@ -16,6 +16,7 @@
  * - **Nothing depends on a window.** A batch that is not found here is searched through the index, which reports errors.
  */
 import { firstIndexWhere, freeBuffer, heldEntries, Semaphore } from "#base";
+import type { IoFlow } from "#threads";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { Indexes, IndexRow } from "../segment/indexes.ts";
@@ -25,6 +26,7 @@ import type { Segment } from "../segment/segment.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
 import { BatchRun } from "./batch-run.ts";
 import type { FoundBatches, PartitionShape } from "./found-batches.ts";
+import { clientFlow } from "./reader.ts";
 import { runScan, wholePartition } from "./window-scan.ts";
 import type { ScannedWindow, ScanPorts, WantedPartition, WindowToScan } from "./window-scan.ts";
 
@@ -239,13 +241,15 @@ export class SharedWindows {
     // A second load shows that the readers here are unknown. It keeps this topic, or all if it is another one.
     const isSecond = known !== undefined && typeof kept === "string";
     const keepsAll = isSecond && !window.runs.hasTopic(id.topicId);
+    const flow = clientFlow(id, limits.windowBytes);
     const scan = (): Promise<void> =>
       this.#scan(
         window,
+        flow,
         keepsAll ? undefined : this.#partitionsToKeep(id, isSecond ? "topic" : kept),
       );
     this.#use(window);
-    window.loading = this.#loads.run(() => segment.reading(scan));
+    window.loading = this.#loads.run(() => segment.reading(scan), flow.name);
     try {
       await window.loading;
       window.isComplete ||= keepsAll;
@@ -286,7 +290,7 @@ export class SharedWindows {
     return { partitions, wholeTopicId: kept === "topic" ? topicId : undefined };
   }
 
-  async #scan(window: Window, wanted: WindowToScan["wanted"]): Promise<void> {
+  async #scan(window: Window, flow: IoFlow, wanted: WindowToScan["wanted"]): Promise<void> {
     const { segment, number, segmentBytes } = window;
     if (!this.#isCurrent(window)) return;
     const { offsets } = await segment.indexes();
@@ -304,7 +308,7 @@ export class SharedWindows {
     const range = { position, endPosition: position + bytes, wanted };
     heldEntries.bytes += 2 * bytes;
     try {
-      const scanned = await segment.withFile((file) => runScan(this.ports, file, range));
+      const scanned = await segment.withFile((file) => runScan(this.ports, file, range), flow);
       if (!this.#isClosed) this.#keep(window, scanned);
     } finally {
       heldEntries.bytes -= 2 * bytes;

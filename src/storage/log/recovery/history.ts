@@ -1,5 +1,6 @@
 import { ENTRY_TYPE } from "#base";
 import type { Entry } from "#base";
+import { WRITE_FLOW } from "#threads";
 import { controlAfter, controlOf } from "../format/control-entries.ts";
 import type { Control, SideState } from "../format/control-entries.ts";
 import { type DamagedRange, withPayload } from "../format/entry.ts";
@@ -24,6 +25,7 @@ export async function replay(segment: Segment, state: SideState): Promise<Contro
   let isSparse = false as boolean;
   state.restore(side.state);
   const { damage } = await segment.scan({
+    flow: WRITE_FLOW,
     onEntry: (entry) => {
       isSparse = isSkip(entry);
       if (isSparse) return true;

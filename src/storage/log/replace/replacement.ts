@@ -1,5 +1,6 @@
 import { sameThread } from "#base";
 import type { Entry, Job, JobRunner } from "#base";
+import { BACKGROUND_FLOW, CATCH_UP_FLOW, type IoFlow } from "#threads";
 import { atomically } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
 import * as limits from "../limits.ts";
@@ -84,7 +85,12 @@ export class Replacement {
   /** Creates an empty file. Always call `drop` in the end. */
   static async open(segment: Segment, setup: ReplacementSetup): Promise<Replacement> {
     const path = setup.options.files.temporaryPath(segment.path("log"), `.${setup.purpose}`);
-    return new Replacement(segment, setup, path, await setup.options.disk.open(path, "replace"));
+    return new Replacement(
+      segment,
+      setup,
+      path,
+      await setup.options.disk.open(path, "replace", flowOf(setup)),
+    );
   }
 
   /** Runs `work` with a file that has its first fence, and then drops the file. */
@@ -163,7 +169,7 @@ export class Replacement {
     const { head, start } = this.#segment;
     const sizeBytes = this.#writtenBytes;
     const indexes = new Indexes(head.previousTerm);
-    const file = await options.disk.open(this.path, "read");
+    const file = await options.disk.open(this.path, "read", flowOf(this.#setup));
     try {
       const chunks = new Chunks(pace.jobs);
       let result: ScanResult | undefined;
@@ -198,6 +204,10 @@ export class Replacement {
     this.#isOpen = false;
     await this.#file.close();
   }
+}
+
+function flowOf({ purpose }: ReplacementSetup): IoFlow {
+  return purpose === "piece" || purpose === "repair" ? CATCH_UP_FLOW : BACKGROUND_FLOW;
 }
 
 export interface IndexedChunk extends ScannedChunk {

@@ -5,6 +5,7 @@
  */
 import { concatBytes, getU64, isInternalTopic, putU64 } from "#base";
 import type { Entry } from "#base";
+import { BACKGROUND_FLOW } from "#threads";
 import { ignoreMissing, isDiskError } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";
@@ -164,7 +165,7 @@ export async function writeKept(
   try {
     for await (const entries of groups) {
       const bytes = concatBytes(entries.map(frameOf));
-      file ??= await disk.open(path, "replace");
+      file ??= await disk.open(path, "replace", BACKGROUND_FLOW);
       await file.write(bytes, sizeBytes);
       sizeBytes += bytes.length;
     }

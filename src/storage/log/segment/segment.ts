@@ -1,5 +1,6 @@
 import { assert, ProglogError, putU32, TOPICS_LEVEL } from "#base";
 import type { Random } from "#base";
+import { BACKGROUND_FLOW, type IoFlow, WRITE_FLOW } from "#threads";
 import { atomically, durably, isDiskFull, isIoError, isMissingFile } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";
@@ -327,18 +328,23 @@ export class Segment {
   }
 
   /** Scans the frames from the start of the segment, or from the given position. */
-  scan(options: Partial<ScanOptions>): Promise<ScanResult> {
+  scan({
+    flow,
+    ...options
+  }: Partial<ScanOptions> & { flow?: IoFlow | undefined }): Promise<ScanResult> {
     const { sizeBytes, end } = this;
-    return this.withFile((file) =>
-      scanSegment({
-        file,
-        sizeBytes,
-        salt: this.head.salt,
-        position: 0,
-        cursor: this.start,
-        durable: { index: end.index - 1, term: end.term, nextOffset: end.offset },
-        ...options,
-      }),
+    return this.withFile(
+      (file) =>
+        scanSegment({
+          file,
+          sizeBytes,
+          salt: this.head.salt,
+          position: 0,
+          cursor: this.start,
+          durable: { index: end.index - 1, term: end.term, nextOffset: end.offset },
+          ...options,
+        }),
+      flow,
     );
   }
 
@@ -353,6 +359,7 @@ export class Segment {
     let lastPosition = -1;
     let before = this.start;
     await this.scan({
+      flow: WRITE_FLOW,
       onEntry: (entry, at) => {
         if (position !== undefined) return true;
         if (entry.index === index) {
@@ -375,9 +382,9 @@ export class Segment {
   }
 
   /** The only way to the entries. It refuses a cold segment, so no scan can take one for damaged. */
-  withFile<T>(work: (file: DiskFile) => Promise<T>): Promise<T> {
+  withFile<T>(work: (file: DiskFile) => Promise<T>, flow: IoFlow = BACKGROUND_FLOW): Promise<T> {
     return this.#unlessSwapped(() =>
-      this.isCold ? Promise.reject(notLocal(this)) : this.#files.use(this.path("log"), work),
+      this.isCold ? Promise.reject(notLocal(this)) : this.#files.use(this.path("log"), work, flow),
     );
   }
 
@@ -396,8 +403,13 @@ export class Segment {
    * At most `count` positions of a partition's batches in this segment, from the batch with `offset`
    * on.
    */
-  async partRows(id: PartitionId, offset: number, count: number): Promise<PartRow[]> {
-    const rows = await this.indexedPartRows(id, offset, count);
+  async partRows(
+    id: PartitionId,
+    offset: number,
+    count: number,
+    flow?: IoFlow,
+  ): Promise<PartRow[]> {
+    const rows = await this.indexedPartRows(id, offset, count, flow);
     return rows ?? (await this.#rebuildParts()).rowsFrom(id, offset, count);
   }
 
@@ -406,10 +418,11 @@ export class Segment {
     id: PartitionId,
     offset: number,
     count: number,
+    flow?: IoFlow,
   ): Promise<PartRow[] | undefined> {
     const inMemory = this.#indexes?.parts;
     if (inMemory !== undefined) return inMemory.rowsFrom(id, offset, count);
-    return this.#inPartsFile((parts, file) => parts.rowsFrom(file, id, offset, count));
+    return this.#inPartsFile((parts, file) => parts.rowsFrom(file, id, offset, count), flow);
   }
 
   /** The topics that have batches in this segment that are not emptied. */
@@ -449,6 +462,7 @@ export class Segment {
   /** Undefined if the `.parts` file is missing or damaged. */
   async #inPartsFile<T>(
     read: (parts: PartsFile, file: Readable) => Promise<T | undefined>,
+    flow?: IoFlow,
   ): Promise<T | undefined> {
     const open = async (file: DiskFile): Promise<T | undefined> => {
       const generation = this.#partsGeneration;
@@ -457,7 +471,7 @@ export class Segment {
       return parts && read(parts, file);
     };
     return this.#unlessSwapped(() =>
-      this.#files.use(this.path("parts"), open).catch(() => undefined),
+      this.#files.use(this.path("parts"), open, flow).catch(() => undefined),
     );
   }
 

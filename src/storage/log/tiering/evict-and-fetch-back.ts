@@ -13,6 +13,7 @@ import {
   withFetches,
 } from "#base";
 import type { Entry } from "#base";
+import { BACKGROUND_FLOW } from "#threads";
 import { type Block, blocksOf, skipAt } from "../cold/blocks.ts";
 import type { Fetcher } from "../cold/fetcher.ts";
 import { linkTo, type LogDirectory, writeColdList } from "../cold/list-file.ts";
@@ -371,7 +372,9 @@ async function secureIndexes(
   let indexBytes = 0;
   for (const extension of [...INDEX_FILES, "side"] as const) {
     if (extension === "parts" && !hasParts) continue;
-    const file = await disk.open(segment.path(extension), "write").catch(() => undefined);
+    const file = await disk
+      .open(segment.path(extension), "write", BACKGROUND_FLOW)
+      .catch(() => undefined);
     if (file === undefined) return undefined;
     try {
       if (extension !== "side") await durably(file.sync());

@@ -2,6 +2,7 @@
 import * as http from "node:http";
 import * as https from "node:https";
 import { type Clock, misconfigured, onAbort, printable, ProglogError, throwIfAborted } from "#base";
+import { scheduledLookup } from "#threads";
 import { bodyChanged } from "../body.ts";
 import * as limits from "../limits.ts";
 import type { ObjectBody } from "../object-store.ts";
@@ -47,6 +48,7 @@ export class HttpClient {
     // Idle connections do not keep the process alive.
     this.#agent ??= new protocol.Agent({
       keepAlive: true,
+      lookup: scheduledLookup,
       maxSockets: limits.s3ConnectionsMax,
       timeout: limits.connectionIdleMsMax,
     });

@@ -1,0 +1,51 @@
+/** The one `IoScheduler` of this process. */
+import dns from "node:dns";
+import type { LookupFunction } from "node:net";
+import { systemClock } from "#base";
+import { type AcquireThread, type IoFlow, IoScheduler } from "./io-scheduler.ts";
+import * as limits from "./limits.ts";
+
+export const WRITE_FLOW: IoFlow = { kind: "write" };
+export const CATCH_UP_FLOW: IoFlow = { kind: "catch-up" };
+export const METADATA_FLOW: IoFlow = { kind: "metadata" };
+export const BACKGROUND_FLOW: IoFlow = { kind: "background" };
+export const COMPUTE_FLOW: IoFlow = { kind: "compute" };
+export const DNS_FLOW: IoFlow = { kind: "dns" };
+
+/** The size of the pool, as libuv derives it from `UV_THREADPOOL_SIZE`. */
+export function poolThreadsOf(variable: string | undefined): number {
+  const threads =
+    variable === undefined ? limits.libuvThreadsDefault : Number.parseInt(variable, 10) || 1;
+  return threads < 0 ? limits.libuvThreadsMax : Math.min(threads, limits.libuvThreadsMax);
+}
+
+// The variable is read on import, because libuv ignores a change once the pool has started.
+let acquire = new IoScheduler(poolThreadsOf(process.env["UV_THREADPOOL_SIZE"]), systemClock)
+  .acquire;
+
+export const acquireThread: AcquireThread = (flow, start) => acquire(flow, start);
+
+/** For a worker thread, which shares the pool of its process. See `io-leases.ts`. */
+export function delegateScheduling(to: AcquireThread): void {
+  acquire = to;
+}
+
+/** Runs work that uses one thread of the pool at a time. The work must not wait for another scheduled call. */
+export async function scheduled<T>(flow: IoFlow, work: () => Promise<T>): Promise<T> {
+  const release = await new Promise<() => void>((start) => acquire(flow, start));
+  try {
+    return await work();
+  } finally {
+    release();
+  }
+}
+
+/** The `lookup` option for a socket. */
+export const scheduledLookup: LookupFunction = (host, options, callback) => {
+  const lookUp = (): Promise<Parameters<typeof callback>> =>
+    new Promise((resolve) => dns.lookup(host, options, (...result) => resolve(result)));
+  scheduled(DNS_FLOW, lookUp).then(
+    (result) => callback(...result),
+    (error: unknown) => callback(error as Error, []),
+  );
+};

@@ -1,0 +1,61 @@
+/** The real disk and the other users of libuv's thread pool go through the scheduler. */
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { gzipSync } from "node:zlib";
+import { openLog } from "../../src/clients/embedded/index.ts";
+import { resolveHost } from "../../src/cluster/transport/port/address.ts";
+import { saltedPassword } from "../../src/server/auth/users.ts";
+import { fileChunks } from "../../src/storage/archive/stores/files.ts";
+import { inflateWhole } from "../../src/storage/compression/inflate.ts";
+import { type IoFlow, scheduled } from "../../src/threads/index.ts";
+
+test("appends, rolls and votes complete while every other kind of call waits for a thread", async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "proglog-pool-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  await using log = await openLog(directory, {
+    segmentBytesMax: 1_000,
+    tailCacheBytesMax: 0,
+    freeBytesMin: 0,
+  });
+  const append = () => log.append([{ value: "x".repeat(600) }]);
+  await log.topic("orders").append([{ value: "a book" }]);
+  for (let n = 0; n < 3; n++) await append();
+  await log.read(0);
+
+  let release = (): void => undefined;
+  const hanging = new Promise<void>((resolve) => (release = resolve));
+  const kinds: IoFlow["kind"][] = [
+    "dns",
+    "compute",
+    ...Array.from({ length: 1_024 }, () => "client" as const),
+  ];
+  for (const kind of kinds) void scheduled({ kind }, () => hanging);
+  const others = {
+    default: log.read(0),
+    topic: log.topic("orders").read(0),
+    entries: log.engine.readEntries(1, { maxBytes: 1 }),
+    zlib: inflateWhole(gzipSync(randomBytes(10_000)), 10_000),
+    password: saltedPassword("SCRAM-SHA-256", "secret", { salt: randomBytes(8), iterations: 1 }),
+    lookup: resolveHost("localhost"),
+    archive: fileChunks(
+      "archive",
+      join(directory, "meta.json"),
+      { from: 0, to: 0 },
+      undefined,
+    ).next(),
+  };
+  const completed: string[] = [];
+  const all = Object.entries(others).map(([name, call]) => call.then(() => completed.push(name)));
+  try {
+    for (let n = 0; n < 5; n++) await append();
+    await log.engine.saveHardState({ ...log.engine.hardState, term: 2 });
+    assert.deepEqual(completed, []);
+  } finally {
+    release();
+  }
+  await Promise.all(all);
+});
