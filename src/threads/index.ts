@@ -11,7 +11,7 @@ export {
   CATCH_UP_FLOW,
   COMPUTE_FLOW,
   delegateScheduling,
-  DNS_FLOW,
+  lendWriteThread,
   METADATA_FLOW,
   scheduled,
   scheduledLookup,

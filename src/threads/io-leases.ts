@@ -6,7 +6,7 @@ import type { MessagePort } from "node:worker_threads";
 import type { AcquireThread, IoFlow } from "./io-scheduler.ts";
 import * as limits from "./limits.ts";
 
-/** Without a flow, it returns the lease. The main thread grants a lease by sending its id. */
+/** A message with a flow requests a lease, and one without ends it. The main thread grants a lease by sending its id. */
 interface LeaseMessage {
   readonly id: number;
   readonly flow?: IoFlow;
@@ -55,7 +55,7 @@ export function requestLeases(port: MessagePort): AcquireThread {
     port.postMessage({ id: lease.id } satisfies LeaseMessage);
   };
   const release = (lease: Lease): void => {
-    // A waiting request may need this very thread.
+    // An idle lease could hold the only thread that a waiting request can get.
     if (waiting.size > 0 || performance.now() >= lease.expiresAtMs) giveBack(lease);
     else idle.set(lease, setTimeout(giveBack, limits.threadLeaseIdleMs, lease));
   };

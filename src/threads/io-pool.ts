@@ -10,7 +10,6 @@ export const CATCH_UP_FLOW: IoFlow = { kind: "catch-up" };
 export const METADATA_FLOW: IoFlow = { kind: "metadata" };
 export const BACKGROUND_FLOW: IoFlow = { kind: "background" };
 export const COMPUTE_FLOW: IoFlow = { kind: "compute" };
-export const DNS_FLOW: IoFlow = { kind: "dns" };
 
 /** The size of the pool, as libuv derives it from `UV_THREADPOOL_SIZE`. */
 export function poolThreadsOf(variable: string | undefined): number {
@@ -20,9 +19,10 @@ export function poolThreadsOf(variable: string | undefined): number {
 }
 
 // The variable is read on import, because libuv ignores a change once the pool has started.
-let acquire = new IoScheduler(poolThreadsOf(process.env["UV_THREADPOOL_SIZE"]), systemClock)
-  .acquire;
+const scheduler = new IoScheduler(poolThreadsOf(process.env["UV_THREADPOOL_SIZE"]), systemClock);
+let { acquire } = scheduler;
 
+export const lendWriteThread = (): (() => void) => scheduler.lendWriteThread();
 export const acquireThread: AcquireThread = (flow, start) => acquire(flow, start);
 
 /** For a worker thread, which shares the pool of its process. See `io-leases.ts`. */
@@ -44,7 +44,7 @@ export async function scheduled<T>(flow: IoFlow, work: () => Promise<T>): Promis
 export const scheduledLookup: LookupFunction = (host, options, callback) => {
   const lookUp = (): Promise<Parameters<typeof callback>> =>
     new Promise((resolve) => dns.lookup(host, options, (...result) => resolve(result)));
-  scheduled(DNS_FLOW, lookUp).then(
+  scheduled({ kind: "dns", name: host }, lookUp).then(
     (result) => callback(...result),
     (error: unknown) => callback(error as Error, []),
   );

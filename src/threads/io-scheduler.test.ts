@@ -39,7 +39,7 @@ test("all other calls together leave threads for writes, which never wait", () =
     [8, 6],
   ]) {
     const { started, add } = setUp(threads);
-    for (const kind of ["dns", "archive", "compute", "client", "background"] as const)
+    for (const kind of ["client", "dns", "archive", "compute", "background"] as const)
       add(kind, 10);
     assert.equal(started.length, shared);
     add("write");
@@ -78,7 +78,7 @@ test("reads leave a thread for compression only while that is in use", () => {
   finish(1);
   add("client", 10);
   assert.equal(countOf(started, "client"), 2);
-  clock.nowMs += limits.claimMs;
+  clock.nowMs += limits.computeReserveMs;
   assert.deepEqual(finish(1), ["client", "client"]);
 });
 
@@ -88,15 +88,30 @@ for (const [hanging, other] of [
 ] as const) {
   test(`${hanging} calls that hang leave a thread for reads and ${other} calls`, () => {
     for (const kind of ["client", other] as const) {
-      const { started, add, finish } = setUp();
-      add("client");
-      finish(1);
+      const { started, add } = setUp();
       add(hanging, 10);
       add(kind);
       assert.equal(started.at(-1), kind);
     }
   });
 }
+
+test("reads continue if lookups and an archive both hang", () => {
+  const { started, add } = setUp();
+  for (const kind of ["dns", "archive", "client"] as const) add(kind, 10);
+  assert.deepEqual(started, ["dns", "dns", "archive", "client"]);
+});
+
+test("an archive takes its thread from a replay, not from compression", () => {
+  const { started, add, finish } = setUp();
+  add("compute");
+  finish(1);
+  add("client", 10);
+  add("archive", 10);
+  assert.deepEqual(finish(1), ["archive"]);
+  add("compute");
+  assert.equal(started.at(-1), "compute");
+});
 
 test("the size of the pool is parsed as libuv does", () => {
   assert.deepEqual(
@@ -115,10 +130,10 @@ test("a worker's lease counts in the main thread, until it is returned or the wo
   (await take(inWorker))();
   (await take(acquire))();
   await take(inWorker);
-  add("client", 2);
+  add("dns", 2);
   assert.deepEqual(started, []);
   port1.ref();
   port2.close();
   await once(port1, "close");
-  assert.deepEqual(finish(1), ["client"]);
+  assert.deepEqual(finish(1), ["dns"]);
 });

@@ -8,11 +8,19 @@
 import { type Clock, RoundRobinQueue } from "#base";
 import * as limits from "./limits.ts";
 
-/** The calls that share one turn at the thread pool. */
+/** Says how a call is scheduled. */
 export interface IoFlow {
-  /** A `write` is any call for which appends wait. `metadata` is a read of a small file, such as an index. */
+  /** A `write` is any call for which appends wait. `metadata` reads a small file, and a `lookup` a few records. */
   readonly kind:
-    "write" | "catch-up" | "metadata" | "client" | "background" | "compute" | "dns" | "archive";
+    | "write"
+    | "catch-up"
+    | "metadata"
+    | "lookup"
+    | "client"
+    | "background"
+    | "compute"
+    | "dns"
+    | "archive";
   /** Flows of the same kind are served round robin by this name. */
   readonly name?: string;
 }
@@ -30,19 +38,18 @@ const LANES: Readonly<Record<LaneName, { readonly resource: Resource; readonly w
     "catch-up": { resource: "disk", weight: 32 },
     dns: { resource: "dns", weight: 32 },
     metadata: { resource: "disk", weight: 8 },
+    lookup: { resource: "disk", weight: 8 },
     client: { resource: "disk", weight: 8 },
     replay: { resource: "disk", weight: 2 },
     archive: { resource: "archive", weight: 2 },
     background: { resource: "disk", weight: 1 },
   };
 
-/**
- * No other resource takes a second thread if that leaves none for these. Compressed appends need zlib, and must not
- * wait for a slow read. Reads must not wait for a name server or a network file system that hangs.
- */
-const CLAIMING: readonly Resource[] = ["cpu", "disk"];
+/** The lanes in which the edits of a log read. */
+const EDIT_LANES: readonly string[] = ["catch-up", "metadata", "background"];
 
 interface Lane {
+  readonly name: string;
   readonly resource: Resource;
   readonly weight: number;
   readonly waiting: RoundRobinQueue<Parameters<AcquireThread>[1]>;
@@ -54,12 +61,15 @@ export class IoScheduler {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #lanes = new Map<string, Lane>();
   readonly #running: Record<Resource, number> = { disk: 0, cpu: 0, dns: 0, archive: 0 };
-  readonly #usedAtMs: Partial<Record<Resource, number>> = {};
   /** The recent calls that had to wait, by the name of a client's flow. */
   readonly #recentCalls = new Map<string, number>();
   #countedCalls = 0;
   #freeThreads: number;
   #virtualTime = 0;
+  #computedAtMs = -Infinity;
+  /** See `lendWriteThread`. */
+  #lenders = 0;
+  #isLentThreadBusy = false;
 
   constructor(poolThreads: number, clock: Pick<Clock, "monotonic">) {
     this.#clock = clock;
@@ -68,7 +78,7 @@ export class IoScheduler {
       poolThreads - (poolThreads < limits.twoWriteThreadsFrom ? 1 : 2),
     );
     for (const [name, lane] of Object.entries(LANES)) {
-      this.#lanes.set(name, { ...lane, waiting: new RoundRobinQueue(), dueAt: 0 });
+      this.#lanes.set(name, { ...lane, name, waiting: new RoundRobinQueue(), dueAt: 0 });
     }
   }
 
@@ -78,7 +88,8 @@ export class IoScheduler {
       return;
     }
     const { resource } = LANES[kind];
-    const nowMs = (this.#usedAtMs[resource] = this.#clock.monotonic());
+    const nowMs = this.#clock.monotonic();
+    if (resource === "cpu") this.#computedAtMs = nowMs;
     const isReplay =
       kind === "client" &&
       !this.#mayStart(resource, nowMs) &&
@@ -90,41 +101,62 @@ export class IoScheduler {
     this.#dispatch(nowMs);
   };
 
-  #dispatch(nowMs: number): void {
-    for (let lane = this.#nextLane(nowMs); lane !== undefined; lane = this.#nextLane(nowMs)) {
-      const { resource } = lane;
-      this.#virtualTime = Math.max(this.#virtualTime, lane.dueAt);
-      lane.dueAt = this.#virtualTime + 1 / lane.weight;
-      this.#freeThreads--;
-      this.#running[resource]++;
-      lane.waiting.shift()?.(() => {
-        this.#freeThreads++;
-        this.#running[resource]--;
-        this.#dispatch(this.#clock.monotonic());
-      });
-    }
+  /**
+   * Call this while appends wait for an edit, such as a truncation. The thread for writes then serves the edit's reads
+   * (priority inheritance), because Raft would take their wait for a stalled disk. Returns a function that ends this.
+   */
+  lendWriteThread(): () => void {
+    this.#lenders++;
+    this.#dispatch(this.#clock.monotonic());
+    return () => void this.#lenders--;
   }
 
-  #nextLane(nowMs: number): Lane | undefined {
+  #dispatch(nowMs: number): void {
+    const mayStart = ({ resource }: Lane): boolean => this.#mayStart(resource, nowMs);
+    for (let lane = this.#nextLane(mayStart); lane !== undefined; lane = this.#nextLane(mayStart)) {
+      const { resource } = lane;
+      this.#freeThreads--;
+      this.#running[resource]++;
+      this.#startNext(lane, () => {
+        this.#freeThreads++;
+        this.#running[resource]--;
+      });
+    }
+    if (this.#lenders === 0 || this.#isLentThreadBusy) return;
+    const borrower = this.#nextLane(({ name }) => EDIT_LANES.includes(name));
+    if (borrower === undefined) return;
+    this.#isLentThreadBusy = true;
+    this.#startNext(borrower, () => (this.#isLentThreadBusy = false));
+  }
+
+  #startNext(lane: Lane, onEnded: () => void): void {
+    this.#virtualTime = Math.max(this.#virtualTime, lane.dueAt);
+    lane.dueAt = this.#virtualTime + 1 / lane.weight;
+    lane.waiting.shift()?.(() => {
+      onEnded();
+      this.#dispatch(this.#clock.monotonic());
+    });
+  }
+
+  #nextLane(isEligible: (lane: Lane) => boolean): Lane | undefined {
     let next: Lane | undefined;
     for (const lane of this.#lanes.values()) {
       const isEarlier = lane.waiting.length > 0 && lane.dueAt < (next?.dueAt ?? Infinity);
-      if (isEarlier && this.#mayStart(lane.resource, nowMs)) next = lane;
+      if (isEarlier && isEligible(lane)) next = lane;
     }
     return next;
   }
 
   #mayStart(resource: Resource, nowMs: number): boolean {
-    let threads = this.#freeThreads;
-    if (this.#running[resource] === 0) return threads > 0;
-    for (const other of CLAIMING) {
-      if (
-        this.#running[other] === 0 &&
-        nowMs - (this.#usedAtMs[other] ?? -Infinity) < limits.claimMs
-      )
-        threads--;
-    }
-    return threads > 0;
+    const running = this.#running;
+    const isLocal = resource === "disk" || resource === "cpu";
+    // A name server and a network file system can hang. If they hold all shared threads, local calls use that of writes.
+    if (isLocal && running.disk + running.cpu === 0) return true;
+    // Each resource gets its first thread. If the disk has several, it is the one to give a thread up.
+    if (running[resource] === 0 && (isLocal || running.disk < 2)) return this.#freeThreads > 0;
+    // Compressed appends need zlib, and must not wait for a slow read. Reads must not wait for the other resources.
+    const keptForCpu = running.cpu === 0 && nowMs - this.#computedAtMs < limits.computeReserveMs;
+    return this.#freeThreads > Number(keptForCpu) + Number(running.disk === 0);
   }
 
   /** Counts a call of a flow, and returns the number of its recent ones. */

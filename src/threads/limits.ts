@@ -7,8 +7,9 @@ export const twoWriteThreadsFrom = 6;
 export const shortFlowCallsMax = 32;
 /** Those counts are halved after this many waiting calls of all flows, which also bounds their table. */
 export const flowHalfLifeCalls = 1_024;
-/** The disk and compression each keep a claim to one thread for this long after their last call. */
-export const claimMs = 60_000;
-/** A worker thread keeps a lease for this long without a call, and begins calls with it for at most this long. */
+/** One shared thread stays free for zlib and password hashes for this long after their last call. */
+export const computeReserveMs = 60_000;
+/** A worker thread returns an unused lease after this time. */
 export const threadLeaseIdleMs = 2;
+/** A worker thread returns an older lease when its running call ends. */
 export const threadLeaseMsMax = 20;

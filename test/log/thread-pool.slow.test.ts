@@ -13,7 +13,7 @@ import { fileChunks } from "../../src/storage/archive/stores/files.ts";
 import { inflateWhole } from "../../src/storage/compression/inflate.ts";
 import { type IoFlow, scheduled } from "../../src/threads/index.ts";
 
-test("appends, rolls and votes complete while every other kind of call waits for a thread", async (t) => {
+test("appends, rolls, votes and truncations complete while every other kind of call waits for a thread", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "proglog-pool-"));
   t.after(() => rmSync(directory, { recursive: true }));
   await using log = await openLog(directory, {
@@ -54,6 +54,8 @@ test("appends, rolls and votes complete while every other kind of call waits for
     for (let n = 0; n < 5; n++) await append();
     await log.engine.saveHardState({ ...log.engine.hardState, term: 2 });
     assert.deepEqual(completed, []);
+    await log.engine.truncateBack(log.engine.lastIndex - 1);
+    assert.ok(!completed.includes("default"));
   } finally {
     release();
   }

@@ -26,7 +26,7 @@ async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
   await using cluster = await AgentCluster.start(
     join(directory, "cluster"),
     3,
-    { kafkaPort: 0 },
+    { kafkaPort: "auto" },
     SLOW_READS,
   );
   const leader = await cluster.leader();

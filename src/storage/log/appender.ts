@@ -212,6 +212,7 @@ export class Appender {
     let onEnded = (): void => undefined;
     this.#exclusiveEnded = new Promise((resolve) => (onEnded = resolve));
     this.#cancelFence?.();
+    const endExpediting = this.#options.disk.expedite?.();
     try {
       await this.#cutZeros().catch((error: unknown) => {
         throw this.fail("truncating the log failed", error);
@@ -219,6 +220,7 @@ export class Appender {
       return await work();
     } finally {
       this.#exclusive = false;
+      endExpediting?.();
       onEnded();
       this.#scheduleFence();
     }
@@ -547,6 +549,7 @@ export class Appender {
       return;
     }
     this.#isTruncating = true;
+    const endExpediting = this.#options.disk.expedite?.();
     try {
       await this.#zeros.forget();
       await this.#file.truncate(this.#segments.active.sizeBytes);
@@ -564,6 +567,7 @@ export class Appender {
       return;
     } finally {
       this.#isTruncating = false;
+      endExpediting?.();
     }
     this.#options.observer.log("warn", "log.disk-full");
     this.#rejectWaiters(diskFull("appended", error));

@@ -131,6 +131,7 @@ const EVICTION_FILE = /(cold\.list|\.kept)\.tmp$/;
 export function spareSpaceDisk(below: Disk, sparePath: string): Disk {
   const spare = new SpareFile(below, sparePath);
   return {
+    expedite: below.expedite,
     idleFileClosers: below.idleFileClosers,
     open: async (path, mode, flow) => {
       const file = await below.open(path, mode, flow);

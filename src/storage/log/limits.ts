@@ -86,8 +86,8 @@ export const rowScanBytesPerMs: number = 512 * KiB;
 export const openSegmentsMax = 64;
 /** Segments that all readers of a log together read ahead. Each takes an open file and the memory of its batches. */
 export const segmentsAheadMax = 12;
-/** A read up to this size takes turns at the disk with the larger reads of its topic, instead of queueing behind them. */
-export const shortReadBytesMax: number = 64 * KiB;
+/** A read up to this size does not queue behind the replays of its topic. */
+export const lookupBytesMax: number = 128 * KiB;
 /** Large entries that all readers of a process load at a time. Their size is not known when a read begins. */
 export const largeEntryReadsMax = 2;
 /** Bytes per read when a whole segment is scanned. */

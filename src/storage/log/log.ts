@@ -87,6 +87,7 @@ export class Log implements AsyncDisposable {
     const hold = new Hold(segments, space, options.observer);
     const owners = new SegmentOwners(segments, options.clock);
     const editor = new SegmentEditor({
+      disk: options.disk,
       segments,
       owners,
       failure: () => this.failure,

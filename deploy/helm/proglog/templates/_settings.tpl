@@ -132,7 +132,7 @@
 {{- end }}
 - name: NODE_OPTIONS
   value: --max-old-space-size-percentage={{ .Values.heapPercent }}
-# DNS and the disk share these threads. With the default of four, slow name resolution would delay fsyncs.
+# DNS and the disk share these threads. With the default of four, slow name resolution would leave few for reads.
 - name: UV_THREADPOOL_SIZE
   value: "8"
 {{- with .Values.extraEnv }}

@@ -2,7 +2,7 @@
 import { lookup } from "node:dns/promises";
 import { isIPv4, isIPv6 } from "node:net";
 import { formatAddress, ProglogError } from "#base";
-import { DNS_FLOW, scheduled } from "#threads";
+import { scheduled } from "#threads";
 import * as limits from "../limits.ts";
 
 const MAPPED_PREFIX = Buffer.from("00000000000000000000ffff", "hex");
@@ -71,7 +71,7 @@ export function isLoopbackIp(ip: Uint8Array): boolean {
 export async function resolveHost(host: string): Promise<readonly Uint8Array[]> {
   const own = parseIp(host);
   if (own !== undefined) return [own];
-  const found = await scheduled(DNS_FLOW, () => lookup(host, { all: true }));
+  const found = await scheduled({ kind: "dns", name: host }, () => lookup(host, { all: true }));
   return found
     .slice(0, limits.joinAddressesMax)
     .map(({ address }) => parseIp(address))

@@ -26,6 +26,7 @@ export interface RetryingDiskOptions {
 export function retryingDisk(below: Disk, options: RetryingDiskOptions = {}): Disk {
   const retries = new DescriptorRetries(options);
   return {
+    expedite: below.expedite,
     idleFileClosers: retries.idleFileClosers,
     open: async (path, mode, flow) =>
       retryingFile(await retries.repeat(() => below.open(path, mode, flow)), retries),

@@ -10,7 +10,7 @@ export interface Disk {
    * - `create` creates an empty file and fails with `EEXIST` if it exists.
    * - `replace` creates an empty file or truncates the existing one.
    *
-   * `flow` is a scheduling hint for this call and for those of the file. Without it, a writable file never waits.
+   * `flow` is a scheduling hint for the calls of the file. Without it, a writable file never waits.
    */
   open(
     path: string,
@@ -34,6 +34,8 @@ export interface Disk {
    * true. Undefined if the disk has no such limit.
    */
   readonly idleFileClosers?: Set<() => boolean> | undefined;
+  /** A scheduling hint: appends wait for other calls, until the returned function is called. */
+  readonly expedite?: (() => () => void) | undefined;
 }
 
 export interface DiskFile {

@@ -1,4 +1,4 @@
-import { BACKGROUND_FLOW, type IoFlow } from "#threads";
+import { type IoFlow } from "#threads";
 import * as limits from "../limits.ts";
 import { ignoreMissing } from "./disk-errors.ts";
 import { callsOf, type Disk, type DiskFile } from "./disk.ts";
@@ -94,7 +94,7 @@ export class FilePool {
    * ext4 100 ms for 128 MiB.
    */
   async removing(path: string, remove: () => Promise<void>): Promise<void> {
-    const file = await this.#disk.open(path, "write", BACKGROUND_FLOW).catch(() => undefined);
+    const file = await this.#disk.open(path, "write").catch(() => undefined);
     try {
       await remove();
     } catch (error) {

@@ -2,7 +2,14 @@ import * as fs from "node:fs";
 import { dirname } from "node:path";
 import { promisify } from "node:util";
 import { assert } from "#base";
-import { acquireThread, type IoFlow, METADATA_FLOW, scheduled, WRITE_FLOW } from "#threads";
+import {
+  acquireThread,
+  type IoFlow,
+  lendWriteThread,
+  METADATA_FLOW,
+  scheduled,
+  WRITE_FLOW,
+} from "#threads";
 import { symbolicLinkError } from "./disk-errors.ts";
 import type { Disk, DiskFile, DurableWriter } from "./disk.ts";
 import { withPosixRules } from "./windows-disk.ts";
@@ -39,9 +46,10 @@ const FILE_MODE = 0o640;
 const DIRECTORY_MODE = 0o750;
 
 const systemDisk: Disk = {
+  expedite: lendWriteThread,
   async open(path, mode, flow = mode === "read" ? METADATA_FLOW : WRITE_FLOW) {
-    // Other calls can wait for this one: readers share open files, and Windows changes one name at a time.
-    const openFlow = mode === "read" && flow !== WRITE_FLOW ? METADATA_FLOW : WRITE_FLOW;
+    // Opening never has a low priority, because Windows runs all calls on names one at a time.
+    const openFlow = mode === "read" ? METADATA_FLOW : WRITE_FLOW;
     const descriptor = await scheduled(openFlow, () => openFile(path, mode));
     return new RealFile(path, descriptor, mode !== "read", flow);
   },

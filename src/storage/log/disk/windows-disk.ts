@@ -49,6 +49,7 @@ export function windowsDisk(below: Disk, wait: (ms: number) => Promise<unknown> 
     }
   }
   return {
+    expedite: below.expedite,
     open: (path, mode, flow) => repeat(IS_HELD, [path], () => below.open(path, mode, flow)),
     list: (directory) => repeat(IS_HELD, [directory], () => names.list(directory)),
     makeDirectory: (directory) => below.makeDirectory(directory),

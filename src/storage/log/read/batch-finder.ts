@@ -172,7 +172,7 @@ export class BatchFinder {
     found: FoundBatches,
   ): Promise<PartRow | undefined> {
     const windows = this.#windows;
-    const flow = clientFlow(id, found.maxBytes);
+    const flow = clientFlow(id, found.expectedBytes);
     let rows = segment.isCold ? undefined : await segment.partRows(id, found.next, ROWS_MAX, flow);
     if (rows !== undefined && windows.isWorthScanningRows(id, found, segment, rows)) {
       if (await scanRows(windows.ports, segment, id, found)) found.end();
@@ -371,7 +371,7 @@ async function readSegment(
   found: FoundBatches,
   firstRows?: readonly PartRow[],
 ): Promise<void> {
-  const flow = clientFlow(id, found.maxBytes);
+  const flow = clientFlow(id, found.expectedBytes);
   for (let known = firstRows; ; known = undefined) {
     const before = found.next;
     const rows = known ?? (await segment.partRows(id, before, ROWS_MAX, flow));
@@ -413,7 +413,7 @@ async function readSparse(
     id,
     found.next,
     RUNS_MAX + 1,
-    clientFlow(id, found.maxBytes),
+    clientFlow(id, found.expectedBytes),
   );
   if (rows === undefined || rows.length > RUNS_MAX) return { batches, isComplete: false };
   let bytes = 0;
@@ -501,14 +501,14 @@ export function readRun(
   segment: BatchFile,
   run: readonly PartRow[],
   id: PartitionId,
-  reader?: Pick<FoundBatches, "maxBytes" | "onRead">,
+  reader?: Pick<FoundBatches, "expectedBytes" | "onRead">,
   isAhead = false,
   expectedBytes = 0,
 ): Promise<RunRead> {
   const first = (run[0] as PartRow).position;
   const last = (run.at(-1) as PartRow).position;
   const loadEnd = last + expectedBytes + ROW_READ_BYTES;
-  const flow = reader && clientFlow(id, reader.maxBytes);
+  const flow = reader && clientFlow(id, reader.expectedBytes);
   reader?.onRead?.(last - first + ROW_READ_BYTES);
   return segment.withFile(async (file) => {
     const { sizeBytes } = segment;

@@ -55,7 +55,9 @@ export class FoundBatches {
   readonly shape: TopicReadOptions["shape"];
   readonly companions: TopicReadOptions["companions"];
   readonly limitOffset: number;
-  readonly maxBytes: number;
+  /** A reader near the end of its partition gets less than it asks for. */
+  readonly expectedBytes: number;
+  readonly #maxBytes: number;
   readonly #isDue: TopicReadOptions["isDue"];
   readonly #lastBatchBytes: number;
   #bytes = 0;
@@ -84,18 +86,22 @@ export class FoundBatches {
     this.onRead = onRead;
     this.shape = options.shape;
     this.companions = options.companions;
-    this.maxBytes = maxBytes;
+    this.#maxBytes = maxBytes;
+    this.expectedBytes = Math.min(
+      maxBytes,
+      (limitOffset - offset) * (this.shape?.recordBytes ?? maxBytes),
+    );
     this.limitOffset = limitOffset;
     this.next = offset;
   }
 
   /** Whether the reader looks at a few records, and is not reading through the partition. */
   get isProbe(): boolean {
-    return this.maxBytes < limits.windowReadBytesMin;
+    return this.#maxBytes < limits.windowReadBytesMin;
   }
 
   get roomBytes(): number {
-    return this.maxBytes - this.#bytes;
+    return this.#maxBytes - this.#bytes;
   }
 
   /** The size of the last batch if that was large, or 0. A busy producer fills each batch to the same size. */
@@ -142,7 +148,7 @@ export class FoundBatches {
       return false;
     }
     const { length } = batch.batch;
-    const isTooMuch = this.batches.length > 0 && this.#bytes + length > this.maxBytes;
+    const isTooMuch = this.batches.length > 0 && this.#bytes + length > this.#maxBytes;
     if (isTooMuch || batch.from >= this.limitOffset) {
       this.#isFull = true;
       return false;
@@ -158,7 +164,7 @@ export class FoundBatches {
 
   /** The offset up to which batches are fetched ahead. A read of one batch is usually a step of a search. */
   get aheadLimit(): number {
-    return this.maxBytes > 1 ? this.limitOffset : 0;
+    return this.#maxBytes > 1 ? this.limitOffset : 0;
   }
 
   end(): void {

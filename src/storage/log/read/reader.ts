@@ -53,11 +53,8 @@ export interface ReadEntriesOptions {
 }
 
 /** Topics share the disk equally, however many readers each has. That works without authentication too. */
-export function clientFlow({ topicId }: PartitionId, maxBytes: number): IoFlow {
-  return {
-    kind: "client",
-    name: `${topicId}${maxBytes > limits.shortReadBytesMax ? "" : " short"}`,
-  };
+export function clientFlow({ topicId }: PartitionId, expectedBytes: number): IoFlow {
+  return { kind: expectedBytes > limits.lookupBytesMax ? "client" : "lookup", name: `${topicId}` };
 }
 
 /** The parameters of a search through segments. */

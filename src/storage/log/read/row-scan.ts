@@ -21,7 +21,7 @@ export async function scanRows(
   id: PartitionId,
   found: FoundBatches,
 ): Promise<boolean> {
-  const flow = clientFlow(id, found.maxBytes);
+  const flow = clientFlow(id, found.expectedBytes);
   const rows = await segment.partRows(id, found.next, limits.rowScanRowsMax, flow);
   const [first] = rows;
   if (first === undefined) return false;

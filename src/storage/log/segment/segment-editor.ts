@@ -13,6 +13,7 @@
  * Lock order: an edit of the active segment takes `Appender.exclusively` first. No edit waits for the appender.
  */
 import { hasCode, type ProglogError } from "#base";
+import type { Disk } from "../disk/disk.ts";
 import type { SegmentOwners } from "./owners.ts";
 import { SegmentChanged, type SwapProgress } from "./segment-changed.ts";
 import type { Expectation, SegmentList } from "./segment-list.ts";
@@ -47,6 +48,7 @@ export interface Swap {
 export type RunSwap = (swap: Swap) => Promise<void>;
 
 export interface SegmentEditorDeps {
+  readonly disk: Disk;
   readonly segments: SegmentList;
   readonly owners: SegmentOwners;
   /** Set once the log has stopped or is closed. No file may change after that. */
@@ -66,7 +68,10 @@ export class SegmentEditor {
 
   /** Runs `work` while no other edit runs. Outside its swap, only a `STORAGE_FAILED` error stops the log. */
   async apply<T>(edit: Edit, work: (swap: RunSwap) => Promise<T>): Promise<T> {
-    await this.#enter(URGENT_KINDS.some((kind) => kind === edit.kind));
+    const isUrgent = URGENT_KINDS.some((kind) => kind === edit.kind);
+    const endExpediting = isUrgent && this.#isBusy ? this.#deps.disk.expedite?.() : undefined;
+    await this.#enter(isUrgent);
+    endExpediting?.();
     try {
       const failure = this.#deps.failure();
       if (failure !== undefined) throw failure;
