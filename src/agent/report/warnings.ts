@@ -524,7 +524,7 @@ function* ofClients({ readings }: ServerFacts, views: Views): Warnings {
     yield warning(
       "compaction-behind",
       `A partition has waited ${duration(dueMs)} for compaction, and keeps growing.`,
-      "Search the leader's log for compaction.stopped. Without that, raise --compaction-bytes-per-second.",
+      "Search the leader's log for compaction.stopped and compaction.cancelled. Without those, raise --compaction-bytes-per-second.",
     );
   }
   if (readings.sum("consumer_state_damaged") > 0) {

@@ -215,6 +215,13 @@ export const compactionSampleBytes: number = 1 * MiB;
 /** Due partitions of this total size share one pass over the log. In the log's cache, tiny batches take twice their size. */
 export const compactionSharedBytesMax: number = 16 * MiB;
 export const compactionSharedPartitionsMax = 256;
+/** For the order of rounds: the commits of any round, and a request to the archive, take as long as copying these sizes. */
+export const compactionRoundCostBytes: number = 64 * KiB;
+export const compactionFetchCostBytes: number = 1 * MiB;
+/** A round that is overdue by this time ranks at half its cost, by twice this time at a third, and so on. */
+export const compactionAgeingMs: number = 60 * 60_000;
+/** Ageing divides the cost by at most this, so that a round that never ends cannot block much cheaper ones. */
+export const compactionAgeingFactorMax = 16;
 /** Clients count as active for this time after an append. */
 export const compactionBusyMs = 1_000;
 /** A record above this size fits into a batch only with compression. */

@@ -199,6 +199,10 @@ export const DEFINITIONS: readonly Definition[] = [
     "On the leader: how long the oldest due round has waited.",
   ),
   gauge(
+    "compaction_round_cancellations",
+    "On the leader: the most cancellations of one due round.",
+  ),
+  gauge(
     "compaction_deferred_topics",
     "On the leader: topics whose allowance keeps them behind max.compaction.lag.ms.",
   ),

@@ -142,6 +142,11 @@ function rulesTest(): unknown {
           series(gaugeOf("dead_records", "working"), "3x20 0x40"),
           series(`proglog_compaction_oldest_due_seconds{${well}}`, steady(7200)),
           series(`proglog_compaction_oldest_due_seconds{${ill}}`, steady(0)),
+          series('proglog_compaction_round_cancellations{job="healthy"}', steady(2)),
+          series('proglog_compaction_round_cancellations{job="failing"}', steady(3)),
+          series('proglog_compaction_oldest_due_seconds{job="restarting"}', "7200x26 0 7200x30"),
+          series('proglog_term{job="restarting"}', "1x5 2x5 3x5 4x8 5x30"),
+          series('proglog_term{job="healthy"}', "1+1x60"),
           series(`proglog_transaction_oldest_age_seconds{${well}}`, steady(180)),
           series(`proglog_transaction_oldest_age_seconds{${ill}}`, steady(180)),
           series('proglog_transaction_oldest_age_seconds{instance="well",job="cut"}', steady(0)),
@@ -239,7 +244,17 @@ function rulesTest(): unknown {
           ]),
           alert("ProglogCompactionBehind", [
             ofJob("proglog", "A partition has waited 2h 0m 0s for compaction, and keeps growing"),
+            ofJob(
+              "restarting",
+              "A partition has waited 2h 0m 0s for compaction, and keeps growing",
+            ),
           ]),
+          alert(
+            "ProglogCompactionCancelled",
+            ["failing", "restarting"].map((job) =>
+              ofJob(job, `A compaction round in ${job} keeps being cancelled before it finishes`),
+            ),
+          ),
           alert("ProglogTransactionOpen", [
             ofJob("proglog", "A transaction has been open for 3m 0s and is blocking readers"),
           ]),

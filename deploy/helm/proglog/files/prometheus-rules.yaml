@@ -159,14 +159,27 @@ groups:
           severity: warning
         annotations:
           summary: "A transaction has been open for {{ $value | humanizeDuration }} and is blocking readers"
-      # Each leader counts for itself, so the value can fall at an election.
+      # A new leader reports 0 until its first search for due rounds, which must not reset the alert.
       - alert: ProglogCompactionBehind
-        expr: max by (job) (proglog_compaction_oldest_due_seconds) > 3600
+        expr: max by (job) (max_over_time(proglog_compaction_oldest_due_seconds[2m])) > 3600
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "A partition has waited {{ $value | humanizeDuration }} for compaction, and keeps growing"
+      # Each process counts only its own cancellations, so the second condition covers restarts and changing leaders.
+      - alert: ProglogCompactionCancelled
+        expr: >
+          max by (job) (proglog_compaction_round_cancellations) >= 3
+          or (
+            changes(max by (job) (proglog_term)[30m:1m]) >= 3
+            and max by (job) (max_over_time(proglog_compaction_oldest_due_seconds[2m])) > 1800
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A compaction round in {{ $labels.job }} keeps being cancelled before it finishes"
       - alert: ProglogServerErrors
         expr: >
           sum by (instance) (rate(proglog_calls_total{code=~"INTERNAL|UNKNOWN|DATA_LOSS|UNAVAILABLE|5.."}[5m]))

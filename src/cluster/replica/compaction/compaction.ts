@@ -2,7 +2,8 @@
  * Compaction by key. The leader reads a partition, marks the records that later ones replace, appends the
  * others to a hidden copy, and switches all replicas to it with one entry. One round runs at a time.
  *
- *     due.ts, compactor.ts    which partition is next
+ *     due.ts, compactor.ts    which partitions are due
+ *     backlog.ts, order.ts    since when, and which one is next
  *     allowance.ts            how often it may be copied
  *     marking.ts, copying.ts  functions of batches, without clock or disk
  *     jobs.ts, feeder.ts      these two as jobs, for a thread or for the event loop
@@ -100,9 +101,10 @@ export class Compaction {
     for (const { topic } of this.#topics.all) {
       for (const { ownBytes } of topic.partitions) dirtyBytes += ownBytes;
     }
-    const dueMs = appends.isLeading ? this.#compactor.oldestDueMs : 0;
+    const backlog = appends.isLeading ? this.#compactor.backlog : undefined;
     observer.gauge("compaction_dirty_bytes", dirtyBytes);
-    observer.gauge("compaction_oldest_due_seconds", dueMs / 1_000);
+    observer.gauge("compaction_oldest_due_seconds", (backlog?.overdueMs ?? 0) / 1_000);
+    observer.gauge("compaction_round_cancellations", backlog?.cancellations ?? 0);
     observer.gauge(
       "compaction_deferred_topics",
       appends.isLeading ? this.#compactor.lateTopics : 0,

@@ -1,9 +1,18 @@
-import { backoffMs, isInternalTopic, labelsBy, problemOf, ProglogError } from "#base";
+import {
+  backoffMs,
+  ColdRead,
+  firstIndexWhere,
+  isInternalTopic,
+  labelsBy,
+  problemOf,
+  ProglogError,
+} from "#base";
 import type { CompactionRule, Fields } from "#base";
 import type { Partition, PartitionId } from "#storage/log";
 import { basisOf } from "../appends/compaction-rules.ts";
 import * as limits from "../limits.ts";
 import type { Allowance } from "./allowance.ts";
+import { Backlog, type BacklogStatus } from "./backlog.ts";
 import type { CompactedTopic, CompactedTopics } from "./compacted-topics.ts";
 import type { CompactorDeps } from "./dependencies.ts";
 import {
@@ -12,9 +21,11 @@ import {
   REST_FACTOR,
   groupsForOneScan,
   nextCheckpoint,
+  thresholdsOf,
   tombstoneState,
 } from "./due.ts";
 import type { Cause, Checkpoint, Skipped, Waiting } from "./due.ts";
+import { costBytesOf, inOrder, overtaking, type QueuedRound } from "./order.ts";
 import type { Pace } from "./pace.ts";
 import { RunningCompactionRound } from "./round.ts";
 import type { RoundPlan, RoundResult } from "./round.ts";
@@ -27,6 +38,8 @@ const READ_WORK_BYTES = 64 * 1024;
 /** The batch at an own lowest offset. */
 interface FirstBatch {
   readonly offset: number;
+  /** The index of its entry. */
+  readonly index: number;
   readonly appendedAt: number;
   /** In monotonic time. */
   readonly readAtMs: number;
@@ -50,6 +63,11 @@ interface Candidate {
   readonly relocates: boolean;
 }
 
+type Queued = Candidate & QueuedRound;
+
+/** How planning reads: `Pace` waits for cold records, and a search does not. */
+type Reads = Pick<Pace, "count" | "fetching">;
+
 interface Due {
   readonly cause: Cause;
   readonly waiting: Waiting;
@@ -57,6 +75,8 @@ interface Due {
 
 interface Plan extends RoundPlan {
   readonly waiting: Pick<Waiting, "bytes" | "endOffset">;
+  /** How long an inherited round has been due; 0 for others. */
+  readonly overdueMs: number;
 }
 
 /** Finds the partitions that are due, runs their rounds, and reports the results. Only on a leader. */
@@ -70,14 +90,7 @@ export class Compactor {
   readonly #notes = new WeakMap<Partition, Notes>();
   /** Invalid settings that were reported. */
   readonly #reported = new WeakSet<CompactedTopic>();
-  /**
-   * Since when partitions are due, in monotonic time, oldest first. It outlasts a term, so that a round
-   * that elections always end becomes visible.
-   */
-  readonly #dueSince = new Map<
-    Partition,
-    { readonly atMs: number; readonly copyId: number | undefined }
-  >();
+  readonly #backlog: Backlog;
   /** The index of the last erasure of each topic, during one look. */
   #erasedAt = new Map<number, number>();
   #round: RunningCompactionRound | undefined;
@@ -87,6 +100,7 @@ export class Compactor {
     this.#allowance = allowance;
     this.#deps = deps;
     this.#topics = topics;
+    this.#backlog = new Backlog(deps.log.committedTopics, deps.clock);
   }
 
   /** The partition of the running round. */
@@ -94,15 +108,8 @@ export class Compactor {
     return this.#round?.of;
   }
 
-  /** How long the oldest due round has waited, or has run. */
-  get oldestDueMs(): number {
-    const { log, clock } = this.#deps;
-    for (const [partition, { atMs, copyId }] of this.#dueSince) {
-      const exists = log.committedTopics.table.partition(partition) === partition;
-      // Another leader may have finished the round.
-      if (exists && partition.copy?.topicId === copyId) return clock.monotonic() - atMs;
-    }
-    return 0;
+  get backlog(): BacklogStatus {
+    return this.#backlog.status;
   }
 
   /** The topics whose allowance keeps them behind `max.compaction.lag.ms`. */
@@ -121,26 +128,19 @@ export class Compactor {
     this.#round?.close();
   }
 
-  /** Runs one round for each partition that is due, in the order in which they became due. */
+  /** Runs one round for each partition that is due. That can take hours, so cheaper rounds that become due run in between. */
   async look(relocates: (id: PartitionId) => boolean, pace: Pace): Promise<void> {
+    const { clock, limits: given } = this.#deps;
     await this.#cancelLeftover();
-    this.#lateNow = new Set();
-    const due = await this.#findDue(relocates, pace);
-    if (due === undefined) return;
-    this.#late = this.#lateNow;
-    const ready: Candidate[] = [];
-    for (const partition of [...this.#dueSince.keys()]) {
-      const candidate = due.get(partition);
-      if (candidate === undefined) this.#dueSince.delete(partition);
-      else if (!this.#isWaiting(candidate)) ready.push(candidate);
-    }
-    for (const group of groupsForOneScan(ready)) {
-      for (const [at, candidate] of group.entries()) {
-        if (!this.#mayContinue) return;
-        const companions = group.slice(at + 1).map(({ partition }) => partition);
-        if (!this.#isWaiting(candidate)) await this.#compact(candidate, companions, pace);
-      }
-    }
+    const queue = inOrder(await this.#search(relocates, pace));
+    let searchAtMs = clock.monotonic() + given.intervalMs;
+    await this.#compactAll(queue, pace, async (next) => {
+      if (clock.monotonic() < searchAtMs) return;
+      const found = await this.#search(() => false, pace);
+      const others = found.filter(({ partition }) => partition !== next.partition);
+      await this.#compactAll(overtaking(others, next), pace);
+      searchAtMs = clock.monotonic() + given.intervalMs;
+    });
   }
 
   get #mayContinue(): boolean {
@@ -166,17 +166,48 @@ export class Compactor {
 
   // --- choosing ------------------------------------------------------------------------------------
 
-  /** Resolves with undefined if this replica has ceased to lead. */
+  /** The rounds that can begin now; none if this replica has ceased to lead. */
+  async #search(relocates: (id: PartitionId) => boolean, pace: Pace): Promise<Queued[]> {
+    this.#backlog.enterTerm(this.#deps.consensus.term, this.#topics.all);
+    this.#lateNow = new Set();
+    const due = await this.#findDue(relocates, pace);
+    if (due === undefined) return [];
+    this.#late = this.#lateNow;
+    this.#backlog.keepOnly(new Set(due.map(({ partition }) => partition)));
+    const coldEnds = due.length === 0 ? [] : this.#deps.log.tiering.coldEnds();
+    return due.filter((each) => !this.#isWaiting(each)).map((each) => this.#queued(each, coldEnds));
+  }
+
+  #queued(candidate: Candidate, coldEnds: readonly number[]): Queued {
+    const { partition } = candidate;
+    const { copy, ownBytes, ownLowestOffset, nextOffset } = partition;
+    const coldSegmentsFrom = (index: number): number =>
+      coldEnds.length - firstIndexWhere(coldEnds.length, (at) => (coldEnds[at] as number) > index);
+    // The id of a topic or a copy is the index of the entry that created it.
+    const firstIndex = this.#notesOf(candidate).first?.index ?? partition.topicId;
+    // Own records can be spread over all later segments, but a copy was written in one piece.
+    const fetches =
+      Math.min(nextOffset - ownLowestOffset, coldSegmentsFrom(firstIndex)) +
+      Math.min(1, coldSegmentsFrom(copy?.topicId ?? Infinity));
+    const costBytes = costBytesOf(ownBytes + (copy?.ownBytes ?? 0), fetches);
+    return { costBytes, overdueMs: this.#backlog.overdueMs(partition), ...candidate };
+  }
+
+  /**
+   * Resolves with undefined if this replica has ceased to lead. A slow archive must not delay the rounds of local
+   * records, so a partition whose plan needs cold records counts as due, and is planned in its turn.
+   */
   async #findDue(
     relocates: (id: PartitionId) => boolean,
     pace: Pace,
-  ): Promise<Map<Partition, Candidate> | undefined> {
-    const { log, clock } = this.#deps;
+  ): Promise<Candidate[] | undefined> {
+    const { log } = this.#deps;
+    const localReads: Reads = { count: (bytes) => pace.count(bytes), fetching: (read) => read() };
     this.#erasedAt = new Map();
     for (const { topicId, index } of log.committedTopics.table.erasures.all) {
       this.#erasedAt.set(topicId, Math.max(index, this.#erasedAt.get(topicId) ?? 0));
     }
-    const due = new Map<Partition, Candidate>();
+    const due: Candidate[] = [];
     const firstReads = { left: limits.compactionFirstReadsMax };
     for (const compacted of this.#topics.all) {
       this.#reportInvalid(compacted);
@@ -185,16 +216,15 @@ export class Compactor {
         if (pace.isDue) await pace.pause();
         if (!this.#mayContinue) return undefined;
         const candidate = { compacted, partition, relocates: relocates(partition) };
-        if (!this.#mayBeDue(candidate, firstReads)) continue;
-        const isDue = this.#isWaiting(candidate) || (await this.#tryPlan(candidate, pace));
+        if (!this.#mayBeDue(candidate, firstReads)) {
+          if (firstReads.left >= 0) this.#backlog.examined(partition);
+          continue;
+        }
+        const isDue = this.#isWaiting(candidate) || (await this.#tryPlan(candidate, localReads));
         // Planning can have failed.
-        if (!isDue && !this.#isWaiting(candidate)) continue;
-        due.set(partition, candidate);
-        const copyId = partition.copy?.topicId;
-        const known = this.#dueSince.get(partition);
-        if (known !== undefined && known.copyId === copyId) continue;
-        this.#dueSince.delete(partition);
-        this.#dueSince.set(partition, { atMs: clock.monotonic(), copyId });
+        if (this.#isWaiting(candidate)) this.#backlog.add(partition, 0);
+        else if (!isDue) continue;
+        due.push(candidate);
       }
     }
     return due;
@@ -252,7 +282,8 @@ export class Compactor {
     return notes;
   }
 
-  async #tryPlan(candidate: Candidate, pace: Pace): Promise<Plan | undefined> {
+  /** Plans a round if one is due, and adds it to the backlog. Returns the `ColdRead` if `reads` has not fetched records. */
+  async #tryPlan(candidate: Candidate, reads: Reads): Promise<Plan | ColdRead | undefined> {
     const { compacted, partition } = candidate;
     if (compacted.compaction.state !== "enabled") return undefined;
     const { lowestOffset, ownLowestOffset, copy } = partition;
@@ -263,11 +294,20 @@ export class Compactor {
       partition.ownLowestOffset === ownLowestOffset;
     try {
       const plan = isSame()
-        ? await this.#plan(candidate, compacted.compaction.rule, pace)
+        ? await this.#plan(candidate, compacted.compaction.rule, reads)
         : undefined;
-      if (plan === undefined || !isSame()) return undefined;
+      if (!isSame()) return undefined;
+      if (plan === undefined) {
+        // After a start, an overdue round can wait until the clock is trusted. It stays inherited meanwhile.
+        if (!this.#mayBeDue(candidate, { left: 1 })) this.#backlog.examined(partition);
+        this.#backlog.delete(partition);
+        return undefined;
+      }
+      this.#backlog.examined(partition);
+      this.#backlog.add(partition, plan.overdueMs);
       return { basis: basisOf(this.#deps.log.committedTopics.table, partition), ...plan };
     } catch (caught) {
+      if (caught instanceof ColdRead) return caught;
       const error = problemOf(caught);
       if (isSame() && this.#mayContinue) this.#noteProblem(candidate, error, 0);
       return undefined;
@@ -277,7 +317,7 @@ export class Compactor {
   async #plan(
     candidate: Candidate,
     rule: CompactionRule,
-    pace: Pace,
+    reads: Reads,
   ): Promise<Omit<Plan, "basis"> | undefined> {
     const { log, clock, limits: given } = this.#deps;
     const { partition, relocates } = candidate;
@@ -295,7 +335,7 @@ export class Compactor {
       nowMs,
     ).to;
     const agedOffset = this.#notesOf(candidate).checkpoint?.agedOffset ?? 0;
-    const due = await this.#dueByRecords(candidate, rule, { appendedBefore, agedOffset }, pace);
+    const due = await this.#dueByRecords(candidate, rule, { appendedBefore, agedOffset }, reads);
     const isOver = state === "expired" || state === "doubtful";
     const cause = isOver ? "tombstones" : relocates ? "relocation" : due?.cause;
     if (cause === undefined) return undefined;
@@ -317,7 +357,43 @@ export class Compactor {
       // Only the server reads its internal topics, and it waits for no record.
       lastOffset: isInternalTopic(partition.topic) ? Infinity : partition.visibleEnd - 1,
       waiting: due?.waiting ?? { bytes: 0, endOffset },
+      overdueMs: this.#backlog.isInherited(partition)
+        ? await this.#overdueMsByLog(candidate, rule, due?.waiting, reads)
+        : 0,
     };
+  }
+
+  /**
+   * Estimates from the times in the log how long a round has been due. The log does not show skipped rounds or the
+   * time of a change of settings, so the estimate is too high after these.
+   */
+  async #overdueMsByLog(
+    candidate: Candidate,
+    rule: CompactionRule,
+    waiting: Waiting | undefined,
+    reads: Reads,
+  ): Promise<number> {
+    const { clock, limits: given } = this.#deps;
+    const { partition } = candidate;
+    const { copy, ownLowestOffset } = partition;
+    if (this.#notesOf(candidate).skipped !== undefined) return 0;
+    const nowMs = clock.now();
+    let dueAtMs = (copy?.state.tombstones?.sinceMs ?? Infinity) + rule.deleteRetentionMs;
+    for (const { bytes, ageMs } of thresholdsOf(rule, copy?.ownBytes ?? 0, given)) {
+      if (waiting === undefined || waiting.bytes < bytes) continue;
+      let reachedAtMs = nowMs - waiting.ageMs + ageMs;
+      if (bytes > 0 && reachedAtMs < Math.min(dueAtMs, nowMs)) {
+        const count = Math.ceil((bytes / waiting.bytes) * (waiting.endOffset - ownLowestOffset));
+        const { appendedAt } = await this.#batchAt(partition, ownLowestOffset + count - 1, reads);
+        reachedAtMs = Math.max(reachedAtMs, appendedAt + lagMsOf(rule, given.recentMs));
+      }
+      dueAtMs = Math.min(dueAtMs, reachedAtMs);
+    }
+    if (copy !== undefined) {
+      const { switchedAt } = copy.state;
+      dueAtMs = Math.max(dueAtMs, switchedAt + this.#allowance.waitMs(partition, switchedAt));
+    }
+    return Math.max(0, nowMs - dueAtMs);
   }
 
   #noteLate(partition: Partition, waitMs: number): void {
@@ -336,7 +412,7 @@ export class Compactor {
     candidate: Candidate,
     rule: CompactionRule,
     { appendedBefore, agedOffset }: Pick<RoundPlan, "appendedBefore" | "agedOffset">,
-    pace: Pace,
+    reads: Reads,
   ): Promise<Due | undefined> {
     const { log, clock } = this.#deps;
     const { partition } = candidate;
@@ -344,20 +420,16 @@ export class Compactor {
     if (stableOffset <= offset) return undefined;
     const notes = this.#notesOf(candidate);
     if (notes.first?.offset !== offset) {
-      pace.count(READ_WORK_BYTES);
-      notes.first = {
-        offset,
-        appendedAt: await pace.fetching(() => this.#appendedAt(partition, offset)),
-        readAtMs: clock.monotonic(),
-      };
+      const { index, appendedAt } = await this.#batchAt(partition, offset, reads);
+      notes.first = { offset, index, appendedAt, readAtMs: clock.monotonic() };
     }
     const { first } = notes;
     if (first.appendedAt >= appendedBefore)
       return agedOffset > offset ? this.#dueUpTo(candidate, rule, first, agedOffset) : undefined;
     const due = this.#dueUpTo(candidate, rule, first, stableOffset);
     if (due === undefined || partition.lastAppendedAt < appendedBefore) return due;
-    pace.count(READ_WORK_BYTES * Math.log2(1 + nextOffset - partition.lowestOffset));
-    const young = await pace.fetching(() =>
+    reads.count(READ_WORK_BYTES * Math.log2(1 + nextOffset - partition.lowestOffset));
+    const young = await reads.fetching(() =>
       log.records.partition(partition).offsetAtTime(appendedBefore),
     );
     const endOffset = Math.max(offset, agedOffset, Math.min(stableOffset, young ?? Infinity));
@@ -382,13 +454,36 @@ export class Compactor {
     return cause && { cause, waiting };
   }
 
-  async #appendedAt(partition: Partition, offset: number): Promise<number> {
-    const records = this.#deps.log.records.partition(partition);
-    const [first] = await records.readFound(offset, { maxBytes: 1, limitOffset: offset + 1 });
-    return first?.appendedAt ?? this.#deps.clock.now();
+  async #batchAt(
+    partition: Partition,
+    offset: number,
+    reads: Reads,
+  ): Promise<Pick<FirstBatch, "index" | "appendedAt">> {
+    const { log, clock } = this.#deps;
+    const options = { maxBytes: 1, limitOffset: offset + 1 };
+    reads.count(READ_WORK_BYTES);
+    const [batch] = await reads.fetching(() =>
+      log.records.partition(partition).readFound(offset, options),
+    );
+    return batch ?? { index: log.lastIndex, appendedAt: clock.now() };
   }
 
   // --- rounds --------------------------------------------------------------------------------------
+
+  async #compactAll(
+    queue: readonly Queued[],
+    pace: Pace,
+    beforeEach?: (next: Queued) => Promise<void>,
+  ): Promise<void> {
+    for (const group of groupsForOneScan(queue)) {
+      for (const [at, next] of group.entries()) {
+        await beforeEach?.(next);
+        if (!this.#mayContinue) return;
+        const companions = group.slice(at + 1).map(({ partition }) => partition);
+        if (!this.#isWaiting(next)) await this.#compact(next, companions, pace);
+      }
+    }
+  }
 
   async #compact(
     candidate: Candidate,
@@ -400,6 +495,10 @@ export class Compactor {
     // Earlier rounds can have taken hours.
     const plan = await this.#tryPlan(candidate, pace);
     if (plan === undefined || !this.#mayContinue) return;
+    if (plan instanceof ColdRead) {
+      this.#noteProblem(candidate, plan, 0);
+      return;
+    }
     const startedAt = clock.monotonic();
     const round = (this.#round = new RunningCompactionRound(this.#deps, plan, companions, pace));
     const result = await round.run().finally(() => (this.#round = undefined));
@@ -408,7 +507,10 @@ export class Compactor {
     this.#report(partition, result, durationMs);
     if (result.outcome !== "finished")
       this.#allowance.wasted(partition, round.copiedBytes, clock.now());
-    if (result.outcome === "cancelled") return;
+    if (result.outcome === "cancelled") {
+      this.#backlog.cancelled(partition);
+      return;
+    }
     if (round.problem !== undefined) {
       this.#noteProblem(candidate, round.problem, durationMs);
       return;
@@ -426,7 +528,7 @@ export class Compactor {
     };
     notes.skipped = result.outcome === "skipped" ? skipped : undefined;
     notes.retry = undefined;
-    this.#dueSince.delete(partition);
+    this.#backlog.delete(partition);
   }
 
   #report(partition: Partition, result: RoundResult, durationMs: number): void {

@@ -2,7 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CompactionRule } from "#base";
 import * as limits from "../limits.ts";
-import { causeOf, isWorthCopying, lagMsOf, groupsForOneScan, tombstoneState } from "./due.ts";
+import {
+  causeOf,
+  isWorthCopying,
+  lagMsOf,
+  groupsForOneScan,
+  thresholdsOf,
+  tombstoneState,
+} from "./due.ts";
 import type { Skipped, Waiting } from "./due.ts";
 
 const DAY_MS = 86_400_000;
@@ -101,4 +108,16 @@ test("due partitions share a pass as far as they fit, and keep their order", () 
   assert.deepEqual(groups([2, 0.5, 0.25, 0.5, 3]), [[2], [0.5, 0.25], [0.5], [3]]);
   const empty = Array.from({ length: limits.compactionSharedPartitionsMax + 1 }, () => 0);
   assert.deepEqual(groups(empty).at(-1), [0]);
+});
+
+test("a round is due exactly if the records have reached a threshold", () => {
+  for (const copyBytes of [0, 100, 101, 2_000]) {
+    const thresholds = thresholdsOf(RULE, copyBytes, { smallCopyBytes: 100 });
+    for (const bytes of [1, 101, 999, 1_000, 2_000]) {
+      for (const ageMs of [0, 600, 7 * DAY_MS]) {
+        const isReached = thresholds.some((each) => bytes >= each.bytes && ageMs >= each.ageMs);
+        assert.equal(cause({ bytes, ageMs, copyBytes }) !== undefined, isReached);
+      }
+    }
+  }
 });

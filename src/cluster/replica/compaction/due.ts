@@ -65,10 +65,7 @@ export function causeOf(
   monotonicMs: number,
 ): "size" | "age" | undefined {
   const isDirty = bytes >= rule.dirtyRatioMin * (bytes + copyBytes);
-  // Applications set `segment.ms` to minutes. Each round writes all live data, however little has changed.
-  const isCheap = isDirty || copyBytes <= smallCopyBytes;
-  const segmentMs = Math.max(rule.segmentMs, isCheap ? 0 : limits.compactionWaitMsMax);
-  const ageMsMax = Math.min(rule.lagMsMax, rule.lagMsMin + segmentMs);
+  const ageMsMax = ageMsMaxOf(rule, isDirty || copyBytes <= smallCopyBytes);
   const hasDoubled = skipped === undefined || bytes > 2 * skipped.bytes;
   if (ageMs >= ageMsMax) {
     if (hasDoubled || skipped.cause === "size") return "age";
@@ -76,6 +73,30 @@ export function causeOf(
     if (endOffset > skipped.endOffset && monotonicMs - skipped.atMs >= restMs) return "age";
   }
   return hasDoubled && isDirty && bytes >= rule.segmentBytes ? "size" : undefined;
+}
+
+/** Applications set `segment.ms` to minutes, but each round writes all live data. So it applies only to cheap rounds. */
+function ageMsMaxOf(rule: CompactionRule, isCheap: boolean): number {
+  const segmentMs = Math.max(rule.segmentMs, isCheap ? 0 : limits.compactionWaitMsMax);
+  return Math.min(rule.lagMsMax, rule.lagMsMin + segmentMs);
+}
+
+/** A round is due once the waiting records have this size, and the first one has this age. */
+export type Threshold = Pick<Waiting, "bytes" | "ageMs">;
+
+/** The conditions of `causeOf` without a skipped round, in a form that shows since when they have held. */
+export function thresholdsOf(
+  rule: CompactionRule,
+  copyBytes: number,
+  { smallCopyBytes }: Pick<CompactionLimits, "smallCopyBytes">,
+): Threshold[] {
+  const { dirtyRatioMin, segmentBytes } = rule;
+  const dirtyBytes = copyBytes === 0 ? 0 : (copyBytes * dirtyRatioMin) / (1 - dirtyRatioMin);
+  return [
+    { bytes: 0, ageMs: ageMsMaxOf(rule, copyBytes <= smallCopyBytes) },
+    { bytes: dirtyBytes, ageMs: ageMsMaxOf(rule, true) },
+    { bytes: Math.max(dirtyBytes, segmentBytes), ageMs: 0 },
+  ];
 }
 
 /**

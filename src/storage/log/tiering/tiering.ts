@@ -331,6 +331,11 @@ export class Tiering {
     );
   }
 
+  /** The index after each cold segment, in ascending order. */
+  coldEnds(): number[] {
+    return this.#deps.segments.all.filter(({ isCold }) => isCold).map(({ end }) => end.index);
+  }
+
   /** The first segment from an entry on that is not cold. */
   localFrom(index: number): Pick<Segment, "start" | "topicsBefore"> {
     const { all, active } = this.#deps.segments;

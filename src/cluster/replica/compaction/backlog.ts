@@ -1,0 +1,93 @@
+import type { Clock } from "#base";
+import type { CommittedTopics, Partition } from "#storage/log";
+import type { CompactedTopic } from "./compacted-topics.ts";
+
+interface DueRound {
+  /** The partition's copy when the round became due. A different copy shows that some leader has finished the round. */
+  readonly copyId: number | undefined;
+  /** In monotonic time. */
+  dueAtMs: number;
+  cancellations: number;
+}
+
+/** The highest values among the due rounds. */
+export interface BacklogStatus {
+  readonly overdueMs: number;
+  readonly cancellations: number;
+}
+
+/** Tracks how long each round has been due, and how often this process has cancelled it. Both outlast a term. */
+export class Backlog {
+  readonly #committed: Pick<CommittedTopics, "table">;
+  readonly #clock: Pick<Clock, "monotonic">;
+  readonly #rounds = new Map<Partition, DueRound>();
+  #inherited = new WeakSet<Partition>();
+  #term = 0;
+
+  constructor(committed: Pick<CommittedTopics, "table">, clock: Pick<Clock, "monotonic">) {
+    this.#committed = committed;
+    this.#clock = clock;
+  }
+
+  get status(): BacklogStatus {
+    let overdueMs = 0;
+    let cancellations = 0;
+    for (const partition of this.#rounds.keys()) {
+      if (this.#committed.table.partition(partition) !== partition) continue;
+      overdueMs = Math.max(overdueMs, this.overdueMs(partition));
+      cancellations = Math.max(cancellations, this.#roundOf(partition)?.cancellations ?? 0);
+    }
+    return { overdueMs, cancellations };
+  }
+
+  overdueMs(partition: Partition): number {
+    const round = this.#roundOf(partition);
+    return round === undefined ? 0 : this.#clock.monotonic() - round.dueAtMs;
+  }
+
+  /** Call this before each search. In a new term, it marks all partitions as inherited. */
+  enterTerm(term: number, topics: readonly CompactedTopic[]): void {
+    if (term === this.#term) return;
+    this.#term = term;
+    this.#inherited = new WeakSet(topics.flatMap(({ topic }) => topic.partitions));
+  }
+
+  /** Whether a round may have become due before this term, so that only the log shows since when. */
+  isInherited(partition: Partition): boolean {
+    return this.#inherited.has(partition);
+  }
+
+  /** Notes that a round has been due for at least `overdueMs`. */
+  add(partition: Partition, overdueMs: number): void {
+    const dueAtMs = this.#clock.monotonic() - overdueMs;
+    const round = this.#roundOf(partition);
+    const copyId = partition.copy?.topicId;
+    if (round === undefined) this.#rounds.set(partition, { copyId, dueAtMs, cancellations: 0 });
+    else round.dueAtMs = Math.min(round.dueAtMs, dueAtMs);
+  }
+
+  /** Notes that this leader knows whether the partition is due, and since when. */
+  examined(partition: Partition): void {
+    this.#inherited.delete(partition);
+  }
+
+  cancelled(partition: Partition): void {
+    const round = this.#roundOf(partition);
+    if (round !== undefined) round.cancellations += 1;
+  }
+
+  delete(partition: Partition): void {
+    this.#rounds.delete(partition);
+  }
+
+  keepOnly(partitions: ReadonlySet<Partition>): void {
+    for (const partition of this.#rounds.keys()) {
+      if (!partitions.has(partition)) this.delete(partition);
+    }
+  }
+
+  #roundOf(partition: Partition): DueRound | undefined {
+    const round = this.#rounds.get(partition);
+    return round?.copyId === partition.copy?.topicId ? round : undefined;
+  }
+}
