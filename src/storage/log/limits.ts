@@ -363,5 +363,5 @@ export const copyKeptMs = 30_000;
 export const spareSegmentsMin = 2;
 /** Cold segments whose indexes stay in memory. */
 export const coldIndexesMax = 16;
-/** Pairs of a cold segment and a partition whose blocks stay in memory. Each takes up to 25 KB. */
-export const recentBlockListsMax = 64;
+/** The blocks that partitions have in cold segments stay in memory up to this size. */
+export const recentBlocksBytesMax: number = 8 * MiB;

@@ -7,7 +7,9 @@ import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { skipBetween } from "../format/skip-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
 import type { Indexes, IndexRow } from "../segment/indexes.ts";
+import type { PartRow } from "../segment/parts-index.ts";
 import type { Segment } from "../segment/segment.ts";
 
 /** The blocks that are computed at once. */
@@ -34,6 +36,10 @@ export interface Block {
   readonly end: number;
   /** Whether it is one skip, which `skipAt` gives without the archive. */
   readonly isSkip?: boolean;
+  /** Whether the segment has any skip. With this field and `part`, a reader of cached blocks needs no index file. */
+  readonly hasSkips?: boolean;
+  /** Only for a topic: its row in `.parts`, and the index at which the window with that row ends. */
+  readonly part?: (PartRow & { readonly windowEnd: number }) | undefined;
 }
 
 /**
@@ -52,11 +58,18 @@ export async function blocksOf(
   const isPast = id === undefined ? next >= end.index : Math.max(next, start.offset) >= end.offset;
   if (isTopic ? parts.length === 0 : isPast) return [];
   const { offsets } = await segment.indexes();
+  const { hasSkips } = offsets;
   const last = { index: end.index, baseOffset: end.offset, position: sizeBytes, term: end.term };
   const rowAt = (at: number): IndexRow => offsets.row(at) ?? last;
   const firstWhere = (holds: (row: IndexRow) => boolean): number =>
     firstIndexWhere(offsets.rows, (at) => holds(rowAt(at)));
-  const blockOf = (first: number, after: number, from: number, until: number): Block => {
+  const blockOf = (
+    first: number,
+    after: number,
+    from: number,
+    until: number,
+    part?: Block["part"],
+  ): Block => {
     const { index, position } = rowAt(first);
     const { index: to, position: endPosition } = rowAt(after);
     // All entries of a row but the last one end within the interval of the index.
@@ -66,7 +79,7 @@ export async function blocksOf(
     const isForeign = to - index > 1 && endPosition - smallEnd > ownBytes;
     const bytes = (isForeign ? smallEnd : endPosition) - position;
     const [likelyTo, isSkip] = [isForeign ? to - 1 : to, offsets.isSkipAt(first)];
-    return { from: index, to, likelyTo, position, bytes, end: until, isSkip };
+    return { from: index, to, likelyTo, position, bytes, end: until, isSkip, hasSkips, part };
   };
   if (isTopic) {
     return parts.slice(0, BLOCKS_MAX).map(({ position, offset }, at) => {
@@ -74,7 +87,10 @@ export async function blocksOf(
       let after = first + 1;
       const endPosition = Math.min(sizeBytes, position + baseLimits.indexIntervalBytes);
       while (rowAt(after).position < endPosition && !offsets.isSkipAt(after)) after += 1;
-      return blockOf(first, after, offset, parts[at + 1]?.offset ?? Infinity);
+      const nextWindow = (Math.floor(position / limits.windowBytes) + 1) * limits.windowBytes;
+      const windowEnd = rowAt(firstWhere((row) => row.position >= nextWindow)).index;
+      const part = { position, offset, windowEnd };
+      return blockOf(first, after, offset, parts[at + 1]?.offset ?? Infinity, part);
     });
   }
   const startOf = (row: IndexRow): number => (id === undefined ? row.index : row.baseOffset);

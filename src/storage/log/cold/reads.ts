@@ -215,7 +215,7 @@ export class ColdReads {
         let last = { likelyTo: segment.firstIndex, position: count > 0 ? 0 : -Infinity, bytes: 0 };
         for await (const blocks of this.#blocks(segment, walk.id, walk.next())) {
           if (blocks.length === 0) break;
-          const { hasSkips } = (await segment.indexes()).offsets;
+          const { hasSkips = false } = blocks[0] as Block;
           // The positions say nothing about the entries of skips, which the archive may still have.
           const inArchive = (from: number, to: number): number =>
             hasSkips && from < to ? (fetcher.source?.bytesIn({ from, to }) ?? Infinity) : -Infinity;
@@ -278,6 +278,17 @@ export class ColdReads {
     id: PartitionId | undefined,
     from: number,
   ): AsyncGenerator<Block[]> {
+    for (let next: number | undefined = from; next !== undefined;) {
+      const blocks: Block[] = await this.blocksFrom(segment, id, next);
+      yield blocks;
+      next = blocks.at(-1)?.end;
+    }
+  }
+
+  /** Some blocks from `next` on, as `blocksOf` describes them. */
+  async blocksFrom(segment: Segment, id: PartitionId | undefined, next: number): Promise<Block[]> {
+    const known = this.#recent.get(segment, id, next);
+    if (known !== undefined) return known;
     const partition = id && this.#deps.committed.table.partition(id);
     const recordBytes = partition ? partition.appendedBytes / partition.nextOffset : Infinity;
     this.#indexed.delete(segment);
@@ -287,11 +298,7 @@ export class ColdReads {
       if (oldest.isCold) oldest.dropIndexes();
       this.#indexed.delete(oldest);
     }
-    for (let next: number | undefined = from; next !== undefined;) {
-      const blocks: Block[] = await this.#recent.of(segment, id, next, recordBytes);
-      yield blocks;
-      next = blocks.at(-1)?.end;
-    }
+    return this.#recent.load(segment, id, next, recordBytes);
   }
 }
 

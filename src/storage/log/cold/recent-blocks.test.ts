@@ -3,7 +3,6 @@ import { test } from "node:test";
 import { Program, Server } from "../../../../test/archive/log-program.ts";
 import { MemoryStore } from "../../archive/testing/memory-store.ts";
 import { PackSegment } from "../../archive/packs/pack-segment.ts";
-import * as limits from "../limits.ts";
 import { blocksOf } from "./blocks.ts";
 import { RecentBlocks } from "./recent-blocks.ts";
 
@@ -17,11 +16,14 @@ test("recent blocks are those of the indexes, until the segment changes or other
   await store.put(key, body);
   const segment = Object.assign(new PackSegment({ store }, row), { firstIndex: 1, generation: 0 });
   const { mock } = t.mock.method(segment, "partRows");
-  const recent = new RecentBlocks();
+  const recent = new RecentBlocks(10_000);
   const readsFor = async (next: number): Promise<number> => {
     const expected = await blocksOf(segment, id, next, 100);
     mock.resetCalls();
-    assert.deepEqual(await recent.of(segment, id, next, 100), expected);
+    assert.deepEqual(
+      recent.get(segment, id, next) ?? (await recent.load(segment, id, next, 100)),
+      expected,
+    );
     return mock.callCount();
   };
   const reads: number[] = [];
@@ -29,7 +31,7 @@ test("recent blocks are those of the indexes, until the segment changes or other
   assert.deepEqual(reads, [1, 0, 0, 0, 0, 0, 1]);
   segment.generation += 1;
   assert.deepEqual([await readsFor(100), await readsFor(100)], [1, 0]);
-  for (let at = 0; at < limits.recentBlockListsMax; at++) {
+  for (let at = 0; at < 20; at++) {
     segment.firstIndex = 2 + at;
     await readsFor(100);
   }

@@ -6,55 +6,88 @@ import { type Block, blocksOf, type Indexed } from "./blocks.ts";
 
 type Source = Indexed & Pick<Segment, "firstIndex" | "generation">;
 
+/** About the memory of a block, and of a list without its blocks. */
+const BLOCK_BYTES = 200;
+const LIST_BYTES = 300;
+
 interface Known {
-  readonly segment: Source;
+  /** A strong reference would keep the indexes of deleted segments in memory. */
+  readonly segment: WeakRef<Source>;
   readonly generation: number;
+  /** The lowest offset for which the list is valid. */
   readonly from: number;
   readonly blocks: Block[];
 }
 
 /**
  * The blocks that readers of topics have used last. A replay needs the same ones for many reads and for their
- * read-ahead, and each would otherwise read the `.parts` file and compute hundreds of them.
+ * read-ahead, and a round of compaction for each pass. Each use would otherwise read the segment's index files.
+ * The limit is in bytes, so a small partition fits even if it is spread over thousands of segments.
  */
 export class RecentBlocks {
   /** The least recently used first. */
   readonly #known = new Map<string, Known>();
+  readonly #bytesMax: number;
+  #bytes = 0;
 
-  /** Like `blocksOf`, but it can return fewer. */
-  of(
+  constructor(bytesMax: number = limits.recentBlocksBytesMax) {
+    this.#bytesMax = bytesMax;
+  }
+
+  /** Like `blocksOf`, but it can return fewer. Undefined if they must be loaded. */
+  get(segment: Source, id: PartitionId | undefined, next: number): Block[] | undefined {
+    if (id === undefined) return undefined;
+    const key = keyOf(segment, id);
+    const known = this.#known.get(key);
+    if (known?.segment.deref() !== segment || known.generation !== segment.generation)
+      return undefined;
+    const { blocks, from } = known;
+    const first = firstIndexWhere(blocks.length, (at) => (blocks[at] as Block).end > next);
+    const hasMore = next < Infinity && (blocks.at(-1)?.end ?? Infinity) < Infinity;
+    // A reader needs two blocks to tell whether its partition is interleaved with others.
+    if (next < from || (hasMore && blocks.length - first < 2)) return undefined;
+    this.#note(key, known);
+    return blocks.slice(first);
+  }
+
+  /** Calls `blocksOf`, and keeps the result for a topic. */
+  async load(
     segment: Source,
     id: PartitionId | undefined,
     next: number,
     recordBytes: number,
   ): Promise<Block[]> {
-    if (id === undefined || id.topicId === DEFAULT_TOPIC_ID)
-      return blocksOf(segment, id, next, recordBytes);
-    const key = `${segment.firstIndex} ${id.topicId} ${id.partition}`;
-    const known = this.#known.get(key);
-    if (
-      known?.segment === segment &&
-      known.generation === segment.generation &&
-      known.from <= next
-    ) {
-      const { blocks } = known;
-      const first = firstIndexWhere(blocks.length, (at) => (blocks[at] as Block).end > next);
-      if (first < blocks.length || next === Infinity) {
-        this.#note(key, known);
-        return Promise.resolve(blocks.slice(first));
-      }
-    }
     const { generation } = segment;
-    return blocksOf(segment, id, next, recordBytes).then((blocks) => {
-      if (blocks.length > 0) this.#note(key, { segment, generation, from: next, blocks });
-      return blocks;
-    });
+    const blocks = await blocksOf(segment, id, next, recordBytes);
+    if (id === undefined || id.topicId === DEFAULT_TOPIC_ID || next === Infinity) return blocks;
+    // The list begins after `next` only if the segment has no earlier batch of the partition.
+    const from = (blocks[0]?.part?.offset ?? Infinity) > next ? 0 : next;
+    this.#note(keyOf(segment, id), { segment: new WeakRef(segment), generation, from, blocks });
+    return blocks;
   }
 
   #note(key: string, known: Known): void {
-    this.#known.delete(key);
+    this.#delete(key);
     this.#known.set(key, known);
-    const [oldest = key] = this.#known.keys();
-    if (this.#known.size > limits.recentBlockListsMax) this.#known.delete(oldest);
+    this.#bytes += bytesOf(known);
+    if (this.#bytes <= this.#bytesMax) return;
+    for (const oldest of this.#known.keys()) {
+      this.#delete(oldest);
+      if (this.#bytes <= this.#bytesMax) return;
+    }
   }
+
+  #delete(key: string): void {
+    const known = this.#known.get(key);
+    if (known !== undefined) this.#bytes -= bytesOf(known);
+    this.#known.delete(key);
+  }
+}
+
+function keyOf({ firstIndex }: Source, { topicId, partition }: PartitionId): string {
+  return `${firstIndex} ${topicId} ${partition}`;
+}
+
+function bytesOf({ blocks }: Known): number {
+  return LIST_BYTES + blocks.length * BLOCK_BYTES;
 }

@@ -30,7 +30,7 @@ import type { TimedReadOptions } from "./reader.ts";
 import { clientFlow } from "./reader.ts";
 import { scanRows } from "./row-scan.ts";
 import { SegmentStarts } from "./segment-starts.ts";
-import { interleavingOf, type SharedWindows, windowStart } from "./shared-windows.ts";
+import { interleavingOf, type SharedWindows } from "./shared-windows.ts";
 import { TransactionFilter } from "./transaction-filter.ts";
 import type { FilterDeps } from "./transaction-filter.ts";
 
@@ -212,7 +212,7 @@ export class BatchFinder {
       if (found.hasGap) kept.checkAgain();
       return;
     }
-    const endIndex = await coldWindowEnd(segment, id, found);
+    const endIndex = await coldWindowEnd(cold, segment, id, found);
     const {
       isPaused,
       hasLost,
@@ -350,18 +350,16 @@ type BatchFile = Pick<Segment, "partRows" | "withFile" | "sizeBytes">;
  * partitions end their reads at the same entries, so they use the downloaded ones before those leave the memory.
  */
 async function coldWindowEnd(
+  cold: ColdReads,
   segment: Segment,
   id: PartitionId,
   found: FoundBatches,
 ): Promise<number> {
   if (found.isProbe || found.shape === undefined || segment.needsFile) return Infinity;
-  const rows = (await segment.indexedPartRows(id, found.next, ROWS_MAX)) ?? [];
+  const blocks = await cold.blocksFrom(segment, id, found.next);
+  const rows = blocks.slice(0, ROWS_MAX).flatMap(({ part }) => part ?? []);
   if ((interleavingOf(rows, found.shape) ?? Infinity) > limits.windowBytes) return Infinity;
-  const { offsets } = await segment.indexes();
-  const { position } = rows[0] as PartRow;
-  return (
-    windowStart(offsets, Math.floor(position / limits.windowBytes) + 1)?.index ?? segment.end.index
-  );
+  return rows[0]?.windowEnd ?? Infinity;
 }
 
 /** Adds the batches of a segment that its index leads to. `firstRows` are those from the next offset on, if known. */

@@ -409,7 +409,7 @@ export class SharedWindows {
 }
 
 /** The row at which a window begins; undefined after the last row. */
-export function windowStart(offsets: Indexes["offsets"], number: number): IndexRow | undefined {
+function windowStart(offsets: Indexes["offsets"], number: number): IndexRow | undefined {
   const isLater = (at: number): boolean =>
     (offsets.row(at) as IndexRow).position >= number * limits.windowBytes;
   return offsets.row(firstIndexWhere(offsets.rows, isLater));
