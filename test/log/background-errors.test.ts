@@ -9,7 +9,7 @@ import { Scrub } from "../../src/storage/log/repair/scrub.ts";
 import { ManualClock } from "./manual-clock.ts";
 
 const options = { clock: new ManualClock(), observer: silentObserver, scrubBytesPerSecond: 1 };
-const segments = { active: { end: { index: 1 } } };
+const segments = { active: { end: { index: 1 } }, sealed: [] };
 const loopDeps = { options, segments: {}, owners: { guard: () => ({}) } } as never;
 
 /** Each starts a job whose work is `fail`. */

@@ -109,6 +109,8 @@ export const scrubBytesPerSecond: number = 8 * MiB;
 /** The interval of the background check's reads, and its pause after checking the whole log. */
 export const scrubStepMs = 125;
 export const scrubPauseMs: number = 60 * 60 * 1000;
+/** The scrub stores its position this often. A restart repeats about that much of its work. */
+export const scrubSaveIntervalMs = 2_000;
 /** The time after a start at which the check of the `.side` files begins. */
 export const scrubSideStartMs = 15_000;
 /** How long a sole voter waits for its archive to repair the active segment, before it seals that segment. */

@@ -154,6 +154,7 @@ export class Log implements AsyncDisposable {
     const log = new Log(resolved, state.topics, found);
     reportRecovery(resolved.observer, found);
     await log.space.refresh();
+    if (found.hasScrubPosition) await log.#scrub.loadPosition();
     log.#scrub.start();
     return log;
   }

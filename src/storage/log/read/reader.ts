@@ -378,7 +378,7 @@ function skippedRecords(entry: Entry, offset: number): ProglogError {
     : offsetOutOfRange(offset, { lowestOffset: nextOffset });
 }
 
-function cursorOf(row: IndexRow, segment: Segment): Cursor {
+export function cursorOf(row: IndexRow, segment: Segment): Cursor {
   const { appendedAt } = segment.start;
   return { index: row.index, offset: row.baseOffset, term: row.term, appendedAt };
 }

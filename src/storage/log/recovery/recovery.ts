@@ -20,6 +20,7 @@ import {
   readHead,
   removeSegmentFiles,
   segmentPath,
+  SCRUB_FILE,
   STATE_FILE,
   sweep,
 } from "../segment/segment-files.ts";
@@ -38,6 +39,7 @@ export interface Recovered extends Omit<Active, "segment"> {
   readonly end: Cursor;
   /** `raft.state` was missing or unreadable and was rebuilt from the log. */
   readonly stateLost: boolean;
+  readonly hasScrubPosition: boolean;
 }
 
 /** The findings of a recovery, for the operator. */
@@ -168,6 +170,7 @@ async function recoverFrom(
     segments: [...sealed, active.segment],
     end: active.segment.end,
     stateLost: stateFile === undefined || isLost,
+    hasScrubPosition: found.names.includes(SCRUB_FILE),
   };
 }
 

@@ -4,14 +4,17 @@ import { durably } from "../disk/disk-errors.ts";
 import type { DamagedRange } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
+import { cursorOf } from "../read/reader.ts";
 import { Chunks, verifyChunk } from "../segment/chunks.ts";
 import type { ScannedChunk } from "../segment/chunks.ts";
 import { rewriteFences } from "../segment/damage.ts";
+import type { IndexRow } from "../segment/indexes.ts";
 import { SegmentChanged } from "../segment/segment-changed.ts";
 import type { Cursor, ScanResult } from "../segment/scan.ts";
 import type { Expectation, SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import { type IndexScrubDeps, scrubColdList, scrubIndexes } from "./index-scrub.ts";
+import { ScrubPositionFile } from "./scrub-position.ts";
 
 interface Progress {
   readonly segment: Segment;
@@ -33,6 +36,11 @@ export class Scrub {
   readonly #loop: BackgroundLoop;
   /** Cold segments and the active one have a `.side` file too, so these files have rounds of their own. */
   readonly #sideLoop: BackgroundLoop;
+  readonly #positionFile: ScrubPositionFile;
+  /** The entry at which the round continues without `#at`: after a restart, or after a failure. */
+  #entryIndex = 0;
+  /** A resumed round is followed by a whole one without a pause, because a restart forgets the known damage. */
+  #isResumed = { entries: false, sides: false };
   /** An index in the segment whose `.side` file is next. */
   #sideIndex = 0;
   /** The end of the log at the last step. */
@@ -47,6 +55,7 @@ export class Scrub {
     const { options, segments } = (this.#deps = deps);
     this.#options = options;
     this.#segments = segments;
+    this.#positionFile = new ScrubPositionFile(deps);
     this.#last = { index: segments.active.end.index, atMs: options.clock.monotonic() };
     const step = (): Promise<number> => this.#stepAtRate();
     this.#loop = new BackgroundLoop({ name: "log.scrub", clock: options.clock, step });
@@ -80,6 +89,19 @@ export class Scrub {
     this.#last = now;
   }
 
+  /** Call this before `start`, to continue the rounds of an earlier process. */
+  async loadPosition(): Promise<void> {
+    const { entryIndex, sideIndex } = await this.#positionFile.load();
+    this.#entryIndex = entryIndex;
+    this.#sideIndex = sideIndex;
+    this.#isResumed = { entries: entryIndex > 0, sides: sideIndex > 0 };
+  }
+
+  #savePosition(isPausing: boolean): Promise<void> {
+    const position = { entryIndex: this.#entryIndex, sideIndex: this.#sideIndex };
+    return this.#positionFile.save(position, { isPausing });
+  }
+
   start(): void {
     if (!(this.#options.scrubBytesPerSecond > 0)) return;
     this.#loop.start(this.#stepMs);
@@ -106,13 +128,16 @@ export class Scrub {
       if (error instanceof AssertionError) throw error;
     }
     const readMs = (1_000 * bytes) / this.#options.scrubBytesPerSecond;
-    return isLast ? limits.scrubPauseMs : Math.max(limits.scrubStepMs, readMs);
+    const isPausing = isLast && !this.#isResumed.sides;
+    if (isLast) this.#isResumed.sides = false;
+    await this.#savePosition(isPausing);
+    return isPausing ? limits.scrubPauseMs : Math.max(limits.scrubStepMs, readMs);
   }
 
   /** Checks the next part. Returns true after all sealed segments have been checked. */
   async step(bytes: number): Promise<boolean> {
-    if (this.#at?.expects.holds() !== true)
-      this.#at = this.#firstFrom(this.#at?.segment.firstIndex ?? 0);
+    if (this.#at === undefined) await this.#resume();
+    else if (!this.#at.expects.holds()) this.#at = this.#firstFrom(this.#at.segment.firstIndex);
     const at = this.#at;
     if (at === undefined) return true;
     const result = await at.segment.reading(() => this.#scan(at, bytes));
@@ -126,6 +151,18 @@ export class Scrub {
     if (at.damage.length > 0) at.segment.noteDamage(at.damage);
     this.#at = this.#firstFrom(at.segment.firstIndex + 1);
     return this.#at === undefined;
+  }
+
+  /** Sets `#at` to `#entryIndex`. A stored file position would not do, because a rewrite moves the entries. */
+  async #resume(): Promise<void> {
+    const index = this.#entryIndex;
+    const at = (this.#at = this.#firstFrom(this.#segments.forIndex(index)?.firstIndex ?? 0));
+    if (at === undefined || index <= at.segment.firstIndex) return;
+    const { segment } = at;
+    const row = await segment.reading(() => verifiedRow(segment, index));
+    this.#segments.markIndexesUsed(segment);
+    if (row === undefined) return;
+    this.#at = { ...at, position: row.position, cursor: cursorOf(row, segment) };
   }
 
   async #scan({ segment, position, cursor }: Progress, bytesMax: number): Promise<ScanResult> {
@@ -191,18 +228,38 @@ export class Scrub {
   async #stepAtRate(): Promise<number> {
     this.#noteAppends();
     const bytes = (this.#options.scrubBytesPerSecond * this.#stepMs) / 1000;
-    let isRoundOver = true;
+    let isPausing = true;
     try {
-      isRoundOver = await this.step(bytes);
+      const isRoundOver = await this.step(bytes);
+      isPausing = isRoundOver && !this.#isResumed.entries;
+      if (isRoundOver) this.#isResumed.entries = false;
+      // Damage is noted only at the end of its segment, so a restart must find it again.
+      this.#entryIndex = this.#at?.damage[0]?.fromIndex ?? this.#at?.cursor.index ?? 0;
       this.#options.observer.count("log_scrub_bytes_total", bytes);
     } catch (error) {
       if (error instanceof AssertionError) throw error;
       if (error instanceof SegmentChanged) return this.#stepMs;
-      this.#at = undefined;
       if (this.#loop.signal.aborted) return Infinity;
+      // The round continues with the next segment, so that one that always fails does not hide the newer ones.
+      this.#entryIndex =
+        this.#firstFrom(this.#at?.segment.end.index ?? Infinity)?.cursor.index ?? 0;
+      this.#at = undefined;
       this.#options.observer.log("warn", "log.scrub-stopped", { reason: errorText(error) });
     }
-    if (isRoundOver) this.#chunks = undefined;
-    return isRoundOver ? limits.scrubPauseMs : this.#stepMs;
+    if (isPausing) this.#chunks = undefined;
+    await this.#savePosition(isPausing);
+    return isPausing ? limits.scrubPauseMs : this.#stepMs;
   }
+}
+
+/** The index row at or before an entry. A scan from a wrong row would report intact entries as damaged. */
+async function verifiedRow(segment: Segment, index: number): Promise<IndexRow | undefined> {
+  const row = (await segment.indexes()).offsets.rowForIndex(index);
+  if (row === undefined) return undefined;
+  const { damage } = await segment.scan({
+    position: row.position,
+    cursor: cursorOf(row, segment),
+    onEntry: () => true,
+  });
+  return damage.length === 0 ? row : (await segment.rebuildIndexes()).offsets.rowForIndex(index);
 }

@@ -32,6 +32,7 @@ export const INSTALL_FILE = "install.side";
 /** What an embedded log had deleted before its end was truncated. */
 export const DELETIONS_FILE = "deletions.side";
 export const COLD_FILE = "cold.list";
+export const SCRUB_FILE = "scrub.position";
 const SEGMENT_FILE = /^(\d{20})\.(log|index|time|parts|side|kept|newest)$/;
 
 /** The first index of the segment to which a file belongs; undefined for other files. */
