@@ -111,7 +111,7 @@ export class CompactionRun {
   }
 
   /** L7 and W5. Then all members are read, and their files are searched. */
-  async settle(erasureMsMax: number = SETTLE_MS): Promise<void> {
+  async settle(): Promise<void> {
     const { stage, play } = this;
     await play.until("all members agree", () => stage.cluster.hasConverged(), SETTLE_MS);
     let problem = this.#unsettled();
@@ -125,11 +125,11 @@ export class CompactionRun {
       problem = this.#unsettled();
     }
     if (problem !== undefined) stage.report(problem[0], `without writes and faults, ${problem[1]}`);
-    await this.readAll(erasureMsMax);
+    await this.readAll();
   }
 
   /** Damage that a read finds is repaired, so a failed one is repeated. */
-  async readAll(erasureMsMax: number = SETTLE_MS): Promise<void> {
+  async readAll(): Promise<void> {
     const { stage, play } = this;
     const { cluster, servers } = stage;
     await play.until("all members agree", () => cluster.hasConverged(), SETTLE_MS);
@@ -139,7 +139,6 @@ export class CompactionRun {
         `${name} has no pending erasure`,
         // Each call restarts the search for erased records, so an early retry would keep a long search from ending.
         () => this.operator.reclaim(server, SETTLE_MS),
-        erasureMsMax,
       );
       for (const target of [STATE, MIXED, FORMER]) {
         await this.repeat(`${name} is read`, () => this.readers.readAll(server, target, SETTLE_MS));
@@ -148,13 +147,9 @@ export class CompactionRun {
   }
 
   /** Until the attempt has a result. */
-  async repeat<T>(
-    what: string,
-    attempt: () => Promise<T | undefined>,
-    msMax: number = SETTLE_MS,
-  ): Promise<T | undefined> {
+  async repeat<T>(what: string, attempt: () => Promise<T | undefined>): Promise<T | undefined> {
     const { play, stage } = this;
-    const endMs = stage.world.nowMs + msMax;
+    const endMs = stage.world.nowMs + SETTLE_MS;
     const isSound = (): boolean => play.violations.length === 0;
     while (isSound()) {
       const result = await play.answer(attempt(), SETTLE_MS);

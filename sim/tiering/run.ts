@@ -38,11 +38,6 @@ import { CLUSTER_ID, Tier } from "./tier.ts";
 const LOOK_MS = 200;
 /** It allows for the longest backoff of the archive's writer. */
 const SETTLE_MS = 60_000;
-/**
- * An erasure that misses a round of the archive's cleaner also waits for the retention of that round. After a
- * storm without maintenance, that works through up to `examinedPacksMax` packs, which takes about 30 s.
- */
-const ERASURE_MS_MAX = SETTLE_MS + 30_000;
 /** A server that fetches its segments back crashes after about every second one, for at most this time. */
 const FETCH_CRASHES_MS = 60_000;
 const OUTAGE_MS_MAX = 3_000;
@@ -109,7 +104,7 @@ class TieringRun {
     const phases = [
       () => this.#storm(stormMs),
       () => this.#evictAll(),
-      () => base.settle(ERASURE_MS_MAX),
+      () => base.settle(),
       () => this.#until("E2", () => this.#objects.withValue(this.#stage.ledger.erasedValues)),
       // One of them for each seed, to keep it short.
       this.#stage.pick(

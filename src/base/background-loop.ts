@@ -70,6 +70,11 @@ export class BackgroundLoop {
     return this.#isStepping;
   }
 
+  /** Whether `wake` was called during the running step. A long step can then return early. */
+  get isWoken(): boolean {
+    return this.#isWoken;
+  }
+
   /**
    * Plans a step, unless one is planned. A running step may already have decided that nothing is left to do, so a
    * call during a step takes effect if that step returns `Infinity`.

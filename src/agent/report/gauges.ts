@@ -17,6 +17,7 @@ export function logGauges(
     log_segments: log.entries.segmentCount,
     log_reclaimable_bytes: removed.reclaimableBytes,
     log_pending_erasures: removed.pendingErasures,
+    log_oldest_pending_erasure_seconds: log.retention.reclaim.oldestPendingErasureMs / 1_000,
     producers: producers.size,
     term: replica.consensus.term,
     leader: replica.isLeading ? 1 : 0,

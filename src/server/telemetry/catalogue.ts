@@ -75,6 +75,10 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("log_scrub_bytes_total", "Bytes re-read in the background to find damage."),
   counter("log_scrub_damaged_ranges_total", "Damaged ranges found by the scrub."),
   gauge(
+    "log_oldest_pending_erasure_seconds",
+    "Age of the oldest erasure that local segments still need.",
+  ),
+  gauge(
     "log_pending_erasures",
     "Ranges of erased records that may still be on the disk, or with tiered storage in the archive.",
   ),
@@ -129,6 +133,10 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("limit_reached_total", "Rejections and drops caused by a shared limit.", ["limit"]),
   gauge("archive_interval_seconds", "The archive-interval setting, on servers with an archive."),
   gauge("archive_lag_seconds", "On the leader: age of the oldest entry that is not archived."),
+  gauge(
+    "archive_oldest_pending_erasure_seconds",
+    "On the leader: age of the oldest erasure that the archive has not applied.",
+  ),
   gauge("archive_index", "On the leader: the last entry in the archive."),
   gauge("archive_damaged_objects", "On the leader: objects that are missing or damaged."),
   gauge("archive_failing", "1 while the last attempt of this task has failed.", ["task"]),

@@ -147,6 +147,12 @@ function rulesTest(): unknown {
           series('proglog_compaction_oldest_due_seconds{job="restarting"}', "7200x26 0 7200x30"),
           series('proglog_term{job="restarting"}', "1x5 2x5 3x5 4x8 5x30"),
           series('proglog_term{job="healthy"}', "1+1x60"),
+          series('proglog_log_oldest_pending_erasure_seconds{job="healthy"}', "0x20 7200x10 0x30"),
+          series(
+            'proglog_log_oldest_pending_erasure_seconds{job="restarting"}',
+            "7200x26 0 7200x30",
+          ),
+          series('proglog_archive_oldest_pending_erasure_seconds{job="failing"}', steady(7200)),
           series(`proglog_transaction_oldest_age_seconds{${well}}`, steady(180)),
           series(`proglog_transaction_oldest_age_seconds{${ill}}`, steady(180)),
           series('proglog_transaction_oldest_age_seconds{instance="well",job="cut"}', steady(0)),
@@ -253,6 +259,12 @@ function rulesTest(): unknown {
             "ProglogCompactionCancelled",
             ["failing", "restarting"].map((job) =>
               ofJob(job, `A compaction round in ${job} keeps being cancelled before it finishes`),
+            ),
+          ),
+          alert(
+            "ProglogErasureOverdue",
+            ["failing", "restarting"].map((job) =>
+              ofJob(job, `${job} still stores records that were erased 2h 0m 0s ago`),
             ),
           ),
           alert("ProglogTransactionOpen", [

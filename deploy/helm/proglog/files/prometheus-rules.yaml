@@ -180,6 +180,16 @@ groups:
           severity: warning
         annotations:
           summary: "A compaction round in {{ $labels.job }} keeps being cancelled before it finishes"
+      # A repair or a download can bring erased content back for a few minutes.
+      - alert: ProglogErasureOverdue
+        expr: >
+          max by (job) (max_over_time(proglog_log_oldest_pending_erasure_seconds[2m])) > 3600
+          or max by (job) (max_over_time(proglog_archive_oldest_pending_erasure_seconds[2m])) > 3600
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} still stores records that were erased {{ $value | humanizeDuration }} ago"
       - alert: ProglogServerErrors
         expr: >
           sum by (instance) (rate(proglog_calls_total{code=~"INTERNAL|UNKNOWN|DATA_LOSS|UNAVAILABLE|5.."}[5m]))

@@ -1,6 +1,7 @@
 import {
   labelsBy,
   onAbort,
+  problemOf,
   ProglogError,
   silentObserver,
   systemClock,
@@ -167,6 +168,8 @@ export class ArchiveWriter implements AsyncDisposable {
       this.#observer.gauge("archive_failing", Number(this.#problems.has(task)), byTask(task));
     const damaged = this.#lead === undefined ? undefined : (this.#session?.losses.length ?? 0);
     this.#observer.gauge("archive_damaged_objects", damaged);
+    const pendingMs = this.#clock.now() - (this.#session?.erasurePendingSinceMs ?? Infinity);
+    this.#observer.gauge("archive_oldest_pending_erasure_seconds", Math.max(0, pendingMs) / 1_000);
   }
 
   /** Whether the archive has entries of another log with this cluster's id. */
@@ -310,7 +313,12 @@ export class ArchiveWriter implements AsyncDisposable {
     const release = onAbort(leading, () => stop.abort());
     try {
       const claimed = await this.#claim(stop.signal);
+      // The lag continues from the first entry that the archive lacks. If that is unreadable, its upload reports it.
+      const waiting = await source
+        .cursorAt(claimed.chain.nextIndex + 1)
+        .catch((error: unknown) => void problemOf(error));
       throwIfAborted(stop.signal);
+      this.#waitingSinceMs = Math.min(this.#waitingSinceMs, waiting?.appendedAt || Infinity);
       const { head } = (this.#former = claimed.catalog);
       source.hold(head.packsEnd);
       this.#hasDiverged = false;

@@ -45,6 +45,8 @@ export interface CleanerOptions extends PackMergerOptions {
   readonly retentionMs: number;
   /** The time of the newest entry that is known. A wall clock far ahead of it is not trusted at once. */
   readonly lastAppendedAt: number;
+  /** Whether erasures or repairs may be waiting for `clean` to return. Default: retention runs to its end. */
+  readonly isAwaited?: () => boolean;
   /** A pack has replaced this number of others. */
   readonly onRewritten: (row: Row, formerCount: number) => void;
   /** The replacement of these packs lacked live records, so they stay. */
@@ -75,6 +77,8 @@ export class Cleaner {
   readonly #ends = new WeakMap<Row, { readonly end: Cursor }>();
   /** Below level 6, the pass through all packs: the position of its state, and of the next pack to examine. */
   #pass: { stateIndex: number; nextIndex: number } | undefined;
+  /** The monotonic time until which retention continues even if other work waits. */
+  #turnEndMs = 0;
 
   constructor(options: CleanerOptions) {
     this.#options = options;
@@ -84,15 +88,19 @@ export class Cleaner {
     this.#merger = new PackMerger(options);
   }
 
-  /** Erasure, retention and the sweep. Returns whether it has merged packs, and has left more for the next call. */
+  /** Erasure, retention and the sweep. Returns whether retention has made progress, and has left more for the next call. */
   async clean(): Promise<boolean> {
-    const { catalog } = this.#options;
+    const { catalog, clock } = this.#options;
     const failures: ProglogError[] = [];
     const note = (error: unknown): void => {
       if (!(error instanceof ProglogError) || !isLasting(error)) throw error;
       failures.push(error);
     };
+    const begunAtMs = clock.monotonic();
     await this.erase().catch(note);
+    // Retention gets as much time as the erasures took, so that steady erasures cannot starve it.
+    const erasingMs = clock.monotonic() - begunAtMs;
+    this.#turnEndMs = clock.monotonic() + erasingMs;
     const hasMore = await this.#expire().catch(note);
     if (catalog.hasGarbage) await sweepAll(catalog);
     if (failures[0] !== undefined) throw failures[0];
@@ -108,7 +116,8 @@ export class Cleaner {
     const { packs } = catalog;
     const pending = catalog.head.erasures;
     const found = await ports.retry(() => packsWithErased(ports, packs, pending));
-    const failures = await this.#rewriteAll(found.keys(), undefined);
+    const failures = new Map<Row, ProglogError>();
+    await this.#replaceAll(this.#rewritesOf(found.keys(), undefined), failures);
     await this.#dropObsolete(failures);
     // Only the erasures with records in a failed pack stay pending. If one bad pack kept them all,
     // `head` would grow until it has no room for more.
@@ -186,8 +195,20 @@ export class Cleaner {
     }
     // The level there counts, not the newest one. A restore can go there, and its log must be allowed to have skips.
     if (oldest.featureLevel >= SPARSE_LEVEL) return this.#merge(oldest.after.index - 1);
-    await this.#reclaim(oldest.after.index - 1);
-    return false;
+    return this.#reclaim(oldest.after.index - 1);
+  }
+
+  get #isTurnOver(): boolean {
+    const { clock, isAwaited } = this.#options;
+    return isAwaited?.() === true && clock.monotonic() >= this.#turnEndMs;
+  }
+
+  /** Takes replacements from the queue until retention's turn is over; at least one. The others stay in it. */
+  *#takeInTurn(queue: Replacing[]): Generator<Replacing, void> {
+    for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
+      yield next;
+      if (this.#isTurnOver) return;
+    }
   }
 
   /** Merges packs with the state after the entry `index`. Returns what `clean` does. */
@@ -202,16 +223,18 @@ export class Cleaner {
     const failures = new Map<Row, ProglogError>();
     const isCut = await merger.examine(state);
     let hasMerged = false;
-    for (let round = 0; round < logLimits.mergeRoundsMax; round++) {
+    let hasYielded = false;
+    for (let round = 0; round < logLimits.mergeRoundsMax && !hasYielded; round++) {
       const merges = merger.plan(index).map((inputs) => ({
         former: inputs.map(({ row }) => row),
         make: () => merger.merge(inputs, state),
       }));
       if (merges.length === 0) break;
-      if ((await this.#replaceAll(merges, failures)) > 0) hasMerged = true;
+      if ((await this.#replaceAll(this.#takeInTurn(merges), failures)) > 0) hasMerged = true;
+      hasYielded = merges.length > 0 || this.#isTurnOver;
     }
     throwFirst(failures);
-    return isCut && hasMerged;
+    return hasYielded || (isCut && hasMerged);
   }
 
   /**
@@ -234,14 +257,14 @@ export class Cleaner {
     return new Chain(catalog.ports, { packs: old, tail: [] }).lastExact?.row;
   }
 
-  /** Continues the pass through the packs with the state after the entry `index`. */
-  async #reclaim(index: number): Promise<void> {
+  /** Continues the pass through the packs with the state after the entry `index`. Returns what `clean` does. */
+  async #reclaim(index: number): Promise<boolean> {
     const { catalog, examinedPacksMax } = this.#options;
     const { ports } = catalog;
     const { packs } = catalog;
     const pass = (this.#pass ??= this.#firstPass(index));
     if (pass.nextIndex === Infinity) {
-      if (pass.stateIndex === index) return;
+      if (pass.stateIndex === index) return false;
       Object.assign(pass, { stateIndex: index, nextIndex: 0 });
     }
     const left = packs.filter(({ before }) => before.index >= pass.nextIndex);
@@ -253,10 +276,13 @@ export class Cleaner {
       for await (const row of packsWithRemoved(ports, part, state)) found.push(row);
       return found;
     });
-    const nextIndex = left[examinedPacksMax]?.before.index ?? Infinity;
-    const failures = await this.#rewriteAll(rows, state);
+    const rewrites = this.#rewritesOf(rows, state);
+    const failures = new Map<Row, ProglogError>();
+    await this.#replaceAll(this.#takeInTurn(rewrites), failures);
+    const nextIndex = (rewrites[0]?.former[0] ?? left[examinedPacksMax])?.before.index ?? Infinity;
     pass.nextIndex = nextIndex > index ? Infinity : nextIndex;
     throwFirst(failures);
+    return rewrites.length > 0;
   }
 
   /**
@@ -273,24 +299,17 @@ export class Cleaner {
     return { stateIndex: 0, nextIndex: (steps[at] as Row).before.index };
   }
 
-  /** Returns the packs that cannot be rewritten, with their errors. */
-  async #rewriteAll(
-    rows: Iterable<Row>,
-    removed: ReplayedState | undefined,
-  ): Promise<Map<Row, ProglogError>> {
+  #rewritesOf(rows: Iterable<Row>, removed: ReplayedState | undefined): Replacing[] {
     const { catalog, pause } = this.#options;
     const { ports } = catalog;
-    const rewrites = [...rows].map((row) => {
+    return [...rows].map((row) => {
       const options = () => ({ erasures: catalog.head.erasures, removed, pause });
       return { former: [row], make: () => ports.retry(() => rewritePack(ports, row, options())) };
     });
-    const failures = new Map<Row, ProglogError>();
-    await this.#replaceAll(rewrites, failures);
-    return failures;
   }
 
   /** Returns the number of new packs. `failures` gets the errors that concern only some packs, by the first one. */
-  async #replaceAll(all: readonly Replacing[], failures: Map<Row, ProglogError>): Promise<number> {
+  async #replaceAll(all: Iterable<Replacing>, failures: Map<Row, ProglogError>): Promise<number> {
     /** The uploads that `head` does not list yet, each with the packs that it replaces. */
     const uploaded = new Map<Row, readonly Row[]>();
     let bytes = 0;

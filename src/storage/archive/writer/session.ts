@@ -237,6 +237,8 @@ export class Session {
       bytesPerSecond: limits.rewriteBytesPerSecond,
       examinedPacksMax: limits.examinedPacksMax,
       lostPacks: () => this.#lostRows(),
+      isAwaited: () =>
+        this.#tasks.maintenance.isWoken || clock.monotonic() >= this.#nextMaintenanceAtMs,
       onRewritten: (row, packs) => {
         const fields = { first_index: row.before.index };
         this.#countUpload(row);
@@ -285,6 +287,19 @@ export class Session {
     const { packsEnd, erasures } = this.#catalog.head;
     const pending = erasureTable(erasures);
     return (erasure) => erasure.index < packsEnd && pending.within(erasure, erasure).length === 0;
+  }
+
+  /** The oldest erasure that the archive has received but not applied was appended by this time, in ms since 1970. */
+  get erasurePendingSinceMs(): number | undefined {
+    const { head, packs } = this.#catalog;
+    if (head.erasures.length > 0) {
+      const oldest = head.erasures.reduce((min, { index }) => Math.min(min, index), Infinity);
+      return packs.find(({ after }) => after.index > oldest)?.after.appendedAt;
+    }
+    if (this.#tailErasuresEnd <= head.packsEnd) return undefined;
+    // Inherited tail objects have no row.
+    const own = this.#tail.find(({ row }) => (row?.erasureCount ?? 0) > 0);
+    return (own?.row?.after ?? this.#options.claimed.end)?.appendedAt;
   }
 
   /** Begins the regular maintenance now, unless the last one has failed. */
@@ -714,7 +729,7 @@ export class Session {
 
   /**
    * Repair, erasure, retention and the sweep. They share one task because they must not overlap
-   * (see `repair.ts`).
+   * (see `repair.ts`). Retention can take hours, so it yields when the task is woken or is due again.
    */
   async #maintain(): Promise<number> {
     const { clock, limits } = this.#options;

@@ -228,8 +228,8 @@ describe("retention", () => {
 
 describe("an erasure", () => {
   /** Offset 0 is among the originals and in three copies. Each is a small part of its segment. */
-  async function copied() {
-    const started = await start();
+  async function copied(options?: Partial<LogOptions>) {
+    const started = await start(COMPACT, options);
     const { prices, count } = started;
     const kept = await prices.createTopic("kept");
     await prices.write("sa");
@@ -292,7 +292,9 @@ describe("an erasure", () => {
   });
 
   test("stays pending while a former copy cannot be rewritten, until the repair", async () => {
-    const { disk, log, prices, count } = await copied();
+    const clock = new ManualClock();
+    clock.advance(3_600_000);
+    const { disk, log, prices, count } = await copied({ clock });
     const peer = await copyOf(log);
     const [, path = ""] = segmentsWith(disk, priceAt(0));
     disk.medium.flipBit(path, 8 * Buffer.from(disk.medium.bytes(path)).indexOf("other"));
@@ -300,8 +302,10 @@ describe("an erasure", () => {
     await prices.erase(0);
     await log.retention.reclaim.run();
     assert.deepEqual([count(0), log.retention.reclaimStatus.pendingErasures], [1, 1]);
+    assert.equal(log.retention.reclaim.oldestPendingErasureMs, clock.now() - log.lastAppendedAt);
     await repair(log, peer);
     await log.retention.reclaim.run();
+    assert.equal(log.retention.reclaim.oldestPendingErasureMs, 0);
     assert.deepEqual([count(0), log.retention.reclaimStatus.pendingErasures], [0, 0]);
   });
 });

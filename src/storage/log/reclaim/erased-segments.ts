@@ -3,6 +3,7 @@ import {
   COMPACTION_LEVEL,
   DEFAULT_TOPIC_ID,
   isEmptiedBatch,
+  problemOf,
   ProglogError,
 } from "#base";
 import { eraseRecords } from "../format/erased-batch.ts";
@@ -47,6 +48,8 @@ export class ErasedSegments {
   readonly #deps: LogParts;
   #clean = new WeakSet<KnownErasure>();
   readonly #withoutCopies = new WeakMap<Segment, number>();
+  /** The entry of the oldest erasure that the last search has left pending. */
+  #oldest: { readonly index: number; readonly appendedAt: number } | undefined;
 
   constructor(deps: LogParts) {
     this.#deps = deps;
@@ -62,6 +65,34 @@ export class ErasedSegments {
     const { all, forgotten } = this.#deps.committed.table.erasures;
     const isPending = (each: KnownErasure): boolean => !this.#clean.has(each);
     return { ranges: all.filter(isPending), spans: forgotten.all.filter(isPending) };
+  }
+
+  /** The age of the oldest erasure that the last search has left pending; 0 without one. */
+  get oldestPendingMs(): number {
+    const oldest = this.#oldest;
+    // Retention can have dropped that erasure since the search.
+    if (oldest === undefined || oldest.index < this.#oldestPendingIndex) return 0;
+    return Math.max(0, this.#deps.options.clock.now() - oldest.appendedAt);
+  }
+
+  get #oldestPendingIndex(): number {
+    const { ranges, spans } = this.pending;
+    return ranges.concat(spans).reduce((min, { index }) => Math.min(min, index), Infinity);
+  }
+
+  /** Takes the time from the log, so that a restart does not reset the age. */
+  async #noteOldest(): Promise<void> {
+    const { segments, reader } = this.#deps;
+    const index = this.#oldestPendingIndex;
+    if (index === this.#oldest?.index) return;
+    this.#oldest = undefined;
+    if (index >= segments.active.end.index) return;
+    const { end } = segments.forIndex(index) ?? segments.first;
+    const entries = await reader
+      .entries(index, { maxBytes: 1 })
+      .catch((error: unknown) => void problemOf(error));
+    // If the entry is cold or damaged, the end of its segment gives a lower bound of the age.
+    this.#oldest = { index, appendedAt: (entries?.[0] ?? end).appendedAt };
   }
 
   /** Searches for these ranges of `pending`. Those without content are no longer pending afterwards. */
@@ -93,6 +124,7 @@ export class ErasedSegments {
     const found = [...new Set([...erased.found, ...forgotten.found, ...copies])];
     found.sort((a, b) => a.firstIndex - b.firstIndex);
     const isComplete = pending.ranges.concat(pending.spans).every((each) => clean.has(each));
+    await this.#noteOldest();
     return { segments: found, isComplete };
   }
 }

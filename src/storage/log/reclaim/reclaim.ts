@@ -128,6 +128,11 @@ export class Reclaim {
     return { reclaimableBytes, reclaimedBytes, pendingErasures: ranges.length + spans.length };
   }
 
+  /** See `ErasedSegments.oldestPendingMs`. */
+  get oldestPendingErasureMs(): number {
+    return this.#erased.oldestPendingMs;
+  }
+
   /** Undefined if the disk is full, and the next search may find something to free. */
   get outlook(): ReclaimOutlook | undefined {
     const isFreeing = this.#outlook.bytes > 0 && this.#outlook.obstacle === undefined;

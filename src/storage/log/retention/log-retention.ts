@@ -35,7 +35,10 @@ export interface LogRetentionDeps extends LogParts {
 export class LogRetention {
   /** Call `findFirstNeededIndex` before `logStartAt`, so that the log start passes what topics no longer need. */
   readonly topics: Pick<TopicRetention, "findFirstNeededIndex" | "removalBefore">;
-  readonly reclaim: Pick<Reclaim, "needsSparseLevel" | "outlook" | "run" | "start">;
+  readonly reclaim: Pick<
+    Reclaim,
+    "needsSparseLevel" | "oldestPendingErasureMs" | "outlook" | "run" | "start"
+  >;
   readonly #deps: LogRetentionDeps;
   readonly #ages: SegmentAges;
   readonly #batches: BatchRetention;
