@@ -1,4 +1,8 @@
-/** A compacted topic with readers and a table. `load/compacted-partition.ts` has the rules. */
+/**
+ * A compacted topic with readers and a table. `load/compacted-partition.ts` has the rules for its records.
+ *
+ * - compaction-stalled: no round has finished in a minute, although the cluster was healthy for half of it.
+ */
 import {
   checkCompacted,
   checkOpenTable,
@@ -8,7 +12,11 @@ import {
 } from "../load/compacted-clients.ts";
 import { COMPACTED_TOPIC } from "../load/compacted-partition.ts";
 import { createTopic } from "../load/operators.ts";
+import { linesWith } from "../server-logs.ts";
+import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
+
+const MINUTE_MS = 60_000;
 
 export async function compaction(scene: Scene): Promise<Part> {
   const { lab } = scene;
@@ -18,17 +26,35 @@ export async function compaction(scene: Scene): Promise<Part> {
   const table = await client.topic(COMPACTED_TOPIC).table({ onError: () => undefined });
   return {
     run: () =>
-      Promise.all(
-        compacted.flatMap((model) => [
+      Promise.all([
+        countRounds(scene),
+        ...compacted.flatMap((model) => [
           keyWriter(scene.load(model)),
           keyReader(scene.load(model), false),
           keyReader(scene.load(model), true),
         ]),
-      ),
+      ]),
     async judge() {
       await checkOpenTable(client, table, compacted);
       await checkCompacted(lab, compacted);
     },
     close: () => table.close().then(() => client.close()),
   };
+}
+
+/** Counts the finished rounds of each whole minute. The times in the servers' logs are useless, because their clocks jump. */
+async function countRounds({ lab, journal, waits, signal }: Scene): Promise<void> {
+  let finishedBefore = 0;
+  for (let minute = 1; ; minute++) {
+    const healthyBeforeMs = waits.healthyMs;
+    await waitUnless(MINUTE_MS, signal);
+    if (signal.aborted) return;
+    const rounds = linesWith(lab, "compaction.finished").length - finishedBefore;
+    finishedBefore += rounds;
+    journal.count(`compaction rounds in minute ${String(minute).padStart(2, "0")}`, rounds);
+    if (rounds > 0 || waits.healthyMs - healthyBeforeMs < MINUTE_MS / 2) continue;
+    // After damage or a full disk, the backoff of a round is a minute or more.
+    if (linesWith(lab, "compaction.stopped").length > 0) continue;
+    journal.violate("compaction-stalled", `no compaction round has finished in minute ${minute}`);
+  }
 }

@@ -5,9 +5,8 @@
  * - merge-unproven: the proof of a merge has failed. No record is lost then, but a bug has nearly lost some.
  */
 import { randomBytes } from "node:crypto";
-import { existsSync, readFileSync } from "node:fs";
-import { join } from "node:path";
 import { createTopic } from "../load/operators.ts";
+import { linesWith } from "../server-logs.ts";
 import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
@@ -27,15 +26,9 @@ export async function merges(scene: Scene): Promise<Part> {
   const { lab, journal, signal } = scene;
   await createTopic(lab, TOPIC, 1);
   const counted = new Map<string, number>();
-  const linesWith = (event: string): string[] =>
-    lab.places
-      .map(({ name }) => join(lab.folder, `${name}.log`))
-      .filter((file) => existsSync(file))
-      .flatMap((file) => readFileSync(file, "latin1").split("\n"))
-      .filter((line) => line.includes(`"${event}"`));
   const count = (): void => {
     for (const [event, name] of Object.entries(COUNTED)) {
-      const { length } = linesWith(event);
+      const { length } = linesWith(lab, event);
       if (length > (counted.get(name) ?? 0)) journal.count(name, length - (counted.get(name) ?? 0));
       counted.set(name, length);
     }
@@ -67,7 +60,9 @@ export async function merges(scene: Scene): Promise<Part> {
     run: () => Promise.all([expire(), untilCounted()]),
     judge() {
       count();
-      for (const line of ["log", "archive"].flatMap((of) => linesWith(`${of}.merge-proof-failed`)))
+      for (const line of ["log", "archive"].flatMap((of) =>
+        linesWith(lab, `${of}.merge-proof-failed`),
+      ))
         journal.violate("merge-unproven", line);
       return Promise.resolve();
     },
