@@ -35,6 +35,13 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
     why: "an aborted record replaces the committed value of its key",
   },
   {
+    name: "rounds-in-topic-order",
+    file: "src/cluster/replica/compaction/order.ts",
+    find: "rounds.toSorted((a, b) => rankOf(a) - rankOf(b))",
+    replace: "[...rounds]",
+    why: "every leader begins with a round that outlasts its term, so no other topic is compacted",
+  },
+  {
     name: "tombstone-aged-from-append",
     file: "src/cluster/replica/compaction/compactor.ts",
     find: 'state === "expired" ? (tombstones?.offset ?? 0) : 0',

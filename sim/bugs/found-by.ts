@@ -219,6 +219,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "switch-of-a-partial-copy": { rule: "L3", by: "sim", subject: "compaction", minutes: 0.07, seed: 1, replicas: 3 },
   "round-passes-stable-offset": { rule: "L7", by: "sim", subject: "compaction", minutes: 0.07, seed: 4, replicas: 3 },
   "aborted-record-replaces": { rule: "L1", by: "sim", subject: "compaction", minutes: 0.07, seed: 1, replicas: 3 },
+  "rounds-in-topic-order": { rule: "L8", by: "scenario", name: "compaction-frequent-elections" },
   "tombstone-aged-from-append": { rule: "L3", by: "sim", subject: "compaction", minutes: 0.07, seed: 1, replicas: 3 },
   "pass-skips-a-share": { rule: "L7", by: "sim", subject: "compaction", minutes: 0.07, seed: 3, replicas: 3 },
   "copy-survives-erasure": { rule: "L6", by: "scenario", name: "compaction-erased-during-round" },

@@ -64,7 +64,7 @@
  *
  * Transactions: K1 to K7, see `sim/transactions/ledger.ts`.
  *
- * Compaction: L1 to L7, see `sim/compaction/ledger.ts`.
+ * Compaction: L1 to L8, see `sim/compaction/ledger.ts`.
  *
  * Tiering: E1 to E5, see `sim/tiering/run.ts`.
  *

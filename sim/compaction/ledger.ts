@@ -13,6 +13,8 @@
  *   (`operator.ts`).
  * - L7: a copy has at most one record for each key. Without writes and faults, each key ends with one
  *   record, and each deleted key with none, unless its tombstone is the last record (`run.ts`).
+ * - L8: a due round that fits into a term finishes despite frequent elections, even beside one that does not
+ *   (`elections.ts`).
  *
  * W1 to W5 judge the consumers (`workers.ts`), and T4 compares the tables of replicas, with their copies.
  */

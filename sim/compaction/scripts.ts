@@ -34,10 +34,10 @@ export const CALM: Mixture = {
 const COMPACTION_ENTRY = 10;
 const RETENTION_PASS_MS = 10_000;
 
-type Script = () => Promise<readonly Violation[]>;
+export type Script = () => Promise<readonly Violation[]>;
 
 /** Three servers. The only faults are those of the script. */
-class Lab extends CompactionRun {
+export class Lab extends CompactionRun {
   constructor(mixture: Partial<Mixture>) {
     super(new Stage(new World(1), 3, { ...CALM, ...mixture }));
   }
@@ -96,7 +96,7 @@ class Lab extends CompactionRun {
   }
 }
 
-function script(play: (lab: Lab) => Promise<void>, mixture: Partial<Mixture> = {}): Script {
+export function script(play: (lab: Lab) => Promise<void>, mixture: Partial<Mixture> = {}): Script {
   return () => {
     const lab = new Lab(mixture);
     return lab.watch(async () => {

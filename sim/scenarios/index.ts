@@ -185,6 +185,8 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "compaction-fully-compacted": async () => (await ofCompaction()).fullyCompacted(),
   "compaction-erased-in-former-copy": async () => (await ofCompaction()).erasedInFormerCopy(),
   "compaction-erased-during-round": async () => (await ofCompaction()).erasedDuringRound(),
+  "compaction-frequent-elections": async () =>
+    (await import("../compaction/elections.ts")).frequentElections(),
   "years-reads-in-merge": async () => (await ofYears()).readsInMerge(),
   "years-start-after-merge": async () => (await ofYears()).startAfterMerge(),
   "years-uncommitted-removal": async () => (await ofYears()).uncommittedRemoval(),
