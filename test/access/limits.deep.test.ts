@@ -96,7 +96,7 @@ test("limits of a server refuse or drop for one subject, and say so", async (t) 
       const ids = Array.from({ length: 100 }, (_, more) => `${at + more}`.padEnd(512, "x"));
       await Promise.all(ids.map((id) => RawProducer.start(kafka, id)));
     }
-    assert.equal(dropped(), "gone");
+    assert.equal(dropped(), "0".padEnd(512, "x"));
     await quiet.send("still known");
     await assertReported("transactional_ids", "dropped");
   });

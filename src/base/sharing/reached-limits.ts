@@ -31,7 +31,8 @@ const REMEDIES = {
     "Erase fewer and wider ranges. A range is forgotten only when retention has deleted all older records, cold ones too.",
   producers: "Let the client reuse its producers, or give them names.",
   producer_batches: "Use fewer idempotent producers, or let each write to fewer partitions.",
-  transactional_ids: "Let the client keep its transactional ids when it restarts.",
+  transactional_ids:
+    "Let the application reuse its transactional ids: limit.reached names those that are evicted.",
   open_transactions: "End transactions sooner: proglog transaction list shows the oldest.",
   group_offsets: DELETE_GROUPS as string,
   group_members: "Stop consumers that are not needed, or delete groups with proglog group delete.",

@@ -149,6 +149,10 @@ export const rewrittenGroupsFractionMax = 0.5;
 /** The same for all compacted topics together. */
 export const relocatedFractionMax = 0.25;
 
+/** Up to this part of a subject's transactional ids, single-use ids or those of one prefix are not evicted first. */
+export const transactionalIdsSparedRatio: number = 1 / 100;
+/** Subjects for which the leader caches the next evictions of transactional ids. */
+export const evictionPlansMax = 100;
 /** The times that one transaction can commit offsets. Each is a record of the entry that ends it. */
 export const transactionOffsetEntriesMax = 10_000;
 /** The part of the room left by other subjects that the open transactions of one can use. */

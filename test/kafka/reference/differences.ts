@@ -358,6 +358,16 @@ const TRANSACTIONS: readonly Reason[] = [
     },
   },
   {
+    reason: "Ids can be evicted early, and Flink must still be able to restore a checkpoint.",
+    differences: Object.fromEntries(
+      ["EndTxn of an unknown id", "EndTxn of another producer"].flatMap((question) => [
+        [`${question} (version 1)`, { errorCode: [49, 47] }],
+        [`${question} (version 2)`, { errorCode: [49, 90] }],
+        [`${question} (version 5)`, { errorCode: [49, 90] }],
+      ]),
+    ),
+  },
+  {
     reason: "Only an open transaction has a start time.",
     differences: each(
       ["a commit", "an abort"].map((end) => `DescribeTransactions after ${end} (version 0)`),

@@ -3,6 +3,7 @@ import { UsageBySubject } from "#base";
 import { transactionRowBytes } from "#storage/log";
 import type { TransactionRow, TransactionTable } from "#storage/log";
 import * as limits from "../limits.ts";
+import type { EvictionOrder } from "./eviction-order.ts";
 
 /** The limits of the whole table. Tests use lower ones. */
 export interface TransactionCapacity {
@@ -20,15 +21,15 @@ export type IdEviction =
   | { readonly kind: "full" };
 
 /**
- * A full table drops idle ids of the subject that has most: first those without a connected client, and
- * the longest unused of them. `replaced` is the present row of the id, whose owner changes.
+ * A full table drops idle ids of the subject that has most, in the given order.
+ * `replaced` is the present row of the id, whose owner changes.
  */
 export function evictionFor(
   table: TransactionTable,
   { transactionalId, owner }: Pick<TransactionRow, "transactionalId" | "owner">,
   replaced: TransactionRow | undefined,
   capacity: TransactionCapacity,
-  isConnected: (row: TransactionRow) => boolean,
+  order: EvictionOrder,
 ): IdEviction {
   const addedBytes =
     transactionRowBytes(transactionalId, owner) - (replaced ? sizeOf(replaced) : 0);
@@ -42,7 +43,7 @@ export function evictionFor(
   const loser =
     shares.of(largest) > shares.of(owner) + added || shares.of(owner) === 0 ? largest : owner;
   let open: TransactionRow | undefined;
-  for (const row of unconnectedFirst(table, loser, isConnected)) {
+  for (const row of order.rowsOf(table, loser)) {
     if (row === replaced) continue;
     if (row.open !== undefined) {
       open ??= row;
@@ -56,20 +57,6 @@ export function evictionFor(
   // Otherwise a subject could keep all others out, by an open transaction for each of its ids.
   const isAboveShare = shares.of(loser) > shares.of(owner) + added;
   return open !== undefined && isAboveShare ? { kind: "abort", row: open } : { kind: "full" };
-}
-
-function* unconnectedFirst(
-  table: TransactionTable,
-  owner: string,
-  isConnected: (row: TransactionRow) => boolean,
-): Generator<TransactionRow, void> {
-  const connected: TransactionRow[] = [];
-  for (const row of table.all) {
-    if (row.owner !== owner) continue;
-    if (isConnected(row)) connected.push(row);
-    else yield row;
-  }
-  yield* connected;
 }
 
 function sizeOf({ transactionalId, owner }: TransactionRow): number {

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { test } from "node:test";
 import type { ProducerIdentity } from "#base";
 import { encodeTransaction, ENTRY_TYPE, TopicTable } from "#storage/log";
@@ -44,6 +45,11 @@ function leaderWith(capacity: Partial<TransactionCapacity>) {
     open: (id: string, bytes = 0): void => {
       ask({ kind: "offsets", request: { ...of(id), entry: new Uint8Array(bytes), opens: true } });
     },
+    commit: (id: string, raisesEpoch = false): void => {
+      ask({ kind: "add", request: { ...of(id), partitions: [] } });
+      ask({ kind: "end", request: { ...of(id), commit: true, raisesEpoch } });
+    },
+    restart: (): void => topics.restore(topics.encode()),
     ids: (): string => Array.from(topics.transactions.all, (row) => row.transactionalId).join(" "),
   };
 }
@@ -86,6 +92,72 @@ test("of the ids of one connection, only the latest counts as connected", () => 
     ask({ kind: "init", request: { transactionalId, timeoutMs: 1, client } });
   }
   assert.equal(ids(), "a0 a3 a4");
+});
+
+const hashOf = (at: number): string => createHash("sha256").update(`${at}`).digest("hex");
+
+for (const [pattern, quiet, idAt] of [
+  ["Flink's ids", "app1-0-25", (at: number) => `app2-${at % 150}-${at}`],
+  ["random suffixes", "audit-7", (at: number) => `app-${hashOf(at)}`],
+  ["a counter", "audit7", (at: number) => `app${at}`],
+] as const) {
+  for (const uses of [1, 2]) {
+    test(`an application with ${pattern} and ${uses} transactions per id evicts only its own ids`, () => {
+      const { init, commit, ids } = leaderWith({ transactionalIdsMax: 200 });
+      init(quiet);
+      for (let at = 0; at < 300; at++) {
+        init(idAt(at));
+        for (let use = 0; use < uses; use++) commit(idAt(at));
+      }
+      assert.deepEqual(ids().split(" ", 2), [quiet, idAt(101)]);
+    });
+  }
+}
+
+for (const raisesEpoch of [false, true]) {
+  test(`single-use ids are evicted before reused ones, in version ${raisesEpoch ? 2 : 1}`, () => {
+    const { init, commit, restart, ids } = leaderWith({ transactionalIdsMax: 4 });
+    init("a1", "a1", "a2", "a3");
+    commit("a2", raisesEpoch);
+    restart();
+    commit("a2", raisesEpoch);
+    commit("a3", raisesEpoch);
+    init("a4", "a5", "a6");
+    assert.equal(ids(), "a1 a2 a5 a6");
+  });
+}
+
+test("in a table full of abandoned ids, a few new ones do not evict each other", () => {
+  const { init, ids } = leaderWith({ transactionalIdsMax: 400 });
+  for (let at = 0; at < 400; at++) init(`a${at}-0-0`, `a${at}-0-0`);
+  init("app-1", "app-2", "app-3", "app-4", "app-5");
+  assert.match(ids(), /app-1 app-2 app-3 app-4 app-5$/);
+});
+
+test("using an id cancels its planned eviction", () => {
+  const { init, open, commit, ids } = leaderWith({ transactionalIdsMax: 1_000 });
+  for (let at = 0; at <= 1_000; at++) init(`a${at}`);
+  open("a1");
+  commit("a2");
+  init("a3", "a1001");
+  assert.match(ids(), /^a1 a5 .* a2 a3 a1001$/);
+});
+
+test("the end of an evicted id is fenced, even after the id is initialized again", () => {
+  const { init, commit, ask, of } = leaderWith({ transactionalIdsMax: 1 });
+  init("a1");
+  const evicted = of("a1");
+  commit("a1");
+  for (const next of ["a2", "a1"]) {
+    init(next);
+    commit(next);
+    for (const raisesEpoch of [false, true]) {
+      const request = { ...evicted, commit: true, raisesEpoch };
+      assert.throws(() => ask({ kind: "end", request }), { code: "PRODUCER_FENCED" });
+    }
+    const request = { ...evicted, partitions: [] };
+    assert.throws(() => ask({ kind: "add", request }), { code: "UNKNOWN_PRODUCER" });
+  }
 });
 
 test("a long id makes room by dropping several short ones", () => {

@@ -43,6 +43,7 @@ import { ConnectedIds } from "./connected-ids.ts";
 import { ConnectionOrder } from "./connection-order.ts";
 import type { RequestPath } from "./connection-order.ts";
 import { noRoom, refusal } from "./errors.ts";
+import { EvictionOrder } from "./eviction-order.ts";
 import { OpenTransactionQuota, evictionFor } from "./capacity.ts";
 import type { TransactionCapacity } from "./capacity.ts";
 
@@ -111,6 +112,7 @@ export class TransactionRules {
   readonly #quota: OpenTransactionQuota;
   readonly #order = new ConnectionOrder();
   readonly #connected: ConnectedIds;
+  readonly #evictionOrder = new EvictionOrder((id) => this.#connected.has(id));
   #opening: TransactionRow[] = [];
 
   constructor({ log, onDropped, capacity = baseLimits }: TransactionRulesDeps) {
@@ -202,14 +204,12 @@ export class TransactionRules {
     if (row?.open !== undefined) {
       return { kind: "prepare", payload: this.#fence(row, previous, at).payload };
     }
-    const isConnected = (other: TransactionRow): boolean =>
-      this.#connected.has(other.transactionalId);
     const eviction = evictionFor(
       this.#table,
       { transactionalId, owner },
       row,
       this.#capacity,
-      isConnected,
+      this.#evictionOrder,
     );
     if (eviction.kind === "abort") {
       return {
@@ -275,9 +275,14 @@ export class TransactionRules {
     const { producer, commit, raisesEpoch } = request;
     const result = commit ? "commit" : "abort";
     const known = this.#table.named(request.transactionalId);
-    const isIdle = known !== undefined && known.open === undefined;
-    if (raisesEpoch && isIdle && isSame(producer, known.previous)) {
-      checkOwner(known, subject);
+    if (known !== undefined) checkOwner(known, subject);
+    if (known === undefined || !hasProducer(known, producer)) {
+      // Flink repeats its last commits when it restores a checkpoint. It survives this error, but restarts forever
+      // after `unknown-producer`. Success would be wrong, because the transaction may have been aborted.
+      const message = `the transactional id ${nameOf(request)} has no producer ${producer.id}; it may have been dropped, so the result of its transaction is unknown`;
+      throw refusal("fenced", message);
+    }
+    if (raisesEpoch && known.open === undefined && isSame(producer, known.previous)) {
       if (known.lastResult !== undefined) return repeatedEnd(known, result);
       // The producer's own `init` has overtaken its abort, and has fenced its batches already.
       if (!commit) return { kind: "answer", producer: known.producer };
@@ -343,10 +348,7 @@ export class TransactionRules {
   ): TransactionRow {
     const row = this.#table.named(transactionalId);
     if (row !== undefined) checkOwner(row, subject);
-    if (
-      row === undefined ||
-      (producer.id !== row.producer.id && producer.id !== row.previous?.id)
-    ) {
+    if (row === undefined || !hasProducer(row, producer)) {
       const message = `the transactional id ${nameOf({ transactionalId })} has no producer ${producer.id}; it may have been dropped, so initialize it again`;
       throw refusal("unknown-producer", message);
     }
@@ -410,6 +412,10 @@ function repeatedEnd(row: TransactionRow, result: TransactionResult): Transactio
   if (row.lastResult === undefined) throw notOpen(row);
   const ended = row.lastResult === "commit" ? "committed" : "aborted";
   throw refusal("invalid-state", `the transaction of ${nameOf(row)} was already ${ended}`);
+}
+
+function hasProducer(row: TransactionRow, { id }: ProducerIdentity): boolean {
+  return id === row.producer.id || id === row.previous?.id;
 }
 
 function isSame(a: ProducerIdentity, b: ProducerIdentity | undefined): boolean {

@@ -109,6 +109,8 @@ export class TransactionTable {
   readonly #byId = new Map<string, Row>();
   readonly #byProducer = new Map<number, Row>();
   readonly #open = new Set<Row>();
+  /** Rows that have ended several transactions. Not stored, so it must not decide replicated state. */
+  readonly #reused = new WeakSet<TransactionRow>();
   readonly #counts = new PartitionMap<Counts>();
   readonly #ids = new UsageBySubject();
   readonly #idBytes = new UsageBySubject();
@@ -158,6 +160,15 @@ export class TransactionTable {
   /** By the present producer id, not the previous one. */
   ofProducer(producerId: number): TransactionRow | undefined {
     return this.#byProducer.get(producerId);
+  }
+
+  /**
+   * Whether an id has had several producers or transactions. Before transaction version 2, the epoch does not count
+   * transactions, so a restored table finds out only at the next one.
+   */
+  isReused(row: TransactionRow): boolean {
+    const hasEndRaisedEpoch = row.lastResult !== undefined && row.previous !== undefined;
+    return row.producer.epoch > (hasEndRaisedEpoch ? 1 : 0) || this.#reused.has(row);
   }
 
   /** The first offset of the oldest open transaction with records in a partition. */
@@ -234,6 +245,7 @@ export class TransactionTable {
   }
 
   #end(row: Row, { result, next, previous }: TransactionEnd, index: number): void {
+    if (row.lastResult !== undefined) this.#reused.add(row);
     this.#close(row, result);
     this.#byId.delete(row.transactionalId);
     this.#byProducer.delete(row.producer.id);
