@@ -16,6 +16,8 @@ export const ENTRY_TYPE = {
   transaction: 9,
   /** Begins a compacted copy of a partition, switches to it, or cancels it. */
   compaction: 10,
+  /** Removes idle transient producers and their batches. */
+  producersExpired: 11,
   /** Is never appended: it stands for the entries that a sparse segment has dropped. */
   skip: 253,
   /** Exists only in a log's files: several entries whose records are all removed. */
@@ -28,7 +30,7 @@ export const ENTRY_TYPE = {
  * The highest feature level that this version supports. A log has the level of its last entry of
  * type `featureLevel`. Newer versions raise it before they write what this one cannot read.
  */
-export const FEATURE_LEVEL_MAX = 6;
+export const FEATURE_LEVEL_MAX = 7;
 
 /** The level of a log that has had topics besides `default`. */
 export const TOPICS_LEVEL = 1;
@@ -68,6 +70,9 @@ export const SPARSE_LEVEL = 6;
 
 /** The level of a log that has had schedules with `overlap`. */
 export const OVERLAP_LEVEL = 6;
+
+/** The level of a log in which transient producers expire. */
+export const PRODUCER_EXPIRY_LEVEL = 7;
 
 /** The types of frames that exist only in a log's files. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);

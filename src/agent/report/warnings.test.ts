@@ -333,6 +333,12 @@ describe("warnings", () => {
     });
   }
 
+  test("leave out full tables that evict", () => {
+    const { observer, said } = server();
+    observer.gauge("table_used_ratio", 1, { table: "transactional_ids" });
+    assert.equal(said(), "");
+  });
+
   test("of stuck keys leave out a first retry, postponed keys and a pause", () => {
     const { observer, said } = server();
     const labels = { group: "g", topic: "t" };
@@ -472,6 +478,7 @@ describe("warnings", () => {
     const { said, facts, observer } = server();
     const levelRefusal = "merges need more";
     assert.match(said({ featureLevel: 5 }, { levelRefusal }), /^warning level-too-low: .* 5,/);
+    assert.match(said({ featureLevel: 6 }, { levelRefusal }), /6, so idle producers/);
     assert.equal(said({ featureLevel: 5, leader: "b" }, { levelRefusal }), "");
     const config = { ...facts.config, featureLevelMax: 5 };
     assert.equal(said({ featureLevel: 5 }, { config }), "");

@@ -3,7 +3,7 @@
  * as far as one server can see them without a history. Messages name their server, because followers
  * pass on those of the leader.
  */
-import { CONSUMERS_TOPIC, LAST_COPY_ADVICE, remedyFor, withFields } from "#base";
+import { CONSUMERS_TOPIC, LAST_COPY_ADVICE, remedyFor, SPARSE_LEVEL, withFields } from "#base";
 import type { ClusterStatus, SharedTable, StatusWarning } from "#base";
 import type { Log, ReclaimOutlook } from "#storage/log";
 import type { AgentConfig } from "../config/settings.ts";
@@ -319,9 +319,13 @@ function* ofLevel(status: ClusterStatus, { config, levelRefusal }: ServerFacts):
     );
   }
   if (levelRefusal === undefined || leader !== name) return;
+  const cost =
+    featureLevel < SPARSE_LEVEL
+      ? "removed records or idle producers keep costing files, space and time"
+      : "idle producers keep costing space, and produce() can lose its idempotence";
   yield warning(
     "level-too-low",
-    `The log stays at feature level ${featureLevel}, so removed records keep costing files, space and time.`,
+    `The log stays at feature level ${featureLevel}, so ${cost}.`,
     `${levelRefusal.replace(/^./, (first) => first.toUpperCase())}.`,
   );
 }
@@ -500,11 +504,17 @@ function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts, views: 
   }
 }
 
+/** These tables shrink only by eviction, so a warning about their size would never end. `ofLimits` reports evictions. */
+const EVICTING_TABLES: ReadonlySet<string> = new Set<SharedTable>([
+  "producers",
+  "transactional_ids",
+]);
+
 /** Only the leader has these gauges. */
 function* ofClients({ readings }: ServerFacts, views: Views): Warnings {
   for (const { labels, value } of readings.series("table_used_ratio")) {
-    if (value < baseLimits.tableNearlyFullRatio) continue;
     const table = labels["table"] ?? "";
+    if (value < baseLimits.tableNearlyFullRatio || EVICTING_TABLES.has(table)) continue;
     yield warning(
       "table-nearly-full",
       `${Math.floor(value * 100)} % of the table ${table} is in use. When it is full, the requests of its largest user are rejected.`,

@@ -31,6 +31,8 @@ const REMEDIES = {
     "Erase fewer and wider ranges. A range is forgotten only when retention has deleted all older records, cold ones too.",
   producers: "Let the client reuse its producers, or give them names.",
   producer_batches: "Use fewer idempotent producers, or let each write to fewer partitions.",
+  transient_batches:
+    "Reuse Node clients, or let each write to fewer partitions: beyond this limit, produce() is not idempotent. Idle clients expire only from feature level 7.",
   transactional_ids:
     "Let the application reuse its transactional ids: limit.reached names those that are evicted.",
   open_transactions: "End transactions sooner: proglog transaction list shows the oldest.",
@@ -92,13 +94,17 @@ export function limitError(
   });
 }
 
-/** Reports an error if it is from `limitError`, and returns it. Call it once, on the server with the limit. */
+/**
+ * Reports an error if it is from `limitError`, and returns it. Call it once, on the server with the limit.
+ * The detail `sublimit` names the exact limit where clients depend on the name of a wider one.
+ */
 export function reported<Caught>(
   observer: Observer,
   error: Caught,
   subject: string | undefined,
 ): Caught {
-  const limit = error instanceof ProglogError ? error.details["limit"] : undefined;
+  if (!(error instanceof ProglogError)) return error;
+  const limit = error.details["sublimit"] ?? error.details["limit"];
   if (limit !== undefined) reportLimit(observer, limit as SharedLimit, subject);
   return error;
 }

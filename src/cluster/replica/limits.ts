@@ -126,11 +126,20 @@ export const transientProducersRatioMin: number = 1 / 20;
 export const transientReuseRatio: number = 1 / 8;
 /** The part of `producerPartitionBytesMax` at which the rows of transient producers stop growing. */
 export const transientRowsRatioMax: number = 1 / 2;
+/** A subject, and each of its producers, may use this many times what is still free of that part. */
+export const transientShareOfFree = 7;
 /**
- * An unused row counts toward that part for this long. Only eviction removes rows, so without an expiry
- * those of deleted topics would block idempotent plain appends forever.
+ * An unused row counts toward that part for this long. Below `PRODUCER_EXPIRY_LEVEL`, only eviction removes rows, so
+ * those of deleted topics would otherwise block idempotent plain appends forever.
  */
 export const transientRowCountedMs: number = 24 * 3_600_000;
+/** An idle transient producer expires after this time: above a client's `produceIdleMsMax` plus `produceRememberedMs`. */
+export const transientIdleMs = 180_000;
+export const transientExpiryIntervalMs = 10_000;
+/** When transient rows use this part of their room, expiry does not wait for the interval. */
+export const transientCrowdedRatio: number = 1 / 2;
+/** Fewer transient producers and rows than this do not justify a feature level that prevents rollback. */
+export const transientLevelSizeMin = 1_000;
 
 /** A producer's batches in a topic are remembered at least this long: twice a client's retries. */
 export const producerPartitionKeptMs = 120_000;

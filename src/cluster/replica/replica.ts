@@ -26,6 +26,7 @@ import { ReadRounds } from "./linearizable-reads.ts";
 import { Members } from "./members.ts";
 import type { PeerDescription, ReplicaOptions, ReplicaStatus, ReplicaTiming } from "./options.ts";
 import { PeerEntries } from "./peer-entries.ts";
+import { ProducerExpiry } from "./producers/expiry.ts";
 import { RangeEraser } from "./range-eraser.ts";
 import { Repair } from "./repair.ts";
 import { ReplicaPartition } from "./replica-partition.ts";
@@ -73,6 +74,7 @@ export class Replica implements AsyncDisposable {
   readonly repair: Repair;
   readonly #options: ReplicaOptions;
   readonly #consensus: Consensus;
+  readonly #producerExpiry: ProducerExpiry;
   readonly #reads: ReadRounds;
   readonly #readerDeps: ReplicaPartitionDeps;
   readonly #changeListeners = new Set<() => void>();
@@ -130,6 +132,7 @@ export class Replica implements AsyncDisposable {
       olderServers,
       leader: () => this.leader,
     }));
+    this.#producerExpiry = new ProducerExpiry({ producers, consensus, appends, levels, clock });
     this.transactions = new ReplicaTransactions({
       log,
       producers,
@@ -326,6 +329,7 @@ export class Replica implements AsyncDisposable {
   async close(): Promise<void> {
     this.retention.stop();
     this.forgetter.stop();
+    this.#producerExpiry.stop();
     const closed = new ProglogError("UNAVAILABLE", "the server is stopping");
     const compacted = this.compaction.close();
     await this.appends.close();
@@ -389,6 +393,7 @@ export class Replica implements AsyncDisposable {
   #committed(): void {
     if (this.appends.isLeading) this.#starting?.resolve();
     this.appends.committed();
+    this.#producerExpiry.committed();
     this.#reads.applied();
     this.members.applied();
     this.#tellListeners();

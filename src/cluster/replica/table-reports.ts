@@ -5,6 +5,7 @@ import { topicsUsedRatio } from "./appends/topic-creators.ts";
 import type { TopicCreators } from "./appends/topic-creators.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as logLimits from "../../storage/log/limits.ts";
+import type { RowUsage } from "./producers/producer-partitions.ts";
 import type { ProducerTable } from "./producers/producers.ts";
 
 export interface TableReportsDeps {
@@ -18,36 +19,48 @@ export interface TableReportsDeps {
 export class TableReports {
   readonly #deps: TableReportsDeps;
   readonly #partitions: TableUsage;
+  readonly #producers: TableUsage;
   readonly #batches: TableUsage;
+  readonly #transientBatches: TableUsage;
   readonly #erasures: TableUsage;
+  readonly #transactionalIds: TableUsage;
   readonly #transactions: TableUsage;
 
   constructor(deps: TableReportsDeps) {
     const { observer } = deps;
     this.#deps = deps;
     this.#partitions = new TableUsage(observer, "partitions");
+    this.#producers = new TableUsage(observer, "producers");
     this.#batches = new TableUsage(observer, "producer_batches");
+    this.#transientBatches = new TableUsage(observer, "transient_batches");
     this.#erasures = new TableUsage(observer, "erased_ranges");
+    this.#transactionalIds = new TableUsage(observer, "transactional_ids");
     this.#transactions = new TableUsage(observer, "open_transactions");
   }
 
   /** Only the leader knows which batches are recent, and who created topics. */
   report(isLeading: boolean): void {
     const { log, producers, creators } = this.#deps;
-    const { batchesUsage } = producers;
     this.#partitions.report(
       isLeading ? topicsUsedRatio(log.topics) : undefined,
       () => creators.largest(),
       (subject) => creators.countOf(subject) / baseLimits.partitionsMax,
     );
-    this.#batches.report(
-      isLeading ? batchesUsage.usedRatio : undefined,
-      () => batchesUsage.largestOwner(),
-      (subject) => batchesUsage.ratioOf(subject),
-    );
+    reportRows(this.#producers, producers.producersUsage, isLeading);
+    reportRows(this.#batches, producers.batchesUsage, isLeading);
+    reportRows(this.#transientBatches, producers.transientUsage, isLeading);
     const { count } = log.topics.erasures;
     this.#erasures.report(isLeading ? count / logLimits.erasedRangesMax : undefined);
-    const { openBytes, isEmpty } = log.topics.transactions;
+    const { ids, idBytes, openBytes, isEmpty } = log.topics.transactions;
+    const { transactionalIdsMax, transactionalIdsBytesMax } = baseLimits;
+    const areIdsLong = idBytes.total / transactionalIdsBytesMax > ids.total / transactionalIdsMax;
+    const idUsage = areIdsLong ? idBytes : ids;
+    const idUsageMax = areIdsLong ? transactionalIdsBytesMax : transactionalIdsMax;
+    this.#transactionalIds.report(
+      isLeading && !isEmpty ? idUsage.total / idUsageMax : undefined,
+      () => idUsage.largest,
+      (subject) => idUsage.of(subject) / idUsageMax,
+    );
     const bytesMax = baseLimits.openTransactionsBytesMax;
     this.#transactions.report(
       isLeading && !isEmpty ? openBytes.total / bytesMax : undefined,
@@ -55,4 +68,12 @@ export class TableReports {
       (subject) => openBytes.of(subject) / bytesMax,
     );
   }
+}
+
+function reportRows(table: TableUsage, rows: RowUsage, isLeading: boolean): void {
+  table.report(
+    isLeading ? rows.usedRatio : undefined,
+    () => rows.largestOwner(),
+    (subject) => rows.ratioOf(subject),
+  );
 }

@@ -307,7 +307,7 @@ test("a log with the feature level of a newer version does not open, and its seg
     await withDirectory(async (directory) => {
       const log = await open(directory);
       log.append(batchEntry(log, ["a"]));
-      const payload = Uint8Array.of(7, 0, 0, 0);
+      const payload = Uint8Array.of(8, 0, 0, 0);
       const level = { type: ENTRY_TYPE.featureLevel, recordCount: 0, payload };
       log.append({ ...batchEntry(log, ["b"]), ...level });
       await log.sync();
@@ -320,7 +320,7 @@ test("a log with the feature level of a newer version does not open, and its seg
       const before = await readFile(segment);
       await assert.rejects(open(copy), {
         code: "UNSUPPORTED_FORMAT",
-        message: /feature level 7, .* supports level 6/,
+        message: /feature level 8, .* supports level 7/,
       });
       assert.deepEqual(await readFile(segment), before);
       if (!isClosed) await log.close();

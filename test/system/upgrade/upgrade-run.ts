@@ -39,7 +39,7 @@ export async function upgradeAndGoBack(
   plan: UpgradePlan,
 ): Promise<void> {
   const { released, isModern = false } = plan;
-  // The rollback to 0.5.0 or later must work without a setting.
+  // The rollback to 0.5.0 or later must work without a setting: these few clients do not raise the level to 7.
   const hold = released.release === "0.5.0" || released.release === "0.6.0" ? [] : HOLD;
   const upgraded = { ...plan.upgraded, flags: [...(plan.upgraded.flags ?? []), ...hold] };
   const { addresses, kafkaAddresses: servers } = cluster;

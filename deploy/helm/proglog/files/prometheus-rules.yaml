@@ -250,7 +250,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is rejecting appends: a disk is full, or too many appends are queued"
       - alert: ProglogTableNearlyFull
-        expr: max by (job, table) (proglog_table_used_ratio) >= 0.8
+        expr: max by (job, table) (proglog_table_used_ratio{table!~"producers|transactional_ids"}) >= 0.8
         for: 5m
         labels:
           severity: warning

@@ -155,7 +155,7 @@ import type { Decision, DecisionRound } from "./append-rules.ts";
 import { notAppended } from "./checks.ts";
 import type { Comparisons } from "./comparisons.ts";
 import { ProducerRules } from "./producer-rules.ts";
-import { isSameTarget, recordCountOf } from "./proposals.ts";
+import { isRecordOrBatch, isSameTarget, recordCountOf, recordOf } from "./proposals.ts";
 import type {
   BatchesContent,
   ProducerContent,
@@ -303,6 +303,8 @@ export class Decider {
         this.#queue.shift();
         bytes += head.bytes;
         this.#carryOut(head, round, decision, partition);
+        // A later batch must not be accepted for a producer that has expired.
+        if (head.content.kind === "expiry" && !this.#handOver()) return;
       }
     }
   }
@@ -395,6 +397,7 @@ export class Decider {
       case "topic":
       case "removal":
       case "level":
+      case "expiry":
       case "compaction":
         this.#appendChange(proposal, content, round);
         break;
@@ -638,7 +641,7 @@ export class Decider {
     return this.#handOver() ? count : undefined;
   }
 
-  /** Appends the change of a topic or of the level, a removal, or an entry of compaction. The log has all earlier entries. */
+  /** Appends the change of a topic or of the level, or an entry of background cleanup. The log has all earlier entries. */
   #appendChange(
     proposal: Proposal,
     content: TopicContent | LevelContent | CleanupContent,
@@ -787,12 +790,4 @@ function timeOf(
   // The settings come last: most records have no timestamp, and this runs for each.
   if (!record?.timestampMs || hasAppendTimes(topic.settings)) return appendedAt;
   return record.timestampMs;
-}
-
-function recordOf({ content }: Proposal): RecordInput | undefined {
-  return content.kind === "record" ? content.record : undefined;
-}
-
-function isRecordOrBatch({ content }: Proposal): boolean {
-  return content.kind === "record" || content.kind === "batch";
 }

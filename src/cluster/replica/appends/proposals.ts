@@ -35,6 +35,7 @@ export type Content =
   | BatchContent
   | BatchesContent
   | ProducerContent
+  | ExpiryContent
   | LogStartContent
   | TopicContent
   | RemovalContent
@@ -112,6 +113,12 @@ export interface ProducerContent {
   readonly name: string;
   /** Set when the proposal is decided. */
   identity: ProducerIdentity | undefined;
+}
+
+/** Removes the transient producers that have no entry after an index. */
+export interface ExpiryContent {
+  readonly kind: "expiry";
+  readonly throughIndex: number;
 }
 
 /** A new log start or retention rule. */
@@ -230,6 +237,14 @@ export function recordCountOf({ content }: Proposal): number {
   return content.kind === "batch" ? content.recordCount : 1;
 }
 
+export function recordOf({ content }: Proposal): RecordInput | undefined {
+  return content.kind === "record" ? content.record : undefined;
+}
+
+export function isRecordOrBatch({ content }: Proposal): boolean {
+  return content.kind === "record" || content.kind === "batch";
+}
+
 /** Whether two appends are for the same partition. */
 export function isSameTarget(a: AppendTarget | undefined, b: AppendTarget | undefined): boolean {
   return (
@@ -261,6 +276,7 @@ export function proposalBytes(content: Content): number {
     case "topic":
     case "removal":
     case "level":
+    case "expiry":
       return PROPOSAL_BYTES;
   }
 }

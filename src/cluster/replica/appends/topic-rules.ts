@@ -13,6 +13,7 @@ import {
   MODERN_GROUPS_LEVEL,
   isInternalName,
   otherPartitionCount,
+  PRODUCER_EXPIRY_LEVEL,
   ProglogError,
   SCHEMAS_LEVEL,
   SCHEMAS_TOPIC,
@@ -30,11 +31,11 @@ import {
 import type { AppendTarget } from "#base";
 import { ENTRY_TYPE, planChange } from "#storage/log";
 import type { EntryType, Log, Partition, TopicChange, TopicRequest } from "#storage/log";
-import { ownerOf } from "../producers/codec.ts";
+import { encodeProducersExpired, ownerOf } from "../producers/codec.ts";
 import type { DecisionRound } from "./append-rules.ts";
 import { compactionEntry } from "./compaction-rules.ts";
 import type { CompactionContent } from "./compaction-rules.ts";
-import type { Proposal, RemovalContent } from "./proposals.ts";
+import type { ExpiryContent, Proposal, RemovalContent } from "./proposals.ts";
 import { type TopicCreators, topicsLeft } from "./topic-creators.ts";
 
 export interface OlderServer {
@@ -48,7 +49,7 @@ export interface OlderServer {
 /** The servers that have not said that their version supports a feature level, or that hold the log below it. */
 export type OlderServers = (level: number) => readonly OlderServer[];
 
-export type CleanupContent = RemovalContent | CompactionContent;
+export type CleanupContent = RemovalContent | ExpiryContent | CompactionContent;
 
 export interface TopicRulesDeps {
   readonly log: Pick<Log, "control" | "topics">;
@@ -178,6 +179,11 @@ export class TopicRules {
     content: CleanupContent,
     round: DecisionRound,
   ): { readonly level: number; readonly type: EntryType; readonly payload: Uint8Array } {
+    if (content.kind === "expiry") {
+      this.checkAllowed(PRODUCER_EXPIRY_LEVEL);
+      const payload = encodeProducersExpired(content.throughIndex);
+      return { level: PRODUCER_EXPIRY_LEVEL, type: ENTRY_TYPE.producersExpired, payload };
+    }
     // Records of `default` can be erased before there is a topic.
     const level = content.kind === "removal" ? TOPICS_LEVEL : COMPACTION_LEVEL;
     this.checkAllowed(level);
@@ -303,6 +309,7 @@ const FEATURES: Readonly<Record<number, string>> = {
   [COMPACTION_LEVEL]: "rounds of compaction",
   [CONTROLS_LEVEL]: "the features of release 0.4.0",
   [SPARSE_LEVEL]: "the features of release 0.5.0",
+  [PRODUCER_EXPIRY_LEVEL]: "the features of release 0.7.0",
 };
 
 function featureOf(level: number): string {

@@ -107,6 +107,21 @@ export function decodeProducerCreated(payload: Uint8Array): ProducerCreated {
   return created;
 }
 
+const EXPIRED_BYTES = 8;
+
+/** Payload of an entry of type `producersExpired`: an index u64. Transient producers without a later entry expire. */
+export function encodeProducersExpired(throughIndex: number): Uint8Array {
+  const payload = new Uint8Array(EXPIRED_BYTES);
+  putU64(payload, 0, throughIndex);
+  return payload;
+}
+
+/** Throws `UNSUPPORTED_FORMAT` if the payload is invalid. */
+export function decodeProducersExpired(payload: Uint8Array): number {
+  if (payload.length !== EXPIRED_BYTES) throw malformed("a `producersExpired` entry is invalid");
+  return getU64(payload, 0);
+}
+
 /** Throws `INVALID_ARGUMENT` if the name is too long or is not valid Unicode. */
 export function checkProducerName(name: string): void {
   if (name === TRANSIENT_PRODUCER_NAME) return;

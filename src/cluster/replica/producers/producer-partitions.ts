@@ -15,6 +15,7 @@ import type { ProducerBatch } from "./codec.ts";
 import { RecentBatches } from "./recent-batches.ts";
 import type { RoomRequest } from "./recent-batches.ts";
 import { SharedMap } from "./shared-map.ts";
+import { TransientQuota } from "./transient-quota.ts";
 
 /** producer id u64 · topic id u64 · partition u32 · epoch u16 · batches u16, then the batches */
 const ROW_BYTES = 24;
@@ -31,7 +32,8 @@ interface Row extends Piece {
   readonly owner: string;
   /** Whether `RecentBatches` counts it. */
   isRecent: boolean;
-  /** Its part of `#transientBytes`. */
+  readonly isTransient: boolean;
+  /** What `TransientQuota` counts for it. */
   transientBytes: number;
   older: Row | undefined;
   newer: Row | undefined;
@@ -39,6 +41,9 @@ interface Row extends Piece {
 
 /** A producer, and the subject to which its rows count. */
 type OwnedProducer = ProducerIdentity & { readonly owner: string };
+
+/** How full a part of the table is, and which subjects use it. */
+export type RowUsage = Pick<RecentBatches, "usedRatio" | "largestOwner" | "ratioOf">;
 
 /** The last batch of a producer in a partition. */
 export interface LastBatch extends ProducerIdentity {
@@ -61,8 +66,9 @@ export class ProducerPartitions {
   #newest: Row | undefined;
   /** This row and all newer ones are recent. */
   #oldestRecent: Row | undefined;
-  /** The size of the rows of transient producers from `#oldestCounted` on. */
-  #transientBytes = 0;
+  #transientCount = 0;
+  /** Counts the rows of transient producers from `#oldestCounted` on. */
+  readonly #transient: TransientQuota;
   #oldestCounted: Row | undefined;
   #arena = new Arena();
   #recent: RecentBatches;
@@ -87,6 +93,7 @@ export class ProducerPartitions {
     );
     this.#capacityBytes = capacityBytes;
     this.#recent = new RecentBatches(capacityBytes);
+    this.#transient = new TransientQuota(limits.transientRowsRatioMax * capacityBytes);
   }
 
   get isEmpty(): boolean {
@@ -103,8 +110,33 @@ export class ProducerPartitions {
   }
 
   /** The use of the table by subjects, as of the last `beginRound`. */
-  get usage(): Pick<RecentBatches, "usedRatio" | "largestOwner" | "ratioOf"> {
+  get usage(): RowUsage {
     return this.#recent;
+  }
+
+  get transientUsage(): RowUsage {
+    return this.#transient;
+  }
+
+  /** The number of rows of transient producers. */
+  get transientCount(): number {
+    return this.#transientCount;
+  }
+
+  /** Whether the table is full, and has no row from before the entry at `index`. */
+  mayHaveDropped(index: number): boolean {
+    const isFull = this.bytes + ROW_BYTES_MAX > this.#capacityBytes;
+    return isFull && this.#oldest !== undefined && index <= this.#lastBatchIn(this.#oldest).index;
+  }
+
+  /** The last batch of each transient row. */
+  *transientBatches(): Generator<
+    { readonly producer: ProducerIdentity; readonly batch: ProducerBatch },
+    void
+  > {
+    for (const row of this.#inOrder()) {
+      if (row.isTransient) yield { producer: this.#producerOf(row), batch: this.#lastBatchIn(row) };
+    }
   }
 
   /** The last batches of this epoch; empty if there are none, or if they were forgotten. */
@@ -130,8 +162,7 @@ export class ProducerPartitions {
     for (const row of this.#rows.values()) {
       const list = found.get(nameOf(getU64(bytes, row.at + 8), getU32(bytes, row.at + 16)));
       if (list === undefined) continue;
-      const producer = { id: getU64(bytes, row.at), epoch: this.#epochOf(row) };
-      list.push(lastBatchOf(producer, readBatch(bytes, row.at + row.length - BATCH_BYTES)));
+      list.push(lastBatchOf(this.#producerOf(row), this.#lastBatchIn(row)));
     }
     return names.map((name) => found.get(name) ?? []);
   }
@@ -139,15 +170,23 @@ export class ProducerPartitions {
   /** Stops counting the rows that are no longer recent. `nowMs` is the time of the next entry. */
   beginRound(nowMs: number): void {
     for (let row = this.#oldestRecent; row !== undefined; row = row.newer) {
-      if (nowMs - this.#usedAtMs(row) < limits.producerPartitionKeptMs) break;
+      if (nowMs - this.#lastBatchIn(row).appendedAt < limits.producerPartitionKeptMs) break;
       this.#uncount(row);
     }
     for (let row = this.#oldestCounted; row !== undefined; row = row.newer) {
-      if (nowMs - this.#usedAtMs(row) < limits.transientRowCountedMs) break;
+      if (nowMs - this.#lastBatchIn(row).appendedAt < limits.transientRowCountedMs) break;
       this.#uncountTransient(row);
     }
     this.releaseAll();
     this.#isTight = !this.#recent.hasRoomForAll(ROUND_BYTES_MAX);
+  }
+
+  /** Whether a transient producer has room for one more batch. Unlimited growth would evict the rows of quiet producers. */
+  admitsTransient(producer: OwnedProducer, partition: PartitionId): boolean {
+    if (this.#transient.admits(producer, producer.owner)) return true;
+    const own = this.#rows.get(keyOf(producer.id, producer.epoch, partition));
+    if (own === undefined || own.transientBytes === 0) return false;
+    return this.#epochOf(own) !== producer.epoch || own.length === ROW_BYTES_MAX;
   }
 
   /** Reserves room for one more batch. Returns false if its subject has used up its share. */
@@ -160,13 +199,6 @@ export class ProducerPartitions {
       // Plain appends also work without a producer, so they leave the rest to the other producers.
       const own = this.#rows.get(keyOf(producerId, epoch, partition));
       if (own?.isRecent !== true || own.length < ROW_BYTES_MAX) return false;
-    }
-    const transientBytesMax = limits.transientRowsRatioMax * this.#capacityBytes;
-    if (isTransientProducer(producerId) && this.#transientBytes >= transientBytesMax) {
-      // Further growth would evict the rows of quiet producers.
-      const own = this.#rows.get(keyOf(producerId, epoch, partition));
-      if (own === undefined || own.transientBytes === 0) return false;
-      if (this.#epochOf(own) === epoch && own.length < ROW_BYTES_MAX) return false;
     }
     if (!this.#isTight) return true;
     const key = keyOf(producerId, epoch, partition);
@@ -231,9 +263,21 @@ export class ProducerPartitions {
     for (const each of batches) at = writeBatch(bytes, at, each);
     this.#insert(key, owner, piece);
     while (this.#oldest !== undefined && this.bytes > this.#capacityBytes) this.#drop(this.#oldest);
+    this.#packIfSparse();
+    return true;
+  }
+
+  /** Removes the rows of the transient producers that have ended. Looks at all rows. */
+  removeTransient(hasEnded: (producer: ProducerIdentity) => boolean): void {
+    for (const row of this.#rows.values()) {
+      if (row.isTransient && hasEnded(this.#producerOf(row))) this.#drop(row);
+    }
+    this.#packIfSparse();
+  }
+
+  #packIfSparse(): void {
     const { removedBytes, usedBytes } = this.#arena;
     if (removedBytes > Math.max(REMOVED_BYTES_MIN, usedBytes)) this.#arena.pack(this.#inOrder());
-    return true;
   }
 
   /** The rows in the order of their last use. */
@@ -248,7 +292,8 @@ export class ProducerPartitions {
     this.#rows.clear();
     this.#dropped.clear();
     this.#oldest = this.#newest = this.#oldestRecent = this.#oldestCounted = undefined;
-    this.#transientBytes = 0;
+    this.#transientCount = 0;
+    this.#transient.clear();
     this.#recent = new RecentBatches(this.#capacityBytes);
     this.#arena = new Arena(bytes.slice());
     for (let at = 0; at < bytes.length;) {
@@ -274,8 +319,12 @@ export class ProducerPartitions {
     return getU32(this.#arena.bytes, at + COUNTS_AT) & 0xffff;
   }
 
-  #usedAtMs({ at, length }: Piece): number {
-    return readBatch(this.#arena.bytes, at + length - BATCH_BYTES).appendedAt;
+  #producerOf(row: Piece): ProducerIdentity {
+    return { id: getU64(this.#arena.bytes, row.at), epoch: this.#epochOf(row) };
+  }
+
+  #lastBatchIn({ at, length }: Piece): ProducerBatch {
+    return readBatch(this.#arena.bytes, at + length - BATCH_BYTES);
   }
 
   #batchesIn({ at, length }: Piece): ProducerBatch[] {
@@ -289,14 +338,15 @@ export class ProducerPartitions {
   #insert(key: string, owner: string, { at, length }: Piece): void {
     const older = this.#newest;
     const id = getU64(this.#arena.bytes, at);
-    const transientBytes = isTransientProducer(id) ? length : 0;
+    const isTransient = isTransientProducer(id);
     const row: Row = {
       at,
       length,
       key,
       owner,
       isRecent: true,
-      transientBytes,
+      isTransient,
+      transientBytes: isTransient ? length : 0,
       older,
       newer: undefined,
     };
@@ -305,7 +355,10 @@ export class ProducerPartitions {
     this.#newest = row;
     this.#oldestRecent ??= row;
     this.#oldestCounted ??= row;
-    this.#transientBytes += transientBytes;
+    if (isTransient) {
+      this.#transientCount += 1;
+      this.#transient.count(this.#producerOf(row), owner, length);
+    }
     this.#rows.set(key, row);
     this.#recent.count(owner, id, length);
   }
@@ -313,7 +366,7 @@ export class ProducerPartitions {
   #drop(row: Row): void {
     const { key, owner } = row;
     const id = getU64(this.#arena.bytes, row.at);
-    if (!isTransientProducer(id)) {
+    if (!row.isTransient) {
       this.#dropped.set(key, owner, {
         id,
         epoch: this.#epochOf(row),
@@ -328,6 +381,7 @@ export class ProducerPartitions {
   #remove(row: Row): void {
     const { older, newer } = row;
     if (row.isRecent) this.#uncount(row);
+    if (row.isTransient) this.#transientCount -= 1;
     this.#uncountTransient(row);
     if (older === undefined) this.#oldest = newer;
     else older.newer = newer;
@@ -338,7 +392,8 @@ export class ProducerPartitions {
 
   #uncountTransient(row: Row): void {
     if (row === this.#oldestCounted) this.#oldestCounted = row.newer;
-    this.#transientBytes -= row.transientBytes;
+    if (row.transientBytes === 0) return;
+    this.#transient.count(this.#producerOf(row), row.owner, -row.transientBytes);
     row.transientBytes = 0;
   }
 

@@ -12,7 +12,14 @@ import {
   reportLimit,
   withFields,
 } from "#base";
-import type { BatchHeader, ErrorCode, Observer, ProducerIdentity, ProducerStamp } from "#base";
+import type {
+  BatchHeader,
+  ErrorCode,
+  Observer,
+  ProducerIdentity,
+  ProducerStamp,
+  SharedLimit,
+} from "#base";
 import { ENTRY_TYPE, partsOf } from "#storage/log";
 import type { Entry, PartitionId, SideState, TopicTable, TransactionRow } from "#storage/log";
 import * as baseLimits from "../../../base/limits.ts";
@@ -21,6 +28,7 @@ import { isDefault, PARTITION_OF_DEFAULT } from "../target-partition.ts";
 import {
   decodeProducerCreated,
   decodeProducers,
+  decodeProducersExpired,
   encodeProducers,
   nameWithoutOwner,
   nextSequence,
@@ -33,9 +41,10 @@ import {
 } from "./codec.ts";
 import type { Producer, ProducerBatch, ProducerCreated } from "./codec.ts";
 import { lastBatchOf, ProducerPartitions } from "./producer-partitions.ts";
-import type { LastBatch } from "./producer-partitions.ts";
+import type { LastBatch, RowUsage } from "./producer-partitions.ts";
 import { ProducerShares } from "./shares.ts";
 import { TransientProducers } from "./transient-producers.ts";
+import type { TransientUse } from "./transient-producers.ts";
 
 /** The partition for which a batch is decided. */
 export interface ProducerTarget {
@@ -91,6 +100,7 @@ interface MutableProducer extends Producer {
  * - `#byId` is ordered by `lastIndex`. Beyond `producersMax`, the table forgets the least recently
  *   used producer of the owner with the most producers; if no owner exceeds its share, the least
  *   recently used of all.
+ * - Idle transient producers are removed by an entry (`ProducerExpiry`).
  * - Stored names (`storedName`) are unique.
  * - Of transactional producers, it has only the batches. Their stamps have `TRANSACTIONAL_EPOCHS`
  *   added.
@@ -115,6 +125,7 @@ export class ProducerTable implements SideState {
   readonly #searches = new Map<string, number>();
   /** Their batches in topics. */
   readonly #partitions: ProducerPartitions;
+  #mayHaveOrphans = false;
   /**
    * The subject of a transactional producer. Only the shares depend on it, which are not
    * replicated. See `register`.
@@ -162,8 +173,36 @@ export class ProducerTable implements SideState {
   }
 
   /** The use of the table of batches in topics, as of the last `beginRound`. */
-  get batchesUsage(): ProducerPartitions["usage"] {
+  get batchesUsage(): RowUsage {
     return this.#partitions.usage;
+  }
+
+  /** The same for the part that transient producers may use. */
+  get transientUsage(): RowUsage {
+    return this.#partitions.transientUsage;
+  }
+
+  get producersUsage(): RowUsage {
+    return {
+      usedRatio: this.size / this.#producersMax,
+      largestOwner: () => this.#shares.largestOwner(),
+      ratioOf: (owner) => this.#shares.countOf(owner) / this.#producersMax,
+    };
+  }
+
+  /** The number of transient producers plus that of their rows. */
+  get transientSize(): number {
+    return this.#transient.count + this.#partitions.transientCount;
+  }
+
+  /** Whether replaced or evicted transient producers may have left rows since the last expiry. */
+  get mayHaveOrphans(): boolean {
+    return this.#mayHaveOrphans;
+  }
+
+  /** See `TransientProducers.uses`. */
+  transientUses(): Iterable<TransientUse> {
+    return this.#transient.uses();
   }
 
   /** Call this before the decisions of a round, with the time of its entries. */
@@ -179,7 +218,8 @@ export class ProducerTable implements SideState {
 
   /**
    * Reserves the room to remember a batch, after `decide` has accepted it. Returns
-   * `RESOURCE_EXHAUSTED` if the owner of its producer has used up its share (`RecentBatches`).
+   * `RESOURCE_EXHAUSTED` if the owner of its producer has used up its share (`RecentBatches`,
+   * `TransientQuota`).
    */
   reserve(stamp: ProducerStamp, partition: PartitionId, nowMs: number): ProglogError | undefined {
     // The batches in `default` are a part of the producer, which has room for them.
@@ -187,6 +227,9 @@ export class ProducerTable implements SideState {
     const isTransactional = stamp.epoch >= TRANSACTIONAL_EPOCHS;
     const producer = isTransactional ? this.#transactional(stamp) : this.#byId.get(stamp.id);
     assert(producer !== undefined, "the producer of an accepted batch is known");
+    if (isTransientProducer(stamp.id) && !this.#partitions.admitsTransient(producer, partition)) {
+      return transientExhausted();
+    }
     const isAlone = !isTransactional && this.#shares.ownerCount === 1;
     if (this.#partitions.reserve(producer, partition, { isAlone, nowMs })) return undefined;
     return exhausted(
@@ -313,8 +356,14 @@ export class ProducerTable implements SideState {
    * Decides on the first known batch of a producer in a partition of a topic. After the deletion of a
    * topic, its producers go on with their sequences in a new one.
    */
-  #decideFirst(stamp: ProducerStamp, { owner }: Producer, to: ProducerTarget): ProducerDecision {
-    if (stamp.sequence === 0 || to.acceptsAnySequence === true) return APPEND;
+  #decideFirst(
+    stamp: ProducerStamp,
+    { owner, lastIndex }: Producer,
+    to: ProducerTarget,
+  ): ProducerDecision {
+    // A thawed client can retry a first batch whose row a full table has evicted before its producer expired.
+    const mayBeRetry = isTransientProducer(stamp.id) && this.#partitions.mayHaveDropped(lastIndex);
+    if ((stamp.sequence === 0 && !mayBeRetry) || to.acceptsAnySequence === true) return APPEND;
     const message = `the batches of producer ${stamp.id} in this topic have expired`;
     // Its client registers again, which costs less than the search. The epoch shows it a recreated topic.
     if (isTransientProducer(stamp.id)) {
@@ -433,6 +482,7 @@ export class ProducerTable implements SideState {
     if (entry.type === ENTRY_TYPE.records) this.#applyBatch(entry);
     else if (entry.type === ENTRY_TYPE.topicRecords) this.#applyParts(entry);
     else if (entry.type === ENTRY_TYPE.producerCreated) this.#applyCreated(entry);
+    else if (entry.type === ENTRY_TYPE.producersExpired) this.#applyExpired(entry);
   }
 
   /**
@@ -461,10 +511,20 @@ export class ProducerTable implements SideState {
     this.#transient.clear();
     for (const producer of producers) {
       this.#insert(withFields(producer, { batches: [...producer.batches] }));
+      this.#transient.restoreUse(producer.id, producer.batches.at(-1));
     }
     // Rows outlive their producers, and the owner with the most producers loses them first.
     const largest = this.#shares.largestOwner();
     this.#partitions.restore(bytes.subarray(end), (id) => this.#byId.get(id)?.owner ?? largest);
+    this.#mayHaveOrphans = false;
+    for (const { producer, batch } of this.#partitions.transientBatches()) {
+      if (this.#hasEnded(producer)) this.#mayHaveOrphans = true;
+      else this.#transient.restoreUse(producer.id, batch);
+    }
+  }
+
+  #hasEnded({ id, epoch }: ProducerIdentity): boolean {
+    return this.#byId.get(id)?.epoch !== epoch;
   }
 
   #applyBatch(entry: Entry): void {
@@ -518,6 +578,17 @@ export class ProducerTable implements SideState {
     while (this.#byId.size > this.#producersMax) this.#forgetOne();
   }
 
+  #applyExpired({ payload }: Entry): void {
+    const throughIndex = decodeProducersExpired(payload);
+    for (const { id, lastIndex } of this.#byId.values()) {
+      if (lastIndex > throughIndex) break;
+      if (isTransientProducer(id)) this.#forget(id);
+    }
+    // A remaining producer keeps even its old rows. Without one, the retry of a first batch would look new.
+    this.#partitions.removeTransient((producer) => this.#hasEnded(producer));
+    this.#mayHaveOrphans = false;
+  }
+
   #forgetOne(): void {
     const [longestUnused] = this.#byId.values();
     const first = this.#shares.firstAboveShare() ?? longestUnused;
@@ -540,6 +611,7 @@ export class ProducerTable implements SideState {
     this.#byId.delete(id);
     this.#shares.remove(producer);
     this.#transient.remove(producer);
+    this.#mayHaveOrphans ||= isTransientProducer(id);
     if (producer.name !== "") this.#idByName.delete(producer.name);
   }
 }
@@ -600,6 +672,14 @@ function decideOutOfOrder(
 
 function exhausted(message: string): ProglogError {
   return limitError("producer_batches", message, { notAppended: true });
+}
+
+/** Released clients continue without a stamp only if the limit is `producer_batches`. */
+function transientExhausted(): ProglogError {
+  const message =
+    "the servers remember too many partitions for the produce() calls of Node clients; append without a producer, or retry later";
+  const details = { sublimit: "transient_batches" satisfies SharedLimit };
+  return limitError("producer_batches", message, { details, notAppended: true });
 }
 
 function tooManyInFlight(stamp: ProducerStamp): ProducerDecision {

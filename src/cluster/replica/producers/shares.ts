@@ -32,6 +32,10 @@ export class ProducerShares {
     return largestUser(this.#byOwner, ({ size }) => size) ?? "";
   }
 
+  countOf(owner: string): number {
+    return this.#byOwner.get(owner)?.size ?? 0;
+  }
+
   /** Adds the most recently used producer. */
   add(producer: Producer): void {
     let owned = this.#byOwner.get(producer.owner);

@@ -79,7 +79,7 @@ test("transient rows that are no longer recent do not evict a quiet producer's r
     rows.beginRound((nowMs += limits.producerPartitionKeptMs));
     const producer = { id, epoch, owner: "" };
     return (
-      rows.reserve(producer, partition, { isAlone: true, nowMs }) &&
+      rows.admitsTransient(producer, partition) &&
       rows.add(producer, partition, { ...FIRST_BATCH, appendedAt: nowMs })
     );
   };

@@ -1,11 +1,17 @@
 import { isTransientProducer, TRANSIENT_PRODUCER_ID_MIN } from "#base";
 import * as limits from "../limits.ts";
 import { PRODUCER_EPOCH_MAX, uniqueName } from "./codec.ts";
-import type { Producer, ProducerCreated } from "./codec.ts";
+import type { Producer, ProducerBatch, ProducerCreated } from "./codec.ts";
 import { ProducerShares } from "./shares.ts";
 
 /** Ids grow with time as well as with the index, so a restored log does not assign one again. */
 const IDS_PER_MS = 64;
+
+/** The last entry of a transient producer. Its time is unknown for a restored producer without batches. */
+export interface TransientUse {
+  readonly lastIndex: number;
+  readonly usedAtMs: number | undefined;
+}
 
 /**
  * Keeps the transient producers of a `ProducerTable` from evicting the others.
@@ -20,13 +26,31 @@ export class TransientProducers {
   /** With the share 0, the owner that has the most always loses one first. */
   readonly #shares = new ProducerShares(0);
   #count = 0;
-  /** The time of each producer's last entry. Restored producers count as used at the first `create`. */
+  /** The time of each producer's last entry. If it is unknown, `create` takes the time of its first call. */
   readonly #usedAtMs = new Map<number, number>();
   #firstCreateAtMs: number | undefined;
 
   constructor(table: ReadonlyMap<number, Producer>, producersMax: number) {
     this.#table = table;
     this.#producersMax = producersMax;
+  }
+
+  get count(): number {
+    return this.#count;
+  }
+
+  /** The least recently used first. */
+  *uses(): Generator<TransientUse, void> {
+    for (const { id, lastIndex } of this.#table.values()) {
+      if (isTransientProducer(id)) yield { lastIndex, usedAtMs: this.#usedAtMs.get(id) };
+    }
+  }
+
+  /** Restores the time of a producer's last entry, if that entry has this batch. */
+  restoreUse(id: number, batch: ProducerBatch | undefined): void {
+    const producer = this.#table.get(id);
+    if (producer === undefined || !isReplaceable(producer)) return;
+    if (batch?.index === producer.lastIndex) this.#usedAtMs.set(id, batch.appendedAt);
   }
 
   add(producer: Producer, atMs: number | undefined): void {
@@ -103,7 +127,7 @@ export class TransientProducers {
   }
 }
 
-/** A producer that has used all epochs expires like any other. */
+/** A producer that has used all epochs is evicted like any other. */
 function isReplaceable({ id, epoch }: Producer): boolean {
   return isTransientProducer(id) && epoch < PRODUCER_EPOCH_MAX;
 }

@@ -47,6 +47,7 @@ export function controlAfter(control: Control, entry: Entry): Control {
     case ENTRY_TYPE.records:
     case ENTRY_TYPE.noop:
     case ENTRY_TYPE.producerCreated:
+    case ENTRY_TYPE.producersExpired:
     case ENTRY_TYPE.topic:
     case ENTRY_TYPE.removal:
     case ENTRY_TYPE.compaction:

@@ -88,7 +88,7 @@ test("zeros and lengths beyond the largest batch are not valid frames", () => {
 });
 
 test("an unknown type or flag is refused, not skipped", () => {
-  for (const type of [11, 42, 254, ENTRY_TYPE.fence]) {
+  for (const type of [12, 42, 254, ENTRY_TYPE.fence]) {
     const bytes = new Uint8Array(frameBytes(0));
     writeEntry(bytes, 0, { ...entry, type: type as Entry["type"], payload: new Uint8Array(0) });
     assert.throws(() => readEntry(bytes, 0, bytes.length), { code: "UNSUPPORTED_FORMAT" });

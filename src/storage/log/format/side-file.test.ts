@@ -36,8 +36,8 @@ test("a side file is equal after decoding, and every changed bit is detected", (
 });
 
 test("a feature level of a newer version is rejected", () => {
-  const bytes = encodeSide({ ...side, featureLevel: 7 });
-  const refused = { code: "UNSUPPORTED_FORMAT", message: /feature level 7/ };
+  const bytes = encodeSide({ ...side, featureLevel: 8 });
+  const refused = { code: "UNSUPPORTED_FORMAT", message: /feature level 8/ };
   assert.throws(() => decodeSideHead(bytes), refused);
   assert.throws(() => decodeSide(bytes), refused);
 });

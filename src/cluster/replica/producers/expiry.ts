@@ -1,0 +1,95 @@
+import { BackgroundLoop, PRODUCER_EXPIRY_LEVEL, ProglogError } from "#base";
+import type { Clock } from "#base";
+import type { Appends } from "../appends/appends.ts";
+import type { Consensus } from "../consensus/consensus.ts";
+import type { FeatureLevels } from "../feature-levels.ts";
+import * as limits from "../limits.ts";
+import type { ProducerTable } from "./producers.ts";
+
+export interface ProducerExpiryDeps {
+  readonly producers: ProducerTable;
+  readonly consensus: Pick<Consensus, "commitIndex" | "leader">;
+  readonly appends: Pick<Appends, "isLeading" | "propose">;
+  readonly levels: Pick<FeatureLevels, "current" | "raise">;
+  readonly clock: Clock;
+}
+
+const IDLE_STEPS = limits.transientIdleMs / limits.transientExpiryIntervalMs;
+
+/**
+ * Appends the entries that remove idle transient producers, on the leader.
+ *
+ * Safety does not depend on a clock. A producer is removed together with its batches, and its id is never assigned
+ * again, so a late retry is rejected. An early expiry only leaves the outcome of that retry unknown.
+ *
+ * Idle time counts by the wall clock, because the times of batches survive restarts and elections. It also counts in
+ * steps of the loop, because a wrong clock can have put those times in the future. Followers count steps too, so that
+ * an election loses no progress.
+ */
+export class ProducerExpiry {
+  readonly #deps: ProducerExpiryDeps;
+  readonly #loop: BackgroundLoop;
+  /** The commit index at the latest `IDLE_STEPS` steps since the last one without a leader, the newest last. */
+  #stepIndexes: number[] = [];
+  #hurriedAtMs = -Infinity;
+
+  constructor(deps: ProducerExpiryDeps) {
+    this.#deps = deps;
+    this.#loop = new BackgroundLoop({
+      name: "replica.producer-expiry",
+      clock: deps.clock,
+      step: () => this.#step(),
+    });
+  }
+
+  /** Call this after each commit. */
+  committed(): void {
+    const { producers, clock } = this.#deps;
+    if (producers.transientSize === 0) return;
+    this.#loop.start(limits.transientExpiryIntervalMs);
+    if (producers.transientUsage.usedRatio < limits.transientCrowdedRatio) return;
+    // New clients would lose idempotence while they wait for the next steps.
+    const nowMs = clock.now();
+    if (Math.abs(nowMs - this.#hurriedAtMs) < limits.transientExpiryIntervalMs) return;
+    this.#hurriedAtMs = nowMs;
+    void this.#loop.run(() => this.#expire(Infinity, 0));
+  }
+
+  stop(): void {
+    this.#loop.stop();
+  }
+
+  async #step(): Promise<number> {
+    const { producers, consensus } = this.#deps;
+    if (producers.transientSize === 0) return Infinity;
+    const earlier = this.#stepIndexes;
+    this.#stepIndexes =
+      consensus.leader === 0 ? [] : [...earlier, consensus.commitIndex].slice(-IDLE_STEPS);
+    // After a clock jump or an outage, every producer looks idle. Pending retries get one interval to arrive.
+    await this.#expire(earlier.at(-1) ?? 0, earlier.at(-IDLE_STEPS) ?? 0);
+    return limits.transientExpiryIntervalMs;
+  }
+
+  /** Spares the producers with an entry after `indexMax`. Those with none after `idleIndex` are idle by any clock. */
+  async #expire(indexMax: number, idleIndex: number): Promise<void> {
+    const { producers, appends, levels, clock } = this.#deps;
+    if (!appends.isLeading) return;
+    const needsLevel = levels.current < PRODUCER_EXPIRY_LEVEL;
+    if (needsLevel && producers.transientSize < limits.transientLevelSizeMin) return;
+    const idleSinceMs = clock.now() - limits.transientIdleMs;
+    let throughIndex = 0;
+    for (const { lastIndex, usedAtMs = Infinity } of producers.transientUses()) {
+      if (lastIndex > indexMax) break;
+      if (lastIndex <= idleIndex || usedAtMs <= idleSinceMs) throughIndex = lastIndex;
+    }
+    // New clients can take over ids so quickly that no producer is ever idle for long.
+    if (throughIndex === 0 && !producers.mayHaveOrphans) return;
+    try {
+      if (needsLevel && !(await levels.raise(PRODUCER_EXPIRY_LEVEL))) return;
+      await appends.propose({ kind: "expiry", throughIndex }, {});
+    } catch (error) {
+      // The next step tries again, or the next leader does.
+      if (!(error instanceof ProglogError)) throw error;
+    }
+  }
+}
