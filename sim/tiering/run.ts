@@ -117,7 +117,7 @@ class TieringRun {
         return this.#loseEvictedPack();
       },
       () => finale(base.play),
-      () => base.readAll(ERASURE_MS_MAX).then(() => this.#audit()),
+      () => base.readAll().then(() => this.#audit()),
       () => this.#withoutArchive(),
     ];
     for (const phase of phases) if (base.play.violations.length === 0) await phase();

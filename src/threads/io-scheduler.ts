@@ -108,7 +108,9 @@ export class IoScheduler {
   lendWriteThread(): () => void {
     this.#lenders++;
     this.#dispatch(this.#clock.monotonic());
-    return () => void this.#lenders--;
+    return () => {
+      this.#lenders--;
+    };
   }
 
   #dispatch(nowMs: number): void {

@@ -53,7 +53,7 @@ test("appends, rolls, votes and truncations complete while every other kind of c
   try {
     for (let n = 0; n < 5; n++) await append();
     await log.engine.saveHardState({ ...log.engine.hardState, term: 2 });
-    assert.deepEqual(completed, []);
+    assert.equal(completed.join(), "");
     await log.engine.truncateBack(log.engine.lastIndex - 1);
     assert.ok(!completed.includes("default"));
   } finally {

@@ -5,9 +5,9 @@ export const FORMER_BUGS: readonly OverlapBug[] = [
   {
     name: "deletion-during-truncation",
     file: "src/storage/log/segment/segment-editor.ts",
-    find: "await this.#enter(URGENT_KINDS",
+    find: "const isUrgent = URGENT_KINDS",
     replace:
-      'if (edit.kind === "deletion") return work((swap) => this.#swap(edit, swap));\nawait this.#enter(URGENT_KINDS',
+      'if (edit.kind === "deletion") return work((swap) => this.#swap(edit, swap));\nconst isUrgent = URGENT_KINDS',
     why: "a truncation recreates the .side file of a deleted cold segment, which returns without its indexes",
     search: {
       states: ["tiered-trimming"],
