@@ -126,6 +126,11 @@ export const transientProducersRatioMin: number = 1 / 20;
 export const transientReuseRatio: number = 1 / 8;
 /** The part of `producerPartitionBytesMax` at which the rows of transient producers stop growing. */
 export const transientRowsRatioMax: number = 1 / 2;
+/**
+ * A table that has evicted rows stays above this part of `producerPartitionBytesMax`: expiry removes only the
+ * transient half, and a new epoch shrinks a row to no less than 2/7.
+ */
+export const onceFullRowsRatioMin: number = 1 / 8;
 /** A subject, and each of its producers, may use this many times what is still free of that part. */
 export const transientShareOfFree = 7;
 /**
@@ -138,6 +143,8 @@ export const transientIdleMs = 180_000;
 export const transientExpiryIntervalMs = 10_000;
 /** When transient rows use this part of their room, expiry does not wait for the interval. */
 export const transientCrowdedRatio: number = 1 / 2;
+/** From this part on, a sole subject's new rows are rejected, so expiry does not wait for pending retries either. */
+export const transientFullRatio: number = transientShareOfFree / (transientShareOfFree + 1);
 /** Fewer transient producers and rows than this do not justify a feature level that prevents rollback. */
 export const transientLevelSizeMin = 1_000;
 
@@ -158,7 +165,7 @@ export const rewrittenGroupsFractionMax = 0.5;
 /** The same for all compacted topics together. */
 export const relocatedFractionMax = 0.25;
 
-/** Up to this part of a subject's transactional ids, single-use ids or those of one prefix are not evicted first. */
+/** Up to this part of a subject's transactional ids, those of one prefix are not evicted first. */
 export const transactionalIdsSparedRatio: number = 1 / 100;
 /** Subjects for which the leader caches the next evictions of transactional ids. */
 export const evictionPlansMax = 100;

@@ -302,6 +302,11 @@ export function uniqueName(owner: string, index: number): string {
   return `\0${index}\0${owner}\0`;
 }
 
+/** The index in a `uniqueName`; 0 if the stored name has none. */
+export function createdIndexOf(stored: string): number {
+  return OWNED.test(stored) ? Number(stored.split("\0", 2)[1]) : 0;
+}
+
 /** The owner in a stored name; empty if there is none. */
 export function storedOwner(stored: string): string {
   return OWNED.exec(stored)?.[1] ?? "";

@@ -205,6 +205,54 @@ test("the late retry of a first batch is rejected after a full table has evicted
     { ...HELD, producers: new ProducerTable(100, 1, 6_400) },
   ));
 
+for (const isRestored of [false, true]) {
+  const when = isRestored ? " after a restart" : "";
+  test(`a producer that has lost only its oldest row cannot repeat that batch${when}`, () =>
+    withLeader(
+      async ({ replica, producers, log, run, jump }) => {
+        await replica.levels.raise(PRODUCER_EXPIRY_LEVEL);
+        const frozen = await run(1);
+        await run(10, "a");
+        await run(10);
+        const throughIndex = log.lastIndex;
+        await frozen.send(1);
+        await run(60, "b");
+        jump(limits.producerPartitionKeptMs);
+        await run(20, "c");
+        assert.equal(await frozen.send(0, 0), "UNKNOWN_PRODUCER");
+        // The table is no longer full after this expiry.
+        await replica.appends.propose({ kind: "expiry", throughIndex }, {});
+        if (isRestored) producers.restore(producers.encode());
+        assert.equal(await frozen.send(0, 0), "UNKNOWN_PRODUCER");
+        assert.equal(await frozen.send(1), "appended");
+      },
+      { producers: new ProducerTable(100, 1, 6_400) },
+    ));
+}
+
+test("a producer that is older than all rows can begin another partition after a restart", () =>
+  withLeader(async ({ producers, run }) => {
+    const writer = await run(1);
+    producers.restore(producers.encode());
+    assert.equal(await writer.send(1), "appended");
+  }));
+
+test("after a clock jump, a crowded table keeps the producers that were active before it", () =>
+  withLeader(
+    async ({ replica, run, jump }) => {
+      await replica.levels.raise(PRODUCER_EXPIRY_LEVEL);
+      const live = await run(0);
+      const finished = await run(10);
+      jump(HOUR_MS);
+      await live.spread(600);
+      jump(HOUR_MS);
+      for (let count = 0; count < 3; count++) await replica.appends.append(record);
+      assert.equal(await live.send(0, 0), "duplicate");
+      assert.equal(await finished.send(0, 0), "UNKNOWN_PRODUCER");
+    },
+    { producers: new ProducerTable(100, 1, SMALL_TABLE_BYTES) },
+  ));
+
 test("a failover does not delay the expiry, and it survives a crash of all servers", async () => {
   await using cluster = await Cluster.start();
   const first = await cluster.leader();

@@ -31,7 +31,8 @@ export class ProducerExpiry {
   readonly #loop: BackgroundLoop;
   /** The commit index at the latest `IDLE_STEPS` steps since the last one without a leader, the newest last. */
   #stepIndexes: number[] = [];
-  #hurriedAtMs = -Infinity;
+  /** The wall time at which `committed` last checked for a crowded table. */
+  #checkedAtMs = -Infinity;
 
   constructor(deps: ProducerExpiryDeps) {
     this.#deps = deps;
@@ -47,12 +48,16 @@ export class ProducerExpiry {
     const { producers, clock } = this.#deps;
     if (producers.transientSize === 0) return;
     this.#loop.start(limits.transientExpiryIntervalMs);
-    if (producers.transientUsage.usedRatio < limits.transientCrowdedRatio) return;
-    // New clients would lose idempotence while they wait for the next steps.
     const nowMs = clock.now();
-    if (Math.abs(nowMs - this.#hurriedAtMs) < limits.transientExpiryIntervalMs) return;
-    this.#hurriedAtMs = nowMs;
-    void this.#loop.run(() => this.#expire(Infinity, 0));
+    const earlierMs = this.#checkedAtMs;
+    if (Math.abs(nowMs - earlierMs) < limits.transientExpiryIntervalMs) return;
+    this.#checkedAtMs = nowMs;
+    const { usedRatio } = producers.transientUsage;
+    if (usedRatio < limits.transientCrowdedRatio) return;
+    // New clients would lose idempotence while they wait for the next steps. As long as there is room, the time
+    // since the last check does not count as idle, because it can be a clock jump or an outage.
+    const asOfMs = usedRatio < limits.transientFullRatio ? Math.min(earlierMs, nowMs) : nowMs;
+    void this.#loop.run(() => this.#expire(Infinity, 0, asOfMs));
   }
 
   stop(): void {
@@ -60,23 +65,23 @@ export class ProducerExpiry {
   }
 
   async #step(): Promise<number> {
-    const { producers, consensus } = this.#deps;
+    const { producers, consensus, clock } = this.#deps;
     if (producers.transientSize === 0) return Infinity;
     const earlier = this.#stepIndexes;
     this.#stepIndexes =
       consensus.leader === 0 ? [] : [...earlier, consensus.commitIndex].slice(-IDLE_STEPS);
     // After a clock jump or an outage, every producer looks idle. Pending retries get one interval to arrive.
-    await this.#expire(earlier.at(-1) ?? 0, earlier.at(-IDLE_STEPS) ?? 0);
+    await this.#expire(earlier.at(-1) ?? 0, earlier.at(-IDLE_STEPS) ?? 0, clock.now());
     return limits.transientExpiryIntervalMs;
   }
 
   /** Spares the producers with an entry after `indexMax`. Those with none after `idleIndex` are idle by any clock. */
-  async #expire(indexMax: number, idleIndex: number): Promise<void> {
-    const { producers, appends, levels, clock } = this.#deps;
+  async #expire(indexMax: number, idleIndex: number, asOfMs: number): Promise<void> {
+    const { producers, appends, levels } = this.#deps;
     if (!appends.isLeading) return;
     const needsLevel = levels.current < PRODUCER_EXPIRY_LEVEL;
     if (needsLevel && producers.transientSize < limits.transientLevelSizeMin) return;
-    const idleSinceMs = clock.now() - limits.transientIdleMs;
+    const idleSinceMs = asOfMs - limits.transientIdleMs;
     let throughIndex = 0;
     for (const { lastIndex, usedAtMs = Infinity } of producers.transientUses()) {
       if (lastIndex > indexMax) break;

@@ -60,6 +60,8 @@ export interface LastBatch extends ProducerIdentity {
  * Rows are kept as `encode` returns them, because each new segment stores them.
  */
 export class ProducerPartitions {
+  /** Called when the full table evicts a row of a transient producer. `#dropped` does not keep these. */
+  onTransientEvicted: (producer: ProducerIdentity) => void = () => undefined;
   readonly #capacityBytes: number;
   readonly #rows = new Map<string, Row>();
   #oldest: Row | undefined;
@@ -123,10 +125,10 @@ export class ProducerPartitions {
     return this.#transientCount;
   }
 
-  /** Whether the table is full, and has no row from before the entry at `index`. */
-  mayHaveDropped(index: number): boolean {
-    const isFull = this.bytes + ROW_BYTES_MAX > this.#capacityBytes;
-    return isFull && this.#oldest !== undefined && index <= this.#lastBatchIn(this.#oldest).index;
+  /** Whether a row written after the entry at `index` may have been evicted, judging only by the stored rows. */
+  mayHaveEvictedAfter(index: number): boolean {
+    if (this.#oldest === undefined || this.filledRatio < limits.onceFullRowsRatioMin) return false;
+    return index < this.#lastBatchIn(this.#oldest).index;
   }
 
   /** The last batch of each transient row. */
@@ -262,7 +264,10 @@ export class ProducerPartitions {
     let at = piece.at + ROW_BYTES;
     for (const each of batches) at = writeBatch(bytes, at, each);
     this.#insert(key, owner, piece);
-    while (this.#oldest !== undefined && this.bytes > this.#capacityBytes) this.#drop(this.#oldest);
+    while (this.#oldest !== undefined && this.bytes > this.#capacityBytes) {
+      if (this.#oldest.isTransient) this.onTransientEvicted(this.#producerOf(this.#oldest));
+      this.#drop(this.#oldest);
+    }
     this.#packIfSparse();
     return true;
   }

@@ -26,6 +26,7 @@ import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { isDefault, PARTITION_OF_DEFAULT } from "../target-partition.ts";
 import {
+  createdIndexOf,
   decodeProducerCreated,
   decodeProducers,
   decodeProducersExpired,
@@ -125,6 +126,8 @@ export class ProducerTable implements SideState {
   readonly #searches = new Map<string, number>();
   /** Their batches in topics. */
   readonly #partitions: ProducerPartitions;
+  /** The transient producers that may have lost a row of their epoch. Only decisions depend on this, not `apply`. */
+  readonly #withEvictedRows = new WeakSet<Producer>();
   #mayHaveOrphans = false;
   /**
    * The subject of a transactional producer. Only the shares depend on it, which are not
@@ -144,6 +147,10 @@ export class ProducerTable implements SideState {
       (owner, id) => this.onDropped({ owner, id }, "producer_batches"),
       partitionBytesMax,
     );
+    this.#partitions.onTransientEvicted = ({ id, epoch }) => {
+      const producer = this.#byId.get(id);
+      if (producer?.epoch === epoch) this.#withEvictedRows.add(producer);
+    };
   }
 
   /**
@@ -356,13 +363,9 @@ export class ProducerTable implements SideState {
    * Decides on the first known batch of a producer in a partition of a topic. After the deletion of a
    * topic, its producers go on with their sequences in a new one.
    */
-  #decideFirst(
-    stamp: ProducerStamp,
-    { owner, lastIndex }: Producer,
-    to: ProducerTarget,
-  ): ProducerDecision {
+  #decideFirst(stamp: ProducerStamp, producer: Producer, to: ProducerTarget): ProducerDecision {
     // A thawed client can retry a first batch whose row a full table has evicted before its producer expired.
-    const mayBeRetry = isTransientProducer(stamp.id) && this.#partitions.mayHaveDropped(lastIndex);
+    const mayBeRetry = this.#withEvictedRows.has(producer);
     if ((stamp.sequence === 0 && !mayBeRetry) || to.acceptsAnySequence === true) return APPEND;
     const message = `the batches of producer ${stamp.id} in this topic have expired`;
     // Its client registers again, which costs less than the search. The epoch shows it a recreated topic.
@@ -372,12 +375,12 @@ export class ProducerTable implements SideState {
       const error = new ProglogError("UNKNOWN_PRODUCER", message, { details, notAppended: true });
       return { kind: "refuse", error };
     }
-    const searches = this.#searches.get(owner) ?? 0;
+    const searches = this.#searches.get(producer.owner) ?? 0;
     if (searches >= SEARCHES_PER_ROUND_MAX) {
       const text = "too many batches continue sequences that their topics do not have; retry later";
       return { kind: "refuse", error: exhausted(text) };
     }
-    this.#searches.set(owner, searches + 1);
+    this.#searches.set(producer.owner, searches + 1);
     if (this.#partitions.continues(stamp, to.partition, to.isDeleted)) return APPEND;
     return refuse("UNKNOWN_PRODUCER", message, stamp);
   }
@@ -520,6 +523,13 @@ export class ProducerTable implements SideState {
     for (const { producer, batch } of this.#partitions.transientBatches()) {
       if (this.#hasEnded(producer)) this.#mayHaveOrphans = true;
       else this.#transient.restoreUse(producer.id, batch);
+    }
+    // Evictions are not stored. A producer that is marked needlessly only makes its client register again.
+    for (const producer of this.#byId.values()) {
+      if (!isTransientProducer(producer.id)) continue;
+      if (this.#partitions.mayHaveEvictedAfter(createdIndexOf(producer.name))) {
+        this.#withEvictedRows.add(producer);
+      }
     }
   }
 
