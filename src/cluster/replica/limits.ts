@@ -167,6 +167,8 @@ export const relocatedFractionMax = 0.25;
 
 /** Up to this part of a subject's transactional ids, those of one prefix are not evicted first. */
 export const transactionalIdsSparedRatio: number = 1 / 100;
+/** The same for single-use ids of all prefixes. It is higher, so that a flood is recognized by its prefix first. */
+export const singleUseIdsSparedRatio: number = 1 / 10;
 /** Subjects for which the leader caches the next evictions of transactional ids. */
 export const evictionPlansMax = 100;
 /** The times that one transaction can commit offsets. Each is a record of the entry that ends it. */

@@ -20,8 +20,8 @@ interface Victim {
  * 2. Of these, single-use ids go before reused ones.
  * 3. Of these, the prefix with the most ids goes first, starting with its least recently used id.
  *
- * Rules 2 and 3 skip small sets (`transactionalIdsSparedRatio`). Otherwise, new ids would evict each other
- * immediately in a table that is full of abandoned ones.
+ * Rules 2 and 3 skip small sets (`transactionalIdsSparedRatio`, `singleUseIdsSparedRatio`). Otherwise, new ids would
+ * evict each other immediately in a table that is full of abandoned ones.
  */
 export class EvictionOrder {
   readonly #isConnected: (transactionalId: string) => boolean;
@@ -58,10 +58,14 @@ export class EvictionOrder {
   ): Victim | undefined {
     const planned = this.#plans.get(owner)?.shift();
     if (planned !== undefined) return planned;
-    const sparedCount = Math.floor(table.ids.of(owner) * limits.transactionalIdsSparedRatio);
+    const idCount = table.ids.of(owner);
+    const sparedCount = Math.floor(idCount * limits.transactionalIdsSparedRatio);
     const candidates = [...table.all].filter(isCandidate);
     const singleUse = candidates.filter((row) => !table.isReused(row));
-    const preferred = singleUse.length > sparedCount ? singleUse : candidates;
+    const isFlooded =
+      singleUse.length > idCount * limits.singleUseIdsSparedRatio ||
+      withBusiestPrefix(singleUse).length > sparedCount;
+    const preferred = isFlooded ? singleUse : candidates;
     const busiest = withBusiestPrefix(preferred);
     const plan = (busiest.length > sparedCount ? busiest : preferred)
       .slice(0, Math.max(1, sparedCount / 2))

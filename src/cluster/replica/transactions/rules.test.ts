@@ -134,6 +134,14 @@ test("in a table full of abandoned ids, a few new ones do not evict each other",
   assert.match(ids(), /app-1 app-2 app-3 app-4 app-5$/);
 });
 
+test("in a table full of abandoned ids, a flood does not evict the single-use ids of others", () => {
+  const { init, ids } = leaderWith({ transactionalIdsMax: 400 });
+  for (let at = 0; at < 400; at++) init(`a${at}`, `a${at}`);
+  init("audit-0-7", "audit-1-7", "audit-2-7");
+  for (let at = 0; at < 100; at++) init(`app-0-${at}`);
+  assert.match(ids(), /audit-0-7 audit-1-7 audit-2-7/);
+});
+
 test("using an id cancels its planned eviction", () => {
   const { init, open, commit, ids } = leaderWith({ transactionalIdsMax: 1_000 });
   for (let at = 0; at <= 1_000; at++) init(`a${at}`);
