@@ -1,7 +1,7 @@
 /** The order of compaction rounds, and what the gauges show about rounds that do not finish. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { encodeBatch, type TopicSettings } from "../../src/base/index.ts";
+import { encodeBatch, ProglogError, type TopicSettings } from "../../src/base/index.ts";
 import { COMPACT_AT_ONCE } from "../../src/cluster/replica/testing/compacted.ts";
 import { MemoryArchive, settle } from "../../src/storage/log/testing/tiered-log.ts";
 import { hearing } from "../support/heard.ts";
@@ -45,6 +45,7 @@ async function start(t: TestContext) {
       await work?.();
       await cluster.wait(looked);
     },
+    idOf: (name: string): number => server.opened.topics.named(name)?.id ?? assert.fail(name),
     passHours: (hours: number): void => void (cluster.clock.ms += hours * HOUR_MS),
     async restart({ wasIdle = false } = {}): Promise<void> {
       // Retention trusts the clock after a start only if the last entry is recent.
@@ -189,4 +190,73 @@ test("the cancellations of a round are counted until it finishes", async (t) => 
   }
   await rig.look();
   assert.equal(rig.gauge("compaction_round_cancellations"), 0);
+});
+
+for (const [cause, settings, hours] of [
+  ["age", { "segment.ms": String(3 * HOUR_MS) }, 2],
+  ["size", { "segment.bytes": "15000" }, 5],
+] as const) {
+  test(`after a restart, a round by ${cause} has its age before its cold records are fetched`, async (t) => {
+    const rig = await start(t);
+    const { cluster, server } = rig;
+    await rig.change("create", "cold", { ...COMPACT, ...settings });
+    await rig.write("cold", 4);
+    const source = await MemoryArchive.of(server.opened);
+    rig.passHours(5);
+    await rig.write("cold", 1);
+    await rig.restart();
+    server.opened.tiering.start({ source, localBytes: 1 });
+    await cluster.wait(settle(server.opened));
+    source.hangs = true;
+    void server.running.compaction.look();
+    await cluster.run(100);
+    assert.equal(Math.round(rig.gauge("compaction_oldest_due_seconds") / 3_600), hours);
+  });
+}
+
+test("after a restart, a round that cannot be planned keeps its age", async (t) => {
+  const rig = await start(t);
+  await rig.change("create", "prices");
+  await rig.write("prices", 2);
+  rig.passHours(5);
+  await rig.restart();
+  t.mock.method(rig.server.opened.records, "partition", () => {
+    throw new ProglogError("DATA_LOSS", "the batch is damaged");
+  });
+  await rig.look();
+  assert.equal(Math.round(rig.gauge("compaction_oldest_due_seconds") / 3_600), 5);
+});
+
+test("later searches do not repeat the first read of a cold partition", async (t) => {
+  const rig = await start(t);
+  const { cluster, server } = rig;
+  for (const name of ["cold", "first", "second"]) await rig.change("create", name);
+  await rig.write("cold", 2);
+  const source = await MemoryArchive.of(server.opened);
+  for (const name of ["first", "second"]) await rig.write(name, 20);
+  await rig.restart();
+  server.opened.tiering.start({ source, localBytes: 1 });
+  await cluster.wait(settle(server.opened));
+  await rig.look(async () => {
+    const reads = t.mock.method(server.opened.records, "partition").mock;
+    cluster.clock.ms += INTERVAL_MS;
+    await cluster.until(() => rig.finished().length > 0 && server.opened.topics.unfinishedCopy);
+    assert.ok(!reads.calls.some(({ arguments: [id] }) => id.topicId === rig.idOf("cold")));
+  });
+});
+
+test("a relocation keeps its age while it waits for another round", async (t) => {
+  const rig = await start(t);
+  const { cluster, server } = rig;
+  await rig.change("create", "first");
+  await rig.change("create", "moved", { ...COMPACT, "segment.ms": String(10 * INTERVAL_MS) });
+  await rig.write("first", 20);
+  await rig.write("moved", 30);
+  server.running.compaction.relocate({ topicId: rig.idOf("moved"), partition: 0 });
+  await rig.look(async () => {
+    cluster.clock.ms += INTERVAL_MS;
+    await cluster.until(() => rig.finished().length > 0 && server.opened.topics.unfinishedCopy);
+    assert.ok(rig.gauge("compaction_oldest_due_seconds") >= INTERVAL_MS / 1_000);
+  });
+  assert.deepEqual(rig.finished(), ["first", "moved"]);
 });

@@ -22,11 +22,18 @@ export class ColdRead extends ProglogError {
   readonly fetch: (subject: string, signal?: AbortSignal, limit?: number) => Promise<void>;
   /** What is known without a download about the partition's records in that segment, in the order of offsets. */
   readonly spans: () => Promise<readonly ColdSpan[]>;
+  /** The records were appended no later than this, in ms since 1970. */
+  readonly appendedByMs: number;
 
-  constructor(fetch: ColdRead["fetch"], spans: ColdRead["spans"] = () => Promise.resolve([])) {
+  constructor(
+    fetch: ColdRead["fetch"],
+    spans: ColdRead["spans"] = () => Promise.resolve([]),
+    appendedByMs: number = Infinity,
+  ) {
     super("UNAVAILABLE", "the records are in the archive, and were not fetched yet: try again");
     this.fetch = fetch;
     this.spans = spans;
+    this.appendedByMs = appendedByMs;
   }
 }
 

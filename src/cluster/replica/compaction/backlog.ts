@@ -40,6 +40,10 @@ export class Backlog {
     return { overdueMs, cancellations };
   }
 
+  has(partition: Partition): boolean {
+    return this.#roundOf(partition) !== undefined;
+  }
+
   overdueMs(partition: Partition): number {
     const round = this.#roundOf(partition);
     return round === undefined ? 0 : this.#clock.monotonic() - round.dueAtMs;

@@ -51,6 +51,8 @@ interface Notes {
   /** The index of its last erasure. */
   readonly erasedAt: number;
   first?: FirstBatch | undefined;
+  /** A search has met cold records. Until the partition's turn, later searches spend no reads on it. */
+  needsFetch?: boolean | undefined;
   checkpoint?: Checkpoint | undefined;
   skipped?: (Skipped & { readonly copyId: number | undefined }) | undefined;
   /** The last problem, the rounds in a row that had one, and the monotonic time of the next attempt. */
@@ -67,6 +69,8 @@ type Queued = Candidate & QueuedRound;
 
 /** How planning reads: `Pace` waits for cold records, and a search does not. */
 type Reads = Pick<Pace, "count" | "fetching">;
+
+type BatchTimes = (offset: number) => Promise<Pick<FirstBatch, "appendedAt">>;
 
 interface Due {
   readonly cause: Cause;
@@ -136,8 +140,9 @@ export class Compactor {
     let searchAtMs = clock.monotonic() + given.intervalMs;
     await this.#compactAll(queue, pace, async (next) => {
       if (clock.monotonic() < searchAtMs) return;
-      const found = await this.#search(() => false, pace);
-      const others = found.filter(({ partition }) => partition !== next.partition);
+      // Unfinished relocations stay in the backlog. They do not overtake, because the queue would repeat them.
+      const found = await this.#search((each) => relocates(each) && this.#backlog.has(each), pace);
+      const others = found.filter((each) => !each.relocates && each.partition !== next.partition);
       await this.#compactAll(overtaking(others, next), pace);
       searchAtMs = clock.monotonic() + given.intervalMs;
     });
@@ -167,7 +172,7 @@ export class Compactor {
   // --- choosing ------------------------------------------------------------------------------------
 
   /** The rounds that can begin now; none if this replica has ceased to lead. */
-  async #search(relocates: (id: PartitionId) => boolean, pace: Pace): Promise<Queued[]> {
+  async #search(relocates: (partition: Partition) => boolean, pace: Pace): Promise<Queued[]> {
     this.#backlog.enterTerm(this.#deps.consensus.term, this.#topics.all);
     this.#lateNow = new Set();
     const due = await this.#findDue(relocates, pace);
@@ -198,7 +203,7 @@ export class Compactor {
    * records, so a partition whose plan needs cold records counts as due, and is planned in its turn.
    */
   async #findDue(
-    relocates: (id: PartitionId) => boolean,
+    relocates: (partition: Partition) => boolean,
     pace: Pace,
   ): Promise<Candidate[] | undefined> {
     const { log } = this.#deps;
@@ -220,10 +225,16 @@ export class Compactor {
           if (firstReads.left >= 0) this.#backlog.examined(partition);
           continue;
         }
-        const isDue = this.#isWaiting(candidate) || (await this.#tryPlan(candidate, localReads));
-        // Planning can have failed.
-        if (this.#isWaiting(candidate)) this.#backlog.add(partition, 0);
-        else if (!isDue) continue;
+        const notes = this.#notesOf(candidate);
+        if (notes.needsFetch !== true && !this.#isWaiting(candidate)) {
+          const plan = await this.#tryPlan(candidate, localReads);
+          notes.needsFetch = plan instanceof ColdRead;
+          // Planning can have failed.
+          if (plan === undefined && !this.#isWaiting(candidate)) continue;
+        }
+        if (!this.#backlog.has(partition)) {
+          this.#backlog.add(partition, await this.#overdueMsWithoutPlan(candidate, localReads));
+        }
         due.push(candidate);
       }
     }
@@ -243,8 +254,8 @@ export class Compactor {
     const sinceMs = partition.copy?.state.tombstones?.sinceMs ?? nowMs;
     if (relocates || Math.abs(nowMs - sinceMs) > rule.deleteRetentionMs) return true;
     if (!hasWaiting) return false;
-    const { first, retry } = this.#notesOf(candidate);
-    if (retry !== undefined) return true;
+    const { first, retry, needsFetch } = this.#notesOf(candidate);
+    if (retry !== undefined || needsFetch === true) return true;
     if (first === undefined)
       return partition.ownBytes >= rule.segmentBytes || firstReads.left-- > 0;
     if (first.offset !== ownLowestOffset) return true;
@@ -358,7 +369,9 @@ export class Compactor {
       lastOffset: isInternalTopic(partition.topic) ? Infinity : partition.visibleEnd - 1,
       waiting: due?.waiting ?? { bytes: 0, endOffset },
       overdueMs: this.#backlog.isInherited(partition)
-        ? await this.#overdueMsByLog(candidate, rule, due?.waiting, reads)
+        ? await this.#overdueMsByLog(candidate, rule, due?.waiting, (offset) =>
+            this.#batchAt(partition, offset, reads),
+          )
         : 0,
     };
   }
@@ -370,8 +383,8 @@ export class Compactor {
   async #overdueMsByLog(
     candidate: Candidate,
     rule: CompactionRule,
-    waiting: Waiting | undefined,
-    reads: Reads,
+    waiting: Omit<Waiting, "copyBytes"> | undefined,
+    batchAt: BatchTimes,
   ): Promise<number> {
     const { clock, limits: given } = this.#deps;
     const { partition } = candidate;
@@ -384,7 +397,7 @@ export class Compactor {
       let reachedAtMs = nowMs - waiting.ageMs + ageMs;
       if (bytes > 0 && reachedAtMs < Math.min(dueAtMs, nowMs)) {
         const count = Math.ceil((bytes / waiting.bytes) * (waiting.endOffset - ownLowestOffset));
-        const { appendedAt } = await this.#batchAt(partition, ownLowestOffset + count - 1, reads);
+        const { appendedAt } = await batchAt(ownLowestOffset + count - 1);
         reachedAtMs = Math.max(reachedAtMs, appendedAt + lagMsOf(rule, given.recentMs));
       }
       dueAtMs = Math.min(dueAtMs, reachedAtMs);
@@ -394,6 +407,27 @@ export class Compactor {
       dueAtMs = Math.max(dueAtMs, switchedAt + this.#allowance.waitMs(partition, switchedAt));
     }
     return Math.max(0, nowMs - dueAtMs);
+  }
+
+  /** Like `#overdueMsByLog`, if planning has failed or needs cold records. Local metadata replaces unreadable times. */
+  async #overdueMsWithoutPlan(candidate: Candidate, reads: Reads): Promise<number> {
+    const { compacted, partition } = candidate;
+    if (!this.#backlog.isInherited(partition) || !this.#topics.isCurrent(compacted)) return 0;
+    const { ownLowestOffset, stableOffset: endOffset, ownBytes: bytes, lastAppendedAt } = partition;
+    const nowMs = this.#deps.clock.now();
+    // The last append alone would hide the age of a partition that keeps growing.
+    const assumedAtMs = Math.min(nowMs, lastAppendedAt, partition.lastRound?.timeMs ?? Infinity);
+    if (compacted.compaction.state !== "enabled") return nowMs - assumedAtMs;
+    const batchAt: BatchTimes = (offset) =>
+      this.#batchAt(partition, offset, reads).catch((caught: unknown) => {
+        const error = problemOf(caught);
+        if (!(error instanceof ColdRead)) return { appendedAt: assumedAtMs };
+        return { appendedAt: Math.min(error.appendedByMs, lastAppendedAt) };
+      });
+    const first = endOffset > ownLowestOffset ? await batchAt(ownLowestOffset) : undefined;
+    if (!this.#topics.isCurrent(compacted)) return 0;
+    const waiting = first && { bytes, endOffset, ageMs: nowMs - first.appendedAt };
+    return this.#overdueMsByLog(candidate, compacted.compaction.rule, waiting, batchAt);
   }
 
   #noteLate(partition: Partition, waitMs: number): void {
@@ -492,6 +526,7 @@ export class Compactor {
   ): Promise<void> {
     const { clock, observer } = this.#deps;
     const { partition } = candidate;
+    this.#notesOf(candidate).needsFetch = false;
     // Earlier rounds can have taken hours.
     const plan = await this.#tryPlan(candidate, pace);
     if (plan === undefined || !this.#mayContinue) return;

@@ -185,6 +185,7 @@ export class ColdReads {
     return new ColdRead(
       (subject, signal, limit) => unlessAborted(fetch(subject, limit), signal),
       () => this.#deps.spansOf(segment, walk.id),
+      segment.end.appendedAt || Infinity,
     );
   }
 
