@@ -8,6 +8,8 @@ import { newLog } from "../../../../test/log/sparse-rig.ts";
 import { appendBatch, DIRECTORY, openOn } from "../../../../test/log/workload.ts";
 import { hearing } from "../../../../test/support/heard.ts";
 import * as limits from "../limits.ts";
+import type { Log } from "../log.ts";
+import { Segment } from "../segment/segment.ts";
 import { segmentPath } from "../segment/segment-files.ts";
 
 const ENTRIES = 60;
@@ -18,6 +20,8 @@ const RUN = Array.from({ length: ENTRIES / 3 }, () => limits.scrubStepMs);
 
 class Machine {
   disk: FaultDisk;
+  /** The first index of each damaged range that the last run knew at its end. */
+  knownDamage: number[] = [];
 
   constructor(disk: FaultDisk) {
     this.disk = disk;
@@ -38,16 +42,17 @@ class Machine {
   }
 
   /** Opens the log, lets these times pass, and kills the process. Returns the logged events. */
-  async run(stepsMs: readonly number[], onOpened?: () => void): Promise<string[]> {
+  async run(stepsMs: readonly number[], onOpened?: (log: Log) => unknown): Promise<string[]> {
     const clock = new ManualClock();
     const { observer, events } = hearing();
     const scrubBytesPerSecond = (1_000 * ENTRY_BYTES) / limits.scrubStepMs;
-    await openOn(this.disk, { clock, observer, scrubBytesPerSecond });
-    onOpened?.();
+    const log = await openOn(this.disk, { clock, observer, scrubBytesPerSecond });
+    await onOpened?.(log);
     for (const ms of stepsMs) {
       clock.advance(ms);
       await nextTurn();
     }
+    this.knownDamage = log.repairs.damage.map(({ fromIndex }) => fromIndex);
     this.disk = this.disk.kill();
     return events.map(({ event }) => event);
   }
@@ -105,4 +110,23 @@ test("a segment that cannot be opened does not keep the scrub from the later one
     events.filter((event) => event.startsWith("log.scrub")),
     ["log.scrub-stopped", FOUND],
   );
+});
+
+test("a resumed scan keeps the known damage before its start", async () => {
+  const machine = await Machine.withSegmentsOf(ENTRIES / 2);
+  await machine.run(RUN);
+  for (const index of [2, 28]) machine.damage(1, (index - 0.2) * ENTRY_BYTES);
+  assert.ok((await machine.run(RUN, (log) => log.repairs.verify())).includes(FOUND));
+  assert.deepEqual(machine.knownDamage, [2, 28]);
+});
+
+test("a scan that fails keeps the damage that it has found", async (t) => {
+  const machine = await Machine.withSegmentsOf(ENTRIES / 2);
+  machine.damage(1, 2.8 * ENTRY_BYTES);
+  const events = await machine.run(RUN, () => {
+    const { mock } = t.mock.method(Segment.prototype, "withFile");
+    mock.mockImplementationOnce(() => Promise.reject(new Error("EIO")), RUN.length / 2);
+  });
+  assert.ok(events.includes("log.scrub-stopped"));
+  assert.deepEqual(machine.knownDamage, [3]);
 });

@@ -20,6 +20,8 @@ interface Progress {
   readonly segment: Segment;
   /** The position is valid only while this holds. */
   readonly expects: Expectation;
+  /** Above 0 if the scan was resumed inside the segment. */
+  readonly startPosition: number;
   position: number;
   cursor: Cursor;
   readonly damage: DamagedRange[];
@@ -148,7 +150,7 @@ export class Scrub {
     at.position = result.endPosition;
     at.cursor = result.cursor;
     if (!result.isDone) return false;
-    if (at.damage.length > 0) at.segment.noteDamage(at.damage);
+    noteDamage(at, Infinity);
     this.#at = this.#firstFrom(at.segment.firstIndex + 1);
     return this.#at === undefined;
   }
@@ -162,7 +164,12 @@ export class Scrub {
     const row = await segment.reading(() => verifiedRow(segment, index));
     this.#segments.markIndexesUsed(segment);
     if (row === undefined) return;
-    this.#at = { ...at, position: row.position, cursor: cursorOf(row, segment) };
+    this.#at = {
+      ...at,
+      startPosition: row.position,
+      position: row.position,
+      cursor: cursorOf(row, segment),
+    };
   }
 
   async #scan({ segment, position, cursor }: Progress, bytesMax: number): Promise<ScanResult> {
@@ -221,7 +228,7 @@ export class Scrub {
     const segment = this.#segments.sealed.find((each) => each.firstIndex >= index && !each.isCold);
     if (segment === undefined) return undefined;
     const expects = this.#segments.expect([segment]);
-    return { segment, expects, position: 0, cursor: segment.start, damage: [] };
+    return { segment, expects, startPosition: 0, position: 0, cursor: segment.start, damage: [] };
   }
 
   /** Checks the bytes that the rate allows for one step, and returns the pause before the next. */
@@ -240,6 +247,7 @@ export class Scrub {
       if (error instanceof AssertionError) throw error;
       if (error instanceof SegmentChanged) return this.#stepMs;
       if (this.#loop.signal.aborted) return Infinity;
+      if (this.#at?.expects.holds() === true) noteDamage(this.#at, this.#at.position);
       // The round continues with the next segment, so that one that always fails does not hide the newer ones.
       this.#entryIndex =
         this.#firstFrom(this.#at?.segment.end.index ?? Infinity)?.cursor.index ?? 0;
@@ -250,6 +258,18 @@ export class Scrub {
     await this.#savePosition(isPausing);
     return isPausing ? limits.scrubPauseMs : this.#stepMs;
   }
+}
+
+/** Passes the damage that a scan has found to its segment. Known damage outside the scanned part stays. */
+function noteDamage({ segment, startPosition, damage }: Progress, scannedEnd: number): void {
+  const last = damage.at(-1);
+  if (last === undefined) return;
+  const end = Math.max(scannedEnd, last.endPosition);
+  segment.noteDamage([
+    ...segment.damage.filter(({ position }) => position < startPosition),
+    ...damage,
+    ...segment.damage.filter(({ position }) => position >= end),
+  ]);
 }
 
 /** The index row at or before an entry. A scan from a wrong row would report intact entries as damaged. */
