@@ -57,7 +57,9 @@ for (const place of ["tail", "packs"]) {
     const { program, time } = former;
     await time.pass(5_000);
     program.erase(ORDERS, 5, 6);
-    await former.append(place === "tail" ? 0 : 60).then(() => former.catchUp());
+    const erasedAtMs = program.timeOf(program.lastIndex);
+    await former.catchUp();
+    await former.append(place === "tail" ? 1 : 60).then(() => former.catchUp());
     await time.pass(5_000);
     await former.writer.close();
     await time.pass(2 * HOUR_MS);
@@ -75,6 +77,11 @@ for (const place of ["tail", "packs"]) {
     interceptUploads(rig, () => Promise.reject(storeDown()));
     await rig.lead();
     await time.until(() => pendingHours() === 2);
+    if (place === "tail") {
+      rig.writer.collect();
+      const seconds = gauges.get("archive_oldest_pending_erasure_seconds");
+      assert.equal(seconds, (time.clock.now() - erasedAtMs) / 1_000, "later entries do not count");
+    }
     interceptUploads(rig, () => Promise.resolve());
     await time.until(() => pendingHours() === 0);
   });

@@ -247,19 +247,29 @@ export async function stateInPacks(
   return (await replay.catch(unlessUnreadable))?.marker();
 }
 
-/** The erasures in the intact objects of the stored tail, and whether all objects are intact. */
-export async function tailErasures(
-  catalog: Catalog,
-): Promise<{ readonly found: readonly KnownErasure[]; readonly isWhole: boolean }> {
+export interface TailErasures {
+  readonly found: readonly KnownErasure[];
+  /** Whether all objects are intact. */
+  readonly isWhole: boolean;
+  /** The objects before the first damaged one. */
+  readonly rows: readonly Row[];
+}
+
+/** The erasures in the intact objects of the stored tail. */
+export async function tailErasures(catalog: Catalog): Promise<TailErasures> {
   const { store, signal, retry } = catalog.ports;
-  if (catalog.head.tails.length === 0) return { found: [], isWhole: true };
+  if (catalog.head.tails.length === 0) return { found: [], isWhole: true, rows: [] };
   try {
     const view = await retry(() => readIntactPart(store, { signal }));
     const found = view?.erasures.slice(view.head.erasures.length) ?? [];
-    return { found, isWhole: view !== undefined && view.damage === undefined };
+    return {
+      found,
+      isWhole: view !== undefined && view.damage === undefined,
+      rows: view?.tail ?? [],
+    };
   } catch (error) {
     if (!hasCode(error, "DATA_LOSS")) throw error;
-    return { found: [], isWhole: false };
+    return { found: [], isWhole: false, rows: [] };
   }
 }
 

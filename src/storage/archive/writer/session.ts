@@ -197,6 +197,8 @@ export class Session {
   #unconfirmed: NamedPack | undefined;
   /** Whether the tail of the former writers has been searched for erasures. */
   #isInheritedTailSearched = false;
+  /** The objects with erasures that this search has found. In `#tail`, inherited objects have no row. */
+  #inheritedErasureRows: readonly Row[] = [];
   /** Whether the store may have tail objects that packs have replaced. */
   #isTailSweepDue = false;
   /** The tail has left the entries of this interval to an early pack. */
@@ -297,9 +299,10 @@ export class Session {
       return packs.find(({ after }) => after.index > oldest)?.after.appendedAt;
     }
     if (this.#tailErasuresEnd <= head.packsEnd) return undefined;
-    // Inherited tail objects have no row.
-    const own = this.#tail.find(({ row }) => (row?.erasureCount ?? 0) > 0);
-    return (own?.row?.after ?? this.#options.claimed.end)?.appendedAt;
+    const first =
+      this.#inheritedErasureRows.find(({ after }) => after.index > head.packsEnd) ??
+      this.#tail.find(({ row }) => (row?.erasureCount ?? 0) > 0)?.row;
+    return (first?.after ?? this.#options.claimed.end)?.appendedAt;
   }
 
   /** Begins the regular maintenance now, unless the last one has failed. */
@@ -770,7 +773,8 @@ export class Session {
   async #requestPackForErasures(): Promise<void> {
     const inheritedEnd = this.#options.claimed.chain.nextIndex;
     if (!this.#isInheritedTailSearched && inheritedEnd > this.#packsEnd) {
-      const { found, isWhole } = await tailErasures(this.#catalog);
+      const { found, isWhole, rows } = await tailErasures(this.#catalog);
+      this.#inheritedErasureRows = rows.filter(({ erasureCount }) => erasureCount > 0);
       if (found.length > 0 || !isWhole)
         this.#tailErasuresEnd = Math.max(this.#tailErasuresEnd, inheritedEnd);
     }
