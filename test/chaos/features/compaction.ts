@@ -17,6 +17,8 @@ import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
 const MINUTE_MS = 60_000;
+/** A repeated problem is logged only once, so a stop excuses its own minute, backoffs of one and two, and the round. */
+const EXCUSED_MINUTES = 5;
 
 export async function compaction(scene: Scene): Promise<Part> {
   const { lab } = scene;
@@ -45,6 +47,7 @@ export async function compaction(scene: Scene): Promise<Part> {
 /** Counts the finished rounds of each whole minute. The times in the servers' logs are useless, because their clocks jump. */
 async function countRounds({ lab, journal, waits, signal }: Scene): Promise<void> {
   let finishedBefore = 0;
+  const stopTotals: number[] = [];
   for (let minute = 1; ; minute++) {
     const healthyBeforeMs = waits.healthyMs;
     await waitUnless(MINUTE_MS, signal);
@@ -52,9 +55,15 @@ async function countRounds({ lab, journal, waits, signal }: Scene): Promise<void
     const rounds = linesWith(lab, "compaction.finished").length - finishedBefore;
     finishedBefore += rounds;
     journal.count(`compaction rounds in minute ${String(minute).padStart(2, "0")}`, rounds);
+    stopTotals.push(linesWith(lab, "compaction.stopped").length);
     if (rounds > 0 || waits.healthyMs - healthyBeforeMs < MINUTE_MS / 2) continue;
     // After damage or a full disk, the backoff of a round is a minute or more.
-    if (linesWith(lab, "compaction.stopped").length > 0) continue;
+    if (hasRecentStop(stopTotals)) continue;
     journal.violate("compaction-stalled", `no compaction round has finished in minute ${minute}`);
   }
+}
+
+/** `totals` has the number of stopped rounds so far at the end of each minute. */
+export function hasRecentStop(totals: readonly number[]): boolean {
+  return (totals.at(-1) ?? 0) > (totals.at(-1 - EXCUSED_MINUTES) ?? 0);
 }

@@ -8,6 +8,7 @@ import { keyOf } from "../load/ledger.ts";
 import { checkRestored } from "./archive.ts";
 import { ask, checkTopics, Floor, PROBES, STORED_AFTER_MS } from "./answers.ts";
 import type { Readable } from "./answers.ts";
+import { hasRecentStop } from "./compaction.ts";
 import { mustArrive, type Reminder, violationsOf } from "./delays.ts";
 import { Commits } from "./kafka-groups.ts";
 import { checkLast } from "./transactions.ts";
@@ -150,4 +151,11 @@ test("a restored server has the records of the cluster, and no others", () => {
   checkRestored(histories.journal, one, two);
   checkRestored(histories.journal, two, one);
   assert.deepEqual(rules(), ["restore-differs", "restore-differs"]);
+});
+
+test("a stopped compaction round excuses only the next minutes", () => {
+  assert.equal(hasRecentStop([0]), false);
+  assert.equal(hasRecentStop([1, 1, 1, 1, 1]), true);
+  assert.equal(hasRecentStop([1, 1, 1, 1, 1, 1]), false);
+  assert.equal(hasRecentStop([1, 1, 1, 1, 1, 2]), true);
 });
