@@ -76,7 +76,7 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("log_scrub_damaged_ranges_total", "Damaged ranges found by the scrub."),
   gauge(
     "log_oldest_pending_erasure_seconds",
-    "Age of the oldest erasure that local segments still need.",
+    "Age of the oldest erasure not yet applied to local segments.",
   ),
   gauge(
     "log_pending_erasures",
@@ -208,7 +208,7 @@ export const DEFINITIONS: readonly Definition[] = [
   ),
   gauge(
     "compaction_round_cancellations",
-    "On the leader: the most cancellations of one due round.",
+    "On the leader: how often a pending round was cancelled; the maximum of all partitions.",
   ),
   gauge(
     "compaction_deferred_topics",
