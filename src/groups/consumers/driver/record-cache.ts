@@ -9,7 +9,7 @@ import {
   withFetches,
 } from "#base";
 import { isUnreadable } from "#storage/compression";
-import { isOutdated, readQueueOf } from "#server/service";
+import { isOutdated } from "#server/service";
 import type { Account, PartitionReader } from "#server/service";
 import { chunksOf } from "./chunk.ts";
 import type { Chunk, OpenedBatch } from "./chunk.ts";
@@ -93,10 +93,7 @@ export class RecordCache {
     };
     this.#groupSlots.set(group, own);
     const small = (): Promise<"large" | "done"> =>
-      this.#reads.run(
-        () => this.#loadSmall(log, offset, readBytes, subject),
-        readQueueOf(subject, log),
-      );
+      this.#reads.run(() => this.#loadSmall(log, offset, readBytes, subject), subject);
     if ((await withFetches(() => own.reads.run(small), subject)) === "done") return;
     const large = (): Promise<void> =>
       this.#largeLock.run(() => this.#loadLarge(log, offset, subject), subject);
