@@ -15,6 +15,8 @@ interface Replay {
 }
 
 const PASSES_MAX = 1_000;
+/** Shorter chunks of an event stream may have no record. */
+const KEEP_ALIVE_BYTES_MAX = 100;
 let receivedBytes = 0;
 
 async function overKafka(
@@ -52,10 +54,11 @@ async function overHttp(
 ): Promise<void> {
   const url = `http://${address}/v1/records?topic=${topic}&partition=${partition}&offset=${offset}&limit=10`;
   for (let pass = 0; pass < PASSES_MAX; pass++) {
-    const response = await fetch(url);
+    const response = await fetch(url, { headers: { accept: "text/event-stream" } });
     if (!response.ok) throw new Error(await response.text());
-    const { byteLength } = await response.arrayBuffer();
-    receivedBytes += byteLength;
+    for await (const { length } of response.body as AsyncIterable<Uint8Array>) {
+      if (length > KEEP_ALIVE_BYTES_MAX) receivedBytes += length;
+    }
   }
 }
 
