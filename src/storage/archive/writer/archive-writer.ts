@@ -24,6 +24,7 @@ import type { ObjectStore } from "../stores/object-store.ts";
 import { retryDelayMs } from "../stores/retry.ts";
 import { requestRetriesMsMax, writerLimits } from "./limits.ts";
 import type { WriterLimits } from "./limits.ts";
+import { PackAges } from "./pack-ages.ts";
 import { Session } from "./session.ts";
 import type { SessionTask } from "./session.ts";
 import { startTask } from "./task.ts";
@@ -86,6 +87,7 @@ export class ArchiveWriter implements AsyncDisposable {
   readonly #flushes = new Set<() => void>();
   #lead: Lead | undefined;
   #session: Session | undefined;
+  #ages: PackAges | undefined;
   #archivedIndex = 0;
   /** No entry that waits for the archive was appended before this time, by the wall clock. */
   #waitingSinceMs = 0;
@@ -326,6 +328,7 @@ export class ArchiveWriter implements AsyncDisposable {
       this.#problems.delete("head");
       const fields = { epoch: head.epoch, archived_index: this.#archivedIndex };
       this.#observer.log("info", "archive.claimed", fields);
+      this.#ages ??= new PackAges(this.#clock, claimed.end?.appendedAt ?? this.#clock.now());
       const session = new Session({
         clock: this.#clock,
         random: this.#random,
@@ -334,6 +337,7 @@ export class ArchiveWriter implements AsyncDisposable {
         source,
         intervalMs,
         retentionMs,
+        ages: this.#ages,
         stop,
         limits: this.#limits,
         scrubBytesPerSecond: this.#options.scrubBytesPerSecond ?? 0,

@@ -11,6 +11,7 @@ import { checkConditions } from "../stores/conditions.ts";
 import type { ByteRange, ObjectBody, ObjectStore } from "../stores/object-store.ts";
 import { Cleaner } from "./cleaner.ts";
 import * as limits from "./limits.ts";
+import { PackAges } from "./pack-ages.ts";
 import { gapsAfter, PackRun } from "./pack-run.ts";
 import type { Gap } from "./pack-run.ts";
 
@@ -201,7 +202,7 @@ class BackupRun {
       catalog: this.#catalog,
       clock,
       retentionMs,
-      lastAppendedAt: this.#catalog.packs.at(-1)?.after.appendedAt ?? 0,
+      ages: new PackAges(clock, this.#catalog.packs.at(-1)?.after.appendedAt ?? 0),
       // This limit and `pause` protect a server's appends, and a command has none.
       examinedPacksMax: Infinity,
       onRewritten: (_, formerCount) => (this.#counts.rewrittenPacks += formerCount),

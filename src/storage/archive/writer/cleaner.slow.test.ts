@@ -52,6 +52,23 @@ test("removed records leave all packs, although no leader lasts for a whole pass
   assert.deepEqual(packsWithRemoved(rig), []);
 });
 
+test("packs age across elections while their timestamps are in the future", async (t) => {
+  const former = await withRemoved(t);
+  const rig = await standby(t, { peer: former, retentionMs: 3 * LEAD_MS, limits: ROUNDS });
+  const { clock } = rig.time;
+  const now = clock.now.bind(clock);
+  t.mock.method(clock, "now", () => now() - 86_400_000);
+  const counts: number[] = [];
+  for (let term = 0; term < 6; term++) {
+    await rig.lead();
+    await rig.time.pass(LEAD_MS);
+    rig.writer.setLeading(false);
+    counts.push(packsWithRemoved(rig).length);
+  }
+  assert.ok((counts[0] ?? 0) > 12, "one term is too short");
+  assert.equal(counts.at(-1), 0);
+});
+
 test("a frozen pack keeps removed records only in itself and the pack before it", async (t) => {
   const former = await withRemoved(t);
   const keys = packsWithRemoved(former);

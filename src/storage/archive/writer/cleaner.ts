@@ -24,9 +24,9 @@
  * in the packs that are listed at the time. One swap lists the result and unlists all inputs. In an only copy, the
  * result is read back before that, so `verifiedEnd` holds for it, wherever that is.
  */
-import { assert, below, ProglogError, silentObserver, SPARSE_LEVEL } from "#base";
-import { ProofFailed, SegmentAges } from "#storage/log";
-import type { Cursor, KnownErasure, Proven, ReplayedState } from "#storage/log";
+import { assert, below, ProglogError, SPARSE_LEVEL } from "#base";
+import { ProofFailed } from "#storage/log";
+import type { KnownErasure, Proven, ReplayedState } from "#storage/log";
 import * as logLimits from "../../log/limits.ts";
 import { isDeposed } from "../catalog/catalog.ts";
 import { erasuresInKept, sweepAll } from "../catalog/sweep.ts";
@@ -37,14 +37,14 @@ import { isBelowLogStart } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { Chain } from "../restore/chain.ts";
 import { isFrozen } from "../stores/object-store.ts";
+import type { PackAges } from "./pack-ages.ts";
 import { PackMerger } from "./pack-merger.ts";
 import type { PackMergerOptions } from "./pack-merger.ts";
 
 export interface CleanerOptions extends PackMergerOptions {
   /** How far back a restore can go; 0: without a limit. */
   readonly retentionMs: number;
-  /** The time of the newest entry that is known. A wall clock far ahead of it is not trusted at once. */
-  readonly lastAppendedAt: number;
+  readonly ages: PackAges;
   /** Whether erasures or repairs may be waiting for `clean` to return. Default: retention runs to its end. */
   readonly isAwaited?: () => boolean;
   /** A pack has replaced this number of others. */
@@ -71,10 +71,7 @@ interface Replacing {
  */
 export class Cleaner {
   readonly #options: CleanerOptions;
-  readonly #ages: SegmentAges;
   readonly #merger: PackMerger;
-  /** `SegmentAges` knows a pack by the identity of this object. */
-  readonly #ends = new WeakMap<Row, { readonly end: Cursor }>();
   /** Below level 6, the pass through all packs: the position of its state, and of the next pack to examine. */
   #pass: { stateIndex: number; nextIndex: number } | undefined;
   /** The monotonic time until which retention continues even if other work waits. */
@@ -82,9 +79,6 @@ export class Cleaner {
 
   constructor(options: CleanerOptions) {
     this.#options = options;
-    // The log reports the jumps of the clock.
-    const ports = { clock: options.clock, observer: silentObserver };
-    this.#ages = new SegmentAges(ports, options.lastAppendedAt);
     this.#merger = new PackMerger(options);
   }
 
@@ -243,17 +237,8 @@ export class Cleaner {
    * were removed later are still needed.
    */
   #oldestNeeded(packs: readonly Row[]): Row | undefined {
-    const { catalog, clock, retentionMs } = this.#options;
-    const last = packs.at(-1);
-    if (last === undefined) return undefined;
-    const ends = packs.map((row) => {
-      const known = this.#ends.get(row) ?? { end: row.after };
-      this.#ends.set(row, known);
-      return known;
-    });
-    // The last element stands for the active segment, which has no age.
-    const agesMs = this.#ages.of([...ends, { end: last.after }], clock.now(), retentionMs);
-    const old = packs.filter((_, at) => (agesMs[at] ?? 0) > retentionMs);
+    const { catalog, ages, retentionMs } = this.#options;
+    const old = ages.olderThan(packs, retentionMs);
     return new Chain(catalog.ports, { packs: old, tail: [] }).lastExact?.row;
   }
 
@@ -343,13 +328,9 @@ export class Cleaner {
   }
 
   /** Returns the uploaded replacement; undefined if there is none. */
-  async #upload({ former, make }: Replacing): Promise<Row | undefined> {
+  async #upload({ make }: Replacing): Promise<Row | undefined> {
     const pack = await make();
-    if (pack === undefined) return undefined;
-    const row = await this.#options.catalog.upload(pack);
-    const end = this.#ends.get(former.at(-1) as Row);
-    if (end !== undefined) this.#ends.set(row, end);
-    return row;
+    return pack && this.#options.catalog.upload(pack);
   }
 
   /** Replaces packs in the catalog, and empties `uploaded`. */

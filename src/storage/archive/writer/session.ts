@@ -116,6 +116,7 @@ import { isFrozen } from "../stores/object-store.ts";
 import { Cleaner, isLasting } from "./cleaner.ts";
 import { mergePassesPerRetentionMin } from "./limits.ts";
 import type { WriterLimits } from "./limits.ts";
+import type { PackAges } from "./pack-ages.ts";
 import { gapsAfter, packOfTail, PackRun, tailErasures } from "./pack-run.ts";
 import type { Gap } from "./pack-run.ts";
 import { repair, repairsOf } from "./repair.ts";
@@ -144,6 +145,7 @@ export interface SessionOptions {
   readonly observer: Observer;
   readonly intervalMs: number;
   readonly retentionMs: number;
+  readonly ages: PackAges;
   readonly scrubBytesPerSecond: number;
   readonly limits: WriterLimits;
   readonly reliance: Reliance | undefined;
@@ -223,7 +225,7 @@ export class Session {
 
   constructor(options: SessionOptions) {
     const { claimed, clock, retentionMs, limits, observer } = options;
-    const { catalog, chain, end } = claimed;
+    const { catalog, chain } = claimed;
     this.#options = options;
     this.#catalog = catalog;
     this.#tail = [...chain.objects];
@@ -233,7 +235,7 @@ export class Session {
       catalog,
       clock,
       retentionMs,
-      lastAppendedAt: end?.appendedAt ?? clock.now(),
+      ages: options.ages,
       pause: (bytes) =>
         this.#tasks.maintenance.pause((1_000 * bytes) / limits.rewriteBytesPerSecond),
       bytesPerSecond: limits.rewriteBytesPerSecond,
