@@ -96,7 +96,11 @@ async function storm(lab: Lab, parts: Part[], options: RunOptions): Promise<Outc
   const waits = new Waits(journal, options.isBusy === true ? BUSY_MACHINE : IDLE_MACHINE);
   const [faultsOver, loadOver] = [new AbortController(), new AbortController()];
   setMaxListeners(0, faultsOver.signal, loadOver.signal);
-  const scene = sceneOf({ lab, histories, journal, waits, signal: loadOver.signal }, seed);
+  const hasFault = (kind: string): boolean => only?.includes(kind) ?? true;
+  const scene = sceneOf(
+    { lab, histories, journal, waits, hasFault, signal: loadOver.signal },
+    seed,
+  );
   const runMs = minutes * 60_000;
   const tell = (text: string): void =>
     options.progress?.(`${(journal.nowMs / 1_000).toFixed(1)} s: ${text}`);

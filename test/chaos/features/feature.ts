@@ -16,6 +16,8 @@ export interface Scene {
   readonly waits: Waits;
   /** Aborted when the faults are over and all servers are healthy. */
   readonly signal: AbortSignal;
+  /** Whether the run was asked to include this kind of fault. */
+  hasFault(kind: string): boolean;
   /** A new generator, which depends on the seed. */
   random(): Random;
   /** A random pause between two calls, which is longer on a busy machine. */

@@ -25,6 +25,10 @@ const COUNTED = {
 export async function merges(scene: Scene): Promise<Part> {
   const { lab, journal, signal } = scene;
   await createTopic(lab, TOPIC, 1);
+  // A server that is away only briefly catches up from segments that are not merged yet.
+  const needs = Object.values(COUNTED).filter(
+    (name) => name !== "pieces installed" || scene.hasFault("replace"),
+  );
   const counted = new Map<string, number>();
   const count = (): void => {
     for (const [event, name] of Object.entries(COUNTED)) {
@@ -34,7 +38,7 @@ export async function merges(scene: Scene): Promise<Part> {
     }
   };
   const untilCounted = async (): Promise<void> => {
-    while (!signal.aborted && Object.values(COUNTED).some((name) => !counted.get(name))) {
+    while (!signal.aborted && needs.some((name) => !counted.get(name))) {
       await waitUnless(LOOK_MS, signal);
       count();
     }
@@ -56,7 +60,7 @@ export async function merges(scene: Scene): Promise<Part> {
     }
   };
   return {
-    needs: Object.values(COUNTED),
+    needs,
     run: () => Promise.all([expire(), untilCounted()]),
     judge() {
       count();
