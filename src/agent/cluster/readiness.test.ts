@@ -114,6 +114,15 @@ test("a barrier that times out during an election does not make a follower refus
   assert.deepEqual([server.state()[1], server.readiness.isCutOff], ["answers", true]);
 });
 
+test("a leader that dies after it has confirmed a barrier does not make a follower refuse reads", async () => {
+  const server = await follower();
+  server.pass(limits.readinessTickMs);
+  server.confirm();
+  server.set({ leader: 0 });
+  server.pass(2 * limits.readLagMsMax);
+  assert.deepEqual(server.state(), ["no leader is known", "answers"]);
+});
+
 test("a diverged server refuses reads, even without a leader", async () => {
   const server = await follower();
   server.set({ divergedIndex: 7, leader: 0 });

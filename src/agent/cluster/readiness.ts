@@ -150,7 +150,8 @@ export class ClusterReadiness {
     if (leader === 0) this.#leaderlessMs += limits.readinessTickMs;
     this.#unservedMs += limits.readinessTickMs;
     const barrier = this.#barrier;
-    if (barrier?.isConfirmed === true) barrier.lagMs += limits.readinessTickMs;
+    // The leader may have died right after it confirmed the barrier, and an election is no lag.
+    if (barrier?.isConfirmed === true && leader !== 0) barrier.lagMs += limits.readinessTickMs;
     if (!isLeader && barrier !== undefined && barrier.lagMs >= limits.readLagMsMax) {
       [this.#isCaughtUp, this.#isBehind] = [false, true];
     }

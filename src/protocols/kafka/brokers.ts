@@ -35,6 +35,10 @@ export interface Brokers {
   /**
    * Without those that are unavailable, as in Kafka: admin clients ask each listed broker for its groups, and franz-go
    * keeps its coordinator for as long as that is listed. A server without a leader may be cut off itself, so it lists all.
+   *
+   * If the available voters are no majority, connected servers stay listed: the leader depends on them, so they are
+   * about to catch up. Clients keep the list for minutes, and one that knew only the leader would lose the cluster
+   * with it. Java's consumer would then bootstrap again, which rebalances its group.
    */
   readonly live: readonly Broker[];
   /** The ids of the servers that are down or out of service. Their replicas are not in sync. */
@@ -82,19 +86,23 @@ export function brokersOf(
   const all = new Map<number, Broker>();
   const voters = new Set<number>();
   const unavailable = new Set<number>();
+  const connected = new Set<number>();
   let leaderId = -1;
   for (const { id: name, role, isLeader } of servers) {
     const nodeId = brokerId(name);
     const address = addressOf(name);
     if (role === "voter") voters.add(nodeId);
     if (name !== ownName && availability?.isAvailable(name) === false) unavailable.add(nodeId);
+    if (availability?.isConnected(name) === true) connected.add(nodeId);
     if (address === undefined) continue;
     all.set(nodeId, { nodeId, ...address });
     if (isLeader) leaderId = nodeId;
   }
   unavailable.delete(leaderId);
+  const hasMajority = 2 * [...voters].filter((id) => !unavailable.has(id)).length > voters.size;
   const live = [...all.values()].filter(
-    ({ nodeId }) => leaderId === -1 || !unavailable.has(nodeId),
+    ({ nodeId }) =>
+      leaderId === -1 || !unavailable.has(nodeId) || (!hasMajority && connected.has(nodeId)),
   );
   return {
     all: [...all.values()],

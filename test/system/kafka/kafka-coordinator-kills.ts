@@ -41,7 +41,9 @@ export async function killCoordinators(folder: string, kills: number): Promise<C
       gapsMs.push(performance.now() - killedMs);
       await Promise.all([cluster.run(leader), load(PARTITIONS)]);
     }
-    assert.deepEqual(groups.map(changesOf), changes, "there was no rebalance");
+    const logs = groups.flatMap(({ members }) => members.map(({ log }) => log)).join("");
+    const causes = logs.match(/(?:Rebootstrapping|Request joining).{0,100}/g)?.join("\n") ?? "";
+    assert.deepEqual(groups.map(changesOf), changes, `a group has rebalanced:\n${causes}`);
     const records = await complete(groups);
     for (const { run } of groups) run.assertOnce();
     return { records, commits, gapsMs: gapsMs.sort((a, b) => a - b) };

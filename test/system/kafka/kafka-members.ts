@@ -121,7 +121,7 @@ export abstract class ProcessMember extends GroupMember {
     const stdio: ["pipe", "pipe", "pipe"] = ["pipe", "pipe", "pipe"];
     this.child = spawn(program, args, { env: cleanEnvironment(), stdio });
     this.child.stderr.setEncoding("utf8").on("data", (text: string) => {
-      this.#said = (this.#said + text).slice(-10_000);
+      this.#said = (this.#said + text).slice(-100_000);
     });
     // A process that has ended is reported below.
     this.child.stdin.on("error", () => undefined);
@@ -129,6 +129,11 @@ export abstract class ProcessMember extends GroupMember {
     void this.#ended.then((code) => {
       if (!this.#isEnding) this.fail(new Error(`a member ended (${code}): ${this.#said}`));
     });
+  }
+
+  /** The end of the client's log. */
+  get log(): string {
+    return this.#said;
   }
 
   async leave(): Promise<void> {
