@@ -90,6 +90,7 @@ export class Archiving {
       store,
       observer,
       source: this.#source,
+      spoolDirectories: [directory.path],
       intervalMs: config.archiveInterval,
       retentionMs: config.archiveRetention,
       scrubBytesPerSecond: config.scrubBytesPerSecond,

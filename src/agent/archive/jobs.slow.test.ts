@@ -248,7 +248,7 @@ describe("the jobs of an archive", () => {
     assert.ok(areSame(found, program.entries.slice(1, 1 + found.length)));
   });
 
-  test("merge packs as the event loop would, and give the result back if its upload fails", async (t) => {
+  test("merge packs as the event loop would, and keep the result if its upload fails", async (t) => {
     const { program, topic, follow, objects, s3, bucket, ran, store, pack } = await rig(t);
     const packs = [await pack(1, 30), await pack(31, 60), await pack(61, 62)];
     for (const each of packs) objects.set(each.key, await contentOf(each));
@@ -263,7 +263,7 @@ describe("the jobs of an archive", () => {
     for (const entry of program.entries) state.apply(entry);
     const own = await mergePacks({ store }, inputs, state);
     ran.length = 0;
-    const built = await mergeInThread({ store }, inputs, state, 1e12);
+    const built = await mergeInThread({ store, spoolDirectories: [tmpdir()] }, inputs, state, 1e12);
     assert.ok(own !== "too-large" && typeof built === "object");
     assert.deepEqual(
       [built.pack.facts, built.states.map(({ state }) => [...state])],
@@ -274,7 +274,15 @@ describe("the jobs of an archive", () => {
     await assert.rejects(putObject(store, named, undefined), { code: "UNAVAILABLE" });
     await putObject(store, named, undefined);
     assert.ok(objects.get(named.key)?.equals(expected));
-    assert.deepEqual(ran, ["archive.merge", "archive.put-lent", "archive.put-lent"]);
+    assert.deepEqual(
+      [...new Set(ran)],
+      ["archive.merge", "archive.read-merged", "archive.put-merged"],
+    );
+    objects.delete(named.key);
+    s3.replyWith(refuse(503, "SlowDown"), bucket);
+    await putObject(store, named, undefined);
+    assert.ok(objects.get(named.key)?.equals(expected), "the event loop uploads the same bytes");
+    await built.pack.release?.();
   });
 
   test("archive, verify and replay the records of a server", async (t) => {

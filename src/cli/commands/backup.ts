@@ -1,3 +1,5 @@
+import { tmpdir } from "node:os";
+import { dirname } from "node:path";
 import type { Command } from "commander";
 import { ProducerTable } from "#cluster/replica";
 import {
@@ -86,6 +88,7 @@ async function backUp(context: Context, location: string, options: BackupOptions
     const run: Omit<Parameters<typeof runBackup>[0], "store"> = {
       source: await reachSource(client, signal),
       signal,
+      spoolDirectories: spoolDirectoriesFor(context, location),
       onRetry: (error) => noticeRetry(context, error),
       onMissedErasures: (index) =>
         notice(
@@ -112,6 +115,15 @@ async function backUp(context: Context, location: string, options: BackupOptions
     return written;
   });
   report(context, location, options, summary);
+}
+
+/** `/tmp` is often a tmpfs, and a container may be able to write only to its destination or its working directory. */
+function spoolDirectoriesFor({ env }: Context, location: string): string[] {
+  const own = { directory: location, tar: dirname(location), s3: "." }[storeKind(location)];
+  // A pod is evicted if it exceeds its limit of ephemeral storage, which `statfs` does not show.
+  const isPod = env["KUBERNETES_SERVICE_HOST"] !== undefined;
+  const usual = isPod ? [own] : [tmpdir(), "/var/tmp", own];
+  return env["TMPDIR"] ? [env["TMPDIR"], ...usual] : usual;
 }
 
 async function reachSource(client: ClusterClient, first: AbortSignal): Promise<BackupSource> {

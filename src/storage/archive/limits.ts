@@ -29,13 +29,16 @@ export const commandRetriesMsMax = 60_000;
 
 // Packs, restores and repair
 
-/**
- * A pack ends after this size of entries, because a backup and a rewrite keep it in memory. It is a
- * little more than a segment of the default size has.
- */
+/** A pack ends after this size of entries. It is a little more than a segment of the default size has. */
 export const packBytesMax: number = 129 * MiB;
-/** A tail object ends after this size of entries. */
-export const tailObjectBytesMax: number = 16 * MiB;
+/** A pack that is received, rewritten or merged keeps this much in memory, and the rest in a temporary file. */
+export const spoolMemoryBytesMax: number = MiB;
+/** One read or write of that file. */
+export const spoolBlockBytes: number = MiB / 2;
+/** The free space that its disk must have. A backup has two such files at a time. */
+export const spoolFreeBytesMin: number = 3 * packBytesMax;
+/** A tail object ends after this size of entries. It is in memory until its upload is confirmed. */
+export const tailObjectBytesMax: number = 8 * MiB;
 /**
  * The entry that a read cuts is read again, so a read of the log is as long as this many entries like
  * the last one, within `copyStepBytes` and this size.
@@ -50,11 +53,11 @@ export const mergedPackBytesMax: number = 32 * MiB;
 export const smallPackBytesMax: number = 64 * 1024;
 /** The entries that a restore has appended and that are not durable yet: twice this size. */
 export const restoreSyncBytes: number = 4 * MiB;
-/** The objects that a restore keeps in memory because it reads them again: the tail, and one pack. */
-export const keptBytesMax: number = 160 * MiB;
+/** The objects that a restore keeps in memory because it reads them again: the tail, and a small last pack. */
+export const keptBytesMax: number = 16 * MiB;
 /** The objects that a restore or a check downloads at a time, and their size. Larger ones are streamed. */
 export const readAheadObjectsMax = 16;
-export const readAheadBytesMax: number = 32 * MiB;
+export const readAheadBytesMax: number = 16 * MiB;
 /** About the size of an entry whose records are removed: as it is appended, and in a rewritten segment. */
 export const emptiedEntryBytes = 144;
 export const packedEntryBytes = 8;

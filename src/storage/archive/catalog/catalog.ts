@@ -12,6 +12,7 @@ import * as limits from "../limits.ts";
 import type { Pack } from "../packs/pack.ts";
 import { keyOf } from "../packs/row.ts";
 import type { Row, RowName } from "../packs/row.ts";
+import type { SpoolOptions } from "../packs/spool.ts";
 import { checkInThread, isMissingObject, readObject } from "../packs/stored.ts";
 import { putObject } from "../packs/upload-jobs.ts";
 import { bodyOf } from "../stores/body.ts";
@@ -24,7 +25,7 @@ import { pageKey } from "./keys.ts";
 import { newPage, paginate } from "./pages.ts";
 import type { Page } from "./pages.ts";
 
-export interface CatalogPorts {
+export interface CatalogPorts extends SpoolOptions {
   readonly store: ObjectStore;
   readonly random: Random;
   readonly signal?: AbortSignal | undefined;
@@ -36,7 +37,7 @@ export interface CatalogPorts {
 }
 
 /** What a command needs to read or change an archive. */
-export interface CommandOptions {
+export interface CommandOptions extends SpoolOptions {
   readonly store: ObjectStore;
   readonly clock?: Clock | undefined;
   readonly random?: Random | undefined;
@@ -57,6 +58,7 @@ export function commandPorts(
     store: retryingStore(store, { ...retries, sharesProgress }),
     random,
     signal,
+    spoolDirectories: options.spoolDirectories,
     retry: (step) => retrying(step, retries),
   };
 }
@@ -175,6 +177,8 @@ export class Catalog {
     } catch (error) {
       this.release(row);
       throw error;
+    } finally {
+      await pack.release?.();
     }
     return row;
   }

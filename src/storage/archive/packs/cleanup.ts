@@ -31,6 +31,7 @@ import { PackBuilder } from "./pack.ts";
 import type { Pack } from "./pack.ts";
 import { hidesStateAfter, isSparse } from "./row.ts";
 import type { Row } from "./row.ts";
+import { PackSpool, type SpoolOptions } from "./spool.ts";
 import {
   type ReadAccess,
   readCopiedRanges,
@@ -291,10 +292,19 @@ export interface RewriteOptions {
 }
 
 /**
- * The pack without erased and removed records, in memory; undefined if it has none. Throws `ProofFailed`, and
+ * The pack without erased and removed records; undefined if it has none. Throws `ProofFailed`, and
  * `UNSUPPORTED_COMPRESSION` for a batch that cannot be stored without some of its records.
  */
-export async function rewritePack(
+export function rewritePack(
+  access: ReadAccess & SpoolOptions,
+  row: Row,
+  options: RewriteOptions,
+): Promise<Proven<Pack> | undefined> {
+  return PackSpool.with(access, (spool) => rewriteInto(spool, access, row, options));
+}
+
+async function rewriteInto(
+  spool: PackSpool,
   access: ReadAccess,
   row: Row,
   options: RewriteOptions,
@@ -307,7 +317,6 @@ export async function rewritePack(
   const rules = { removed: removed && removedIn(removed), erasures, requiredErasures: erasures };
   const proof = new Proof(rules.removed);
   const written = new Coverage();
-  const chunks: Uint8Array[] = [];
   const found = { hasDropped: false, isChanged: false };
   let builder: PackBuilder | undefined;
   const side = async (start: PrefixMarker): Promise<void> => {
@@ -326,7 +335,7 @@ export async function rewritePack(
     }
     const rewritten = encodeFrames(entries);
     builder?.add(rewritten);
-    chunks.push(rewritten.bytes);
+    await spool.add(rewritten.bytes);
     await pause?.(step.bytes.length);
   };
   let end: PrefixMarker | undefined;
@@ -335,7 +344,7 @@ export async function rewritePack(
   if (!found.isChanged) return undefined;
   const removalIndex = found.hasDropped ? (removed?.cursor.index ?? 0) - 1 : 0;
   const requiredCommitIndex = Math.max(row.requiredCommitIndex, removalIndex);
-  return proof.check(await builder.finish(requiredCommitIndex, () => chunks, end), written);
+  return proof.check(await builder.finishSpooled(requiredCommitIndex, spool, end), written);
 }
 
 function emptiedCount(entry: Entry): number {

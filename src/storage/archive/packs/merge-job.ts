@@ -1,49 +1,146 @@
-/** `mergePacks` in another thread. See `stores/threads.ts`. */
+/** `mergePacks` in another thread, which keeps the result until it is uploaded. See `stores/threads.ts`. */
+import { assert, hasCode, JobSession, NOT_RETRYABLE, ProglogError } from "#base";
 import type { Job } from "#base";
 import { ReplayedState } from "#storage/log";
 import type { PrefixMarker } from "#storage/log";
+import type { StoreThreads } from "../stores/object-store.ts";
 import { pauseAt, storeAt, type StoreInput, tryInThread } from "../stores/threads.ts";
 import { type MergedPack, type MergeInput, mergePacks } from "./merge.ts";
-import { packInMemory } from "./pack.ts";
+import type { NamedPack, Pack } from "./pack.ts";
+import { keyOf, objectBytes, type Row, type RowName } from "./row.ts";
+import type { SpoolOptions } from "./spool.ts";
 import type { ReadAccess } from "./stored.ts";
 
-interface Input {
+interface Input extends SpoolOptions {
   readonly inputs: readonly MergeInput[];
   readonly state: PrefixMarker;
   readonly bytesPerSecond: number;
 }
 
 interface Output extends Pick<MergedPack, "states"> {
-  readonly pack: Omit<MergedPack["pack"], "named">;
-  readonly sections: Uint8Array[];
+  readonly pack: Omit<MergedPack["pack"], "named" | "release">;
 }
 
-export const mergeJob: Job<Input & StoreInput, Output | "too-large"> = {
+interface Kept {
+  readonly pack: Pack;
+  /** The passes of the event loop over the body. */
+  readonly readers: Map<number, AsyncIterator<Uint8Array>>;
+}
+
+const mergeJob: Job<Input & StoreInput, Output | "too-large"> = {
   name: "archive.merge",
-  async run({ store, inputs, state, bytesPerSecond }, signal) {
-    const access = { store: storeAt(store), signal };
+  async run({ store, inputs, state, bytesPerSecond, spoolDirectories }, signal, session) {
+    assert(session !== undefined, "a merge has a session");
+    const access = { store: storeAt(store), signal, spoolDirectories };
     const pause = pauseAt(store, bytesPerSecond, signal);
     const result = await mergePacks(access, inputs, new ReplayedState(state), pause);
     if (result === "too-large") return result;
-    const { named, ...pack } = result.pack;
-    const chunks: Uint8Array[] = [];
-    for await (const chunk of named({ epoch: 0, serial: 0 }).body.chunks()) chunks.push(chunk);
-    // The last chunk is the row, which gets its name later.
-    return { pack, sections: chunks.slice(0, -1), states: result.states };
+    const { named: _, release, ...pack } = result.pack;
+    session.kept = { pack: result.pack, readers: new Map() } satisfies Kept;
+    session.onEnd(() => void release?.());
+    // The buffers of an output leave the thread, and the kept pack still needs its own.
+    return structuredClone({ pack, states: result.states });
   },
 };
 
+const putMergedJob: Job<StoreInput & { name: RowName }, boolean> = {
+  name: "archive.put-merged",
+  async run({ store, name }, signal, session) {
+    const { key, body } = keptIn(session).pack.named(name);
+    await storeAt(store).put(key, body, { signal });
+    return true;
+  },
+};
+
+/** The next chunk of a pass, for an upload that only the event loop can make. */
+const readMergedJob: Job<{ name: RowName; pass: number }, Uint8Array | undefined> = {
+  name: "archive.read-merged",
+  async run({ name, pass }, _, session) {
+    const { pack, readers } = keptIn(session);
+    async function* copies(): AsyncGenerator<Uint8Array> {
+      for await (const chunk of pack.named(name).body.chunks()) yield new Uint8Array(chunk);
+    }
+    const reader = readers.get(pass) ?? copies();
+    readers.set(pass, reader);
+    const next = await reader.next();
+    return next.done === true ? undefined : next.value;
+  },
+};
+
+export const mergeJobs: readonly Job<never, unknown>[] = [mergeJob, putMergedJob, readMergedJob];
+
+function keptIn(session: JobSession | undefined): Kept {
+  // An upload that has failed can still ask for its next chunk.
+  if (session?.kept === undefined) throw new ProglogError("UNAVAILABLE", "the merge has ended");
+  return session.kept as Kept;
+}
+
 /** Undefined without threads, with erasures, or if the job fails. The caller then merges on the event loop. */
 export async function mergeInThread(
-  { store: { threads }, signal }: ReadAccess,
+  { store: { threads }, signal, spoolDirectories }: ReadAccess & SpoolOptions,
   inputs: readonly MergeInput[],
   state: ReplayedState,
   bytesPerSecond: number,
 ): Promise<MergedPack | "too-large" | undefined> {
   if (threads === undefined || state.topics.erasures.count > 0) return undefined;
-  const input = { inputs, state: state.marker(), bytesPerSecond };
-  const result = await tryInThread(threads, mergeJob, input, signal);
+  const input = { inputs, state: state.marker(), bytesPerSecond, spoolDirectories };
+  const merge = new MergeSession(threads);
+  let result: Output | "too-large" | undefined;
+  try {
+    result = await tryInThread(merge, mergeJob, input, signal);
+  } finally {
+    if (typeof result !== "object") merge.end();
+  }
   if (typeof result !== "object") return result;
-  const { pack, sections, states } = result;
-  return { pack: { ...pack, ...packInMemory(pack, sections) }, states };
+  const { pack, states } = result;
+  const named = ({ epoch, serial }: RowName) => merge.packWith({ ...pack.facts, epoch, serial });
+  const release = (): Promise<void> => {
+    merge.end();
+    return Promise.resolve();
+  };
+  return { pack: { ...pack, named, release }, states };
+}
+
+/** Runs all jobs of one merge in the same thread. */
+class MergeSession implements StoreThreads {
+  readonly jobs: StoreThreads["jobs"];
+  readonly address: StoreThreads["address"];
+  readonly #session = new JobSession();
+  #hasEnded = false;
+  #passCount = 0;
+
+  constructor(threads: StoreThreads) {
+    const session = this.#session;
+    this.jobs = {
+      run: (job, input, options) => threads.jobs.run(job, input, { ...options, session }),
+    };
+    this.address = () => threads.address();
+  }
+
+  packWith(row: Row): NamedPack {
+    return {
+      key: keyOf(row),
+      row,
+      body: { sizeBytes: objectBytes(row), chunks: () => this.#chunks(row) },
+      putInThread: (signal) => tryInThread(this, putMergedJob, { name: row }, signal),
+    };
+  }
+
+  end(): void {
+    this.#hasEnded = true;
+    this.#session.end();
+  }
+
+  async *#chunks(row: Row): AsyncGenerator<Uint8Array> {
+    const input = { name: row, pass: this.#passCount++ };
+    while (!this.#hasEnded) {
+      const chunk = await this.jobs.run(readMergedJob, input).catch((cause: unknown) => {
+        if (!hasCode(cause, "UNAVAILABLE")) throw cause;
+        const message = `${keyOf(row)} must be merged again: ${cause.message}`;
+        throw new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE, cause });
+      });
+      if (chunk === undefined) return;
+      yield chunk;
+    }
+  }
 }

@@ -23,6 +23,7 @@ import { PackBuilder } from "./pack.ts";
 import type { Pack } from "./pack.ts";
 import { isSparse, keyOf } from "./row.ts";
 import type { Row } from "./row.ts";
+import { PackSpool, type SpoolOptions } from "./spool.ts";
 import { damagedObject, readSide, readSideAfter } from "./stored.ts";
 import type { ReadAccess } from "./stored.ts";
 
@@ -87,10 +88,20 @@ export function spanOf(
 }
 
 /**
- * The entries of consecutive packs that have live records in `state`, as a pack in memory. `pause` is called after
+ * The entries of consecutive packs that have live records in `state`, as one pack. `pause` is called after
  * each download with its size. Throws `ProofFailed`, and `DATA_LOSS` if a part that it needs is damaged.
  */
-export async function mergePacks(
+export function mergePacks(
+  access: ReadAccess & SpoolOptions,
+  inputs: readonly MergeInput[],
+  state: ReplayedState,
+  pause?: (bytes: number) => Promise<void>,
+): Promise<MergedPack | "too-large"> {
+  return PackSpool.with(access, (spool) => mergeInto(spool, access, inputs, state, pause));
+}
+
+async function mergeInto(
+  spool: PackSpool,
   access: ReadAccess,
   inputs: readonly MergeInput[],
   state: ReplayedState,
@@ -113,14 +124,12 @@ export async function mergePacks(
     );
   });
   const coverage = new Coverage();
-  const chunks: Uint8Array[] = [];
   const write = (bytes: Uint8Array): Promise<void> => {
     for (const frames of decoder.take(bytes)) {
       builder.add(frames);
       for (const entry of frames.entries) coverage.add(entry);
     }
-    chunks.push(bytes);
-    return Promise.resolve();
+    return spool.add(bytes);
   };
   const removed = removedIn(state);
   const proof = new Proof(removed);
@@ -140,7 +149,7 @@ export async function mergePacks(
   await writer.end(last.row.after);
   const end = await boundaries.after(last);
   const span = spanOf({ before: first.before, after: last.row.after }, start, end);
-  const result = await builder.finish(index, () => chunks, end);
+  const result = await builder.finishSpooled(index, spool, end);
   const pack = await proof.check(result, coverage, { ranges: await liveRanges(span, removed) });
   return { pack, states: [start, end] };
 }

@@ -33,6 +33,7 @@ import type { ObjectBody, ObjectStore, StoreThreads } from "../stores/object-sto
 import { CopiedRanges } from "./copied-ranges.ts";
 import { encodeRow, isSamePlace, keyOf, objectBytes, SHA256_BYTES } from "./row.ts";
 import type { Row, RowFacts, RowName } from "./row.ts";
+import type { PackSpool, SpoolOptions } from "./spool.ts";
 
 /** A pack or a tail object that is ready for its upload, before it has a name. */
 export interface Pack {
@@ -46,6 +47,8 @@ export interface Pack {
   /** Set if a job has built it. It can then get no other name. */
   readonly name?: RowName;
   readonly named: (name: RowName) => NamedPack;
+  /** Closes its temporary file, after which its body cannot be read. `Catalog.upload` calls it. */
+  readonly release?: (() => Promise<void>) | undefined;
 }
 
 export interface NamedPack {
@@ -58,8 +61,10 @@ export interface NamedPack {
   readonly body: ObjectBody;
   /** Set if a job can upload it. */
   readonly inFiles?: BodyInFiles;
-  /** Or this: all of the body but its row, in buffers that nothing else uses. A job can borrow them. */
-  readonly sections?: Uint8Array[];
+  /** Or this, if a thread has its body. Resolves with true if the object is stored. */
+  readonly putInThread?: (signal: AbortSignal | undefined) => Promise<boolean | undefined>;
+  /** Frees the frames of a tail object. Call it only when no upload runs. */
+  readonly free?: () => void;
 }
 
 /** The bytes of an object, with its frames still in the log's files. */
@@ -84,7 +89,7 @@ export function inThreadFor(store: ObjectStore, newName: () => RowName): InThrea
   return threads && { threads, newName, needsMd5 };
 }
 
-export interface PackOptions {
+export interface PackOptions extends SpoolOptions {
   /** Computes the MD5 of the body together with the row, for a store that needs it. */
   readonly needsMd5?: boolean | undefined;
   readonly inThread?: InThread | undefined;
@@ -265,6 +270,16 @@ export class PackBuilder {
     return prepared(facts, erased, sections, this.#md5);
   }
 
+  /** `finish` for frames in a spool, which the pack takes over. */
+  async finishSpooled(
+    requiredCommitIndex: number,
+    spool: PackSpool,
+    end?: PrefixMarker,
+  ): Promise<Pack> {
+    const pack = await this.finish(requiredCommitIndex, () => spool.chunks(), end);
+    return { ...pack, release: () => spool.close() };
+  }
+
   async #encodeParts(logBytes: number): Promise<Uint8Array> {
     const pieces: Uint8Array[] = [];
     const write = (bytes: Uint8Array): Promise<void> => {
@@ -323,15 +338,6 @@ export function tailObject(
     { erasures: entries.erasures.all, earlierErasures: [], forgottenIndex: 0 },
     () => chunks,
   );
-}
-
-/** A pack that a job has returned. */
-export function packInMemory(
-  { facts, ...erased }: Omit<Pack, "named">,
-  sections: Uint8Array[],
-): Pack {
-  const pack = prepared(facts, erased, () => sections);
-  return { ...pack, named: (name) => ({ ...pack.named(name), sections }) };
 }
 
 function countsOf({ after, erasures, hasLost, batchBytes, defaultBytes }: EntryFacts) {

@@ -38,7 +38,7 @@ import { archivedStart, checksumOf, EntryFacts, PackBuilder, tailObject } from "
 import type { InThread, Pack, PackOptions } from "./pack.ts";
 import { isSamePlace } from "./row.ts";
 import { streamEnd, streamFrames, streamNoState, streamState } from "./stream.ts";
-import { type BuildInput, type Built, packJob, packOf, tailJob } from "./upload-jobs.ts";
+import { type BuildInput, type Built, packJob, packOf, tailJob, tailOf } from "./upload-jobs.ts";
 
 /** A log after a read barrier. */
 export interface SourceState {
@@ -294,8 +294,7 @@ export class PackSource implements BackupSource {
       const input = { before, featureLevel: this.#log.control.featureLevel };
       const range = { fromIndex, toIndex: lastIndex, bytesMax };
       const built = await this.#build(tailJob, input, range, inThread, signal);
-      const earlier = { earlierErasures: [], forgottenIndex: 0 };
-      if (built !== undefined) return packOf(built, () => built.frames, earlier);
+      if (built !== undefined) return tailOf(built);
     }
     const entries = new EntryFacts(before);
     const chunks: Uint8Array[] = [];

@@ -22,6 +22,7 @@ import { ChunkReader } from "./chunk-reader.ts";
 import { archivedStart, inSteps, PackBuilder } from "./pack.ts";
 import type { Pack, PackOptions } from "./pack.ts";
 import { isSamePlace } from "./row.ts";
+import { PackSpool } from "./spool.ts";
 
 const LENGTH_BYTES = 4;
 const INDEX_BYTES = 8;
@@ -58,13 +59,22 @@ function withLength(pieces: readonly Uint8Array[]): Uint8Array[] {
 }
 
 /**
- * Checks the chunks of `PackSource.stream`, and builds their pack in memory. The chunks must stay
+ * Checks the chunks of `PackSource.stream`, and builds their pack. The chunks must stay
  * valid. Throws `UNAVAILABLE` if they are damaged, incomplete, or begin at another index.
  */
-export async function receivePack(
+export function receivePack(
   chunks: AsyncIterable<Uint8Array>,
   fromIndex: number,
   options: PackOptions = {},
+): Promise<Pack> {
+  return PackSpool.with(options, (spool) => receiveInto(spool, chunks, fromIndex, options));
+}
+
+async function receiveInto(
+  spool: PackSpool,
+  chunks: AsyncIterable<Uint8Array>,
+  fromIndex: number,
+  options: PackOptions,
 ): Promise<Pack> {
   const reader = new ChunkReader(chunks, () => invalid("it ends too early"));
   try {
@@ -74,7 +84,7 @@ export async function receivePack(
     if (start.firstIndex !== fromIndex)
       throw invalid(`it begins at index ${start.firstIndex}, not ${fromIndex}`);
     const builder = await PackBuilder.after(start, options);
-    const kept = await receiveFrames(reader, start, builder);
+    await receiveFrames(reader, start, builder, spool);
     const end = await reader.bytes(END_BYTES);
     const after = (await reader.isAtEnd()) ? undefined : await nextState(reader);
     const { entries } = builder;
@@ -84,9 +94,9 @@ export async function receivePack(
         : isSamePlace(cursorOfMarker(after), entries.after)) &&
       getU32(end, 16) === crc32(end.subarray(0, 16)) &&
       getU64(end, 0) === entries.after.index &&
-      kept.length > 0;
+      entries.logBytes > 0;
     if (!isWhole || !(await reader.isAtEnd())) throw invalid("its end does not match its entries");
-    return await builder.finish(getU64(end, 8), () => kept, after);
+    return await builder.finishSpooled(getU64(end, 8), spool, after);
   } finally {
     await reader.close();
   }
@@ -96,20 +106,21 @@ async function receiveFrames(
   reader: ChunkReader,
   start: PrefixMarker,
   builder: PackBuilder,
-): Promise<Uint8Array[]> {
+  spool: PackSpool,
+): Promise<void> {
   const decoder = new FrameReader(undefined, invalid);
-  const kept: Uint8Array[] = [];
   // A sparse pack ends only with its segment. The entry that reaches the limit of that is its last one.
   const bytesMax =
     baseLimits.segmentBytesHighest + 2 * (limits.readBytesMax + baseLimits.largeEntryBytesMax);
   for (;;) {
     const length = await nextLength(reader, bytesMax - builder.entries.logBytes);
-    if (length === 0) return kept;
+    if (length === 0) return;
     for await (const piece of reader.pieces(length)) {
       for (const taken of decoder.take(piece)) {
-        const frames = kept.length === 0 ? continuing(taken, cursorOfMarker(start)) : taken;
+        const isFirst = builder.entries.logBytes === 0;
+        const frames = isFirst ? continuing(taken, cursorOfMarker(start)) : taken;
         builder.add(frames);
-        kept.push(frames.bytes);
+        await spool.add(frames.bytes);
       }
     }
     decoder.end();

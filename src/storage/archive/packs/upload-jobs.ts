@@ -2,7 +2,7 @@
  * Builds and uploads packs and tail objects in another thread, which reads the log's files itself. The objects have
  * the same bytes as those of `PackSource`, which also handles all that the jobs refuse (see `stores/threads.ts`).
  */
-import { assert, concatBytes, hasCode, NOT_RETRYABLE, ProglogError } from "#base";
+import { assert, concatBytes, freeChunk, NOT_RETRYABLE, ProglogError } from "#base";
 import type { Job } from "#base";
 import { framesInSteps, readInFiles, ReplayedState } from "#storage/log";
 import type { EntriesInFiles, Frames, PrefixMarker, SideState } from "#storage/log";
@@ -12,11 +12,8 @@ import type { ObjectBody, ObjectStore, StoreThreads } from "../stores/object-sto
 import { storeAt, type StoreInput, tryInThread } from "../stores/threads.ts";
 import { checksumOf, EntryFacts, PackBuilder, tailObject } from "./pack.ts";
 import type { BodyInFiles, NamedPack, Pack } from "./pack.ts";
-import { encodeRow, keyOf, objectBytes } from "./row.ts";
+import { keyOf, objectBytes } from "./row.ts";
 import type { Row, RowFacts, RowName } from "./row.ts";
-
-/** Above the largest pool of any Node version. `Buffer.poolSize` does not cover pools from before a change of it. */
-const POOL_BYTES_MAX = 128 * 1024;
 
 export interface BuildInput {
   readonly entries: EntriesInFiles;
@@ -30,6 +27,11 @@ export interface Built {
   readonly row: Row;
   readonly md5: Uint8Array | undefined;
   readonly inFiles: BodyInFiles;
+}
+
+interface BuiltTail extends Built {
+  /** Each has a buffer of its own. */
+  readonly frames: Uint8Array[];
 }
 
 type How = Omit<Parameters<typeof readInFiles>[1], "stepBytes">;
@@ -52,6 +54,7 @@ export function packJob(newState: () => SideState): PackJob {
       const read = await readPlain(input, builder.entries, how, (frames) => {
         builder.add(frames);
         for (const entry of frames.entries) state?.apply(entry);
+        if (isEncoded(frames)) freeChunk(frames.bytes);
       });
       const { row, body } = (await builder.finish(0, () => [])).named(name);
       const rest = await allOf(body);
@@ -63,18 +66,15 @@ export function packJob(newState: () => SideState): PackJob {
 }
 
 /** It returns the frames too, because a failed upload is repeated with the same bytes, whatever the log has then. */
-export const tailJob: Job<
-  BuildInput & Pick<RowFacts, "before" | "featureLevel">,
-  Built & { readonly frames: readonly Uint8Array[] }
-> = {
+export const tailJob: Job<BuildInput & Pick<RowFacts, "before" | "featureLevel">, BuiltTail> = {
   name: "archive.tail",
   async run(input, signal) {
     const { before, featureLevel, name, needsMd5 } = input;
     const facts = new EntryFacts(before);
     const frames: Uint8Array[] = [];
-    const read = await readPlain(input, facts, { signal, reusesMemory: false }, (step) => {
+    const read = await readPlain(input, facts, { signal, reusesMemory: true }, (step) => {
       facts.add(step);
-      frames.push(step.bytes);
+      frames.push(isEncoded(step) ? step.bytes : new Uint8Array(step.bytes));
     });
     const { row, body } = tailObject(facts, [], {
       before,
@@ -88,6 +88,11 @@ export const tailJob: Job<
   },
 };
 
+/** Whether `framesInSteps` has made a new buffer for these frames, and not a view of what was read. */
+function isEncoded({ bytes, entries }: Frames): boolean {
+  return bytes.buffer !== entries[0]?.payload.buffer;
+}
+
 /** `add` must update `facts`. Refuses the entries for which an object needs more than their files have. */
 async function readPlain(
   { entries, bytesMax }: BuildInput,
@@ -98,8 +103,8 @@ async function readPlain(
   let checksum = 0;
   for await (const read of readInFiles(entries, { ...how, stepBytes: limits.jobStepBytes })) {
     for (const frames of framesInSteps(read)) {
-      add(frames);
       checksum = checksumOf(frames, checksum);
+      add(frames);
     }
     if (facts.hasEmptied || facts.erasures.count > 0)
       throw new ProglogError("UNAVAILABLE", "the entries have removed or erased records");
@@ -177,23 +182,14 @@ export function packOf(
   return { ...earlier, erasures: [], facts: row, name: row, named };
 }
 
-/** Gives the sections back unless the object is stored. */
-export const putLentJob: Job<
-  StoreInput & { row: Row; sections: Uint8Array[] },
-  Uint8Array[] | undefined
-> = {
-  name: "archive.put-lent",
-  async run({ store, row, sections }, signal) {
-    const body = { sizeBytes: objectBytes(row), chunks: () => [...sections, encodeRow(row)] };
-    try {
-      await storeAt(store).put(keyOf(row), body, { signal });
-      return undefined;
-    } catch (error) {
-      if (!(error instanceof ProglogError)) throw error;
-      return sections;
-    }
-  },
-};
+/** A tail object that a job has built. Its frames outlive minor garbage collections, so they are freed explicitly. */
+export function tailOf({ frames, ...built }: BuiltTail): Pack {
+  const pack = packOf(built, () => frames, { earlierErasures: [], forgottenIndex: 0 });
+  const free = (): void => {
+    for (const bytes of frames.splice(0)) freeChunk(bytes);
+  };
+  return { ...pack, named: (name) => ({ ...pack.named(name), free }) };
+}
 
 /** Stores a pack or a tail object, in a thread if one has built it. */
 export function putObject(
@@ -210,25 +206,11 @@ export function putObject(
 
 async function putInThread(
   threads: StoreThreads,
-  { key, row, body, inFiles, sections }: NamedPack,
+  pack: NamedPack,
   signal: AbortSignal | undefined,
 ): Promise<boolean> {
-  if (inFiles !== undefined) {
-    const { sizeBytes, md5 } = body;
-    return (await tryInThread(threads, putJob, { key, sizeBytes, md5, inFiles }, signal)) ?? false;
-  }
-  if (sections === undefined) return false;
-  const input = { store: await threads.address(), row, sections: sections.splice(0) };
-  // Small buffers can be Node's pool, if the job that built them has run on the event loop.
-  const buffers = input.sections.map(({ buffer }) => buffer as ArrayBuffer);
-  const transfer = [...new Set(buffers)].filter(({ byteLength }) => byteLength > POOL_BYTES_MAX);
-  const returned = await threads.jobs
-    .run(putLentJob, input, { transfer, signal })
-    .catch((cause: unknown) => {
-      if (!hasCode(cause, "UNAVAILABLE")) throw cause;
-      const message = `${key} was lost with the thread that uploaded it`;
-      throw new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE, cause });
-    });
-  for (const section of returned ?? []) sections.push(section);
-  return returned === undefined;
+  const { key, body, inFiles } = pack;
+  if (inFiles === undefined) return (await pack.putInThread?.(signal)) ?? false;
+  const { sizeBytes, md5 } = body;
+  return (await tryInThread(threads, putJob, { key, sizeBytes, md5, inFiles }, signal)) ?? false;
 }

@@ -55,7 +55,7 @@ export class Reading {
     return this.#chain;
   }
 
-  /** The state of the log after an entry. Its objects stay in memory for the restore. */
+  /** The state of the log after an entry. Its objects stay in memory for the restore, if they fit. */
   stateAfter(index: number): Promise<ReplayedState> {
     const rows = this.#chain.links.filter((link) => link.firstIndex <= index).map(({ row }) => row);
     const link = this.#chain.with(index);

@@ -8,7 +8,7 @@ export const storeBackoffMsMax = 30_000;
 /** One read of a file. */
 export const fileChunkBytes: number = MiB;
 /** One write of a file. */
-export const fileWriteBytes: number = 8 * MiB;
+export const fileWriteBytes: number = MiB;
 /** The bytes that are hashed in one turn of the event loop. */
 export const hashStepBytes: number = 256 * KiB;
 /** A partial file that has not changed for this long belongs to a process that has ended. */

@@ -19,6 +19,7 @@ import type { Reliance } from "../catalog/only-copy.ts";
 import { noArchive } from "../catalog/view.ts";
 import { PACK_PREFIX } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
+import type { SpoolOptions } from "../packs/spool.ts";
 import { checkConditions } from "../stores/conditions.ts";
 import type { ObjectStore } from "../stores/object-store.ts";
 import { retryDelayMs } from "../stores/retry.ts";
@@ -36,7 +37,7 @@ const UPLOADS = ["claim", "tail", "packs"] as const;
 const TASKS = [...UPLOADS, "maintenance", "check", "scrub", "verify", "head"] as const;
 type TaskName = "claim" | SessionTask;
 
-export interface ArchiveWriterOptions {
+export interface ArchiveWriterOptions extends SpoolOptions {
   readonly store: ObjectStore;
   readonly source: PackSource;
   /** The time between two uploads of the tail. */
@@ -379,8 +380,9 @@ export class ArchiveWriter implements AsyncDisposable {
     const retry: typeof ports.retry = (step) =>
       this.#problems.has("packs") ? step() : ports.retry(step);
     const tiers = this.#options.beginsTiering !== undefined;
+    const { spoolDirectories } = this.#options;
     return claim(
-      { ...ports, retry, tiers, pageRowsMax: this.#limits.pageRowsMax },
+      { ...ports, retry, tiers, spoolDirectories, pageRowsMax: this.#limits.pageRowsMax },
       this.#request(owner),
     );
   }

@@ -2,6 +2,7 @@ import { AssertionError, ProglogError, systemClock } from "#base";
 import { Catalog, commandPorts, emptyState } from "../catalog/catalog.ts";
 import type { CatalogPorts, CommandOptions } from "../catalog/catalog.ts";
 import { claim } from "../catalog/claim.ts";
+import type { Pack } from "../packs/pack.ts";
 import { keyOf, objectBytes } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
@@ -104,7 +105,24 @@ export async function runOneTimeBackup(options: OneTimeBackupOptions): Promise<B
   const state = emptyState("backup", clusterId, ports.random);
   const head = { ...state.head, epoch: 1, goalIndex: commitIndex };
   const catalog = new Catalog(ports, { ...state, head }, undefined);
-  return new BackupRun({ ...options, store }, catalog, true).run();
+  let kept: Pack | undefined;
+  const keeping: BackupSource = {
+    barrier: (signal) => source.barrier(signal),
+    cursorAt: (index, signal) => source.cursorAt(index, signal),
+    newState: () => source.newState(),
+    async pack(...call) {
+      const pack = await source.pack(...call);
+      await kept?.release?.();
+      kept = pack;
+      return { ...pack, release: undefined };
+    },
+  };
+  const run = new BackupRun({ ...options, store, source: keeping }, catalog, true);
+  try {
+    return await run.run();
+  } finally {
+    await kept?.release?.();
+  }
 }
 
 async function* partOf(body: ObjectBody, { from, to }: ByteRange): AsyncGenerator<Uint8Array> {

@@ -19,7 +19,7 @@ export interface WriterLimits {
   readonly tailObjectsMax: number;
   readonly tailEpochsMax: number;
   readonly tailAgeMsMax: number;
-  /** Packs that are being read or uploaded. A backup has each of them in memory. */
+  /** Packs that are being read or uploaded. A backup has a temporary file for each. */
   readonly packUploadsMax: number;
   /** The time between two looks for closed segments, and between two writes of `head` for packs. */
   readonly packIntervalMs: number;

@@ -10,6 +10,7 @@ import type { Pack } from "../packs/pack.ts";
 import { inThreadFor, nextStateIndex, PackBuilder } from "../packs/pack.ts";
 import type { Row } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
+import { PackSpool, type SpoolOptions } from "../packs/spool.ts";
 import { type ReadAccess, readObject, readSide } from "../packs/stored.ts";
 import { isFrozen } from "../stores/object-store.ts";
 
@@ -144,7 +145,7 @@ export class PackRun {
   /** If no pack can begin there, the next index at which one can. */
   async #packFrom(fromIndex: number, lastIndex: number): Promise<Pack | number> {
     const { catalog, source, listAfterMs } = this.#options;
-    const { store, retry, signal } = catalog.ports;
+    const { store, retry, signal, spoolDirectories } = catalog.ports;
     const archivedStateAt = async (index: number): Promise<PrefixMarker | undefined> => {
       if (index !== this.nextIndex) return undefined;
       while (this.#uploading.length > 0) await this.#awaitUpload();
@@ -152,7 +153,13 @@ export class PackRun {
       return stateInPacks(catalog.ports, last === undefined ? [] : [last], index, source);
     };
     const inThread = inThreadFor(store, () => catalog.reserveName());
-    const options = { signal, needsMd5: store.needsMd5, archivedStateAt, inThread };
+    const options = {
+      signal,
+      needsMd5: store.needsMd5,
+      archivedStateAt,
+      inThread,
+      spoolDirectories,
+    };
     try {
       return await retry(() => source.pack(fromIndex, lastIndex, options));
     } catch (error) {
@@ -187,7 +194,12 @@ export class PackRun {
     // Erasures enter `head` with the pack that has their entry, and the entries of a gap get no
     // pack. So this pack brings those that are still known: from the log's state, and from the
     // tail.
-    const known = isGap ? [...pack.earlierErasures, ...(await tailErasures(catalog)).found] : [];
+    const giveUp = async (error: unknown): Promise<never> => {
+      await pack.release?.();
+      throw error;
+    };
+    const inTail = isGap ? await tailErasures(catalog).catch(giveUp) : undefined;
+    const known = inTail === undefined ? [] : [...pack.earlierErasures, ...inTail.found];
     const missed = known.filter(({ index }) => index >= formerEnd && index < first);
     const row = await catalog.upload(pack);
     onUploaded(row);
@@ -274,7 +286,7 @@ export async function tailErasures(catalog: Catalog): Promise<TailErasures> {
 }
 
 /**
- * The pack after `last`, in memory, from the first of the tail objects that continue it. It is for
+ * The pack after `last`, from the first of the tail objects that continue it. It is for
  * entries that the log no longer has.
  */
 export async function packOfTail(
@@ -282,24 +294,26 @@ export async function packOfTail(
   last: Row,
   tail: readonly Row[],
   above: SideState,
+  options: SpoolOptions,
 ): Promise<Pack> {
   const state = await stateAfter(access, [last], last.after.index - 1, above);
   const builder = await PackBuilder.after(state.marker());
-  const chunks: Uint8Array[] = [];
-  const frames = ({ entries }: Frames): void => {
-    // A tail object can begin inside the last pack.
-    const later = entries.filter(({ index }) => index >= builder.entries.after.index);
-    if (later.length === 0) return;
-    const step = encodeFrames(later);
-    builder.add(step);
-    chunks.push(step.bytes);
-  };
-  let requiredCommitIndex = 0;
-  for (const row of tail) {
-    const isFull = builder.entries.logBytes + row.sectionBytes.log > limits.packBytesMax;
-    if (isFull && chunks.length > 0) break;
-    await readObject(access, row, { frames });
-    requiredCommitIndex = Math.max(requiredCommitIndex, row.requiredCommitIndex);
-  }
-  return builder.finish(requiredCommitIndex, () => chunks);
+  return PackSpool.with(options, async (spool) => {
+    const frames = async ({ entries }: Frames): Promise<void> => {
+      // A tail object can begin inside the last pack.
+      const later = entries.filter(({ index }) => index >= builder.entries.after.index);
+      if (later.length === 0) return;
+      const step = encodeFrames(later);
+      builder.add(step);
+      await spool.add(step.bytes);
+    };
+    let requiredCommitIndex = 0;
+    for (const row of tail) {
+      const isFull = builder.entries.logBytes + row.sectionBytes.log > limits.packBytesMax;
+      if (isFull && builder.entries.logBytes > 0) break;
+      await readObject(access, row, { frames });
+      requiredCommitIndex = Math.max(requiredCommitIndex, row.requiredCommitIndex);
+    }
+    return builder.finishSpooled(requiredCommitIndex, spool);
+  });
 }

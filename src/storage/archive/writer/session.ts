@@ -404,12 +404,13 @@ export class Session {
     if ((this.#unconfirmed?.row.after.index ?? 0) <= this.#packsEnd)
       this.#unconfirmed = await this.#nextTail(commitIndex);
     if (this.#unconfirmed === undefined) return intervalMs;
-    const { row } = this.#unconfirmed;
+    const { row, free } = this.#unconfirmed;
     await putObject(store, this.#unconfirmed, signal);
     // Invariant 2: if the epoch is still this one, the next claim has yet to raise it, and lists
     // the tail only after that.
     await this.#catalog.confirm();
     this.#unconfirmed = undefined;
+    free?.();
     this.#tailEnd = row.after.index;
     this.#tail.push(neededFor(row));
     if (row.erasureCount > 0) this.#tailErasuresEnd = row.after.index;
@@ -508,7 +509,7 @@ export class Session {
    */
   async #packOfTail(): Promise<Pack | undefined> {
     const { source, clock, random } = this.#options;
-    const { store, signal } = this.#catalog.ports;
+    const { store, signal, spoolDirectories } = this.#catalog.ports;
     try {
       // The maintenance may replace the last pack meanwhile. A `Reading` then begins again.
       const reading = await Reading.open({ store, clock, random, signal, giveUpAfterMs: 0 });
@@ -516,7 +517,7 @@ export class Session {
         const { packs, tail } = reading.view;
         const last = packs.at(-1);
         if (last?.after.index !== this.#packsEnd || tail.length === 0) return undefined;
-        return packOfTail(reading, last, tail, source.newState());
+        return packOfTail(reading, last, tail, source.newState(), { spoolDirectories });
       });
     } catch (error) {
       undefinedIfDamaged(error);

@@ -1,0 +1,155 @@
+/**
+ * An upload needs the size and the MD5 of a pack before its first byte, and may be repeated. So the frames of a pack
+ * that does not come from the local log wait in a temporary file.
+ *
+ * The file is unlinked before the first write, so a crash leaves no records behind. It is encrypted with a key that
+ * exists only in memory, because its disk may be less protected than the archive. AES-GCM also detects damage.
+ */
+import { createCipheriv, createDecipheriv, randomBytes } from "node:crypto";
+import { type FileHandle, open, statfs, unlink } from "node:fs/promises";
+import { join } from "node:path";
+import { errorText, freeChunk, NOT_RETRYABLE, printable, ProglogError, putU64 } from "#base";
+import * as limits from "../limits.ts";
+import { inPool } from "../stores/files.ts";
+
+const CIPHER = "aes-256-gcm";
+const KEY_BYTES = 32;
+const NONCE_BYTES = 12;
+/** The `type` of Linux's tmpfs, whose files count against a memory limit. */
+export const TMPFS = 0x01021994;
+
+export interface SpoolOptions {
+  /** The first of these that is a writable disk with room gets the file. Without one, packs stay in memory. */
+  readonly spoolDirectories?: readonly string[] | undefined;
+}
+
+interface SpoolFile {
+  readonly directory: string;
+  readonly handle: FileHandle;
+  readonly key: Buffer;
+}
+
+/** `spoolBlockBytes` in the file. */
+interface Block {
+  readonly file: SpoolFile;
+  readonly position: number;
+  readonly tag: Buffer;
+}
+
+export class PackSpool {
+  readonly #directories: readonly string[];
+  readonly #parts: (Uint8Array | Block)[] = [];
+  #sizeBytes = 0;
+  #file: Promise<SpoolFile | undefined> | undefined;
+  #fileBytes = 0;
+  /** Collects the bytes after `#parts`. */
+  #buffer: Buffer | undefined;
+  #bufferedBytes = 0;
+
+  private constructor({ spoolDirectories = [] }: SpoolOptions) {
+    this.#directories = spoolDirectories;
+  }
+
+  /** The spool stays open only if `build` returns an object, which then owns it. */
+  static async with<T>(options: SpoolOptions, build: (spool: PackSpool) => Promise<T>): Promise<T> {
+    const spool = new PackSpool(options);
+    let result: T | undefined;
+    try {
+      return (result = await build(spool));
+    } finally {
+      if (typeof result !== "object") await spool.close();
+    }
+  }
+
+  /** The bytes must stay valid, and calls must not overlap. */
+  async add(bytes: Uint8Array): Promise<void> {
+    this.#sizeBytes += bytes.length;
+    const isSmall = this.#sizeBytes <= limits.spoolMemoryBytesMax;
+    const file = isSmall ? undefined : await (this.#file ??= openInFirst(this.#directories));
+    if (file === undefined) {
+      this.#parts.push(bytes);
+      return;
+    }
+    const buffer = (this.#buffer ??= Buffer.allocUnsafeSlow(limits.spoolBlockBytes));
+    for (let at = 0; at < bytes.length;) {
+      const piece = bytes.subarray(at, at + buffer.length - this.#bufferedBytes);
+      buffer.set(piece, this.#bufferedBytes);
+      at += piece.length;
+      this.#bufferedBytes = (this.#bufferedBytes + piece.length) % buffer.length;
+      if (this.#bufferedBytes === 0) this.#parts.push(await this.#write(file, buffer));
+    }
+  }
+
+  /** Throws an `UNAVAILABLE` that is not retryable if the file is damaged: make the pack again. */
+  async *chunks(): AsyncGenerator<Uint8Array> {
+    for (const part of this.#parts) yield "tag" in part ? await readBlock(part) : part;
+    if (this.#buffer !== undefined) yield this.#buffer.subarray(0, this.#bufferedBytes);
+  }
+
+  /** Never rejects. */
+  async close(): Promise<void> {
+    const file = await this.#file;
+    if (file !== undefined) await inPool(() => file.handle.close()).catch(() => undefined);
+  }
+
+  /** Returns a copy if the write fails, because a full disk must not stop an erasure or a backup. */
+  async #write(file: SpoolFile, bytes: Buffer): Promise<Block | Uint8Array> {
+    const { length } = bytes;
+    const position = this.#fileBytes;
+    // Even after a failure, so that no nonce is used twice.
+    this.#fileBytes += length;
+    const cipher = createCipheriv(CIPHER, file.key, nonceAt(position));
+    const encrypted = cipher.update(bytes);
+    cipher.final();
+    const writing = inPool(() => file.handle.write(encrypted, 0, length, position));
+    const written = await writing.catch(() => undefined);
+    freeChunk(encrypted);
+    if (written?.bytesWritten !== length) return new Uint8Array(bytes);
+    return { file, position, tag: cipher.getAuthTag() };
+  }
+}
+
+async function readBlock({ file, position, tag }: Block): Promise<Uint8Array> {
+  const encrypted = Buffer.allocUnsafeSlow(limits.spoolBlockBytes);
+  try {
+    const read = await inPool(() => file.handle.read(encrypted, 0, encrypted.length, position));
+    const decipher = createDecipheriv(CIPHER, file.key, nonceAt(position));
+    decipher.setAuthTag(tag);
+    const bytes = decipher.update(encrypted.subarray(0, read.bytesRead));
+    decipher.final();
+    return bytes;
+  } catch (cause) {
+    const message = `a temporary file in ${printable(file.directory)} is damaged or unreadable (${errorText(cause)}). Check that disk`;
+    throw new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE, cause });
+  } finally {
+    freeChunk(encrypted);
+  }
+}
+
+function nonceAt(position: number): Uint8Array {
+  const nonce = new Uint8Array(NONCE_BYTES);
+  putU64(nonce, 0, position);
+  return nonce;
+}
+
+async function openInFirst(directories: readonly string[]): Promise<SpoolFile | undefined> {
+  for (const directory of directories) {
+    const handle = await inPool(() => openUnlinked(directory)).catch(() => undefined);
+    if (handle !== undefined) return { directory, handle, key: randomBytes(KEY_BYTES) };
+  }
+  return undefined;
+}
+
+async function openUnlinked(directory: string): Promise<FileHandle | undefined> {
+  const { type, bavail, bsize } = await statfs(directory);
+  if (type === TMPFS || bavail * bsize < limits.spoolFreeBytesMin) return undefined;
+  const path = join(directory, `.proglog-pack-${randomBytes(8).toString("hex")}`);
+  const handle = await open(path, "wx+", 0o600);
+  try {
+    await unlink(path);
+    return handle;
+  } catch (error) {
+    await handle.close();
+    throw error;
+  }
+}
