@@ -380,6 +380,28 @@ async function appendNoops(log: Log, term: number, count: number): Promise<void>
   await log.sync();
 }
 
+for (const intactCount of [0, 1]) {
+  test(`damaged entries ${intactCount === 0 ? "at the end of" : "inside"} a segment get the next known term, even after a roll`, async () => {
+    const disk = await newDisk();
+    const path = `${DIRECTORY}/${"1".padStart(20, "0")}.log`;
+    const log = await openOn(disk);
+    await appendNoops(log, 1, 1);
+    const from = log.entries.sizeBytes;
+    await appendNoops(log, 2, 2);
+    const to = log.entries.sizeBytes;
+    await appendNoops(log, 2, intactCount);
+    await log.close();
+    disk.medium.overwrite(path, from, new Uint8Array(to - from));
+    await disk.unlink(path.replace(/log$/, "index"));
+    for (let start = 0; start < 2; start++) {
+      const again = await openOn(disk, { segmentBytesMax: 1 });
+      assert.deepEqual((await again.entries.termRuns()).at(-1), { fromIndex: 2, term: 2 });
+      await appendNoops(again, 2, 1);
+      await again.close();
+    }
+  });
+}
+
 test("a segment that was truncated and has grown to its old length does not use its old index", async () => {
   const options = { segmentBytesMax: 350 };
   const checkTerms = async (disk: FaultDisk, what: string): Promise<void> => {

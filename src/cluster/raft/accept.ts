@@ -47,7 +47,7 @@ export function acceptAppend(core: Core, message: AppendEntries): StepResult {
  * leader's entries up to that one cannot have a higher term.
  *
  * `previousTerm` is evidence only if it is the leader's own term. An earlier one can be assumed for lost entries
- * (`join-segments.ts`). The append is then rejected as usual, and the driver compares the entries themselves.
+ * (`join-segments.ts`, `Indexes.termRuns`). The append is then rejected as usual, and the driver compares the entries.
  */
 function contradictedIndex({ log, damage }: Core, message: AppendEntries): number {
   const { committed } = log;

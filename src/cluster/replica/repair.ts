@@ -240,6 +240,8 @@ export class Repair {
       await this.#checkSourceHas(next);
       await log.repairs.run(source, keepIndex(), exclusively);
       this.#failed = { fromIndex: 0, attempts: 0 };
+      // Reloads the terms, which the repair of a sealed segment does not do.
+      await exclusively(() => Promise.resolve());
       observer.count("log_segments_mended_total");
       observer.log("info", "replica.segment-mended");
       if (!this.isNeeded()) onRepaired();

@@ -322,9 +322,14 @@ export class Consensus {
     }
   }
 
-  /** Runs work that changes the log's files, while nothing is appended. */
+  /**
+   * Runs work that changes the log's files, while nothing is appended, and reloads the terms. A leader corrects them
+   * when it reads entries instead, because it must never assume its own term for damaged ones (`contradictedIndex`).
+   */
   readonly exclusively: Exclusively = (work) =>
-    this.#persister.exclusively(() => this.#storage.reread(work));
+    this.#persister.exclusively(() =>
+      this.#core.role === "leader" ? work() : this.#storage.reread(work),
+    );
 
   /** Schedules a turn. */
   wake(): void {

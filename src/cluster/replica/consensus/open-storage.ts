@@ -45,6 +45,10 @@ export async function openStorage(
   const end = visibleEnd(log, damaged, commitIndex);
   const initial = isAlone ? firstState(log, hard, replicaId) : initialState(hard, commitIndex);
   const storage = await RaftStorage.open(withFields(deps, { onAvailable }), initial, end);
+  // Reading the terms can find more damage. With an assumed term from the commit index on, a follower would see a
+  // conflict, and truncate entries that it has acknowledged.
+  if (log.repairs.damage.some(({ toIndex }) => toIndex >= commitIndex))
+    storage.cut(visibleEnd(log, await markIfDamaged(log, hard, replicaId), commitIndex) + 1);
   // `markIfDamaged` takes the vote for all damage that the log knows by then. The search for the committed
   // topics registers none: it only reports what it has skipped, in `lacked`. This read registers such a
   // committed entry for repair. It comes after `markIfDamaged`, so that it does not cost the vote.

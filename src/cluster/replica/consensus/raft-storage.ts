@@ -316,7 +316,7 @@ export class RaftStorage implements Storage {
 
   /**
    * A server that has joined while a pack was lost assumes the term of its last entry for all of them. A start
-   * that finds damaged entries without an index assumes the term before them. Once the entries are back,
+   * that finds damaged entries without an index assumes the term after them. Once the entries are back,
    * followers would reject that term. Later runs stay, because appends continue meanwhile.
    */
   async #correctTerms({ index, term: actual }: Entry): Promise<void> {

@@ -101,7 +101,7 @@ export class LogEntries {
   /**
    * The terms of the whole log, oldest first, starting with the term of the entry before the first one.
    * Segment heads show most changes; only segments with a change inside need their index, so the cost
-   * does not depend on the length of the log.
+   * does not depend on the length of the log. See `Indexes.termRuns` for damaged entries.
    */
   termRuns(): Promise<TermRun[]> {
     return retryAfterEdits(() => this.#termRuns());
@@ -114,7 +114,7 @@ export class LogEntries {
     let term = head.previousTerm;
     for (const segment of segments.all) {
       if (segment.end.term === term) continue;
-      for (const run of segment.cold?.termRuns ?? (await segment.indexes()).offsets.termRuns()) {
+      for (const run of segment.cold?.termRuns ?? (await segment.indexes()).termRuns(segment.end)) {
         if (run.term !== term) runs.push(run);
         term = run.term;
       }

@@ -196,7 +196,7 @@ async function openUnclean(
       defaultBytes += defaultBytesOf(entry);
     },
   });
-  indexes.parts?.aborted.noteDamage(result.damage);
+  indexes.noteDamage(result.damage);
   await skipLostTopics(segment, result.damage, options.state);
   if (result.unreadableTail !== undefined) await loseTail(result.unreadableTail);
   await settle(file, result, side.salt);

@@ -12,7 +12,8 @@ import {
 import type { Entry } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import type { DiskFile } from "../disk/disk.ts";
-import type { TermRun } from "../format/cursor.ts";
+import type { Cursor, TermRun } from "../format/cursor.ts";
+import type { DamagedRange } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import { inSlices } from "../turns.ts";
 import { grown, PartsIndex, TAIL_FIELDS } from "./parts-index.ts";
@@ -55,6 +56,8 @@ export class Indexes {
   #lastIndex = 0;
   #followsSkip = false;
   #lastTerm: number;
+  /** The entries that were damaged when these indexes were built. The files do not store this. */
+  #gaps: readonly DamagedRange[] = [];
 
   constructor(previousTerm: number, loaded?: Pick<Indexes, "offsets" | "times" | "parts">) {
     this.offsets = loaded?.offsets ?? new OffsetIndex(previousTerm);
@@ -120,6 +123,38 @@ export class Indexes {
     const { index, baseOffset, term } = entry;
     this.offsets.add({ index, baseOffset, position, term }, isSkip);
     if (entry.type === ENTRY_TYPE.records) this.times.add(entry.appendedAt, baseOffset);
+  }
+
+  /** Call this with the damage that the scan for these indexes has skipped. */
+  noteDamage(damage: readonly DamagedRange[]): void {
+    this.#gaps = damage.filter(({ fromIndex, toIndex }) => fromIndex <= toIndex);
+    this.parts?.aborted.noteDamage(damage);
+  }
+
+  /**
+   * The terms of a segment that ends at `end`. Damaged entries get the next known term, which cannot cause a false
+   * match in Raft: a replica with an entry of that term there has it from the leader that wrote the later one.
+   * The term before the damage could match the uncommitted entries of a deposed leader.
+   */
+  termRuns(end: Cursor): TermRun[] {
+    const runs = this.offsets.termRuns();
+    if (this.#gaps.at(-1)?.toIndex === end.index - 1 && end.term > (runs.at(-1)?.term ?? 0))
+      runs.push({ fromIndex: end.index, term: end.term });
+    const beforeGap = (index: number, gap: DamagedRange): number =>
+      gap.toIndex === index - 1 ? gap.fromIndex : index;
+    return runs.map(({ fromIndex, term }) => ({
+      fromIndex: this.#gaps.reduceRight(beforeGap, fromIndex),
+      term,
+    }));
+  }
+
+  /** Whether a term may begin in damaged entries. */
+  assumesTerms(end: Cursor): boolean {
+    if (this.#gaps.length === 0) return false;
+    return this.termRuns(end).some(
+      ({ fromIndex, term }) =>
+        term > this.offsets.termBase && this.#gaps.some((gap) => gap.fromIndex === fromIndex),
+    );
   }
 
   /**
@@ -189,6 +224,7 @@ export class Indexes {
     this.offsets.cut(position);
     this.times.cut(offset);
     this.parts?.cut(position);
+    this.#gaps = this.#gaps.filter((gap) => gap.position < position);
     this.#rememberLast();
   }
 

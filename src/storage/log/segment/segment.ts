@@ -321,7 +321,7 @@ export class Segment {
       position = result.endPosition;
       cursor = result.cursor;
     } while (position < this.#sizeBytes && cursor.index < this.#end.index);
-    indexes.parts?.aborted.noteDamage(damage);
+    indexes.noteDamage(damage);
     this.#damage = damage;
     this.#indexes = indexes;
     return indexes;
@@ -521,7 +521,9 @@ export class Segment {
   async writeIndexes(featureLevel: number): Promise<void> {
     const indexes = await this.indexes();
     const { offsets, times, parts } = indexes;
-    await this.writeCache("index", (file) => writePieces(file, offsets.pieces(this.#sizeBytes)));
+    // From the file, assumed terms would look exact.
+    if (!indexes.assumesTerms(this.#end))
+      await this.writeCache("index", (file) => writePieces(file, offsets.pieces(this.#sizeBytes)));
     await this.writeCache("time", (file) => writePieces(file, times.pieces(this.#sizeBytes)));
     if (parts !== undefined && (await this.#writeParts(parts, featureLevel))) indexes.dropParts();
   }
