@@ -1,7 +1,7 @@
 /** Repairs of entries that the other replicas, or the damaged one, have merged or deleted. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DEFAULT_TARGET } from "../../src/base/index.ts";
+import { DEFAULT_TARGET, ProglogError } from "../../src/base/index.ts";
 import { Cluster, DIRECTORY } from "./cluster.ts";
 import type { Server } from "./cluster.ts";
 import { SparseCluster } from "./sparse-cluster.ts";
@@ -44,6 +44,34 @@ test("a sparse segment does not grow if its source is dense", async () => {
   await rig.expectWhole(follower);
 });
 
+test("a range that no source has does not block later segments, and is still retried", async () => {
+  await using rig = await SparseCluster.start();
+  const { cluster, follower } = rig;
+  await rig.write(12);
+  for (const path of (await rig.files(follower, ".log")).slice(0, 3))
+    rig.damage(follower, path, 1_500);
+  await scrub(rig, follower);
+  const damaged = (): number[] => follower.opened.repairs.damage.map(({ fromIndex }) => fromIndex);
+  const lost = damaged().slice(0, 2);
+  withhold(rig, (index) => lost.includes(index));
+  await cluster.until(() => !follower.running.repair.hasUntriedSources);
+  assert.deepEqual(damaged(), lost);
+  for (let count = 1; count >= 0; count--) {
+    lost.pop();
+    await cluster.until(() => damaged().length === count);
+  }
+  await rig.expectWhole(follower);
+});
+
+/** Makes the follower's sources fail to read the entries at these indexes. */
+function withhold({ leader, third }: SparseCluster, isLost: (index: number) => boolean): void {
+  for (const { entries } of [leader.opened, third.opened]) {
+    const read = entries.read.bind(entries);
+    entries.read = (index, options) =>
+      isLost(index) ? Promise.reject(new ProglogError("DATA_LOSS", "lost")) : read(index, options);
+  }
+}
+
 /** The others merge what the follower has in its active segment. Resolves with the path of that one. */
 async function mergeAhead(rig: SparseCluster): Promise<string> {
   await rig.write(4);
@@ -85,6 +113,29 @@ test("a replica that starts without merged entries gives up its log from there",
   await cluster.restart(follower);
   assert.ok(follower.running.status.damaged);
   cluster.lose = () => false;
+  await rig.expectWhole(follower);
+});
+
+test("a replica gives up only the merged range, although an earlier one fails in turn", async () => {
+  await using rig = await SparseCluster.start();
+  const { cluster, follower } = rig;
+  const active = await mergeAhead(rig);
+  const [sealed = assert.fail()] = await rig.files(follower, ".log");
+  cluster.crash(follower, { keep: "all" });
+  rig.damage(follower, sealed, 1_500);
+  rig.damage(follower, active, 300);
+  await cluster.open(follower);
+  await scrub(rig, follower);
+  const [earlier, later = assert.fail()] = follower.opened.repairs.damage;
+  let isLost = true;
+  withhold(rig, (index) => isLost && index === earlier?.fromIndex);
+  cluster.heal();
+  cluster.lose = () => rig.count("replica.log-given-up") > 0;
+  await cluster.until(() => follower.opened.lastIndex === later.fromIndex - 1);
+  cluster.lose = () => false;
+  await cluster.caughtUp(rig.leader);
+  assert.ok(follower.running.status.damaged);
+  isLost = false;
   await rig.expectWhole(follower);
 });
 

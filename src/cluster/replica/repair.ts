@@ -31,6 +31,9 @@
  * the archive, and then the leader again. Attempts never end, because a source can come back. But once
  * each source has failed twice, reads of the range fail with `DATA_LOSS` in place of `UNAVAILABLE`.
  *
+ * Each damaged segment counts its own failures. The oldest one with untried sources goes first. If there is
+ * none, they take turns, so a range that no source has delays the others only briefly.
+ *
  * ## Entries that the others no longer have
  *
  * A source may have merged the entries, and answer with skips, or it may have deleted them. What follows depends on
@@ -44,8 +47,9 @@
  * | not applied, or the state lacks  | up like any follower, with pieces or a prefix marker.                    |
  * | them                             |                                                                          |
  *
- * It gives up only if the leader has given such an answer twice, and nothing was applied in between. So each other
- * source was asked, and waiting would not help. The leader has all committed entries that the replica drops.
+ * It gives up only if the leader has given such an answer twice for the same range, nothing was applied in between,
+ * and no earlier damage explains that. So each other source was asked, and waiting would not help. The leader has
+ * all committed entries that the replica drops.
  *
  * ## Invariants
  *
@@ -138,18 +142,24 @@ export interface RepairDeps {
   readonly onTried: () => void;
 }
 
+/** What the failed attempts for one range have shown. */
+interface Failures {
+  /** Each attempt uses the next source. */
+  count: number;
+  /** The applied index when the leader last lacked entries of the range. */
+  stuckAtIndex?: number | undefined;
+}
+
 /** Restores damaged entries from other copies of the log, and tells what must wait for that. */
 export class Repair {
   readonly #deps: RepairDeps;
   readonly #loop: BackgroundLoop;
   /** Lets `close` end the wait for a source. */
   #endFetch: ((entries: readonly Entry[]) => void) | undefined;
-  /** Failed attempts for the damage at `fromIndex`. Each attempt uses the next source. */
-  #failed = { fromIndex: 0, attempts: 0 };
+  /** By the first index of the range, the least recently tried first. */
+  readonly #failures = new Map<number, Failures>();
   /** The source of the running attempt, if it has merged or deleted entries that it was asked for. */
   #lacking: ReplicaId | EntrySource | undefined;
-  /** The applied index when the leader last lacked entries of the damage at `fromIndex`. */
-  #stuck: { readonly fromIndex: number; readonly appliedIndex: number } | undefined;
   /**
    * The start has skipped committed entries of the active segment, and a source may still have them. It
    * never becomes true later: damage that is found then is in entries that the topics already include.
@@ -184,11 +194,16 @@ export class Repair {
     return first !== undefined && first.fromIndex <= this.#deps.commitIndex();
   }
 
-  /**
-   * Whether another replica may still have the damaged entries: not every source has failed twice.
-   */
+  /** Whether a source may still have damaged entries that readers need: not all have failed twice for each range. */
   get hasUntriedSources(): boolean {
-    return this.#failures < this.#sources().length * 2;
+    const visible = new Set(this.#deps.log.repairs.damage);
+    const ranges = this.#targets().filter((range) => visible.has(range));
+    if (ranges.length === 0) return this.#sources().length > 0;
+    return ranges.some((range) => this.#isUntried(range));
+  }
+
+  #isUntried({ fromIndex }: DamagedRange): boolean {
+    return (this.#failures.get(fromIndex)?.count ?? 0) < this.#sources().length * 2;
   }
 
   #sources(): readonly (ReplicaId | EntrySource)[] {
@@ -196,18 +211,22 @@ export class Repair {
     return lastSource === undefined ? sources() : [...sources(), lastSource];
   }
 
-  get #failures(): number {
-    return this.#failed.fromIndex === this.#nextDamage()?.fromIndex ? this.#failed.attempts : 0;
+  #targets(): readonly DamagedRange[] {
+    const { log, commitIndex } = this.#deps;
+    return log.repairs.targets.filter(({ fromIndex }) => fromIndex <= commitIndex());
   }
 
-  /**
-   * The range that `log.repairs.run` repairs next. It takes hidden damage, which lies before the log
-   * start, only if there is no other. So while uncommitted entries are damaged, there is nothing to ask for.
-   */
-  #nextDamage(): DamagedRange | undefined {
-    const { damage, hiddenDamage } = this.#deps.log.repairs;
-    if (this.isNeeded()) return damage[0];
-    return damage.length === 0 ? hiddenDamage[0] : undefined;
+  /** Also forgets the failures of ranges that are gone. */
+  #nextTarget(): DamagedRange | undefined {
+    const targets = this.#targets();
+    const indexes = new Set(targets.map(({ fromIndex }) => fromIndex));
+    for (const index of this.#failures.keys())
+      if (!indexes.has(index)) this.#failures.delete(index);
+    const [longestWaiting] = this.#failures.keys();
+    return (
+      targets.find((range) => this.#isUntried(range)) ??
+      targets.find(({ fromIndex }) => fromIndex === longestWaiting)
+    );
   }
 
   /** Starts periodic repair attempts. */
@@ -232,14 +251,18 @@ export class Repair {
     // The damage can end without a repair: if the leader has deleted the entries that this replica
     // needs, its prefix marker replaces the whole log.
     if (!this.isNeeded()) onRepaired();
-    const next = this.#nextDamage();
-    if (next === undefined || this.#sources().length === 0) return;
-    const source = (from: number, to: number): Promise<readonly Entry[]> => this.#fetch(from, to);
+    const next = this.#nextTarget();
+    const sources = this.#sources();
+    if (next === undefined || sources.length === 0) return;
+    const { fromIndex } = next;
+    const failures = this.#failures.get(fromIndex) ?? { count: 0 };
+    const source: EntrySource = (from, to) =>
+      this.#fetch(sources[failures.count % sources.length], from, to);
     this.#lacking = undefined;
     try {
-      await this.#checkSourceHas(next);
-      await log.repairs.run(source, keepIndex(), exclusively);
-      this.#failed = { fromIndex: 0, attempts: 0 };
+      await this.#checkSourceHas(next, source);
+      if (!(await log.repairs.run(source, keepIndex(), exclusively, fromIndex))) return;
+      this.#failures.delete(fromIndex);
       // Reloads the terms, which the repair of a sealed segment does not do.
       await exclusively(() => Promise.resolve());
       observer.count("log_segments_mended_total");
@@ -250,27 +273,32 @@ export class Repair {
       // looks at the damage again, and the count applies only while it begins at the same index.
       const error = problemOf(caught);
       // A range that no source has would otherwise be logged twice a second, forever.
-      const isLogged = this.hasUntriedSources;
-      this.#failed = { fromIndex: next.fromIndex, attempts: this.#failures + 1 };
+      const isLogged = this.#isUntried(next);
+      failures.count += 1;
+      this.#failures.delete(fromIndex);
+      this.#failures.set(fromIndex, failures);
       if (error.code === "STORAGE_FAILED") onFailed(error);
       else if (isLogged) observer.log("warn", "replica.repair-failed", { reason: error.message });
-      if (error.code === "DATA_LOSS") await this.#doWithout(next);
+      if (error.code === "DATA_LOSS") await this.#doWithout(next, failures);
     }
   }
 
   /** After a failed attempt. See "Entries that the others no longer have". */
-  async #doWithout(range: DamagedRange): Promise<void> {
+  async #doWithout(range: DamagedRange, failures: Failures): Promise<void> {
     const { log, leader, giveUpFrom, observer } = this.#deps;
     const { fromIndex } = range;
-    if (this.#lacking === undefined || this.#nextDamage()?.fromIndex !== fromIndex) return;
+    const targets = this.#targets();
+    if (this.#lacking === undefined || !targets.some((each) => each.fromIndex === fromIndex))
+      return;
     const awaited = log.repairs.awaitedForSkips(range);
     if (awaited === "end") return log.repairs.endSegment();
     if (awaited === "nothing" || this.#lacking !== leader()) return;
-    const before = this.#stuck;
+    const firstUnapplied = targets.find((each) => log.repairs.awaitedForSkips(each) === "commit");
+    if (firstUnapplied?.fromIndex !== fromIndex) return;
     const appliedIndex = log.committedTopics.index;
-    this.#stuck = { fromIndex, appliedIndex };
-    if (before?.fromIndex !== fromIndex || before.appliedIndex !== appliedIndex) return;
-    this.#stuck = undefined;
+    const isStuck = failures.stuckAtIndex === appliedIndex;
+    failures.stuckAtIndex = isStuck ? undefined : appliedIndex;
+    if (!isStuck) return;
     observer.log("warn", "replica.log-given-up", { fromIndex, toIndex: log.lastIndex });
     // A full disk leaves the log unchanged, and a new core reports any other failure.
     await giveUpFrom(fromIndex).catch(problemOf);
@@ -280,9 +308,9 @@ export class Repair {
    * Requests the first damaged entry. A repair copies the intact bytes before it asks for any entry, so
    * without this, each attempt with a source that lacks the entry could copy most of a segment.
    */
-  async #checkSourceHas(range: DamagedRange): Promise<void> {
+  async #checkSourceHas(range: DamagedRange, source: EntrySource): Promise<void> {
     const { fromIndex } = range;
-    const [first] = await this.#fetch(fromIndex, fromIndex);
+    const [first] = await source(fromIndex, fromIndex);
     const takesSkips = this.#deps.log.repairs.awaitedForSkips(range) === "nothing";
     if (first !== undefined && (takesSkips || !isSkip(first))) return;
     throw new ProglogError(
@@ -295,10 +323,12 @@ export class Repair {
    * Asks the source of this attempt. Resolves with no entries after a timeout, and at once on `close`,
    * which the timeouts of a source must not delay.
    */
-  #fetch(fromIndex: number, toIndex: number): Promise<readonly Entry[]> {
+  #fetch(
+    source: ReplicaId | EntrySource | undefined,
+    fromIndex: number,
+    toIndex: number,
+  ): Promise<readonly Entry[]> {
     const { log, peerEntries } = this.#deps;
-    const all = this.#sources();
-    const source = all[this.#failures % Math.max(all.length, 1)];
     if (source === undefined || this.#loop.signal.aborted) return Promise.resolve([]);
     let bytes = 0;
     for (const range of [...log.repairs.damage, ...log.repairs.hiddenDamage])

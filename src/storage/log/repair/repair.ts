@@ -138,6 +138,16 @@ export class LogRepair {
     return segments.sealed.flatMap((each) => lossesBefore(each, start.index));
   }
 
+  /** One range for each segment that `run` can repair: oldest first, but segments with only hidden damage last. */
+  get targets(): readonly DamagedRange[] {
+    const firsts = new Map<Segment | undefined, DamagedRange>();
+    for (const range of [...this.damage, ...this.hiddenDamage]) {
+      const segment = this.#deps.segments.forIndex(range.fromIndex);
+      if (!firsts.has(segment)) firsts.set(segment, range);
+    }
+    return [...firsts.values()];
+  }
+
   /** The files with known damage, oldest first. */
   get damagedFiles(): string[] {
     return this.#deps.segments.all.flatMap((segment) => [
@@ -212,8 +222,8 @@ export class LogRepair {
   }
 
   /**
-   * Repairs the oldest damaged segment with entries from `source`, segments with hidden damage last.
-   * Returns false if there is no damage. In the active segment, everything from the first damaged
+   * Repairs the segment of the target at `fromIndex`, by default of the first one, with entries from `source`.
+   * Returns false if there is no such target. In the active segment, everything from the first damaged
    * entry above `keepIndex` is truncated. Only one call may run at a time.
    *
    * Throws `DATA_LOSS` if the received entries do not fit, `UNAVAILABLE` if the log was truncated
@@ -223,9 +233,12 @@ export class LogRepair {
     source: EntrySource,
     keepIndex: number,
     exclusively: Exclusively = atOnce,
+    fromIndex?: number,
   ): Promise<boolean> {
     const { segments, owners } = this.#deps;
-    const [first = this.hiddenDamage[0]] = this.damage;
+    const first = this.targets.find(
+      (range) => fromIndex === undefined || range.fromIndex === fromIndex,
+    );
     const segment = first && segments.all.find(({ damage }) => damage.includes(first));
     if (segment === undefined) return false;
     const repair = (owner: Owner): Promise<void> =>
