@@ -127,10 +127,10 @@ export const transientReuseRatio: number = 1 / 8;
 /** The part of `producerPartitionBytesMax` at which the rows of transient producers stop growing. */
 export const transientRowsRatioMax: number = 1 / 2;
 /**
- * A table that has evicted rows stays above this part of `producerPartitionBytesMax`: expiry removes only the
- * transient half, and a new epoch shrinks a row to no less than 2/7.
+ * Until the next expiry, a table that has evicted rows stays above this part of `producerPartitionBytesMax`: a new
+ * epoch shrinks a row to no less than 2/7. The stored state depends on this value.
  */
-export const onceFullRowsRatioMin: number = 1 / 8;
+export const onceFullRowsRatioMin: number = 1 / 4;
 /** A subject, and each of its producers, may use this many times what is still free of that part. */
 export const transientShareOfFree = 7;
 /**

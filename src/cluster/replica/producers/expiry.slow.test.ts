@@ -12,6 +12,7 @@ import type { Replica } from "../replica.ts";
 import { FakeClock, record } from "../testing/harness.ts";
 import { Writer } from "../testing/sharing.ts";
 import { withReplica } from "../testing/sole-voter.ts";
+import { ProducerExpiry } from "./expiry.ts";
 import { ProducerTable } from "./producers.ts";
 
 const HOUR_MS = 3_600_000;
@@ -229,6 +230,35 @@ for (const isRestored of [false, true]) {
       { producers: new ProducerTable(100, 1, 6_400) },
     ));
 }
+
+test("an eviction is remembered after an expiry has emptied the table, and after restarts", (t) =>
+  withLeader(
+    async ({ replica, producers, log, run, jump }) => {
+      await replica.levels.raise(PRODUCER_EXPIRY_LEVEL);
+      // As while the feature level was held.
+      t.mock.method(ProducerExpiry.prototype, "committed", () => undefined);
+      const frozen = await run(1);
+      const writers = [await run(0), await run(0), await run(0), await run(0)];
+      for (const writer of writers) {
+        jump(limits.transientRowCountedMs);
+        assert.equal(await writer.spread(25), 25);
+      }
+      const throughIndex = log.lastIndex;
+      await replica.appends.append(record, { stamp: { ...frozen.identity, sequence: 0 } });
+      for (let round = 0; round < 2; round++) {
+        await replica.appends.propose({ kind: "expiry", throughIndex }, {});
+        producers.restore(producers.encode());
+        assert.equal(producers.transientSize, 1);
+        assert.equal(await frozen.send(0, 0), "UNKNOWN_PRODUCER");
+      }
+      const later = await run(0);
+      producers.restore(producers.encode());
+      assert.equal(await later.send(0), "appended");
+      await replica.appends.propose({ kind: "expiry", throughIndex: log.lastIndex }, {});
+      assert.equal(producers.encode().length, 0);
+    },
+    { producers: new ProducerTable(100, 1, 6_400) },
+  ));
 
 test("a producer that is older than all rows can begin another partition after a restart", () =>
   withLeader(async ({ producers, run }) => {

@@ -125,10 +125,10 @@ export class ProducerPartitions {
     return this.#transientCount;
   }
 
-  /** Whether a row written after the entry at `index` may have been evicted, judging only by the stored rows. */
-  mayHaveEvictedAfter(index: number): boolean {
-    if (this.#oldest === undefined || this.filledRatio < limits.onceFullRowsRatioMin) return false;
-    return index < this.#lastBatchIn(this.#oldest).index;
+  /** An upper bound for the indexes in rows evicted since the last `removeTransient`, judging only by the stored rows. */
+  get evictedIndexMax(): number {
+    if (this.#oldest === undefined || this.filledRatio < limits.onceFullRowsRatioMin) return 0;
+    return this.#lastBatchIn(this.#oldest).index;
   }
 
   /** The last batch of each transient row. */

@@ -4,10 +4,12 @@ import {
   concatBytes,
   DEFAULT_TOPIC_ID,
   getU32,
+  getU64,
   isTransientProducer,
   limitError,
   ProglogError,
   putU32,
+  putU64,
   readBatchHeader,
   reportLimit,
   withFields,
@@ -128,6 +130,11 @@ export class ProducerTable implements SideState {
   readonly #partitions: ProducerPartitions;
   /** The transient producers that may have lost a row of their epoch. Only decisions depend on this, not `apply`. */
   readonly #withEvictedRows = new WeakSet<Producer>();
+  /**
+   * The _eviction bound_: no row that was evicted before the last expiry had a later index. It is stored, because the
+   * expiry has removed the rows that showed it. 0 if that expiry left no transient producer from before it.
+   */
+  #evictionBound = 0;
   #mayHaveOrphans = false;
   /**
    * The subject of a transactional producer. Only the shares depend on it, which are not
@@ -491,23 +498,28 @@ export class ProducerTable implements SideState {
   /**
    * Encodes the table. Equal tables have equal bytes. Producers that have written only to `default`
    * are stored as in released versions. Otherwise: version u32 (2) · bytes of those u32 · those ·
-   * their batches in topics.
+   * their batches in topics. Version 3 has the eviction bound u64 after the length.
    */
   encode(): Uint8Array {
     const producers = encodeProducers(this.#byId);
-    if (this.#partitions.isEmpty) return producers;
-    const head = new Uint8Array(TOPICS_HEAD_BYTES);
-    putU32(head, 0, TOPICS_VERSION);
+    const hasBound = this.#evictionBound > 0;
+    if (this.#partitions.isEmpty && !hasBound) return producers;
+    const head = new Uint8Array(hasBound ? BOUND_HEAD_BYTES : TOPICS_HEAD_BYTES);
+    putU32(head, 0, hasBound ? BOUND_VERSION : TOPICS_VERSION);
     putU32(head, 4, producers.length);
+    if (hasBound) putU64(head, TOPICS_HEAD_BYTES, this.#evictionBound);
     return concatBytes([head, producers, this.#partitions.encode()]);
   }
 
   /** Replaces the table by an encoded one. An empty array is the empty table. */
   restore(bytes: Uint8Array): void {
     const hasTopics = bytes.length >= TOPICS_HEAD_BYTES && getU32(bytes, 0) === TOPICS_VERSION;
-    const start = hasTopics ? TOPICS_HEAD_BYTES : 0;
-    const end = hasTopics ? TOPICS_HEAD_BYTES + getU32(bytes, 4) : bytes.length;
+    const hasBound = bytes.length >= BOUND_HEAD_BYTES && getU32(bytes, 0) === BOUND_VERSION;
+    let start = hasTopics ? TOPICS_HEAD_BYTES : 0;
+    if (hasBound) start = BOUND_HEAD_BYTES;
+    const end = start > 0 ? start + getU32(bytes, 4) : bytes.length;
     const producers = decodeProducers(bytes.subarray(start, end));
+    this.#evictionBound = hasBound ? getU64(bytes, TOPICS_HEAD_BYTES) : 0;
     this.#byId.clear();
     this.#idByName.clear();
     this.#shares.clear();
@@ -524,13 +536,20 @@ export class ProducerTable implements SideState {
       if (this.#hasEnded(producer)) this.#mayHaveOrphans = true;
       else this.#transient.restoreUse(producer.id, batch);
     }
-    // Evictions are not stored. A producer that is marked needlessly only makes its client register again.
-    for (const producer of this.#byId.values()) {
-      if (!isTransientProducer(producer.id)) continue;
-      if (this.#partitions.mayHaveEvictedAfter(createdIndexOf(producer.name))) {
-        this.#withEvictedRows.add(producer);
-      }
-    }
+    // A producer that is marked needlessly only makes its client register again.
+    for (const producer of this.#transientBefore(this.#evictedIndexMax))
+      this.#withEvictedRows.add(producer);
+  }
+
+  get #evictedIndexMax(): number {
+    return Math.max(this.#evictionBound, this.#partitions.evictedIndexMax);
+  }
+
+  #transientBefore(index: number): Producer[] {
+    if (index === 0) return [];
+    return [...this.#byId.values()].filter(
+      ({ id, name }) => isTransientProducer(id) && createdIndexOf(name) < index,
+    );
   }
 
   #hasEnded({ id, epoch }: ProducerIdentity): boolean {
@@ -594,6 +613,8 @@ export class ProducerTable implements SideState {
       if (lastIndex > throughIndex) break;
       if (isTransientProducer(id)) this.#forget(id);
     }
+    const bound = this.#evictedIndexMax;
+    this.#evictionBound = this.#transientBefore(bound).length > 0 ? bound : 0;
     // A remaining producer keeps even its old rows. Without one, the retry of a first batch would look new.
     this.#partitions.removeTransient((producer) => this.#hasEnded(producer));
     this.#mayHaveOrphans = false;
@@ -638,6 +659,8 @@ function batchIn({ index, term, appendedAt }: Entry, header: BatchHeader): Produ
 const SEARCHES_PER_ROUND_MAX = 4;
 const TOPICS_VERSION = 2;
 const TOPICS_HEAD_BYTES = 8;
+const BOUND_VERSION = 3;
+const BOUND_HEAD_BYTES = 16;
 
 /** Whether another batch would remove an unanswered batch from the table. */
 function isFull(batches: readonly ProducerBatch[], committedIndex: number): boolean {
