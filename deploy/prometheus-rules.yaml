@@ -45,8 +45,9 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has had {{ $value | humanize }} elections in five minutes"
       - alert: ProglogVoterUnheard
-        expr: max by (job) (proglog_voters_unheard) > 0
-        for: 5m
+        # A new leader reports 0 for its first ten seconds, which must not restart the wait.
+        expr: max by (job) (max_over_time(proglog_voters_unheard[1m])) > 0
+        for: 6m
         labels:
           severity: warning
         annotations:

@@ -158,3 +158,17 @@ test("a pass reads a limited amount, and the next one continues with other parti
   await pass();
   assert.deepEqual(kept(), [1, 1]);
 });
+
+test("after a start, the second pass continues at a random partition", async (t) => {
+  const { log } = await quietLog(t, { random: { u32: () => 2 } });
+  for (const name of ["a", "b", "c", "d"]) {
+    await log.createTopic(name, { settings: { "retention.bytes": "1" } });
+    for (let i = 0; i < 2; i++) await put(log.topic(name));
+  }
+  const { retention, topics } = realLogOf(log.engine);
+  const plan = async (mayContinue: boolean): Promise<number[]> =>
+    (await retention.planBatchRemovals(0, () => mayContinue)).map(({ topicId }) => topicId);
+  await plan(false);
+  assert.deepEqual(await plan(true), [topics.named("d")?.id]);
+  assert.equal((await plan(true)).length, 4);
+});

@@ -4,7 +4,7 @@
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ProglogError, retentionOf } from "#base";
-import type { Entry, TopicRetentionRule, TopicSettings } from "#base";
+import type { Entry, Random, TopicRetentionRule, TopicSettings } from "#base";
 import { comparePartitions, DEFAULT_PARTITION } from "../format/topic-entry.ts";
 import type { PartitionId, Removal } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
@@ -79,15 +79,23 @@ export class BatchRetention {
   readonly #segments: SegmentList;
   readonly #committed: CommittedTopics;
   readonly #finder: BatchFinder;
+  readonly #random: Random;
   readonly #fronts = new WeakMap<Partition, Front>();
   /** The last partition of a pass that ended early. */
   #resumeAfter: PartitionId = DEFAULT_PARTITION;
+  #hasEndedEarly = false;
   #passes = 0;
 
-  constructor(segments: SegmentList, committed: CommittedTopics, finder: BatchFinder) {
+  constructor(
+    segments: SegmentList,
+    committed: CommittedTopics,
+    finder: BatchFinder,
+    random: Random,
+  ) {
     this.#segments = segments;
     this.#committed = committed;
     this.#finder = finder;
+    this.#random = random;
   }
 
   async planRemovals({ olderThan, mayContinue }: BatchRetentionPass): Promise<Removal[]> {
@@ -115,12 +123,24 @@ export class BatchRetention {
         const isCurrent = (): boolean => topic.settings === settings && partition.copy === copy;
         if (removal !== undefined) planned.push({ removal, isCurrent });
         if (canRead(pass)) continue;
-        this.#resumeAfter = { topicId: topic.id, partition: partition.partition };
+        const last = this.#hasEndedEarly ? partition : this.#randomFrom(partition);
+        this.#hasEndedEarly = true;
+        this.#resumeAfter = { topicId: last.topicId, partition: last.partition };
         break topics;
       }
     }
     // An operator may have raised a limit during the reads, or a round may have shrunk a partition.
     return planned.filter((each) => each.isCurrent()).map((each) => each.removal);
+  }
+
+  /**
+   * The position is not stored, so it jumps ahead once after each start. Otherwise a server that restarts often
+   * would never reach the last partitions.
+   */
+  #randomFrom(first: PartitionId): PartitionId {
+    const all = [...this.#committed.table.all].flatMap(({ partitions }) => partitions);
+    const candidates = all.filter((each) => comparePartitions(each, first) >= 0).slice(0, -1);
+    return candidates[this.#random.u32() % candidates.length] ?? first;
   }
 
   #frontOf(partition: Partition): Front {

@@ -50,7 +50,7 @@ export class LogRetention {
     this.reclaim = deps.reclaim;
     this.#deps = deps;
     this.#ages = new SegmentAges(options, segments.active.end.appendedAt);
-    this.#batches = new BatchRetention(segments, committed, finder);
+    this.#batches = new BatchRetention(segments, committed, finder, options.random);
     this.#defaultSize = new DefaultSize(deps);
   }
 
