@@ -21,6 +21,14 @@ WORKDIR /app
 COPY deploy/aws/package.json deploy/aws/package-lock.json ./
 RUN npm ci --ignore-scripts --no-audit --no-fund
 
+# jemalloc for the target platform. glibc's allocator would keep the memory of a burst until the server exits.
+FROM --platform=$BUILDPLATFORM docker.io/library/node:${NODE_MAJOR}-slim AS jemalloc
+ARG TARGETARCH
+WORKDIR /jemalloc
+RUN apt-get -o APT::Architectures="$TARGETARCH" -o APT::Architecture="$TARGETARCH" update \
+    && apt-get -o APT::Architectures="$TARGETARCH" -o APT::Architecture="$TARGETARCH" download libjemalloc2 \
+    && dpkg-deb --extract libjemalloc2_*.deb files
+
 # V8's code cache for the modules of a server. Node uses it only with the same version, CPU architecture and user,
 # and otherwise compiles as usual. `--help` loads these modules, and starts nothing.
 FROM --platform=$BUILDPLATFORM gcr.io/distroless/nodejs${NODE_MAJOR}-debian13:nonroot AS code-cache
@@ -49,6 +57,10 @@ ENV NODE_ENV=production \
     NODE_COMPILE_CACHE=/app/code-cache \
     RES_OPTIONS="timeout:1 attempts:2" \
     PROGLOG_DATA_DIR=/var/lib/proglog
+COPY --from=jemalloc /jemalloc/files/usr /usr
+# With the background thread, an idle server returns memory too. One arena lets all threads reuse freed buffers.
+ENV LD_PRELOAD=libjemalloc.so.2 \
+    MALLOC_CONF=background_thread:true,narenas:1
 WORKDIR /app
 # A new volume takes over the owner and the mode of /var/lib/proglog, so another user needs only its group. The parent
 # is copied, because builders do not apply the mode to the target of COPY.

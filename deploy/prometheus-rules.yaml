@@ -191,6 +191,14 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} still stores records that were erased {{ $value | humanizeDuration }} ago"
+      # Peaks are short, and a single one above the limit kills the process.
+      - alert: ProglogMemoryNearLimit
+        expr: max_over_time(proglog_memory_used_bytes[5m]) / proglog_memory_limit_bytes > 0.9
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its memory limit"
       - alert: ProglogServerErrors
         expr: >
           sum by (instance) (rate(proglog_calls_total{code=~"INTERNAL|UNKNOWN|DATA_LOSS|UNAVAILABLE|5.."}[5m]))

@@ -18,13 +18,15 @@ root_of() {
   mmdebstrap --quiet --variant=extract --include="$1" "$suite" "$scratch/$2.tar"
 }
 
-# The build image: a shell, coreutils, Node, and npm with this machine's registry settings.
-root_of bash,dash,coreutils,libc6,libstdc++6,libgcc-s1,base-files,ca-certificates,libssl3 builder
+# The build image: a shell, coreutils, apt, Node, and npm with this machine's registry settings.
+root_of apt,dpkg,tar,sed,grep,findutils,bash,dash,coreutils,libc6,libstdc++6,libgcc-s1,base-files,ca-certificates,libssl3 builder
 container=$(buildah from scratch)
 mount=$(buildah mount "$container")
 tar xf "$scratch/builder.tar" -C "$mount"
 mkdir -p "$mount/usr/local/bin" "$mount/usr/local/lib/node_modules" "$mount/etc/ssl/certs" "$mount/tmp" "$mount/root"
 chmod 1777 "$mount/tmp"
+mkdir -p "$mount/var/lib/dpkg"
+touch "$mount/var/lib/dpkg/status"
 ln -sf dash "$mount/bin/sh"
 cp "$node_binary" "$mount/usr/local/bin/node"
 cp -r "$npm_folder" "$mount/usr/local/lib/node_modules/npm"

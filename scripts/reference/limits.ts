@@ -3,6 +3,7 @@ import * as agentLimits from "../../src/agent/limits.ts";
 import * as baseLimits from "../../src/base/limits.ts";
 import * as gossipLimits from "../../src/cluster/gossip/limits.ts";
 import * as replicaLimits from "../../src/cluster/replica/limits.ts";
+import { REQUEST_BYTES_MAX } from "../../src/memory/memory-plan.ts";
 import * as grpcLimits from "../../src/protocols/grpc/limits.ts";
 import * as httpLimits from "../../src/protocols/http/limits.ts";
 import * as authLimits from "../../src/server/auth/limits.ts";
@@ -66,7 +67,7 @@ export function limitTable(): string {
       ],
       [
         "memory for requests and unread responses of all clients; on small machines a share of the memory",
-        bytes(serviceLimits.callersBytesMax),
+        bytes(REQUEST_BYTES_MAX),
       ],
       ["connections per port", count(baseLimits.connectionsMax)],
       [

@@ -1,4 +1,5 @@
 import type { CompactionOptions } from "#cluster/replica";
+import { memoryPlan } from "#memory";
 import { processMeter } from "#server/service";
 import { COMPACTION_CODECS } from "./compaction-codecs.ts";
 import type { AgentConfig } from "./config/settings.ts";
@@ -8,7 +9,7 @@ export function compactionOptionsOf(config: AgentConfig): CompactionOptions {
   const limits = {
     intervalMs: config.compactionInterval,
     bytesPerSecond: config.compactionBytesPerSecond,
-    keyTableBytesMax: config.compactionKeyTableBytes,
+    keyTableBytesMax: Math.min(config.compactionKeyTableBytes, memoryPlan().keyTableBytes),
   };
   const extraBytesPerHour = config.compactionExtraBytesPerHour;
   return { limits, extraBytesPerHour, codecs: COMPACTION_CODECS, memory: processMeter() };

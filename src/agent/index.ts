@@ -30,7 +30,7 @@
  *
  * Signals, exit codes and messages for people belong to the command line (`cli/`).
  */
-export { letHeapGrow } from "#storage/log";
+export { letHeapGrow } from "#memory";
 export type { Agent, AgentOptions } from "./agent.ts";
 export {
   restoreDataDirectory,

@@ -172,12 +172,9 @@ export const compactionExtraBytesPerHourDefault: number = 32 * 1024 * 1024;
 /** The ranges of offsets in one answer of `GiveUpRecords`. */
 export const lostRangesShownMax = 10_000;
 
-/** The threads for background work. It has few jobs under way at a time, so further threads would be idle. */
-export const poolThreadsMax = 4;
 /** Long, so that a thread outlasts the pauses between the rounds of a busy server. */
 export const poolThreadIdleMs = 20_000;
 /** After a thread has died or could not start, no other starts for this time. */
 export const poolRestartPauseMs = 60_000;
 /** What the memory meter counts for the heap and the code of a thread. The buffers of a job count with its caller. */
 export const poolThreadBytes: number = 16 * 1024 * 1024;
-export const poolThreadYoungHeapMiBMax = 8;

@@ -9,6 +9,7 @@ import {
 } from "#base";
 import type { JobRunner, ProglogError } from "#base";
 import type { ClusterLog } from "#cluster/replica";
+import { memoryProblems, setMemoryLimit } from "#memory";
 import { SchemaRegistry } from "#schemas/registry";
 import { Tails } from "#server/service";
 import type { Gate } from "#server/service";
@@ -87,6 +88,7 @@ export async function startAgent(
   options: AgentOptions = {},
 ): Promise<Agent> {
   const config = completeConfig(settings);
+  if (config.memoryLimit > 0) setMemoryLimit(config.memoryLimit);
   const stops = new StopStack();
   try {
     return await start(config, options, stops);
@@ -167,6 +169,7 @@ async function startMonitoring(
   stops.started(() => telemetry.close());
   const { observer, metrics } = telemetry;
   if (options.disk === undefined) warnOfFormerDataDir(config.dataDir, observer);
+  for (const reason of memoryProblems()) observer.log("warn", "memory.misconfigured", { reason });
   const state = new ServerState(options.onFailure);
   options.signal?.throwIfAborted();
 

@@ -4,8 +4,8 @@ import { existsSync, readFileSync } from "node:fs";
 import { test } from "node:test";
 import { encodeBatch } from "../../src/base/index.ts";
 import { COMPACT_AT_ONCE } from "../../src/cluster/replica/testing/compacted.ts";
+import { memoryPlan } from "../../src/memory/index.ts";
 import { LIST_OFFSETS, OFFSET_COMMIT, PRODUCE } from "../../src/protocols/kafka/messages/index.ts";
-import * as limits from "../../src/storage/log/limits.ts";
 import { hearing } from "../support/heard.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { runCli, startServer } from "../support/server.ts";
@@ -13,7 +13,7 @@ import { runCli, startServer } from "../support/server.ts";
 const PARTITIONS = 24;
 const RECORDS = 1_000;
 /** The topic is twice as large as the cache of windows. */
-const VALUE_BYTES = Math.ceil((2 * limits.windowCacheBytesMax) / PARTITIONS / RECORDS);
+const VALUE_BYTES = Math.ceil((2 * memoryPlan().windowCacheBytes) / PARTITIONS / RECORDS);
 const TOPIC_BYTES = PARTITIONS * RECORDS * VALUE_BYTES;
 /** The count includes the sockets and temporary files of clients. */
 const PASSES_MAX = PARTITIONS / 2;

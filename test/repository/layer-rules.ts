@@ -3,38 +3,54 @@ import { isTest, resolveImport, type Source } from "../support/sources.ts";
 /** The allowed imports: each layer of src/, with the layers that it may import. */
 export const LAYERS: Readonly<Record<string, readonly string[]>> = {
   base: [],
+  memory: [],
   threads: ["base"],
   "storage/compression": ["base", "threads"],
-  "storage/log": ["base", "threads", "storage/compression"],
-  "storage/archive": ["base", "threads", "storage/compression", "storage/log"],
+  "storage/log": ["base", "memory", "threads", "storage/compression"],
+  "storage/archive": ["base", "memory", "threads", "storage/compression", "storage/log"],
   "cluster/raft": ["base"],
   "cluster/gossip": ["base"],
-  "cluster/replica": ["base", "storage/log", "cluster/raft"],
+  "cluster/replica": ["base", "memory", "storage/log", "cluster/raft"],
   "cluster/membership": ["base", "cluster/gossip"],
   "cluster/transport": ["base", "threads", "cluster/raft", "cluster/gossip"],
   "api/methods": ["base"],
   "api/codecs": ["base", "api/methods"],
   "server/auth": ["base", "threads"],
-  "server/telemetry": ["base"],
-  "server/service": ["base", "storage/compression", "api/methods", "api/codecs"],
+  "server/telemetry": ["base", "memory"],
+  "server/service": ["base", "memory", "storage/compression", "api/methods", "api/codecs"],
   "groups/kafka/core": ["base"],
   "groups/kafka/driver": ["base", "server/service", "groups/kafka/core"],
   "groups/admin": ["base", "server/service", "groups/kafka/core", "groups/kafka/driver"],
   "groups/consumers/core": ["base"],
   "groups/consumers/driver": [
     "base",
+    "memory",
     "storage/compression",
     "api/methods",
     "server/service",
     "groups/consumers/core",
   ],
-  "schemas/formats": ["base", "threads", "storage/compression"],
+  "schemas/formats": ["base", "memory", "threads", "storage/compression"],
   "schemas/registry": ["base", "storage/compression", "server/service", "schemas/formats"],
   "protocols/http": ["base", "storage/compression", "api/methods", "api/codecs", "server/service"],
-  "protocols/grpc": ["base", "api/methods", "api/codecs", "server/service", "protocols/http"],
-  "protocols/kafka": ["base", "server/service", "groups/kafka/core", "groups/kafka/driver"],
+  "protocols/grpc": [
+    "base",
+    "memory",
+    "api/methods",
+    "api/codecs",
+    "server/service",
+    "protocols/http",
+  ],
+  "protocols/kafka": [
+    "base",
+    "memory",
+    "server/service",
+    "groups/kafka/core",
+    "groups/kafka/driver",
+  ],
   agent: [
     "base",
+    "memory",
     "threads",
     "storage/compression",
     "api/methods",
@@ -84,6 +100,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
   console: ["base", "clients/browser"],
   cli: [
     "base",
+    "memory",
     "storage/compression",
     "api/codecs",
     "server/auth",
@@ -98,7 +115,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
 
 /** The subfolders and files of src/storage/log, from the lowest to the highest. Each imports only lower ones. */
 export const LOG_ORDER: readonly string[] = `
-  limits.ts turns.ts heap-growth.ts disk format options.ts free-space.ts zeros-ahead.ts
+  limits.ts turns.ts disk format options.ts free-space.ts zeros-ahead.ts
   topics segment directory cold read appender.ts parts.ts
   replace sparse copy
   reclaim tiering retention recovery repair

@@ -133,6 +133,8 @@ export interface AgentConfig {
   readonly archiveKmsKey: string;
   /** 0: the whole log stays on the disk. */
   readonly localBytes: number;
+  /** In bytes, for the whole process. 0: the limit of the container, or the memory of the machine. */
+  readonly memoryLimit: number;
   readonly logLevel: LogLevel;
   /** `auto`: text on a terminal, JSON elsewhere. */
   readonly logFormat: "auto" | "json" | "text";
@@ -554,6 +556,14 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
       "the archive is then the only copy of older records; 0: keep everything",
     schema: values.bytes(0),
     fallback: () => 0,
+  },
+  memoryLimit: {
+    argument: "<size>",
+    description:
+      "memory that the process may use, from which it sizes its caches and buffers; 256MiB or more",
+    schema: values.bytes(0),
+    fallback: () => 0,
+    fallbackText: "the container's limit",
   },
   logLevel: choice(
     "minimum level of events logged to stderr",

@@ -1,6 +1,7 @@
 /** The answer to `GetStatus`, without its warnings. */
-import { membersOf } from "#base";
+import { membersOf, withFields } from "#base";
 import type { ArchiveStatus, ClusterMember, ClusterStatus, ConfigurationMember } from "#base";
+import { memoryPlan, usedMemoryBytes } from "#memory";
 import type { Cluster } from "../cluster/cluster.ts";
 import type { ClientAddress } from "../cluster/gossip-tags.ts";
 import { tieringOf } from "./tiering.ts";
@@ -23,6 +24,7 @@ export function clusterStatusOf(
     !members.some(({ replicaId }) => replicaId === replica.replicaId) &&
     (clusterId === "" || members.some(({ name }) => name === id));
   const tiering = tieringOf(replica.log.tiering.status);
+  const memory = { usedBytes: usedMemoryBytes(), limitBytes: memoryPlan().limitBytes };
   return {
     clusterName,
     clusterId,
@@ -45,8 +47,23 @@ export function clusterStatusOf(
       ...(tiering !== undefined && { tiering }),
     },
     ...(archive !== undefined && { archive }),
-    members: isNew ? [] : members.map((member) => clusterMemberOf(cluster, member)),
+    members: isNew
+      ? []
+      : members.map((member) => ({
+          ...clusterMemberOf(cluster, member),
+          ...(member.replicaId === replica.replicaId && { memory }),
+        })),
   };
+}
+
+/** Adds the memory that each of the other servers has reported for itself. */
+export function withMemoryOf(others: readonly ClusterStatus[], own: ClusterStatus): ClusterStatus {
+  const reported = others.flatMap(({ members }) => members.filter(({ memory }) => memory));
+  const members = own.members.map((member) => {
+    const { memory } = reported.find(({ replicaId }) => replicaId === member.replicaId) ?? {};
+    return memory === undefined ? member : withFields(member, { memory });
+  });
+  return withFields(own, { members });
 }
 
 const ANNOUNCED: Readonly<Record<ListenerFlag, ClientAddress>> = {

@@ -6,6 +6,7 @@ import type { AgentConfig } from "../config/settings.ts";
 import type { DataLog } from "../data-log.ts";
 import * as limits from "../limits.ts";
 import type { ServerState } from "../server-state.ts";
+import { withMemoryOf } from "./cluster-status.ts";
 import { LeaderStatus } from "./leader-status.ts";
 import type { ReachedLimit } from "./limit-log.ts";
 import type { PeerReports } from "./peer-reports.ts";
@@ -62,7 +63,7 @@ export class ServerReport {
     const { replica, peers } = this.#deps;
     const asksPeers = replica.decides || replica.leader === undefined;
     const others = asksPeers ? await peers?.statuses() : undefined;
-    const status = await this.localStatus();
+    const status = withMemoryOf(others ?? [], await this.localStatus());
     const forwarded = forwardedFrom(others ?? [], status);
     if (forwarded.length === 0) return status;
     return withFields(status, { warnings: [...(status.warnings ?? []), ...forwarded] });

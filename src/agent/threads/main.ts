@@ -1,5 +1,7 @@
 /** The program of a thread. */
+import { boundGarbage } from "#memory";
 import { JOBS } from "./jobs.ts";
 import { serve } from "./serve.ts";
 
+boundGarbage("poolThreadGarbageBytes");
 serve(JOBS);

@@ -13,6 +13,7 @@ import {
   throwIfAborted,
 } from "#base";
 import type { Clock, Job, JobOptions, JobRunner, JobSession, Observer } from "#base";
+import { memoryPlan } from "#memory";
 import { acquireThread, grantLeases, startThread } from "#threads";
 import * as limits from "../limits.ts";
 import { errorOf } from "./messages.ts";
@@ -50,7 +51,7 @@ export class ThreadPool implements JobRunner {
   constructor(options: ThreadPoolOptions) {
     const spareProcessors = Math.max(1, availableParallelism() - 1);
     this.#observer = options.observer;
-    this.#threadsMax = options.threadsMax ?? Math.min(spareProcessors, limits.poolThreadsMax);
+    this.#threadsMax = options.threadsMax ?? Math.min(spareProcessors, memoryPlan().poolThreads);
     this.#program = options.program ?? threadProgram;
     this.#clock = options.clock ?? systemClock;
   }
@@ -116,7 +117,9 @@ class Thread implements JobRunner {
   }
 
   async #start(program: () => Promise<string>): Promise<Worker> {
-    const resourceLimits = { maxYoungGenerationSizeMb: limits.poolThreadYoungHeapMiBMax };
+    const resourceLimits = {
+      maxYoungGenerationSizeMb: memoryPlan().poolThreadYoungBytes / 2 ** 20,
+    };
     const source = await program();
     const { port1, port2 } = new MessageChannel();
     const worker = startThread(source, {

@@ -47,6 +47,14 @@ export interface ServerRelease {
   readonly heldLevel?: number;
 }
 
+/** The memory of a server's process. */
+export interface MemoryStatus {
+  /** Anonymous resident memory, which excludes the page cache. On systems other than Linux, all resident memory. */
+  readonly usedBytes: number;
+  /** The lowest of `memory-limit`, the container's limit and the machine's memory. */
+  readonly limitBytes: number;
+}
+
 export interface ClusterMember {
   readonly name: string;
   readonly isLeader: boolean;
@@ -59,6 +67,8 @@ export interface ClusterMember {
   readonly silentMs: number | undefined;
   /** Absent if the member has not connected to the responding server since that server started. */
   readonly release?: ServerRelease;
+  /** Only in a status. Absent if the member has not reported it, as with release 0.6.0 and earlier. */
+  readonly memory: MemoryStatus | null;
 }
 
 /** The continuous archive, as the responding server sees it. */

@@ -15,7 +15,7 @@ import {
 import type { BackupSource, BackupSummary, TarOutput } from "#storage/archive";
 import { invalid, ProglogError, systemClock } from "#base";
 import type { ClusterClient } from "#clients/node";
-import { letHeapGrow } from "#storage/log";
+import { letHeapGrow } from "#memory";
 import {
   addStoreOptions,
   locationOf,

@@ -160,6 +160,8 @@ function showStatus({ out, terminal }: Context, status: ClusterStatus): void {
   if (status.storage !== undefined) out.line(storageLine(status.storage));
   if (status.storage?.tiering !== undefined) out.line(tieringLine(status.storage.tiering));
   if (status.archive !== undefined) out.line(archiveLine(status.archive));
+  const memories = status.members.flatMap(memoryInWords);
+  if (memories.length > 0) out.line(`memory: ${memories.join(", ")}`);
   if (status.damaged) out.line(`${answeredBy} has damaged data, which is being repaired`);
   out.line("");
   out.line(table([HEADINGS, ...status.members.map(row)]));
@@ -174,6 +176,14 @@ function row(member: ClusterMember): string[] {
   const { version = "", supportedLevel = "-", heldLevel } = member.release ?? {};
   const level = `${supportedLevel}${heldLevel === undefined ? "" : ` (holds ${heldLevel})`}`;
   return [...words, String(matchedIndex ?? "-"), String(silentMs ?? "-"), version || "-", level];
+}
+
+function memoryInWords({ name, memory }: ClusterMember): string[] {
+  if (memory === undefined) return [];
+  const [used, limit] = [memory.usedBytes, memory.limitBytes].map((bytes) =>
+    Math.round(bytes / 2 ** 20),
+  );
+  return [`${name} uses ${used} of ${limit} MiB`];
 }
 
 function retentionLine(kept: { retentionBytes: number; retentionMs: number }): string {

@@ -19,11 +19,8 @@ export const abandonedSweepIntervalMs = 10;
 /** Unacknowledged appends to one follower, by number and by bytes. */
 export const raftInflightMessagesMax = 64;
 export const raftInflightBytesMax: number = 8 * MiB;
-/** The most recent entries in memory, for followers that are up to date. */
-export const raftTailBytesMax: number = 8 * MiB;
-/** Chunks read from disk for other followers, by number and by bytes. */
+/** Chunks read from disk for other followers. */
 export const raftChunksMax = 8;
-export const raftChunksBytesMax: number = 40 * MiB;
 /** Large entries leave the memory when none has been added for this time, because clients wait for that memory. */
 export const raftLargeKeptMs = 5_000;
 /** The read rate per lagging follower while no commit depends on it; protects append latency. */
@@ -230,12 +227,10 @@ export const compactionFirstReadsMax = 2_000;
 export const compactionRetryMsMax: number = 60 * 60_000;
 /** A larger copy is written again after this time, however little waits. Kafka's default of `segment.ms`. */
 export const compactionWaitMsMax: number = 7 * 24 * 60 * 60_000;
-/** The table of keys takes at most this fraction of the memory for clients. */
-export const compactionMemoryFraction = 0.25;
 /** The table of keys that estimates the gain of a round, from about 25,000 keys. */
 export const compactionSampleBytes: number = 1 * MiB;
-/** Due partitions of this total size share one pass over the log. In the log's cache, tiny batches take twice their size. */
-export const compactionSharedBytesMax: number = 16 * MiB;
+/** Due partitions share one pass over the log, up to this part of its window cache, where tiny batches take twice their size. */
+export const compactionSharedFraction = 0.5;
 export const compactionSharedPartitionsMax = 256;
 /** For the order of rounds: the commits of any round, and a request to the archive, take as long as copying these sizes. */
 export const compactionRoundCostBytes: number = 64 * KiB;

@@ -17,8 +17,6 @@ export const topicMessageDelayMsMax = 20;
 export const streamInFlightMax = 1_024;
 /** The same in bytes. Large enough that the next group fills while one is written. */
 export const streamInFlightBytesMax: number = 8 * MiB;
-/** The same for all streams of a server. Above it, the server stops reading them. */
-export const serverInFlightBytesMax: number = 24 * MiB;
 /** Unread data of a client (HTTP/2 window), per stream and per connection. */
 export const serverWindowBytes: number = 1 * MiB;
 /** Concurrent calls per connection (HTTP/2 `MAX_CONCURRENT_STREAMS`). */

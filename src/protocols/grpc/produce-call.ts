@@ -1,3 +1,4 @@
+import { memoryPlan } from "#memory";
 import type { ServerDuplexStream } from "@grpc/grpc-js";
 import { ProglogError, Quota } from "#base";
 import { CallOrigin } from "./calls.ts";
@@ -10,7 +11,7 @@ export type DuplexCall = ServerDuplexStream<Buffer, Buffer>;
 
 /** The bytes of unanswered requests in all streams of a server. Each subject has a share of them. */
 export class InFlightBytes {
-  readonly #bytes = new Quota(limits.serverInFlightBytesMax);
+  readonly #bytes = new Quota(memoryPlan().grpcAppendingBytes);
   /** The streams that are not read, by subject. */
   readonly #held = new Map<string, Set<ProduceCall>>();
 

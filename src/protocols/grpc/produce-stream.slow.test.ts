@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { connect } from "node:http2";
 import { PassThrough } from "node:stream";
 import { test } from "node:test";
+import { memoryPlan } from "#memory";
 import type { ClientDuplexStream, ServerDuplexStream } from "@grpc/grpc-js";
 import { largeWhenInflated } from "../../../test/support/compressed.ts";
 import {
@@ -222,7 +223,7 @@ test("reading pauses at the limit of unanswered bytes, per stream and for all st
     stream.end();
     streams.push(stream);
   }
-  const all = limits.serverInFlightBytesMax / baseLimits.recordBytesMax;
+  const all = memoryPlan().grpcAppendingBytes / baseLimits.recordBytesMax;
   await log.until(all);
   for (let turn = 0; turn < 200; turn++) await new Promise(setImmediate);
   // Each stream may exceed the limit by one request, which it had already read.

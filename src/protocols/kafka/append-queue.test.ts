@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { memoryPlan } from "#memory";
 import { appendingPool, AppendQueue } from "./append-queue.ts";
-import * as limits from "./limits.ts";
 
 const MiB = 2 ** 20;
 const NEVER = new AbortController().signal;
@@ -39,7 +39,9 @@ test("batches reach the log in their order, and no more than it has room for", a
   log.send(queue, namesOf("large", 50), MiB);
   log.send(queue, ["small"], 1);
   for (let round = 0; round < 40; round++) {
-    assert.ok(log.pending.length > 1 && log.pending.length * MiB <= limits.kafkaAppendingBytesMax);
+    assert.ok(
+      log.pending.length > 1 && log.pending.length * MiB <= memoryPlan().kafkaAppendingBytes,
+    );
     await log.commit(1);
   }
   await log.commit(11);
@@ -49,7 +51,7 @@ test("batches reach the log in their order, and no more than it has room for", a
 test("a small batch does not overtake the only waiting one", async () => {
   const log = new Log();
   const queue = new AppendQueue(log.pool);
-  log.send(queue, ["first", "second"], limits.kafkaAppendingBytesMax / 2);
+  log.send(queue, ["first", "second"], memoryPlan().kafkaAppendingBytes / 2);
   assert.deepEqual(log.begun, ["first"], "exactly one batch waits");
   log.send(queue, ["small"], 1);
   await log.commit(2);

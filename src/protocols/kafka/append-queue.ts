@@ -1,10 +1,11 @@
 import { Deque, onAbort } from "#base";
+import { memoryPlan } from "#memory";
 import * as limits from "./limits.ts";
 import { Allocation, Pool } from "./memory-pool.ts";
 
 /** The room of all connections of a server for batches in the log. Their memory is counted with their requests. */
 export function appendingPool(): Pool {
-  return new Pool(limits.kafkaAppendingBytesMax, { free: Infinity }, () => undefined);
+  return new Pool(memoryPlan().kafkaAppendingBytes, { free: Infinity }, () => undefined);
 }
 
 interface Waiting {

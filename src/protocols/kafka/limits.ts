@@ -5,11 +5,6 @@ const MiB = 1024 * KiB;
 export const kafkaRequestBytesMax: number = 100 * MiB;
 /** Its texts and numbers. Unlike batches, they take a multiple of their size when they are decoded. */
 export const kafkaConvertedBytesMax: number = 32 * MiB;
-/**
- * The batches of all connections that the log has accepted and not answered. It is enough for one write while
- * the next one gathers, and half of what the log accepts of one subject, so that the other ports have room.
- */
-export const kafkaAppendingBytesMax: number = 12 * MiB;
 /** Requests of a connection without an answer. Beyond it, or beyond the size of one request, the server reads no more. */
 export const kafkaRequestsAheadMax = 64;
 /** Time without any data after which a connection is closed. Java's clients close it after 9 minutes themselves. */

@@ -14,13 +14,7 @@ export const decodedCharsMax: number = 16 * MiB;
 export const reasonsMax = 20;
 export const reasonCharsMax = 400;
 
-export const threadsMax = 3;
 export const threadHeapMiBMax = 256;
-export const threadYoungHeapMiBMax = 24;
-/** A thread keeps its schemas parsed. If they take more memory than this, a new thread replaces it. */
-export const threadLiveBytesMax: number = 96 * MiB;
-/** With more garbage than this and than half of its live memory, a thread collects it between two jobs. */
-export const threadGarbageBytesMax: number = 32 * MiB;
 export const threadIdleMs = 60_000;
 export const waitingJobsMax = 4_096;
 /** Decompressed batches that wait for a thread. */

@@ -3,6 +3,7 @@ import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { after, describe, test } from "node:test";
 import { promisify } from "node:util";
+import { memoryPlan } from "#memory";
 import { until } from "../../../test/support/until.ts";
 import { BatchBuilder, encodeBatch, heldEntries, silentObserver } from "#base";
 import { compressBatch, cursorIn } from "#storage/compression";
@@ -23,7 +24,7 @@ test("the meter counts a thread until it ends, and the thread frees what a large
   );
   for (let round = 0; round < 3; round++)
     assert.deepEqual(await formats.checkRecords([{ value }], ["value"], () => schema), []);
-  await until(() => held() > 0 && held() < 2 * limits.threadGarbageBytesMax);
+  await until(() => held() > 0 && held() < 2 * memoryPlan().schemaThreadGarbageBytes);
   await formats[Symbol.asyncDispose]();
   assert.equal(held(), 0);
 });
@@ -268,7 +269,10 @@ describe("SchemaFormats", () => {
     const env = { NODE_OPTIONS: "--max-old-space-size=1000" };
     const { stdout } = await promisify(execFile)(process.execPath, flags, { env });
     const [own = 0, other] = JSON.parse(stdout) as number[];
-    assert.ok(own <= limits.threadHeapMiBMax + limits.threadYoungHeapMiBMax, stdout);
+    assert.ok(
+      own <= limits.threadHeapMiBMax + memoryPlan().schemaThreadYoungBytes / 2 ** 20,
+      stdout,
+    );
     assert.equal(other, 1_000 + 3 * 64);
   });
 

@@ -12,8 +12,6 @@ export const streamBufferBytesMax: number = 1 * MiB;
 export const tailTurnMs = 2;
 /** Bytes sent to one waiting stream before the next one is served. */
 export const tailServingBytesMax: number = 64 * KiB;
-/** Encoded records cached for other readers, per wire format. */
-export const tailPagesBytesMax: number = 16 * MiB;
 /** Concurrent disk reads for waiting streams. */
 export const tailReadsMax = 8;
 /** The same for calls that request a single record, because each holds a whole batch. */
@@ -24,19 +22,6 @@ export const tailWaitersMax = 100_000;
 export const wholeTopicWaitersMax: number = tailWaitersMax / 2;
 /** Concurrent calls and requests of a process, over all connections; further ones are refused. */
 export const callsMax = 200_000;
-/**
- * The share of the heap for the objects and headers of calls; above it, new ones are refused. They
- * need about as much memory outside the heap.
- */
-export const callsHeapFraction = 0.4;
-/**
- * The additional memory for calls of all connections: requests and unsent answers. Limited in
- * bytes, and as a fraction of the process's memory and of its heap, because the log needs as much
- * again, and so does uncollected garbage.
- */
-export const callersBytesMax: number = 1024 * MiB;
-export const callersMemoryFraction = 0.25;
-export const callersHeapFraction = 0.375;
 /** A connection with less unread data receives answers even above the memory limit. */
 export const answersBytesMin: number = 64 * KiB;
 /** Such answers per check. A client may read one stream only after data of another. */

@@ -304,6 +304,14 @@ export const DEFINITIONS: readonly Definition[] = [
     "runtime",
   ]),
   gauge("resident_memory_bytes", "Resident set size (RSS)."),
+  gauge(
+    "memory_used_bytes",
+    "Anonymous resident memory, which the kernel cannot reclaim; outside Linux, the RSS.",
+  ),
+  gauge(
+    "memory_limit_bytes",
+    "The lowest of memory-limit, the container's limit and the machine's memory.",
+  ),
   gauge("heap_used_bytes", "JavaScript heap in use."),
   counter("cpu_seconds_total", "CPU time used, by all threads."),
   gauge("event_loop_delay_seconds", "Event loop lag since the last collection.", ["statistic"]),

@@ -1,6 +1,7 @@
 import { monitorEventLoopDelay, performance } from "node:perf_hooks";
 import type { EventLoopUtilization, IntervalHistogram } from "node:perf_hooks";
 import type { Labels } from "#base";
+import { memoryPlan, usedMemoryBytes } from "#memory";
 import type { Registry } from "./registry.ts";
 
 /**
@@ -40,6 +41,8 @@ export class ProcessMetrics {
     this.#reportLoop();
     const { rss, heapUsed } = process.memoryUsage();
     registry.gauge("resident_memory_bytes", rss);
+    registry.gauge("memory_used_bytes", usedMemoryBytes());
+    registry.gauge("memory_limit_bytes", memoryPlan().limitBytes);
     registry.gauge("heap_used_bytes", heapUsed);
     const { user, system } = process.cpuUsage();
     const cpuSeconds = (user + system) / 1e6;

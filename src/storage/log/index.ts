@@ -214,4 +214,3 @@ export {
   transactionRowBytes,
   type TransactionTable,
 } from "./topics/transaction-table.ts";
-export { letHeapGrow } from "./heap-growth.ts";

@@ -40,8 +40,6 @@ export const zerosBytesMax: number = 1 * MiB;
 
 /** The offset index also gets a row after this many entries, because thousands of emptied ones fit into 4 KiB. */
 export const indexIntervalEntries = 1_000;
-/** The indexes of sealed segments in memory. */
-export const indexCacheBytesMax: number = 64 * MiB;
 /** After this time, a server's read of a partition begins no further disk call if it has a batch. */
 export const partitionReadMs = 250;
 /** The range of a segment that readers of interleaved partitions load together, and its size with its last entry. */
@@ -56,8 +54,7 @@ export const windowLoadsMax = 2;
 export const windowsPerReadMax = 16;
 /** The first topic of a reader must not get so far ahead that the cache cannot hold the distance for the others. */
 export const windowFirstReadBytesMax: number = 2 * windowBytes;
-/** The batches that are kept of all windows, the number of those windows, and how long they stay unused. */
-export const windowCacheBytesMax: number = 32 * MiB;
+/** The windows whose batches are kept, and how long they stay unused. */
 export const windowsMax = 1_024;
 export const windowIdleMs = 2_000;
 /** Loading this much of a window costs as much as reading one batch through the index. */
@@ -98,8 +95,6 @@ export const copyStepBytes: number = 512 * KiB;
 export const reusedFrameBytesMin: number = 32 * KiB;
 /** A segment's side or index file; larger files are invalid. */
 export const sideFileBytesMax: number = 64 * MiB;
-/** The most recent batches in memory, so that readers at the end of the log need no disk reads. */
-export const tailCacheBytesMax: number = 8 * MiB;
 /** After this time without an append, an idle fence is written and the synced mark is updated. */
 export const idleFenceMs = 20;
 /** The maximum age of the synced mark during appends. */
@@ -324,15 +319,14 @@ export const unevictedSegmentsMin = 2;
 export const coldSegmentsMax = 100_000;
 /** Delayed records of cold segments stay on the disk up to this fraction of `localBytes`. */
 export const keptDelayedFractionMax = 0.5;
-/** Fetched entries in memory, and the time for which they stay without a read. */
-export const fetchedBytesMax: number = 48 * MiB;
+/** The time for which fetched entries stay in memory without a read. */
 export const fetchedIdleMs = 30_000;
 /** The cold segments that a read-ahead looks at. */
 export const coldReadAheadSegmentsMax = 8;
-/** Of these, the entries that were fetched ahead and not read yet: of all subjects, of one, and of one reader. */
-export const aheadBytesMax: number = 36 * MiB;
-export const subjectAheadBytesMax: number = 20 * MiB;
-export const readerAheadBytesMax: number = 16 * MiB;
+/** The parts of the cold cache for entries that were fetched ahead and not read yet: of all subjects, of one, and of one reader. */
+export const aheadFraction: number = 3 / 4;
+export const subjectAheadFraction: number = 5 / 12;
+export const readerAheadFraction: number = 1 / 3;
 /** After this time without a read, a reader's entries no longer use the share of its subject: it may have ended. */
 export const aheadClaimMs = 500;
 /** After this time without a read, they are freed like entries that were read. */
@@ -365,5 +359,3 @@ export const copyKeptMs = 30_000;
 export const spareSegmentsMin = 2;
 /** Cold segments whose indexes stay in memory. */
 export const coldIndexesMax = 16;
-/** The blocks that partitions have in cold segments stay in memory up to this size. */
-export const recentBlocksBytesMax: number = 8 * MiB;

@@ -8,6 +8,7 @@ import {
   systemRandom,
 } from "#base";
 import type { Clock, Configuration, JobRunner, Observer, Random } from "#base";
+import { memoryPlan } from "#memory";
 import type { Disk } from "./disk/disk.ts";
 import type { FilePool } from "./disk/file-pool.ts";
 import { realDisk } from "./disk/real-disk.ts";
@@ -51,7 +52,7 @@ export interface LogOptions {
    */
   readonly segmentBytesMax?: number;
   /**
-   * The size of the cache for the newest entries.
+   * The size of the cache for the newest entries. The default is lower with less than 1 GiB of memory.
    * @defaultValue 8 MiB
    */
   readonly tailCacheBytesMax?: number;
@@ -118,7 +119,7 @@ export function resolveLogOptions(options: LogOptions): Required<LogOptions> {
     replicaId: 0,
     salvages: false,
     segmentBytesMax: baseLimits.segmentBytesMax,
-    tailCacheBytesMax: limits.tailCacheBytesMax,
+    tailCacheBytesMax: memoryPlan().tailCacheBytes,
     idleFenceMs: limits.idleFenceMs,
     fsync: true,
     freeBytesMin: limits.freeBytesMin,

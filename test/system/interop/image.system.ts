@@ -90,6 +90,17 @@ describe("the image", needsContainers, () => {
     assert.equal(stdout, "function");
   });
 
+  test("Node runs with jemalloc, which accepts its settings", () => {
+    const maps = `process.stdout.write(require("fs").readFileSync("/proc/self/maps"))`;
+    const { stdout, stderr } = containers.run(
+      { more: ["--entrypoint", "/nodejs/bin/node"] },
+      "-e",
+      maps,
+    );
+    assert.match(stdout, /libjemalloc/);
+    assert.doesNotMatch(stderr, /jemalloc/);
+  });
+
   test("the bill of materials lists exactly the packages in the bundle", () => {
     const read = `process.stdout.write(require("fs").readFileSync("/app/dist/bundle/sbom.cdx.json"))`;
     const { stdout } = containers.run({ more: ["--entrypoint", "/nodejs/bin/node"] }, "-e", read);

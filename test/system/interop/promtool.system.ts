@@ -178,6 +178,9 @@ function rulesTest(): unknown {
           series('proglog_archive_failing{job="failing",task="maintenance"}', steady(1)),
           series(`proglog_log_merge_proofs_failed_total{${well}}`, steady(0)),
           series(`proglog_log_merge_proofs_failed_total{${ill}}`, "0x5 1x55"),
+          ...[well, ill].map((of) => series(`proglog_memory_limit_bytes{${of}}`, steady(100))),
+          series(`proglog_memory_used_bytes{${well}}`, steady(89)),
+          series(`proglog_memory_used_bytes{${ill}}`, "50x26 95 50x32"),
           series(`proglog_tiering_lost_segments{${well}}`, steady(0)),
           series(`proglog_tiering_lost_segments{${ill}}`, steady(2)),
           series(`proglog_tiering_failed_fetches_total{${well}}`, "0x27 5x33"),
@@ -192,6 +195,9 @@ function rulesTest(): unknown {
               exp_labels: { severity: "warning", instance: "ill" },
               exp_annotations: { summary: "An fsync on ill takes 475ms" },
             },
+          ]),
+          alert("ProglogMemoryNearLimit", [
+            ofIll("warning", "ill has used 95% of its memory limit"),
           ]),
           alert("ProglogColdRecordsLost", [
             ofIll("critical", "The archive has lost records of 2 cold segments of ill"),

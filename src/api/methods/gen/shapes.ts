@@ -53,6 +53,10 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [2, "supported_level", "uint32"],
     [3, "held_level", "uint32", { isOptional: true, absent: "omitted" }],
   ],
+  "MemoryStatus": [
+    [1, "used_bytes", "uint64"],
+    [2, "limit_bytes", "uint64"],
+  ],
   "Member": [
     [1, "name", "string"],
     [4, "is_leader", "bool"],
@@ -62,6 +66,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [6, "matched_index", "uint64", { isOptional: true, absent: "undefined" }],
     [7, "silent_ms", "uint64", { isMeasured: true, isOptional: true, absent: "undefined" }],
     [8, "release", "message", { message: "ServerRelease", isOptional: true, absent: "omitted" }],
+    [9, "memory", "message", { message: "MemoryStatus", isOptional: true, absent: "null" }],
   ],
   "Archive": [
     [1, "location", "string"],

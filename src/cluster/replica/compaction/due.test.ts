@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CompactionRule } from "#base";
+import { memoryPlan } from "#memory";
 import * as limits from "../limits.ts";
 import {
   causeOf,
@@ -100,7 +101,9 @@ test("due partitions share a pass as far as they fit, and keep their order", () 
   const groups = (fractions: number[]): number[][] => {
     const all = fractions.map((fraction) => ({
       fraction,
-      partition: { ownBytes: fraction * limits.compactionSharedBytesMax },
+      partition: {
+        ownBytes: fraction * memoryPlan().windowCacheBytes * limits.compactionSharedFraction,
+      },
     }));
     return [...groupsForOneScan(all)].map((group) => group.map(({ fraction }) => fraction));
   };

@@ -1,5 +1,6 @@
 /** When a partition gets a round. These functions only decide; `Compactor` finds the facts. */
 import type { CompactionRule } from "#base";
+import { memoryPlan } from "#memory";
 import * as logLimits from "../../../storage/log/limits.ts";
 import * as limits from "../limits.ts";
 import type { CompactionLimits } from "./options.ts";
@@ -111,7 +112,7 @@ export function* groupsForOneScan<
   for (const due of all) {
     const { ownBytes } = due.partition;
     const isFull =
-      bytes + ownBytes > limits.compactionSharedBytesMax ||
+      bytes + ownBytes > memoryPlan().windowCacheBytes * limits.compactionSharedFraction ||
       group.length === limits.compactionSharedPartitionsMax;
     if (isFull && group.length > 0) {
       yield group;

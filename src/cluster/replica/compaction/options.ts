@@ -1,4 +1,3 @@
-import { withFields } from "#base";
 import * as limits from "../limits.ts";
 
 /** `limits.compaction` has the defaults, and their reasons. The table of keys needs 64 bytes or more. */
@@ -12,7 +11,6 @@ export interface CompactionCodecs {
 
 /** The memory that a round shares with the clients of the server. */
 export interface CompactionMemory {
-  readonly bytesMax: number;
   /** `onCut` is called if the memory is needed for clients. */
   open(onCut: () => void): { hold(bytes: number): void; close(): void };
 }
@@ -27,8 +25,6 @@ export interface CompactionOptions {
   readonly memory?: CompactionMemory | undefined;
 }
 
-export function limitsOf({ limits: given, memory }: CompactionOptions): CompactionLimits {
-  const all = Object.assign({}, limits.compaction, given);
-  const allowedBytes = Math.floor((memory?.bytesMax ?? Infinity) * limits.compactionMemoryFraction);
-  return withFields(all, { keyTableBytesMax: Math.min(all.keyTableBytesMax, allowedBytes) });
+export function limitsOf({ limits: given }: CompactionOptions): CompactionLimits {
+  return Object.assign({}, limits.compaction, given);
 }

@@ -1,5 +1,6 @@
 import { assert, Deque, firstIndexWhere, heldEntries, ProglogError, sleep } from "#base";
 import type { Clock, Observer } from "#base";
+import { memoryPlan } from "#memory";
 import { isSkip } from "#storage/log";
 import type { Log, PrefixMarker, TermRun } from "#storage/log";
 import type { Entry, InitialState, Slice, Snapshot, Storage } from "#cluster/raft";
@@ -48,7 +49,7 @@ export class RaftStorage implements Storage {
   readonly #log: StorageLog;
   readonly #deps: RaftStorageDeps;
   readonly #pace: CatchUpPace;
-  readonly #tail = new RaftTail(limits.raftTailBytesMax);
+  readonly #tail = new RaftTail(memoryPlan().raftTailBytes);
   #initial: InitialState;
   #runs: TermRun[];
   #lastIndex: number;
@@ -301,7 +302,7 @@ export class RaftStorage implements Storage {
     const marker = await this.#log.entries.markerAfter(low);
     if (generation !== this.#generation || marker === undefined) return;
     // A large state must not displace every chunk, itself included.
-    const bytes = Math.min(marker.state.length, limits.raftChunksBytesMax / 2);
+    const bytes = Math.min(marker.state.length, memoryPlan().catchUpBytes / 2);
     this.#keep({ low, entries: [], bytes, hasLarge: false, pieceEnd: snapshotOf(marker) });
   }
 
@@ -309,8 +310,9 @@ export class RaftStorage implements Storage {
     const chunks = this.#chunks;
     chunks.push(chunk);
     const keptBytes = (): number => chunks.reduce((sum, { bytes }) => sum + bytes, 0);
-    while (chunks.length > limits.raftChunksMax || keptBytes() > limits.raftChunksBytesMax)
-      chunks.shift();
+    // One entry can be larger than the budget.
+    const bytesMax = Math.max(memoryPlan().catchUpBytes, chunk.bytes);
+    while (chunks.length > limits.raftChunksMax || keptBytes() > bytesMax) chunks.shift();
     this.#countLarge(chunk.entries);
   }
 

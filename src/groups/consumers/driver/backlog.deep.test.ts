@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONSUMERS_TOPIC } from "#base";
+import { memoryPlan } from "#memory";
 import * as consumerLimits from "../core/limits.ts";
-import * as limits from "./limits.ts";
 import { bytes, offsetsOf, resultOf, withRig } from "./testing/rig.ts";
 
 const POLL = { waitMs: 30_000 };
@@ -15,7 +15,7 @@ test("a million records behind a stuck key delay no other key, and need no state
     const stuck = await rig.leaseOne(POLL);
     const other = await rig.leaseOne(POLL);
     assert.deepEqual(offsetsOf([stuck, other]), [0, 1_000_000]);
-    assert.ok(rig.meter.bytesMax - rig.meter.free <= limits.recordCacheBytesMax);
+    assert.ok(rig.meter.bytesMax - rig.meter.free <= memoryPlan().workerCacheBytes);
     await rig.report(resultOf(other));
     assert.equal(await rig.consumers.rewrite(), true);
     const state = await rig.read(CONSUMERS_TOPIC);

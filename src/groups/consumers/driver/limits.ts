@@ -50,8 +50,7 @@ export const storedValueBytes = 64;
 export const reloadPauseMsMin = 50;
 export const reloadPauseMsMax = 2_000;
 
-/** Records in memory for all groups, at most; and as a fraction of the memory for callers. */
-export const recordCacheBytesMax: number = 64 * MiB;
+/** The records in memory for all groups take at most this fraction of the meter, which a small heap reduces. */
 export const recordCacheMeterFraction: number = 1 / 4;
 /** Unused records leave the memory after one to two times this. */
 export const recordCacheIdleMs = 5_000;

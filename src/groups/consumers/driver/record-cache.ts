@@ -8,6 +8,7 @@ import {
   sleep,
   withFetches,
 } from "#base";
+import { memoryPlan } from "#memory";
 import { isUnreadable } from "#storage/compression";
 import { isOutdated } from "#server/service";
 import type { Account, PartitionReader } from "#server/service";
@@ -56,7 +57,7 @@ export class RecordCache {
   constructor(deps: Dependencies) {
     this.#deps = deps;
     const fractionBytes = limits.recordCacheMeterFraction * deps.meter.bytesMax;
-    this.#bytesMax = Math.min(limits.recordCacheBytesMax, fractionBytes);
+    this.#bytesMax = Math.min(memoryPlan().workerCacheBytes, fractionBytes);
   }
 
   beginRound(): void {

@@ -3,26 +3,24 @@
  * `--max-old-space-size=4096`, each thread could take 4 GiB. V8 reads them only when it creates a heap, so they
  * are changed while a thread starts. Then they are restored, for the threads of a program that embeds the server.
  */
-import { totalmem } from "node:os";
 import { setFlagsFromString } from "node:v8";
+import { nodeFlags, nodeMemoryBytes } from "#memory";
 
 const HEAP_FLAG = /--(max[-_](?:heap|(?:old|semi)[-_]space)[-_]size)(-percentage)?[= ](\d+)/g;
 
 /** Each flag with its value for a thread, and with that of the process. */
 function changedFlags(): (readonly [own: string, former: string])[] {
-  const options = [process.env["NODE_OPTIONS"], ...process.execArgv].join(" ");
-  const memoryMiB = Math.min(process.constrainedMemory() || Infinity, totalmem()) / 2 ** 20;
-  const flags = [...options.matchAll(HEAP_FLAG)].map(([, name, isPercent, value]) => {
+  const memoryMiB = nodeMemoryBytes() / 2 ** 20;
+  return [...nodeFlags().matchAll(HEAP_FLAG)].map(([, name, isPercent, value]) => {
     const sizeMiB = isPercent ? Math.floor((memoryMiB * Number(value)) / 100) : value;
     return [`--${name}=0`, `--${name}=${sizeMiB}`] as const;
   });
-  return globalThis.gc === undefined ? [...flags, ["--expose-gc", "--no-expose-gc"]] : flags;
 }
 
 let startingCount = 0;
 let changed: ReturnType<typeof changedFlags> = [];
 
-/** A thread that starts before the result is called has its own limits, and the function `gc`. */
+/** A thread that starts before the result is called has its own limits. */
 export function setThreadFlags(): () => void {
   if (startingCount++ === 0) {
     changed = changedFlags();

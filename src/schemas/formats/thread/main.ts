@@ -1,7 +1,7 @@
 /** The program of a thread. Its first message says that it is ready. */
 import { getHeapStatistics } from "node:v8";
 import { parentPort, workerData } from "node:worker_threads";
-import * as limits from "../limits.ts";
+import { Collector, memoryPlan } from "#memory";
 import { Jobs, problemOf } from "./jobs.ts";
 import type { Problem } from "./jobs.ts";
 import { ownStatFile } from "./processor-time.ts";
@@ -27,7 +27,7 @@ const MEMORY_STEP_BYTES = 2 ** 20;
 // A batch can have a refusal for each record, and their stacks are never shown.
 Error.stackTraceLimit = 0;
 const jobs = new Jobs(workerData as Int32Array);
-let liveBytes = 0;
+const collector = new Collector();
 let reportedBytes = 0;
 let measuredAtMs = -Infinity;
 
@@ -41,17 +41,14 @@ function answerTo([name, given]: [keyof Jobs, unknown[]]): Answer {
 
 /** V8 would leave the garbage of a large record until the heap is nearly full, and does nothing in an idle thread. */
 function reportMemory(): void {
-  let heap = getHeapStatistics();
-  const usedBytes = (): number => heap.used_heap_size + heap.external_memory;
-  if (usedBytes() > liveBytes + Math.max(limits.threadGarbageBytesMax, liveBytes / 2)) {
-    globalThis.gc?.();
-    heap = getHeapStatistics();
-    liveBytes = heap.used_heap_size;
-  }
+  if (collector.hasGrownBy(memoryPlan().schemaThreadGarbageBytes)) collector.collect();
+  const heap = getHeapStatistics();
   const bytes = heap.total_physical_size + heap.external_memory;
   if (Math.abs(bytes - reportedBytes) < MEMORY_STEP_BYTES) return;
   reportedBytes = bytes;
-  parentPort?.postMessage({ memory: { bytes, liveBytes } } satisfies Answer);
+  parentPort?.postMessage({
+    memory: { bytes, liveBytes: collector.liveHeapBytes },
+  } satisfies Answer);
 }
 
 parentPort?.on("message", (job: [keyof Jobs, unknown[]]) => {

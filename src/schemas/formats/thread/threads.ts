@@ -10,6 +10,7 @@ import {
   throwIfAborted,
 } from "#base";
 import type { Observer } from "#base";
+import { memoryPlan } from "#memory";
 import { startThread } from "#threads";
 import { reasonAt } from "../format.ts";
 import type { Schema } from "../format.ts";
@@ -45,9 +46,9 @@ export class TooCostly extends ProglogError {
 
 /** The threads of a server. They start at first use, and clients are served round robin. */
 export class Threads implements AsyncDisposable {
-  readonly #slots = new Semaphore(limits.threadsMax, { perSubjectMax: 1 });
+  readonly #slots = new Semaphore(memoryPlan().schemaThreads, { perSubjectMax: 1 });
   /** Clients without names cannot be told apart, so their topics are served round robin, and leave a thread free. */
-  readonly #unnamedSlots = new Semaphore(limits.threadsMax - 1, { perSubjectMax: 1 });
+  readonly #unnamedSlots = new Semaphore(memoryPlan().schemaThreads - 1, { perSubjectMax: 1 });
   readonly #all = new Set<Thread>();
   readonly #observer: Observer;
   #isClosed = false;
@@ -122,7 +123,7 @@ export class Thread {
   constructor(program: string, onExit: () => void) {
     const resourceLimits = {
       maxOldGenerationSizeMb: limits.threadHeapMiBMax,
-      maxYoungGenerationSizeMb: limits.threadYoungHeapMiBMax,
+      maxYoungGenerationSizeMb: memoryPlan().schemaThreadYoungBytes / 2 ** 20,
     };
     const restoreFlags = setThreadFlags();
     try {
@@ -210,7 +211,7 @@ export class Thread {
   #onAnswer({ result, problem, memory }: Answer): void {
     if (memory !== undefined) {
       this.#hold(memory.bytes);
-      this.#hasTooManySchemas = memory.liveBytes > limits.threadLiveBytesMax;
+      this.#hasTooManySchemas = memory.liveBytes > memoryPlan().schemaCacheBytes;
       if (this.#hasTooManySchemas && this.isIdle) void this.end();
     } else if (problem === undefined) this.#caller?.resolve(result);
     else this.#caller?.reject(invalid(problemText(problem)));

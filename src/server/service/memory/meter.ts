@@ -1,8 +1,7 @@
-import { totalmem } from "node:os";
 import { heldEntries, Quota, UsageBySubject } from "#base";
+import { memoryPlan } from "#memory";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
-import { usableHeapBytes } from "./heap-size.ts";
 
 /** The reason for closing a connection, as it is logged. */
 const REASON = "the memory held for callers exceeds the limit, and this connection holds the most";
@@ -12,9 +11,9 @@ const GOAL_FRACTION = 15 / 16;
 const RESERVED_FRACTION = 1 / 8;
 
 export interface MeterOptions {
-  /** The limit for requests and answers. Default: derived from the memory of the process. */
+  /** The limit for requests and answers. Default: from the memory plan. */
   readonly bytesMax?: number | undefined;
-  /** The limit for the calls themselves. Default: a fraction of the heap. */
+  /** The limit for the calls themselves. Default: from the memory plan. */
   readonly callsBytesMax?: number | undefined;
   /** Entries that the server holds itself, and that take from the same room. Default: none. */
   readonly held?: typeof heldEntries;
@@ -45,9 +44,8 @@ export class Meter {
 
   constructor({ bytesMax, callsBytesMax, held = { bytes: 0 } }: MeterOptions = {}) {
     this.#held = held;
-    const { memory, heap } = processMemory();
-    this.bytesMax = bytesMax ?? growthBytesMax(memory, heap);
-    this.callsBytesMax = callsBytesMax ?? limits.callsHeapFraction * heap;
+    this.bytesMax = bytesMax ?? memoryPlan().requestBytes;
+    this.callsBytesMax = callsBytesMax ?? memoryPlan().callBytes;
     this.#callsBytes = new Quota(this.callsBytesMax, baseLimits.clientShareOfFree);
   }
 
@@ -301,17 +299,6 @@ let shared: Meter | undefined;
 /** The meter of this process. All servers and ports share it, because they share the memory. */
 export function processMeter(): Meter {
   return (shared ??= new Meter({ held: heldEntries }));
-}
-
-/** The memory limit of a container may be lower than the memory of the machine. */
-function processMemory(): { readonly memory: number; readonly heap: number } {
-  const memory = Math.min(process.constrainedMemory() || Infinity, totalmem());
-  return { memory, heap: usableHeapBytes(memory) };
-}
-
-function growthBytesMax(memory: number, heap: number): number {
-  const { callersBytesMax, callersMemoryFraction, callersHeapFraction } = limits;
-  return Math.min(callersBytesMax, callersMemoryFraction * memory, callersHeapFraction * heap);
 }
 
 /**

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
+import { memoryPlan } from "#memory";
 import { asLz4, asSnappy, compressed } from "../../../../test/support/compressed.ts";
 import { withoutRecords } from "../../../../test/support/removed-records.ts";
 import { decodeConsumeResponse } from "#api/codecs";
 import { BATCH_CODEC, BATCH_OVERHEAD_BYTES, encodeBatch } from "#base";
 import { CONSUME_RESPONSES } from "../../../protocols/grpc/consume-stream.ts";
 import * as baseLimits from "../../../base/limits.ts";
-import * as limits from "../limits.ts";
 import { asPlainRun, inflateRun } from "./inflate.ts";
 import { KeptPages, PageCache, RecordPage, trimBatches } from "./page.ts";
 import type { Page } from "./page.ts";
@@ -118,7 +118,7 @@ test("the cache finds pages by their first offset, and drops the least recently 
   const pageAt = (startOffset: number): Page => ({
     startOffset,
     endOffset: startOffset + 10,
-    bytes: limits.tailPagesBytesMax / 4,
+    bytes: memoryPlan().pageCacheBytes / 4,
     chunkAt: () => randomBytes(1),
     after: (offset) => offset + 1,
   });
@@ -130,7 +130,7 @@ test("the cache finds pages by their first offset, and drops the least recently 
   assert.equal(cache.find(10, 10), undefined);
   assert.ok(cache.find(0, 0));
   // A page above the limit stays until another page is added.
-  cache.keep({ ...pageAt(50), bytes: 2 * limits.tailPagesBytesMax });
+  cache.keep({ ...pageAt(50), bytes: 2 * memoryPlan().pageCacheBytes });
   assert.ok(cache.find(50, 50));
   assert.equal(cache.find(40, 40), undefined);
 });

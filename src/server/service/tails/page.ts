@@ -8,8 +8,8 @@ import {
   readBatchHeader,
   RecordCursor,
 } from "#base";
+import { memoryPlan } from "#memory";
 import type { PartitionReader } from "../topics.ts";
-import * as limits from "../limits.ts";
 import type { RecordEncoding } from "./large-read.ts";
 
 /**
@@ -225,7 +225,7 @@ export class KeptPages {
 
 /**
  * The most recently used pages of a partition by first offset. The pages of all caches together have
- * at most `limits.tailPagesBytesMax`, except for a single larger one.
+ * at most `pageCacheBytes`, except for a single larger one.
  */
 export class PageCache {
   readonly #pages = new Map<number, KeptPage>();
@@ -258,7 +258,7 @@ export class PageCache {
     this.#kept.all.add(kept);
     this.#kept.bytes += kept.bytes;
     for (const oldest of this.#kept.all) {
-      if (this.#kept.bytes <= limits.tailPagesBytesMax || this.#kept.all.size === 1) return;
+      if (this.#kept.bytes <= memoryPlan().pageCacheBytes || this.#kept.all.size === 1) return;
       oldest.cache.#remove(oldest.page.startOffset);
     }
   }

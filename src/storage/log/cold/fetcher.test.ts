@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { memoryPlan } from "#memory";
 import { ManualClock } from "../../../../test/log/manual-clock.ts";
 import { ENTRY_TYPE, silentObserver } from "#base";
 import * as limits from "../limits.ts";
@@ -47,7 +48,7 @@ test("readers share a download, and fetched entries have limited memory", async 
   assert.equal(fetcher.totals.fetches, indexes.length);
   const keptBytes = (): number =>
     indexes.filter((index) => fetcher.chunkWith(index)).length * payload.length;
-  assert.ok(keptBytes() <= limits.fetchedBytesMax && fetcher.chunkWith(199));
+  assert.ok(keptBytes() <= memoryPlan().coldCacheBytes && fetcher.chunkWith(199));
   assert.ok(fetcher.held.bytes >= keptBytes());
   clock.advance(limits.fetchedIdleMs);
   fetcher.tidy(0);
@@ -82,7 +83,8 @@ test("the memory of a displaced chunk is freed at once, and that of the source i
   await fetch(1);
   const held = fetcher.chunkWith(1)?.entries?.[0]?.payload;
   assert.equal(held?.length, 2 ** 20);
-  for (let index = 2; index <= limits.fetchedBytesMax / payload.length; index++) await fetch(index);
+  for (let index = 2; index <= memoryPlan().coldCacheBytes / payload.length; index++)
+    await fetch(index);
   assert.deepEqual([held.length, payload.length], [0, 2 ** 20]);
 });
 

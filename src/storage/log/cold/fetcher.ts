@@ -1,5 +1,6 @@
 import { errorText, firstIndexWhere, ProglogError, Semaphore, unlessAborted } from "#base";
 import type { Entry } from "#base";
+import { memoryPlan } from "#memory";
 import { frameBytes } from "../format/entry.ts";
 import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import * as limits from "../limits.ts";
@@ -124,8 +125,10 @@ export class Fetcher {
     const others = this.#chunks.filter(({ subject }) => subject !== demand.subject);
     // Readers that pause still count for the total of their own subject, so that they do not displace each other.
     let roomBytes = Math.min(
-      limits.aheadBytesMax - bytesOf(own.filter(isAwaited)) - bytesOf(others.filter(isClaimed)),
-      limits.subjectAheadBytesMax - bytesOf(own.filter(isClaimed)),
+      memoryPlan().coldCacheBytes * limits.aheadFraction -
+        bytesOf(own.filter(isAwaited)) -
+        bytesOf(others.filter(isClaimed)),
+      memoryPlan().coldCacheBytes * limits.subjectAheadFraction - bytesOf(own.filter(isClaimed)),
     );
     for (const span of spans) {
       for (
@@ -346,7 +349,7 @@ export class Fetcher {
   /** Frees the least recently used chunks first. Unread chunks of active readers are freed last. */
   #makeRoom(bytes: number): void {
     const loaded = this.#chunks.filter(({ entries }) => entries !== undefined);
-    let excessBytes = bytesOf(loaded) + bytes - limits.fetchedBytesMax;
+    let excessBytes = bytesOf(loaded) + bytes - memoryPlan().coldCacheBytes;
     if (excessBytes <= 0) return;
     const isAwaited = this.#isAwaited(limits.coldReaderIdleMs);
     loaded.sort((a, b) => Number(isAwaited(a)) - Number(isAwaited(b)) || a.usedAtMs - b.usedAtMs);

@@ -1,6 +1,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ColdRead, firstIndexWhere, ProglogError, unlessAborted } from "#base";
 import type { Clock, ColdSpan, Entry } from "#base";
+import { memoryPlan } from "#memory";
 import { isDiskError } from "../disk/disk-errors.ts";
 import { decodeSkip, indexAfter, isSkip } from "../format/skip-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
@@ -192,7 +193,11 @@ export class ColdReads {
   async #readAhead(segment: Segment, reader: ColdWalk, former: Demand): Promise<void> {
     const walk = { ...reader, limit: Math.min(reader.limit, former.limit ?? Infinity) };
     if (walk.next() >= walk.limit) return;
-    const aheadBytes = Math.min(former.aheadBytes * AHEAD_FACTOR, limits.readerAheadBytesMax);
+    const aheadBytes = Math.min(
+      former.aheadBytes * AHEAD_FACTOR,
+      memoryPlan().coldCacheBytes * limits.readerAheadFraction,
+      limits.fetchBytesMax * AHEAD_FACTOR,
+    );
     const demand = { ...former, aheadBytes };
     this.#deps.fetcher.fetchAhead(await this.#plan(segment, walk, demand), demand);
   }

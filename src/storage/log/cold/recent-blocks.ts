@@ -1,6 +1,6 @@
 import { DEFAULT_TOPIC_ID, firstIndexWhere } from "#base";
+import { memoryPlan } from "#memory";
 import type { PartitionId } from "../format/topic-entry.ts";
-import * as limits from "../limits.ts";
 import type { Segment } from "../segment/segment.ts";
 import { type Block, blocksOf, type Indexed } from "./blocks.ts";
 
@@ -30,7 +30,7 @@ export class RecentBlocks {
   readonly #bytesMax: number;
   #bytes = 0;
 
-  constructor(bytesMax: number = limits.recentBlocksBytesMax) {
+  constructor(bytesMax: number = memoryPlan().coldBlockCacheBytes) {
     this.#bytesMax = bytesMax;
   }
 

@@ -41,7 +41,7 @@ export interface TimedReadOptions extends ReadBatchesOptions {
   readonly lastBatchBytes?: number | undefined;
   /**
    * For a reader that takes partitions one after the other: those that it reads next. The log keeps their batches if it
-   * passes them, so together they must fit into `windowCacheBytesMax`.
+   * passes them, so together they must fit into `windowCacheBytes`.
    */
   readonly companions?: readonly PartitionId[] | undefined;
 }

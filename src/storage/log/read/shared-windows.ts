@@ -16,6 +16,7 @@
  * - **Nothing depends on a window.** A batch that is not found here is searched through the index, which reports errors.
  */
 import { firstIndexWhere, freeBuffer, heldEntries, Semaphore } from "#base";
+import { memoryPlan } from "#memory";
 import type { IoFlow } from "#threads";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
@@ -333,7 +334,7 @@ export class SharedWindows {
     }
     for (const oldest of this.#windows) {
       const isFull =
-        this.#cachedBytes > limits.windowCacheBytesMax || this.#windows.size > limits.windowsMax;
+        this.#cachedBytes > memoryPlan().windowCacheBytes || this.#windows.size > limits.windowsMax;
       if (!isFull || oldest === window) return;
       if (oldest.loading === undefined) this.#drop(oldest);
     }

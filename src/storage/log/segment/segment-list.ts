@@ -1,5 +1,5 @@
 import { assert, firstIndexWhere } from "#base";
-import { indexCacheBytesMax } from "../limits.ts";
+import { memoryPlan } from "#memory";
 import type { Segment } from "./segment.ts";
 
 /** An optimistic lock: what a task has read before its edit. */
@@ -118,7 +118,7 @@ export class SegmentList {
     let bytes = 0;
     for (const each of this.#indexed) bytes += each.indexMemoryBytes;
     for (const each of this.#indexed) {
-      if (bytes <= indexCacheBytesMax) return;
+      if (bytes <= memoryPlan().indexCacheBytes) return;
       if (each === this.active || each === segment) continue;
       bytes -= each.indexMemoryBytes;
       each.dropIndexes();

@@ -1,0 +1,63 @@
+/** The memory limit of a container or a systemd unit. See cgroups(7) and proc_pid_mountinfo(5). */
+import { readFileSync } from "node:fs";
+import { posix } from "node:path";
+
+/** Above `memory.high`, the kernel throttles a process so hard that it misses heartbeats. */
+const LIMIT_FILES = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+
+/** Empty if the file is missing or unreadable, as on other systems or under Node's permission model. */
+export function readKernelFile(path: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch {
+    return "";
+  }
+}
+
+/**
+ * The lowest limit of the process's cgroup and its ancestors; Infinity or a huge number if there is none.
+ *
+ * `process.constrainedMemory()` reads only the process's own cgroup, and prefers the soft limit of cgroup v1, which is
+ * a reservation. Its result still counts otherwise, because it also covers other systems.
+ */
+export function containerLimitBytes(
+  read: (path: string) => string = readKernelFile,
+  constrainedBytes: number = process.constrainedMemory(),
+): number {
+  const bytesIn = (text: string | undefined): number => Number(text) || Infinity;
+  const folders = cgroupFolders(read);
+  const found = folders.flatMap((folder) => [
+    ...LIMIT_FILES.map((name) => bytesIn(read(`${folder}/${name}`))),
+    // With cgroup v1, this includes the ancestors that the container cannot see.
+    bytesIn(/^hierarchical_memory_limit (\d+)/m.exec(read(`${folder}/memory.stat`))?.[1]),
+  ]);
+  const isSoft = folders.some(
+    (folder) => bytesIn(read(`${folder}/memory.soft_limit_in_bytes`)) === constrainedBytes,
+  );
+  return Math.min(...found, isSoft ? Infinity : constrainedBytes || Infinity);
+}
+
+/** The folders of the process's memory cgroup and of its visible ancestors. */
+function cgroupFolders(read: (path: string) => string): string[] {
+  const memberships = read("/proc/self/cgroup");
+  const v1Path = /^\d+:(?:\w+,)*memory(?:,\w+)*:(.*)$/m.exec(memberships)?.[1];
+  const path = v1Path ?? /^0::(.*)$/m.exec(memberships)?.[1];
+  if (path === undefined) return [];
+  const type = v1Path === undefined ? / - cgroup2 / : / - cgroup \S+ \S*\bmemory\b/;
+  const mounts = read("/proc/self/mountinfo")
+    .split("\n")
+    .filter((line) => type.test(line));
+  return mounts.flatMap((line) => {
+    const [root = "/", mountPoint = ""] = line.split(" ").slice(3, 5).map(unescaped);
+    // A container may have only its own part of the hierarchy mounted.
+    const names = posix.relative(root, path).split("/").filter(Boolean);
+    if (names[0] === "..") return [];
+    return [mountPoint, ...names.map((_, at) => posix.join(mountPoint, ...names.slice(0, at + 1)))];
+  });
+}
+
+function unescaped(field: string): string {
+  return field.replace(/\\([0-7]{3})/g, (_, octal: string) =>
+    String.fromCharCode(parseInt(octal, 8)),
+  );
+}

@@ -1,0 +1,105 @@
+/** V8 sizes each heap without knowing what buffers and other threads need, so the server bounds the garbage itself. */
+import { performance, PerformanceObserver } from "node:perf_hooks";
+import { getHeapStatistics, setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { memoryPlan, usedMemoryBytes } from "./process-memory.ts";
+
+/** A collection takes time in proportion to the live objects, so a large heap may have this fraction of garbage. */
+const GARBAGE_OF_LIVE_HEAP = 0.5;
+/** Beyond this heap, the pause of a forced collection could delay heartbeats enough to cause an election. */
+const FORCED_HEAP_BYTES_MAX = 128 * 2 ** 20;
+/** A process is idle after this many checks with a low event loop utilization. By then, its caches have expired. */
+const IDLE = { checkMs: 15_000, checks: 3, utilizationMax: 0.1 };
+/** Less growth is not worth a pause. */
+const BURST_BYTES_MIN = 32 * 2 ** 20;
+
+/** Collects the garbage of the calling thread. */
+export class Collector {
+  /** The objects that the last forced collection has left. */
+  liveHeapBytes = 0;
+  /** The lowest use since then, with buffers. */
+  #floorBytes = 0;
+  #gc: NodeJS.GCFunction | undefined;
+
+  /** Whether objects and buffers have grown by more than this since the last collection. */
+  hasGrownBy(garbageBytes: number): boolean {
+    const bytes = usedBytes();
+    this.#floorBytes = Math.min(this.#floorBytes, bytes);
+    return (
+      bytes - this.#floorBytes > Math.max(garbageBytes, GARBAGE_OF_LIVE_HEAP * this.liveHeapBytes)
+    );
+  }
+
+  /** `shrinks`: also compacts the heap and returns its empty pages to the system, which takes longer. */
+  collect(shrinks = false): void {
+    this.#gc ??= gcOfNewContext() ?? exposeGc();
+    this.#gc?.();
+    if (shrinks) this.#gc?.({ type: "major", execution: "sync", flavor: "last-resort" });
+    // V8 frees dead buffers in the background. The next collection waits for that, and this kind is cheap.
+    this.#gc?.(true);
+    this.liveHeapBytes = getHeapStatistics().used_heap_size;
+    this.#floorBytes = usedBytes();
+  }
+}
+
+/** Keeps the garbage of the calling thread within its share, while the process is near its limit. */
+export function boundGarbage(share: "garbageBytes" | "poolThreadGarbageBytes"): void {
+  const collector = new Collector();
+  afterCollections(() => {
+    const plan = memoryPlan();
+    // V8's incremental collection starts at about the share. A forced one pauses the thread, so it waits for twice that.
+    if (
+      collector.hasGrownBy(2 * plan[share]) &&
+      mayPause() &&
+      usedMemoryBytes() > plan.criticalBytes
+    )
+      collector.collect();
+  });
+}
+
+/** V8 collects only while a program allocates, so the garbage of a burst would stay for as long as the server is idle. */
+export function collectAfterBursts(): void {
+  const collector = new Collector();
+  let since = performance.eventLoopUtilization();
+  let [idleChecks, lowestBytes] = [0, usedMemoryBytes()];
+  const check = (): void => {
+    const isIdle = performance.eventLoopUtilization(since).utilization < IDLE.utilizationMax;
+    since = performance.eventLoopUtilization();
+    idleChecks = isIdle ? idleChecks + 1 : 0;
+    const bytes = usedMemoryBytes();
+    lowestBytes = Math.min(lowestBytes, bytes);
+    if (idleChecks < IDLE.checks || bytes - lowestBytes < BURST_BYTES_MIN || !mayPause()) return;
+    collector.collect(true);
+    lowestBytes = bytes;
+  };
+  setInterval(check, IDLE.checkMs).unref();
+}
+
+function mayPause(): boolean {
+  return getHeapStatistics().used_heap_size <= FORCED_HEAP_BYTES_MAX;
+}
+
+/** Calls back after V8's own collections in this thread. They follow every few MiB of allocations, and stop when it is idle. */
+export function afterCollections(listener: () => void): void {
+  new PerformanceObserver(listener).observe({ entryTypes: ["gc"] });
+}
+
+function usedBytes(): number {
+  const heap = getHeapStatistics();
+  return heap.used_heap_size + heap.external_memory;
+}
+
+/** Undefined in runtimes without V8's flags, and if another thread has reset the flag meanwhile. */
+function exposeGc(): NodeJS.GCFunction | undefined {
+  setFlagsFromString("--expose-gc");
+  try {
+    return gcOfNewContext();
+  } finally {
+    setFlagsFromString("--no-expose-gc");
+  }
+}
+
+/** In a thread's own context, `gc` can be any variable of its minified script. */
+function gcOfNewContext(): NodeJS.GCFunction | undefined {
+  return runInNewContext("globalThis.gc") as NodeJS.GCFunction | undefined;
+}

@@ -1,0 +1,41 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type MemoryPlan, planMemory } from "./memory-plan.ts";
+
+const MiB = 2 ** 20;
+const planFor = (limitMiB: number, isDedicated = true, heapBytes = Infinity) =>
+  planMemory({ limitBytes: limitMiB * MiB, heapBytes, isDedicated });
+const NAMES = Object.keys(planFor(256)) as (keyof MemoryPlan)[];
+const CACHES = NAMES.filter((name) => name.endsWith("CacheBytes"));
+
+test("every size is positive, and none falls as the limit rises", () => {
+  for (let limitMiB = 64; limitMiB < 9_000; limitMiB += 16) {
+    const [smaller, larger] = [planFor(limitMiB), planFor(limitMiB + 16)];
+    for (const name of NAMES)
+      assert.ok(smaller[name] > 0 && smaller[name] <= larger[name], `${name} at ${limitMiB}`);
+  }
+});
+
+test("all caches together take at most a third of the limit", () => {
+  for (let limitMiB = 256; limitMiB < 9_000; limitMiB += 16) {
+    const plan = planFor(limitMiB);
+    assert.ok(
+      CACHES.reduce((sum, name) => sum + plan[name], 0) <= plan.limitBytes / 3,
+      `${limitMiB} MiB`,
+    );
+  }
+});
+
+test("caches grow beyond 1 GiB only if the limit is the server's own", () => {
+  assert.equal(planFor(2_048).indexCacheBytes, 2 * planFor(1_024).indexCacheBytes);
+  for (const name of CACHES) {
+    assert.equal(planFor(64_000, false)[name], planFor(1_024)[name]);
+    assert.equal(planFor(256, false)[name], planFor(256)[name]);
+  }
+});
+
+test("requests and calls are bounded by both the limit and the heap", () => {
+  assert.equal(planFor(256).requestBytes, 64 * MiB);
+  assert.ok(planFor(256).callBytes < 100 * MiB, "Node's default heap may be far above the limit");
+  assert.equal(planFor(8_192, true, 80 * MiB).requestBytes, 30 * MiB);
+});

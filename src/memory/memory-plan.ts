@@ -1,0 +1,158 @@
+/**
+ * Divides the memory limit of a process. Every cache, buffer and thread pool of a server takes its size from here.
+ *
+ * Only amounts that trade memory for speed belong in this file. Limits on records, stored batches and replicated
+ * tables are in the `limits.ts` files, because all servers of a cluster must agree on them. A single entry may
+ * therefore exceed any size below.
+ */
+const MiB = 2 ** 20;
+
+/** The limits for which the tables have a column. Values between them are interpolated. */
+const LIMITS_MIB = [256, 512, 1_024, 4_096] as const;
+type Row = readonly [number, number, number, number];
+
+/** The smallest limit in which ordinary use works. Nothing in the tables shrinks any further. */
+export const MEMORY_LIMIT_BYTES_MIN: number = LIMITS_MIB[0] * MiB;
+/** A process that shares its memory with other programs uses at most the column of this limit. */
+const SHARED_LIMIT_MIB = 1_024;
+
+/** These add up with `requestBytes`, the runtime and the live objects. */
+const OWN_MIB = {
+  /** The newest batches, for readers at the end of a partition. */
+  tailCacheBytes: [2, 4, 8, 32],
+  /** The newest entries, for followers that are up to date. They share their buffers with the tail cache. */
+  raftTailBytes: [4, 8, 8, 32],
+  /** Older entries that were read for followers. */
+  catchUpBytes: [4, 16, 40, 40],
+  /** The indexes of sealed segments. */
+  indexCacheBytes: [6, 24, 64, 256],
+  /** The blocks that partitions have in cold segments. */
+  coldBlockCacheBytes: [1, 4, 8, 32],
+  /** Encoded records that the readers of one wire format share. */
+  pageCacheBytes: [2, 6, 16, 64],
+  /** Appends of all gRPC streams that have no response yet. */
+  grpcAppendingBytes: [6, 12, 24, 24],
+  /** The same for Kafka's clients: one write while the next one gathers, and at most half of a subject's share. */
+  kafkaAppendingBytes: [4, 8, 12, 12],
+} as const;
+
+/** Garbage does not stay, so a process that shares its memory gets all columns of these. */
+const GARBAGE_MIB = {
+  /** The young generation of the main thread. V8 needs twice this size. */
+  semiSpaceBytes: [2, 8, 16, 64],
+  /**
+   * V8 frees short-lived buffers when they reach a multiple of this size. With Node 24's default of 32, a full
+   * collection comes first, for each 64 MB.
+   */
+  youngBufferBytes: [2, 4, 8, 8],
+  /** The dead objects and buffers of the main thread, while the process is above `pressureBytes`. */
+  garbageBytes: [16, 64, 192, 768],
+  /** The same for a background thread, and for a schema thread. */
+  poolThreadGarbageBytes: [6, 16, 64, 256],
+  schemaThreadGarbageBytes: [6, 16, 32, 32],
+} as const;
+
+/** The memory meter counts these as a part of `requestBytes`, so requests wait while they are in use. */
+const METERED_MIB = {
+  /** The batches that readers of interleaved partitions have loaded together. */
+  windowCacheBytes: [8, 16, 32, 128],
+  /** Entries that were downloaded from the archive. */
+  coldCacheBytes: [12, 28, 48, 192],
+  /** The records that wait for workers. */
+  workerCacheBytes: [8, 24, 64, 256],
+  /** The young generation of a background thread, and that of a schema thread. */
+  poolThreadYoungBytes: [2, 4, 8, 8],
+  schemaThreadYoungBytes: [3, 6, 24, 24],
+  /** A schema thread keeps its schemas parsed. Beyond this size, a new thread replaces it. */
+  schemaCacheBytes: [24, 48, 96, 96],
+} as const;
+
+const COUNTS = {
+  /** Background work has few jobs at a time, so further threads would be idle. */
+  poolThreads: [1, 2, 4, 4],
+  /** Clients without a name leave one of these free. */
+  schemaThreads: [2, 2, 3, 3],
+} as const;
+
+/** Requests are partly objects, so they have a share of the heap too. */
+const REQUESTS = { ofLimit: 1 / 4, ofHeap: 3 / 8 };
+export const REQUEST_BYTES_MAX: number = 1_024 * MiB;
+const KEY_TABLE_OF_REQUESTS = 1 / 4;
+/** Calls need about as much memory outside the heap. */
+const CALLS_OF_HEAP = 0.4;
+/** The old generation. Buffers, threads and the page cache need the rest. */
+const HEAP_OF_LIMIT = 0.6;
+const PRESSURE_OF_LIMIT = 0.5;
+const CRITICAL_OF_LIMIT = 0.8;
+/** The young generation of Node 20, with which the shares of the heap were measured. */
+export const MEASURED_YOUNG_BYTES: number = 48 * MiB;
+
+export interface AvailableMemory {
+  readonly limitBytes: number;
+  /** V8's limit for the heap of the main thread. */
+  readonly heapBytes: number;
+  /** Whether the limit is meant for the server alone, unlike the memory of a machine or of an application. */
+  readonly isDedicated: boolean;
+}
+
+type Columns<Table> = { readonly [Name in keyof Table]: number };
+
+export interface MemoryPlan extends Columns<
+  typeof OWN_MIB & typeof GARBAGE_MIB & typeof METERED_MIB & typeof COUNTS
+> {
+  readonly limitBytes: number;
+  /** The largest old generation that leaves room for the rest. */
+  readonly oldSpaceBytes: number;
+  /** Above the first use, V8 starts its incremental collections sooner. Above the second, the server forces them. */
+  readonly pressureBytes: number;
+  readonly criticalBytes: number;
+  /** The limit of the memory meter: requests and unsent responses of all connections. */
+  readonly requestBytes: number;
+  /** The part of it that the keys of a compaction round may take. More keys take more passes. */
+  readonly keyTableBytes: number;
+  /** The heap for the objects and headers of running calls. */
+  readonly callBytes: number;
+}
+
+export function planMemory({ limitBytes, heapBytes, isDedicated }: AvailableMemory): MemoryPlan {
+  const columnMiB = Math.min(limitBytes / MiB, isDedicated ? Infinity : SHARED_LIMIT_MIB);
+  const oldSpaceBytes = Math.floor(HEAP_OF_LIMIT * limitBytes);
+  const usableHeapBytes = Math.min(heapBytes, oldSpaceBytes + MEASURED_YOUNG_BYTES);
+  const requestBytes = Math.min(
+    REQUEST_BYTES_MAX,
+    REQUESTS.ofLimit * limitBytes,
+    REQUESTS.ofHeap * usableHeapBytes,
+  );
+  return {
+    ...columnOf(GARBAGE_MIB, limitBytes / MiB, MiB),
+    ...columnOf({ ...OWN_MIB, ...METERED_MIB }, columnMiB, MiB),
+    ...columnOf(COUNTS, columnMiB, 1),
+    limitBytes,
+    oldSpaceBytes,
+    pressureBytes: PRESSURE_OF_LIMIT * limitBytes,
+    criticalBytes: CRITICAL_OF_LIMIT * limitBytes,
+    requestBytes,
+    keyTableBytes: Math.floor(KEY_TABLE_OF_REQUESTS * requestBytes),
+    callBytes: CALLS_OF_HEAP * usableHeapBytes,
+  };
+}
+
+function columnOf<Table extends Record<string, Row>>(
+  table: Table,
+  limitMiB: number,
+  unit: number,
+): Columns<Table> {
+  const values = Object.entries(table).map(([name, row]) => [
+    name,
+    unit * Math.floor(interpolate(row, limitMiB)),
+  ]);
+  return Object.fromEntries(values) as Columns<Table>;
+}
+
+function interpolate(row: Row, limitMiB: number): number {
+  const upper = LIMITS_MIB.findIndex((each) => each >= limitMiB);
+  if (upper <= 0) return upper === 0 ? row[0] : row[3];
+  const [lowMiB, highMiB] = LIMITS_MIB.slice(upper - 1) as [number, number];
+  const [low, high] = row.slice(upper - 1) as [number, number];
+  return low + ((high - low) * (limitMiB - lowMiB)) / (highMiB - lowMiB);
+}

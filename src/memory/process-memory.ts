@@ -1,0 +1,72 @@
+/** The memory plan of this process. All its servers and logs share one, because they share the memory. */
+import { totalmem } from "node:os";
+import { getEnvironmentData, setEnvironmentData } from "node:worker_threads";
+import { containerLimitBytes, readKernelFile } from "./cgroup.ts";
+import { oldSpaceFlagBytes, usableHeapBytes } from "./heap-size.ts";
+import { MEMORY_LIMIT_BYTES_MIN, planMemory } from "./memory-plan.ts";
+import type { MemoryPlan } from "./memory-plan.ts";
+
+/** A heap limit of up to this fraction of the memory is not reported. It is common advice for Node programs. */
+const TOLERATED_HEAP_FRACTION = 0.75;
+/** Threads inherit the plan under this key. */
+const PLAN_KEY = "proglog.memoryPlan";
+
+let settingBytes = Infinity;
+let ownsProcess = false;
+let plan = getEnvironmentData(PLAN_KEY) as MemoryPlan | undefined;
+
+export function memoryPlan(): MemoryPlan {
+  if (plan !== undefined) return plan;
+  const containerBytes = containerLimitBytes();
+  plan = planMemory({
+    limitBytes: Math.min(settingBytes, containerBytes, totalmem()),
+    heapBytes: usableHeapBytes(),
+    isDedicated: settingBytes < Infinity || (ownsProcess && containerBytes < totalmem()),
+  });
+  setEnvironmentData(PLAN_KEY, plan);
+  return plan;
+}
+
+/** Applies `memory-limit`; 0 restores the default. Parts that are already running may keep their sizes. */
+export function setMemoryLimit(bytes: number): void {
+  if ((bytes || Infinity) === settingBytes) return;
+  settingBytes = bytes || Infinity;
+  plan = undefined;
+}
+
+/** Declares that no application shares the process, so that the caches may grow into a large container. */
+export function dedicateProcess(): void {
+  ownsProcess = true;
+  plan = undefined;
+}
+
+/** The memory that the kernel cannot reclaim: `RssAnon` on Linux, and the resident set on other systems. */
+export function usedMemoryBytes(): number {
+  const kiB = /^RssAnon:\s*(\d+)/m.exec(readKernelFile("/proc/self/status"))?.[1];
+  return kiB === undefined ? process.memoryUsage.rss() : 1_024 * Number(kiB);
+}
+
+/** Why the process may not fit into its limit, as sentences for the operator. */
+export function memoryProblems(): string[] {
+  const { limitBytes, oldSpaceBytes } = memoryPlan();
+  const heapBytes = oldSpaceFlagBytes() ?? 0;
+  const inMiB = (bytes: number): number => Math.floor(bytes / 2 ** 20);
+  const limit = `${inMiB(limitBytes)} MiB`;
+  const problems: string[] = [];
+  if (limitBytes < MEMORY_LIMIT_BYTES_MIN) {
+    problems.push(
+      `the memory limit is ${limit}, so the server may run out of memory under load: give it at least ${inMiB(MEMORY_LIMIT_BYTES_MIN)} MiB`,
+    );
+  }
+  if (settingBytes < Infinity && settingBytes > limitBytes) {
+    problems.push(
+      `memory-limit is ${inMiB(settingBytes)} MiB, but the container or machine has only ${limit}, which the server uses instead: lower or remove the setting`,
+    );
+  }
+  if (heapBytes > TOLERATED_HEAP_FRACTION * limitBytes) {
+    problems.push(
+      `Node's heap limit of ${inMiB(heapBytes)} MiB leaves too little of the memory limit of ${limit} for buffers: use --max-old-space-size=${inMiB(oldSpaceBytes)}`,
+    );
+  }
+  return problems;
+}
