@@ -20,6 +20,11 @@ export const exportSpoolFreeFraction = 0.25;
 export const mirrorStreamsMax = 16;
 /** Partitions that are visited at the same time. Each has a read window and the buffer of a producer. */
 export const mirrorVisitsMax = 16;
+/** The unacknowledged records of all partitions, and those that each one may have even above that total. */
+export const mirrorSentBytesMax: number = 16 * 2 ** 20;
+export const mirrorPartitionSentBytesMin: number = 256 * 1024;
+/** What such a record counts besides its content: about the memory of its promises. */
+export const mirrorSentRecordBytes = 512;
 /** How often `mirror` looks for added partitions, and for new records in those without a stream. */
 export const mirrorPollMs = 500;
 /** How often `mirror` reads the end of the source, to show the lag. */

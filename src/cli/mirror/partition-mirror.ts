@@ -12,6 +12,7 @@ import {
   portableBatch,
   ProglogError,
   readBatchHeader,
+  recordBytes,
 } from "#base";
 import type { TopicPartition } from "#base";
 import type { Producer, RecordsOptions } from "#clients/node";
@@ -22,6 +23,7 @@ import * as limits from "../limits.ts";
 import { Pieces } from "./pieces.ts";
 import { startOf } from "./resume.ts";
 import type { PartitionPair } from "./resume.ts";
+import { SendWindow } from "./send-window.ts";
 
 export interface CopyOptions {
   /** Wait for new records until the signal is aborted. */
@@ -36,13 +38,15 @@ export interface CopyOptions {
 export class PartitionMirror {
   readonly pair: PartitionPair;
   readonly #producerName: string;
+  readonly #window: SendWindow;
   /** The source's offset at which the first `copy` began; undefined before. */
   from: number | undefined;
   /** The source's offset below which all records are durable in the mirror. */
   next = 0;
   #gapOffsets = 0;
 
-  constructor(pair: PartitionPair, producerName: string) {
+  constructor(pair: PartitionPair, producerName: string, sharedWindow?: SendWindow) {
+    this.#window = new SendWindow(sharedWindow);
     this.pair = pair;
     this.#producerName = producerName;
   }
@@ -130,14 +134,28 @@ export class PartitionMirror {
           if (!pieces.isEmpty) await flushPieces();
           const sent = producer.trySend(record) ?? (await producer.send(record));
           taken = offset + 1;
-          sent.ack.then(
-            () => (this.next = Math.max(this.next, offset + 1)),
-            () => stop.abort(),
-          );
+          const bytes = recordBytes(record) + limits.mirrorSentRecordBytes;
+          const settled = this.#track(sent.ack, taken, bytes, stop);
+          if (this.#window.isFull) await settled;
         }
       }
       await flushPieces();
     }
+  }
+
+  /** Counts a record in the window until its append has ended. Never rejects. */
+  #track(ack: Promise<unknown>, next: number, bytes: number, stop: AbortController): Promise<void> {
+    this.#window.add(bytes);
+    return ack.then(
+      () => {
+        this.#window.add(-bytes);
+        this.next = Math.max(this.next, next);
+      },
+      () => {
+        this.#window.add(-bytes);
+        stop.abort();
+      },
+    );
   }
 }
 

@@ -19,6 +19,7 @@ import {
 } from "../topic-shape.ts";
 import { PartitionMirror, producerNameOf } from "./partition-mirror.ts";
 import { compactedIn, noticeOfRounds, startOf } from "./resume.ts";
+import { SendWindow } from "./send-window.ts";
 
 export interface TopicMirrorOptions {
   readonly original: Client;
@@ -43,6 +44,7 @@ export class TopicMirror {
   /** Aborted by the command's signal, and by the first failure. */
   readonly #stop = new AbortController();
   readonly #streams: Promise<void>[] = [];
+  readonly #window = new SendWindow();
   #failure: ProglogError | undefined;
   /** The client may not create topics, so the first append does. */
   #createsByAppend = false;
@@ -311,7 +313,7 @@ export class TopicMirror {
     const suffix = partition === 0 ? "" : `/${partition}`;
     const name =
       producerName === undefined ? producerNameOf({ topic, partition }) : producerName + suffix;
-    return new PartitionMirror(pair, name);
+    return new PartitionMirror(pair, name, this.#window);
   }
 
   #hasStream(partition: number): boolean {
