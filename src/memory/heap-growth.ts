@@ -20,7 +20,7 @@ let nextCheckMs = 0;
  *
  * Near the memory limit, garbage is collected sooner. The server's caches may also grow with a container's limit.
  *
- * This changes the whole process, so only a process that runs nothing but a server or a backup should call it.
+ * This changes the whole process, so only a process that runs nothing but a server or a command should call it.
  */
 export function letHeapGrow(): void {
   if (flags.size > 0) return;

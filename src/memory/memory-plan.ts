@@ -34,6 +34,11 @@ const OWN_MIB = {
   grpcAppendingBytes: [6, 12, 24, 24],
   /** The same for Kafka's clients: one write while the next one gathers, and at most half of a subject's share. */
   kafkaAppendingBytes: [4, 8, 12, 12],
+  /** A tail object of the archive, until its upload is confirmed. More entries take more objects. */
+  archiveTailBytes: [4, 8, 16, 16],
+  /** The objects that a restore reads more than once, and those that it downloads ahead. Others are streamed. */
+  restoreKeptBytes: [16, 32, 64, 64],
+  restoreReadAheadBytes: [16, 32, 32, 32],
 } as const;
 
 /** Garbage does not stay, so a process that shares its memory gets all columns of these. */

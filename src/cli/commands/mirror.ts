@@ -1,6 +1,7 @@
 import type { Command } from "commander";
 import { DEFAULT_TOPIC, invalid } from "#base";
 import type { Client } from "#clients/node";
+import { letHeapGrow } from "#memory";
 import {
   addTlsOptions,
   addTopicArgument,
@@ -90,6 +91,7 @@ export function define(command: Command, run: Run): void {
 }
 
 async function mirror(context: Context, options: MirrorOptions): Promise<void> {
+  if (context.ownsProcess) letHeapGrow();
   const { topic = DEFAULT_TOPIC, partition } = options;
   const atMirror = withUserOfMirror(options);
   await using original = await connectToFollow(context, options, options.from);

@@ -4,6 +4,7 @@ import { shellWord } from "#base";
 import { restoreDataDirectory } from "#agent";
 import { pointText } from "#storage/archive";
 import type { RestoreTarget } from "#storage/archive";
+import { letHeapGrow } from "#memory";
 import {
   addStoreOptions,
   locationOf,
@@ -89,6 +90,7 @@ function targetOf({ to, toIndex }: RestoreOptions): RestoreTarget {
 }
 
 async function restore(context: Context, location: string, options: RestoreOptions): Promise<void> {
+  if (context.ownsProcess) letHeapGrow();
   const { out, json, signal, terminal } = context;
   const { takeOver = false } = options;
   const dataDir = typedPath(options.dataDir, "--data-dir");

@@ -8,6 +8,7 @@ import {
 } from "#base";
 import type { TopicPartition } from "#base";
 import type { Position } from "#clients/node";
+import { letHeapGrow } from "#memory";
 import { connectTo } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { EXIT } from "../exit-codes.ts";
@@ -35,6 +36,7 @@ export async function exportLog(
   directory: string | undefined,
   options: ExportOptions,
 ): Promise<number> {
+  if (context.ownsProcess) letHeapGrow();
   await using source = await openSource(context, directory, options);
   const { topic = DEFAULT_TOPIC, partition, from = "start" } = options;
   const topics = await wholeTopics(context, source, options);

@@ -1,6 +1,7 @@
 import { createReadStream } from "node:fs";
 import { addAbortSignal } from "node:stream";
 import { DEFAULT_TOPIC, misconfigured, recordLimitOf, unknownPartition } from "#base";
+import { letHeapGrow } from "#memory";
 import { connectTo } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { isOversized, oversizedBatch } from "../copied-record.ts";
@@ -27,6 +28,7 @@ export async function importLog(
   file: string | undefined,
   options: ImportOptions,
 ): Promise<void> {
+  if (context.ownsProcess) letHeapGrow();
   const { dataDir, address, topic = DEFAULT_TOPIC, partition } = options;
   if ((dataDir === undefined) === (address === undefined)) {
     throw misconfigured(

@@ -37,8 +37,6 @@ export const spoolMemoryBytesMax: number = MiB;
 export const spoolBlockBytes: number = MiB / 2;
 /** The free space that its disk must have. A backup has two such files at a time. */
 export const spoolFreeBytesMin: number = 3 * packBytesMax;
-/** A tail object ends after this size of entries. It is in memory until its upload is confirmed. */
-export const tailObjectBytesMax: number = 8 * MiB;
 /**
  * The entry that a read cuts is read again, so a read of the log is as long as this many entries like
  * the last one, within `copyStepBytes` and this size.
@@ -53,11 +51,8 @@ export const mergedPackBytesMax: number = 32 * MiB;
 export const smallPackBytesMax: number = 64 * 1024;
 /** The entries that a restore has appended and that are not durable yet: twice this size. */
 export const restoreSyncBytes: number = 4 * MiB;
-/** The objects that a restore keeps in memory because it reads them again: the tail, and a small last pack. */
-export const keptBytesMax: number = 16 * MiB;
-/** The objects that a restore or a check downloads at a time, and their size. Larger ones are streamed. */
+/** The objects that a restore or a check downloads at a time. The memory plan limits their size. */
 export const readAheadObjectsMax = 16;
-export const readAheadBytesMax: number = 16 * MiB;
 /** About the size of an entry whose records are removed: as it is appended, and in a rewritten segment. */
 export const emptiedEntryBytes = 144;
 export const packedEntryBytes = 8;

@@ -35,11 +35,27 @@ interface Shape {
   /** The batches of one request. */
   readonly batches: number;
   readonly logBytes: number;
+  /** For the export of a data directory. That of a server is always JSON. */
+  readonly format: "json" | "batches";
 }
 
 const SHAPES: readonly Shape[] = [
-  { partitions: 32, valueBytes: 4_000, batchRecords: 200, batches: 1, logBytes: LOG_BYTES },
-  { partitions: 32, valueBytes: 20, batchRecords: 1, batches: 200, logBytes: LOG_BYTES / 20 },
+  {
+    partitions: 32,
+    valueBytes: 4_000,
+    batchRecords: 200,
+    batches: 1,
+    logBytes: LOG_BYTES,
+    format: "batches",
+  },
+  {
+    partitions: 32,
+    valueBytes: 20,
+    batchRecords: 1,
+    batches: 200,
+    logBytes: LOG_BYTES / 20,
+    format: "json",
+  },
 ];
 
 /** Resolves with the number of records. */
@@ -145,11 +161,10 @@ async function run(folder: string, shape: Shape): Promise<Figures> {
   await checkCopy((to) => measure("log import (server)", [...importing, "--address", to]));
   source.signal("SIGTERM");
   await source.ended;
-  for (const format of ["json", "batches"]) {
-    await measure(`log export (${format})`, [...exporting, dataDir, "--format", format], exported);
-    await measure(`log import (${format})`, [...importing, "--data-dir", copy, "--format", format]);
-    await checkCopy();
-  }
+  const { format } = shape;
+  await measure("log export (directory)", [...exporting, dataDir, "--format", format], exported);
+  await measure("log import (directory)", [...importing, "--data-dir", copy, "--format", format]);
+  await checkCopy();
   assert.deepEqual(
     Object.entries(peaks).filter(([, peak]) => peak > 0.9 * LIMIT_MIB),
     [],

@@ -9,6 +9,7 @@ import {
   throwIfAborted,
 } from "#base";
 import type { Entry, Job } from "#base";
+import { memoryPlan } from "#memory";
 import {
   clipped,
   copyEntries,
@@ -95,7 +96,7 @@ export interface LogSourceOptions {
   readonly barrier: (signal?: AbortSignal) => Promise<void>;
   /** Creates an empty state of the kind that the log was opened with: the producer table. */
   readonly newState: () => SideState;
-  /** Default: `packBytesMax` and `tailObjectBytesMax`. */
+  /** Default: `packBytesMax` and `archiveTailBytes`. */
   readonly packBytesMax?: number | undefined;
   readonly tailBytesMax?: number | undefined;
 }
@@ -272,7 +273,7 @@ export class PackSource implements BackupSource {
   }
 
   /**
-   * The entries from `fromIndex` to `lastIndex`, or the first `tailObjectBytesMax` of them. A tail object is replayed,
+   * The entries from `fromIndex` to `lastIndex`, or the first `archiveTailBytes` of them. A tail object is replayed,
    * so it ends before a sparse segment. Throws `UNAVAILABLE` if it would begin in one: a pack is due for that.
    */
   async tail(
@@ -282,7 +283,7 @@ export class PackSource implements BackupSource {
     inThread?: InThread,
   ): Promise<Pack> {
     this.#checkRange(fromIndex, lastIndex);
-    const { tailBytesMax: bytesMax = limits.tailObjectBytesMax } = this.#options;
+    const { tailBytesMax: bytesMax = memoryPlan().archiveTailBytes } = this.#options;
     const before = await this.#entries.cursorAt(fromIndex);
     const merged = (): ProglogError =>
       new ProglogError(

@@ -1,8 +1,8 @@
 import { hasCode } from "#base";
+import { memoryPlan } from "#memory";
 import { commandPorts } from "../catalog/catalog.ts";
 import type { CommandOptions } from "../catalog/catalog.ts";
 import { asTail } from "../catalog/keys.ts";
-import * as limits from "../limits.ts";
 import { keyOf, objectBytes, objectOf } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { once } from "../stores/files.ts";
@@ -23,7 +23,7 @@ interface Kept {
 /**
  * The store of one restore or check. These need a tail object several times: for its row, for the state
  * at the target, and for its entries. Packs and tail objects never change, so they are downloaded once
- * and kept in memory, up to `keptBytesMax`. Objects that do not fit are read from the store each time.
+ * and kept in memory, up to `restoreKeptBytes`. Objects that do not fit are read from the store each time.
  */
 export class Downloads extends ForwardingStore {
   readonly #kept = new Map<string, Kept>();
@@ -41,7 +41,7 @@ export class Downloads extends ForwardingStore {
   override async get(key: string, options: GetOptions = {}): Promise<StoredObject | undefined> {
     const sizeBytes = this.#tailBytes.get(key);
     if (sizeBytes !== undefined)
-      this.#fetch({ key, sizeBytes }, limits.keptBytesMax, options.signal);
+      this.#fetch({ key, sizeBytes }, memoryPlan().restoreKeptBytes, options.signal);
     const whole = await this.#kept.get(key)?.whole;
     if (whole === undefined) return this.inner.get(key, options);
     const { bytes, of } = whole;
@@ -63,12 +63,12 @@ export class Downloads extends ForwardingStore {
 
   /** Begins the download of an object that will be read more than once. */
   keep(row: Row, signal: AbortSignal | undefined): void {
-    this.#fetch(objectOf(row), limits.keptBytesMax, signal);
+    this.#fetch(objectOf(row), memoryPlan().restoreKeptBytes, signal);
   }
 
   /**
    * Calls `read`, which reads the first of the rows for the last time. Meanwhile, the others are
-   * downloaded, as far as they fit into `readAheadBytesMax`.
+   * downloaded, as far as they fit into `restoreReadAheadBytes`.
    */
   async inOrder(
     rows: readonly Row[],
@@ -78,8 +78,8 @@ export class Downloads extends ForwardingStore {
     let aheadBytes = 0;
     for (const row of rows) {
       aheadBytes += objectBytes(row);
-      if (aheadBytes > limits.readAheadBytesMax) break;
-      const bytesMax = limits.keptBytesMax + limits.readAheadBytesMax;
+      if (aheadBytes > memoryPlan().restoreReadAheadBytes) break;
+      const bytesMax = memoryPlan().restoreKeptBytes + memoryPlan().restoreReadAheadBytes;
       this.#fetch(objectOf(row), bytesMax, signal);
     }
     await read();

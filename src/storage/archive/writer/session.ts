@@ -568,10 +568,7 @@ export class Session {
     return this.#options.retentionMs > 0 && featureLevel >= SPARSE_LEVEL;
   }
 
-  /**
-   * Releases the log and the tail up to the new end of the packs, and wakes the tasks that wait for
-   * it.
-   */
+  /** Releases the log and the tail up to the new end of the packs, and wakes the tasks that wait for it. */
   #handleListedPacks(): void {
     const { source, limits, onArchived } = this.#options;
     const { packs, head } = this.#catalog;
