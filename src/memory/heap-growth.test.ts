@@ -26,3 +26,27 @@ test("2 GB of short-lived buffers need few full garbage collections", { skip }, 
   const collections = stdout.match(/Mark-Compact/g)?.length ?? 0;
   assert.ok(collections >= 1 && collections < 10, `${collections} full collections`);
 });
+
+test("an idle process collects the buffers of a burst", () => {
+  const program = `
+    import { mock } from "node:test";
+    import { collectAfterBursts } from ${JSON.stringify(new URL("./garbage.ts", import.meta.url))};
+    let [check, utilization] = [undefined, 1];
+    mock.method(globalThis, "setInterval", (listener) => ((check = listener), { unref() {} }));
+    mock.method(performance, "eventLoopUtilization", () => ({ utilization }));
+    collectAfterBursts();
+    const keptAfterChecks = () => {
+      for (let n = 0; n < 3; n++) check();
+      return process.memoryUsage().arrayBuffers > 40e6;
+    };
+    globalThis.burst = Buffer.alloc(48e6, 1);
+    gc();
+    globalThis.burst = undefined;
+    const whileBusy = keptAfterChecks();
+    utilization = 0;
+    console.log(JSON.stringify([whileBusy, keptAfterChecks()]));
+  `;
+  const args = ["--import=tsx", "--expose-gc", "--input-type=module", "--eval", program];
+  const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: "utf8" });
+  assert.equal(stdout.trim(), "[true,false]", stderr);
+});

@@ -30,6 +30,8 @@ const OWN_MIB = {
   coldBlockCacheBytes: [1, 4, 8, 32],
   /** Encoded records that the readers of one wire format share. */
   pageCacheBytes: [2, 6, 16, 64],
+  /** The delayed records of one topic that are due, and those that are being rescheduled. */
+  delayedRecordBytes: [2, 8, 16, 16],
   /** Appends of all gRPC streams that have no response yet. */
   grpcAppendingBytes: [6, 12, 24, 24],
   /** The same for Kafka's clients: one write while the next one gathers, and at most half of a subject's share. */
@@ -65,6 +67,10 @@ const METERED_MIB = {
   coldCacheBytes: [12, 28, 48, 192],
   /** The records that wait for workers. */
   workerCacheBytes: [8, 24, 64, 256],
+  /** Of these, one read for the cursors of all partitions of a topic. */
+  cursorReadBytes: [2, 4, 8, 8],
+  /** Of these, what is kept of one large batch. The rest is decompressed again when it is needed. */
+  largeBatchKeptBytes: [4, 8, 8, 8],
   /** The young generation of a background thread, and that of a schema thread. */
   poolThreadYoungBytes: [2, 4, 8, 8],
   schemaThreadYoungBytes: [3, 6, 24, 24],

@@ -33,6 +33,17 @@ describe("the repository", () => {
     );
   });
 
+  test("a server's caches and buffers take their sizes from the memory plan", () => {
+    const size =
+      /const (\w*(?:cache|buffer|kept|ahead|fetched|tail|recent)\w*)[^=\n]*= (\d+) \* (?:MiB|1_?024 \* 1_?024|2 \*\* 20)/gi;
+    const names = src
+      .filter(({ path }) => !isTest(path) && !/^src\/(memory|clients|cli|console)\//.test(path))
+      .flatMap(({ text }) => [...text.matchAll(size)])
+      .flatMap(([, name, sizeMiB]) => (Number(sizeMiB) > 2 ? [name] : []));
+    // This one must hold the largest record, and fails a call instead of delaying it.
+    assert.deepEqual(names, ["forwardedWorkKeptBytesMax"]);
+  });
+
   test("only startThread creates worker threads", () => {
     const starters = src
       .filter(({ path, imports }) => !isTest(path) && imports.includes("node:worker_threads"))

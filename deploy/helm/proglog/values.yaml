@@ -142,6 +142,7 @@ resources:
   requests:
     cpu: 250m
     memory: 512Mi
+  # The server sizes its caches and buffers from this limit. It needs at least 256Mi.
   limits:
     memory: 1Gi
 

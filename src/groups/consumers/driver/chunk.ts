@@ -10,6 +10,7 @@ import {
   RecordCursor,
 } from "#base";
 import type { BatchHeader, LeasedRecord } from "#base";
+import { memoryPlan } from "#memory";
 import { cursorIn } from "#storage/compression";
 import { indexAt, NO_KEY } from "#groups/consumers/core";
 import type { Found, KeyRange } from "#groups/consumers/core";
@@ -182,7 +183,7 @@ export function* chunksOf(
 ): Generator<Chunk, void> {
   const [first] = batches;
   if (first === undefined) return;
-  const isLarge = (first.records ?? first.batch).length > limits.largeBatchKeptBytes;
+  const isLarge = (first.records ?? first.batch).length > memoryPlan().largeBatchKeptBytes;
   const from = isLarge ? offset : Math.min(offset, batchBaseOffset(first.batch));
   let chunk = new Chunk(from);
   let keptBytes = 0;
@@ -194,7 +195,7 @@ export function* chunksOf(
       while (!chunk.fill(cursor, leaderEpoch, log)) {
         yield chunk.seal();
         keptBytes += chunk.memoryBytes;
-        if (keptBytes >= limits.largeBatchKeptBytes && chunk.to > offset) return;
+        if (keptBytes >= memoryPlan().largeBatchKeptBytes && chunk.to > offset) return;
         chunk = new Chunk(chunk.to);
       }
       chunk.addGap(batchEndOffset(batch));

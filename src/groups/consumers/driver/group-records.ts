@@ -2,6 +2,7 @@ import { deadTopicOf, ProglogError } from "#base";
 import type { Clock, LeasedRecord } from "#base";
 import { DEAD_LETTERS, holeAt, onlyChosen } from "#groups/consumers/core";
 import type { Found, Group, Leased, Purpose, Source, SourceRecords } from "#groups/consumers/core";
+import { memoryPlan } from "#memory";
 import { topicDeleted } from "#server/service";
 import type { PartitionReader } from "#server/service";
 import { completed, originOfLetter } from "./dead-letter.ts";
@@ -38,7 +39,7 @@ export class GroupRecords implements RecordsOwner {
 
   /** Smaller for many partitions, so that the cache has room for the cursors of all. */
   get readBytes(): number {
-    const bytes = Math.floor(limits.cursorReadsBytes / this.#group.partitions.length);
+    const bytes = Math.floor(memoryPlan().cursorReadBytes / this.#group.partitions.length);
     return Math.min(bytes, limits.chunkBytesMax);
   }
 

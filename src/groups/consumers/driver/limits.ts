@@ -60,11 +60,8 @@ export const chunkBytesMin: number = 8 * KiB;
 export const chunkRecordsMax = 4_096;
 /** The memory for the index of one record in a piece. */
 export const chunkRecordBytes = 48;
-/** A read for the cursors of all partitions of a topic together, and one for the front of a lane. */
-export const cursorReadsBytes: number = 8 * MiB;
+/** A read for the front of a lane. */
 export const frontReadBytes: number = 32 * KiB;
-/** What is kept of one large batch. The rest is decompressed again when it is needed. */
-export const largeBatchKeptBytes: number = 8 * MiB;
 /** Concurrent reads for all groups. */
 export const consumerReadsMax = 4;
 /** Records from the log's memory that are parsed within one round. Further ones take a later turn. */
@@ -85,9 +82,8 @@ export const delays: Readonly<Record<"positionsMax" | "positionsMin" | "markersM
   positionsMin: 200,
   markersMax: 1_000_000,
 };
-/** The topics that have due records in memory, the size of those of one topic, and the objects of one record. */
+/** The topics that have due records in memory, and the objects of one record. */
 export const fetchingTopicsMax = 4;
-export const fetchedTopicBytesMax: number = 16 * MiB;
 export const fetchedRecordBytes = 800;
 /** The reads of a backlog begin small and grow by this factor, so that its first records do not wait for thousands. */
 export const fetchedRecordsFirst = 256;
@@ -104,8 +100,7 @@ export const lastRecordBytes = 80;
 /** The pause after pending records could not be read, and after a schedule could not be evaluated. */
 export const delayRetryMs = 1_000;
 export const cronRetryMs: number = 10 * 60_000;
-/** The pending records that are read to be written again, and the size that each counts for at least. */
-export const copiedPendingBytesMax: number = 16 * MiB;
+/** A pending record that is read to be written again counts for at least this size. */
 export const copiedPendingBytesMin: number = 8 * KiB;
 /** The positions for further pages of a list leave the memory after this time without use. */
 export const listWindowIdleMs = 60_000;

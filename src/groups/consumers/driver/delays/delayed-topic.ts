@@ -1,6 +1,7 @@
 import { Deque, ownerOfDelayed, ProglogError } from "#base";
 import type { Quota, Semaphore, TopicState } from "#base";
 import type { Due, Position } from "#groups/consumers/core";
+import { memoryPlan } from "#memory";
 import { failureOf, findPartition } from "#server/service";
 import * as limits from "../limits.ts";
 import type { Dependencies } from "../options.ts";
@@ -153,7 +154,8 @@ export class DelayedTopic {
     const due = this.records.table.earliest(({ atMs, offset, sizeBytes }, count) => {
       if (count === this.#fetchCountMax) return false;
       bytes += sizeBytes + limits.fetchedRecordBytes;
-      return atMs <= nowMs && bytes <= limits.fetchedTopicBytesMax && this.#isCommitted(offset);
+      const fits = count === 0 || bytes <= memoryPlan().delayedRecordBytes;
+      return atMs <= nowMs && fits && this.#isCommitted(offset);
     });
     this.#fetchCountMax = Math.max(limits.fetchedRecordsFirst, limits.fetchGrowth * due.length);
     const found = await this.records.read(due, decodePending);

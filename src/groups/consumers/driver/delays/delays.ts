@@ -30,6 +30,7 @@ import type {
   WorkRequest,
 } from "#base";
 import type { Dispatcher } from "#groups/consumers/core";
+import { memoryPlan } from "#memory";
 import { failureOf, refusalOf, topicDeleted } from "#server/service";
 import type { WorkCaller } from "#server/service";
 import { placeOutput } from "../attachments.ts";
@@ -84,7 +85,7 @@ export class Delays implements PlanContext {
   #decided: (readonly [ScheduleCall, readonly PlannedResult[]])[] = [];
   readonly #occurrences: Occurrence[] = [];
   /** For the records that are read to be written again. */
-  readonly #copies = new Semaphore(limits.copiedPendingBytesMax / limits.copiedPendingBytesMin);
+  readonly #copies = new Semaphore(memoryPlan().delayedRecordBytes / limits.copiedPendingBytesMin);
   #idPrefix: string | undefined;
   #ids = 0;
 

@@ -1,0 +1,92 @@
+/** Servers with the smallest memory limit. `npm run bench -- --rows memory-256` has a longer and wider load. */
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { connect } from "../../../src/clients/node/index.ts";
+import { makeFolder } from "../../support/program.ts";
+import { until } from "../../support/until.ts";
+import { AgentProcess, proglog } from "../support/agent.ts";
+import { ClusterProcesses } from "../support/cluster.ts";
+
+const MiB = 2 ** 20;
+const LIMIT = "--memory-limit=256MiB";
+const range = (length: number) => Array.from({ length }, (_, at) => at);
+
+async function metric(address: string, name: string): Promise<number> {
+  const text = await (await fetch(`http://${address}/metrics`)).text();
+  return Number(new RegExp(`^proglog_${name} (\\S+)`, "m").exec(text)?.[1]);
+}
+
+test("20 readers of the archive and a producer fit into 256 MiB, without any flag for Node", async (t) => {
+  const folder = makeFolder(t);
+  const flags = [
+    LIMIT,
+    `--archive=${join(folder, "archive")}`,
+    "--segment-bytes=4MiB",
+    "--local-bytes=32MiB",
+  ];
+  await using server = new AgentProcess({ dataDir: join(folder, "data"), flags });
+  const address = await server.ready;
+  await using client = connect(address);
+  let peakMiB = 0;
+  using _sampling = setInterval(() => {
+    const status = readFileSync(`/proc/${server.pid}/status`, "latin1");
+    peakMiB = Math.max(peakMiB, Number(/RssAnon:\s*(\d+)/.exec(status)?.[1]) / 1_024);
+  }, 20);
+  const value = randomBytes(10_000);
+  const produce = async (count: number) => {
+    await using producer = client.producer();
+    for (let n = 0; n < count; n++) await producer.send({ value });
+    await producer.flush();
+  };
+  const read = async (from: number) => {
+    await using reader = connect(address);
+    let count = 0;
+    for await (const _ of reader.records({ from, limit: 1_000 })) count += 1;
+    assert.equal(count, 1_000);
+  };
+  await produce(16_000);
+  await until(async () => (await metric(address, "tiering_cold_bytes")) > 100e6);
+  await Promise.all([produce(6_000), ...range(20).map((at) => read(500 * at))]);
+  t.diagnostic(`peak: ${peakMiB.toFixed(0)} MiB`);
+  assert.ok((await metric(address, "tiering_fetched_bytes_total")) > 90e6);
+  assert.ok(peakMiB > 0 && peakMiB < 256, `${peakMiB} MiB`);
+  assert.equal(await metric(address, "memory_limit_bytes"), 256 * MiB);
+  assert.ok((await metric(address, "memory_used_bytes")) > 30 * MiB);
+  assert.doesNotMatch(server.stderr, /memory.misconfigured|thread.failed/);
+});
+
+test("a record that is larger than every cache reaches a lagging follower and a worker", async (t) => {
+  await using cluster = await ClusterProcesses.start({ folder: makeFolder(t), flags: [LIMIT] });
+  const status = () => proglog(cluster.addresses[1] ?? "", "cluster", "status");
+  await until(async () =>
+    /^memory: (server-\d uses \d+ of 256 MiB(, |$)){3}/m.test(await status()),
+  );
+  await using client = connect(cluster.addresses.join(","), { recordBytesMax: 16 * MiB });
+  await client.createTopic("large", { settings: { "max.message.bytes": String(16 * MiB) } });
+  await cluster.end(2, "SIGKILL");
+  const sizes = [15 * MiB, 15 * MiB, 1];
+  for (const size of sizes) await client.topic("large").produce({ value: randomBytes(size) });
+  await cluster.run(2);
+  await using follower = cluster.only(2);
+  const found: unknown[] = [];
+  for await (const { value } of follower.topic("large").records({ follow: true, limit: 3 }))
+    found.push(value?.length);
+  const worker = client.topic("large").consumer("workers", { follow: false });
+  await worker.run(({ value }) => void found.push(value?.length), { concurrency: 1 });
+  assert.deepEqual(found, [...sizes, ...sizes]);
+});
+
+test("a server warns of a limit below the minimum and of a heap that does not fit, and starts", async (t) => {
+  const env = { NODE_OPTIONS: "--max-old-space-size=200" };
+  await using server = new AgentProcess({
+    dataDir: makeFolder(t),
+    flags: ["--memory-limit=200MiB"],
+    env,
+  });
+  await server.ready;
+  await server.says(/limit is 200 MiB.*at least 256 MiB/);
+  await server.says(/heap limit of 200 MiB.*--max-old-space-size=120/);
+});
