@@ -107,6 +107,14 @@ describe("entries for a follower that is behind", () => {
     );
   });
 
+  test("keep their exact terms if a reload finds damage from the commit index on", async (t) => {
+    const { log, storage } = await behind({ commitIndex: 20 });
+    t.mock.method(log.entries, "termRuns", () => Promise.resolve([{ fromIndex: 0, term: 2 }]));
+    t.mock.getter(log.repairs, "damage", () => [{ fromIndex: 20, toIndex: 25 }]);
+    await storage.reread(() => Promise.resolve());
+    assert.equal(storage.term(25), 1);
+  });
+
   test("correct the terms that were assumed for damaged entries", async (t) => {
     const { log, storage, ask } = await behind();
     const assumed = [

@@ -12,7 +12,7 @@ import type { ReceivedMarker } from "./piece-receiver.ts";
 /** The methods of the log that are used here. */
 export type StorageLog = Pick<
   Log,
-  "commitIndex" | "entries" | "hardState" | "lastIndex" | "nextOffset"
+  "commitIndex" | "entries" | "hardState" | "lastIndex" | "nextOffset" | "repairs"
 >;
 
 export interface RaftStorageDeps {
@@ -151,7 +151,11 @@ export class RaftStorage implements Storage {
    */
   async reread(work: () => Promise<void>): Promise<void> {
     await work();
-    this.#runs = await this.#log.entries.termRuns();
+    const runs = await this.#log.entries.termRuns();
+    // From the commit index on, an assumed term would look like a conflict. The repair of that damage reloads them.
+    const { repairs, commitIndex } = this.#log;
+    if (repairs.damage.some(({ toIndex }) => toIndex >= commitIndex)) return;
+    this.#runs = runs;
     this.#cutRuns(this.#lastIndex + 1);
   }
 
