@@ -132,6 +132,7 @@ const OF_CLUSTER: Exceptions = {
   "ListReadersResponse.problem": { absent: "omitted" },
   "ListTransactionsRequest.in_topic": { json: "topic" },
   "Member.matched_index": { absent: "undefined" },
+  "Member.memory": { absent: "omitted" },
   "Member.release": { absent: "omitted" },
   "Member.rpc_addr": { name: "rpcAddress" },
   "Member.silent_ms": { absent: "undefined" },

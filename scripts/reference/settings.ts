@@ -16,6 +16,7 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "nodeName",
     "clusterName",
     "fsync",
+    "memoryLimit",
     "segmentBytes",
     "retentionBytes",
     "retentionMs",

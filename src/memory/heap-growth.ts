@@ -54,7 +54,8 @@ function followPlan(): void {
     "heap-growing-percent",
     Math.max(HEAP_GROWING_PERCENT_MIN, Math.min(HEAP_GROWING_PERCENT, percent)),
   );
-  setFlag("semi-space-growth-factor", youngBytes < 2 * semiSpaceBytes ? 2 : 1);
+  // It is set at each check, because Node 20 resets it whenever a thread starts.
+  if (youngBytes >= 2 * semiSpaceBytes) setFlagsFromString("--semi-space-growth-factor=1");
   // Node 25 has no such flag, and Node 26 does not need it. After the start, it does not shrink the young generation.
   if (process.versions.node.startsWith("24."))
     setFlag("scavenger-max-new-space-capacity-mb", youngBufferBytes / 2 ** 20);

@@ -20,8 +20,8 @@ const SHARED_LIMIT_MIB = 1_024;
 const OWN_MIB = {
   /** The newest batches, for readers at the end of a partition. */
   tailCacheBytes: [2, 4, 8, 32],
-  /** The newest entries, for followers that are up to date. They share their buffers with the tail cache. */
-  raftTailBytes: [4, 8, 8, 32],
+  /** The newest entries, for followers that are up to date. Two large entries count for 6 MiB, and must fit. */
+  raftTailBytes: [7, 8, 8, 32],
   /** Older entries that were read for followers. */
   catchUpBytes: [4, 16, 40, 40],
   /** The indexes of sealed segments. */

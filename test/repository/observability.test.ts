@@ -115,7 +115,7 @@ describe("log events in docs/reference/events.md", () => {
   test("are complete", () => {
     // Names of the same form that are not events: files, spans, a server name, a field, a method and a feature of Kafka.
     const others =
-      /^(?:gossip\.(?:keyring|snapshot)|peer\.(?:proglog|address)|log\.(?:append|forward|forwarded|fsync|read|topic)|http\.route|policy\.csv|transaction\.version)$/;
+      /^(?:gossip\.(?:keyring|snapshot)|peer\.(?:proglog|address)|log\.(?:append|forward|forwarded|fsync|read|topic)|http\.route|memory\.(?:max|high)|policy\.csv|transaction\.version)$/;
     const areas = new Set(documented.map((name) => name.split(".")[0]));
     const missing = [...literals].filter(
       (name = "") =>

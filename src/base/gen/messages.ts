@@ -68,7 +68,7 @@ export interface ClusterMember {
   /** Absent if the member has not connected to the responding server since that server started. */
   readonly release?: ServerRelease;
   /** Only in a status. Absent if the member has not reported it, as with release 0.6.0 and earlier. */
-  readonly memory: MemoryStatus | null;
+  readonly memory?: MemoryStatus;
 }
 
 /** The continuous archive, as the responding server sees it. */

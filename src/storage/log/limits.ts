@@ -53,7 +53,7 @@ export const windowThreadBytesMin: number = 1 * MiB;
 export const windowLoadsMax = 2;
 export const windowsPerReadMax = 16;
 /** The first topic of a reader must not get so far ahead that the cache cannot hold the distance for the others. */
-export const windowFirstReadBytesMax: number = 2 * windowBytes;
+export const windowFirstReadFraction: number = 1 / 4;
 /** The windows whose batches are kept, and how long they stay unused. */
 export const windowsMax = 1_024;
 export const windowIdleMs = 2_000;

@@ -66,7 +66,7 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [6, "matched_index", "uint64", { isOptional: true, absent: "undefined" }],
     [7, "silent_ms", "uint64", { isMeasured: true, isOptional: true, absent: "undefined" }],
     [8, "release", "message", { message: "ServerRelease", isOptional: true, absent: "omitted" }],
-    [9, "memory", "message", { message: "MemoryStatus", isOptional: true, absent: "null" }],
+    [9, "memory", "message", { message: "MemoryStatus", isOptional: true, absent: "omitted" }],
   ],
   "Archive": [
     [1, "location", "string"],

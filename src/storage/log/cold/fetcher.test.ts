@@ -88,6 +88,19 @@ test("the memory of a displaced chunk is freed at once, and that of the source i
   assert.deepEqual([held.length, payload.length], [0, 2 ** 20]);
 });
 
+test("a small download displaces an entry that is larger than the cache only after it was read", async () => {
+  const { fetcher, fetch } = newFetcher();
+  const large = new Uint8Array(memoryPlan().coldCacheBytes);
+  const read: ColdSource["read"] = async (index, _, take) =>
+    take([{ ...ENTRY, index, payload: index === 0 ? large : payload }], 0);
+  fetcher.source = { read, bytesIn: () => Infinity };
+  await fetch(0);
+  await fetch(1);
+  (fetcher.chunkWith(0) ?? assert.fail("it was displaced unread")).isRead = true;
+  await fetch(2);
+  assert.equal(fetcher.chunkWith(0), undefined);
+});
+
 test("the buffer of a download is kept without a copy, counted and freed, unless it is far too large", async () => {
   const { fetcher, fetch, clock } = newFetcher();
   const buffers = [1.5, 3].map((times) => new ArrayBuffer(times * payload.length));

@@ -224,10 +224,7 @@ export class Fetcher {
     };
     this.#running.add(stop);
     try {
-      const slots = Math.min(
-        limits.subjectFetchesMax,
-        Math.round(span.bytes / limits.fetchBytesMax),
-      );
+      const slots = Math.min(limits.subjectFetchesMax, Math.round(span.bytes / slotBytes()));
       await unlessAborted(
         this.#slots.run(request, limitedSubject(subject), Math.max(1, slots)),
         stop.signal,
@@ -354,9 +351,14 @@ export class Fetcher {
     const isAwaited = this.#isAwaited(limits.coldReaderIdleMs);
     loaded.sort((a, b) => Number(isAwaited(a)) - Number(isAwaited(b)) || a.usedAtMs - b.usedAtMs);
     // More than necessary, so that many small chunks do not each cause a sort.
-    excessBytes += limits.fetchBytesMax;
+    excessBytes += slotBytes();
+    // An entry can be larger than the cache. Smaller downloads must not displace it before its reader gets to it.
+    const isClaimed = this.#isAwaited(limits.aheadClaimMs);
+    const largeBytes = Math.max(bytes, memoryPlan().coldCacheBytes / 2);
+    const spared = loaded.findLast((chunk) => chunk.bytes > largeBytes && isClaimed(chunk));
     for (const chunk of loaded) {
       if (excessBytes <= 0) return;
+      if (chunk === spared) continue;
       excessBytes -= chunk.bytes;
       chunk.memory.free();
       this.#chunks.splice(this.#positionOf(chunk.from), 1);
@@ -374,6 +376,11 @@ export class Fetcher {
     const chunks = this.#chunks;
     return firstIndexWhere(chunks.length, (at) => (chunks[at] as Chunk).to > index);
   }
+}
+
+/** A download takes one slot for each this many bytes, so that all running ones hold at most about twice the cache. */
+function slotBytes(): number {
+  return (2 * memoryPlan().coldCacheBytes) / limits.fetchesMax;
 }
 
 function bytesOf(chunks: readonly Chunk[]): number {

@@ -173,7 +173,11 @@ export class SharedWindows {
         return;
       if (++count === limits.windowsPerReadMax) return;
       scannedBytes += Math.min(limits.windowBytes, segment.sizeBytes);
-      if (kept === "topic" && scannedBytes >= limits.windowFirstReadBytesMax) return;
+      if (
+        kept === "topic" &&
+        scannedBytes >= memoryPlan().windowCacheBytes * limits.windowFirstReadFraction
+      )
+        return;
     }
   }
 
