@@ -16,10 +16,6 @@ export const exportSpoolMemoryBytesMax: number = 16 * 2 ** 20;
 export const exportSpoolFileBytesMax: number = 16 * 2 ** 30;
 export const exportSpoolFreeFraction = 0.25;
 
-/** Partitions of a topic that `mirror` follows with a stream each. It visits the others round robin. */
-export const mirrorStreamsMax = 16;
-/** Partitions that are visited at the same time. Each has a read window and the buffer of a producer. */
-export const mirrorVisitsMax = 16;
 /** The unacknowledged records of all partitions, and those that each one may have even above that total. */
 export const mirrorSentBytesMax: number = 16 * 2 ** 20;
 export const mirrorPartitionSentBytesMin: number = 256 * 1024;

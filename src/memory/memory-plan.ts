@@ -79,6 +79,8 @@ const METERED_MIB = {
 } as const;
 
 const COUNTS = {
+  /** The partitions that `mirror` follows with streams, and those that it visits at a time. Each needs about 6 MiB. */
+  mirrorPartitions: [6, 16, 16, 16],
   /** Background work has few jobs at a time, so further threads would be idle. */
   poolThreads: [1, 2, 4, 4],
   /** Clients without a name leave one of these free. */

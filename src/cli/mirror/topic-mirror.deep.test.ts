@@ -9,13 +9,13 @@ import { runCli, startServer } from "../../../test/support/server.ts";
 import { connect } from "#clients/node";
 import { oversizedBatch } from "../copied-record.ts";
 import * as baseLimits from "../../base/limits.ts";
-import * as limits from "../limits.ts";
+import { memoryPlan } from "#memory";
 
 test("mirror, export and import copy more partitions than are visited at once, and an oversized record", async (t) => {
   const start = async (): Promise<string> =>
     (await startServer(t, { fsync: "relaxed" })).rpcAddress;
   const [from, mirrored, restored] = [await start(), await start(), await start()];
-  const partitions = 4 * limits.mirrorVisitsMax;
+  const partitions = 4 * memoryPlan().mirrorPartitions;
   await using client = connect(from);
   await client.createTopic("orders", { partitions });
   await client.produceAll(

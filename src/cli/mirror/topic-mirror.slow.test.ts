@@ -7,7 +7,7 @@ import type { TopicSettings } from "#base";
 import { connect } from "#clients/node";
 import type { Client } from "#clients/node";
 import * as baseLimits from "../../base/limits.ts";
-import * as limits from "../limits.ts";
+import { memoryPlan } from "#memory";
 import { producerNameOf } from "./partition-mirror.ts";
 
 interface Pair {
@@ -127,7 +127,7 @@ test("mirror follows added partitions, also those that it only visits", async (t
   const run = beginCli(args);
   t.after(() => run.signal("SIGINT"));
   await run.says(/mirroring from offset 0/);
-  const last = limits.mirrorStreamsMax;
+  const last = memoryPlan().mirrorPartitions;
   await from.changeTopic("orders", { partitions: last + 1 });
   await run.says(new RegExp(`mirroring partitions 0 to ${last} of orders`));
   for (const partition of [0, 1, last]) {

@@ -2,6 +2,7 @@ import { setMaxListeners } from "node:events";
 import { invalid, onAbort, pause, ProglogError } from "#base";
 import type { PartitionInfo, TopicInfo } from "#base";
 import type { Client } from "#clients/node";
+import { memoryPlan } from "#memory";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
@@ -35,7 +36,7 @@ export interface TopicMirrorOptions {
  * Copies each partition of a topic to the partition with the same number.
  *
  * A partition that is being copied holds a read window and the buffer of a producer. So only the first
- * `limits.mirrorStreamsMax` are followed all the time. The others are visited round robin, whenever the
+ * `mirrorPartitions` of the memory plan are followed all the time. The others are visited round robin, whenever the
  * description of the source shows new records.
  */
 export class TopicMirror {
@@ -266,7 +267,9 @@ export class TopicMirror {
         }
       }
     };
-    const results = await Promise.allSettled(Array.from({ length: limits.mirrorVisitsMax }, work));
+    const results = await Promise.allSettled(
+      Array.from({ length: memoryPlan().mirrorPartitions }, work),
+    );
     for (const result of results) if (result.status === "rejected") throw result.reason;
   }
 
@@ -317,7 +320,7 @@ export class TopicMirror {
   }
 
   #hasStream(partition: number): boolean {
-    return this.#options.follow && partition < limits.mirrorStreamsMax;
+    return this.#options.follow && partition < memoryPlan().mirrorPartitions;
   }
 
   #shiftOf(partition: number): number {

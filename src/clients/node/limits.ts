@@ -121,6 +121,8 @@ export const producerBufferRecordsMax = 100_000;
 export const producerWaitingMax = 10_000;
 /** Data that a server may send before the client reads it (HTTP/2 window). */
 export const clientWindowBytes: number = 1 * MiB;
+/** The small messages that a read stream queues besides that window. */
+export const clientUnreadMessagesMax = 16;
 /** The time to find out whether a server that closes the connection requires TLS. */
 export const tlsProbeTimeoutMs = 2_000;
 /**

@@ -34,6 +34,7 @@ import {
 } from "./credentials.ts";
 import { FreezeWatch } from "./freeze-watch.ts";
 import { registerSchemeWithLoaded } from "./proglog-scheme.ts";
+import { fitReadAhead } from "./read-ahead.ts";
 import { type Route, routeOf, type Routing, setRouting } from "./route.ts";
 import { CERTIFICATE_OPTION, PLAINTEXT_OPTION, RENEWED_OPTION } from "./server-connection.ts";
 import { TlsFiles } from "./tls-files.ts";
@@ -209,10 +210,13 @@ export class Connection {
   ): OpenCall<ClientReadableStream<Buffer>> {
     this.#assertOpen(options.signal);
     const { path, requestSerialize, responseDeserialize } = METHODS[name];
-    const call = this.#grpc.makeServerStreamRequest(
+    const call: ClientReadableStream<Buffer> = this.#grpc.makeServerStreamRequest(
       path,
       requestSerialize,
-      responseDeserialize,
+      (message) => {
+        fitReadAhead(call, message.length);
+        return responseDeserialize(message);
+      },
       request,
       setRouting(streamMetadata(), routing),
     );
