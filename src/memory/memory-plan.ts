@@ -88,7 +88,7 @@ const COUNTS = {
 } as const;
 
 /** Requests are partly objects, so they have a share of the heap too. */
-const REQUESTS = { ofLimit: 1 / 4, ofHeap: 3 / 8 };
+const REQUESTS = { ofLimit: 1 / 4, ofHeap: 3 / 8, bytesMin: 16 * MiB };
 export const REQUEST_BYTES_MAX: number = 1_024 * MiB;
 const KEY_TABLE_OF_REQUESTS = 1 / 4;
 /** Calls need about as much memory outside the heap. */
@@ -133,7 +133,7 @@ export function planMemory({ limitBytes, heapBytes, isDedicated }: AvailableMemo
   const usableHeapBytes = Math.min(heapBytes, oldSpaceBytes + MEASURED_YOUNG_BYTES);
   const requestBytes = Math.min(
     REQUEST_BYTES_MAX,
-    REQUESTS.ofLimit * limitBytes,
+    Math.max(REQUESTS.ofLimit * limitBytes, REQUESTS.bytesMin),
     REQUESTS.ofHeap * usableHeapBytes,
   );
   return {

@@ -55,7 +55,7 @@ export function memoryProblems(): string[] {
   const problems: string[] = [];
   if (limitBytes < MEMORY_LIMIT_BYTES_MIN) {
     problems.push(
-      `the memory limit is ${limit}, so the server may run out of memory under load: give it at least ${inMiB(MEMORY_LIMIT_BYTES_MIN)} MiB`,
+      `the memory limit is ${limit}, so the server may run out of memory under load: raise memory-limit or the container's limit to at least ${inMiB(MEMORY_LIMIT_BYTES_MIN)} MiB`,
     );
   }
   if (settingBytes < Infinity && settingBytes > limitBytes) {
@@ -65,7 +65,7 @@ export function memoryProblems(): string[] {
   }
   if (heapBytes > TOLERATED_HEAP_FRACTION * limitBytes) {
     problems.push(
-      `Node's heap limit of ${inMiB(heapBytes)} MiB leaves too little of the memory limit of ${limit} for buffers: use --max-old-space-size=${inMiB(oldSpaceBytes)}`,
+      `Node's heap limit of ${inMiB(heapBytes)} MiB leaves too little of the memory limit of ${limit} for buffers: replace Node's heap option with --max-old-space-size=${inMiB(oldSpaceBytes)}`,
     );
   }
   return problems;

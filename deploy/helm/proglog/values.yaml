@@ -142,7 +142,7 @@ resources:
   requests:
     cpu: 250m
     memory: 512Mi
-  # The server sizes its caches and buffers from this limit. It needs at least 256Mi.
+  # The server sizes its caches and buffers from this limit. It needs at least 256Mi. Below 512Mi, lower the request too.
   limits:
     memory: 1Gi
 

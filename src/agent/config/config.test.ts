@@ -536,3 +536,13 @@ describe("numbers that could delete data by surprise", () => {
     assert.deepEqual((await warned({ autopilotRemoveAfter: "0" })).warnings, []);
   });
 });
+
+test("a memory limit without a unit is rejected, because it was meant in MiB", async () => {
+  const limitOf = async (text: string) =>
+    (await loadConfig({ env: { PROGLOG_MEMORY_LIMIT: text } })).memoryLimit;
+  await assert.rejects(limitOf("256"), /like 256MiB/);
+  assert.deepEqual(
+    [await limitOf("0"), await limitOf("64MiB"), await limitOf("268435456")],
+    [0, 2 ** 26, 2 ** 28],
+  );
+});

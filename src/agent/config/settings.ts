@@ -481,7 +481,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     limits.compactionExtraBytesPerHourDefault,
   ),
   compactionKeyTableBytes: size(
-    "memory for the keys of a partition; with less, compaction reads it more often",
+    "memory for the keys of a partition, at most 1/16 of the memory limit; with less, compaction reads it more often",
     replicaLimits.compaction.keyTableBytesMax,
     values.bytes(limits.keyTableBytesLowest, limits.keyTableBytesHighest),
   ),
@@ -561,7 +561,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     argument: "<size>",
     description:
       "memory that the process may use, from which it sizes its caches and buffers; 256MiB or more",
-    schema: values.bytes(0),
+    schema: values.memorySize,
     fallback: () => 0,
     fallbackText: "the container's limit",
   },

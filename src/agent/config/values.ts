@@ -138,6 +138,15 @@ export function bytes(
   );
 }
 
+/** Node's own flags count in MiB, so a small number is a forgotten unit. */
+export const memorySize: ValueSchema<number> = value(
+  "a memory size with a unit such as MiB or GiB, like 256MiB, or 0 for the container's limit",
+  (given) => {
+    const size = withUnit(given, BYTE_UNITS);
+    return size === 0 ? 0 : between(2 ** 20, Number.MAX_SAFE_INTEGER, size);
+  },
+);
+
 const MILLISECONDS: Readonly<Record<string, number>> = {
   "": 1,
   ms: 1,

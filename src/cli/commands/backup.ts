@@ -3,6 +3,7 @@ import { dirname } from "node:path";
 import type { Command } from "commander";
 import { ProducerTable } from "#cluster/replica";
 import {
+  canSpoolIn,
   checkPacksListed,
   pointText,
   receivePack,
@@ -15,7 +16,7 @@ import {
 import type { BackupSource, BackupSummary, TarOutput } from "#storage/archive";
 import { invalid, ProglogError, systemClock } from "#base";
 import type { ClusterClient } from "#clients/node";
-import { letHeapGrow } from "#memory";
+import { letHeapGrow, memoryPlan } from "#memory";
 import {
   addStoreOptions,
   locationOf,
@@ -33,6 +34,9 @@ import { notice } from "../output/notice.ts";
 import { jsonOf } from "../output/output.ts";
 import { counted, sizeInWords } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
+
+/** The memory of a backup that cannot put its packs into temporary files. */
+const UNSPOOLED_MIB = 512;
 
 type BackupOptions = ClientOptions & StoreChoice & RetentionOptions;
 
@@ -85,10 +89,20 @@ async function backUp(context: Context, location: string, options: BackupOptions
     const { signal } = context;
     const store = isTar ? undefined : await reachStore(context, location, options);
     await using client = clientOf(context, options);
+    const spoolDirectories = spoolDirectoriesFor(context, location);
+    if (
+      memoryPlan().limitBytes < UNSPOOLED_MIB * 2 ** 20 &&
+      !(await canSpoolIn(spoolDirectories))
+    ) {
+      notice(
+        context,
+        `no directory can take temporary files, so this backup may need ${UNSPOOLED_MIB} MiB of memory: set TMPDIR to a writable disk with free space`,
+      );
+    }
     const run: Omit<Parameters<typeof runBackup>[0], "store"> = {
       source: await reachSource(client, signal),
       signal,
-      spoolDirectories: spoolDirectoriesFor(context, location),
+      spoolDirectories,
       onRetry: (error) => noticeRetry(context, error),
       onMissedErasures: (index) =>
         notice(

@@ -33,6 +33,7 @@ export { type Head, type HeadSummary, isIncomplete, NO_OWNER } from "./catalog/h
 export { rebuildHead } from "./catalog/rebuild.ts";
 export { type ArchiveView, readArchive } from "./catalog/view.ts";
 export { ArchiveWriter } from "./writer/archive-writer.ts";
+export { canSpoolIn } from "./packs/spool.ts";
 export { type BackupSummary, runBackup, runOneTimeBackup } from "./writer/backup.ts";
 export type { WriterLimits } from "./writer/limits.ts";
 export { pageKey } from "./catalog/keys.ts";

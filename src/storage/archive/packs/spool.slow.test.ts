@@ -13,7 +13,7 @@ import { verifyArchive } from "../restore/verify.ts";
 import { MemoryStore } from "../testing/memory-store.ts";
 import { runBackup, runOneTimeBackup } from "../writer/backup.ts";
 import type { BackupSource } from "./source.ts";
-import { PackSpool, TMPFS } from "./spool.ts";
+import { canSpoolIn, PackSpool, TMPFS } from "./spool.ts";
 import { receivePack } from "./stream.ts";
 
 // The temporary directory of tests can be a tmpfs.
@@ -113,5 +113,12 @@ describe("a pack spool", { skip: statfsSync(folder).type === TMPFS }, () => {
     program.erase(ORDERS, 5, 6);
     await server.follow(program);
     await check(store, await runBackup({ store, source, spoolDirectories }));
+  });
+
+  test("is known to be impossible without a usable directory", async () => {
+    assert.deepEqual(
+      [await canSpoolIn(spoolDirectories.slice(0, 1)), await canSpoolIn(spoolDirectories)],
+      [false, true],
+    );
   });
 });

@@ -132,6 +132,13 @@ function nonceAt(position: number): Uint8Array {
   return nonce;
 }
 
+/** Whether one of the directories can take a spool file now. */
+export async function canSpoolIn(directories: readonly string[]): Promise<boolean> {
+  const file = await openInFirst(directories);
+  await file?.handle.close();
+  return file !== undefined;
+}
+
 async function openInFirst(directories: readonly string[]): Promise<SpoolFile | undefined> {
   for (const directory of directories) {
     const handle = await inPool(() => openUnlinked(directory)).catch(() => undefined);
