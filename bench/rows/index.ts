@@ -11,6 +11,7 @@ export const SUBJECTS = [
   "Retention and compaction",
   "Backups and tiered storage",
   "Background work",
+  "Memory",
   "Test server",
 ] as const;
 
@@ -68,6 +69,7 @@ export type RowName =
   | "cluster-calls"
   | "cluster-catch-up"
   | "cluster-slow-reads"
+  | `memory-${256 | 512 | 1024}`
   | "cluster-tails"
   | "backup"
   | "archive-appends"
@@ -79,6 +81,15 @@ export type RowName =
   | "background-backlog"
   | "background-archive"
   | "background-merges";
+
+function memoryRow(limitMiB: number): ListedRow {
+  return {
+    subject: "Memory",
+    title: `three servers with ${limitMiB} MiB each, under all kinds of work together`,
+    load: async () => ({ row: (await import("./memory/mixed-load.ts")).rowFor(limitMiB) }),
+    minutesMax: 25,
+  };
+}
 
 /** In the order of the table. */
 export const ROWS: Readonly<Record<RowName, ListedRow>> = {
@@ -337,6 +348,9 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     load: () => import("./cluster/cluster-slow-reads.ts"),
     minutesMax: 8,
   },
+  "memory-256": memoryRow(256),
+  "memory-512": memoryRow(512),
+  "memory-1024": memoryRow(1024),
   "cluster-tails": {
     subject: "Replication",
     title: "the leader's event loop while 10,000 streams follow the log there",

@@ -42,6 +42,10 @@ export class KafkaSocket {
     return new KafkaSocket(socket);
   }
 
+  [Symbol.dispose](): void {
+    this.#socket.destroy();
+  }
+
   async ask<T extends ApiTable>(
     api: Api<T>,
     apiVersion: number,
