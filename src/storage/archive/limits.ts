@@ -102,3 +102,5 @@ export const searchRememberedMax = 500_000;
  */
 export const unlistedRewriteBytesMax: number = 32 * 1024 * 1024;
 export const unlistedRewritePacksMax = 256;
+/** An election discards unlisted packs, so they are also listed after this time, which then doubles. */
+export const unlistedRewriteFirstMs = 500;

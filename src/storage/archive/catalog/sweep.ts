@@ -72,9 +72,13 @@ async function sweep(
     };
     await retry(async () => {
       const objects: ListedObject[] = [];
+      // The checks take time, and an election discards their results. So the first deletions are small.
+      let countMax = hasOnlyCopies ? limits.catalogReadsMax : limits.sweptKeysMax;
       for await (const object of store.list(prefix, { signal })) {
         if (isGarbage(object)) objects.push(object);
-        if (objects.length === limits.sweptKeysMax) await removeUnneeded(objects.splice(0));
+        if (objects.length < countMax) continue;
+        await removeUnneeded(objects.splice(0));
+        countMax = Math.min(2 * countMax, limits.sweptKeysMax);
       }
       await removeUnneeded(objects);
     });

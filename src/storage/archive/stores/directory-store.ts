@@ -38,6 +38,8 @@ import type {
 /** The names of files that are being written begin with this. */
 const PARTIAL = ".partial-";
 const RENAME_ATTEMPTS_MAX = 3;
+/** A listing reads the sizes of this many files per turn in the scheduler, where each turn may wait for fsyncs. */
+const STATS_PER_TURN = 64;
 
 /**
  * Objects as files. The directory is created at the first write; its parent must exist, as a bucket
@@ -251,16 +253,24 @@ export class DirectoryStore implements ObjectStore {
       const file = folder === "" && !entry.isDirectory() ? numbered(name) : { ...plain, number: 0 };
       if (file.number >= (newest.get(file.key)?.number ?? 0)) newest.set(file.key, file);
     }
-    for (const { key, name } of [...newest.values()].sort((a, b) => (a.key < b.key ? -1 : 1))) {
+    const sorted = [...newest.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
+    let sizes = new Map<string, number | undefined>();
+    for (const [at, { key, name }] of sorted.entries()) {
       throwIfAborted(options.signal);
       if (key.endsWith("/")) {
         const overlaps = key.startsWith(prefix) || prefix.startsWith(key);
         if (overlaps) yield* this.#listFolder(key, prefix, options);
       } else if (key.startsWith(prefix)) {
-        const stats = await inPool(() => fs.stat(join(path, name))).catch(unlessMissing);
+        if (!sizes.has(name)) {
+          const next = sorted
+            .slice(at, at + STATS_PER_TURN)
+            .filter((each) => each.key.startsWith(prefix));
+          sizes = await inPool(() => sizesOf(path, next));
+        }
         // At the top, a newer file may have replaced it.
         const sizeBytes =
-          stats?.size ?? (folder === "" ? (await this.#readNewest(key))?.bytes.length : undefined);
+          sizes.get(name) ??
+          (folder === "" ? (await this.#readNewest(key))?.bytes.length : undefined);
         if (sizeBytes !== undefined) yield { key, sizeBytes };
       }
     }
@@ -321,4 +331,15 @@ export class DirectoryStore implements ObjectStore {
 /** Numbers begin again after a deletion, so the content is a part of the version. */
 function versionOf(number: number, bytes: Uint8Array): string {
   return `${number}-${createHash("sha256").update(bytes).digest("hex")}`;
+}
+
+/** By name; undefined for a file that was deleted meanwhile. It makes one call at a time. */
+async function sizesOf(
+  folder: string,
+  files: readonly Numbered[],
+): Promise<Map<string, number | undefined>> {
+  const sizes = new Map<string, number | undefined>();
+  for (const { name } of files)
+    sizes.set(name, (await fs.stat(join(folder, name)).catch(unlessMissing))?.size);
+  return sizes;
 }

@@ -299,6 +299,9 @@ export class Cleaner {
     const uploaded = new Map<Row, readonly Row[]>();
     let bytes = 0;
     let count = 0;
+    const { clock } = this.#options;
+    const begunAtMs = clock.monotonic();
+    let listAfterMs = limits.unlistedRewriteFirstMs;
     try {
       for (const each of all) {
         const row = await this.#upload(each).catch((error: unknown) => {
@@ -312,12 +315,15 @@ export class Cleaner {
         uploaded.set(row, each.former);
         count += 1;
         for (const { sectionBytes } of each.former) bytes += sectionBytes.log;
+        const elapsedMs = clock.monotonic() - begunAtMs;
         if (
+          elapsedMs < listAfterMs &&
           bytes < limits.unlistedRewriteBytesMax &&
           uploaded.size < limits.unlistedRewritePacksMax
         )
           continue;
         bytes = 0;
+        listAfterMs = Math.max(listAfterMs, 2 * elapsedMs);
         await this.#list(uploaded);
       }
     } finally {

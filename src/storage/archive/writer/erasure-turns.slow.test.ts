@@ -98,3 +98,22 @@ test("a new leader reports the whole lag of the archive", async (t) => {
   await rig.time.until(() => rig.events.includes("archive.claimed"));
   assert.equal(Math.round((rig.writer.status.lagMs ?? 0) / HOUR_MS), 2);
 });
+
+test("an erasure in many packs ends, although no leader has the time to rewrite them all", async (t) => {
+  const rig = await leader(t, { program: orders(300) });
+  const { program, store, time, writer } = rig;
+  const packsLeft = (): number =>
+    new Set(Array.from({ length: 250 }, (_, at) => keysWith(store, valueAt(ORDERS, at))).flat())
+      .size;
+  assert.ok(packsLeft() > 12);
+  interceptUploads(rig, () => time.sleep(1_000));
+  program.erase(ORDERS, 0, 250);
+  await rig.append(1);
+  for (let term = 0; term < 30 && packsLeft() > 0; term++) {
+    writer.setLeading(false);
+    writer.setLeading(true);
+    await time.pass(6_000);
+  }
+  assert.equal(packsLeft(), 0);
+  await assertRestores(store, program);
+});
