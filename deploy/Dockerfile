@@ -25,8 +25,9 @@ RUN npm ci --ignore-scripts --no-audit --no-fund
 FROM --platform=$BUILDPLATFORM docker.io/library/node:${NODE_MAJOR}-slim AS jemalloc
 ARG TARGETARCH
 WORKDIR /jemalloc
-RUN apt-get -o APT::Architectures="$TARGETARCH" -o APT::Architecture="$TARGETARCH" update \
-    && apt-get -o APT::Architectures="$TARGETARCH" -o APT::Architecture="$TARGETARCH" download libjemalloc2 \
+RUN arch=${TARGETARCH:-$(dpkg --print-architecture)} \
+    && apt-get -o APT::Architectures="$arch" -o APT::Architecture="$arch" update \
+    && apt-get -o APT::Architectures="$arch" -o APT::Architecture="$arch" download libjemalloc2 \
     && dpkg-deb --extract libjemalloc2_*.deb files
 
 # V8's code cache for the modules of a server. Node uses it only with the same version, CPU architecture and user,

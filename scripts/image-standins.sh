@@ -19,7 +19,7 @@ root_of() {
 }
 
 # The build image: a shell, coreutils, apt, Node, and npm with this machine's registry settings.
-root_of apt,dpkg,tar,sed,grep,findutils,bash,dash,coreutils,libc6,libstdc++6,libgcc-s1,base-files,ca-certificates,libssl3 builder
+root_of apt,dpkg,tar,sed,grep,findutils,diffutils,mawk,bash,dash,coreutils,libc6,libstdc++6,libgcc-s1,base-files,ca-certificates,libssl3 builder
 container=$(buildah from scratch)
 mount=$(buildah mount "$container")
 tar xf "$scratch/builder.tar" -C "$mount"
@@ -27,6 +27,7 @@ mkdir -p "$mount/usr/local/bin" "$mount/usr/local/lib/node_modules" "$mount/etc/
 chmod 1777 "$mount/tmp"
 mkdir -p "$mount/var/lib/dpkg"
 touch "$mount/var/lib/dpkg/status"
+ln -sf mawk "$mount/usr/bin/awk"
 ln -sf dash "$mount/bin/sh"
 cp "$node_binary" "$mount/usr/local/bin/node"
 cp -r "$npm_folder" "$mount/usr/local/lib/node_modules/npm"
