@@ -239,7 +239,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "unlink-before-mark": { rule: "ProglogError: a segment is missing in /data/logs/default: the one before index N. Restore it from a backup", by: "sim", subject: "tiering", minutes: 0.03, seed: 9, replicas: 3 },
   "fetch-skips-erasure": { rule: "E2", by: "sim", subject: "tiering", minutes: 0.03, seed: 14, replicas: 3 },
   "fetch-ignores-needs": { rule: "E2", by: "sim", subject: "tiering", minutes: 0.03, seed: 1, replicas: 3 },
-  "fetch-keeps-old-head": { rule: "L2", by: "sim", subject: "tiering", minutes: 0.03, seed: 1, replicas: 3 },
+  "fetch-keeps-old-head": { rule: "E2", by: "sim", subject: "tiering", minutes: 0.03, seed: 17, replicas: 3 },
   "outage-is-data-loss": { rule: "E2", by: "sim", subject: "tiering", minutes: 0.03, seed: 11, replicas: 3 },
   "cold-marker-is-commit": { rule: "L1", by: "sim", subject: "tiering", minutes: 0.03, seed: 1, replicas: 3 },
   "group-state-evicted": { rule: "E4", by: "sim", subject: "tiering", minutes: 0.03, seed: 5, replicas: 3 },
