@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
+import { createConnection } from "node:net";
 import { describe, test } from "node:test";
 import { Kafka, logLevel, Partitioners } from "kafkajs";
 import { Deferred } from "../../src/base/index.ts";
@@ -12,6 +13,7 @@ import { DAY_MS, HOUR_MS, QUIET, textsOf } from "../../src/clients/test-server/t
 import { makeFolder } from "../support/program.ts";
 
 const topics = ["jobs"];
+const API_VERSIONS_V0 = Buffer.from("0000000a0012000000000001ffff", "hex");
 
 function kafkaOf(server: TestServer): Kafka {
   return new Kafka({ brokers: [server.kafka], logLevel: logLevel.NOTHING });
@@ -196,6 +198,20 @@ test("a data directory keeps three replicas, and is never reset", async (t) => {
     await assert.rejects(server.reset(), { code: "CONFIGURATION" });
     assert.equal((await server.client().topic("jobs").produce({ value: null })).offset, offset);
   }
+});
+
+test("a crashed leader resets open and new connections", async () => {
+  await using server = await startTestServer({ replicas: 3 });
+  const { hostname, port } = new URL(`tcp://${server.agent.kafkaAddress}`);
+  const open = () => createConnection(Number(port), hostname).resume();
+  const earlier = open();
+  earlier.write(API_VERSIONS_V0);
+  await once(earlier, "data");
+  const failover = server.failover();
+  // franz-go does not retry if a connection ends with FIN before its first response.
+  await assert.rejects(once(earlier, "end"), { code: "ECONNRESET" });
+  await assert.rejects(once(open(), "end"), { code: "ECONNRESET" });
+  await failover;
 });
 
 test("failover needs three replicas", async () => {

@@ -16,6 +16,9 @@ interface HeldPort {
   readonly waiting: Socket[];
 }
 
+/** What happens to new connections while a port has no agent. */
+type Newcomers = "wait" | "are reset" | "are closed";
+
 /**
  * The ports of one replica, which stay open from one of its agents to the next. Otherwise another program could
  * take a port in between, and clients that are refused would pause before they connect again.
@@ -23,7 +26,7 @@ interface HeldPort {
 export class HeldPorts {
   readonly #ports = new Map<string, { readonly port: Port; readonly held: HeldPort }>();
   readonly #sockets = new Set<Socket>();
-  #newcomers: "wait" | "are closed" = "wait";
+  #newcomers: Newcomers = "wait";
 
   /** Gives the port with this name to an agent. It closes when that agent stops, unless `cut` has come first. */
   async open<Options extends Listening>(
@@ -45,10 +48,10 @@ export class HeldPorts {
   }
 
   /** Takes the ports from their agent, and breaks its connections. */
-  cut(newcomers: "wait" | "are closed"): void {
+  cut(newcomers: Newcomers): void {
     this.#newcomers = newcomers;
     for (const { held } of this.#ports.values()) held.accept = undefined;
-    for (const socket of this.#sockets) socket.destroy();
+    for (const socket of this.#sockets) this.#break(socket);
   }
 
   close(): void {
@@ -66,6 +69,16 @@ export class HeldPorts {
     socket.on("error", () => undefined);
     if (this.#newcomers === "wait" && held.waiting.length < limits.heldConnectionsMax) {
       held.waiting.push(socket);
-    } else socket.destroy();
+    } else this.#break(socket);
+  }
+
+  /**
+   * The port of a crashed server sends RST. If a connection ends with FIN before its first response, franz-go
+   * assumes a TLS or SASL mismatch and does not retry, so a group member loses its partitions.
+   */
+  #break(socket: Socket): void {
+    // libuv cannot reset a socket that is shutting down.
+    if (this.#newcomers === "are reset" && socket.writable) socket.resetAndDestroy();
+    else socket.destroy();
   }
 }

@@ -120,7 +120,7 @@ export class Replicas {
   async failover(): Promise<void> {
     const leader = await this.#whenComplete();
     const former = this.#replicas.find(({ running }) => running === leader) as Replica;
-    await this.#crash(former, "are closed");
+    await this.#crash(former, "are reset");
     await this.#until("no other replica has become the leader", () => this.leader);
     // At another address, gossip would take it for a second server with the same name.
     await this.#startAgent(former, { bindAddr: leader.agent.gossipAddress });
