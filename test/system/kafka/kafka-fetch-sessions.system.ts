@@ -55,11 +55,19 @@ test(
       return { name, run, member: await run.join(name), fetches: fetches[name] };
     };
     const groups = await Promise.all([join("java", java), join("franz-go", franz)]);
-    const inBoth = async (step: (group: Group) => Promise<void>): Promise<void> => {
-      await Promise.all(groups.map(step));
+    const inBoth = async (action: (group: Group) => Promise<void>): Promise<void> => {
+      await Promise.all(groups.map(action));
     };
+    // Each phase continues with the groups of the previous one, so it would time out after a failure.
+    let hasFailed = false;
+    const step = (title: string, run: () => Promise<void>): Promise<void> =>
+      t.test(title, { skip: hasFailed && "an earlier phase has failed" }, async () => {
+        hasFailed = true;
+        await run();
+        hasFailed = false;
+      });
     const phase = (title: string, disturb: () => Promise<void>): Promise<void> =>
-      t.test(title, async () => {
+      step(title, async () => {
         await disturb();
         await inBoth(verify);
       });
@@ -72,7 +80,7 @@ test(
     await phase("eviction", () => inBoth(evict));
     await phase("a recreated topic", () => inBoth(recreate));
     // This comes last, because franz-go never asks a broker again that has declined a session.
-    await t.test("full fetches while memory is low", async () => {
+    await step("full fetches while memory is low", async () => {
       using _pressure = leaveFreeMemory(1 / 8);
       await inBoth(fallBack);
     });

@@ -142,7 +142,8 @@ export class GroupRun implements AsyncDisposable {
     assert.equal(this.#misplaced, undefined);
     const { repeated } = this;
     const named = repeated.slice(0, NAMED_MAX).join(", ");
-    assert.equal(repeated.length, 0, `${repeated.length} were processed again: ${named}`);
+    const problem = `${repeated.length} were processed again in ${this.#options.name}: ${named}`;
+    assert.equal(repeated.length, 0, problem);
   }
 
   /** The committed offset of each partition; −1: none. */
