@@ -61,8 +61,7 @@ export class FeatureLoad implements AsyncDisposable {
 
   /** Ends the work, and compares what each server has. */
   async finish(): Promise<void> {
-    using kafka = await this.#leaderConnection();
-    await this.#endTransaction(kafka, this.#steps - 1);
+    await this.#endTransaction(this.#steps - 1);
     await this.#consumer?.close();
     await this.#running;
     for (const at of this.#cluster.addresses.keys()) {
@@ -111,8 +110,7 @@ export class FeatureLoad implements AsyncDisposable {
   }
 
   async #transact(step: number): Promise<void> {
-    using kafka = await this.#leaderConnection();
-    await this.#endTransaction(kafka, step - 1);
+    await this.#endTransaction(step - 1);
     // A leader of an earlier release resigns if the disk is busy. Like a real client, ask the next one.
     const failure = await until("a leader takes the payment", () =>
       this.#pay(step).then(
@@ -136,13 +134,14 @@ export class FeatureLoad implements AsyncDisposable {
   }
 
   /** Commits every second transaction. */
-  async #endTransaction(kafka: KafkaClient, step: number): Promise<void> {
+  async #endTransaction(step: number): Promise<void> {
     const producer = this.#producer;
     if (producer === undefined) return;
-    producer.client = kafka;
     const commits = step % 2 === 0;
     const code = await until("the end of the transaction", async () => {
-      const answer = await producer.end(commits ? "commit" : "abort");
+      // The leader can change between two attempts.
+      using kafka = await this.#leaderConnection();
+      const answer = await producer.on(kafka).end(commits ? "commit" : "abort");
       return RETRIABLE.includes(answer) ? undefined : answer;
     });
     assert.equal(code, 0);
