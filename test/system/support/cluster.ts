@@ -150,6 +150,11 @@ export class ClusterProcesses implements AsyncDisposable {
     Object.assign(this.#place(at), { main, flags });
   }
 
+  /** The command line that `install` has set. Undefined: that of this checkout. */
+  mainOf(at: number): string | undefined {
+    return this.#place(at).main;
+  }
+
   /** Starts or restarts a server, and waits until it is ready. */
   async run(at: number): Promise<void> {
     const place = this.#place(at);

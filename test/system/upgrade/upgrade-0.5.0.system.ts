@@ -7,6 +7,7 @@ import { needsClients } from "../kafka/kafka-clients.ts";
 import { until } from "../kafka/tools/until.ts";
 import type { ClusterProcesses } from "../support/cluster.ts";
 import { upgradeTiered } from "./upgrade-tiered.ts";
+import { retryOnRelease } from "./upgrade.ts";
 
 const EXPIRED_SEGMENTS = 8;
 
@@ -16,7 +17,8 @@ async function merge(cluster: ClusterProcesses, archive: string): Promise<void> 
   const { commitIndex } = await client.status();
   const fill = async (name: string, segments: number): Promise<void> => {
     const topic = client.topic(name, { create: true });
-    for (let n = 0; n < segments; n++) await topic.produce({ value: new Uint8Array(66_000) });
+    for (let n = 0; n < segments; n++)
+      await retryOnRelease(cluster, () => topic.produce({ value: new Uint8Array(66_000) }));
     await client.deleteTopic(name);
   };
   await fill("expired", EXPIRED_SEGMENTS);

@@ -1,13 +1,14 @@
 /** Delays, schedules, schemas and tiering at work while servers of two versions share a cluster. */
 import assert from "node:assert/strict";
 import { ClusterClient, connect } from "../../../src/clients/node/index.ts";
-import type { Client } from "../../../src/clients/node/index.ts";
+import type { Client, ScheduleOptions } from "../../../src/clients/node/index.ts";
 import { Ledger } from "../../schemas/ledger.ts";
 import { RegistryApi } from "../../schemas/registry-api.ts";
 import { valuesIn } from "../../support/stored-state.ts";
 import { until } from "../kafka/tools/until.ts";
 import { tieringAt } from "../support/archived.ts";
 import type { ClusterProcesses } from "../support/cluster.ts";
+import { retryOnRelease } from "./upgrade.ts";
 
 /** The least that is allowed with the segments of `startReleased`. */
 export const LOCAL_BYTES: number = 512 * 1_024;
@@ -66,7 +67,8 @@ export class Level5Load implements AsyncDisposable {
     await this.#ledger.compare(new RegistryApi(address));
     assert.deepEqual(this.#violations, []);
     for (const name of ["reminders", "reports"]) {
-      assert.equal((await client.delayed(name)).count, 1, name);
+      const { count } = await retryOnRelease(this.#cluster, () => client.delayed(name));
+      assert.equal(count, 1, name);
     }
     const minutes: number[] = [];
     for await (const { timestampMs } of client.topic("reports").records()) {
@@ -83,11 +85,15 @@ export class Level5Load implements AsyncDisposable {
   async #delay(step: number): Promise<void> {
     const reminders = this.#client.topic("reminders");
     const value = `reminder ${step}`;
-    const once = await reminders.produce({ value }, { ...LATER, id: "0", dedupeId: "first" });
-    assert.equal(once.duplicate, step > 0);
-    assert.equal((await this.#client.delayed("reminders")).count, 1);
-    await reminders.produce({ value }, { delayMs: 100, id: `${step}`, dedupeId: `due ${step}` });
-    await reminders.produce({ value }, { ...LATER, id: `${step + 1}`, dedupeId: `later ${step}` });
+    const produce = (options: ScheduleOptions) =>
+      retryOnRelease(this.#cluster, () => reminders.produce({ value }, options));
+    const once = await produce({ ...LATER, id: "0", dedupeId: "first" });
+    // In the first step, a retry can be a duplicate too. The count shows that the record is stored.
+    assert.ok(once.duplicate || step === 0);
+    const pending = await retryOnRelease(this.#cluster, () => this.#client.delayed("reminders"));
+    assert.equal(pending.count, 1);
+    await produce({ delayMs: 100, id: `${step}`, dedupeId: `due ${step}` });
+    await produce({ ...LATER, id: `${step + 1}`, dedupeId: `later ${step}` });
     this.#expected.reminders.push(value);
     await until(`${value} is released`, async () =>
       (await valuesIn(this.#client, "reminders")).find((each) => each === value),

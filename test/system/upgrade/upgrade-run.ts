@@ -1,11 +1,13 @@
 /** The rolling upgrade from a release with topics and Kafka's groups, and the way back. */
 import assert from "node:assert/strict";
+import { hasCode } from "../../../src/base/index.ts";
+import type { ErrorCode } from "../../../src/base/index.ts";
 import { ClusterClient, connect } from "../../../src/clients/node/index.ts";
 import { KafkaProgram } from "../kafka/kafka-clients.ts";
 import { GroupRun } from "../kafka/kafka-group-run.ts";
 import { ACKNOWLEDGEMENTS, startLoad, stopLoad } from "../kafka/kafka-leader-kills.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
-import { HOLD, PRESENT, replaceAll, VersionClient } from "./upgrade.ts";
+import { HOLD, PRESENT, replaceAll, retryOnRelease, VersionClient } from "./upgrade.ts";
 import type { Version } from "./upgrade.ts";
 
 /** Small segments, so that each version opens finished ones of the other. */
@@ -31,6 +33,19 @@ export function startReleased(
   flags: readonly string[] = [],
 ): Promise<ClusterProcesses> {
   return ClusterProcesses.start({ folder, flags: [...FLAGS, ...flags], main, hasKafka: true });
+}
+
+/** Like `retryOnRelease`, for a call whose retry fails with `appliedCode` if an earlier attempt was applied. */
+async function applyOnce(
+  cluster: ClusterProcesses,
+  appliedCode: ErrorCode,
+  call: (isRetry: boolean) => Promise<unknown>,
+): Promise<void> {
+  await retryOnRelease(cluster, (isRetry) =>
+    call(isRetry).catch((error: unknown) => {
+      if (!isRetry || !hasCode(error, appliedCode)) throw error;
+    }),
+  );
 }
 
 /** Clients of both versions and of Kafka work meanwhile. No record may be lost or repeated, and no group may rebalance. */
@@ -74,14 +89,23 @@ export async function upgradeAndGoBack(
   const administer = async (at: number): Promise<void> => {
     const name = `step-${topics.length}`;
     await using own = cluster.only(at);
-    // Commands are not retried, so the server must know the leader, and later the topic.
-    const caughtUp = (): Promise<unknown> => own.offsets({ consistency: "linearizable" });
+    // The client does not retry commands, so the server must know the leader, and later the topic.
+    const caughtUp = (): Promise<unknown> =>
+      retryOnRelease(cluster, () => own.offsets({ consistency: "linearizable" }));
     await caughtUp();
     await using operator = new ClusterClient(addresses[at] ?? assert.fail());
-    await operator.ask("CreateTopic", { name, partitions: 1, settings: {} });
-    for (const value of ["erased", name]) await client.topic(name).produce({ value });
+    await applyOnce(cluster, "TOPIC_EXISTS", () =>
+      operator.ask("CreateTopic", { name, partitions: 1, settings: {} }),
+    );
+    for (const [expectedOffset, value] of ["erased", name].entries()) {
+      await applyOnce(cluster, "OFFSET_MISMATCH", (isRetry) =>
+        client.topic(name).produce({ value }, isRetry ? { expectedOffset } : {}),
+      );
+    }
     await caughtUp();
-    await operator.ask("EraseRecords", { log: name, partition: 0, from: 0, to: 1 });
+    await retryOnRelease(cluster, () =>
+      operator.ask("EraseRecords", { log: name, partition: 0, from: 0, to: 1 }),
+    );
     topics.push(name);
   };
 

@@ -9,7 +9,7 @@ import { makeFolder, runProgram } from "../../support/program.ts";
 import { until } from "../kafka/tools/until.ts";
 import { AgentProcess, proglog } from "../support/agent.ts";
 import { startReleased } from "./upgrade-run.ts";
-import { HOLD, installRelease, PRESENT } from "./upgrade.ts";
+import { HOLD, installRelease, PRESENT, retryOnRelease } from "./upgrade.ts";
 import type { Version } from "./upgrade.ts";
 
 const EXPIRED_SEGMENTS = 12;
@@ -19,9 +19,11 @@ test("segments are merged only when no server has 0.4.0 or holds the level", asy
   const released = installRelease(folder, "0.4.0");
   await using cluster = await startReleased(folder, released);
   await using client = connect(cluster.addresses.join(","));
-  await client.produce({ value: "permanent" });
+  // A duplicate of these records does not matter.
+  await retryOnRelease(cluster, () => client.produce({ value: "permanent" }));
   const busy = client.topic("busy", { create: true });
-  for (let n = 0; n < EXPIRED_SEGMENTS; n++) await busy.produce({ value: new Uint8Array(66_000) });
+  for (let n = 0; n < EXPIRED_SEGMENTS; n++)
+    await retryOnRelease(cluster, () => busy.produce({ value: new Uint8Array(66_000) }));
   await proglog(cluster.addresses.join(","), "topic", "delete", "busy");
 
   const replace = async (at: number, { main }: Version, flags?: readonly string[]) => {

@@ -2,9 +2,12 @@ import assert from "node:assert/strict";
 import { fork, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
+import { inspect } from "node:util";
+import { ProglogError } from "../../../src/base/index.ts";
 import { installOffline } from "../../support/package.ts";
 import { cleanEnvironment } from "../../support/program.ts";
 import { root } from "../../support/root.ts";
+import { until } from "../kafka/tools/until.ts";
 import { Acks } from "../support/acks.ts";
 import { MAIN, proglog } from "../support/agent.ts";
 import type { ClusterProcesses } from "../support/cluster.ts";
@@ -61,7 +64,27 @@ export async function replaceAll(
   await explained(cluster, progress);
 }
 
-/** If the clients hang, the error has the status and the last output of each server. */
+/**
+ * Retries an idempotent call after a retryable error, but only while a server runs an earlier release. On a busy disk,
+ * such a leader steps down, and the election and the next leader's start can outlast the call's timeout.
+ */
+export async function retryOnRelease<T>(
+  cluster: ClusterProcesses,
+  call: (isRetry: boolean) => Promise<T>,
+): Promise<T> {
+  if (cluster.addresses.every((_, at) => (cluster.mainOf(at) ?? MAIN) === MAIN)) return call(false);
+  let attempts = 0;
+  const outcome = await until("the call succeeds", async () => {
+    const [settled] = await Promise.allSettled([call(attempts++ > 0)]);
+    const error: unknown = settled.status === "rejected" && settled.reason;
+    if (error instanceof ProglogError && error.retryable) throw error;
+    return settled;
+  });
+  if (outcome.status === "rejected") throw outcome.reason;
+  return outcome.value;
+}
+
+/** If the clients hang, the error has the stack of its cause, and the status and the last output of each server. */
 async function explained(
   cluster: ClusterProcesses,
   progress: () => Promise<unknown>,
@@ -74,7 +97,7 @@ async function explained(
       const output = cluster.server(at).stderr.trimEnd().split("\n").slice(-EXPLAINING_LINES);
       return [`server-${at} at ${address}:`, status, ...output].join("\n");
     });
-    throw new Error([String(cause), ...(await Promise.all(states))].join("\n"), { cause });
+    throw new Error([inspect(cause), ...(await Promise.all(states))].join("\n"), { cause });
   }
 }
 
