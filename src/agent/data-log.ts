@@ -48,6 +48,7 @@ export interface DataLogOptions {
   readonly offline?: boolean | undefined;
   /** See `LogOptions`. */
   readonly salvages?: boolean | undefined;
+  readonly sortedChunkBytes?: number | undefined;
   readonly ports?: AgentPorts | undefined;
 }
 
@@ -71,6 +72,7 @@ export async function openDataLog(
   const { observer, onFailure, disk, hasOthers = false, hadOthers } = options;
   const { mustExist = false, readOnly = false, waitsIfNew = false, offline, ports } = options;
   const { clock, random, jobs } = ports ?? {};
+  const { sortedChunkBytes } = options;
   if (mustExist) await refuseEmpty(settings.dataDir);
   const directory = await openDataDirectory(settings.dataDir, {
     name: settings.nodeName || undefined,
@@ -108,6 +110,7 @@ export async function openDataLog(
       ...(clock === undefined ? {} : { clock }),
       ...(random === undefined ? {} : { random }),
       ...(jobs === undefined ? {} : { jobs }),
+      ...(sortedChunkBytes === undefined ? {} : { sortedChunkBytes }),
       ...(observer === undefined ? {} : { observer }),
       ...(onFailure === undefined ? {} : { onFailure }),
     });

@@ -74,6 +74,9 @@ export const OVERLAP_LEVEL = 6;
 /** The level of a log in which transient producers expire. */
 export const PRODUCER_EXPIRY_LEVEL = 7;
 
+/** The level of a log whose servers may have sorted segments, and whose archive may have sorted packs. */
+export const SORTED_LEVEL = 7;
+
 /** The types of frames that exist only in a log's files. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);
 

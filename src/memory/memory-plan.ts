@@ -63,8 +63,14 @@ const GARBAGE_MIB = {
 const METERED_MIB = {
   /** The batches that readers of interleaved partitions have loaded together. */
   windowCacheBytes: [8, 16, 32, 128],
+  /** The positions of evicted batches that lagging readers still need. */
+  windowPlacesBytes: [2, 6, 16, 64],
+  /** The frames that are sorted together. Sorting them takes three times this size for a moment. */
+  sortedChunkBytes: [2, 4, 8, 8],
+  /** The sorted chunks from which entries are being restored, in the log and in the archive. */
+  sortedChunkCacheBytes: [5, 10, 20, 64],
   /** Entries that were downloaded from the archive. */
-  coldCacheBytes: [12, 28, 48, 192],
+  coldCacheBytes: [12, 28, 40, 192],
   /** The records that wait for workers. */
   workerCacheBytes: [8, 24, 64, 256],
   /** Of these, one read for the cursors of all partitions of a topic. */
@@ -75,7 +81,7 @@ const METERED_MIB = {
   poolThreadYoungBytes: [2, 4, 8, 8],
   schemaThreadYoungBytes: [3, 6, 24, 24],
   /** A schema thread keeps its schemas parsed. Beyond this size, a new thread replaces it. */
-  schemaCacheBytes: [24, 48, 96, 96],
+  schemaCacheBytes: [24, 48, 88, 96],
 } as const;
 
 const COUNTS = {

@@ -322,7 +322,7 @@ function* ofLevel(status: ClusterStatus, { config, levelRefusal }: ServerFacts):
   const cost =
     featureLevel < SPARSE_LEVEL
       ? "removed records or idle producers keep costing files, space and time"
-      : "idle producers keep costing space, and produce() can lose its idempotence";
+      : "backlogs of small batches stay slow to read, idle producers keep costing space, and produce() can lose its idempotence";
   yield warning(
     "level-too-low",
     `The log stays at feature level ${featureLevel}, so ${cost}.`,

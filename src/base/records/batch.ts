@@ -227,6 +227,14 @@ export function hasErasedRecords(batch: Uint8Array): boolean {
   return ((batch[BATCH_CRC_START] as number) & (BATCH_ATTRIBUTES.erased >>> 8)) !== 0;
 }
 
+/** Whether every reader gets the batch at `at` as it is: it has no erased records, and belongs to no transaction. */
+export function isPlainBatch(bytes: Uint8Array, at: number): boolean {
+  const { erased, transactional, control } = BATCH_ATTRIBUTES;
+  const attributes =
+    ((bytes[at + BATCH_CRC_START] as number) << 8) | (bytes[at + ATTRIBUTES_LOW_BYTE] as number);
+  return (attributes & (erased | transactional | control)) === 0;
+}
+
 /**
  * Whether a batch is no longer as its producer sent it, because records were removed or erased. It
  * has another checksum then, and cannot be compared with the original.

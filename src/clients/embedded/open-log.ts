@@ -44,6 +44,7 @@ export interface OpenLogOptions extends Omit<
   | "newState"
   | "toleratesMissingFiles"
   | "hasColdSegments"
+  | "sortedChunkBytes"
 > {
   /**
    * Deletes old segments as long as this many bytes remain. 0 also keeps everything.

@@ -95,10 +95,11 @@ export class ReplicaPartition {
     maxBytes: number,
     signal?: AbortSignal,
     isolation?: Isolation,
+    form?: "joined",
   ): Promise<readonly Uint8Array[]> {
     const { clock } = this.#deps;
     const startedAt = clock.monotonic();
-    const batches = await this.#read(offset, maxBytes, signal, isolation);
+    const batches = await this.#read(offset, maxBytes, signal, isolation, form === "joined");
     this.#observer.measure("read_duration_seconds", (clock.monotonic() - startedAt) / 1_000);
     this.#observer.count("reads_total", 1, FROM_DISK);
     return batches;
@@ -133,6 +134,7 @@ export class ReplicaPartition {
     maxBytes: number,
     signal: AbortSignal | undefined,
     isolation: Isolation | undefined,
+    joinsBatches: boolean,
   ): Promise<readonly Uint8Array[]> {
     const records = this.#records;
     if (signal?.aborted === true) throw abortError(signal);
@@ -145,7 +147,8 @@ export class ReplicaPartition {
     if (offset === limitOffset) return [];
     const { clock } = this.#deps;
     const endMs = clock.monotonic() + logLimits.partitionReadMs;
-    const options = { maxBytes, limitOffset, isolation, isDue: () => clock.monotonic() >= endMs };
+    const isDue = (): boolean => clock.monotonic() >= endMs;
+    const options = { maxBytes, limitOffset, isolation, isDue, joinsBatches };
     try {
       return await records.readBatches(offset, options);
     } catch (error) {

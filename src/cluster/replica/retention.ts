@@ -4,6 +4,7 @@ import {
   DEFAULT_TOPIC_ID,
   offsetOutOfRange,
   ProglogError,
+  SORTED_LEVEL,
   SPARSE_LEVEL,
   unknownTopic,
   withFields,
@@ -69,6 +70,7 @@ export class Retention {
   /** Applies the rule every `retentionIntervalMs`. */
   start(): void {
     this.#loop.start(baseLimits.retentionIntervalMs);
+    this.#log.retention.reclaim.sorter.onLevelNeeded = () => this.#loop.wake();
   }
 
   stop(): void {
@@ -238,6 +240,8 @@ export class Retention {
       if (this.#appends.isLeading && planned() === undefined) await this.#expire();
       await this.#removeFromTopics();
       if (this.#log.retention.reclaim.needsSparseLevel) await this.#deps.levels.raise(SPARSE_LEVEL);
+      if (this.#log.retention.reclaim.sorter.needsLevel)
+        await this.#deps.levels.raise(SORTED_LEVEL);
       if (this.#total !== undefined && !this.#loop.signal.aborted) await this.#total.pass();
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;

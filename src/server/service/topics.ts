@@ -183,12 +183,15 @@ export interface PartitionReader extends TopicPartition {
    *
    * Without `isolation`, it is empty from the stable offset on, and has a gap batch in place of each
    * aborted batch and marker. Those count towards `maxBytes` with their stored size.
+   *
+   * In the form `joined`, one array may have several batches. None of those is a gap, or has erased records.
    */
   read(
     offset: number,
     maxBytes: number,
     signal?: AbortSignal,
     isolation?: Isolation,
+    form?: "joined",
   ): Promise<readonly Uint8Array[]>;
 
   /** The same from memory; undefined if the disk would have to be read. */

@@ -88,6 +88,7 @@ export const DEFINITIONS: readonly Definition[] = [
     "Bytes reclaimed by rewriting segments without removed records.",
   ),
   counter("log_merges_total", "Merges of segments into a sparse one."),
+  counter("log_sorted_bytes_total", "Bytes written to sort segments by partition."),
   counter(
     "log_merge_proofs_failed_total",
     "Segments and packs discarded because they lacked a live record.",

@@ -104,3 +104,11 @@ export const unlistedRewriteBytesMax: number = 32 * 1024 * 1024;
 export const unlistedRewritePacksMax = 256;
 /** An election discards unlisted packs, so they are also listed after this time, which then doubles. */
 export const unlistedRewriteFirstMs = 500;
+
+/** Entries that need more requests than this are restored from a download of their whole sorted chunk. */
+export const chunkRequestsMax = 4;
+/** The ranges that are restored from sorted chunks at a time, and the size of each. */
+export const chunkRestoresMax = 2;
+export const chunkRestoreBytes: number = 1024 * 1024;
+/** The sorted packs whose directories stay in memory. A reader looks ahead into several. */
+export const sortedPacksMax = 16;

@@ -16,6 +16,7 @@
  * | `disk`      | the file system                                                               |
  * | `format`    | the bytes of entries and files                                                |
  * | `topics`    | the state that entries build: topics, transactions, removals and erasures     |
+ * | `sorted`    | chunks in which the batches of each partition are side by side                |
  * | `segment`   | one segment, its indexes, and which task owns it                              |
  * | `directory` | the data directory and its lock                                               |
  * | `cold`      | the list of cold segments, and downloads for their readers                    |
@@ -23,7 +24,7 @@
  * | `replace`   | how a file is copied without removed records, proved and installed            |
  * | `sparse`    | how merges and pieces build sparse segments                                   |
  * | `copy`      | reading entries for followers and the archive                                 |
- * | `reclaim`   | when segments are rewritten or merged, to free space or to erase              |
+ * | `reclaim`   | when segments are rewritten, merged or sorted                                 |
  * | `tiering`   | when and how segments are evicted, fetched back or salvaged                   |
  * | `retention` | which records have expired, and the deletion of whole segments                |
  * | `recovery`  | opening a log after a crash, and truncating its end                           |
@@ -43,6 +44,9 @@
  *
  * Compaction never thins out a segment. The surviving records are appended again to a hidden
  * partition, the *copy*, and reads below a partition's own lowest offset go there.
+ *
+ * Sealed segments with interleaved small batches are *sorted* by partition (`sorted/`). Readers of records then load
+ * only their own batches. Everything else gets the entries in their original order.
  *
  * Old segments are merged into *sparse* ones, which have only entries with live records (`sparse/`).
  *
@@ -74,6 +78,8 @@ export type {
   IndexRange,
   LostPack,
   TieringStatus,
+  RunPack,
+  RunSource,
 } from "./cold/source.ts";
 export type { KnownCursor } from "./copy/committed-entries.ts";
 export { type EntriesInFiles, readInFiles } from "./copy/entries-in-files.ts";
@@ -214,3 +220,17 @@ export {
   transactionRowBytes,
   type TransactionTable,
 } from "./topics/transaction-table.ts";
+export { wholeFramesBytes } from "./segment/chunks.ts";
+export { ChunkCache } from "./sorted/chunk-cache.ts";
+export {
+  CHUNK_HEAD_BYTES,
+  decodeDirectory,
+  directoryOf,
+  readChunkHead,
+  type Run,
+  type SortedChunk,
+} from "./sorted/chunk-format.ts";
+export { ChunkStream } from "./sorted/chunk-stream.ts";
+export { RestoredFrames } from "./sorted/restored-frames.ts";
+export { sortInPlace } from "./sorted/sort-chunk.ts";
+export { runsOfPartition } from "./sorted/sorted-file.ts";

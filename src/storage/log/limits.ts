@@ -79,6 +79,40 @@ export const rowScanRowsMax = 1_024;
 export const rowScanAllowanceMs = 5;
 export const rowScanMsPerRead = 0.05;
 export const rowScanBytesPerMs: number = 512 * KiB;
+/** Fewer batches at known places are not worth a thread. */
+export const placesThreadRowsMin = 16;
+/** A run of a sorted chunk ends at this size. A read verifies whole runs, so this bounds what a short one wastes. */
+export const sortedRunBytes: number = 32 * KiB;
+/** Larger batches are cheap to read wherever they are, and so are no reason to sort. */
+export const sortedBatchBytesMax: number = 8 * KiB;
+/** Entries are sorted if that saves readers a disk call or a request for each this many bytes. */
+export const sortedBytesPerGatheredBatchMax: number = 128 * KiB;
+/** A partition counts only if its batches are this many times their size apart, and a chunk has this many of them. */
+export const sortedSpacingRatioMin = 3;
+export const sortedBatchesPerChunkMin = 3;
+/** A smaller segment is not sorted, as a fraction of the size of a chunk. */
+export const sortedSegmentFractionMin: number = 1 / 8;
+/** Records do not count if retention removes them within this time, or within this many segments. */
+export const sortedLifetimeMsMin: number = 5 * 60 * 1000;
+export const sortedLifetimeSegmentsMin = 3;
+/** Sorting runs at least as fast as rewrites with this backlog, which is about 50 MB/s. */
+export const sortBacklogBytesMin: number = 256 * MiB;
+/** The pause before a pass of the sorter, so that one pass serves a burst of commits. */
+export const sortPauseMs = 10;
+/** The pause before a failed or postponed sort is tried again. */
+export const sortRetryMs = 10_000;
+/** The part of a sorted chunk that is written and fsynced at once. An append can wait for that fsync. */
+export const sortedWriteBytes: number = 1 * MiB;
+/** The room in a chunk's buffer for the frames up to the next fence. */
+export const sortedChunkSlackBytes: number = 256 * KiB;
+/** Frames that need more parts of a sorted chunk than this are restored from the whole chunk. */
+export const sortedSlicesMax = 48;
+/** If the cache has no room for that chunk, this multiple of parts is still cheaper than loading it for one read. */
+export const sortedSliceRoundsMax = 4;
+/** How long such a chunk stays in memory unused. */
+export const sortedChunkIdleMs = 1_000;
+/** The chunks from which one read of a partition loads runs concurrently. */
+export const sortedReadsMax = 16;
 /** Segment files that are open for reading. */
 export const openSegmentsMax = 64;
 /** Segments that all readers of a log together read ahead. Each takes an open file and the memory of its batches. */
@@ -336,6 +370,10 @@ export const fetchBytesMin: number = 256 * KiB;
 export const fetchBytesMax: number = 4 * MiB;
 /** Entries of other partitions that are cheaper to download than a further request. */
 export const fetchGapBytesMax: number = 32 * KiB;
+/** A read-ahead counts a shorter run as this size, because it may need a request of its own. */
+export const coldRunBytesMin: number = 16 * KiB;
+/** A request for a run also gets the waiting ones that begin within this distance. */
+export const coldRunSpanBytes: number = 1 * MiB;
 /** Running requests for cold entries, those of one subject, and waiting ones. */
 export const fetchesMax = 24;
 export const subjectFetchesMax = 16;

@@ -32,6 +32,7 @@ import { SegmentOwners } from "./segment/owners.ts";
 import { SegmentEditor } from "./segment/segment-editor.ts";
 import { SegmentList } from "./segment/segment-list.ts";
 import { writeClosingSide } from "./segment/segment.ts";
+import { ChunkCache } from "./sorted/chunk-cache.ts";
 import { Tiering } from "./tiering/tiering.ts";
 import { CommittedTopics } from "./topics/committed-topics.ts";
 import { LogState } from "./topics/log-state.ts";
@@ -116,7 +117,7 @@ export class Log implements AsyncDisposable {
 
     // The parts for callers.
     const all = { ...parts, appendedTopics: topics, topicRetention, reclaim, tiering };
-    const copied = new CommittedEntries(parts, tiering.reader);
+    const copied = new CommittedEntries(parts, tiering.reader, reclaim.sortPolicy);
     this.entries = new LogEntries({ ...all, reader: tiering.reader, committed: copied });
     this.records = new LogRecords({ ...state, reader: tiering.reader, finder: tiering.finder });
     this.repairs = new LogRepair({ ...all, recovery: found, committedState });
@@ -146,9 +147,10 @@ export class Log implements AsyncDisposable {
     const given = resolveLogOptions(options);
     const state = new LogState(given.state);
     const files = new FilePool(given.disk, limits.openSegmentsMax);
-    const resolved = { ...given, state, files };
+    const resolved = { ...given, state, files, chunkCache: new ChunkCache(given.clock) };
     const found = await recover(resolved).catch(async (error: unknown) => {
       await files.close();
+      resolved.chunkCache.clear();
       throw isDiskError(error) ? directoryError(options.directory, error) : error;
     });
     const log = new Log(resolved, state.topics, found);
@@ -232,6 +234,7 @@ export class Log implements AsyncDisposable {
     this.#appender.setCommitIndex(index);
     const skipped = this.committedTopics.commit(index);
     if (skipped !== undefined) this.#start.raiseTo(skipped);
+    this.#reclaim.sorter.noteCommit();
   }
 
   /**
@@ -259,6 +262,7 @@ export class Log implements AsyncDisposable {
       if (this.#appender.failure?.code === "CLOSED") await this.#writeClosingState();
     } finally {
       await this.#options.files.close();
+      this.#options.chunkCache.clear();
       for (const segment of this.#segments.all) await segment.cachesWritten;
       await this.#stateFile.close();
     }

@@ -16,6 +16,7 @@ import { noSideState } from "./format/control-entries.ts";
 import type { SideState } from "./format/control-entries.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
+import type { ChunkCache } from "./sorted/chunk-cache.ts";
 
 /** Options for opening a log. Only `directory` is required. */
 export interface LogOptions {
@@ -82,6 +83,8 @@ export interface LogOptions {
    * the backlog. With a limit below the rate of appends, the disk can fill despite retention.
    */
   readonly reclaimBytesPerSecond?: number;
+  /** @internal The size of the chunks in which segments are sorted by partition. */
+  readonly sortedChunkBytes?: number;
   /**
    * Called once after a failed write or fsync. The log then acknowledges nothing more, and the page
    * cache may differ from the disk, so the process should exit.
@@ -92,6 +95,7 @@ export interface LogOptions {
 /** The options with their defaults, and the open files that all parts of a log share. */
 export interface ResolvedLogOptions extends Required<LogOptions> {
   readonly files: FilePool;
+  readonly chunkCache: ChunkCache;
 }
 
 /** Throws `CONFIGURATION` if the segment size is invalid. */
@@ -125,6 +129,7 @@ export function resolveLogOptions(options: LogOptions): Required<LogOptions> {
     freeBytesMin: limits.freeBytesMin,
     scrubBytesPerSecond: limits.scrubBytesPerSecond,
     reclaimBytesPerSecond: Infinity,
+    sortedChunkBytes: memoryPlan().sortedChunkBytes,
     onFailure: () => undefined,
     ...given,
   };

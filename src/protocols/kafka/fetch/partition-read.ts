@@ -1,11 +1,13 @@
 import {
   batchBaseOffset,
   batchEndOffset,
+  batchSizeAt,
   ColdRead,
   isGapBatch,
   needsFetch,
   ProglogError,
   skipsErased,
+  splitBatches,
 } from "#base";
 import type { Isolation } from "#base";
 import { failureOf } from "#server/service";
@@ -18,6 +20,7 @@ import type { RequestMemory } from "../request-memory.ts";
 import type { ReadAhead } from "./read-ahead.ts";
 import type { PartitionResponse, WatchedPartition } from "./watched-partitions.ts";
 
+/** An array can have several batches: see `PartitionReader.read`. */
 export type Batches = readonly Uint8Array[];
 
 const NONE: readonly never[] = [];
@@ -164,7 +167,7 @@ export class PartitionRead {
     const { isolation, memory, signal } = this.#context;
     try {
       const readAt = (offset: number): Promise<Batches> =>
-        memory.reading(log, wanted, () => log.read(offset, wanted, signal, isolation));
+        memory.reading(log, wanted, () => log.read(offset, wanted, signal, isolation, "joined"));
       let read =
         cached ??
         (await this.#context.ahead.take(log, this.#next, isolation)) ??
@@ -213,11 +216,13 @@ export class PartitionRead {
     const last = batches.at(-1);
     if (last === undefined || !skipsErased(this.#context.topics.withId(log.topicId)?.settings))
       return false;
-    return (log.erasedIn?.({ from: this.#next, to: batchEndOffset(last) }) ?? 0) > 0;
+    return (
+      (log.erasedIn?.({ from: this.#next, to: batchEndOffset(last, lastBatchAt(last)) }) ?? 0) > 0
+    );
   }
 
   async #skipErased(batches: Batches, offset: number): Promise<Batches> {
-    return (await this.#log?.skipErased?.(batches, offset)) ?? batches;
+    return (await this.#log?.skipErased?.(batches.flatMap(splitBatches), offset)) ?? batches;
   }
 
   /** Waits for the batches in the archive. Never rejects. */
@@ -240,18 +245,22 @@ export class PartitionRead {
 
   /** Adds the first batches, up to `bytesMax`. Returns their size, and the next one. */
   add(
-    batches: Batches,
+    joined: Batches,
     bytesMax: number,
   ): { readonly bytes: number; readonly leftOut: Uint8Array | undefined } {
     let bytes = 0;
     let count = 0;
-    for (const batch of batches) {
-      if (bytes + batch.length > bytesMax) break;
-      bytes += batch.length;
-      count += 1;
-      this.#next = batchEndOffset(batch);
+    let batches = joined;
+    for (let batch; (batch = batches[count]) !== undefined;) {
+      if (bytes + batch.length <= bytesMax) {
+        bytes += batch.length;
+        count += 1;
+      } else if (batchSizeAt(batch, 0) === batch.length) break;
+      else batches = [...batches.slice(0, count), ...splitBatches(batch)];
     }
     const added = count === batches.length ? batches : batches.slice(0, count);
+    const last = added.at(-1);
+    if (last !== undefined) this.#next = batchEndOffset(last, lastBatchAt(last));
     for (const part of compacted(added, bytes)) this.#batches.push(part);
     this.#bytes += bytes;
     return { bytes, leftOut: batches[count] };
@@ -294,6 +303,15 @@ export class PartitionRead {
       abortedTransactions,
       records: NONE,
     };
+  }
+}
+
+/** The position of the last batch in an array. */
+function lastBatchAt(batches: Uint8Array): number {
+  for (let at = 0; ;) {
+    const end = at + batchSizeAt(batches, at);
+    if (end === batches.length) return at;
+    at = end;
   }
 }
 

@@ -131,7 +131,9 @@ export class ReadAhead {
     if (this.#ranges.get(log) !== range || !this.#hasRoomFor(reserved)) return;
     this.#hold(reserved);
     // After an error, the fetch reads again and reports it.
-    const read = await log.read(offset, bytesMax, this.#ending, isolation).catch(() => []);
+    const read = await log
+      .read(offset, bytesMax, this.#ending, isolation, "joined")
+      .catch(() => []);
     this.#hold(-reserved);
     if (this.#ranges.get(log) !== range || read.length === 0) return;
     const batches =

@@ -1,4 +1,4 @@
-import { assert, onAbort } from "#base";
+import { assert, batchSizeAt, onAbort } from "#base";
 import type { PartitionReader } from "#server/service";
 import type { RequestOf } from "../api.ts";
 import { epochError } from "../call.ts";
@@ -179,9 +179,10 @@ export class FetchReads {
     const { freeBytes: ownBytes } = read;
     const freeBytes = this.#freeBytes;
     let bytesMax = Math.min(freeBytes, ownBytes);
-    if (isFirst && first.length > bytesMax) {
-      if (!this.#memory.tryToAnswer(first.length)) return first.length;
-      bytesMax = first.length;
+    const firstBytes = batchSizeAt(first, 0);
+    if (isFirst && firstBytes > bytesMax) {
+      if (!this.#memory.tryToAnswer(firstBytes)) return firstBytes;
+      bytesMax = firstBytes;
       // After a wait, an earlier partition could have records, and this batch would not be the first.
       this.#isDue = true;
     }

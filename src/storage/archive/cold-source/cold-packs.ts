@@ -20,6 +20,7 @@ import type {
   IndexRange,
   KnownErasure,
   PrefixMarker,
+  RunSource,
 } from "#storage/log";
 import { commandPorts } from "../catalog/catalog.ts";
 import type { CatalogPorts, CommandOptions } from "../catalog/catalog.ts";
@@ -33,12 +34,14 @@ import * as limits from "../limits.ts";
 import { erasureTable } from "../packs/cleanup.ts";
 import { isSameCursor, isSparse, keyOf, objectOf, PACK_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
+import { SortedPacks } from "../packs/sorted-pack.ts";
 import type { PackSource } from "../packs/source.ts";
 import { entriesAt, isMissingObject, readRow, readSide } from "../packs/stored.ts";
 import { rebuildSteps } from "../stores/advice.ts";
 import { isFrozen } from "../stores/object-store.ts";
 import { ListedPacks } from "./listed-packs.ts";
 import { PackIndexes } from "./pack-indexes.ts";
+import { PackRuns } from "./pack-runs.ts";
 
 export interface ColdPacksOptions extends CommandOptions {
   readonly log: Pick<PackSource, "clusterId" | "commitIndex" | "cursorAt">;
@@ -63,10 +66,12 @@ interface Step {
  * archive answers and lacks the entries. If the location lacks that archive, the error has the detail `absent`.
  */
 export class ColdPacks implements ColdSource {
+  readonly runs: RunSource;
   readonly #options: ColdPacksOptions;
   readonly #clock: Clock;
   readonly #ports: CatalogPorts;
   readonly #indexes: PackIndexes;
+  readonly #sortedPacks: SortedPacks;
   #listed: ListedPacks | undefined;
   #listing: Promise<ListedPacks> | undefined;
   /** The last listing for evictions; undefined in the promise if it has failed. */
@@ -80,6 +85,9 @@ export class ColdPacks implements ColdSource {
     this.#clock = options.clock ?? systemClock;
     this.#ports = commandPorts({ ...patience, ...options });
     this.#indexes = new PackIndexes(this.#ports);
+    this.#sortedPacks = new SortedPacks(this.#clock);
+    const listing = { known: () => this.#listed, load: () => this.#list() };
+    this.runs = new PackRuns(this.#ports, this.#sortedPacks, listing);
   }
 
   /** Whether the server may evict the entries between two positions. False while the store fails. */
@@ -216,7 +224,8 @@ export class ColdPacks implements ColdSource {
           this.#indexes.fetchAhead(listed.from(row.after.index));
         const range = { fromIndex: next, toIndex };
         let memory: ArrayBuffer | undefined;
-        const steps = entriesAt({ store, signal }, row, byteRange, range, (own) => (memory = own));
+        const access = { store, signal, sortedPacks: this.#sortedPacks };
+        const steps = entriesAt(access, row, byteRange, range, (own) => (memory = own));
         for await (const entries of steps) {
           next = indexAfter(entries.at(-1) as Entry);
           failures.length = 0;
@@ -224,6 +233,7 @@ export class ColdPacks implements ColdSource {
         }
       } catch (caught) {
         const error = worldsError(caught);
+        if (row !== undefined) this.#sortedPacks.forget(row);
         if (isFrozen(caught) && row !== undefined) throw frozenAt(caught, row, next);
         const mayBeReplaced =
           error.code === "DATA_LOSS" || (error.code === "UNAVAILABLE" && error.retryable);

@@ -27,7 +27,7 @@ import type {
 import { inParallel } from "../catalog/view.ts";
 import * as limits from "../limits.ts";
 import { isFrozen } from "../stores/object-store.ts";
-import { PackBuilder } from "./pack.ts";
+import { chunkBytesLike, PackBuilder } from "./pack.ts";
 import type { Pack } from "./pack.ts";
 import { hidesStateAfter, isSparse } from "./row.ts";
 import type { Row } from "./row.ts";
@@ -320,7 +320,7 @@ async function rewriteInto(
   const found = { hasDropped: false, isChanged: false };
   let builder: PackBuilder | undefined;
   const side = async (start: PrefixMarker): Promise<void> => {
-    builder = await PackBuilder.after(start);
+    builder = await PackBuilder.after(start, { sortedChunkBytes: chunkBytesLike([row]) });
   };
   const frames = async (step: Frames): Promise<void> => {
     const entries: Entry[] = [];

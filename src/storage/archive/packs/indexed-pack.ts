@@ -16,9 +16,10 @@ import { inParallel } from "../catalog/view.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as logLimits from "../../log/limits.ts";
 import * as limits from "../limits.ts";
-import { keyOf, objectOf, rangeOf } from "./row.ts";
+import { isSorted, keyOf, objectOf, rangeOf } from "./row.ts";
 import type { Row, Section } from "./row.ts";
-import { damagedObject, readObject, readOffsetIndex, readRange } from "./stored.ts";
+import { damagedObject, openSorted, readObject, readOffsetIndex, readRange } from "./stored.ts";
+import { withSortedPacks } from "./stored.ts";
 import type { ReadAccess } from "./stored.ts";
 
 /** One request for the section `parts`, and the number of them that stay in memory. */
@@ -64,7 +65,7 @@ export class IndexedPack {
   #offsets: OffsetIndex | undefined;
 
   constructor(access: ReadAccess, row: Row) {
-    this.#access = access;
+    this.#access = withSortedPacks(access);
     this.#row = row;
   }
 
@@ -173,7 +174,10 @@ export class IndexedPack {
     const decoder = new FrameReader(undefined, (why) => this.#damaged(why));
     let decodedTo = from;
     const download = async (start: number, end: number): Promise<void> => {
-      for (const { bytes, entries } of decoder.take(await this.#bytes("log", start, end))) {
+      const reading = isSorted(this.#row)
+        ? this.#frames(start, end)
+        : this.#bytes("log", start, end);
+      for (const { bytes, entries } of decoder.take(await reading)) {
         decodedTo += bytes.length;
         for (const entry of entries) {
           note(seen, entry);
@@ -216,6 +220,12 @@ export class IndexedPack {
       at = to;
     }
     return end - position;
+  }
+
+  async #frames(from: number, to: number): Promise<Uint8Array> {
+    const read = await openSorted(this.#access, this.#row);
+    if (read === undefined) throw this.#damaged("its directory of runs is invalid");
+    return read({ from, to });
   }
 
   #bytes(section: Section, from: number, to: number): Promise<Uint8Array> {

@@ -19,7 +19,7 @@ import type { LogSpan, PrefixMarker, Proven, ReplayedState } from "#storage/log"
 import * as limits from "../limits.ts";
 import { removedIn } from "./cleanup.ts";
 import { PackSegment } from "./pack-segment.ts";
-import { PackBuilder } from "./pack.ts";
+import { chunkBytesLike, PackBuilder } from "./pack.ts";
 import type { Pack } from "./pack.ts";
 import { isSparse, keyOf } from "./row.ts";
 import type { Row } from "./row.ts";
@@ -116,7 +116,8 @@ async function mergeInto(
   assert(inputs.every(isLater), "the state is after the inputs, and has all their removals");
   const boundaries = new Boundaries(access);
   const start = await boundaries.before(first);
-  const builder = await PackBuilder.after(start);
+  const sortedChunkBytes = chunkBytesLike(inputs.map(({ row }) => row));
+  const builder = await PackBuilder.after(start, { sortedChunkBytes });
   const decoder = new FrameReader(first.before, (why) => {
     return new ProglogError(
       "DATA_LOSS",

@@ -7,7 +7,7 @@ import * as logLimits from "../../log/limits.ts";
 import type { ByteRange } from "../stores/object-store.ts";
 import { keyOf } from "./row.ts";
 import type { Row } from "./row.ts";
-import { damagedObject, entriesAt, readIndexes } from "./stored.ts";
+import { damagedObject, entriesAt, readIndexes, withSortedPacks } from "./stored.ts";
 import type { ReadAccess } from "./stored.ts";
 
 /** It allows for a run of emptied entries, which share one frame, also if that does not compress. */
@@ -52,7 +52,7 @@ export class PackSegment implements Indexed {
   #opened: Opened | undefined;
 
   constructor(access: ReadAccess, row: Row) {
-    this.#access = access;
+    this.#access = withSortedPacks(access);
     this.#row = row;
     this.start = row.before;
     this.end = row.after;

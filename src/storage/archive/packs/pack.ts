@@ -13,6 +13,7 @@ import {
   ProglogError,
 } from "#base";
 import type { Entry } from "#base";
+import { memoryPlan } from "#memory";
 import {
   cursorAfter,
   cursorOfMarker,
@@ -31,7 +32,8 @@ import type { Cursor, EntriesInFiles, Frames, KnownErasure, PrefixMarker } from 
 import * as logLimits from "../../log/limits.ts";
 import type { ObjectBody, ObjectStore, StoreThreads } from "../stores/object-store.ts";
 import { CopiedRanges } from "./copied-ranges.ts";
-import { encodeRow, isSamePlace, keyOf, objectBytes, SHA256_BYTES } from "./row.ts";
+import { type ChunkRange, PackSorter, sortedAgain } from "./pack-sorter.ts";
+import { encodeRow, isSamePlace, isSorted, keyOf, objectBytes, SHA256_BYTES } from "./row.ts";
 import type { Row, RowFacts, RowName } from "./row.ts";
 import type { PackSpool, SpoolOptions } from "./spool.ts";
 
@@ -73,6 +75,7 @@ export interface BodyInFiles {
   readonly entries: EntriesInFiles;
   /** See `checksumOf`. */
   readonly checksum: number;
+  readonly sortedChunks: readonly ChunkRange[];
   readonly after: Uint8Array;
 }
 
@@ -93,11 +96,18 @@ export interface PackOptions extends SpoolOptions {
   /** Computes the MD5 of the body together with the row, for a store that needs it. */
   readonly needsMd5?: boolean | undefined;
   readonly inThread?: InThread | undefined;
+  /** Sorts the pack by partition, in chunks of this size. That needs `SORTED_LEVEL`. */
+  readonly sortedChunkBytes?: number | undefined;
   /**
    * The state before an entry, if the archive has it. A log has none inside a sparse segment, so a pack can begin or
    * end there only with this.
    */
   readonly archivedStateAt?: ((index: number) => Promise<PrefixMarker | undefined>) | undefined;
+}
+
+/** `sortedChunkBytes` for a pack that replaces these. */
+export function chunkBytesLike(rows: readonly RowFacts[]): number | undefined {
+  return rows.some(isSorted) ? memoryPlan().sortedChunkBytes : undefined;
 }
 
 /** The state before the first entry of a pack, which the log lacks. Its segment ends before `nextIndex`. */
@@ -189,8 +199,11 @@ export class PackBuilder {
   readonly #indexes: Indexes;
   readonly #sha256 = createHash("sha256");
   readonly #md5: Hash | undefined;
+  readonly #sorter: PackSorter | undefined;
 
-  private constructor(start: PrefixMarker, { needsMd5 }: PackOptions) {
+  private constructor(start: PrefixMarker, { needsMd5, sortedChunkBytes }: PackOptions) {
+    if (sortedChunkBytes !== undefined)
+      this.#sorter = new PackSorter(sortedChunkBytes, (bytes) => this.#hash(bytes));
     this.#md5 = needsMd5 === true ? createHash("md5") : undefined;
     this.entries = new EntryFacts(cursorOfMarker(start));
     this.#start = start;
@@ -210,7 +223,13 @@ export class PackBuilder {
     for (let at = 0; at < entries.length; at++)
       this.#indexes.note(entries[at] as Entry, logBytes + (positions[at] as number));
     this.entries.add(frames);
-    this.#hash(bytes);
+    if (this.#sorter === undefined) this.#hash(bytes);
+    else this.#sorter.add(frames);
+  }
+
+  /** They are complete after `finish`. */
+  get sortedChunks(): readonly ChunkRange[] {
+    return this.#sorter?.chunks ?? [];
   }
 
   /**
@@ -231,7 +250,9 @@ export class PackBuilder {
     const parts = await this.#encodeParts(logBytes);
     const copies = entries.copied.encode();
     const sideAfter = end === undefined ? new Uint8Array(0) : logWire.encodeMarker(end);
-    const lastSections = [index, time, parts, copies, sideAfter];
+    const runs = this.#sorter?.end() ?? new Uint8Array(0);
+    const { sortedChunks } = this;
+    const lastSections = [index, time, parts, copies, sideAfter, runs];
     for (const section of lastSections) await this.#hashInSteps(section);
     const facts: RowFacts = {
       ...countsOf(entries),
@@ -254,6 +275,7 @@ export class PackBuilder {
         parts: parts.length,
         copies: copies.length,
         after: sideAfter.length,
+        runs: runs.length,
       },
       sha256: new Uint8Array(this.#sha256.digest()),
     };
@@ -264,7 +286,7 @@ export class PackBuilder {
     };
     async function* sections(): AsyncGenerator<Uint8Array> {
       yield* inSteps(side);
-      yield* frames();
+      yield* storedFrames(frames(), sortedChunks);
       for (const section of lastSections) yield* inSteps(section);
     }
     return prepared(facts, erased, sections, this.#md5);
@@ -330,6 +352,7 @@ export function tailObject(
       parts: 0,
       copies: 0,
       after: 0,
+      runs: 0,
     },
     sha256: new Uint8Array(SHA256_BYTES),
   };
@@ -373,6 +396,17 @@ export function checksumOf({ bytes, positions }: Frames, checksum: number): numb
   }
   // Deno's `crc32` takes only bytes.
   return crc32(new Uint8Array(heads.buffer), checksum);
+}
+
+/** The section `log` with these frames. */
+export function storedFrames(
+  frames: ReturnType<Chunks>,
+  sortedChunks: readonly ChunkRange[],
+): ReturnType<Chunks> {
+  async function* sortedInSteps(): AsyncGenerator<Uint8Array> {
+    for await (const bytes of sortedAgain(frames, sortedChunks)) yield* inSteps(bytes);
+  }
+  return sortedChunks.length === 0 ? frames : sortedInSteps();
 }
 
 /** Views of at most `copyStepBytes`. */

@@ -6,9 +6,19 @@ import type { ByteRange, ListedObject } from "../stores/object-store.ts";
 
 /**
  * The parts of an object before its row, in their order. A tail object has only `log`. Only a *sparse* pack has
- * `after`, the state after its entries: it can have skips, so no replay gives that state.
+ * `after`, the state after its entries: it can have skips, so no replay gives that state. Only a *sorted* pack has
+ * `runs`, the directories of the sorted chunks in its `log`.
  */
-export const SECTIONS = ["side", "log", "index", "time", "parts", "copies", "after"] as const;
+export const SECTIONS = [
+  "side",
+  "log",
+  "index",
+  "time",
+  "parts",
+  "copies",
+  "after",
+  "runs",
+] as const;
 export type Section = (typeof SECTIONS)[number];
 
 /** What a row says about the content of its object. */
@@ -58,8 +68,12 @@ const MAGIC = 0x52414c50; // "PLAR"
 const VERSION = 1;
 /** A release without sparse packs rejects their kinds, whatever the feature level of their entries is. */
 const KIND = { pack: 0, tail: 1, sparse: 2, sparseWithLost: 3 } as const;
-/** The size of `copies` is in the three bytes after the kind. The sizes before it follow each other. */
-const COPIES_FACTOR = 256;
+/**
+ * The size of `copies` is in the three bytes after the kind, and that of `runs` in those after the version. So a
+ * release without sorted packs rejects their version. The sizes before `copies` follow each other.
+ */
+const SIZE_FACTOR = 256;
+export const RUNS_BYTES_MAX: number = 2 ** 24 - 1;
 const U32_MAX = 0xffff_ffff;
 const AT = {
   version: 4,
@@ -97,6 +111,10 @@ export function keyOf({ kind, before, after, epoch, serial }: Row): string {
 
 export function isSparse({ sectionBytes }: RowFacts): boolean {
   return sectionBytes.after > 0;
+}
+
+export function isSorted({ sectionBytes }: RowFacts): boolean {
+  return sectionBytes.runs > 0;
 }
 
 /** Whether the state after the entry `index` is unknown, because that is not at an end of a sparse pack. */
@@ -147,8 +165,8 @@ function kindOf(row: Row): number {
 export function encodeRow(row: Row): Uint8Array {
   const bytes = new Uint8Array(ROW_BYTES);
   putU32(bytes, 0, MAGIC);
-  putU32(bytes, AT.version, VERSION);
-  putU32(bytes, AT.kind, kindOf(row) + row.sectionBytes.copies * COPIES_FACTOR);
+  putU32(bytes, AT.version, VERSION + row.sectionBytes.runs * SIZE_FACTOR);
+  putU32(bytes, AT.kind, kindOf(row) + row.sectionBytes.copies * SIZE_FACTOR);
   putU32(bytes, AT.featureLevel, row.featureLevel);
   putU64(bytes, AT.epoch, row.epoch);
   putU64(bytes, AT.serial, row.serial);
@@ -174,7 +192,7 @@ export function encodeRow(row: Row): Uint8Array {
 export function decodeRow(bytes: Uint8Array): Row | undefined {
   if (bytes.length !== ROW_BYTES || getU32(bytes, 0) !== MAGIC) return undefined;
   if (getU32(bytes, AT.checksum) !== crc32(bytes.subarray(0, AT.checksum))) return undefined;
-  const version = getU32(bytes, AT.version);
+  const version = bytes[AT.version] as number;
   const kind = bytes[AT.kind] as number;
   if (version !== VERSION || kind > KIND.sparseWithLost) {
     const message = `an object of the archive has version ${version} and kind ${kind}, which this version of proglog does not support: use a newer one`;
@@ -205,8 +223,9 @@ export function decodeRow(bytes: Uint8Array): Row | undefined {
       index: sizeOf("index"),
       time: sizeOf("time"),
       parts: sizeOf("parts"),
-      copies: Math.floor(getU32(bytes, AT.kind) / COPIES_FACTOR),
+      copies: Math.floor(getU32(bytes, AT.kind) / SIZE_FACTOR),
       after: hasAfter ? getU32(bytes, AT.afterBytes) : 0,
+      runs: Math.floor(getU32(bytes, AT.version) / SIZE_FACTOR),
     },
     sha256: new Uint8Array(bytes.subarray(AT.sha256, AT.sha256 + SHA256_BYTES)),
   };

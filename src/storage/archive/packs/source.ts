@@ -206,8 +206,10 @@ export class PackSource implements BackupSource {
       (await this.#stateAt(fromIndex, signal)) ??
       (await archivedStart(options, fromIndex, this.#segmentEnd(fromIndex)));
     const endsEarly = lastIndex < (this.segmentEnds(fromIndex)[0] ?? Infinity);
+    const deciding = this.#entries.sortedChunkBytesAt(fromIndex);
+    const sortedChunkBytes = deciding && (await deciding);
     if (options.inThread !== undefined && erased === undefined) {
-      const input = { start, needsStateAfter: endsEarly };
+      const input = { start, needsStateAfter: endsEarly, sortedChunkBytes };
       const job = packJob(this.#options.newState);
       const built = await this.#build(job, input, range, options.inThread, signal);
       if (built !== undefined) {
@@ -215,7 +217,7 @@ export class PackSource implements BackupSource {
         return this.#packOf(built, start, signal);
       }
     }
-    const builder = await PackBuilder.after(start, options);
+    const builder = await PackBuilder.after(start, { ...options, sortedChunkBytes });
     let state = endsEarly ? new ReplayedState(start, this.newState()) : undefined;
     let sparse: { readonly fromIndex: number; readonly end: PrefixMarker } | undefined;
     const endOf: EndOf = async (index, entries) => {

@@ -4,6 +4,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { equalBytes, onAbort, ProglogError, throwIfAborted } from "#base";
 import type { Entry, Job } from "#base";
 import {
+  ChunkStream,
   cursorOfMarker,
   decodeSide,
   FrameReader,
@@ -38,6 +39,7 @@ import {
   encodeRow,
   isSameCursor,
   isSamePlace,
+  isSorted,
   isSparse,
   keyOf,
   objectBytes,
@@ -46,10 +48,18 @@ import {
   ROW_BYTES,
 } from "./row.ts";
 import type { Row, Section } from "./row.ts";
+import { type Download, SortedPacks } from "./sorted-pack.ts";
 
 /** A store, and the signal that ends the reads. The ports of a catalog and a `Reading` have both. */
 export interface ReadAccess extends CallOptions {
   readonly store: ReadableStore;
+  /** Keeps sorted chunks between reads of parts of a pack. */
+  readonly sortedPacks?: SortedPacks | undefined;
+}
+
+/** For a task that reads many parts of one pack. */
+export function withSortedPacks({ store, signal }: ReadAccess): ReadAccess {
+  return { store, signal, sortedPacks: new SortedPacks() };
 }
 
 /**
@@ -153,7 +163,7 @@ export async function readObject(
   visitor: ObjectVisitor,
 ): Promise<void> {
   const damaged = (why: string): ProglogError => damagedObject(access.store, keyOf(row), why);
-  const { side, log, index, time, parts, copies, after } = row.sectionBytes;
+  const { side, log, index, time, parts, copies, after, runs } = row.sectionBytes;
   const hash = row.kind === "pack" ? createHash("sha256") : undefined;
   const reader = await open(access, objectOf(row));
   const nextSide = async (end: "before" | "after", length: number): Promise<PrefixMarker> => {
@@ -167,9 +177,12 @@ export async function readObject(
       await visitor.side?.(start);
     }
     const decoder = new FrameReader(row.before, damaged);
+    const decode = decoderOf(row, decoder);
     for await (const piece of reader.pieces(log)) {
-      for await (const frames of inTurns(decoder.take(piece), access.signal)) {
-        hash?.update(frames.bytes);
+      // The digest is that of the stored bytes. A plain pack is hashed in the steps of its frames, which are short.
+      if (isSorted(row)) hash?.update(piece);
+      for await (const frames of inTurns(decode(piece), access.signal)) {
+        if (!isSorted(row)) hash?.update(frames.bytes);
         await visitor.frames(frames);
       }
     }
@@ -178,6 +191,7 @@ export async function readObject(
       throw damaged("its entries do not end where its row says");
     for await (const piece of reader.pieces(index + time + parts + copies)) hash?.update(piece);
     const end = isSparse(row) ? await nextSide("after", after) : undefined;
+    for await (const piece of reader.pieces(runs)) hash?.update(piece);
     if (!equalBytes(await reader.bytes(ROW_BYTES), encodeRow(row)))
       throw damaged("its row is not that of the catalog");
     if (hash?.digest().equals(row.sha256) === false) throw damaged("its SHA-256 is wrong");
@@ -187,6 +201,26 @@ export async function readObject(
   } finally {
     await reader.close();
   }
+}
+
+/** Decodes the section `log` of an object from its beginning, or any part of one that is not sorted. */
+function decoderOf(row: Row, decoder: FrameReader): (piece: Uint8Array) => Iterable<Frames> {
+  if (!isSorted(row)) return (piece) => decoder.take(piece);
+  const chunks = new ChunkStream();
+  return function* (piece) {
+    for (const bytes of chunks.take(piece)) yield* decoder.take(bytes);
+  };
+}
+
+/** Reads ranges of the section `log` of a sorted pack, as it would be unsorted. Undefined if its directory is damaged. */
+export async function openSorted(
+  access: ReadAccess,
+  row: Row,
+): Promise<((range: ByteRange) => Promise<Uint8Array>) | undefined> {
+  const { sortedPacks = new SortedPacks() } = access;
+  const download: Download = (range) => readRange(access, objectOf(row), range);
+  const pack = await sortedPacks.open(row, download);
+  return pack && ((range) => sortedPacks.frames(pack, download, range));
 }
 
 export const checkJob: Job<StoreInput & { row: Row; bytesPerSecond: number }, boolean> = {
@@ -266,11 +300,15 @@ export async function readEntries(
 export async function* entriesAt(
   access: ReadAccess,
   row: Row,
-  byteRange: ByteRange,
+  wantedBytes: ByteRange,
   { fromIndex, toIndex }: { readonly fromIndex: number; readonly toIndex: number },
   onMemory?: (memory: ArrayBuffer) => void,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
   const damaged = (why: string): ProglogError => damagedObject(access.store, keyOf(row), why);
+  const all = { from: 0, to: row.sectionBytes.log };
+  const isSortedPart = isSorted(row) && wantedBytes.to - wantedBytes.from < all.to;
+  const readFrames = isSortedPart ? await openSorted(access, row) : undefined;
+  const byteRange = isSortedPart && readFrames === undefined ? all : wantedBytes;
   const { from } = rangeOf(row, "log");
   const to = from + byteRange.to;
   const decoder = new FrameReader(byteRange.from === 0 ? row.before : undefined, damaged);
@@ -287,8 +325,19 @@ export async function* entriesAt(
     next = indexAfter(entries.at(-1) as Entry);
     return entries;
   };
+  if (readFrames !== undefined) {
+    for (let at = byteRange.from; at < byteRange.to; at += limits.chunkRestoreBytes) {
+      const step = { from: at, to: Math.min(byteRange.to, at + limits.chunkRestoreBytes) };
+      for await (const frames of inTurns(decoder.take(await readFrames(step)), access.signal)) {
+        const entries = wantedIn(frames);
+        if (entries.length > 0) yield entries;
+        if (next > lastIndex) return;
+      }
+    }
+    throw damaged("its entries do not end where its row says");
+  }
   const { threads } = access.store;
-  if (isForThread(threads, leftBytes) && leftBytes <= limits.jobRangeBytesMax) {
+  if (!isSorted(row) && isForThread(threads, leftBytes) && leftBytes <= limits.jobRangeBytesMax) {
     const input = { object: objectOf(row), range: { from: to - leftBytes, to } };
     const checked = (await tryInThread(threads, framesJob, input, access.signal)) ?? NO_FRAMES;
     leftBytes -= checked.length;
@@ -301,10 +350,11 @@ export async function* entriesAt(
     }
   }
   const reader = await open(access, objectOf(row), { from: to - leftBytes, to });
+  const decode = decoderOf(row, decoder);
   try {
     for await (const piece of reader.pieces(leftBytes)) {
       leftBytes -= piece.length;
-      for await (const frames of inTurns(decoder.take(piece), access.signal)) {
+      for await (const frames of inTurns(decode(piece), access.signal)) {
         const entries = wantedIn(frames);
         if (entries.length === 0) continue;
         yield entries;

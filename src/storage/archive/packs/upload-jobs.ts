@@ -10,8 +10,8 @@ import * as limits from "../limits.ts";
 import { md5Of } from "../stores/body.ts";
 import type { ObjectBody, ObjectStore, StoreThreads } from "../stores/object-store.ts";
 import { storeAt, type StoreInput, tryInThread } from "../stores/threads.ts";
-import { checksumOf, EntryFacts, PackBuilder, tailObject } from "./pack.ts";
-import type { BodyInFiles, NamedPack, Pack } from "./pack.ts";
+import { checksumOf, EntryFacts, PackBuilder, storedFrames, tailObject } from "./pack.ts";
+import type { BodyInFiles, NamedPack, Pack, PackOptions } from "./pack.ts";
 import { keyOf, objectBytes } from "./row.ts";
 import type { Row, RowFacts, RowName } from "./row.ts";
 
@@ -37,7 +37,11 @@ interface BuiltTail extends Built {
 type How = Omit<Parameters<typeof readInFiles>[1], "stepBytes">;
 
 type PackJob = Job<
-  BuildInput & { readonly start: PrefixMarker; readonly needsStateAfter: boolean },
+  BuildInput &
+    Pick<PackOptions, "sortedChunkBytes"> & {
+      readonly start: PrefixMarker;
+      readonly needsStateAfter: boolean;
+    },
   Built & { readonly stateAfter: PrefixMarker | undefined }
 >;
 
@@ -46,8 +50,8 @@ export function packJob(newState: () => SideState): PackJob {
   return {
     name: "archive.pack",
     async run(input, signal) {
-      const { start, name, needsMd5 } = input;
-      const builder = await PackBuilder.after(start, { needsMd5 });
+      const { start, name, needsMd5, sortedChunkBytes } = input;
+      const builder = await PackBuilder.after(start, { needsMd5, sortedChunkBytes });
       const state = input.needsStateAfter ? new ReplayedState(start, newState()) : undefined;
       // A state may keep views of the entries.
       const how = { signal, reusesMemory: state === undefined };
@@ -59,7 +63,8 @@ export function packJob(newState: () => SideState): PackJob {
       const { row, body } = (await builder.finish(0, () => [])).named(name);
       const rest = await allOf(body);
       const { side } = row.sectionBytes;
-      const inFiles = { ...read, before: rest.subarray(0, side), after: rest.subarray(side) };
+      const [before, after] = [rest.subarray(0, side), rest.subarray(side)];
+      const inFiles = { ...read, before, after, sortedChunks: builder.sortedChunks };
       return { row, md5: body.md5, inFiles, stateAfter: state?.marker() };
     },
   };
@@ -84,7 +89,8 @@ export const tailJob: Job<BuildInput & Pick<RowFacts, "before" | "featureLevel">
     const after = await allOf(body);
     const whole = { sizeBytes: body.sizeBytes, chunks: () => [...frames, after] };
     const md5 = needsMd5 ? await md5Of(whole, signal) : undefined;
-    return { row, md5, inFiles: { ...read, before: new Uint8Array(0), after }, frames };
+    const inFiles = { ...read, before: new Uint8Array(0), after, sortedChunks: [] };
+    return { row, md5, inFiles, frames };
   },
 };
 
@@ -137,6 +143,16 @@ export const putJob: Job<PutInput, boolean> = {
 };
 
 async function* chunksOf(
+  inFiles: BodyInFiles,
+  sizeBytes: number,
+  how: How,
+): AsyncGenerator<Uint8Array> {
+  yield inFiles.before;
+  yield* storedFrames(framesOf(inFiles, sizeBytes, how), inFiles.sortedChunks);
+  yield inFiles.after;
+}
+
+async function* framesOf(
   { before, entries, checksum, after }: BodyInFiles,
   sizeBytes: number,
   how: How,
@@ -147,7 +163,6 @@ async function* chunksOf(
   };
   let leftBytes = sizeBytes - before.length - after.length;
   let found = 0;
-  yield before;
   try {
     for await (const read of readInFiles(entries, { ...how, stepBytes: limits.jobStepBytes })) {
       for (const frames of framesInSteps(read)) {
@@ -161,7 +176,6 @@ async function* chunksOf(
     throw error instanceof ProglogError ? changed(error) : error;
   }
   if (leftBytes > 0 || found !== checksum) throw changed();
-  yield after;
 }
 
 /** What a job has built. `frames` yields its frames on the event loop. */
@@ -172,7 +186,7 @@ export function packOf(
 ): Pack {
   async function* chunks(): AsyncGenerator<Uint8Array> {
     yield inFiles.before;
-    yield* frames();
+    yield* storedFrames(frames(), inFiles.sortedChunks);
     yield inFiles.after;
   }
   const named = (name: RowName): NamedPack => {

@@ -38,7 +38,7 @@ export async function listLastPack(options: ReadOptions): Promise<void> {
     // The sizes are unknown. These say that it may have had batches of topics.
     batchBytes: 1,
     defaultBytes: 0,
-    sectionBytes: { side: 1, log: 1, index: 1, time: 1, parts: 0, copies: 0, after: 0 },
+    sectionBytes: { side: 1, log: 1, index: 1, time: 1, parts: 0, copies: 0, after: 0, runs: 0 },
     sha256: new Uint8Array(SHA256_BYTES),
   };
   await catalog.update(({ packs }) => ({ packs: [...packs, row] }));

@@ -159,6 +159,60 @@ export class Fetcher {
     }
   }
 
+  /** The memory of the entries that are loaded. */
+  get loadedBytes(): number {
+    return this.#countedBytes;
+  }
+
+  /** Whether a further request of the subject may wait for a slot. */
+  mayRequest(subject: string): boolean {
+    return this.#slots.mayWait(limitedSubject(subject), limits.waitingFetchesMax);
+  }
+
+  /** Throws `UNAVAILABLE` if the work takes longer than `fetchMsMax`, or if the log is closed. */
+  async inTime<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    const stop = new AbortController();
+    const cancel = this.#options.clock.after(limits.fetchMsMax, () => stop.abort());
+    if (this.source === undefined) stop.abort();
+    this.#running.add(stop);
+    try {
+      stop.signal.throwIfAborted();
+      return await unlessAborted(work(stop.signal), stop.signal);
+    } catch (error) {
+      throw stop.signal.aborted ? lateError() : error;
+    } finally {
+      cancel();
+      this.#running.delete(stop);
+    }
+  }
+
+  /**
+   * A request for other bytes than entries, in a slot of its subject. `download` resolves with their size. It runs
+   * only if `isStillNeeded` agrees when the slot is free.
+   */
+  request(
+    subject: string,
+    download: (signal: AbortSignal) => Promise<number>,
+    isStillNeeded: () => boolean,
+  ): Promise<void> {
+    const { clock } = this.#options;
+    const counted = async (signal: AbortSignal): Promise<void> => {
+      if (signal.aborted || !isStillNeeded()) return;
+      const begunAtMs = clock.monotonic();
+      this.totals.fetches += 1;
+      try {
+        const bytes = await unlessAborted(download(signal), signal);
+        this.totals.fetchedBytes += bytes;
+      } catch (error) {
+        this.totals.failedFetches += 1;
+        throw error;
+      } finally {
+        this.totals.fetchSeconds += (clock.monotonic() - begunAtMs) / 1_000;
+      }
+    };
+    return this.inTime((signal) => this.#slots.run(() => counted(signal), limitedSubject(subject)));
+  }
+
   /** Frees all chunks. */
   clear(): void {
     this.#chunks = [];
@@ -233,8 +287,7 @@ export class Fetcher {
       for (const [end, { from }] of this.#lost)
         if (span.from <= from && from < span.to) this.#lost.delete(end);
     } catch (caught) {
-      const late = "the archive has not sent the records in time: try again";
-      const error = stop.signal.aborted ? new ProglogError("UNAVAILABLE", late) : caught;
+      const error = stop.signal.aborted ? lateError() : caught;
       if (error instanceof ProglogError && this.source !== undefined)
         this.#noteFailure(error, next, lostEntriesMax);
       throw error;
@@ -264,7 +317,7 @@ export class Fetcher {
   /** Fetches a span from `from` up to the next chunk. Undefined if too many requests wait. */
   #begin(span: Span, demand: Demand, from = span.from): Chunk | undefined {
     const { subject, aheadBytes, limit, active } = demand;
-    if (!this.#slots.mayWait(limitedSubject(subject), limits.waitingFetchesMax)) return undefined;
+    if (!this.mayRequest(subject)) return undefined;
     const position = this.#positionOf(from);
     const to = Math.min(span.to, this.#chunks[position]?.from ?? Infinity);
     const chunk: Chunk = {
@@ -381,6 +434,10 @@ export class Fetcher {
 /** A download takes one slot for each this many bytes, so that all running ones hold at most about twice the cache. */
 function slotBytes(): number {
   return (2 * memoryPlan().coldCacheBytes) / limits.fetchesMax;
+}
+
+function lateError(): ProglogError {
+  return new ProglogError("UNAVAILABLE", "the archive has not sent the records in time: try again");
 }
 
 function bytesOf(chunks: readonly Chunk[]): number {

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { ColdRead, firstIndexWhere, ProglogError, unlessAborted } from "#base";
+import { ColdRead, DEFAULT_TOPIC_ID, firstIndexWhere, ProglogError, unlessAborted } from "#base";
 import type { Clock, ColdSpan, Entry } from "#base";
 import { memoryPlan } from "#memory";
 import { isDiskError } from "../disk/disk-errors.ts";
@@ -9,11 +9,13 @@ import * as limits from "../limits.ts";
 import { isInternal, type KeptFile } from "../segment/kept-file.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
+import type { Run } from "../sorted/chunk-format.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { type Block, skipAt } from "./blocks.ts";
 import { newDemand } from "./fetcher.ts";
 import type { Chunk, Demand, Fetcher, Span } from "./fetcher.ts";
 import { RecentBlocks } from "./recent-blocks.ts";
+import type { ColdRuns, FetchedRun } from "./runs.ts";
 
 /** The factor by which the read-ahead grows while a reader uses it, and the requests into which it is divided. */
 const AHEAD_FACTOR = 4;
@@ -46,6 +48,9 @@ interface ColdReadsDeps {
   readonly segments: SegmentList;
   readonly committed: CommittedTopics;
   readonly fetcher: Fetcher;
+  readonly runs: ColdRuns;
+  /** Whether the feature level allows sorted packs. */
+  readonly mayHaveRuns: () => boolean;
   readonly logStartIndex: () => number;
   readonly clock: Clock;
   readonly spansOf: (segment: Segment, id?: PartitionId) => Promise<ColdSpan[]>;
@@ -81,6 +86,37 @@ export class ColdReads {
     const partition = this.#deps.committed.table.partition(id);
     if (kept === undefined || partition === undefined || !isInternal(partition)) return undefined;
     return (await kept.load()) && kept.has(id) ? kept : undefined;
+  }
+
+  /**
+   * Passes on the runs of a topic that are in memory, as long as `take` returns true. Undefined if there is none at
+   * the reader's offset.
+   */
+  takeRuns(
+    walk: Pick<ColdWalk, "limit" | "next"> & { readonly id: PartitionId },
+    take: (run: Run, bytes: Uint8Array) => boolean,
+  ): Promise<void> | undefined {
+    const { runs, committed } = this.#deps;
+    const { id } = walk;
+    let next = runs.take(id, walk.next());
+    if (next === undefined) return undefined;
+    this.#noteReader(walk);
+    let fresh: FetchedRun | undefined;
+    for (; next !== undefined; next = runs.take(id, walk.next())) {
+      const { run, isFresh } = next;
+      const { requiredCommitIndex } = run.pack;
+      if (requiredCommitIndex > committed.index) throw behindArchive(requiredCommitIndex);
+      if (isFresh) fresh = run;
+      if (!take(run, run.bytes as Uint8Array) || walk.next() < run.to) break;
+    }
+    if (fresh !== undefined) {
+      const limit = Math.min(walk.limit, fresh.demand.limit ?? Infinity);
+      const request = { id, offset: fresh.to, index: fresh.pack.firstIndex, limit };
+      const demand = this.#shared(this.#widened(fresh.demand));
+      if (request.offset < limit) void runs.fetchAhead(request, demand);
+    }
+    // Nothing here waits for a disk, so a stream would send all fetched runs while appends wait.
+    return nextTurn();
   }
 
   /** Passes on the entries that are in memory. Throws `ColdRead` if the reader has got nothing from them. */
@@ -177,6 +213,16 @@ export class ColdReads {
     if (fetcher.source === undefined) return notLocal(segment);
     const fetch = async (subject: string, limit?: number): Promise<void> => {
       const demand = { ...newDemand(subject), limit };
+      const { id } = walk;
+      if (id !== undefined && this.#usesRuns(id)) {
+        const request = {
+          id,
+          offset: walk.next(),
+          index: from,
+          limit: Math.min(walk.limit, limit ?? Infinity),
+        };
+        if (await this.#deps.runs.fetch(request, this.#shared(demand))) return;
+      }
       const [planned] = await this.#plan(segment, walk, demand);
       if (planned !== undefined && planned.from <= from && from < planned.to)
         return fetcher.fetch({ ...planned, from }, demand);
@@ -193,13 +239,33 @@ export class ColdReads {
   async #readAhead(segment: Segment, reader: ColdWalk, former: Demand): Promise<void> {
     const walk = { ...reader, limit: Math.min(reader.limit, former.limit ?? Infinity) };
     if (walk.next() >= walk.limit) return;
+    const demand = this.#widened(former);
+    const spans = await this.#plan(segment, walk, demand);
+    // The reader changes to runs where its entries end.
+    const source = this.#usesRuns(walk.id) ? this.#deps.runs.source : undefined;
+    const plain = spans.filter(({ from }) => source?.mayBeSorted(from) !== true);
+    this.#deps.fetcher.fetchAhead(plain, demand);
+  }
+
+  #usesRuns(id: PartitionId | undefined): boolean {
+    return id !== undefined && id.topicId !== DEFAULT_TOPIC_ID && this.#deps.mayHaveRuns();
+  }
+
+  /** The demand of a reader that has used what was fetched for it. */
+  #widened(former: Demand): Demand {
     const aheadBytes = Math.min(
       former.aheadBytes * AHEAD_FACTOR,
       memoryPlan().coldCacheBytes * limits.readerAheadFraction,
       limits.fetchBytesMax * AHEAD_FACTOR,
     );
-    const demand = { ...former, aheadBytes };
-    this.#deps.fetcher.fetchAhead(await this.#plan(segment, walk, demand), demand);
+    return { ...former, aheadBytes };
+  }
+
+  /** Partitions share no runs, so they divide the memory for reading ahead. */
+  #shared(demand: Demand): Demand {
+    const allBytes = memoryPlan().coldCacheBytes * limits.subjectAheadFraction;
+    const shareBytes = allBytes / Math.max(1, this.#readAtMs.size);
+    return { ...demand, aheadBytes: Math.min(demand.aheadBytes, shareBytes) };
   }
 
   /** The requests for what a reader needs next. Each separate range counts as at least a small request. */
@@ -268,7 +334,7 @@ export class ColdReads {
     return Math.min(limits.fetchGapBytesMax + sharedBytes, limits.fetchBytesMax / 2);
   }
 
-  #noteReader({ id }: ColdWalk): void {
+  #noteReader({ id }: Pick<ColdWalk, "id">): void {
     const nowMs = this.#deps.clock.monotonic();
     const key = `${id?.topicId} ${id?.partition}`;
     this.#readAtMs.delete(key);

@@ -1,7 +1,9 @@
 /** What a log needs of the archive that has the entries of its cold segments. */
 import { type Entry, hasCode, type ProglogError } from "#base";
 import type { PrefixMarker } from "../format/side-file.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
 import type { Cursor } from "../segment/scan.ts";
+import type { Run } from "../sorted/chunk-format.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 
 export interface ColdSource {
@@ -32,6 +34,7 @@ export interface ColdSource {
   ): Promise<void>;
   /** About the bytes that a `read` of these entries would cost, without a request. Infinite if unknown. */
   bytesIn(range: IndexRange): number;
+  readonly runs?: RunSource;
   /** The records of `default` in each pack, in order, without reading the packs. Throws `UNAVAILABLE`. */
   defaultSpans(): Promise<DefaultSpan[]>;
   /** Returns a test for the erasures whose content may be in the archive now. Throws `UNAVAILABLE`. */
@@ -40,6 +43,34 @@ export interface ColdSource {
   missing(): Promise<IndexRange[]>;
   /** The state before the first pack, if retention has deleted the one with this entry. */
   startAfter(index: number, signal: AbortSignal): Promise<PrefixMarker | undefined>;
+}
+
+/** The runs in the sorted chunks of packs. */
+export interface RunSource {
+  /** Whether an entry is probably in a sorted chunk. This makes no request. */
+  mayBeSorted(index: number): boolean;
+  /**
+   * The runs that a partition has in the pack with this entry, and the index after that pack. Undefined if the pack
+   * is not sorted. Throws a `ProglogError` if its directory cannot be read.
+   */
+  runsAt(
+    index: number,
+    id: PartitionId,
+  ): Promise<{ readonly runs: readonly ArchivedRun[]; readonly nextIndex: number } | undefined>;
+}
+
+export interface ArchivedRun extends Run {
+  readonly pack: RunPack;
+  readonly objectPosition: number;
+}
+
+export interface RunPack {
+  readonly key: string;
+  readonly firstIndex: number;
+  /** See `ColdSource.read`. */
+  readonly requiredCommitIndex: number;
+  /** A range of the object, with one request. */
+  read(from: number, to: number, signal: AbortSignal): Promise<Uint8Array>;
 }
 
 /** The offsets of `default` from `from` up to but not including `to`, and the size of their batches. */

@@ -26,6 +26,12 @@ export interface KnownCursor extends Cursor {
   readonly offsetMin?: number;
 }
 
+/** `reclaim/sort-policy.ts` implements and describes this. */
+interface Sorting {
+  readonly isAllowed: boolean;
+  chunkBytesFor(segments: readonly Segment[]): Promise<number | undefined>;
+}
+
 /**
  * The committed entries of a log, for a copy of it. Each step reads by index, so a segment may be
  * rewritten or merged meanwhile. Reads throw `OFFSET_OUT_OF_RANGE` for entries that retention has deleted, and
@@ -34,9 +40,11 @@ export interface KnownCursor extends Cursor {
 export class CommittedEntries {
   readonly #deps: LogParts;
   readonly #reader: LogParts["reader"];
+  readonly #sorting: Sorting;
 
   /** `reader` also reads cold segments. */
-  constructor(deps: LogParts, reader: LogParts["reader"]) {
+  constructor(deps: LogParts, reader: LogParts["reader"], sorting: Sorting) {
+    this.#sorting = sorting;
     this.#reader = reader;
     this.#deps = deps;
   }
@@ -65,6 +73,13 @@ export class CommittedEntries {
     const later = segments.all.filter(({ end }) => end.index > index);
     const position = later[0]?.loadedIndexes?.offsets.rowForIndex(index)?.position ?? 0;
     return later.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) - position;
+  }
+
+  /** The size of the chunks in which a copy of the segment with this entry is sorted; undefined if it is not. */
+  sortedChunkBytesAt(index: number): Promise<number | undefined> | undefined {
+    const segment = this.#deps.segments.forIndex(index);
+    if (segment === undefined || !this.#sorting.isAllowed) return undefined;
+    return this.#sorting.chunkBytesFor([segment]);
   }
 
   /** The position before the entry `index`. */

@@ -9,6 +9,8 @@ import { realDisk } from "../disk/real-disk.ts";
 import { isSkip } from "../format/skip-entry.ts";
 import { scanSegment } from "../segment/scan.ts";
 import type { Cursor, ScanOptions } from "../segment/scan.ts";
+import { ChunkCache } from "../sorted/chunk-cache.ts";
+import { SortedFile } from "../sorted/sorted-file.ts";
 
 /** The entries from `fromIndex` to `toIndex`, as plain data. */
 export interface EntriesInFiles {
@@ -71,8 +73,11 @@ async function* stepsOf(
   toIndex: number,
   memory: Pick<ScanOptions, "allocate" | "chunkBytes">,
 ): AsyncGenerator<readonly Entry[], void, undefined> {
-  const file = await disk.open(path, "read", BACKGROUND_FLOW);
+  const stored = await disk.open(path, "read", BACKGROUND_FLOW);
+  const cache = new ChunkCache();
   try {
+    const { sorted } = await SortedFile.open(stored, { sizeBytes, salt }, cache);
+    const file = sorted?.restored(stored) ?? stored;
     const scan = { ...memory, file, salt, sizeBytes, enough: () => true };
     for (let at = { position, cursor }; at.position < sizeBytes;) {
       const entries: Entry[] = [];
@@ -86,7 +91,8 @@ async function* stepsOf(
       yield entries;
     }
   } finally {
-    await file.close();
+    cache.clear();
+    await stored.close();
   }
 }
 

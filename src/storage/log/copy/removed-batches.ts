@@ -7,7 +7,7 @@ import * as limits from "../limits.ts";
 import type { LogParts } from "../parts.ts";
 import { SegmentChanged } from "../segment/segment-changed.ts";
 import type { Segment } from "../segment/segment.ts";
-import { readRun } from "../read/batch-finder.ts";
+import { readGroup } from "../read/indexed-reads.ts";
 import type { FoundBatch } from "../read/found-batches.ts";
 
 /** Rows of a segment's index that are read in one step. Each can lead to a batch of the largest size. */
@@ -114,7 +114,7 @@ async function* batchesIn(
     offset = await segment.reading(async () => {
       const rows = await segment.partRows(id, from, ROWS_PER_STEP + 1);
       for (const row of rows.slice(0, ROWS_PER_STEP)) {
-        if (row.offset < endOffset) found.push(...(await readRun(segment, [row], id)).batches);
+        if (row.offset < endOffset) found.push(...(await readGroup(segment, [row], id)).batches);
       }
       return Math.max(from + 1, rows[ROWS_PER_STEP]?.offset ?? Infinity);
     });

@@ -16,7 +16,7 @@ import type { Entry, EntryType } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { decodeSkip } from "./skip-entry.ts";
 
-const crc32 = withFolding(zlibCrc32);
+export const crc32: (bytes: Uint8Array, before?: number) => number = withFolding(zlibCrc32);
 
 /**
  * The frame of an entry: a header of 48 bytes, little-endian, then the payload.
@@ -40,8 +40,12 @@ export const FENCE_SALT_AT = 56;
 export const SALT_BYTES = 8;
 
 const AT = { length: 0, checksum: 4, index: 8, term: 16, baseOffset: 24, appendedAt: 32 } as const;
+export const FRAME_CHECKSUM_AT: number = AT.checksum;
 const COUNT_AT = 40;
 const TYPE_AT = 44;
+const FLAGS_AT = 45;
+/** The flag of a fence that begins a range of a sorted file, and has its length in place of a commit index. */
+const RANGE_FLAG = 1;
 
 const KNOWN_TYPES: ReadonlySet<number> = new Set(Object.values(ENTRY_TYPE));
 
@@ -125,7 +129,31 @@ export function writeFence(into: Uint8Array, at: number, fence: Fence, salt: Uin
   return at + FENCE_BYTES;
 }
 
+/** Turns the fence at `at` into that of a range, which has `rangeBytes` after it. */
+export function markRangeFence(bytes: Uint8Array, at: number, rangeBytes: number): void {
+  bytes[at + FLAGS_AT] = RANGE_FLAG;
+  putU64(bytes, at + FENCE_COMMIT_AT, rangeBytes);
+  putU32(bytes, at + AT.checksum, frameChecksum(bytes, at, at + FENCE_BYTES));
+}
+
+/** The length of the range after a verified fence; undefined if it is a plain fence. */
+export function rangeBytesOf(bytes: Uint8Array, at: number): number | undefined {
+  return bytes[at + FLAGS_AT] === RANGE_FLAG ? getU64(bytes, at + FENCE_COMMIT_AT) : undefined;
+}
+
 type Header = Omit<Entry, "payload">;
+
+/** Writes a header whose checksum is known. */
+export function restoreHeader(
+  into: Uint8Array,
+  at: number,
+  header: Header,
+  payloadBytes: number,
+  checksum: number,
+): void {
+  putHeader(into, at, LENGTH_MIN + payloadBytes, header);
+  putU32(into, at + AT.checksum, checksum);
+}
 
 function writeHeader(into: Uint8Array, at: number, end: number, header: Header): void {
   putHeader(into, at, end - at - AFTER_CHECKSUM, header);
@@ -191,7 +219,7 @@ export function readFence(bytes: Uint8Array, at: number): Fence {
     nextOffset: getU64(bytes, at + AT.baseOffset),
     appendedAt: getU64(bytes, at + AT.appendedAt),
     unsynced: frameRecordCount(bytes, at),
-    commitIndex: getU64(bytes, at + FENCE_COMMIT_AT),
+    commitIndex: bytes[at + FLAGS_AT] === RANGE_FLAG ? 0 : getU64(bytes, at + FENCE_COMMIT_AT),
   };
 }
 

@@ -1,19 +1,9 @@
-import { isTransactionalBatch, offsetOutOfRange, Quota, Semaphore } from "#base";
-import type { Entry, Isolation, ProglogError } from "#base";
-import * as baseLimits from "../../../base/limits.ts";
+import { isTransactionalBatch, offsetOutOfRange, Quota } from "#base";
+import type { Isolation, ProglogError } from "#base";
 import { behindArchive, type ColdReads } from "../cold/reads.ts";
 import { givenUp, lostInArchive, recordsLost } from "../disk/disk-errors.ts";
-import { FileWindow } from "../disk/file-window.ts";
-import {
-  BAD_FRAME,
-  claimedFrameBytes,
-  frameIsIntact,
-  frameType,
-  readEntry,
-} from "../format/entry.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import { isSkip } from "../format/skip-entry.ts";
-import { FRAME_HEAD_BYTES, hasParts, isForOthers, partsIn } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import { lossesIn } from "../segment/damage.ts";
@@ -23,27 +13,17 @@ import type { SegmentList } from "../segment/segment-list.ts";
 import { notLocal, type Segment } from "../segment/segment.ts";
 import type { TopicRow } from "../topics/topic-table.ts";
 import { AWAITS, missingCopy } from "./awaited.ts";
-import { FoundBatches, foundBatch, ROW_READ_BYTES } from "./found-batches.ts";
-import type { FoundBatch, TopicReadOptions } from "./found-batches.ts";
+import { type FoundBatch, FoundBatches, type TopicReadOptions } from "./found-batches.ts";
+import { batchesIn, GROUPS_MAX, groupsOf, INDEX_ROWS_MAX } from "./indexed-reads.ts";
+import { readGroup, readSegment } from "./indexed-reads.ts";
 import { SegmentsAhead } from "./read-ahead.ts";
-import type { TimedReadOptions } from "./reader.ts";
-import { clientFlow } from "./reader.ts";
+import { clientFlow, type TimedReadOptions } from "./reader.ts";
 import { scanRows } from "./row-scan.ts";
+import { RunReads, takeRun } from "./run-reads.ts";
 import { SegmentStarts } from "./segment-starts.ts";
 import { interleavingOf, type SharedWindows } from "./shared-windows.ts";
-import { TransactionFilter } from "./transaction-filter.ts";
-import type { FilterDeps } from "./transaction-filter.ts";
+import { type FilterDeps, TransactionFilter } from "./transaction-filter.ts";
 
-/** Rows of the index that are read and followed at once. */
-const ROWS_MAX = 128;
-/** Rows that are closer than this are read together. */
-const GAP_BYTES_MAX = 64 * 1024;
-/** A longer run is divided, so that one part is verified while the next one is read. */
-const RUN_BYTES_MAX = 256 * 1024;
-/** The same with `lastBatchBytes`, where the event loop's time counts and not that of the read. */
-const BULK_RUN_BYTES_MAX = 1024 * 1024;
-/** Runs of rows that are read concurrently. */
-const RUNS_MAX = 8;
 /** After this many segments without a batch, a binary search for the next one is cheaper. */
 const EMPTY_SEGMENTS_MAX = 8;
 
@@ -173,11 +153,25 @@ export class BatchFinder {
   ): Promise<PartRow | undefined> {
     const windows = this.#windows;
     const flow = clientFlow(id, found.expectedBytes);
-    let rows = segment.isCold ? undefined : await segment.partRows(id, found.next, ROWS_MAX, flow);
+    const sorted = await segment.sortedFile(flow);
+    if (sorted !== undefined) {
+      await new RunReads(segment, sorted, id, found).read();
+      windows.expect(id, found, segment);
+      return undefined;
+    }
+    const { next } = found;
+    await windows.readPlaces(id, found, segment);
+    if (found.next > next) {
+      found.end();
+      return undefined;
+    }
+    let rows = segment.isCold
+      ? undefined
+      : await segment.partRows(id, found.next, INDEX_ROWS_MAX, flow);
     if (rows !== undefined && windows.isWorthScanningRows(id, found, segment, rows)) {
       if (await scanRows(windows.ports, segment, id, found)) found.end();
       if (!found.wantsMore) return undefined;
-      rows = await segment.partRows(id, found.next, ROWS_MAX, flow);
+      rows = await segment.partRows(id, found.next, INDEX_ROWS_MAX, flow);
     }
     if (rows !== undefined && windows.isWorthLoading(id, found, rows)) return rows[0];
     await this.#readIndexed(segment, id, found, rows);
@@ -212,15 +206,21 @@ export class BatchFinder {
       if (found.hasGap) kept.checkAgain();
       return;
     }
+    const { next } = found;
+    const walk = { id, next: () => found.next, limit: found.aheadLimit };
+    const taking = cold.takeRuns(walk, (run, bytes) => takeRun(found, run, bytes));
+    if (taking !== undefined) await taking;
+    if (found.next > next) {
+      found.end();
+      return;
+    }
     const endIndex = await coldWindowEnd(cold, segment, id, found);
     const {
       isPaused,
       hasLost,
       hasGivenUp = false,
     } = await cold.walk(segment, {
-      id,
-      next: () => found.next,
-      limit: found.aheadLimit,
+      ...walk,
       take: (entry) =>
         (entry.index >= endIndex && found.batches.length > 0) ||
         !batchesIn(entry, id).every((batch) => found.take(batch, "copy")),
@@ -342,9 +342,6 @@ async function lastThat(
   return all[low] as Segment;
 }
 
-/** A segment, or the `.kept` file of a cold one. */
-type BatchFile = Pick<Segment, "partRows" | "withFile" | "sizeBytes">;
-
 /**
  * The index at which a read of a cold segment ends; infinite unless the partition is interleaved with others. All such
  * partitions end their reads at the same entries, so they use the downloaded ones before those leave the memory.
@@ -357,37 +354,9 @@ async function coldWindowEnd(
 ): Promise<number> {
   if (found.isProbe || found.shape === undefined || segment.needsFile) return Infinity;
   const blocks = await cold.blocksFrom(segment, id, found.next);
-  const rows = blocks.slice(0, ROWS_MAX).flatMap(({ part }) => part ?? []);
+  const rows = blocks.slice(0, INDEX_ROWS_MAX).flatMap(({ part }) => part ?? []);
   if ((interleavingOf(rows, found.shape) ?? Infinity) > limits.windowBytes) return Infinity;
   return rows[0]?.windowEnd ?? Infinity;
-}
-
-/** Adds the batches of a segment that its index leads to. `firstRows` are those from the next offset on, if known. */
-async function readSegment(
-  segment: BatchFile,
-  id: PartitionId,
-  found: FoundBatches,
-  firstRows?: readonly PartRow[],
-): Promise<void> {
-  const flow = clientFlow(id, found.expectedBytes);
-  for (let known = firstRows; ; known = undefined) {
-    const before = found.next;
-    const rows = known ?? (await segment.partRows(id, before, ROWS_MAX, flow));
-    for (let at = 0; at < rows.length;) {
-      const runs = runsOf(wantedOf(rows.slice(at), found), found.bulkBytes).slice(0, RUNS_MAX);
-      const reads = runs.map((run, i) => readRun(segment, run, id, found, i > 0, found.largeBytes));
-      for (const { batches, isDamaged, isPostponed } of await Promise.all(reads)) {
-        for (const batch of batches) if (!found.take(batch)) return;
-        if (isPostponed) break;
-        at += (runs.shift() as PartRow[]).length;
-        if (!isDamaged) continue;
-        found.hasGap = true;
-        return;
-      }
-      if (found.isLate) return;
-    }
-    if (rows.length < ROWS_MAX || found.next === before) return;
-  }
 }
 
 interface SparseRead {
@@ -410,14 +379,22 @@ async function readSparse(
   const rows = await segment.indexedPartRows(
     id,
     found.next,
-    RUNS_MAX + 1,
+    GROUPS_MAX + 1,
     clientFlow(id, found.expectedBytes),
   );
-  if (rows === undefined || rows.length > RUNS_MAX) return { batches, isComplete: false };
+  if (rows === undefined || rows.length > GROUPS_MAX) return { batches, isComplete: false };
+  const [first] = rows;
+  const sorted = first && (await segment.sortedFile());
+  if (first !== undefined && sorted !== undefined) {
+    const { roomBytes: maxBytes, limitOffset, onRead } = found;
+    const own = new FoundBatches(first.offset, { maxBytes, limitOffset, onRead });
+    await new RunReads(segment, sorted, id, own).read();
+    return { batches: own.batches, isComplete: own.wantsMore };
+  }
   let bytes = 0;
-  for (const run of runsOf(rows)) {
+  for (const group of groupsOf(rows)) {
     if (!found.wantsMore || bytes >= found.roomBytes) return { batches, isComplete: false };
-    const read = await readRun(segment, run, id, found, true);
+    const read = await readGroup(segment, group, id, found, true);
     if (read.isDamaged || read.isPostponed) return { batches, isComplete: false };
     for (const each of read.batches) {
       batches.push(each);
@@ -425,18 +402,6 @@ async function readSparse(
     }
   }
   return { batches, isComplete: true };
-}
-
-/**
- * The first rows, as far as their batches probably fit; at least one. The index has no sizes. But
- * the batches before a row are at most as large as its distance, and usually as large as those before.
- */
-function wantedOf(rows: readonly PartRow[], found: FoundBatches): readonly PartRow[] {
-  const { roomBytes, expectedEnd, largeBytes } = found;
-  if (largeBytes > 0) return rows.slice(0, Math.max(1, Math.floor(roomBytes / largeBytes)));
-  const end = (rows[0] as PartRow).position + roomBytes;
-  const count = rows.findIndex(({ position, offset }) => position >= end && offset >= expectedEnd);
-  return count < 0 ? rows : rows.slice(0, Math.max(1, count));
 }
 
 /**
@@ -454,96 +419,4 @@ async function scanWhole(segment: Segment, id: PartitionId, found: FoundBatches)
     },
   });
   if (!isKnown && damage.length > 0) segment.noteDamage(damage);
-}
-
-function batchesIn(entry: Entry, id: PartitionId): FoundBatch[] {
-  return partsIn(entry)
-    .filter(({ topicId, partition }) => topicId === id.topicId && partition === id.partition)
-    .map((part) => foundBatch(part, entry));
-}
-
-/** Rows that are read together. A batch of `bulkBytes` behind a row is not a part of the gap. */
-function runsOf(rows: readonly PartRow[], bulkBytes = 0): PartRow[][] {
-  const runBytesMax = bulkBytes > 0 ? BULK_RUN_BYTES_MAX : RUN_BYTES_MAX;
-  const runs: PartRow[][] = [];
-  let run: PartRow[] = [];
-  for (const row of rows) {
-    const start = run[0]?.position ?? row.position;
-    const gap = row.position - (run.at(-1)?.position ?? row.position);
-    const isFar = gap - bulkBytes > GAP_BYTES_MAX || row.position - start + bulkBytes > runBytesMax;
-    // One batch alone can exceed the size of a run.
-    if (isFar && run.length > 0) {
-      runs.push(run);
-      run = [];
-    }
-    run.push(row);
-  }
-  if (run.length > 0) runs.push(run);
-  return runs;
-}
-
-export interface RunRead {
-  readonly batches: readonly FoundBatch[];
-  /** Whether there are more batches behind a damaged frame. */
-  readonly isDamaged: boolean;
-  /** The read has ended before a large frame. */
-  readonly isPostponed?: true;
-}
-
-/**
- * The batches of a partition that belong to these rows, up to the first damaged frame. A read that `isAhead` may
- * not be needed, and many run at once, so it loads no large frame. If the last row has a batch of about
- * `expectedBytes`, one disk call is enough.
- */
-export function readRun(
-  segment: BatchFile,
-  run: readonly PartRow[],
-  id: PartitionId,
-  reader?: Pick<FoundBatches, "expectedBytes" | "onRead">,
-  isAhead = false,
-  expectedBytes = 0,
-): Promise<RunRead> {
-  const first = (run[0] as PartRow).position;
-  const last = (run.at(-1) as PartRow).position;
-  const loadEnd = last + expectedBytes + ROW_READ_BYTES;
-  const flow = reader && clientFlow(id, reader.expectedBytes);
-  reader?.onRead?.(last - first + ROW_READ_BYTES);
-  return segment.withFile(async (file) => {
-    const { sizeBytes } = segment;
-    const window = new FileWindow(file, sizeBytes, ROW_READ_BYTES);
-    await window.load(first, Math.max(0, Math.min(loadEnd, sizeBytes) - first));
-    const batches: FoundBatch[] = [];
-    for (const [i, row] of run.entries()) {
-      const rowEnd = row.position + baseLimits.indexIntervalBytes;
-      const end = Math.min(rowEnd, run[i + 1]?.position ?? sizeBytes, sizeBytes);
-      for (let position = row.position; position < end;) {
-        const total = (await window.load(position, 4))
-          ? claimedFrameBytes(window.bytes, window.at(position))
-          : BAD_FRAME;
-        const hasHead = total !== BAD_FRAME && (await window.load(position, FRAME_HEAD_BYTES));
-        if (hasHead && isForOthers(window.bytes, window.at(position), total, id)) {
-          position += total;
-          continue;
-        }
-        if (isAhead && total > baseLimits.entryPayloadBytesMax)
-          return { batches, isDamaged: false, isPostponed: true };
-        const isWhole = total !== BAD_FRAME && (await loadFrame(window, position, total));
-        const at = window.at(position);
-        if (!isWhole || !frameIsIntact(window.bytes, at, total))
-          return { batches, isDamaged: true };
-        position += total;
-        if (!hasParts(frameType(window.bytes, at))) continue;
-        batches.push(...batchesIn(readEntry(window.bytes, at, total), id));
-      }
-    }
-    return { batches, isDamaged: false };
-  }, flow);
-}
-
-const largeReads = new Semaphore(limits.largeEntryReadsMax);
-
-/** Large frames are read one at a time, which limits their memory, and the checksums in one turn of the event loop. */
-function loadFrame(window: FileWindow, position: number, bytes: number): Promise<boolean> {
-  if (bytes <= baseLimits.entryPayloadBytesMax) return window.load(position, bytes);
-  return largeReads.run(() => window.load(position, bytes));
 }

@@ -1,5 +1,6 @@
 import { batchBaseOffset, firstIndexWhere, hasErasedRecords } from "#base";
 import { type PartitionId, withoutTrailer } from "../format/topic-entry.ts";
+import type { EntryPlace } from "../sorted/chunk-format.ts";
 import { type FoundBatches, foundBatch } from "./found-batches.ts";
 import { BATCH_FIELD, BATCH_FIELDS, type ScannedRun, type ScannedWindow } from "./window-scan.ts";
 
@@ -10,11 +11,14 @@ export class BatchRun implements PartitionId {
   /** The first offset, and the one after the last. Equal if the run is empty. */
   readonly from: number;
   readonly to: number;
+  readonly isPlain: boolean;
   readonly #window: ScannedWindow;
   readonly #firstRow: number;
   readonly #count: number;
 
-  constructor({ topicId, partition, firstRow, rowCount }: ScannedRun, window: ScannedWindow) {
+  constructor(run: ScannedRun, window: ScannedWindow) {
+    const { topicId, partition, firstRow, rowCount } = run;
+    this.isPlain = run.isPlain;
     this.topicId = topicId;
     this.partition = partition;
     this.#window = window;
@@ -32,6 +36,8 @@ export class BatchRun implements PartitionId {
       this.#count,
       (row) => this.#field(row, BATCH_FIELD.endOffset) > found.next,
     );
+    const joinedCount = found.joinsBatches && this.isPlain ? this.#addJoined(found, first) : 0;
+    if (joinedCount > 0) return joinedCount;
     let end = first;
     let bytes = 0;
     // This includes the first batch that does not fit, from which `found` learns that it is full.
@@ -45,16 +51,47 @@ export class BatchRun implements PartitionId {
       const length = this.#field(row, BATCH_FIELD.length);
       const batch = new Uint8Array(buffer, byteOffset + at, length);
       const part = { topicId, partition, batch };
-      const entry = {
-        index: this.#field(row, BATCH_FIELD.index),
-        baseOffset: this.#field(row, BATCH_FIELD.baseOffset),
-        appendedAt: this.#field(row, BATCH_FIELD.appendedAt),
-      };
+      const entry = this.#entryOf(row);
       if (!found.take(foundBatch(hasErasedRecords(batch) ? withoutTrailer(part) : part, entry)))
         break;
       at += length;
     }
     return end - first;
+  }
+
+  /** Its part of `ScannedWindow.batches`. */
+  copyRows(): Float64Array {
+    const start = this.#firstRow * BATCH_FIELDS;
+    return this.#window.batches.slice(start, start + this.#count * BATCH_FIELDS);
+  }
+
+  /** Adds the batches that fit as one array, and so without an object for each. Returns their number. */
+  #addJoined(found: FoundBatches, first: number): number {
+    const { bytes } = this.#window;
+    const position = this.#field(first, BATCH_FIELD.position);
+    const endOf = (row: number): number =>
+      this.#field(row, BATCH_FIELD.position) + this.#field(row, BATCH_FIELD.length);
+    const isTooMuch = (row: number): boolean =>
+      endOf(row) - position > found.roomBytes ||
+      this.#field(row, BATCH_FIELD.endOffset) > found.limitOffset;
+    const count = firstIndexWhere(this.#count - first, (at) => isTooMuch(first + at));
+    if (count === 0) return 0;
+    const last = first + count - 1;
+    const offsets = {
+      from: batchBaseOffset(bytes, position),
+      to: this.#field(last, BATCH_FIELD.endOffset),
+    };
+    const joined = Buffer.from(bytes.subarray(position, endOf(last)));
+    found.takeJoined(joined, offsets, this.#entryOf(first));
+    return count;
+  }
+
+  #entryOf(row: number): EntryPlace {
+    return {
+      index: this.#field(row, BATCH_FIELD.index),
+      baseOffset: this.#field(row, BATCH_FIELD.baseOffset),
+      appendedAt: this.#field(row, BATCH_FIELD.appendedAt),
+    };
   }
 
   #field(row: number, field: number): number {

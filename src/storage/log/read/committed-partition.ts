@@ -1,4 +1,4 @@
-import { hasCompactPolicy, ProglogError, unknownTopic, withFields } from "#base";
+import { hasCompactPolicy, ProglogError, splitBatches, unknownTopic, withFields } from "#base";
 import type { PartitionId } from "../format/topic-entry.ts";
 import { SegmentChanged } from "../segment/segment-changed.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
@@ -116,11 +116,14 @@ export class CommittedPartition implements PartitionReads, PartitionId {
   async #visible(
     id: PartitionId,
     found: readonly FoundBatch[],
-    { isolation }: ReadBatchesOptions,
+    { isolation, joinsBatches }: TimedReadOptions,
   ): Promise<Uint8Array[]> {
     const { table } = this.#topics;
     const batches = await this.#finder.visible(id, found, isolation, this.#topics);
-    return withoutErased(this, batches, table.erasures);
+    const { erasures } = table;
+    const range = { from: found[0]?.from ?? 0, to: found.at(-1)?.to ?? 0 };
+    const mustSplit = joinsBatches === true && erasures.within(this, range).length > 0;
+    return withoutErased(this, mustSplit ? batches.flatMap(splitBatches) : batches, erasures);
   }
 
   /** The options with a limit that is not above the first record of an open transaction. */
@@ -175,9 +178,17 @@ export class CommittedPartition implements PartitionReads, PartitionId {
       const id = copy ?? this;
       const state = this.#state;
       const limitOffset = Math.min(options.limitOffset, copy?.nextOffset ?? Infinity);
-      const { maxBytes, isDue, lastBatchBytes, companions } = options;
+      const { maxBytes, isDue, lastBatchBytes, companions, joinsBatches } = options;
       const shape = this.#shape;
-      const limited = { maxBytes, limitOffset, isDue, lastBatchBytes, companions, shape };
+      const limited = {
+        maxBytes,
+        limitOffset,
+        isDue,
+        lastBatchBytes,
+        companions,
+        joinsBatches,
+        shape,
+      };
       const read = async (): Promise<T> => take(await this.#finder.read(id, offset, limited), id);
       const hasMoved = (): boolean => this.#copyWith(offset)?.topicId !== copy?.topicId;
       try {

@@ -1,9 +1,10 @@
 import { isCompactedAway, isEmptiedBatch } from "#base";
-import type { Entry } from "#base";
+import type { OffsetRange } from "../format/erased-batch.ts";
 import { formerPartBytes, offsetsOf } from "../format/topic-entry.ts";
 import type { PartitionId, TopicPart } from "../format/topic-entry.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "../limits.ts";
+import type { EntryPlace } from "../sorted/chunk-format.ts";
 import type { TimedReadOptions } from "./reader.ts";
 import type { PlacedBatch } from "./transaction-filter.ts";
 
@@ -27,6 +28,8 @@ export interface FoundBatch extends PlacedBatch {
   readonly formerBytes: number;
   /** In a copy, the partition whose records it has. */
   readonly origin?: PartitionId | undefined;
+  /** Whether `batch` may have several batches. The fields of the entry are then those of the first one. */
+  readonly isJoined?: true;
 }
 
 export interface TopicReadOptions extends TimedReadOptions {
@@ -36,10 +39,7 @@ export interface TopicReadOptions extends TimedReadOptions {
   readonly shape?: PartitionShape | undefined;
 }
 
-export function foundBatch(
-  part: TopicPart,
-  entry: Pick<Entry, "appendedAt" | "baseOffset" | "index">,
-): FoundBatch {
+export function foundBatch(part: TopicPart, entry: EntryPlace): FoundBatch {
   const { batch, origin } = part;
   const { index, baseOffset } = entry;
   const { from, to } = offsetsOf(batch);
@@ -55,6 +55,7 @@ export class FoundBatches {
   readonly shape: TopicReadOptions["shape"];
   readonly companions: TopicReadOptions["companions"];
   readonly limitOffset: number;
+  readonly joinsBatches: boolean;
   /** A reader near the end of its partition gets less than it asks for. */
   readonly expectedBytes: number;
   readonly #maxBytes: number;
@@ -86,6 +87,7 @@ export class FoundBatches {
     this.onRead = onRead;
     this.shape = options.shape;
     this.companions = options.companions;
+    this.joinsBatches = options.joinsBatches === true;
     this.#maxBytes = maxBytes;
     this.expectedBytes = Math.min(
       maxBytes,
@@ -106,7 +108,8 @@ export class FoundBatches {
 
   /** The size of the last batch if that was large, or 0. A busy producer fills each batch to the same size. */
   get largeBytes(): number {
-    const bytes = this.batches.at(-1)?.batch.length ?? this.#lastBatchBytes;
+    const last = this.batches.at(-1);
+    const bytes = last?.isJoined === true ? 0 : (last?.batch.length ?? this.#lastBatchBytes);
     return bytes > ROW_READ_BYTES && bytes <= baseLimits.batchBytesMax ? bytes : 0;
   }
 
@@ -160,6 +163,22 @@ export class FoundBatches {
     const hasRoom = this.roomBytes >= Math.max(1, this.largeBytes);
     this.#isFull = this.next >= this.limitOffset || !hasRoom;
     return !this.#isFull;
+  }
+
+  /** `take` for consecutive plain batches, if `joinsBatches` is set. They must fit into the room and the limit. */
+  takeJoined(batch: Uint8Array, { from, to }: OffsetRange, first: EntryPlace): boolean {
+    const { index, baseOffset, appendedAt } = first;
+    const formerBytes = batch.length;
+    return this.take({
+      from,
+      to,
+      index,
+      baseOffset,
+      appendedAt,
+      batch,
+      formerBytes,
+      isJoined: true,
+    });
   }
 
   /** The offset up to which batches are fetched ahead. A read of one batch is usually a step of a search. */

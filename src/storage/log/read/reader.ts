@@ -44,6 +44,8 @@ export interface TimedReadOptions extends ReadBatchesOptions {
    * passes them, so together they must fit into `windowCacheBytes`.
    */
   readonly companions?: readonly PartitionId[] | undefined;
+  /** For a reader that only passes the bytes on: one array may have several batches, if none of them needs a filter. */
+  readonly joinsBatches?: boolean | undefined;
 }
 
 export interface ReadEntriesOptions {

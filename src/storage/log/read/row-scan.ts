@@ -9,7 +9,8 @@ import type { Segment } from "../segment/segment.ts";
 import { BatchRun } from "./batch-run.ts";
 import type { FoundBatches } from "./found-batches.ts";
 import { clientFlow } from "./reader.ts";
-import { runScan, type ScanPorts, wholePartition } from "./window-scan.ts";
+import type { ScanPorts } from "./scan-jobs.ts";
+import { runScan, wholePartition } from "./window-scan.ts";
 
 /**
  * Adds the next batches. Returns false if it got less than half of those that it expected, because the disk is slow or

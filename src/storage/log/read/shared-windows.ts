@@ -25,11 +25,13 @@ import type { PartRow } from "../segment/parts-index.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
+import { BatchPlaces } from "./batch-places.ts";
 import { BatchRun } from "./batch-run.ts";
 import type { FoundBatches, PartitionShape } from "./found-batches.ts";
 import { clientFlow } from "./reader.ts";
+import type { ScanPorts } from "./scan-jobs.ts";
 import { runScan, wholePartition } from "./window-scan.ts";
-import type { ScannedWindow, ScanPorts, WantedPartition, WindowToScan } from "./window-scan.ts";
+import type { ScannedWindow, WantedPartition, WindowToScan } from "./window-scan.ts";
 
 /** An estimate of the heap that a run uses. */
 const RUN_MEMORY_BYTES = 300;
@@ -83,6 +85,7 @@ export class SharedWindows {
   readonly #windows = new Set<Window>();
   readonly #runs = new PartitionMap<Map<BatchRun, Window>>();
   readonly #demands = new PartitionMap<Demand>();
+  readonly #places: BatchPlaces;
   readonly #loads = new Semaphore(limits.windowLoadsMax);
   #cachedBytes = 0;
   #sweep = 0;
@@ -92,6 +95,7 @@ export class SharedWindows {
   constructor(segments: SegmentList, ports: ScanPorts) {
     this.#segments = segments;
     this.ports = ports;
+    this.#places = new BatchPlaces(ports);
   }
 
   /** Adds the next batches of a partition that are in memory. Returns whether there were any. */
@@ -109,6 +113,18 @@ export class SharedWindows {
     if (last !== undefined && !found.isProbe && found.companions === undefined)
       this.#noteDemand(id, found, last.segment).usage = last.usage;
     return found.next > firstOffset;
+  }
+
+  /** Adds the next batches if an evicted window has left their places. Undefined if none has. */
+  readPlaces(id: PartitionId, found: FoundBatches, segment: Segment): Promise<void> | undefined {
+    if (found.shape === undefined) return undefined;
+    return this.#places.read(id, found)?.then(() => this.expect(id, found, segment));
+  }
+
+  /** Notes a reader that uses no window now, but will reach those that are loaded ahead of it. */
+  expect(id: PartitionId, found: FoundBatches, segment: Segment): void {
+    if (found.shape !== undefined && !found.isProbe && found.companions === undefined)
+      this.#noteDemand(id, found, segment);
   }
 
   /** Whether the reader would have windows for itself, and has enough rows for `scanRows`. */
@@ -187,10 +203,10 @@ export class SharedWindows {
     this.#dropUnusedBefore(Infinity);
   }
 
-  /** The segments and numbers of the windows from one on, up to a cold segment or the end of the log. */
+  /** The segments and numbers of the windows from one on, up to a cold or sorted segment or the end of the log. */
   *#placesFrom(first: Segment, firstNumber: number): Generator<readonly [Segment, number], void> {
     let segment: Segment | undefined = first;
-    for (let number = firstNumber; segment?.isCold === false;) {
+    for (let number = firstNumber; segment?.isCold === false && !segment.isSorted;) {
       yield [segment, number];
       if (++number * limits.windowBytes < segment.sizeBytes) continue;
       segment = this.#segments.after(segment);
@@ -340,7 +356,12 @@ export class SharedWindows {
       const isFull =
         this.#cachedBytes > memoryPlan().windowCacheBytes || this.#windows.size > limits.windowsMax;
       if (!isFull || oldest === window) return;
-      if (oldest.loading === undefined) this.#drop(oldest);
+      if (oldest.loading !== undefined) continue;
+      for (const run of oldest.runs) {
+        const isAwaited = (this.#demands.get(run)?.nextOffset ?? Infinity) < run.to;
+        if (isAwaited) this.#places.keep(oldest.segment, oldest.generation, run);
+      }
+      this.#drop(oldest);
     }
   }
 
@@ -408,8 +429,11 @@ export class SharedWindows {
       const isKept = window.loading !== undefined && !this.#isClosed;
       if (window.usedInSweep < sweep && !isKept) this.#drop(window);
     }
-    for (const demand of this.#demands)
-      if (demand.usedInSweep < sweep) this.#demands.delete(demand);
+    for (const demand of this.#demands) {
+      if (demand.usedInSweep >= sweep) continue;
+      this.#demands.delete(demand);
+      this.#places.forget(demand);
+    }
   }
 }
 

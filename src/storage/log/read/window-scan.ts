@@ -1,21 +1,14 @@
-/**
- * The job that reads a range of a segment once, and extracts the batches of many partitions.
- *
- * In a thread, it reads synchronously and in small steps. The bytes then stay in the processor's cache between the read,
- * the checksum and the copy, which halves the CPU time.
- */
-import { readSync } from "node:fs";
+/** The job that reads a range of an unsorted segment once, and extracts the batches of many partitions. */
 import {
   BATCH_OVERHEAD_BYTES,
   batchBaseOffset,
   batchEndOffset,
   getU32,
   getU64,
-  hasCode,
   isEmptiedBatch,
-  sameThread,
+  isPlainBatch,
 } from "#base";
-import type { Clock, Entry, Job } from "#base";
+import type { Entry, Job } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import { isDiskError } from "../disk/disk-errors.ts";
 import type { DiskFile } from "../disk/disk.ts";
@@ -38,9 +31,9 @@ import {
 } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
-import type { ResolvedLogOptions } from "../options.ts";
 import { grown } from "../segment/parts-index.ts";
 import { PartitionMap } from "../topics/partition-map.ts";
+import { type FileInput, readableOf, runOnFile, type ScanPorts } from "./scan-jobs.ts";
 
 /** A partition is wanted if its first batch in the window begins between these offsets. */
 export interface WantedPartition extends PartitionId {
@@ -52,11 +45,7 @@ export function wholePartition({ topicId, partition }: PartitionId): WantedParti
   return { topicId, partition, offsetMin: 0, offsetMax: Infinity };
 }
 
-export type ScanPorts = Pick<ResolvedLogOptions, "clock" | "jobs">;
-
-export interface WindowToScan {
-  /** A descriptor only for a job in another thread. The caller keeps the file open. */
-  readonly file: Pick<DiskFile, "read"> | number;
+export interface WindowToScan extends FileInput {
   /** The positions of two frames. */
   readonly position: number;
   readonly endPosition: number;
@@ -77,6 +66,8 @@ export interface ScannedRun extends PartitionId {
   /** Its rows in `ScannedWindow.batches`. */
   readonly firstRow: number;
   readonly rowCount: number;
+  /** Whether `isPlainBatch` holds for all its batches. */
+  readonly isPlain: boolean;
 }
 
 /** Columns, because an object for each batch would take longer to send than to read. */
@@ -88,7 +79,7 @@ export interface ScannedWindow {
   readonly batches: Float64Array;
 }
 
-/** The position is in `ScannedWindow.bytes`. The last three are from the batch's entry. */
+/** The position is in `ScannedWindow.bytes`. `index`, `baseOffset` and `appendedAt` are from the batch's entry. */
 export const BATCH_FIELD = {
   position: 0,
   length: 1,
@@ -96,8 +87,10 @@ export const BATCH_FIELD = {
   index: 3,
   baseOffset: 4,
   appendedAt: 5,
+  filePosition: 6,
+  leaderEpoch: 7,
 } as const;
-export const BATCH_FIELDS = 6;
+export const BATCH_FIELDS = 8;
 
 /**
  * Returns a run for each wanted partition. Only entries with a wanted batch are verified, so damage in another one can
@@ -124,23 +117,14 @@ export const scanWindow: Job<WindowToScan, ScannedWindow> = {
   },
 };
 
-/** Runs a scan in a thread, unless it is too small for that or the file has no descriptor. */
-export async function runScan(
-  { clock, jobs }: ScanPorts,
+/** Runs a scan in a thread, unless it is too small for that. */
+export function runScan(
+  ports: ScanPorts,
   file: DiskFile,
   range: Omit<WindowToScan, "file">,
 ): Promise<ScannedWindow> {
-  const { descriptor } = file;
   const isLarge = range.endPosition - range.position >= limits.windowThreadBytesMin;
-  if (descriptor !== undefined && isLarge && jobs !== sameThread) {
-    try {
-      return await jobs.run(scanWindow, { ...range, file: descriptor });
-    } catch (error) {
-      // The thread has died.
-      if (!hasCode(error, "UNAVAILABLE")) throw error;
-    }
-  }
-  return sameThread.run(scanWindow, { ...range, file: withDeadline(file, clock, range) });
+  return runOnFile(ports, scanWindow, file, range, isLarge);
 }
 
 /** The memory of a thread's last scan, for its next one. A scan takes it out, so overlapping scans never share it. */
@@ -156,6 +140,7 @@ interface OpenRun extends PartitionId {
   endOffset: number;
   /** Set by a missing batch, because no later one may follow. */
   isClosed: boolean;
+  isPlain: boolean;
 }
 
 class WindowScan {
@@ -177,7 +162,7 @@ class WindowScan {
 
   constructor(input: WindowToScan, memory: ScanMemory) {
     const { file, position, endPosition, wanted, rows } = input;
-    const readable = typeof file === "number" ? readingSynchronously(file, input) : file;
+    const readable = readableOf(file, rows !== undefined);
     const stepBytes = rows === undefined ? limits.windowStepBytes : baseLimits.indexIntervalBytes;
     this.#input = input;
     this.#file = new FileWindow(readable, endPosition, stepBytes, memory.file);
@@ -233,8 +218,14 @@ class WindowScan {
     let at = 0;
     for (const run of this.#runs) {
       if (run === false) continue;
-      const { topicId, partition, rows } = run;
-      runs.push({ topicId, partition, firstRow: at / BATCH_FIELDS, rowCount: rows.length });
+      const { topicId, partition, rows, isPlain } = run;
+      runs.push({
+        topicId,
+        partition,
+        firstRow: at / BATCH_FIELDS,
+        rowCount: rows.length,
+        isPlain,
+      });
       for (const from of rows) {
         for (let field = 0; field < BATCH_FIELDS; field++)
           batches[at + field] = this.#rows[from + field] as number;
@@ -291,6 +282,9 @@ class WindowScan {
     rows[row + BATCH_FIELD.index] = entry.index;
     rows[row + BATCH_FIELD.baseOffset] = entry.baseOffset;
     rows[row + BATCH_FIELD.appendedAt] = entry.appendedAt;
+    rows[row + BATCH_FIELD.filePosition] = this.#file.end - bytes.length + at;
+    rows[row + BATCH_FIELD.leaderEpoch] = bytes.readInt32BE(at + 12);
+    run.isPlain &&= isPlainBatch(bytes, at);
     run.rows.push(row);
     this.#stagedBytes += bytes.copy(this.#staged, this.#stagedBytes, at, end);
   }
@@ -309,6 +303,7 @@ class WindowScan {
         rows: [],
         endOffset: 0,
         isClosed: false,
+        isPlain: true,
       };
       this.#runs.set(id, run);
     }
@@ -321,31 +316,6 @@ class WindowScan {
     const range = this.#wanted.get(id);
     return range !== undefined && range.offsetMin <= offset && offset <= range.offsetMax;
   }
-}
-
-/** The file seems to end when a scan has used up its time, so that a slow disk does not delay a read for long. */
-function withDeadline(
-  file: Pick<DiskFile, "read">,
-  clock: Pick<Clock, "monotonic">,
-  { rows }: Pick<WindowToScan, "rows">,
-): Pick<DiskFile, "read"> {
-  let startMs: number | undefined;
-  let allowedMs = rows === undefined ? Infinity : limits.rowScanAllowanceMs;
-  return {
-    read(into, position) {
-      startMs ??= clock.monotonic();
-      const isLate = clock.monotonic() - startMs > Math.min(allowedMs, limits.partitionReadMs);
-      allowedMs += limits.rowScanMsPerRead + into.length / limits.rowScanBytesPerMs;
-      return isLate ? Promise.resolve(0) : file.read(into, position);
-    },
-  };
-}
-
-/** A short read of a regular file means that it ends there. */
-function readingSynchronously(descriptor: number, scan: WindowToScan): Pick<DiskFile, "read"> {
-  const read: DiskFile["read"] = (into, position) =>
-    new Promise((resolve) => resolve(readSync(descriptor, into, 0, into.length, position)));
-  return withDeadline({ read }, { monotonic: () => performance.now() }, scan);
 }
 
 /** Undefined if the head of a transaction is damaged. */

@@ -11,7 +11,7 @@ import type { OffsetRange } from "../format/erased-batch.ts";
 import { offsetsOf } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import { type LogParts, removedFor } from "../parts.ts";
-import { readRun } from "../read/batch-finder.ts";
+import { readGroup } from "../read/indexed-reads.ts";
 import type { ReadBatchesOptions } from "../read/reader.ts";
 import { lossesIn } from "../segment/damage.ts";
 import { retryAfterEdits } from "../segment/segment-changed.ts";
@@ -333,7 +333,7 @@ class ErasedCopies {
     const lowestOffset = table.copyWithId(topicId)?.ownLowestOffset ?? Infinity;
     for (const row of await segment.partRows(id, 0, Infinity)) {
       if (row.offset >= lowestOffset) break;
-      for (const { batch, index, to } of (await readRun(segment, [row], id)).batches) {
+      for (const { batch, index, to } of (await readGroup(segment, [row], id)).batches) {
         const isForgotten = onlyForgotten(isRemoved, table, index)({ ...id, origin }, to);
         if (isForgotten !== false && !isEmptiedBatch(batch)) return true;
       }
@@ -353,7 +353,7 @@ class ErasedCopies {
         if (this.#ranges.within(origin, range).length === 0) continue;
       }
       // Damaged batches are looked at after their repair.
-      for (const found of (await readRun(segment, [row], id)).batches) {
+      for (const found of (await readGroup(segment, [row], id)).batches) {
         const { origin, batch } = found;
         if (isEmptiedBatch(batch)) continue;
         this.#origins.set(topicId, origin);

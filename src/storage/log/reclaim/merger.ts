@@ -11,6 +11,7 @@ import { planMerges, resultBytesOf } from "../sparse/plan.ts";
 import type { MergeCandidate } from "../sparse/plan.ts";
 import type { CleanupLoop } from "./cleanup-loop.ts";
 import { ColdSizes } from "./cold-sizes.ts";
+import { CommittedLevel } from "./committed-level.ts";
 import { WriteRate } from "./pace.ts";
 import { removedBytesIn } from "./removed-bytes.ts";
 import type { RemovedSegment } from "./removed-segments.ts";
@@ -46,13 +47,13 @@ export class Merger {
   /** Whether the last pass of each kind has found merges. */
   readonly #hasWork = { local: false, cold: false };
   #ready: readonly RemovedSegment[] = [];
-  /** An index at or after the entry that has raised the feature level. */
-  #levelIndex: number | undefined;
+  readonly #level: CommittedLevel;
   /** The bytes of live batches that were expected in each segment that this process has merged. */
   readonly #mergedBytes = new WeakMap<Segment, number>();
 
   constructor(deps: MergerDeps) {
     this.#deps = deps;
+    this.#level = new CommittedLevel(deps, SPARSE_LEVEL);
     this.#coldSizes = new ColdSizes(deps);
   }
 
@@ -62,16 +63,9 @@ export class Merger {
     return (local || (cold && this.#deps.segments.hasCold)) && !this.isAllowed;
   }
 
-  /**
-   * Whether the committed feature level allows sparse segments. An embedded log shows its readers entries that no
-   * server has committed, and can truncate them. A merge would make them final.
-   */
+  /** Whether the committed feature level allows sparse segments. */
   get isAllowed(): boolean {
-    const { appender, committed } = this.#deps;
-    if (appender.control.featureLevel < SPARSE_LEVEL) this.#levelIndex = undefined;
-    else this.#levelIndex ??= appender.lastIndex;
-    const { index } = committed;
-    return index >= (this.#levelIndex ?? Infinity) && index <= appender.commitIndex;
+    return this.#level.isReached;
   }
 
   /** Whether a merge can take the segment once the level allows it. Otherwise only a rewrite frees its space. */
@@ -273,21 +267,26 @@ export class Merger {
     const inputs = candidates.map(({ found }) => found.segment);
     const downloads = candidates.some(({ found }) => needsDownload(found));
     const job = { ...given, bytes: liveBytesOf(candidates), downloads };
-    const result = await rewriter.run(inputs, "merge", job, async (owner, pace) => {
-      const merge = new Merge(this.#deps, owner, job);
-      // The next pass merges around an input that is unreadable or lacks records. That can be permanent: a cluster
-      // that was recovered from a lagging server never gets their removal.
-      const leaveOutInput = (): void =>
-        this.#leaveOut(merge.reading ? [merge.reading] : [], limits.mergeRetryMs);
-      try {
-        const ended = await merge.run(pace);
-        if (ended.kind === "behind") leaveOutInput();
-        return ended;
-      } catch (error) {
-        leaveOutInput();
-        throw error;
-      }
-    });
+    const result = await rewriter.run(
+      inputs,
+      "merge",
+      job,
+      async (owner, pace, sortedChunkBytes) => {
+        const merge = new Merge(this.#deps, owner, job);
+        // The next pass merges around an input that is unreadable or lacks records. That can be permanent: a cluster
+        // that was recovered from a lagging server never gets their removal.
+        const leaveOutInput = (): void =>
+          this.#leaveOut(merge.reading ? [merge.reading] : [], limits.mergeRetryMs);
+        try {
+          const ended = await merge.run(pace, sortedChunkBytes);
+          if (ended.kind === "behind") leaveOutInput();
+          return ended;
+        } catch (error) {
+          leaveOutInput();
+          throw error;
+        }
+      },
+    );
     if (typeof result !== "object") return false;
     if (result.kind !== "merged") {
       this.#refused(candidates, result);

@@ -13,6 +13,8 @@ import type { RemovedSegment } from "./removed-segments.ts";
 import { Rewriter } from "./rewriter.ts";
 import { outlookOf, urgentSavings } from "./shortage.ts";
 import type { ReclaimOutlook, Saving } from "./shortage.ts";
+import { SortPolicy } from "./sort-policy.ts";
+import { Sorter } from "./sorter.ts";
 
 export interface ReclaimDeps extends MergeDeps {
   readonly appended: { readonly awaitsRepair: boolean };
@@ -47,6 +49,8 @@ interface SegmentSaving extends Saving {
 export class Reclaim {
   /** Whether the committed topics are known. */
   isStarted: boolean = false;
+  readonly sortPolicy: SortPolicy;
+  readonly sorter: Sorter;
   readonly #deps: ReclaimDeps;
   readonly #rewriter: Rewriter;
   readonly #merger: Merger;
@@ -60,6 +64,8 @@ export class Reclaim {
   #reclaimableBytes = 0;
   /** The results of the last search, and the `#removalCount` at its start. */
   #urgent: ReadonlySet<Segment> = new Set();
+  /** The segments with so many removed records that a merge or a rewrite is due. */
+  #crowded: ReadonlySet<Segment> = new Set();
   #outlook: ReclaimOutlook = { bytes: 0 };
   #searchedCount: number | undefined;
   /** Until this monotonic time, more removals are expected. */
@@ -69,7 +75,11 @@ export class Reclaim {
 
   constructor(deps: ReclaimDeps, newRepairs: (merger: Merger) => LocalRepairs) {
     this.#deps = deps;
-    this.#rewriter = new Rewriter(deps);
+    const policy = (this.sortPolicy = new SortPolicy(deps));
+    const rewriter = (this.#rewriter = new Rewriter(deps, policy));
+    const awaitsRewrite = (segment: Segment): boolean =>
+      this.#crowded.has(segment) && !segment.hasFlawedLayout;
+    this.sorter = new Sorter({ ...deps, rewriter, policy, awaitsRewrite });
     this.#removed = new RemovedSegments(deps);
     this.#freeing = new CleanupLoop("log.reclaim", deps, () => this.#free());
     this.#erasing = new CleanupLoop("log.erasure", deps, () => this.#erase());
@@ -103,6 +113,7 @@ export class Reclaim {
     if (!(this.#deps.options.reclaimBytesPerSecond > 0)) return;
     this.#erasing.start();
     this.#freeing.start();
+    this.sorter.start();
   }
 
   /** Call this after a repair, which may have brought removed and erased records back. */
@@ -112,7 +123,7 @@ export class Reclaim {
   }
 
   async close(): Promise<void> {
-    const loops = [this.#erasing, this.#freeing, this.#downloading, this.#repairing];
+    const loops = [this.#erasing, this.#freeing, this.#downloading, this.#repairing, this.sorter];
     this.#deps.owners.cancel();
     await Promise.all(loops.map((loop) => loop.close()));
   }
@@ -147,6 +158,11 @@ export class Reclaim {
 
   /** Does all that can be done now, without pauses. */
   async run(): Promise<void> {
+    await this.#freeAll();
+    await this.sorter.run();
+  }
+
+  async #freeAll(): Promise<void> {
     // This includes the segments whose rewrite has failed before.
     this.lookAgain();
     for (let rounds = 0; ; rounds++) {
@@ -207,6 +223,7 @@ export class Reclaim {
       found = await this.#find();
     }
     if (!loop.isHurried && this.#deps.segments.hasCold) this.#downloading.start(0);
+    if (!loop.isHurried) this.sorter.lookSoon();
     const held = hold.firstHeld();
     const due = found.filter((each) => each.segment.end.index <= held && this.#isDue(each));
     // Those that need the least room and the fewest writes come first.
@@ -255,6 +272,7 @@ export class Reclaim {
     const found = await this.#removed.find(this.#freeing.signal);
     const local = found.filter(({ segment }) => !segment.isCold);
     this.#reclaimableBytes = local.reduce((sum, { bytes }) => sum + bytes, 0);
+    this.#crowded = new Set(local.filter(isWorthFreeing).map(({ segment }) => segment));
     const heldIndex = hold.firstHeld();
     const savings = local.map((each) => this.#savingOf(each, heldIndex));
     this.#urgent = new Set(urgentSavings(savings, space).map(({ segment }) => segment));
@@ -300,9 +318,8 @@ export class Reclaim {
 
   /** Whether a segment is due for a rewrite, which reads all its entries and keeps a trace of each. */
   #isDue(removed: RemovedSegment): boolean {
-    const { segment, bytes } = removed;
-    const isWorth = bytes > 0 && bytes >= segment.sizeBytes * limits.reclaimFractionMin;
-    if (!isWorth && !this.#urgent.has(segment)) return false;
+    const { segment } = removed;
+    if (!isWorthFreeing(removed) && !this.#urgent.has(segment)) return false;
     if (!this.#mayRewrite(segment) || this.#isMerged(removed)) return false;
     const { isAllowed } = this.#merger;
     // A merge takes the last sealed segment once another one follows it, and needs no rewrite before.
@@ -404,4 +421,8 @@ export class Reclaim {
 
 function keptBytesOf({ segment, bytes }: RemovedSegment): number {
   return Math.max(0, segment.sizeBytes - bytes);
+}
+
+function isWorthFreeing({ segment, bytes }: RemovedSegment): boolean {
+  return bytes > 0 && bytes >= segment.sizeBytes * limits.reclaimFractionMin;
 }

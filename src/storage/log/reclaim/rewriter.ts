@@ -1,12 +1,14 @@
+import { ProglogError } from "#base";
 import { type LogParts, removedFor } from "../parts.ts";
 import { ProofFailed } from "../replace/proof.ts";
 import type { Pace, ProvenFile } from "../replace/replacement.ts";
-import { type Dropping, rewrite } from "../replace/rewrite.ts";
+import { type Dropping, rewrite, type RewriteSetup } from "../replace/rewrite.ts";
 import type { Owner } from "../segment/owners.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { CleanupLoop } from "./cleanup-loop.ts";
 import { StepSizes } from "./pace.ts";
 import type { WriteRate } from "./pace.ts";
+import type { SortPolicy } from "./sort-policy.ts";
 
 export interface RewriteJob {
   readonly loop: CleanupLoop;
@@ -15,6 +17,8 @@ export interface RewriteJob {
   readonly bytes: number;
   /** Whether it has records from the archive, and so takes space instead of freeing it. */
   readonly downloads?: boolean;
+  /** Whether it only makes reads faster. It then leaves the reserve alone, and ends if the disk is filling up. */
+  readonly isOptional?: boolean;
   /** Checked when the inputs have no other owner. */
   readonly mayStart?: () => boolean;
 }
@@ -25,12 +29,14 @@ export type RewriteResult = "rewritten" | "skipped" | "no-room" | "unavailable";
 /** Runs rewrites and merges within the free space and the write rate that they share. */
 export class Rewriter {
   readonly #deps: LogParts;
+  readonly #sortPolicy: SortPolicy;
   #runningCount = 0;
   /** The expected size of the new files whose old ones still take space. */
   #claimedBytes = 0;
 
-  constructor(deps: LogParts) {
+  constructor(deps: LogParts, sortPolicy: SortPolicy) {
     this.#deps = deps;
+    this.#sortPolicy = sortPolicy;
   }
 
   /** With `isErasing`, the new file replaces the old one even if it is larger. */
@@ -39,9 +45,9 @@ export class Rewriter {
     // A merge of cold segments can wait for the archive, and must not delay an erasure.
     if (isErasing && owners.ownerOf(segment)?.segments.some(({ isCold }) => isCold) === true)
       owners.cancel((owner) => owner.task === "merge" && owner.segments.includes(segment));
-    return this.run([segment], "rewrite", job, async (owner, pace) => {
+    return this.run([segment], "rewrite", job, async (owner, pace, sortedChunkBytes) => {
       if (segment.isCold) return "skipped";
-      const setup = { options: this.#deps.options, removed: removedFor(this.#deps), owner, pace };
+      const setup = { ...this.#setupOf(owner, pace), sortedChunkBytes };
       const install = async (file: ProvenFile): Promise<boolean> =>
         (isErasing || file.sizeBytes < segment.sizeBytes) && this.#install(segment, file, owner);
       // The archive still needs the removed records of a held segment.
@@ -59,12 +65,41 @@ export class Rewriter {
     });
   }
 
-  /** Runs work that writes a new file as the owner of sealed segments, if the disk has room for it. */
+  /** Writes the sorted form of a segment. It drops no removed records, because the archive may still need them. */
+  sort(segment: Segment, job: RewriteJob): Promise<RewriteResult> {
+    const { observer } = this.#deps.options;
+    const mayStart = (): boolean =>
+      !segment.isCold && (!segment.isSorted || segment.hasFlawedLayout);
+    return this.run(
+      [segment],
+      "rewrite",
+      { ...job, mayStart },
+      async (owner, pace, sortedChunkBytes) => {
+        if (sortedChunkBytes === undefined) return "skipped";
+        const setup = { ...this.#setupOf(owner, pace), sortedChunkBytes, drops: "none" } as const;
+        const install = (file: ProvenFile): Promise<true> => this.#replace(segment, file, owner);
+        if (!(await rewrite(segment, setup, install))) return "skipped";
+        const { sizeBytes: bytes } = segment;
+        observer.count("log_sorted_bytes_total", bytes);
+        observer.log("debug", "log.segment-sorted", { file: segment.path("log"), bytes });
+        return "rewritten";
+      },
+    );
+  }
+
+  #setupOf(owner: Owner, pace: Pace): Omit<RewriteSetup, "drops"> {
+    return { options: this.#deps.options, removed: removedFor(this.#deps), owner, pace };
+  }
+
+  /**
+   * Runs work that writes a new file as the owner of sealed segments, if the disk has room for it. The work gets the
+   * size of the chunks if it is to write the sorted form.
+   */
   async run<T>(
     inputs: readonly Segment[],
     task: "rewrite" | "merge",
     job: RewriteJob,
-    work: (owner: Owner, pace: Pace) => Promise<T>,
+    work: (owner: Owner, pace: Pace, sortedChunkBytes: number | undefined) => Promise<T>,
   ): Promise<T | "no-room" | "unavailable"> {
     const { segments, owners, space, options } = this.#deps;
     // Without appends, nothing else notices that space was freed.
@@ -73,12 +108,15 @@ export class Rewriter {
       !job.loop.signal.aborted && !inputs.includes(segments.active) && job.mayStart?.() !== false;
     const claim = { bytes: 0, endLoan: (): void => undefined };
     const start = async (owner: Owner): Promise<T | "no-room"> => {
+      const chunkBytes = this.#sortPolicy.isAllowed
+        ? await this.#sortPolicy.chunkBytesFor(inputs)
+        : undefined;
       if (job.bytes >= this.roomBytes(job)) return "no-room";
       claim.bytes = Math.ceil(job.bytes);
-      claim.endLoan = space.lend(job.downloads === true ? 0 : claim.bytes);
+      claim.endLoan = space.lend(usesReserve(job) ? claim.bytes : 0);
       this.#claimedBytes += claim.bytes;
       this.#runningCount++;
-      return work(owner, this.#paceOf(owner, job)).finally(() => this.#runningCount--);
+      return work(owner, this.#paceOf(owner, job), chunkBytes).finally(() => this.#runningCount--);
     };
     let result: T | "no-room" | "unavailable";
     try {
@@ -95,13 +133,13 @@ export class Rewriter {
   }
 
   /** A new file must be smaller than this. It may use the reserve if it replaces files on this disk. */
-  roomBytes({ downloads = false }: Pick<RewriteJob, "downloads"> = {}): number {
+  roomBytes(job: Pick<RewriteJob, "downloads" | "isOptional"> = {}): number {
     const { freeBytes, reserveBytes } = this.#deps.space;
-    return freeBytes - this.#claimedBytes - (downloads ? reserveBytes : 0);
+    return freeBytes - this.#claimedBytes - (usesReserve(job) ? 0 : reserveBytes);
   }
 
-  #paceOf({ segments: inputs, signal }: Owner, { loop, rate }: RewriteJob): Pace {
-    const { segments, options } = this.#deps;
+  #paceOf({ segments: inputs, signal }: Owner, { loop, rate, isOptional }: RewriteJob): Pace {
+    const { segments, options, space } = this.#deps;
     const sizes = new StepSizes(segments, inputs[0] as Segment, options.jobs);
     return {
       signal,
@@ -112,18 +150,26 @@ export class Rewriter {
         const limitMs = (1_000 * readBytes * this.#runningCount) / options.reclaimBytesPerSecond;
         await loop.pause(limitMs > 0 ? limitMs : rate.pauseMs(writtenBytes), signal);
         signal.throwIfAborted();
+        if (isOptional === true && space.isShort)
+          throw new ProglogError("UNAVAILABLE", "the disk is nearly full");
       },
     };
   }
 
-  async #install(segment: Segment, file: ProvenFile, owner: Owner): Promise<true> {
+  async #replace(segment: Segment, file: ProvenFile, owner: Owner): Promise<true> {
     const { options, appender, editor } = this.#deps;
-    const { sizeBytes } = segment;
     // The removals are final only when they are durable.
     if (!options.fsync) await appender.syncWritten();
     await editor.apply({ kind: "rewrite", expects: owner }, (swap) =>
       file.install(swap, () => segment.writeIndexes(appender.control.featureLevel)),
     );
+    return true;
+  }
+
+  async #install(segment: Segment, file: ProvenFile, owner: Owner): Promise<true> {
+    const { options } = this.#deps;
+    const { sizeBytes } = segment;
+    await this.#replace(segment, file, owner);
     const savedBytes = Math.max(0, sizeBytes - segment.sizeBytes);
     options.observer.count("log_reclaimed_bytes_total", savedBytes);
     options.observer.log("info", "log.segment-rewritten", {
@@ -133,4 +179,11 @@ export class Rewriter {
     });
     return true;
   }
+}
+
+function usesReserve({
+  downloads,
+  isOptional,
+}: Pick<RewriteJob, "downloads" | "isOptional">): boolean {
+  return downloads !== true && isOptional !== true;
 }

@@ -25,6 +25,7 @@ import {
   finishInstall,
   forgetPredecessor,
   truncateFile,
+  unsort,
   writeBeforeCut,
 } from "./truncation-steps.ts";
 
@@ -181,6 +182,7 @@ export class LogTruncation {
     const inputs = segments.from(segment);
     const { position, before } = await segment.positionBefore(fromIndex);
     const indexes = await segment.loadIndexes(appender.control.featureLevel);
+    if (segment.isSorted) await unsort(options, segment, indexes, swap);
     // The mark says that all entries before it are durable.
     if (!options.fsync) await appender.syncWritten();
     const steps = async (): Promise<void> => {
@@ -223,7 +225,7 @@ export class LogTruncation {
       throw isDiskFull(error) ? diskFull("cut", error) : error;
     });
     const sparse = new Segment(options, replaced.head, file.sizeBytes, active.start);
-    sparse.useIndexes(file.indexes);
+    sparse.useFile(file);
     const steps = (): Promise<void> => finishInstallation(options, installation, stateFile);
     const publish = async (): Promise<void> => {
       await sparse.writeIndexes(SPARSE_LEVEL);

@@ -199,7 +199,8 @@ async function openUnclean(
   indexes.noteDamage(result.damage);
   await skipLostTopics(segment, result.damage, options.state);
   if (result.unreadableTail !== undefined) await loseTail(result.unreadableTail);
-  await settle(file, result, side.salt);
+  // The positions of fences in a sorted file are those in its restored frames.
+  await settle(file, segment.isSorted ? { ...result, damage: [] } : result, side.salt);
   segment.useIndexes(indexes);
   segment.shrink(result.endPosition, result.cursor);
   const commitIndex = Math.max(side.commitIndex, result.commitIndex);

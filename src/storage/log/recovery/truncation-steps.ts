@@ -1,9 +1,16 @@
 /** The steps of `LogTruncation` on the files, and how a start completes them after a crash. */
 import { join } from "node:path";
 import { assert, NO_MEMBERS } from "#base";
+import { WRITE_FLOW } from "#threads";
 import { linkTo, removeCold } from "../cold/list-file.ts";
-import { diskFull, durably, isDiskFull, unlessUnreadable } from "../disk/disk-errors.ts";
-import type { Disk } from "../disk/disk.ts";
+import {
+  atomically,
+  diskFull,
+  durably,
+  isDiskFull,
+  unlessUnreadable,
+} from "../disk/disk-errors.ts";
+import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { ColdRow } from "../format/cold-list.ts";
 import {
   cursorOfMarker,
@@ -14,7 +21,10 @@ import {
 } from "../format/side-file.ts";
 import type { PrefixMarker, Side } from "../format/side-file.ts";
 import { type StateFile, type SyncedMark, syncedMarkAt } from "../format/state-file.ts";
+import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
+import type { Indexes } from "../segment/indexes.ts";
+import type { RunSwap } from "../segment/segment-editor.ts";
 import {
   COLD_FILE,
   INSTALL_FILE,
@@ -26,6 +36,8 @@ import {
   writeWhole,
 } from "../segment/segment-files.ts";
 import { emptySegment, headOnly, newSalt, Segment } from "../segment/segment.ts";
+import { loadSlice } from "../sorted/restored-frames.ts";
+import { storedBytesOf } from "../sorted/sorted-file.ts";
 
 /**
  * Completes a truncation that was interrupted by a crash. A half-truncated log cannot be checked by
@@ -57,6 +69,48 @@ export async function truncateFile(disk: Disk, path: string, sizeBytes: number):
     await durably(file.sync());
   } finally {
     await file.close();
+  }
+}
+
+/**
+ * Replaces a sorted file by its restored frames, damaged or not, because a sorted chunk cannot be cut. If the disk is
+ * full, nothing has changed, and the error is `RESOURCE_EXHAUSTED`.
+ */
+export async function unsort(
+  { disk, files }: ResolvedLogOptions,
+  segment: Segment,
+  indexes: Indexes,
+  swap: RunSwap,
+): Promise<void> {
+  const { sizeBytes, damage } = segment;
+  const path = files.temporaryPath(segment.path("log"), ".plain");
+  const copy = async (frames: DiskFile): Promise<void> => {
+    const file = await disk.open(path, "replace");
+    try {
+      for (let position = 0; position < sizeBytes; position += limits.scanChunkBytes) {
+        const to = Math.min(sizeBytes - position, limits.scanChunkBytes);
+        await file.write(
+          await loadSlice(storedBytesOf(frames), { position }, { from: 0, to }),
+          position,
+        );
+      }
+      await file.sync();
+    } finally {
+      await file.close();
+    }
+  };
+  const rename = (name: string): Promise<void> => atomically(disk.rename(path, name));
+  const steps = async (): Promise<void> => {
+    await segment.replaceFile({ sizeBytes, indexes, sorted: undefined }, rename);
+    segment.noteDamage(damage);
+  };
+  try {
+    await segment.withFile(copy, WRITE_FLOW).catch((error: unknown) => {
+      throw isDiskFull(error) ? diskFull("cut", error) : error;
+    });
+    await swap({ inputs: [segment], isAtomic: true, steps });
+  } finally {
+    await files.discard(path);
   }
 }
 

@@ -1,5 +1,5 @@
 import { AssertionError, BackgroundLoop, errorText, hasCode, sameThread } from "#base";
-import type { JobRunner } from "#base";
+import type { Fields, JobRunner } from "#base";
 import { durably } from "../disk/disk-errors.ts";
 import type { DamagedRange } from "../format/entry.ts";
 import * as limits from "../limits.ts";
@@ -144,9 +144,9 @@ export class Scrub {
     if (at === undefined) return true;
     const result = await at.segment.reading(() => this.#scan(at, bytes));
     for (const range of result.damage) this.#report(at, range);
-    if (result.damage.some(({ fence }) => fence !== undefined)) {
+    if (at.segment.isSorted) await this.#checkChunks(at, result);
+    else if (result.damage.some(({ fence }) => fence !== undefined))
       await this.#mendFences(at, result.damage);
-    }
     at.position = result.endPosition;
     at.cursor = result.cursor;
     if (!result.isDone) return false;
@@ -198,12 +198,31 @@ export class Scrub {
 
   #report(at: Progress, range: DamagedRange): void {
     if (range.fence === undefined) at.damage.push(range);
-    this.#options.observer.count("log_scrub_damaged_ranges_total");
-    this.#options.observer.log("error", "log.scrub-found-damage", {
-      file: at.segment.path("log"),
-      position: range.position,
-      fromOffset: range.fromOffset,
-      toOffset: range.toOffset,
+    const { position, fromOffset, toOffset } = range;
+    this.#reportAt(at.segment, { position, fromOffset, toOffset });
+  }
+
+  #reportAt(segment: Segment, fields: Fields): void {
+    const { observer } = this.#options;
+    observer.count("log_scrub_damaged_ranges_total");
+    observer.log("error", "log.scrub-found-damage", { file: segment.path("log"), ...fields });
+  }
+
+  /**
+   * Checks the sorted chunks that begin in a step. A fence in a sorted file cannot be overwritten, so the sorter
+   * repairs those too.
+   */
+  async #checkChunks(at: Progress, { endPosition, damage }: ScanResult): Promise<void> {
+    const { segment, position } = at;
+    await segment.withStoredFile(async (file, sorted) => {
+      if (sorted === undefined) return;
+      sorted.isFlawed ||= damage.length > 0;
+      for (const chunk of sorted.frames.chunks) {
+        const isNew = position <= chunk.position && chunk.position < endPosition;
+        if (!isNew || sorted.isFlawed || (await sorted.check(file, chunk))) continue;
+        sorted.isFlawed = true;
+        this.#reportAt(segment, { position: chunk.position });
+      }
     });
   }
 

@@ -40,13 +40,21 @@ export class ProofFailed extends ProglogError {
     this.wasRead = wasRead;
   }
 
-  /** The released names of the alert mention only merges, but it covers all writers. */
   alert(observer: Observer, component: "log" | "archive", fields: Fields): void {
     const { topicId, partition, from: fromOffset, to: toOffset } = this.missing;
-    const event = component === "log" ? "log.merge-proof-failed" : "archive.merge-proof-failed";
-    observer.count("log_merge_proofs_failed_total");
-    observer.log("error", event, { ...fields, topicId, partition, fromOffset, toOffset });
+    alertFailedProof(observer, component, { ...fields, topicId, partition, fromOffset, toOffset });
   }
+}
+
+/** The released names of the alert mention only merges, but it covers all writers. */
+export function alertFailedProof(
+  observer: Observer,
+  component: "log" | "archive",
+  fields: Fields,
+): void {
+  const event = component === "log" ? "log.merge-proof-failed" : "archive.merge-proof-failed";
+  observer.count("log_merge_proofs_failed_total");
+  observer.log("error", event, fields);
 }
 
 export class Proof {

@@ -12,11 +12,13 @@ import { type Owner } from "../segment/owners.ts";
 import type { Cursor, ScanResult } from "../segment/scan.ts";
 import type { RunSwap, Swap } from "../segment/segment-editor.ts";
 import type { NewFile, Segment } from "../segment/segment.ts";
+import { SortedFile } from "../sorted/sorted-file.ts";
+import { SortingWriter } from "../sorted/sorting-writer.ts";
 import { copyEntry, type CopyRules } from "./copy-entry.ts";
 import { Coverage } from "./coverage.ts";
 import type { CoverageRows } from "./coverage.ts";
 import { EntryWriter, fenceBytes } from "./entry-writer.ts";
-import { type Expected, Proof, ProofFailed, type Proven } from "./proof.ts";
+import { alertFailedProof, type Expected, Proof, ProofFailed, type Proven } from "./proof.ts";
 
 /** A new file that is durable, and has every live record. Nothing else can rename a `Replacement`. */
 export type ProvenFile = Proven<CheckedFile>;
@@ -31,12 +33,14 @@ interface CheckedFile extends ReadBack {
 }
 
 export interface ReplacementSetup {
-  readonly options: Pick<ResolvedLogOptions, "disk" | "files" | "observer">;
+  readonly options: Pick<ResolvedLogOptions, "chunkCache" | "disk" | "files" | "observer">;
   /** Appears in the name of the file, and in the alert. */
   readonly purpose: "rewrite" | "merge" | "fetch" | "salvage" | "repair" | "piece" | "lost";
   readonly rules?: CopyRules;
   readonly owner?: Owner;
   readonly pace?: Pace;
+  /** Sorts the file by partition, in chunks of this size. It must then get whole frames, and end with a fence. */
+  readonly sortedChunkBytes?: number | undefined;
 }
 
 /** Divides a long task into steps, and limits their rate. */
@@ -69,8 +73,11 @@ export class Replacement {
   readonly #segment: Segment;
   readonly #setup: ReplacementSetup;
   readonly #file: DiskFile;
+  readonly #sorting: SortingWriter | undefined;
   #isOpen = true;
   #writtenBytes = 0;
+  /** The part of them that does not wait in `#sorting`. */
+  #storedBytes = 0;
   #unsyncedBytes = 0;
 
   private constructor(segment: Segment, setup: ReplacementSetup, path: string, file: DiskFile) {
@@ -80,6 +87,12 @@ export class Replacement {
     this.#segment = segment;
     this.#setup = setup;
     this.#file = file;
+    const { sortedChunkBytes: chunkBytes, pace: { jobs } = UNPAUSED, options } = setup;
+    const write = (bytes: Uint8Array): Promise<void> => this.#store(bytes);
+    const onUnproven = (): void =>
+      alertFailedProof(options.observer, "log", { file: segment.path("log"), writer: "sort" });
+    if (chunkBytes !== undefined)
+      this.#sorting = new SortingWriter({ write, chunkBytes, jobs, onUnproven });
   }
 
   /** Creates an empty file. Always call `drop` in the end. */
@@ -118,15 +131,28 @@ export class Replacement {
     return this.#writtenBytes;
   }
 
-  /** Appends bytes. Fsyncs them in small parts, so that the log's own fsyncs never wait for long. */
-  async write(bytes: Uint8Array): Promise<void> {
-    this.#setup.owner?.signal.throwIfAborted();
-    await this.#file.write(bytes, this.#writtenBytes);
+  /** Appends bytes. */
+  write(bytes: Uint8Array): Promise<void> {
     this.#writtenBytes += bytes.length;
-    this.#unsyncedBytes += bytes.length;
-    if (this.#unsyncedBytes < limits.replacementSyncBytes) return;
-    this.#unsyncedBytes = 0;
-    await this.#file.sync();
+    return this.#sorting?.write(bytes) ?? this.#store(bytes);
+  }
+
+  /** Fsyncs in small parts, so that the log's own fsyncs never wait for long. */
+  async #store(bytes: Uint8Array): Promise<void> {
+    const [stepBytes, syncBytes] =
+      this.#sorting === undefined
+        ? [bytes.length, limits.replacementSyncBytes]
+        : [limits.sortedWriteBytes, limits.sortedWriteBytes];
+    for (let at = 0; at < bytes.length; at += stepBytes) {
+      this.#setup.owner?.signal.throwIfAborted();
+      const step = bytes.subarray(at, at + stepBytes);
+      await this.#file.write(step, this.#storedBytes);
+      this.#storedBytes += step.length;
+      this.#unsyncedBytes += step.length;
+      if (this.#unsyncedBytes < syncBytes) continue;
+      this.#unsyncedBytes = 0;
+      await this.#file.sync();
+    }
   }
 
   /** Appends fences that confirm everything before the cursor as durable. */
@@ -165,12 +191,18 @@ export class Replacement {
 
   async #readBack(end: Cursor, found: Coverage): Promise<ReadBack | undefined> {
     const { options, pace = UNPAUSED } = this.#setup;
+    if (this.#sorting !== undefined) await this.#sorting.end();
     await this.#file.sync();
     const { head, start } = this.#segment;
     const sizeBytes = this.#writtenBytes;
     const indexes = new Indexes(head.previousTerm);
-    const file = await options.disk.open(this.path, "read", flowOf(this.#setup));
+    const stored = await options.disk.open(this.path, "read", flowOf(this.#setup));
     try {
+      const { sorted } =
+        this.#sorting === undefined
+          ? { sorted: undefined }
+          : await SortedFile.open(stored, { sizeBytes, salt: head.salt }, options.chunkCache);
+      const file = sorted?.restored(stored) ?? stored;
       const chunks = new Chunks(pace.jobs);
       let result: ScanResult | undefined;
       while (result?.isDone !== true) {
@@ -188,14 +220,15 @@ export class Replacement {
       const { cursor } = result;
       const isWhole =
         cursor.index === end.index && cursor.offset === end.offset && cursor.term === end.term;
-      return isWhole ? { sizeBytes, indexes, result } : undefined;
+      return isWhole ? { sizeBytes, indexes, sorted, result } : undefined;
     } finally {
-      await file.close();
+      await stored.close();
     }
   }
 
   /** Deletes the file, unless it has replaced the segment's. */
   async drop(): Promise<void> {
+    this.#sorting?.free();
     await this.#close().finally(() => this.#setup.options.files.discard(this.path));
   }
 

@@ -16,7 +16,10 @@ import { removedIn } from "./table-excerpt.ts";
 /** The removed records that a rewrite drops. It always erases. See `CopyRules` for `forgotten`. */
 export type Dropping = "all" | "forgotten" | "none";
 
-export interface RewriteSetup extends Pick<ReplacementSetup, "options" | "owner"> {
+export interface RewriteSetup extends Pick<
+  ReplacementSetup,
+  "options" | "owner" | "sortedChunkBytes"
+> {
   readonly removed: RemovalRules;
   readonly drops: Dropping;
   readonly pace: Pace;

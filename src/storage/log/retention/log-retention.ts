@@ -38,7 +38,7 @@ export class LogRetention {
   readonly reclaim: Pick<
     Reclaim,
     "needsSparseLevel" | "oldestPendingErasureMs" | "outlook" | "run" | "start"
-  >;
+  > & { readonly sorter: Pick<Reclaim["sorter"], "needsLevel" | "onLevelNeeded"> };
   readonly #deps: LogRetentionDeps;
   readonly #ages: SegmentAges;
   readonly #batches: BatchRetention;

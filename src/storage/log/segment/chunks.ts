@@ -106,7 +106,8 @@ export async function scanChunk(
   };
 }
 
-function wholeFramesBytes(bytes: Uint8Array): number {
+/** The size of the frames at the beginning of some bytes, by their lengths alone. */
+export function wholeFramesBytes(bytes: Uint8Array): number {
   let at = 0;
   while (at + 4 <= bytes.length) {
     const total = claimedFrameBytes(bytes, at);

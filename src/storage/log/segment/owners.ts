@@ -32,10 +32,11 @@ export interface Owner extends Expectation {
 }
 
 /**
- * Why a segment waits: a retry backoff (the tasks, `salvage`, `peer-copy`), a grace period for retention (`expiry`,
+ * Why a segment waits: a retry backoff (the tasks, `sort`, `salvage`, `peer-copy`), a grace period for retention (`expiry`,
  * `cold-expiry`), or replication lag (`catch-up`).
  */
-export type DelayKind = Task | "salvage" | "peer-copy" | "expiry" | "cold-expiry" | "catch-up";
+export type DelayKind =
+  Task | "sort" | "salvage" | "peer-copy" | "expiry" | "cold-expiry" | "catch-up";
 
 interface Delay {
   readonly dueAtMs: number;

@@ -11,11 +11,13 @@ import { cursorOfMarker, decodeSide, markerAt } from "../format/side-file.ts";
 import type { Side, SideHead } from "../format/side-file.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
+import type { SortedFile } from "../sorted/sorted-file.ts";
 import { topicsIn } from "../topics/log-state.ts";
 import { flagsOfTable, type TopicRow } from "../topics/topic-table.ts";
 import type { AbortedRanges } from "./aborted-ranges.ts";
 import { Indexes, writePieces } from "./indexes.ts";
 import { KeptFile } from "./kept-file.ts";
+import { KnownLayout } from "./known-layout.ts";
 import { PartsFile, PartsIndex } from "./parts-index.ts";
 import type { PartRow, Readable } from "./parts-index.ts";
 import { SegmentChanged, type SwapProgress } from "./segment-changed.ts";
@@ -37,6 +39,7 @@ import type { RowHint } from "./side-search.ts";
 export interface NewFile {
   readonly sizeBytes: number;
   readonly indexes: Indexes;
+  readonly sorted: SortedFile | undefined;
 }
 
 /**
@@ -62,6 +65,7 @@ export class Segment {
   readonly #disk: Disk;
   readonly #files: FilePool;
   readonly #paths: Partial<Record<SegmentExtension, string>> = {};
+  readonly #layout: KnownLayout;
   #sizeBytes: number;
   #end: Cursor;
   #indexes: Indexes | undefined;
@@ -91,6 +95,8 @@ export class Segment {
     this.directory = options.directory;
     this.#disk = options.disk;
     this.#files = options.files;
+    this.#layout = new KnownLayout(options.chunkCache);
+    if (sizeBytes === 0) this.#layout.set(undefined);
     this.#sizeBytes = sizeBytes;
     this.#end = end;
     this.#resetDefaultBytes();
@@ -101,6 +107,16 @@ export class Segment {
 
   get isCold(): boolean {
     return this.cold !== undefined;
+  }
+
+  /** Whether its file is known to be sorted by partition. After a start, only `sortedFile` finds that out. */
+  get isSorted(): boolean {
+    return this.#layout.sorted !== undefined;
+  }
+
+  /** See `SortedFile.isFlawed`. */
+  get hasFlawedLayout(): boolean {
+    return this.#layout.sorted?.isFlawed === true;
   }
 
   get firstIndex(): number {
@@ -145,7 +161,8 @@ export class Segment {
 
   /** The memory that `dropIndexes` releases. */
   get indexMemoryBytes(): number {
-    return (this.#indexes?.memoryBytes ?? 0) + (this.#partsFile?.memoryBytes ?? 0);
+    const directoryBytes = this.#layout.sorted?.memoryBytes ?? 0;
+    return (this.#indexes?.memoryBytes ?? 0) + (this.#partsFile?.memoryBytes ?? 0) + directoryBytes;
   }
 
   path(extension: SegmentExtension): string {
@@ -212,6 +229,7 @@ export class Segment {
     this.#isRemoved = isRemoved;
     this.#generation++;
     this.#loading = undefined;
+    this.#layout.cancel();
     await this.#cacheWrite;
     await this.#forgetParts();
     for (const extension of ["log", "side", "kept"] as const)
@@ -247,9 +265,8 @@ export class Segment {
       await this.removeIndexes();
       await renameTo(this.path("log"));
       await this.#syncDirectory();
-      this.#sizeBytes = file.sizeBytes;
+      this.useFile(file);
       this.#damage = [];
-      this.#indexes = file.indexes;
       this.cold = this.kept = undefined;
       this.needsFile = this.hasSparsePack = false;
     });
@@ -271,6 +288,7 @@ export class Segment {
       this.cold = row;
       this.kept = kept;
       this.#damage = [];
+      this.#layout.set(undefined);
       this.dropIndexes();
       await this.#syncDirectory();
     });
@@ -285,6 +303,13 @@ export class Segment {
     await this.#files.forget(this.path("kept"));
   }
 
+  /** Call this when a new file has got the segment's name. */
+  useFile({ sizeBytes, indexes, sorted }: NewFile): void {
+    this.#sizeBytes = sizeBytes;
+    this.#indexes = indexes;
+    this.#layout.set(sorted);
+  }
+
   useIndexes(indexes: Indexes): void {
     this.#indexes = indexes;
   }
@@ -292,6 +317,7 @@ export class Segment {
   dropIndexes(): void {
     this.#indexes = undefined;
     this.#partsFile = undefined;
+    this.#layout.sorted?.dropDirectories();
   }
 
   /** Returns the indexes from memory or from their files, or rebuilds them from the segment. */
@@ -333,6 +359,8 @@ export class Segment {
     ...options
   }: Partial<ScanOptions> & { flow?: IoFlow | undefined }): Promise<ScanResult> {
     const { sizeBytes, end } = this;
+    // A whole scan decides what is damaged, so it must not rely on earlier reads.
+    if ((options.position ?? 0) === 0 && options.enough === undefined) this.#layout.refresh();
     return this.withFile(
       (file) =>
         scanSegment({
@@ -381,11 +409,30 @@ export class Segment {
     return { position, before };
   }
 
-  /** The only way to the entries. It refuses a cold segment, so no scan can take one for damaged. */
-  withFile<T>(work: (file: DiskFile) => Promise<T>, flow: IoFlow = BACKGROUND_FLOW): Promise<T> {
+  /** The way to the entries. The file has their frames in order, whichever layout it has on the disk. */
+  withFile<T>(work: (file: DiskFile) => Promise<T>, flow?: IoFlow): Promise<T> {
+    return this.withStoredFile((file, sorted) => work(sorted?.restored(file) ?? file), flow);
+  }
+
+  /** The only way to the file. It refuses a cold segment, so no scan can take one for damaged. */
+  withStoredFile<T>(
+    work: (file: DiskFile, sorted: SortedFile | undefined) => Promise<T>,
+    flow: IoFlow = BACKGROUND_FLOW,
+  ): Promise<T> {
+    const layout = this.#layout;
+    const open = (file: DiskFile): Promise<T> =>
+      layout.isKnown
+        ? work(file, layout.sorted)
+        : layout.find(file, this.#sizeBytes, this.head.salt).then((sorted) => work(file, sorted));
     return this.#unlessSwapped(() =>
-      this.isCold ? Promise.reject(notLocal(this)) : this.#files.use(this.path("log"), work, flow),
+      this.isCold ? Promise.reject(notLocal(this)) : this.#files.use(this.path("log"), open, flow),
     );
+  }
+
+  /** Undefined unless the segment is local and sorted. */
+  sortedFile(flow?: IoFlow): SortedFile | undefined | Promise<SortedFile | undefined> {
+    if (this.isCold || this.#layout.isKnown) return this.#layout.sorted;
+    return this.withStoredFile((_, sorted) => Promise.resolve(sorted), flow);
   }
 
   /** Reads the `.side` file; undefined if it is damaged. */

@@ -112,9 +112,15 @@ export class Merge {
     this.#removed = skippableFor(deps);
   }
 
-  run(pace: Pace): Promise<MergeResult> {
+  run(pace: Pace, sortedChunkBytes?: number): Promise<MergeResult> {
     const rules = { removed: this.#removed };
-    const setup = { options: this.#deps.options, owner: this.#owner, rules, pace };
+    const setup = {
+      options: this.#deps.options,
+      owner: this.#owner,
+      rules,
+      pace,
+      sortedChunkBytes,
+    };
     return Replacement.with(this.result, { ...setup, purpose: "merge" }, (file) =>
       this.#merge(file, pace),
     );
@@ -220,7 +226,7 @@ export class Merge {
     const inputs = this.#inputs;
     const proven = await file.prove(result.end, expected);
     if (proven === undefined) throw damagedFile(file.path, "was not read back as it was written");
-    const { sizeBytes, indexes } = proven;
+    const { sizeBytes } = proven;
     // The removals are final only when they are durable.
     if (!options.fsync) await appender.syncWritten();
     await editor.apply({ kind: "merge", expects: this.#owner }, async (swap) => {
@@ -244,10 +250,9 @@ export class Merge {
       await commitInstallation(options, installation, proven, staged);
       const steps = (): Promise<void> => finishInstallation(options, installation, undefined);
       const publish = (): Promise<void> => {
-        result.grow(sizeBytes, result.end);
+        result.useFile(proven);
         if (inputs.every(({ defaultBytes }) => defaultBytes !== undefined))
           result.defaultBytes = inputs.reduce((sum, { defaultBytes = 0 }) => sum + defaultBytes, 0);
-        result.useIndexes(indexes);
         next.relink(head);
         return result.writeIndexes(appender.control.featureLevel);
       };

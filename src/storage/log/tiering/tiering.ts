@@ -102,9 +102,11 @@
  *   all packs are cold segments. But a server fills its directory anew unless the whole join has
  *   ended (`agent/archive/join.ts`).
  */
-import { BackgroundLoop, type Entry, errorText, hasCode, ProglogError, unlessAborted } from "#base";
+import { BackgroundLoop, type Entry, errorText, hasCode, ProglogError } from "#base";
+import { SORTED_LEVEL, unlessAborted } from "#base";
 import { Fetcher } from "../cold/fetcher.ts";
 import { ColdReads } from "../cold/reads.ts";
+import { ColdRuns } from "../cold/runs.ts";
 import type { ColdSource, DefaultSpan, TieringStatus } from "../cold/source.ts";
 import { directoryError, isDiskError } from "../disk/disk-errors.ts";
 import type { SideHead } from "../format/side-file.ts";
@@ -150,6 +152,7 @@ export class Tiering {
   readonly finder: BatchFinder;
   readonly #deps: TieringDeps;
   readonly #fetcher: Fetcher;
+  readonly #runs: ColdRuns;
   readonly #lost: LostSegments;
   readonly #moves: Moves;
   readonly #salvager: Salvager;
@@ -176,10 +179,13 @@ export class Tiering {
     const fetcher = (this.#fetcher = new Fetcher(options, (entries) => this.#dropRemoved(entries)));
     this.#loops = { evict: this.#loopOf("evict"), fetch: this.#loopOf("fetch") };
     this.#lost = new LostSegments({ ...deps, fetcher });
+    this.#runs = new ColdRuns(fetcher, options.clock);
     const reads = new ColdReads({
       segments,
       committed,
       fetcher,
+      runs: this.#runs,
+      mayHaveRuns: () => appender.control.featureLevel >= SORTED_LEVEL,
       clock: options.clock,
       logStartIndex: () => appender.control.logStart.index,
       spansOf: (segment, id) => readNewest(options.disk, segment, id),
@@ -201,6 +207,7 @@ export class Tiering {
   start({ source, localBytes, held }: TieringOptions): void {
     if (held !== undefined) this.#fetcher.held = held;
     this.#source = source;
+    this.#runs.source = source.runs;
     this.#fetcher.source = {
       read: (...request) => this.#lost.read(source, ...request),
       bytesIn: (range) => source.bytesIn(range),
@@ -364,6 +371,7 @@ export class Tiering {
     this.#stop.abort();
     this.#source = undefined;
     this.#fetcher.close();
+    this.#runs.close();
     await Promise.all([this.#loops.evict.ended, this.#loops.fetch.ended]);
   }
 
@@ -675,6 +683,7 @@ export class Tiering {
       // Once after each pause, not between the moves of a series.
       if (!hasMoved) {
         this.#fetcher.tidy(segments.first.firstIndex);
+        this.#runs.tidy();
         void this.#pollErasures();
         void this.#pollLosses();
       }
@@ -683,6 +692,7 @@ export class Tiering {
       if (this.#localBytes > 0 || this.#isListStale || segments.hasCold)
         return limits.tieringStepMs;
       this.#fetcher.clear();
+      this.#runs.clear();
       return Infinity;
     };
     const { signal } = this.#stop;

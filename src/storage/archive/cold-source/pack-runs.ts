@@ -1,0 +1,49 @@
+import type { PartitionId, RunPack, RunSource } from "#storage/log";
+import { isSorted, keyOf, objectOf, type Row } from "../packs/row.ts";
+import type { SortedPacks } from "../packs/sorted-pack.ts";
+import { type ReadAccess, readRange } from "../packs/stored.ts";
+import type { ListedPacks } from "./listed-packs.ts";
+
+interface Listing {
+  readonly known: () => ListedPacks | undefined;
+  readonly load: () => Promise<ListedPacks>;
+}
+
+/** Finds the runs of a partition in the listed packs. A pack that was replaced fails, and the read of its entries lists again. */
+export class PackRuns implements RunSource {
+  readonly #access: ReadAccess;
+  readonly #packs: SortedPacks;
+  readonly #listing: Listing;
+
+  constructor(access: ReadAccess, packs: SortedPacks, listing: Listing) {
+    this.#access = access;
+    this.#packs = packs;
+    this.#listing = listing;
+  }
+
+  mayBeSorted(index: number): boolean {
+    const row = sortedRowWith(this.#listing.known(), index);
+    return row !== undefined && (this.#packs.known(row)?.isSorted(index) ?? true);
+  }
+
+  async runsAt(index: number, id: PartitionId): ReturnType<RunSource["runsAt"]> {
+    const row = sortedRowWith(this.#listing.known() ?? (await this.#listing.load()), index);
+    if (row === undefined) return undefined;
+    const object = objectOf(row);
+    const sorted = await this.#packs.open(row, (range) => readRange(this.#access, object, range));
+    if (sorted === undefined) return undefined;
+    const { store } = this.#access;
+    const pack: RunPack = {
+      key: keyOf(row),
+      firstIndex: row.before.index,
+      requiredCommitIndex: row.requiredCommitIndex,
+      read: (from, to, signal) => readRange({ store, signal }, object, { from, to }),
+    };
+    return { runs: sorted.runsOf(id).map((run) => ({ ...run, pack })), nextIndex: row.after.index };
+  }
+}
+
+function sortedRowWith(listed: ListedPacks | undefined, index: number): Row | undefined {
+  const row = listed?.from(index);
+  return row !== undefined && row.before.index <= index && isSorted(row) ? row : undefined;
+}

@@ -1,0 +1,124 @@
+/**
+ * Sorts the section `log` of a pack by partition, in the same chunks as a segment (`storage/log/sorted`). The frames
+ * of a pack are read twice, for its digest and for its upload, so they are sorted twice too.
+ */
+import { crc32 } from "node:zlib";
+import { concatBytes, freeBuffer, NOT_RETRYABLE, ProglogError, putU32, putU64 } from "#base";
+import type { Entry } from "#base";
+import { directoryOf, type Frames, indexAfter, sortInPlace, wholeFramesBytes } from "#storage/log";
+import { RUNS_BYTES_MAX } from "./row.ts";
+
+/** A row of the section `runs`: position u32 · first index u64 · next index u64. The chunk's head and directory follow. */
+export const CHUNK_ROW_BYTES = 20;
+
+/** A sorted chunk in the section `log`. */
+export interface ChunkRange {
+  readonly position: number;
+  readonly sizeBytes: number;
+}
+
+/** The first pass. It decides where chunks end, and which of them are sorted. */
+export class PackSorter {
+  readonly chunks: ChunkRange[] = [];
+  readonly #chunkBytes: number;
+  readonly #onStored: (bytes: Uint8Array) => void;
+  readonly #section: Uint8Array[] = [];
+  #sectionBytes = 0;
+  #buffer: Buffer | undefined;
+  #length = 0;
+  /** Where the buffered frames begin, in the section and in the log. */
+  #position = 0;
+  #fromIndex = 0;
+  #nextIndex = 0;
+
+  /** `onStored` gets the bytes of the section in order. They are valid only during the call. */
+  constructor(chunkBytes: number, onStored: (bytes: Uint8Array) => void) {
+    this.#chunkBytes = chunkBytes;
+    this.#onStored = onStored;
+  }
+
+  add({ bytes, entries, positions }: Frames): void {
+    for (const [at, position] of positions.entries()) {
+      const end = positions[at + 1] ?? bytes.length;
+      // Emptied entries share a frame, which is added with the last one.
+      if (end > position) this.#addFrame(bytes.subarray(position, end), entries[at] as Entry);
+    }
+  }
+
+  /** Returns the section `runs`, which is empty if no chunk is sorted. */
+  end(): Uint8Array {
+    this.#flush();
+    if (this.#buffer !== undefined) freeBuffer(this.#buffer.buffer);
+    if (this.chunks.length === 0) return new Uint8Array(0);
+    const section = concatBytes([...this.#section, new Uint8Array(4)]);
+    putU32(section, section.length - 4, crc32(section.subarray(0, -4)));
+    return section;
+  }
+
+  #addFrame(frame: Uint8Array, entry: Entry): void {
+    if (this.#length + frame.length > this.#chunkBytes) this.#flush();
+    if (frame.length > this.#chunkBytes) {
+      this.#store(frame);
+      return;
+    }
+    if (this.#length === 0) this.#fromIndex = entry.index;
+    this.#nextIndex = indexAfter(entry);
+    (this.#buffer ??= Buffer.allocUnsafeSlow(this.#chunkBytes)).set(frame, this.#length);
+    this.#length += frame.length;
+  }
+
+  #flush(): void {
+    const bytes = this.#buffer?.subarray(0, this.#length);
+    if (bytes === undefined || bytes.length === 0) return;
+    // A directory is smaller than its chunk.
+    const hasRoom = this.#sectionBytes + CHUNK_ROW_BYTES + bytes.length < RUNS_BYTES_MAX - 4;
+    if (hasRoom && sortInPlace(bytes) === "sorted") {
+      const row = new Uint8Array(CHUNK_ROW_BYTES);
+      putU32(row, 0, this.#position);
+      putU64(row, 4, this.#fromIndex);
+      putU64(row, 12, this.#nextIndex);
+      const directory = Uint8Array.from(directoryOf(bytes));
+      this.#section.push(row, directory);
+      this.#sectionBytes += row.length + directory.length;
+      this.chunks.push({ position: this.#position, sizeBytes: bytes.length });
+    }
+    this.#store(bytes);
+    this.#length = 0;
+  }
+
+  #store(bytes: Uint8Array): void {
+    this.#onStored(bytes);
+    this.#position += bytes.length;
+  }
+}
+
+/** The second pass: the same frames, in pieces of any size, with the chunks of the first pass sorted. */
+export async function* sortedAgain(
+  frames: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  chunks: readonly ChunkRange[],
+): AsyncGenerator<Uint8Array> {
+  let position = 0;
+  let number = 0;
+  let buffer: Buffer | undefined;
+  for await (const piece of frames) {
+    for (let rest = piece; rest.length > 0;) {
+      const chunk = chunks[number];
+      const isSorted = chunk !== undefined && position >= chunk.position;
+      const end = (chunk?.position ?? Infinity) + (isSorted ? chunk.sizeBytes : 0);
+      const part = rest.subarray(0, Math.min(rest.length, end - position));
+      if (!isSorted) yield part;
+      else
+        (buffer ??= Buffer.allocUnsafeSlow(chunk.sizeBytes)).set(part, position - chunk.position);
+      rest = rest.subarray(part.length);
+      position += part.length;
+      if (buffer === undefined || position < end) continue;
+      if (wholeFramesBytes(buffer) < buffer.length || sortInPlace(buffer) !== "sorted") {
+        const message = "the entries of a pack have changed during its upload";
+        throw new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
+      }
+      yield buffer;
+      buffer = undefined;
+      number++;
+    }
+  }
+}

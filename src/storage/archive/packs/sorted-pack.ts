@@ -1,0 +1,136 @@
+/** Reads parts of a sorted pack through its section `runs`, which has the directories of all its chunks. */
+import { crc32 } from "node:zlib";
+import { type Clock, getU32, getU64, Semaphore } from "#base";
+import { CHUNK_HEAD_BYTES, ChunkCache, decodeDirectory, readChunkHead } from "#storage/log";
+import { RestoredFrames, runsOfPartition } from "#storage/log";
+import type { IndexRange, PartitionId, Run, SortedChunk } from "#storage/log";
+import * as logLimits from "../../log/limits.ts";
+import * as limits from "../limits.ts";
+import type { ByteRange } from "../stores/object-store.ts";
+import { CHUNK_ROW_BYTES } from "./pack-sorter.ts";
+import { keyOf, rangeOf, type Row } from "./row.ts";
+
+/** Gets a range of the pack's object with one request. */
+export type Download = (range: ByteRange) => Promise<Uint8Array>;
+
+interface ListedChunk extends SortedChunk {
+  readonly entries: IndexRange;
+  readonly directory: Uint8Array;
+  runs?: readonly Run[];
+}
+
+export class SortedPack {
+  readonly #chunks: readonly ListedChunk[];
+  readonly #frames: RestoredFrames;
+  readonly #logPosition: number;
+
+  private constructor(row: Row, chunks: readonly ListedChunk[], cache: ChunkCache) {
+    this.#chunks = chunks;
+    this.#frames = new RestoredFrames(chunks, cache);
+    this.#logPosition = rangeOf(row, "log").from;
+  }
+
+  /** Undefined if the section is damaged. */
+  static decode(row: Row, section: Uint8Array, cache: ChunkCache): SortedPack | undefined {
+    const end = section.length - 4;
+    if (end < 0 || crc32(section.subarray(0, end)) !== getU32(section, end)) return undefined;
+    const chunks: ListedChunk[] = [];
+    for (let at = 0; at < end;) {
+      const head = readChunkHead(section, at + CHUNK_ROW_BYTES);
+      if (head === undefined) return undefined;
+      const position = getU32(section, at);
+      const entries = { from: getU64(section, at + 4), to: getU64(section, at + 12) };
+      const directoryAt = at + CHUNK_ROW_BYTES + CHUNK_HEAD_BYTES;
+      at = directoryAt + head.directoryBytes;
+      chunks.push({ ...head, position, entries, directory: section.subarray(directoryAt, at) });
+    }
+    return new SortedPack(row, chunks, cache);
+  }
+
+  get chunks(): readonly SortedChunk[] {
+    return this.#chunks;
+  }
+
+  isSorted(index: number): boolean {
+    return this.#chunks.some(({ entries }) => entries.from <= index && index < entries.to);
+  }
+
+  /** The runs of a partition in the order of their offsets, with their positions in the object. */
+  runsOf(id: PartitionId): (Run & { readonly objectPosition: number })[] {
+    return this.#chunks.flatMap((chunk) => {
+      chunk.runs ??= decodeDirectory(chunk, chunk.directory) ?? [];
+      const start = this.#logPosition + chunk.position;
+      return runsOfPartition(chunk.runs, id).map((run) => ({
+        ...run,
+        objectPosition: start + run.position,
+      }));
+    });
+  }
+
+  /** A range of the section `log`, as it would be without sorting. */
+  async frames(download: Download, { from, to }: ByteRange): Promise<Uint8Array> {
+    const read = async (into: Uint8Array, position: number): Promise<number> => {
+      const start = this.#logPosition + position;
+      into.set(await download({ from: start, to: start + into.length }));
+      return into.length;
+    };
+    const stored = {
+      read,
+      gapBytes: logLimits.fetchGapBytesMax,
+      slicesMax: limits.chunkRequestsMax,
+    };
+    const bytes = Buffer.allocUnsafeSlow(to - from);
+    await this.#frames.read(stored, bytes, from);
+    return bytes;
+  }
+}
+
+/** The sorted packs that one reader, or all cold reads of a server, have used last. */
+export class SortedPacks {
+  readonly #cache: ChunkCache;
+  /** Each restore can need a whole chunk in memory. */
+  readonly #restores = new Semaphore(limits.chunkRestoresMax);
+  /** By key, the least recently used one first. */
+  readonly #kept = new Map<
+    string,
+    { opening: Promise<SortedPack | undefined>; pack?: SortedPack }
+  >();
+
+  /** See `ChunkCache` for the clock. */
+  constructor(clock?: Pick<Clock, "after">) {
+    this.#cache = new ChunkCache(clock);
+  }
+
+  /** Undefined unless it is in memory. */
+  known(row: Row): SortedPack | undefined {
+    return this.#kept.get(keyOf(row))?.pack;
+  }
+
+  /** Resolves with undefined if the section `runs` is damaged. Concurrent calls share one download. */
+  async open(row: Row, download: Download): Promise<SortedPack | undefined> {
+    const key = keyOf(row);
+    const decode = (bytes: Uint8Array): SortedPack | undefined =>
+      SortedPack.decode(row, bytes, this.#cache);
+    const kept = this.#kept.get(key) ?? { opening: download(rangeOf(row, "runs")).then(decode) };
+    this.#kept.delete(key);
+    this.#kept.set(key, kept);
+    const [oldest = key] = this.#kept.keys();
+    if (this.#kept.size > limits.sortedPacksMax) this.#kept.delete(oldest);
+    try {
+      const pack = await kept.opening;
+      return pack && (kept.pack = pack);
+    } finally {
+      if (kept.pack === undefined && this.#kept.get(key) === kept) this.#kept.delete(key);
+    }
+  }
+
+  frames(pack: SortedPack, download: Download, range: ByteRange): Promise<Uint8Array> {
+    return this.#restores.run(() => pack.frames(download, range));
+  }
+
+  /** Call this after a read has failed, because a spoilt download must not decide the next one. */
+  forget(row: Row): void {
+    this.#cache.forget(this.known(row)?.chunks ?? []);
+    this.#kept.delete(keyOf(row));
+  }
+}

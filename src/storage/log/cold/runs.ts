@@ -1,0 +1,265 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { type Clock, Deferred, firstIndexWhere, ProglogError } from "#base";
+import { memoryPlan } from "#memory";
+import type { PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import { isIntactRun } from "../sorted/chunk-format.ts";
+import { PartitionMap } from "../topics/partition-map.ts";
+import type { Demand, Fetcher } from "./fetcher.ts";
+import type { ArchivedRun, RunSource } from "./source.ts";
+
+/** About the memory of a run besides its bytes. */
+const RUN_MEMORY_BYTES = 500;
+
+export interface FetchedRun extends ArchivedRun {
+  /** Undefined during the download. They are intact, and readers may keep views of them. */
+  bytes: Uint8Array | undefined;
+  /** Resolves when the download has ended, in whatever way. */
+  readonly ended: Deferred<void>;
+  /** That of the reader for which it was fetched. */
+  readonly demand: Demand;
+  isRead: boolean;
+  usedAtMs: number;
+}
+
+/** Where a reader is. `index` is that of an entry at or before its next batch. */
+export interface RunRequest {
+  readonly id: PartitionId;
+  readonly offset: number;
+  readonly index: number;
+  /** Nothing is fetched ahead from this offset on. */
+  readonly limit: number;
+}
+
+/**
+ * Downloads the runs of sorted packs, and keeps them in memory for a short time. Neighbouring runs that wait for a
+ * request share it, so the readers of a whole topic need no more requests than one of them.
+ *
+ * Nothing depends on a run. If one cannot be had, the reader fetches its entries, and that reports errors and losses.
+ */
+export class ColdRuns {
+  source: RunSource | undefined;
+  readonly #fetcher: Fetcher;
+  readonly #clock: Clock;
+  /** In the order of their offsets, and without overlaps. */
+  readonly #byPartition = new PartitionMap<FetchedRun[]>();
+  /** The least recently used first. */
+  readonly #loaded = new Set<FetchedRun>();
+  /** Those whose request has not begun, by the key of their pack. */
+  readonly #waiting = new Map<string, Set<FetchedRun>>();
+  #loadedBytes = 0;
+  /** The runs that are being downloaded, or were not read yet. */
+  #unreadBytes = 0;
+
+  constructor(fetcher: Fetcher, clock: Clock) {
+    this.#fetcher = fetcher;
+    this.#clock = clock;
+  }
+
+  /** The run with this offset, if it is in memory. It then counts as read. */
+  take(id: PartitionId, offset: number): { run: FetchedRun; isFresh: boolean } | undefined {
+    const run = this.#runWith(id, offset);
+    if (run?.bytes === undefined) return undefined;
+    const isFresh = !run.isRead;
+    this.#markRead(run);
+    run.usedAtMs = this.#clock.monotonic();
+    this.#loaded.delete(run);
+    this.#loaded.add(run);
+    return { run, isFresh };
+  }
+
+  /** Resolves with true when the run with the offset is in memory, and with false if there is no such run. */
+  async fetch(request: RunRequest, demand: Demand): Promise<boolean> {
+    const { id, offset } = request;
+    if (this.#runWith(id, offset) === undefined) await this.fetchAhead(request, demand, true);
+    const run = this.#runWith(id, offset);
+    await run?.ended.promise;
+    return run?.bytes !== undefined;
+  }
+
+  /** Begins to download about `aheadBytes` from the offset on, as far as runs continue each other. Never rejects. */
+  async fetchAhead(request: RunRequest, demand: Demand, isAwaited = false): Promise<void> {
+    const { id, limit } = request;
+    let { offset, index } = request;
+    let leftBytes = demand.aheadBytes;
+    for (let packs = 0; packs < limits.coldReadAheadSegmentsMax; packs++) {
+      const pack = await this.#runsAt(index, id);
+      if (pack === undefined) return;
+      const { runs } = pack;
+      const first = firstIndexWhere(runs.length, (at) => (runs[at] as ArchivedRun).to > offset);
+      for (const run of runs.slice(first)) {
+        const isNeeded = isAwaited && offset === request.offset;
+        const hasRoom = this.#unreadBytes + run.sizeBytes <= this.#budget * limits.aheadFraction;
+        if (run.from > offset || (!isNeeded && (leftBytes <= 0 || offset >= limit))) return;
+        const isKnown = this.#runWith(id, offset) !== undefined;
+        if (!isKnown && !((isNeeded || hasRoom) && this.#begin(run, demand))) return;
+        leftBytes -= Math.max(run.sizeBytes, limits.coldRunBytesMin);
+        offset = run.to;
+      }
+      if (offset > request.offset && (leftBytes <= 0 || offset >= limit)) return;
+      index = pack.nextIndex;
+      // The reader must not wait for the directory of a pack that it needs only later.
+      if (!isAwaited || offset === request.offset) continue;
+      void this.fetchAhead({ id, offset, index, limit }, { ...demand, aheadBytes: leftBytes });
+      return;
+    }
+  }
+
+  /** Frees the runs that are idle. Before that, those of a reader that has paused leave its read-ahead to others. */
+  tidy(): void {
+    const nowMs = this.#clock.monotonic();
+    for (const run of this.#loaded) {
+      if (nowMs - run.usedAtMs < limits.coldReaderIdleMs) return;
+      if (nowMs - run.usedAtMs < limits.fetchedIdleMs) this.#markRead(run);
+      else this.#drop(run);
+    }
+  }
+
+  close(): void {
+    this.source = undefined;
+    this.clear();
+  }
+
+  clear(): void {
+    for (const run of this.#loaded) this.#drop(run);
+  }
+
+  async #runsAt(index: number, id: PartitionId): ReturnType<RunSource["runsAt"]> {
+    const { source } = this;
+    return source && this.#fetcher.inTime(() => source.runsAt(index, id)).catch(unlessOurs);
+  }
+
+  /** Runs and entries share the cold cache. */
+  get #budget(): number {
+    const { coldCacheBytes } = memoryPlan();
+    return Math.max(coldCacheBytes - this.#fetcher.loadedBytes, coldCacheBytes / 3);
+  }
+
+  #runWith(id: PartitionId, offset: number): FetchedRun | undefined {
+    const runs = this.#byPartition.get(id) ?? [];
+    const run = runs[positionOf(runs, offset)];
+    return run !== undefined && run.from <= offset ? run : undefined;
+  }
+
+  /** Returns false if too many requests wait, or if a run of a replaced pack is in the way. */
+  #begin(archived: ArchivedRun, demand: Demand): boolean {
+    const runs = this.#byPartition.get(archived) ?? [];
+    const position = positionOf(runs, archived.from);
+    const overlaps = (runs[position]?.from ?? Infinity) < archived.to;
+    if (overlaps || !this.#fetcher.mayRequest(demand.subject)) return false;
+    const ended = new Deferred<void>();
+    const run = { ...archived, bytes: undefined, ended, demand, isRead: false, usedAtMs: 0 };
+    runs.splice(position, 0, run);
+    this.#byPartition.set(run, runs);
+    this.#unreadBytes += run.sizeBytes;
+    const waiting = this.#waiting.get(run.pack.key) ?? new Set();
+    this.#waiting.set(run.pack.key, waiting.add(run));
+    void this.#request(run, waiting);
+    return true;
+  }
+
+  async #request(run: FetchedRun, waiting: Set<FetchedRun>): Promise<void> {
+    // The other partitions of a Fetch ask for their runs in the same turn.
+    await nextTurn();
+    let taken: FetchedRun[] = [];
+    const takeNeighbours = (): boolean => (taken = this.#takeAround(run, waiting)).length > 0;
+    const download = async (signal: AbortSignal): Promise<number> => {
+      const [first, last] = [taken[0] as FetchedRun, taken.at(-1) as FetchedRun];
+      const from = first.objectPosition;
+      const bytes = await run.pack.read(from, last.objectPosition + last.sizeBytes, signal);
+      signal.throwIfAborted();
+      for (const each of taken) this.#keep(each, bytes, each.objectPosition - from);
+      return bytes.length;
+    };
+    try {
+      if (waiting.has(run))
+        await this.#fetcher.request(run.demand.subject, download, takeNeighbours);
+    } catch (error) {
+      unlessOurs(error);
+    } finally {
+      // A request can fail while it waits for its slot.
+      if (waiting.has(run)) takeNeighbours();
+      for (const each of taken) {
+        if (each.bytes === undefined) this.#drop(each);
+        each.ended.resolve();
+      }
+    }
+  }
+
+  /** Removes a run and its neighbours from the waiting ones, in the order of their positions. */
+  #takeAround(run: FetchedRun, waiting: Set<FetchedRun>): FetchedRun[] {
+    if (!waiting.has(run)) return [];
+    const near = [...waiting]
+      .filter(
+        (each) => Math.abs(each.objectPosition - run.objectPosition) < limits.coldRunSpanBytes,
+      )
+      .sort((a, b) => a.objectPosition - b.objectPosition);
+    const follows = (at: number): boolean => {
+      const [before, after] = [near[at - 1], near[at]];
+      if (before === undefined || after === undefined) return false;
+      const gapBytes = after.objectPosition - before.objectPosition - before.sizeBytes;
+      return gapBytes <= Math.min(limits.fetchGapBytesMax, after.sizeBytes);
+    };
+    let first = near.indexOf(run);
+    let end = first + 1;
+    while (follows(first)) first--;
+    while (follows(end)) end++;
+    const taken = near.slice(first, end);
+    for (const each of taken) waiting.delete(each);
+    if (waiting.size === 0) this.#waiting.delete(run.pack.key);
+    return taken;
+  }
+
+  #keep(run: FetchedRun, downloaded: Uint8Array, at: number): void {
+    const bytes = downloaded.subarray(at, at + run.sizeBytes);
+    if (!isIntactRun(run, bytes)) return;
+    this.#makeRoom(memoryOf(run));
+    run.bytes = bytes.length === downloaded.buffer.byteLength ? bytes : new Uint8Array(bytes);
+    run.usedAtMs = this.#clock.monotonic();
+    this.#loaded.add(run);
+    this.#count(memoryOf(run));
+  }
+
+  /** Frees runs that were read first, and then those whose readers have paused the longest. */
+  #makeRoom(bytes: number): void {
+    for (const sparesUnread of [true, false]) {
+      for (const run of this.#loaded) {
+        if (this.#loadedBytes + bytes <= this.#budget) return;
+        if (run.isRead || !sparesUnread) this.#drop(run);
+      }
+    }
+  }
+
+  #drop(run: FetchedRun): void {
+    const runs = this.#byPartition.get(run) as FetchedRun[];
+    runs.splice(positionOf(runs, run.from), 1);
+    if (runs.length === 0) this.#byPartition.delete(run);
+    this.#markRead(run);
+    if (this.#loaded.delete(run)) this.#count(-memoryOf(run));
+  }
+
+  #markRead(run: FetchedRun): void {
+    if (!run.isRead) this.#unreadBytes -= run.sizeBytes;
+    run.isRead = true;
+  }
+
+  #count(bytes: number): void {
+    this.#loadedBytes += bytes;
+    this.#fetcher.held.bytes += bytes;
+  }
+}
+
+function memoryOf({ sizeBytes }: FetchedRun): number {
+  return sizeBytes + RUN_MEMORY_BYTES;
+}
+
+/** The position of the run with this offset, or else of the first one after it. */
+function positionOf(runs: readonly FetchedRun[], offset: number): number {
+  return firstIndexWhere(runs.length, (at) => (runs[at] as FetchedRun).to > offset);
+}
+
+/** For `catch`: only our own mistakes are thrown. */
+function unlessOurs(error: unknown): undefined {
+  if (!(error instanceof ProglogError)) throw error;
+  return undefined;
+}

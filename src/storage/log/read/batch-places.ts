@@ -1,0 +1,169 @@
+/**
+ * Lets readers at different places share one pass over an unsorted segment. A window that is evicted before a lagging
+ * reader arrives leaves the positions of that reader's batches, which need a tenth of their memory or less. The reader
+ * then loads only those batches, which the pass has brought into the page cache.
+ */
+import { BATCH_CRC_START, BATCH_MAGIC, crc32c, freeBuffer, heldEntries } from "#base";
+import { batchEndOffset, type Job } from "#base";
+import { memoryPlan } from "#memory";
+import { isDiskError } from "../disk/disk-errors.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { Segment } from "../segment/segment.ts";
+import { PartitionMap } from "../topics/partition-map.ts";
+import { BatchRun } from "./batch-run.ts";
+import type { FoundBatches } from "./found-batches.ts";
+import { clientFlow } from "./reader.ts";
+import { type FileInput, readableOf, runOnFile, type ScanPorts } from "./scan-jobs.ts";
+import { BATCH_FIELD, BATCH_FIELDS, type ScannedWindow } from "./window-scan.ts";
+
+/** An estimate of the heap that `Places` use besides their rows. */
+const PLACES_MEMORY_BYTES = 300;
+
+/** Consecutive plain batches of one partition. */
+interface Places extends PartitionId {
+  readonly segment: Segment;
+  readonly generation: number;
+  readonly from: number;
+  readonly to: number;
+  /** As in `ScannedWindow.batches`. */
+  readonly rows: Float64Array;
+}
+
+export class BatchPlaces {
+  readonly #ports: ScanPorts;
+  readonly #byPartition = new PartitionMap<Set<Places>>();
+  #memoryBytes = 0;
+
+  constructor(ports: ScanPorts) {
+    this.#ports = ports;
+  }
+
+  /** If there is no room, the earlier places stay, because their readers arrive first. */
+  keep(segment: Segment, generation: number, run: BatchRun): void {
+    const { topicId, partition, from, to, isPlain } = run;
+    if (!isPlain || this.#memoryBytes >= memoryPlan().windowPlacesBytes) return;
+    const places = { topicId, partition, segment, generation, from, to, rows: run.copyRows() };
+    this.#byPartition.set(run, (this.#byPartition.get(run) ?? new Set<Places>()).add(places));
+    this.#count(memoryOf(places));
+  }
+
+  /** Call this when a partition has no reader any more. */
+  forget(id: PartitionId): void {
+    for (const places of this.#byPartition.get(id) ?? []) this.#drop(places);
+  }
+
+  /** Adds the next batches if their places are known. Undefined if they are not. */
+  read(id: PartitionId, found: FoundBatches): Promise<void> | undefined {
+    const chain = this.#chainFrom(id, found);
+    return chain.length === 0 ? undefined : this.#read(chain, found);
+  }
+
+  /** The places from the reader's offset on, in one segment. It drops those that the reader has passed. */
+  #chainFrom(id: PartitionId, { next }: FoundBatches): Places[] {
+    const own = [...(this.#byPartition.get(id) ?? [])].sort((a, b) => a.from - b.from);
+    const chain: Places[] = [];
+    let [offset, rows] = [next, 0];
+    for (const places of own) {
+      const { segment, generation, from, to } = places;
+      if (to <= next || segment.generation !== generation) this.#drop(places);
+      else if (from <= offset && offset < to && segment === (chain[0] ?? places).segment) {
+        chain.push(places);
+        offset = to;
+        rows += places.rows.length / BATCH_FIELDS;
+        if (rows >= limits.rowScanRowsMax) break;
+      }
+    }
+    return chain;
+  }
+
+  async #read(chain: readonly Places[], found: FoundBatches): Promise<void> {
+    const first = chain[0] as Places;
+    const { segment, generation } = first;
+    const rows = wantedRows(chain, found);
+    const rowCount = rows.length / BATCH_FIELDS;
+    const scanned = await segment.withFile(
+      (file) =>
+        runOnFile(this.#ports, loadPlaces, file, { rows }, rowCount >= limits.placesThreadRowsMin),
+      clientFlow(first, found.expectedBytes),
+    );
+    const loadedCount = scanned.batches.length / BATCH_FIELDS;
+    const run = { ...first, firstRow: 0, rowCount: loadedCount, isPlain: true };
+    if (loadedCount > 0 && segment.generation === generation)
+      new BatchRun(run, scanned).addTo(found);
+    freeBuffer(scanned.bytes.buffer);
+    // The batches have left the page cache, or are damaged. A window is then cheaper, and leads to the error.
+    if (2 * loadedCount <= rowCount) for (const places of chain) this.#drop(places);
+  }
+
+  #drop(places: Places): void {
+    const own = this.#byPartition.get(places);
+    if (own?.delete(places) !== true) return;
+    if (own.size === 0) this.#byPartition.delete(places);
+    this.#count(-memoryOf(places));
+  }
+
+  #count(bytes: number): void {
+    this.#memoryBytes += bytes;
+    heldEntries.bytes += bytes;
+  }
+}
+
+function memoryOf({ rows }: Places): number {
+  return rows.byteLength + PLACES_MEMORY_BYTES;
+}
+
+/** The rows of the batches that a read has room for; at least one. */
+function wantedRows(chain: readonly Places[], { next, roomBytes }: FoundBatches): Float64Array {
+  const wanted = new Float64Array(chain.reduce((sum, { rows }) => sum + rows.length, 0));
+  let [end, bytes, offset] = [0, 0, next];
+  for (const { rows } of chain) {
+    for (let at = 0; at < rows.length && (end === 0 || bytes < roomBytes); at += BATCH_FIELDS) {
+      const endOffset = rows[at + BATCH_FIELD.endOffset] as number;
+      if (endOffset <= offset) continue;
+      for (let field = 0; field < BATCH_FIELDS; field++) wanted[end++] = rows[at + field] as number;
+      bytes += rows[at + BATCH_FIELD.length] as number;
+      offset = endOffset;
+    }
+  }
+  return wanted.subarray(0, end);
+}
+
+/** Loads batches one by one, up to the first that is not as the scan has seen it, or as long as the disk is fast. */
+export const loadPlaces: Job<FileInput & { readonly rows: Float64Array }, ScannedWindow> = {
+  name: "log.load-places",
+  async run({ file, rows }) {
+    const readable = readableOf(file, true);
+    let totalBytes = 0;
+    for (let at = BATCH_FIELD.length; at < rows.length; at += BATCH_FIELDS)
+      totalBytes += rows[at] as number;
+    const bytes = Buffer.allocUnsafeSlow(totalBytes);
+    let at = 0;
+    try {
+      for (let position = 0; at < rows.length; at += BATCH_FIELDS) {
+        const batch = bytes.subarray(
+          position,
+          position + (rows[at + BATCH_FIELD.length] as number),
+        );
+        const count = await readable.read(batch, rows[at + BATCH_FIELD.filePosition] as number);
+        if (count < batch.length || !isUnchanged(batch, rows, at)) break;
+        rows[at + BATCH_FIELD.position] = position;
+        position += count;
+      }
+    } catch (error) {
+      if (!isDiskError(error)) throw error;
+    }
+    return { bytes, runs: [], batches: rows.subarray(0, at) };
+  },
+};
+
+/** The batch's own checksum covers all but its first fields, and the row has those. */
+function isUnchanged(batch: Buffer, rows: Float64Array, at: number): boolean {
+  return (
+    batchEndOffset(batch) === rows[at + BATCH_FIELD.endOffset] &&
+    batch.readInt32BE(8) === batch.length - 12 &&
+    batch.readInt32BE(12) === rows[at + BATCH_FIELD.leaderEpoch] &&
+    batch[16] === BATCH_MAGIC &&
+    batch.readUInt32BE(17) === crc32c(batch, BATCH_CRC_START) >>> 0
+  );
+}

@@ -1,0 +1,173 @@
+/** Reads the batches of a partition from the entries that its index names. */
+import { type Entry, Semaphore } from "#base";
+import * as baseLimits from "../../../base/limits.ts";
+import { FileWindow } from "../disk/file-window.ts";
+import { BAD_FRAME, claimedFrameBytes, frameIsIntact } from "../format/entry.ts";
+import { frameType, readEntry } from "../format/entry.ts";
+import { FRAME_HEAD_BYTES, hasParts, isForOthers, partsIn } from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { PartRow } from "../segment/parts-index.ts";
+import type { Segment } from "../segment/segment.ts";
+import { type FoundBatch, type FoundBatches, foundBatch, ROW_READ_BYTES } from "./found-batches.ts";
+import { clientFlow } from "./reader.ts";
+
+/** Rows of the index that are read and followed at once. */
+export const INDEX_ROWS_MAX = 128;
+/** Rows that are closer than this are read together. */
+const GAP_BYTES_MAX = 64 * 1024;
+/** A longer group is divided, so that one part is verified while the next one is read. */
+const GROUP_BYTES_MAX = 256 * 1024;
+/** The same with `lastBatchBytes`, where the event loop's time counts and not that of the read. */
+const BULK_GROUP_BYTES_MAX = 1024 * 1024;
+/** Groups of rows that are read concurrently. */
+export const GROUPS_MAX = 8;
+
+/** A segment, or the `.kept` file of a cold one. */
+type BatchFile = Pick<Segment, "partRows" | "withFile" | "sizeBytes">;
+
+/** Adds the batches of a segment that its index leads to. `firstRows` are those from the next offset on, if known. */
+export async function readSegment(
+  segment: BatchFile,
+  id: PartitionId,
+  found: FoundBatches,
+  firstRows?: readonly PartRow[],
+): Promise<void> {
+  const flow = clientFlow(id, found.expectedBytes);
+  for (let known = firstRows; ; known = undefined) {
+    const before = found.next;
+    const rows = known ?? (await segment.partRows(id, before, INDEX_ROWS_MAX, flow));
+    const continues = await readRows(segment, id, found, rows);
+    if (!continues || rows.length < INDEX_ROWS_MAX || found.next === before) return;
+  }
+}
+
+/** Adds the batches of these rows. Returns false if the read must end. */
+export async function readRows(
+  segment: BatchFile,
+  id: PartitionId,
+  found: FoundBatches,
+  rows: readonly PartRow[],
+): Promise<boolean> {
+  for (let at = 0; at < rows.length;) {
+    const groups = groupsOf(wantedOf(rows.slice(at), found), found.bulkBytes).slice(0, GROUPS_MAX);
+    const reads = groups.map((group, i) =>
+      readGroup(segment, group, id, found, i > 0, found.largeBytes),
+    );
+    for (const { batches, isDamaged, isPostponed } of await Promise.all(reads)) {
+      for (const batch of batches) if (!found.take(batch)) return false;
+      if (isPostponed) break;
+      at += (groups.shift() as PartRow[]).length;
+      if (!isDamaged) continue;
+      found.hasGap = true;
+      return false;
+    }
+    if (found.isLate) return false;
+  }
+  return true;
+}
+
+/**
+ * The first rows, as far as their batches probably fit; at least one. The index has no sizes. But
+ * the batches before a row are at most as large as its distance, and usually as large as those before.
+ */
+function wantedOf(rows: readonly PartRow[], found: FoundBatches): readonly PartRow[] {
+  const { roomBytes, expectedEnd, largeBytes } = found;
+  if (largeBytes > 0) return rows.slice(0, Math.max(1, Math.floor(roomBytes / largeBytes)));
+  const end = (rows[0] as PartRow).position + roomBytes;
+  const count = rows.findIndex(({ position, offset }) => position >= end && offset >= expectedEnd);
+  return count < 0 ? rows : rows.slice(0, Math.max(1, count));
+}
+
+export function batchesIn(entry: Entry, id: PartitionId): FoundBatch[] {
+  return partsIn(entry)
+    .filter(({ topicId, partition }) => topicId === id.topicId && partition === id.partition)
+    .map((part) => foundBatch(part, entry));
+}
+
+/** Rows that are read together. A batch of `bulkBytes` behind a row is not a part of the gap. */
+export function groupsOf(rows: readonly PartRow[], bulkBytes = 0): PartRow[][] {
+  const groupBytesMax = bulkBytes > 0 ? BULK_GROUP_BYTES_MAX : GROUP_BYTES_MAX;
+  const groups: PartRow[][] = [];
+  let group: PartRow[] = [];
+  for (const row of rows) {
+    const start = group[0]?.position ?? row.position;
+    const gap = row.position - (group.at(-1)?.position ?? row.position);
+    const isFar =
+      gap - bulkBytes > GAP_BYTES_MAX || row.position - start + bulkBytes > groupBytesMax;
+    // One batch alone can exceed the size of a group.
+    if (isFar && group.length > 0) {
+      groups.push(group);
+      group = [];
+    }
+    group.push(row);
+  }
+  if (group.length > 0) groups.push(group);
+  return groups;
+}
+
+export interface GroupRead {
+  readonly batches: readonly FoundBatch[];
+  /** Whether there are more batches behind a damaged frame. */
+  readonly isDamaged: boolean;
+  /** The read has ended before a large frame. */
+  readonly isPostponed?: true;
+}
+
+/**
+ * The batches of a partition that belong to these rows, up to the first damaged frame. A read that `isAhead` may
+ * not be needed, and many run at once, so it loads no large frame. If the last row has a batch of about
+ * `expectedBytes`, one disk call is enough.
+ */
+export function readGroup(
+  segment: BatchFile,
+  group: readonly PartRow[],
+  id: PartitionId,
+  reader?: Pick<FoundBatches, "expectedBytes" | "onRead">,
+  isAhead = false,
+  expectedBytes = 0,
+): Promise<GroupRead> {
+  const first = (group[0] as PartRow).position;
+  const last = (group.at(-1) as PartRow).position;
+  const loadEnd = last + expectedBytes + ROW_READ_BYTES;
+  const flow = reader && clientFlow(id, reader.expectedBytes);
+  reader?.onRead?.(last - first + ROW_READ_BYTES);
+  return segment.withFile(async (file) => {
+    const { sizeBytes } = segment;
+    const window = new FileWindow(file, sizeBytes, ROW_READ_BYTES);
+    await window.load(first, Math.max(0, Math.min(loadEnd, sizeBytes) - first));
+    const batches: FoundBatch[] = [];
+    for (const [i, row] of group.entries()) {
+      const rowEnd = row.position + baseLimits.indexIntervalBytes;
+      const end = Math.min(rowEnd, group[i + 1]?.position ?? sizeBytes, sizeBytes);
+      for (let position = row.position; position < end;) {
+        const total = (await window.load(position, 4))
+          ? claimedFrameBytes(window.bytes, window.at(position))
+          : BAD_FRAME;
+        const hasHead = total !== BAD_FRAME && (await window.load(position, FRAME_HEAD_BYTES));
+        if (hasHead && isForOthers(window.bytes, window.at(position), total, id)) {
+          position += total;
+          continue;
+        }
+        if (isAhead && total > baseLimits.entryPayloadBytesMax)
+          return { batches, isDamaged: false, isPostponed: true };
+        const isWhole = total !== BAD_FRAME && (await loadFrame(window, position, total));
+        const at = window.at(position);
+        if (!isWhole || !frameIsIntact(window.bytes, at, total))
+          return { batches, isDamaged: true };
+        position += total;
+        if (!hasParts(frameType(window.bytes, at))) continue;
+        batches.push(...batchesIn(readEntry(window.bytes, at, total), id));
+      }
+    }
+    return { batches, isDamaged: false };
+  }, flow);
+}
+
+const largeReads = new Semaphore(limits.largeEntryReadsMax);
+
+/** Large frames are read one at a time, which limits their memory, and the checksums in one turn of the event loop. */
+function loadFrame(window: FileWindow, position: number, bytes: number): Promise<boolean> {
+  if (bytes <= baseLimits.entryPayloadBytesMax) return window.load(position, bytes);
+  return largeReads.run(() => window.load(position, bytes));
+}

@@ -1,0 +1,67 @@
+/**
+ * Runs the jobs that read an unsorted segment for clients. In a thread, such a job reads synchronously. The bytes then
+ * stay in the processor's cache between the read, the checksum and the copy, which halves the CPU time.
+ */
+import { readSync } from "node:fs";
+import { type Clock, hasCode, type Job, sameThread } from "#base";
+import type { DiskFile } from "../disk/disk.ts";
+import * as limits from "../limits.ts";
+import type { ResolvedLogOptions } from "../options.ts";
+
+export type ScanPorts = Pick<ResolvedLogOptions, "clock" | "jobs">;
+
+type Readable = Pick<DiskFile, "read">;
+
+export interface FileInput {
+  /** A descriptor only for a job in another thread. The caller keeps the file open. */
+  readonly file: Readable | number;
+  /** Only a job that makes a disk call for each of these has them. */
+  readonly rows?: unknown;
+}
+
+/** Runs a job in a thread if it `isLarge`, and if the file has a descriptor. */
+export async function runOnFile<Input extends FileInput, Output>(
+  { clock, jobs }: ScanPorts,
+  job: Job<Input, Output>,
+  file: DiskFile,
+  input: Omit<Input, "file">,
+  isLarge: boolean,
+): Promise<Output> {
+  const { descriptor } = file;
+  if (descriptor !== undefined && isLarge && jobs !== sameThread) {
+    try {
+      return await jobs.run(job, { ...input, file: descriptor } as Input);
+    } catch (error) {
+      // The thread has died.
+      if (!hasCode(error, "UNAVAILABLE")) throw error;
+    }
+  }
+  const timed = withDeadline(file, clock, input.rows !== undefined);
+  return sameThread.run(job, { ...input, file: timed } as Input);
+}
+
+/** For the job. A short read of a regular file means that it ends there. */
+export function readableOf(file: FileInput["file"], isScattered: boolean): Readable {
+  if (typeof file !== "number") return file;
+  const read: DiskFile["read"] = (into, position) =>
+    new Promise((resolve) => resolve(readSync(file, into, 0, into.length, position)));
+  return withDeadline({ read }, { monotonic: () => performance.now() }, isScattered);
+}
+
+/** The file seems to end when a job has used up its time, so that a slow disk does not delay a read for long. */
+function withDeadline(
+  file: Readable,
+  clock: Pick<Clock, "monotonic">,
+  isScattered: boolean,
+): Readable {
+  let startMs: number | undefined;
+  let allowedMs = isScattered ? limits.rowScanAllowanceMs : Infinity;
+  return {
+    read(into, position) {
+      startMs ??= clock.monotonic();
+      const isLate = clock.monotonic() - startMs > Math.min(allowedMs, limits.partitionReadMs);
+      allowedMs += limits.rowScanMsPerRead + into.length / limits.rowScanBytesPerMs;
+      return isLate ? Promise.resolve(0) : file.read(into, position);
+    },
+  };
+}

@@ -1,0 +1,26 @@
+import type { LogParts } from "../parts.ts";
+
+/** Tells background work whether it may write the files of a feature level. */
+export class CommittedLevel {
+  readonly #deps: Pick<LogParts, "appender" | "committed">;
+  readonly #level: number;
+  /** An index at or after the entry that has raised the feature level. */
+  #levelIndex: number | undefined;
+
+  constructor(deps: Pick<LogParts, "appender" | "committed">, level: number) {
+    this.#deps = deps;
+    this.#level = level;
+  }
+
+  /**
+   * Whether the level is committed. An embedded log shows its readers entries that no server has committed, and can
+   * truncate them. A merge would make them final.
+   */
+  get isReached(): boolean {
+    const { appender, committed } = this.#deps;
+    if (appender.control.featureLevel < this.#level) this.#levelIndex = undefined;
+    else this.#levelIndex ??= appender.lastIndex;
+    const { index } = committed;
+    return index >= (this.#levelIndex ?? Infinity) && index <= appender.commitIndex;
+  }
+}

@@ -1,0 +1,135 @@
+/**
+ * Sorting writes a segment a second time, so it must save its readers much. It does if partitions have small batches
+ * that are far apart, and that stay long enough to be read.
+ */
+import { ProglogError, retentionOf, SORTED_LEVEL } from "#base";
+import { isDiskError } from "../disk/disk-errors.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { LogParts } from "../parts.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { TopicRow } from "../topics/topic-table.ts";
+import { CommittedLevel } from "./committed-level.ts";
+
+/** The rows of a partition that are enough to judge it. */
+const ROWS_MAX = 1_024;
+
+/** What a partition has in a segment. */
+interface Share extends PartitionId {
+  readonly from: number;
+  readonly records: number;
+  readonly bytes: number;
+}
+
+export class SortPolicy {
+  readonly #deps: LogParts;
+  readonly #level: CommittedLevel;
+  /** The verdicts on sealed segments. */
+  readonly #verdicts = new WeakMap<Segment, { readonly generation: number; isWorth: boolean }>();
+
+  constructor(deps: LogParts) {
+    this.#deps = deps;
+    this.#level = new CommittedLevel(deps, SORTED_LEVEL);
+  }
+
+  /** Whether the committed feature level allows sorted segments and packs. */
+  get isAllowed(): boolean {
+    return this.#level.isReached;
+  }
+
+  /** Readers scan a smaller segment in one step anyway. */
+  get segmentBytesMin(): number {
+    return this.#deps.options.sortedChunkBytes * limits.sortedSegmentFractionMin;
+  }
+
+  /** The size of the chunks for a copy of the entries of these segments; undefined if the copy stays unsorted. */
+  async chunkBytesFor(segments: readonly Segment[]): Promise<number | undefined> {
+    if (!this.isAllowed) return undefined;
+    const { sortedChunkBytes } = this.#deps.options;
+    try {
+      for (const each of segments)
+        if (each.isSorted || (await this.isWorth(each))) return sortedChunkBytes;
+      return undefined;
+    } catch (error) {
+      // An erasure or an upload must not fail for this. A sort that has just replaced the file is the likely cause.
+      if (!(error instanceof ProglogError) && !isDiskError(error)) throw error;
+      return sortedChunkBytes;
+    }
+  }
+
+  /** What is known about `isWorth` without reading a file. */
+  mayBeWorth(segment: Segment): boolean {
+    if (segment.sizeBytes < this.segmentBytesMin || segment.needsFile) return false;
+    const known = this.#verdicts.get(segment);
+    return known?.generation !== segment.generation || known.isWorth;
+  }
+
+  /** Reads the states around the segment and a part of its index, but no entry. */
+  async isWorth(segment: Segment): Promise<boolean> {
+    const { generation } = segment;
+    if (!this.mayBeWorth(segment)) return false;
+    if (this.#verdicts.get(segment)?.generation === generation) return true;
+    const isSealed = segment !== this.#deps.segments.active;
+    const isWorth = await segment.reading(() => this.#judge(segment));
+    if (isSealed) this.#verdicts.set(segment, { generation, isWorth });
+    return isWorth;
+  }
+
+  async #judge(segment: Segment): Promise<boolean> {
+    const { sizeBytes } = segment;
+    const chunks = Math.ceil(sizeBytes / this.#deps.options.sortedChunkBytes);
+    let missingRows = sizeBytes / limits.sortedBytesPerGatheredBatchMax;
+    for (const share of await this.#sharesOf(segment)) {
+      if (share.records < limits.sortedBatchesPerChunkMin || this.#expiresSoon(share, segment))
+        continue;
+      const rows = await segment.partRows(share, share.from, ROWS_MAX);
+      const [first, last] = [rows[0], rows.at(-1)];
+      if (first === undefined || last === undefined) continue;
+      const steps = rows.length - 1;
+      const spacing = steps === 0 ? sizeBytes : (last.position - first.position) / steps;
+      const records = steps === 0 ? share.records : (last.offset - first.offset) / steps;
+      const ownBytes = (records * share.bytes) / share.records;
+      const isScattered =
+        ownBytes <= limits.sortedBatchBytesMax &&
+        ownBytes * limits.sortedSpacingRatioMin <= spacing &&
+        share.records >= limits.sortedBatchesPerChunkMin * chunks &&
+        (steps === 0 || spacing * limits.sortedBatchesPerChunkMin <= sizeBytes / chunks);
+      if (isScattered) missingRows -= Math.max(rows.length, share.records / records);
+      if (missingRows <= 0) break;
+    }
+    if (!segment.isCold) this.#deps.segments.markIndexesUsed(segment);
+    return missingRows <= 0;
+  }
+
+  /** The partitions that have grown in a segment. None if a state is damaged. */
+  async #sharesOf(segment: Segment): Promise<Iterable<Share>> {
+    const { segments, committed } = this.#deps;
+    const next = segments.after(segment);
+    const before = await segment.topicsBefore();
+    const after = await next?.topicsBefore();
+    if (before === undefined || (next !== undefined && after === undefined)) return [];
+    const rows: Iterable<PartitionId & TopicRow> =
+      after === undefined
+        ? [...committed.table.all].flatMap(({ partitions }) => partitions)
+        : Array.from({ length: after.count }, (_, at) => after.at(at));
+    return [...rows].flatMap(({ topicId, partition, nextOffset, appendedBytes }) => {
+      const start = before.find({ topicId, partition }) ?? { nextOffset: 0, appendedBytes: 0 };
+      const records = nextOffset - start.nextOffset;
+      const bytes = appendedBytes - start.appendedBytes;
+      return records > 0 ? [{ topicId, partition, from: start.nextOffset, records, bytes }] : [];
+    });
+  }
+
+  #expiresSoon(share: Share, { end }: Segment): boolean {
+    const { committed, options } = this.#deps;
+    const partition = committed.table.partition(share);
+    if (partition === undefined || partition.ownLowestOffset >= share.from + share.records)
+      return true;
+    const { retentionMs, retentionBytes } = retentionOf(partition.topic.settings);
+    const leftMs = end.appendedAt + retentionMs - options.clock.now();
+    return (
+      (retentionMs >= 0 && leftMs < limits.sortedLifetimeMsMin) ||
+      (retentionBytes >= 0 && retentionBytes < limits.sortedLifetimeSegmentsMin * share.bytes)
+    );
+  }
+}

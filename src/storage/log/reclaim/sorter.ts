@@ -1,0 +1,157 @@
+import { SORTED_LEVEL } from "#base";
+import * as limits from "../limits.ts";
+import type { LogParts } from "../parts.ts";
+import { lossesIn } from "../segment/damage.ts";
+import type { Segment } from "../segment/segment.ts";
+import { CleanupLoop } from "./cleanup-loop.ts";
+import { WriteRate } from "./pace.ts";
+import type { Rewriter } from "./rewriter.ts";
+import type { SortPolicy } from "./sort-policy.ts";
+
+export interface SorterDeps extends LogParts {
+  readonly rewriter: Rewriter;
+  readonly policy: SortPolicy;
+  /** Whether a merge or a rewrite will replace the segment, and so write its sorted form. */
+  readonly awaitsRewrite: (segment: Segment) => boolean;
+}
+
+/**
+ * Sorts sealed segments by partition (`sorted/chunk-format.ts`), the newest first, because those have the most readers.
+ * A sort is a rewrite that drops no records. Each server sorts for itself, and the files show what is done, so a
+ * restart repeats at most one segment.
+ */
+export class Sorter {
+  /** Called when `needsLevel` becomes true. */
+  onLevelNeeded: (() => void) | undefined;
+  readonly #deps: SorterDeps;
+  readonly #loop: CleanupLoop;
+  #isStarted = false;
+  #hasFoundWork = false;
+  /** The segments before this index were sealed before the start. */
+  readonly #startIndex: number;
+  /** The first index of the active segment at the last pass, and its size at which the next pass is due. */
+  #seenIndex = 0;
+  #dueBytes = 0;
+
+  constructor(deps: SorterDeps) {
+    this.#deps = deps;
+    this.#loop = new CleanupLoop("log.sort", deps, () => this.#pass());
+    this.#startIndex = deps.segments.active.firstIndex;
+  }
+
+  /** Whether segments would be sorted if the log had `SORTED_LEVEL`. */
+  get needsLevel(): boolean {
+    return this.#hasFoundWork && !this.#hasLevel;
+  }
+
+  get #hasLevel(): boolean {
+    return this.#deps.appender.control.featureLevel >= SORTED_LEVEL;
+  }
+
+  start(): void {
+    this.#isStarted = true;
+    this.lookSoon();
+  }
+
+  /** Call this after each commit. */
+  noteCommit(): void {
+    const { active } = this.#deps.segments;
+    const hasRolled = active.firstIndex !== this.#seenIndex;
+    if (hasRolled && this.#isCommitted(active.firstIndex)) {
+      [this.#seenIndex, this.#dueBytes] = [active.firstIndex, 0];
+      this.lookSoon();
+    }
+    // The level must be raised before the first segment is sealed, or the archive would get that one unsorted.
+    const isDue = active.sizeBytes >= Math.max(this.#dueBytes, this.#deps.policy.segmentBytesMin);
+    if (!isDue || this.#hasLevel || this.#hasFoundWork || !this.#isStarted) return;
+    this.#dueBytes = 2 * active.sizeBytes;
+    this.#loop.start(limits.sortPauseMs);
+  }
+
+  /** Plans a pass if a segment may need one. This reads no file. */
+  lookSoon(): void {
+    if (this.#isStarted && !this.needsLevel && this.#candidates().length > 0)
+      this.#loop.start(limits.sortPauseMs);
+  }
+
+  /** Sorts all that can be sorted now, without pauses. */
+  async run(): Promise<void> {
+    if (this.#candidates().length > 0) await this.#loop.run();
+  }
+
+  close(): Promise<void> {
+    return this.#loop.close();
+  }
+
+  /** Resolves with the pause until the next pass. */
+  async #pass(): Promise<number> {
+    if (!this.#hasLevel) {
+      await this.#lookForWork();
+      return this.#hasFoundWork ? limits.reclaimBusyPauseMs : Infinity;
+    }
+    if (!this.#deps.policy.isAllowed) return limits.reclaimBusyPauseMs;
+    const tried = new Set<Segment>();
+    // A segment that is sealed during the pass comes before the older ones.
+    for (let seenIndex = -1, waiting: Segment[] = []; !this.#loop.signal.aborted;) {
+      if (seenIndex !== this.#seenIndex) waiting = this.#candidates();
+      seenIndex = this.#seenIndex;
+      const segment = waiting.pop();
+      if (segment === undefined) break;
+      if (tried.has(segment) || !this.#isCandidate(segment)) continue;
+      tried.add(segment);
+      await this.#loop.attempt(() => this.#sortIfWorth(segment, waiting));
+    }
+    return Infinity;
+  }
+
+  async #lookForWork(): Promise<void> {
+    const { segments, policy } = this.#deps;
+    if (this.#hasFoundWork) return;
+    for (const segment of [segments.active, ...this.#candidates().reverse()]) {
+      if (this.#loop.signal.aborted) return;
+      if (!(await policy.isWorth(segment))) continue;
+      this.#hasFoundWork = true;
+      this.onLevelNeeded?.();
+      return;
+    }
+  }
+
+  /** Oldest first. */
+  #candidates(): Segment[] {
+    return this.#deps.segments.sealed.filter((segment) => this.#isCandidate(segment));
+  }
+
+  #isCandidate(segment: Segment): boolean {
+    const { policy, owners, appender, awaitsRewrite } = this.#deps;
+    const { isCold, isSorted, end } = segment;
+    return (
+      !isCold &&
+      (segment.hasFlawedLayout || (!isSorted && policy.mayBeWorth(segment))) &&
+      end.index > appender.control.logStart.index &&
+      this.#isCommitted(end.index) &&
+      lossesIn(segment).length === 0 &&
+      !awaitsRewrite(segment) &&
+      (this.#loop.isHurried || owners.isDue(segment, "sort"))
+    );
+  }
+
+  #isCommitted(endIndex: number): boolean {
+    const { committed, appender } = this.#deps;
+    return endIndex <= Math.min(committed.index, appender.commitIndex) + 1;
+  }
+
+  async #sortIfWorth(segment: Segment, waiting: readonly Segment[]): Promise<boolean> {
+    const { policy, rewriter, owners, options, space } = this.#deps;
+    owners.delay(segment, "sort", limits.sortRetryMs);
+    const sorted = await segment.sortedFile();
+    if (!(sorted?.isFlawed ?? (await policy.isWorth(segment)))) return false;
+    // The rate grows with the segments that appends have filled, but not with those from before an upgrade.
+    const backlogBytes = waiting
+      .filter(({ firstIndex }) => firstIndex >= this.#startIndex)
+      .reduce((sum, { sizeBytes }) => sum + sizeBytes, limits.sortBacklogBytesMin);
+    const rate = new WriteRate(options.clock, backlogBytes);
+    const job = { loop: this.#loop, rate, bytes: segment.sizeBytes, isOptional: true };
+    if (space.isShort) return false;
+    return (await rewriter.sort(segment, job)) === "rewritten";
+  }
+}

@@ -1,0 +1,31 @@
+import { BATCH_OVERHEAD_BYTES, getU32, getU64, isEmptiedBatch } from "#base";
+import { claimedFrameBytes, ENTRY_HEADER_BYTES, frameType, readFrame } from "../format/entry.ts";
+import { hasParts, PART_HEAD_BYTES, partsStart } from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import type { Entry } from "#base";
+
+/** Gets the range of a batch with its trailer. `id` is valid only during the call. */
+export type BatchVisitor = (id: PartitionId, start: number, end: number, entry: Entry) => void;
+
+/** Visits the batches of topics in verified frames, except emptied ones, without an object for each. */
+export function visitBatches(
+  frames: Uint8Array,
+  onBatch: BatchVisitor,
+  onEntry?: (entry: Entry, position: number) => void,
+): void {
+  const id = { topicId: 0, partition: 0 };
+  for (let position = 0, total; position < frames.length; position += total) {
+    total = claimedFrameBytes(frames, position);
+    if (!hasParts(frameType(frames, position))) continue;
+    const entry = readFrame(frames, position, total);
+    onEntry?.(entry, position);
+    for (let at = position + ENTRY_HEADER_BYTES + partsStart(entry); at < position + total;) {
+      id.topicId = getU64(frames, at);
+      id.partition = getU32(frames, at + 8);
+      const start = at + PART_HEAD_BYTES;
+      at = start + getU32(frames, at + 12);
+      if (at - start !== BATCH_OVERHEAD_BYTES || !isEmptiedBatch(frames.subarray(start, at)))
+        onBatch(id, start, at, entry);
+    }
+  }
+}

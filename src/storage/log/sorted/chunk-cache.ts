@@ -1,0 +1,128 @@
+import { type Clock, freeBuffer, heldEntries } from "#base";
+import { memoryPlan } from "#memory";
+import * as limits from "../limits.ts";
+import type { SortedChunk } from "./chunk-format.ts";
+import type { Skeleton } from "./skeleton.ts";
+
+/** What is in memory of one chunk. */
+export interface CachedChunk {
+  /** Resolves with undefined if the skeleton is damaged. */
+  skeleton: Promise<Skeleton | undefined> | undefined;
+  /** The whole chunk, as it is stored. */
+  bytes: Promise<Buffer> | undefined;
+  /** Whether its last reader has reached its end, and so will not come back. */
+  isSpent: boolean;
+}
+
+interface Slot extends CachedChunk {
+  users: number;
+  memoryBytes: number;
+  usedInSweep: number;
+}
+
+/**
+ * The sorted chunks from which frames were restored last. The frames of one read are spread over the whole chunk, so
+ * a follower that reads it in ten steps would otherwise load it ten times.
+ */
+export class ChunkCache {
+  readonly #clock: Pick<Clock, "after"> | undefined;
+  /** The least recently used first. */
+  readonly #slots = new Map<SortedChunk, Slot>();
+  #memoryBytes = 0;
+  #sweep = 0;
+  #cancelSweep: (() => void) | undefined;
+
+  /** Without a clock, the cache belongs to one short task: it is not metered, and keeps its chunks until that ends. */
+  constructor(clock?: Pick<Clock, "after">) {
+    this.#clock = clock;
+  }
+
+  /** The bytes of the chunk stay valid until `work` has ended. */
+  async use<T>(chunk: SortedChunk, work: (cached: CachedChunk) => Promise<T>): Promise<T> {
+    const slot = this.#slots.get(chunk) ?? newSlot();
+    this.#slots.delete(chunk);
+    this.#slots.set(chunk, slot);
+    slot.users++;
+    slot.isSpent = false;
+    try {
+      return await work(slot);
+    } catch (error) {
+      // The next reader must not get the failed load.
+      if (this.#slots.get(chunk) === slot) this.#slots.delete(chunk);
+      throw error;
+    } finally {
+      slot.usedInSweep = this.#sweep;
+      if (--slot.users === 0 && this.#slots.get(chunk) !== slot) this.#free(slot);
+      this.#planSweep();
+    }
+  }
+
+  /**
+   * Counts further memory for a chunk that is in use. A chunk that another reader is in the middle of stays, because
+   * more readers than fit would evict each other's chunks at every read. Returns false if there is no room.
+   */
+  reserve(cached: CachedChunk, bytes: number): boolean {
+    const own = cached as Slot;
+    const fits = (): boolean =>
+      this.#memoryBytes + bytes <= memoryPlan().sortedChunkCacheBytes ||
+      this.#memoryBytes === own.memoryBytes;
+    for (const [chunk, slot] of this.#slots) {
+      if (fits()) break;
+      const isNeeded = !slot.isSpent && slot.bytes !== undefined && this.#clock !== undefined;
+      if (slot.users === 0 && !isNeeded) this.#drop(chunk, slot);
+    }
+    if (!fits()) return false;
+    this.#count(own, bytes);
+    return true;
+  }
+
+  /** The next reads get these chunks from their source again. */
+  forget(chunks: readonly SortedChunk[]): void {
+    for (const chunk of chunks) {
+      const slot = this.#slots.get(chunk);
+      if (slot !== undefined) this.#drop(chunk, slot);
+    }
+  }
+
+  clear(): void {
+    this.forget([...this.#slots.keys()]);
+    this.#cancelSweep?.();
+    this.#cancelSweep = undefined;
+  }
+
+  #drop(chunk: SortedChunk, slot: Slot): void {
+    this.#slots.delete(chunk);
+    if (slot.users === 0) this.#free(slot);
+  }
+
+  #free(slot: Slot): void {
+    this.#count(slot, -slot.memoryBytes);
+    // Otherwise each 64 MB of dead buffers in the old generation cause a full garbage collection.
+    slot.bytes?.then(
+      ({ buffer }) => freeBuffer(buffer),
+      () => undefined,
+    );
+  }
+
+  #count(slot: Slot, bytes: number): void {
+    slot.memoryBytes += bytes;
+    this.#memoryBytes += bytes;
+    if (this.#clock !== undefined) heldEntries.bytes += bytes;
+  }
+
+  #planSweep(): void {
+    if (this.#slots.size === 0) return;
+    this.#cancelSweep ??= this.#clock?.after(limits.sortedChunkIdleMs, () => {
+      this.#cancelSweep = undefined;
+      for (const [chunk, slot] of this.#slots)
+        if (slot.users === 0 && slot.usedInSweep < this.#sweep) this.#drop(chunk, slot);
+      this.#sweep++;
+      this.#planSweep();
+    });
+  }
+}
+
+function newSlot(): Slot {
+  const empty = { skeleton: undefined, bytes: undefined, isSpent: false };
+  return { ...empty, users: 0, memoryBytes: 0, usedInSweep: 0 };
+}

@@ -1,0 +1,170 @@
+/**
+ * A *sorted chunk* stores consecutive frames with the batches of each partition side by side, so that a reader of one
+ * partition loads only its own bytes. The chunk is exactly as long as its frames. Positions in indexes and the length
+ * of a file therefore mean the same in both layouts.
+ *
+ *     head · directory · pieces · literals · runs · zeros
+ *
+ * A *run* has consecutive batches of one partition, and a checksum. The directory lists the runs. Pieces and literals
+ * are the *skeleton*, which restores the frames (`skeleton.ts`). `docs/internals/format.md` describes the bytes.
+ */
+import { BATCH_PREFIX_BYTES, getU32, putU32, VarintReader } from "#base";
+import { crc32 } from "../format/entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+
+/** "PLSC". As the length of a frame it would be impossible, so a reader can tell a chunk from a frame. */
+const MAGIC = 0x43534c50;
+export const CHUNK_HEAD_BYTES = 32;
+export const RUN_CHECKSUM_BYTES = 4;
+/** The largest sorted chunk that a reader accepts. */
+export const CHUNK_BYTES_MAX: number = 16 * 2 ** 20;
+
+const HEAD_FIELDS = [
+  "sizeBytes",
+  "directoryBytes",
+  "directoryChecksum",
+  "piecesBytes",
+  "piecesChecksum",
+  "literalBytes",
+] as const;
+const HEAD_FIELDS_AT = 8;
+
+export type ChunkHead = Readonly<Record<(typeof HEAD_FIELDS)[number], number>>;
+
+/** A sorted chunk in a segment's file, or in the section `log` of a pack. */
+export interface SortedChunk extends ChunkHead {
+  readonly position: number;
+}
+
+export function startsSortedChunk(bytes: Uint8Array, at: number): boolean {
+  return getU32(bytes, at) === MAGIC;
+}
+
+export function writeChunkHead(into: Uint8Array, head: ChunkHead): void {
+  putU32(into, 0, MAGIC);
+  for (const [n, field] of HEAD_FIELDS.entries()) putU32(into, HEAD_FIELDS_AT + 4 * n, head[field]);
+  putU32(into, 4, crc32(into.subarray(HEAD_FIELDS_AT, CHUNK_HEAD_BYTES)));
+}
+
+/** Undefined unless an intact head is at `at`. */
+export function readChunkHead(bytes: Uint8Array, at: number): ChunkHead | undefined {
+  if (at + CHUNK_HEAD_BYTES > bytes.length || !startsSortedChunk(bytes, at)) return undefined;
+  const fields = bytes.subarray(at + HEAD_FIELDS_AT, at + CHUNK_HEAD_BYTES);
+  if (checksumOf(fields) !== getU32(bytes, at + 4)) return undefined;
+  const head = Object.fromEntries(
+    HEAD_FIELDS.map((field, n) => [field, getU32(fields, 4 * n)]),
+  ) as ChunkHead;
+  return runsStart(head) <= head.sizeBytes && head.sizeBytes <= CHUNK_BYTES_MAX ? head : undefined;
+}
+
+/** Positions in the chunk. */
+export function piecesStart({ directoryBytes }: ChunkHead): number {
+  return CHUNK_HEAD_BYTES + directoryBytes;
+}
+export function literalsStart(head: ChunkHead): number {
+  return piecesStart(head) + head.piecesBytes;
+}
+export function runsStart(head: ChunkHead): number {
+  return literalsStart(head) + head.literalBytes;
+}
+
+/** The head and the directory of an intact chunk. */
+export function directoryOf(chunk: Uint8Array): Uint8Array {
+  return chunk.subarray(0, piecesStart(readChunkHead(chunk, 0) as ChunkHead));
+}
+
+export function checksumOf(bytes: Uint8Array): number {
+  return crc32(bytes) >>> 0;
+}
+
+/** The fields of an entry that readers of its batches need. */
+export interface EntryPlace {
+  readonly index: number;
+  readonly baseOffset: number;
+  readonly appendedAt: number;
+}
+
+/** A row of the directory. The run consists of its batches, the place of each, and a checksum. */
+export interface Run extends PartitionId {
+  /** The first offset, and the one after the last. */
+  readonly from: number;
+  readonly to: number;
+  /** In the chunk. */
+  readonly position: number;
+  readonly batchBytes: number;
+  readonly sizeBytes: number;
+  /** Whether every reader gets its batches as they are: none belongs to a transaction, is a gap, or has a trailer. */
+  readonly isPlain: boolean;
+  /** Its first place is stored as the difference from this one, which all runs of a chunk share. */
+  readonly base: EntryPlace;
+}
+
+/** The runs of a chunk, sorted by partition and offset. Undefined if the directory is damaged. */
+export function decodeDirectory(head: ChunkHead, bytes: Uint8Array): Run[] | undefined {
+  if (bytes.length !== head.directoryBytes || checksumOf(bytes) !== head.directoryChecksum)
+    return undefined;
+  const reader = new VarintReader(bytes, 0, bytes.length);
+  const base = { index: reader.read(), baseOffset: reader.read(), appendedAt: reader.read() };
+  const runs: Run[] = [];
+  let last = { topicId: 0, partition: 0, to: 0 };
+  let position = runsStart(head);
+  while (reader.at < reader.end) {
+    const topicId = last.topicId + reader.read();
+    const partition = last.partition + reader.read();
+    const from = last.to + reader.read();
+    const to = from + reader.read();
+    const flaggedBytes = reader.read();
+    const batchBytes = flaggedBytes >> 1;
+    const isPlain = (flaggedBytes & 1) === 1;
+    const sizeBytes = batchBytes + reader.read() + RUN_CHECKSUM_BYTES;
+    const run = { topicId, partition, from, to, position, batchBytes, sizeBytes, isPlain, base };
+    runs.push((last = run));
+    position += sizeBytes;
+  }
+  // An invalid varint is NaN, which fails this comparison.
+  return position <= head.sizeBytes ? runs : undefined;
+}
+
+/** `bytes` are the `sizeBytes` of a run. */
+export function isIntactRun(run: Run, bytes: Uint8Array): boolean {
+  const end = run.sizeBytes - RUN_CHECKSUM_BYTES;
+  return (
+    bytes.length === run.sizeBytes && checksumOf(bytes.subarray(0, end)) === getU32(bytes, end)
+  );
+}
+
+/** The first varint of a place is the difference of the index, shifted by these flags. Each adds a further varint. */
+export const PLACE = { hasTrailer: 1, hasBaseOffset: 2, indexFactor: 4 } as const;
+
+/** Steps through the batches of an intact run, without an allocation. */
+export class RunCursor implements EntryPlace {
+  /** The range of the current batch in the run, with its trailer. */
+  start = 0;
+  end = 0;
+  index: number;
+  baseOffset: number;
+  appendedAt: number;
+  readonly #view: DataView;
+  readonly #places: VarintReader;
+
+  constructor({ base, batchBytes, sizeBytes }: Run, bytes: Uint8Array) {
+    ({ index: this.index, baseOffset: this.baseOffset, appendedAt: this.appendedAt } = base);
+    this.#view = new DataView(bytes.buffer, bytes.byteOffset, batchBytes);
+    this.#places = new VarintReader(bytes, batchBytes, sizeBytes - RUN_CHECKSUM_BYTES);
+  }
+
+  /** Returns false after the last batch. */
+  next(): boolean {
+    const places = this.#places;
+    if (places.at === places.end) return false;
+    const flagged = places.read();
+    const flags = flagged % PLACE.indexFactor;
+    this.index += (flagged - flags) / PLACE.indexFactor;
+    this.appendedAt += places.read();
+    if ((flags & PLACE.hasBaseOffset) !== 0) this.baseOffset += places.read();
+    const trailerBytes = (flags & PLACE.hasTrailer) === 0 ? 0 : places.read();
+    this.start = this.end;
+    this.end += BATCH_PREFIX_BYTES + this.#view.getInt32(this.start + 8) + trailerBytes;
+    return true;
+  }
+}

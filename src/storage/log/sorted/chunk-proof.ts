@@ -1,0 +1,56 @@
+/**
+ * All servers sort by the same code, so one bug could spoil every copy of a record. A chunk is therefore used only
+ * after both kinds of readers have got from it exactly what its frames have.
+ */
+import { batchBaseOffset, batchEndOffset, freeBuffer, isPlainBatch } from "#base";
+import { PartitionMap } from "../topics/partition-map.ts";
+import { visitBatches } from "./chunk-batches.ts";
+import { CHUNK_HEAD_BYTES, decodeDirectory, isIntactRun, piecesStart } from "./chunk-format.ts";
+import { readChunkHead, type Run, RunCursor } from "./chunk-format.ts";
+import { restoreChunk } from "./skeleton.ts";
+
+export function provesChunk(chunk: Buffer, frames: Buffer): boolean {
+  const restored = restoreChunk(chunk);
+  if (restored === undefined) return false;
+  const isSame = restored.equals(frames);
+  freeBuffer(restored.buffer);
+  return isSame && hasAllBatches(chunk, frames);
+}
+
+/** Whether the runs have each batch of the frames, in order and with its entry. The restore has compared their bytes. */
+function hasAllBatches(chunk: Buffer, frames: Buffer): boolean {
+  const head = readChunkHead(chunk, 0);
+  const runs = head && decodeDirectory(head, chunk.subarray(CHUNK_HEAD_BYTES, piecesStart(head)));
+  if (runs === undefined) return false;
+  const bytesOf = (run: Run): Buffer => chunk.subarray(run.position, run.position + run.sizeBytes);
+  /** The runs that have further batches, the next one last. */
+  const left = new PartitionMap<{ run: Run; cursor: RunCursor; next: number }[]>();
+  for (const run of runs.toReversed()) {
+    if (!isIntactRun(run, bytesOf(run))) return false;
+    const own = left.get(run) ?? [];
+    own.push({ run, cursor: new RunCursor(run, bytesOf(run)), next: run.from });
+    left.set(run, own);
+  }
+  let mismatches = 0;
+  visitBatches(frames, (id, start, end, entry) => {
+    const own = left.get(id);
+    const open = own?.at(-1);
+    if (open?.cursor.next() !== true) {
+      mismatches++;
+      return;
+    }
+    const { run, cursor } = open;
+    const isSame =
+      open.next === batchBaseOffset(frames, start) &&
+      open.next === batchBaseOffset(chunk, run.position + cursor.start) &&
+      cursor.end - cursor.start === end - start &&
+      cursor.index === entry.index &&
+      cursor.baseOffset === entry.baseOffset &&
+      cursor.appendedAt === entry.appendedAt &&
+      (!run.isPlain || isPlainBatch(frames, start));
+    if (!isSame) mismatches++;
+    open.next = batchEndOffset(frames, start);
+    if (cursor.end === run.batchBytes && open.next === run.to && !cursor.next()) own?.pop();
+  });
+  return mismatches === 0 && [...left].every((own) => own.length === 0);
+}

@@ -1,0 +1,67 @@
+import { freeBuffer } from "#base";
+import { BAD_FRAME, claimedFrameBytes } from "../format/entry.ts";
+import { CHUNK_HEAD_BYTES, readChunkHead, startsSortedChunk } from "./chunk-format.ts";
+import { restoreChunk } from "./skeleton.ts";
+
+const LENGTH_BYTES = 4;
+
+/**
+ * Restores the sorted chunks among frames that arrive in pieces of any size. It checks no frame. Bytes that are neither
+ * a frame nor an intact chunk are passed on unchanged, so that the reader of the frames reports them.
+ */
+export class ChunkStream {
+  /** The bytes to pass on before the next frame or chunk begins. */
+  #plainBytes = 0;
+  /** Collects the length of a frame, then the head of a chunk, and then the chunk. */
+  #buffer: Buffer | undefined;
+  #length = 0;
+
+  *take(piece: Uint8Array): Generator<Uint8Array, void, undefined> {
+    for (let rest = piece; rest.length > 0;) {
+      const plainBytes = this.#buffer === undefined ? this.#passPlain(rest) : 0;
+      if (plainBytes > 0) yield rest.subarray(0, plainBytes);
+      rest = rest.subarray(plainBytes);
+      if (rest.length === 0) return;
+      const buffer = (this.#buffer ??= Buffer.alloc(LENGTH_BYTES));
+      const part = rest.subarray(0, buffer.length - this.#length);
+      buffer.set(part, this.#length);
+      this.#length += part.length;
+      rest = rest.subarray(part.length);
+      const complete = this.#length === buffer.length ? this.#complete(buffer) : undefined;
+      if (complete !== undefined) yield complete;
+    }
+  }
+
+  /** The number of bytes at the beginning that belong to plain frames. */
+  #passPlain(bytes: Uint8Array): number {
+    let end = this.#plainBytes;
+    while (end + LENGTH_BYTES <= bytes.length && !startsSortedChunk(bytes, end))
+      end += frameBytesAt(bytes, end);
+    this.#plainBytes = Math.max(0, end - bytes.length);
+    return Math.min(end, bytes.length);
+  }
+
+  /** Returns the bytes to pass on, or begins to collect more. */
+  #complete(buffer: Buffer): Uint8Array | undefined {
+    const isChunk = startsSortedChunk(buffer, 0);
+    const wantedBytes =
+      buffer.length === LENGTH_BYTES
+        ? CHUNK_HEAD_BYTES
+        : (readChunkHead(buffer, 0)?.sizeBytes ?? 0);
+    if (isChunk && wantedBytes > buffer.length) {
+      this.#buffer = Buffer.allocUnsafeSlow(wantedBytes);
+      this.#buffer.set(buffer);
+      return undefined;
+    }
+    [this.#buffer, this.#length] = [undefined, 0];
+    const frames = isChunk ? restoreChunk(buffer) : undefined;
+    if (frames === undefined) this.#plainBytes = frameBytesAt(buffer, 0) - buffer.length;
+    else freeBuffer(buffer.buffer);
+    return frames ?? buffer;
+  }
+}
+
+function frameBytesAt(bytes: Uint8Array, at: number): number {
+  const total = claimedFrameBytes(bytes, at);
+  return total === BAD_FRAME ? Infinity : total;
+}

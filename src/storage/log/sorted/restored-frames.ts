@@ -1,0 +1,125 @@
+import { firstIndexWhere } from "#base";
+import * as limits from "../limits.ts";
+import type { ChunkCache, CachedChunk } from "./chunk-cache.ts";
+import { literalsStart, type SortedChunk } from "./chunk-format.ts";
+import { type LoadedSlice, Skeleton, type Slice } from "./skeleton.ts";
+
+/** A file or an object that has sorted chunks. */
+export interface StoredBytes {
+  /** Fills `into`. Returns the number of bytes, which is smaller only at the end. */
+  read(into: Uint8Array, position: number): Promise<number>;
+  /** A gap up to this size costs less than a further read. */
+  readonly gapBytes: number;
+  /** The whole chunk costs less than more reads than this. */
+  readonly slicesMax: number;
+}
+
+/**
+ * Reads a file with sorted chunks as if it had only their frames. Everything that works on entries uses this, and so
+ * needs no second implementation. A chunk whose skeleton is damaged reads as zeros, which a scan reports as damage.
+ */
+export class RestoredFrames {
+  /** In the order of their positions. */
+  readonly chunks: readonly SortedChunk[];
+  readonly #cache: ChunkCache;
+
+  constructor(chunks: readonly SortedChunk[], cache: ChunkCache) {
+    this.chunks = chunks;
+    this.#cache = cache;
+  }
+
+  /** The number of the chunk with this position, or else of the next one. */
+  numberAt(position: number): number {
+    const { chunks } = this;
+    return firstIndexWhere(chunks.length, (at) => endOf(chunks[at] as SortedChunk) > position);
+  }
+
+  /** Like `StoredBytes.read`. */
+  async read(stored: StoredBytes, into: Uint8Array, position: number): Promise<number> {
+    const end = position + into.length;
+    let at = position;
+    while (at < end) {
+      const chunk = this.chunks[this.numberAt(at)];
+      const isSorted = chunk !== undefined && chunk.position <= at;
+      const to = Math.min(end, isSorted ? endOf(chunk) : (chunk?.position ?? end));
+      const part = into.subarray(at - position, to - position);
+      if (isSorted) await this.#restore(stored, chunk, part, at - chunk.position);
+      const count = isSorted ? part.length : await stored.read(part, at);
+      at += count;
+      if (count < part.length) break;
+    }
+    return at - position;
+  }
+
+  #restore(stored: StoredBytes, chunk: SortedChunk, into: Uint8Array, from: number): Promise<void> {
+    return this.#cache.use(chunk, async (cached) => {
+      const skeleton = await (cached.skeleton ??= this.#loadSkeleton(stored, chunk, cached));
+      if (skeleton === undefined) {
+        // The error may be temporary.
+        cached.skeleton = undefined;
+        into.fill(0);
+        return;
+      }
+      const range = { from, to: from + into.length };
+      skeleton.restore(into, from, await this.#loadFor(stored, chunk, cached, skeleton, range));
+      cached.isSpent = range.to === chunk.sizeBytes;
+    });
+  }
+
+  async #loadSkeleton(
+    stored: StoredBytes,
+    chunk: SortedChunk,
+    cached: CachedChunk,
+  ): Promise<Skeleton | undefined> {
+    const bytes = await loadSlice(stored, chunk, { from: 0, to: literalsStart(chunk) });
+    const skeleton = Skeleton.decode(chunk, bytes);
+    if (skeleton !== undefined && !this.#cache.reserve(cached, skeleton.memoryBytes))
+      cached.skeleton = undefined;
+    return skeleton;
+  }
+
+  async #loadFor(
+    stored: StoredBytes,
+    chunk: SortedChunk,
+    cached: CachedChunk,
+    skeleton: Skeleton,
+    { from, to }: Slice,
+  ): Promise<LoadedSlice[]> {
+    const whole = { from: 0, to: chunk.sizeBytes };
+    const isMost = 2 * (to - from) > chunk.sizeBytes;
+    const slices =
+      cached.bytes !== undefined || isMost
+        ? [whole]
+        : skeleton.slicesFor(from, to, stored.gapBytes);
+    const sliceBytes = slices.reduce((sum, slice) => sum + slice.to - slice.from, 0);
+    const isWholeCheaper = slices.length > stored.slicesMax || 2 * sliceBytes > chunk.sizeBytes;
+    if (cached.bytes === undefined && isWholeCheaper && this.#cache.reserve(cached, whole.to))
+      cached.bytes = loadSlice(stored, chunk, whole);
+    if (cached.bytes !== undefined) return [{ from: 0, bytes: await cached.bytes }];
+    if (slices.length > limits.sortedSliceRoundsMax * stored.slicesMax)
+      return [{ from: 0, bytes: await loadSlice(stored, chunk, whole) }];
+    const loaded: LoadedSlice[] = [];
+    for (let at = 0; at < slices.length; at += stored.slicesMax) {
+      const loads = slices.slice(at, at + stored.slicesMax).map(async (slice) => {
+        loaded.push({ from: slice.from, bytes: await loadSlice(stored, chunk, slice) });
+      });
+      // No read may outlast the call, because the caller then closes the file.
+      await Promise.allSettled(loads).then(() => Promise.all(loads));
+    }
+    return loaded.sort((a, b) => a.from - b.from);
+  }
+}
+
+export function endOf({ position, sizeBytes }: SortedChunk): number {
+  return position + sizeBytes;
+}
+
+/** What a shortened file lacks is zeros. */
+export async function loadSlice(
+  stored: Pick<StoredBytes, "read">,
+  chunk: Pick<SortedChunk, "position">,
+  { from, to }: Slice,
+): Promise<Buffer> {
+  const bytes = Buffer.allocUnsafeSlow(to - from);
+  return bytes.fill(0, await stored.read(bytes, chunk.position + from));
+}

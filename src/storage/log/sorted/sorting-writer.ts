@@ -1,0 +1,89 @@
+import { assert, freeBuffer, heldEntries, type JobRunner, sameThread } from "#base";
+import { claimedFrameBytes, FENCE_BYTES, isFence, markRangeFence } from "../format/entry.ts";
+import * as limits from "../limits.ts";
+import { sortChunk } from "./sort-chunk.ts";
+
+export interface SortingWriterDeps {
+  /** Appends to the file. */
+  readonly write: (bytes: Uint8Array) => Promise<void>;
+  /** A range ends at the first fence after this size. */
+  readonly chunkBytes: number;
+  readonly jobs: JobRunner;
+  /** Called for a range that stays plain because its chunk has failed the proof. */
+  readonly onUnproven: () => void;
+}
+
+/** Turns the frames of a segment into the ranges of a sorted file (`sorted-file.ts`), which has the same length. */
+export class SortingWriter {
+  readonly #deps: SortingWriterDeps;
+  /** The frames of the next range, beginning with its fence. */
+  #buffer: Uint8Array = new Uint8Array(0);
+  #length = 0;
+  #heldBytes = 0;
+
+  constructor(deps: SortingWriterDeps) {
+    this.#deps = deps;
+  }
+
+  /** Takes whole frames. The first and the last one of the file are fences. */
+  async write(frames: Uint8Array): Promise<void> {
+    let taken = 0;
+    for (let at = 0, total; at < frames.length; at += total) {
+      total = claimedFrameBytes(frames, at);
+      assert(total > 0, "a sorted file gets whole frames");
+      const isFull = this.#length + at - taken >= this.#deps.chunkBytes;
+      if (!isFull || !isFence(frames, at, total)) continue;
+      this.#append(frames.subarray(taken, at));
+      taken = at;
+      await this.#writeRange(this.#length);
+    }
+    this.#append(frames.subarray(taken));
+  }
+
+  /** Writes the last range. The last fence stays plain, because a start reads it without knowing the layout. */
+  async end(): Promise<void> {
+    const lastAt = this.#length - FENCE_BYTES;
+    assert(isFence(this.#buffer, lastAt, FENCE_BYTES), "a sorted file ends with a fence");
+    const last = Uint8Array.from(this.#buffer.subarray(lastAt, this.#length));
+    if (lastAt > 0) await this.#writeRange(lastAt);
+    await this.#deps.write(last);
+    this.free();
+  }
+
+  free(): void {
+    this.#use(new Uint8Array(0));
+  }
+
+  #append(frames: Uint8Array): void {
+    const length = this.#length + frames.length;
+    if (length > this.#buffer.length) {
+      const usualBytes = this.#deps.chunkBytes + limits.sortedChunkSlackBytes;
+      // A merge often writes only a few entries.
+      const grown = Buffer.allocUnsafeSlow(Math.max(length, Math.min(8 * length, usualBytes)));
+      grown.set(this.#buffer.subarray(0, this.#length));
+      this.#use(grown);
+    }
+    this.#buffer.set(frames, this.#length);
+    this.#length = length;
+  }
+
+  #use(buffer: Uint8Array): void {
+    if (this.#buffer.length > 0) freeBuffer(this.#buffer.buffer);
+    heldEntries.bytes += buffer.length - this.#heldBytes;
+    this.#heldBytes = buffer.length;
+    this.#buffer = buffer;
+  }
+
+  async #writeRange(length: number): Promise<void> {
+    const { write, jobs, onUnproven } = this.#deps;
+    const input = { bytes: this.#buffer.subarray(FENCE_BYTES, length) };
+    const runner = length < limits.threadChunkBytesMin ? sameThread : jobs;
+    const transfer = [this.#buffer.buffer as ArrayBuffer];
+    const { bytes, result } = await runner.run(sortChunk, input, { transfer });
+    if (result === "unproven") onUnproven();
+    this.#buffer = new Uint8Array(bytes.buffer);
+    this.#length = 0;
+    markRangeFence(this.#buffer, 0, bytes.length);
+    await write(this.#buffer.subarray(0, length));
+  }
+}
