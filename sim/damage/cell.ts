@@ -15,7 +15,8 @@ import { Downloads, planRestore, restoreLog, runBackup } from "../../src/storage
 import { MemoryStore } from "../../src/storage/archive/testing/memory-store.ts";
 import { decodeSide, Log } from "../../src/storage/log/index.ts";
 import { FaultDisk } from "../disk/index.ts";
-import { BULK, DELETED, LARGE_BYTES, LIVE_TOPICS, ORDERS, PLACES } from "./history.ts";
+import { isSortedSegment } from "../replica/sorted-chunks.ts";
+import { BULK, DELETED, INTERLEAVED, LARGE_BYTES, LIVE_TOPICS, ORDERS, PLACES } from "./history.ts";
 import type { History, Place, Written } from "./history.ts";
 import { DIRECTORY, type Server, Site } from "./site.ts";
 
@@ -23,10 +24,13 @@ const CELL_MS_MAX = 600_000;
 /** The work that follows a start has ended by then, and the scrub has not reached the small files. */
 const START_MS = 5_000;
 const SIDE_HEAD_BYTES = 144;
+const FENCE_BYTES = 64;
+const DIRECTORY_BYTES_AT = FENCE_BYTES + 12;
+const DIRECTORY_AT = FENCE_BYTES + 32;
 const COLD_FILE = "cold.list";
 const READ_BYTES = 1 << 20;
-/** The other topics have half of this. One segment that keeps its record of `bulk` would exceed it. */
-const FREED_BYTES_MAX = 20_000;
+/** The other topics have about half of this. One segment that keeps its record of `bulk` would exceed it. */
+const FREED_BYTES_MAX = { unsorted: 20_000, sorted: 32_000 };
 const FILLER = encodeBatch([{ value: Buffer.alloc(LARGE_BYTES) }], { nowMs: 1 });
 
 type Extension = "log" | "index" | "time" | "parts" | "side" | "kept" | "newest";
@@ -35,8 +39,25 @@ export type Harm =
   | "a flipped bit"
   | "a flipped bit in its head"
   | "a flipped bit in a deleted record"
+  | "a flipped bit in a run"
+  | "a flipped bit in a range fence"
+  | "a flipped bit in a directory"
+  | "a flipped bit in a skeleton"
   | "truncated"
   | "missing";
+
+const DAMAGED_TOPICS: Partial<Record<Harm, string>> = {
+  "a flipped bit in a deleted record": DELETED,
+  "a flipped bit in a run": INTERLEAVED[0],
+};
+
+/** The damaged byte, unless it is in a record or in the middle of the file. A sorted file has one chunk. */
+const POSITIONS: Partial<Record<Harm, (file: Buffer) => number>> = {
+  "a flipped bit in its head": () => SIDE_HEAD_BYTES / 4,
+  "a flipped bit in a range fence": () => FENCE_BYTES / 4,
+  "a flipped bit in a directory": () => DIRECTORY_AT,
+  "a flipped bit in a skeleton": (file) => DIRECTORY_AT + file.readUInt32LE(DIRECTORY_BYTES_AT),
+};
 
 export interface Damage {
   readonly place: Place;
@@ -130,11 +151,13 @@ export class Cell {
     this.#intact = intact;
     const inSegment = records.filter((each) => each.place === place);
     // In a `.log` file, this is behind the transactions, whose records also depend on their markers.
-    const topic = harm === "a flipped bit in a deleted record" ? DELETED : DEFAULT_TOPIC;
+    const topic = DAMAGED_TOPICS[harm] ?? DEFAULT_TOPIC;
     const { value } = inSegment.findLast((each) => each.topic === topic) as Written;
     const body = file === "side" ? SIDE_HEAD_BYTES : 0;
     const middle = file === "log" ? intact.indexOf(value) : (body + intact.length) >>> 1;
-    const position = harm === "a flipped bit in its head" ? SIDE_HEAD_BYTES / 4 : middle;
+    const position = POSITIONS[harm]?.(intact) ?? middle;
+    if (file === "log" && place !== "active")
+      assert.equal(isSortedSegment(intact), snapshot.isSorted, "whether it is sorted");
     assert.ok(position > 0, `${path} has no ${value}`);
     if (harm === "missing") disk.medium.remove(path);
     else if (harm === "truncated") disk.medium.resize(path, position);
@@ -294,7 +317,7 @@ export class Cell {
       await replica.appends.appendBatch(FILLER, { to: { topic: BULK, partition: 0 } });
     await replica.appends.changeTopic({ kind: "delete", name: BULK });
     this.#topics = LIVE_TOPICS.filter((topic) => topic !== BULK);
-    const bytesMax = LARGE_BYTES + FREED_BYTES_MAX;
+    const bytesMax = LARGE_BYTES + FREED_BYTES_MAX[site.shape.isSorted ? "sorted" : "unsorted"];
     await site.retry(async () => {
       await log.retention.reclaim.run();
       const { localBytes, coldBytes } = log.tiering.status;

@@ -6,6 +6,7 @@ import {
   DEFAULT_TARGET,
   DEFAULT_TOPIC,
   encodeBatch,
+  SORTED_LEVEL,
   SPARSE_LEVEL,
 } from "../../src/base/index.ts";
 import { Transaction } from "../compaction/writers.ts";
@@ -16,7 +17,15 @@ export const ORDERS = "orders";
 export const BULK = "bulk";
 /** It is deleted before the damage. */
 export const DELETED = "deleted";
-export const LIVE_TOPICS: readonly string[] = [DEFAULT_TOPIC, ORDERS, BULK, CONSUMERS_TOPIC];
+/** Their small batches alternate, which makes a segment worth sorting. Only a sorted log has them. */
+export const INTERLEAVED = ["left", "right"] as const;
+export const LIVE_TOPICS: readonly string[] = [
+  DEFAULT_TOPIC,
+  ORDERS,
+  BULK,
+  CONSUMERS_TOPIC,
+  ...INTERLEAVED,
+];
 
 /** The segments of the log, in order. With tiering, all but the last two are cold. */
 export const PLACES = [
@@ -68,11 +77,13 @@ async function write(site: Site): Promise<History> {
   await site.lead();
   const { replica, log } = site.first;
   const { appends, transactions } = replica;
-  for (const name of [ORDERS, BULK, DELETED, CONSUMERS_TOPIC]) {
+  const { isSorted } = site.shape;
+  const interleaved = isSorted ? INTERLEAVED : [];
+  for (const name of [ORDERS, BULK, DELETED, CONSUMERS_TOPIC, ...interleaved]) {
     const isOfServer = name === CONSUMERS_TOPIC;
     await appends.changeTopic({ kind: "create", name, settings: {}, isOfServer });
   }
-  await replica.levels.raise(SPARSE_LEVEL);
+  await replica.levels.raise(isSorted ? SORTED_LEVEL : SPARSE_LEVEL);
   const transactionalId = "writer";
   let producer = await transactions.init({ transactionalId, timeoutMs: 60_000 }, {});
   // The log start moves behind this record, so that only a `.side` file has the state before the first segment.
@@ -104,6 +115,7 @@ async function write(site: Site): Promise<History> {
     await append(ORDERS, 0, "abort");
     for (const topic of [DELETED, ORDERS, DEFAULT_TOPIC, CONSUMERS_TOPIC, ORDERS])
       await append(topic);
+    for (const topic of [...interleaved, ...interleaved, ...interleaved]) await append(topic);
   }
   // Until a pass has learned that the level is committed, a server rewrites segments instead of merging them.
   for (const server of site.servers) await server.log.retention.reclaim.run();

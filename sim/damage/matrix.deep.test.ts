@@ -2,9 +2,21 @@
 import { describe, test } from "node:test";
 import { Cell, type Damage, type Finder, type Harm } from "./cell.ts";
 import { type History, historyOf, type Place } from "./history.ts";
+import type { Shape } from "./site.ts";
 
 const HARMS: readonly Harm[] = ["a flipped bit", "truncated", "missing"];
 const SIDE_HARMS: readonly Harm[] = ["a flipped bit in its head", ...HARMS];
+/** In a sorted file, these cost at most one entry. The others can cost a chunk, so their cells have another copy. */
+const CONTAINED_HARMS: readonly Harm[] = [
+  "a flipped bit",
+  "a flipped bit in a run",
+  "a flipped bit in a range fence",
+];
+const CHUNK_HARMS: readonly Harm[] = [
+  "a flipped bit in a directory",
+  "a flipped bit in a skeleton",
+  "truncated",
+];
 const INDEXES = ["index", "time", "parts"] as const;
 
 function cross(
@@ -49,22 +61,43 @@ function findersOf(damage: Damage): Finder[] {
   return ACTIVE.includes(damage) ? ["readers"] : ["readers", "scrub"];
 }
 
-for (const servers of [1, 3] as const) {
-  for (const isTiered of [false, true]) {
-    const shape = `${servers === 1 ? "one server" : "three servers"}, ${isTiered ? "tiered" : "local"}`;
-    describe("the damage matrix", () => {
-      let built: Promise<History> | undefined;
-      const history = (): Promise<History> => (built ??= historyOf({ servers, isTiered }));
-      test(`${shape}: no damage`, async () => new Cell(await history()).run("readers"));
-      for (const damage of [...(isTiered ? TIERED : LOCAL), ...ACTIVE]) {
-        const { file, place, harm, when } = damage;
-        const name = file === "cold.list" ? file : `.${file} (${place})`;
-        const how = when === undefined ? harm : `${harm} ${when}`;
-        for (const finder of findersOf(damage)) {
-          test(`${shape}: ${name}, ${how}, found by ${finder}`, async () =>
-            new Cell(await history(), damage).run(finder));
-        }
+function describeCells(shape: Shape, damages: readonly Damage[]): void {
+  const { servers, isTiered, isSorted } = shape;
+  const place = `${servers === 1 ? "one server" : "three servers"}, ${isTiered ? "tiered" : "local"}`;
+  const title = isSorted ? `${place}, sorted` : place;
+  describe("the damage matrix", () => {
+    let built: Promise<History> | undefined;
+    const history = (): Promise<History> => (built ??= historyOf(shape));
+    test(`${title}: no damage`, async () => new Cell(await history()).run("readers"));
+    for (const damage of damages) {
+      const { file, harm, when } = damage;
+      const name = file === "cold.list" ? file : `.${file} (${damage.place})`;
+      const how = when === undefined ? harm : `${harm} ${when}`;
+      for (const finder of findersOf(damage)) {
+        test(`${title}: ${name}, ${how}, found by ${finder}`, async () =>
+          new Cell(await history(), damage).run(finder));
       }
-    });
-  }
+    }
+  });
 }
+
+for (const servers of [1, 3] as const) {
+  for (const isTiered of [false, true])
+    describeCells({ servers, isTiered, isSorted: false }, [
+      ...(isTiered ? TIERED : LOCAL),
+      ...ACTIVE,
+    ]);
+}
+
+describeCells({ servers: 1, isTiered: false, isSorted: true }, [
+  ...cross(["log"], ["plain"], [...CONTAINED_HARMS, "missing"]),
+  ...cross(["parts"], ["plain"], ["a flipped bit"]),
+]);
+describeCells({ servers: 3, isTiered: false, isSorted: true }, [
+  ...cross(["log"], ["plain"], [...CONTAINED_HARMS, ...CHUNK_HARMS]),
+  ...cross(["log"], ["sparse"], ["a flipped bit in a run", "a flipped bit in a skeleton"]),
+]);
+describeCells({ servers: 1, isTiered: true, isSorted: true }, [
+  ...cross(["log"], ["last closed"], ["a flipped bit in a run", ...CHUNK_HARMS]),
+  ...cross(["parts"], ["plain"], ["a flipped bit"]),
+]);

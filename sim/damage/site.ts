@@ -33,6 +33,8 @@ const WRITER_LIMITS = { packIntervalMs: 200, maintenanceIntervalMs: 2_000, headP
 export interface Shape {
   readonly servers: 1 | 3;
   readonly isTiered: boolean;
+  /** The servers with odd ids sort their segments, so a cluster has both layouts. */
+  readonly isSorted: boolean;
 }
 
 /** What a server has on its disk. */
@@ -102,7 +104,7 @@ export class Site {
 
   constructor(from: Shape | Snapshot) {
     const snapshot = "stored" in from ? from : undefined;
-    this.shape = { servers: from.servers, isTiered: from.isTiered };
+    this.shape = { servers: from.servers, isTiered: from.isTiered, isSorted: from.isSorted };
     this.#skewMs = snapshot === undefined ? 0 : snapshot.nowMs - this.#world.clock().now();
     this.clock = this.#world.clock(this.#skewMs);
     this.random = this.#world.random(snapshot === undefined ? "first start" : "restart");
@@ -197,6 +199,7 @@ export class Site {
       ...{ directory: DIRECTORY, disk, clock, random, observer, replicaId, state: producers },
       initial: { configuration: isFounder ? this.#founders : NO_MEMBERS, vote: 0 },
       segmentBytesMax: SEGMENT_BYTES,
+      ...(shape.isSorted && replicaId % 2 === 1 && { sortedChunkBytes: SEGMENT_BYTES }),
       tailCacheBytesMax: 1_024,
       freeBytesMin: 0,
       toleratesMissingFiles: true,

@@ -4,7 +4,10 @@ import type { Machine } from "./machine/machine.ts";
 import type { Content } from "./model/content.ts";
 import type { Timeline } from "./model/timeline.ts";
 
-export type Tuning = Pick<LogOptions, "fsync" | "tailCacheBytesMax" | "reclaimBytesPerSecond">;
+export type Tuning = Pick<
+  LogOptions,
+  "fsync" | "tailCacheBytesMax" | "reclaimBytesPerSecond" | "segmentBytesMax" | "sortedChunkBytes"
+>;
 
 /** Segments have a few entries each, and reads go to the disk. */
 export const SMALL_LOG = { segmentBytesMax: 2_400, tailCacheBytesMax: 0, freeBytesMin: 0 } as const;

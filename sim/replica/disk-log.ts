@@ -1,6 +1,7 @@
 import { crc32 } from "node:zlib";
 import type { EntryFacts, VoteFacts } from "../checkers/index.ts";
 import type { FaultDisk, Side } from "../disk/index.ts";
+import { withRestoredFrames } from "./sorted-chunks.ts";
 
 const HEADER_BYTES = 48;
 const SKIP = 253;
@@ -96,7 +97,7 @@ export class DurableEnd {
  */
 export function lastFenceAt(bytes: Uint8Array): number {
   let fenceAt = 0;
-  forEachFrame(bytes, (view, at) => {
+  forEachFrame(withRestoredFrames(bytes), (view, at) => {
     if (view.getUint8(at + 44) === FENCE) fenceAt = at;
   });
   return fenceAt;
@@ -106,7 +107,8 @@ export function lastFenceAt(bytes: Uint8Array): number {
  * The entries of a segment up to the first frame with a wrong checksum. Parsed from `docs/internals/format.md`,
  * without the code of the log.
  */
-export function parseSegment(bytes: Uint8Array): DiskEntry[] {
+export function parseSegment(stored: Uint8Array): DiskEntry[] {
+  const bytes = withRestoredFrames(stored);
   const entries: DiskEntry[] = [];
   forEachFrame(bytes, (view, at, end) => {
     const type = view.getUint8(at + 44);

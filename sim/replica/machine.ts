@@ -11,7 +11,12 @@ import {
   type ProglogError,
   type Random,
 } from "../../src/base/index.ts";
-import { directoryError, Log, type TopicTable } from "../../src/storage/log/index.ts";
+import {
+  directoryError,
+  Log,
+  type LogOptions,
+  type TopicTable,
+} from "../../src/storage/log/index.ts";
 import {
   type CompactionOptions,
   type PeerMessage,
@@ -185,6 +190,7 @@ export abstract class DiskMachine extends Machine {
       if (event === "replica.append-failed") this.coreRestarted = true;
       if (event === "replica.log-given-up") this.givesUp = this.wasDamaged;
       if (event === "replica.segment-mended") this.site.count("repairs");
+      if (event === "log.segment-sorted") this.site.count("sorts");
       if (event === "log.merge-proof-failed") this.failedProof(fields);
       if (event === "replica.diverged")
         this.site.report("I4", `${this.name} reports a diverged log: ${JSON.stringify(fields)}`);
@@ -203,6 +209,13 @@ export abstract class DiskMachine extends Machine {
 
   protected get segmentBytesMax(): number {
     return this.site.swarm.tiny ? 2_048 : 64 * 1024;
+  }
+
+  /** In every second seed, the chunks are as small as the segments, so these are sorted. */
+  protected get sorting(): Pick<LogOptions, "sortedChunkBytes"> {
+    const { swarm, world } = this.site;
+    const isOn = swarm.sorts ?? Math.floor(world.seed / 16) % 2 === 0;
+    return isOn ? { sortedChunkBytes: swarm.tiny ? 2_048 : 16 * 1024 } : {};
   }
 
   /** Heartbeats and elections take the same time whatever the length of a tick. */
@@ -360,6 +373,7 @@ export class ReplicaMachine extends DiskMachine {
       scrubBytesPerSecond: 256 * 1024,
       freeBytesMin: 0,
       segmentBytesMax: this.segmentBytesMax,
+      ...this.sorting,
       // Most reads of topics then need the indexes on the disk.
       ...(this.site.swarm.topics && {
         tailCacheBytesMax: this.site.swarm.tailCacheBytesMax ?? 1_024,

@@ -43,6 +43,8 @@ export interface Swarm {
   readonly tailCacheBytesMax?: number;
   /** The replicas stay below the level of merges, and only rewrite their segments. Default: in some seeds. */
   readonly holdsLevel?: boolean;
+  /** The replicas sort their segments by partition. Default: in some seeds. */
+  readonly sorts?: boolean;
 }
 
 /**
@@ -115,4 +117,5 @@ export const QUIET: Swarm = {
   catchUpBytesPerSecond: 0,
   topics: true,
   holdsLevel: false,
+  sorts: false,
 };

@@ -6,6 +6,7 @@ import { createHash } from "node:crypto";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { crc32, gunzipSync, inflateRawSync } from "node:zlib";
+import { withRestoredFrames } from "../../sim/replica/sorted-chunks.ts";
 
 /** An entry in a file. */
 export interface FoundEntry {
@@ -58,7 +59,8 @@ export function readDirectory(dataDir: string): FoundLog {
   const runs = [run];
   for (const [number, first] of firsts.entries()) {
     const [name, isLast] = [`${first}.log`, number >= last];
-    const bytes = readWhole(join(folder, name));
+    const frames = withRestoredFrames(readWhole(join(folder, name)));
+    const bytes = Buffer.from(frames.buffer, frames.byteOffset, frames.length);
     if (bytes.length === 0 && hasColdSegments(dataDir)) runs.push((run = []));
     else readSegment(bytes, name, isLast, { entries: run, damage, segment: Number(first) });
   }

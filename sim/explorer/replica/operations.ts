@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { GROUPS_TOPIC } from "../../../src/base/index.ts";
+import { GROUPS_TOPIC, SORTED_LEVEL } from "../../../src/base/index.ts";
 import { MemoryStore } from "../../../src/storage/archive/testing/memory-store.ts";
 import { fillForJoin, planJoin, runOneTimeBackup } from "../../../src/storage/archive/index.ts";
 import { ProducerTable } from "../../../src/cluster/replica/index.ts";
@@ -29,6 +29,7 @@ import {
   produce,
 } from "./entries.ts";
 import { installMarker, installPiece } from "./leader.ts";
+import { sortInBackground } from "./recipes.ts";
 import type { Replica } from "./replica.ts";
 
 const APPENDS = /^write \d+\.log$/m;
@@ -112,6 +113,11 @@ export const REPLICA_OPERATIONS: Readonly<Record<string, Operation<Replica>>> = 
     run: reclaimInBackground,
     evidence: /^rename \S+merge to \d+\.log$/m,
     covers: ["task merge", "edit merge"],
+  },
+  sort: {
+    appliesTo: ({ log }) => log.control.featureLevel >= SORTED_LEVEL,
+    run: sortInBackground,
+    evidence: /log\.segment-sorted/,
   },
   erase: {
     async run(replica) {

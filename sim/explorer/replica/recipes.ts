@@ -1,6 +1,6 @@
 /** The steps from which the starting states of a replica are built. */
 import assert from "node:assert/strict";
-import { ENTRY_TYPE, GROUPS_TOPIC, SPARSE_LEVEL } from "../../../src/base/index.ts";
+import { ENTRY_TYPE, GROUPS_TOPIC, SORTED_LEVEL, SPARSE_LEVEL } from "../../../src/base/index.ts";
 import { rest } from "../common-operations.ts";
 import { Machine } from "../machine/machine.ts";
 import { losePack, startTiering, writeArchive } from "./archive.ts";
@@ -69,6 +69,20 @@ export const transactions: Recipe = records(SPARSE_LEVEL, (replica, segment) => 
   } else if (segment % 2 === 1) produce(replica, LEDGER);
   else endTransaction(replica, segment === 2 ? "abort" : "commit");
 });
+
+/** For `interleaved`: each segment is one chunk. */
+export const SORTING: Setup = { tuning: { segmentBytesMax: 3_600, sortedChunkBytes: 3_600 } };
+
+/** The same as `records`, with two topics whose small batches alternate, so that each segment is worth sorting. */
+export const interleaved: Recipe = records(SORTED_LEVEL, (replica, segment) => {
+  if (segment === 0) for (const topic of ["left", "right"]) createTopic(replica, topic);
+  for (let round = 0; round < 3; round++)
+    for (const topic of ["left", "right"]) produce(replica, topic);
+});
+
+export function sortInBackground({ machine }: Replica): Promise<void> {
+  return machine.clock.step("log.sort");
+}
 
 /** Adds a compacted topic that has both a copy and newer records. */
 export async function compacted(replica: Replica): Promise<void> {

@@ -1,5 +1,6 @@
 import { type Entry, GROUPS_TOPIC, SPARSE_LEVEL } from "../../../src/base/index.ts";
 import { zerosAfterGroups } from "../../../src/storage/log/limits.ts";
+import { isSortedSegment } from "../../replica/sorted-chunks.ts";
 import { eraseInBackground, reclaimInBackground, scrubSides } from "../common-operations.ts";
 import type { State } from "../driver.ts";
 import {
@@ -19,10 +20,13 @@ import {
   evicted,
   archiveRetention,
   foreignArchive,
+  interleaved,
   lostPack,
   type Recipe,
   records,
   seal,
+  sortInBackground,
+  SORTING,
   tail,
   transactions,
 } from "./recipes.ts";
@@ -39,6 +43,10 @@ async function merges(replica: Replica): Promise<boolean> {
   const { segmentCount } = replica.log.entries;
   await replica.machine.complete(reclaimInBackground(replica));
   return replica.log.entries.segmentCount < segmentCount;
+}
+
+function sortedCount(replica: Replica): number {
+  return filesOf(replica, ".log").filter((path) => isSortedSegment(bytesOf(replica, path))).length;
 }
 
 function hasCold({ log }: Replica): boolean {
@@ -118,7 +126,26 @@ export const REPLICA_STATES: Readonly<Record<string, State<Replica>>> = {
     resume: tail,
     isReached: (replica) => hasOpenTransaction(replica) && hasCopy(replica),
   },
+  unsorted: {
+    prepare: built([interleaved, backlog(1)], SORTING),
+    resume: tail,
+    async isReached(replica) {
+      const before = sortedCount(replica);
+      await replica.machine.complete(sortInBackground(replica));
+      return before === 0 && sortedCount(replica) > 0;
+    },
+  },
+  sorted: {
+    prepare: built([interleaved, sortInBackground, backlog()], SORTING),
+    resume: tail,
+    isReached: (replica) => hasBacklog(replica) && sortedCount(replica) === 6,
+  },
 
+  "damaged-run": {
+    prepare: built([interleaved, sortInBackground, backlog()], SORTING),
+    resume: discovered(tail, (replica) => damageRecord(replica, "left", 7)),
+    isReached: (replica) => replica.log.repairs.damage.length === 1 && sortedCount(replica) === 6,
+  },
   "damaged-sealed": {
     prepare: built([records(), backlog()]),
     resume: discovered(tail, (replica) => damageRecord(replica, "default", 4)),
@@ -194,6 +221,15 @@ export const REPLICA_STATES: Readonly<Record<string, State<Replica>>> = {
     prepare: built([transactions, compacted, evicted(5, 1, "peer"), backlog(1)]),
     resume: tail,
     isReached: (replica) => hasCold(replica) && hasOpenTransaction(replica) && hasCopy(replica),
+  },
+  "sorted-packs": {
+    prepare: built([interleaved, sortInBackground, evicted(4, 1), backlog()], SORTING),
+    resume: tail,
+    isReached: (replica) =>
+      hasCold(replica) &&
+      [...(replica.setup.archive?.store.objects.values() ?? [])].some((bytes) =>
+        Buffer.from(bytes).includes("PLSC"),
+      ),
   },
   // Cold segments without live records are merged without a download.
   "cold-removed": {
