@@ -4,6 +4,7 @@ const TOPICS = 10;
 export const TOPIC_PARTITIONS = 12;
 export const ALL_PARTITIONS: number = TOPICS * TOPIC_PARTITIONS;
 export const RECORD_BYTES = 500;
+const RARE_EVERY = 100;
 
 /** Kafka's Java client in its own process (`BacklogDriver.java`), with a backlog of single-record batches. */
 export class BacklogDriver implements AsyncDisposable {
@@ -26,18 +27,32 @@ export class BacklogDriver implements AsyncDisposable {
 
   /** For the notes of rows. */
   get description(): string {
-    return `${ALL_PARTITIONS * this.records} batches of one record of ${RECORD_BYTES} B, interleaved across ${TOPICS} topics of ${TOPIC_PARTITIONS} partitions, in the page cache`;
+    return `${ALL_PARTITIONS * this.records} batches of one record of ${RECORD_BYTES} B, interleaved across ${TOPICS} topics of ${TOPIC_PARTITIONS} partitions`;
   }
 
   async fill(address: string): Promise<void> {
-    await this.#program.call("fill", address, TOPICS, TOPIC_PARTITIONS, this.records);
+    await this.#call("fill", address);
   }
 
   /** Reads the first partitions with consumers on separate connections. Returns the records per second. */
   async read(address: string, partitions: number, members = 1): Promise<number> {
+    return (partitions * this.records) / (await this.#call("read", address, partitions, members));
+  }
+
+  /** Reads the topic that has 1 % of the records. Returns the records per second. */
+  async readRare(address: string): Promise<number> {
+    const seconds = await this.#call("read-rare", address);
+    return (ALL_PARTITIONS * this.records) / RARE_EVERY / seconds;
+  }
+
+  /** Appends large batches to another topic. */
+  async pad(address: string, bytes: number): Promise<void> {
+    await this.#call("pad", address, Math.ceil(bytes / 2 ** 20));
+  }
+
+  async #call(command: string, address: string, ...rest: readonly number[]): Promise<number> {
     const backlog = [address, TOPICS, TOPIC_PARTITIONS, this.records];
-    const seconds = await this.#program.call("read", ...backlog, partitions, members);
-    return (partitions * this.records) / Number(seconds);
+    return Number(await this.#program.call(command, ...backlog, ...rest));
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -207,7 +207,7 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title:
       "Kafka's Java client catches up on single records in 120 partitions, against Apache Kafka",
     load: () => import("./kafka/backlog.ts"),
-    minutesMax: 6,
+    minutesMax: 10,
   },
   sink: {
     subject: "Kafka clients",

@@ -66,6 +66,16 @@ export const USER_TABLES: Readonly<Record<string, readonly UserRow[]>> = {
       against: KAFKA_DEFAULT,
     },
     {
+      row: "Java client, single-record backlog, one partition of 120",
+      what: "consume single-record batches, one partition of 120",
+      against: KAFKA_DEFAULT,
+    },
+    {
+      row: "Java client, single-record backlog, one partition, with the active segment",
+      what: "the same, with the newest segment unsorted",
+      against: KAFKA_DEFAULT,
+    },
+    {
       row: "3 replicas, Java client, append to consumer, p99",
       what: "end-to-end p99 at 10,000 records/s, three servers",
       against: KAFKA_FSYNC,

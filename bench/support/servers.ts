@@ -1,8 +1,20 @@
+import { statSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { AgentConfig } from "../../src/agent/index.ts";
 import { Child } from "../processes/child.ts";
 import type { LoopDelay } from "./loop-watch.ts";
+import { filesOf } from "./page-cache.ts";
 import { residentMB } from "./processes.ts";
+
+const SORT_SECONDS_MAX = 120;
+
+/** The value of a server's metric, or 0 if it has none yet. The name includes its labels. */
+export async function metricAt(address: string, name: string): Promise<number> {
+  const lines = (await (await fetch(`http://${address}/metrics`)).text()).split("\n");
+  const line = lines.find((each) => each.startsWith(`proglog_${name} `));
+  return Number(line?.split(" ").at(-1) ?? 0);
+}
 
 /** A server in its own process: a complete server or an echo server. */
 class ServerProcess implements AsyncDisposable {
@@ -60,6 +72,8 @@ export class EchoServer extends ServerProcess {
 
 /** A complete server (`agent-process.ts`). */
 export class AgentServer extends ServerProcess {
+  #dataDir = "";
+
   static async start(
     directory: string,
     settings: Partial<AgentConfig> = {},
@@ -67,12 +81,29 @@ export class AgentServer extends ServerProcess {
   ): Promise<AgentServer> {
     const args = [join(directory, "data"), JSON.stringify(settings)];
     const child = await Child.start("agent-process", args, undefined, wrapper);
-    return new AgentServer(child, (await child.call("address")) as string);
+    const server = new AgentServer(child, (await child.call("address")) as string);
+    server.#dataDir = join(directory, "data");
+    return server;
   }
 
   /** Defined only if `kafkaPort` is set. */
   async kafkaAddress(): Promise<string> {
     return (await this.child.call("kafkaAddress")) as string;
+  }
+
+  /** The bytes of its closed segments that it has not sorted. This assumes that it has deleted none. */
+  async unsortedBytes(): Promise<number> {
+    const segments = filesOf(this.#dataDir).filter((path) => path.endsWith(".log"));
+    const closed = segments.sort().slice(0, -1);
+    const bytes = closed.reduce((sum, path) => sum + statSync(path).size, 0);
+    return bytes - (await metricAt(this.address, "log_sorted_bytes_total"));
+  }
+
+  async untilSorted(): Promise<void> {
+    for (let seconds = 0; (await this.unsortedBytes()) > 0; seconds++) {
+      if (seconds === SORT_SECONDS_MAX) throw new Error("the server does not sort its segments");
+      await sleep(1_000);
+    }
   }
 
   async gossipAddress(): Promise<string> {

@@ -17,3 +17,21 @@ export function freeBuffer(buffer: ArrayBufferLike): void {
 export function freeChunk({ buffer, length }: Uint8Array): void {
   if (length === buffer.byteLength) freeBuffer(buffer);
 }
+
+const handedOver = new WeakSet<ArrayBufferLike>();
+
+/**
+ * Marks a new buffer of which its producer keeps no view, and gives views to only one receiver. A buffer that waits for
+ * a socket survives the young generation, and each 64 MB of those would cause a full garbage collection.
+ */
+export function handOver<View extends Uint8Array>(view: View): View {
+  handedOver.add(view.buffer);
+  return view;
+}
+
+/** For the receiver: the buffers of these views that it may free when it is done with all of them. */
+export function handedOverIn(views: readonly Uint8Array[]): ArrayBufferLike[] {
+  const buffers = new Set<ArrayBufferLike>();
+  for (const { buffer } of views) if (handedOver.has(buffer)) buffers.add(buffer);
+  return [...buffers];
+}

@@ -16,7 +16,7 @@ export { BackgroundLoop } from "./background-loop.ts";
 export * from "./http/basic-auth.ts";
 export * from "./bytes.ts";
 export { crc32Concat, withFolding } from "./checksums/crc32.ts";
-export { freeBuffer, freeChunk } from "./free-buffer.ts";
+export { freeBuffer, freeChunk, handedOverIn, handOver } from "./free-buffer.ts";
 export { cached } from "./cached.ts";
 export * from "./clock.ts";
 export { closable, type ClosableStream } from "./closable-stream.ts";

@@ -1,200 +1,21 @@
-/** Readers of many partitions share windows of the log. They must get what a simple model says. */
+/** Readers of many partitions share windows of the log, or read runs. They must get what a simple model says. */
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
-import type { FaultDisk } from "../../sim/disk/index.ts";
-import {
-  below,
-  decodeBatch,
-  encodeBatch,
-  ENTRY_TYPE,
-  asTransactional,
-  heldEntries,
-  isGapBatch,
-  ProglogError,
-  seededRandom,
-  withFetches,
-} from "../../src/base/index.ts";
+import { below, heldEntries, seededRandom, SORTED_LEVEL } from "../../src/base/index.ts";
 import type { Random } from "../../src/base/index.ts";
-import { encodeParts, offsetsOf } from "../../src/storage/log/index.ts";
-import type { LogOptions, PartitionId } from "../../src/storage/log/index.ts";
+import { memoryPlan } from "../../src/memory/index.ts";
 import * as limits from "../../src/storage/log/limits.ts";
+import { BatchPlaces } from "../../src/storage/log/read/batch-places.ts";
 import { BatchRun } from "../../src/storage/log/read/batch-run.ts";
+import { RunReads } from "../../src/storage/log/read/run-reads.ts";
 import { scanWindow } from "../../src/storage/log/read/window-scan.ts";
 import { MemoryArchive, settle } from "../../src/storage/log/testing/tiered-log.ts";
 import { ManualClock } from "./manual-clock.ts";
-import { compactByHand } from "./rounds.ts";
-import { newLog, rigOf } from "./sparse-rig.ts";
-import type { Place, TransactionRig } from "./transaction-rig.ts";
-import { DIRECTORY } from "./workload.ts";
+import { PARTITIONS, PLACES, Services } from "./services.ts";
+import type { Place } from "./transaction-rig.ts";
 
-const SEEDS = 8;
+const SEEDS = { unsorted: 8, sorted: 4 };
 const STEPS = 60;
-const PARTITIONS = 6;
-const TOPICS = ["a", "b", "c"];
-const PLACES = TOPICS.flatMap((topic) =>
-  Array.from({ length: PARTITIONS }, (_, partition): Place => `${topic}/${partition}`),
-);
-
-interface Modelled {
-  readonly key: string;
-  /** Null after its erasure. */
-  value: string | null;
-  /** `gone`: aborted, compacted, or a marker. */
-  state: "visible" | "open" | "gone";
-}
-
-/** Writes entries that have one small batch for each of many partitions. */
-class Services {
-  readonly model = new Map<Place, Modelled[]>(PLACES.map((place) => [place, []]));
-  /** The values in a damaged entry. */
-  readonly lost = new Set<string>();
-  readonly rig: TransactionRig;
-  readonly disk: FaultDisk;
-  readonly #added = new Set<Place>();
-
-  private constructor(rig: TransactionRig, disk: FaultDisk) {
-    this.rig = rig;
-    this.disk = disk;
-  }
-
-  static async start(options: Partial<LogOptions>): Promise<Services> {
-    const { disk, log } = await newLog(options);
-    const rig = rigOf(log);
-    for (const topic of TOPICS) rig.create(topic, PARTITIONS);
-    await rig.commit();
-    return new Services(rig, disk);
-  }
-
-  recordsOf(place: Place): Modelled[] {
-    return this.model.get(place) ?? assert.fail();
-  }
-
-  append(places: readonly Place[], { isTransaction = false, bytes = 100 } = {}): void {
-    const { rig } = this;
-    for (const place of isTransaction ? places : []) {
-      rig.add("writer", place);
-      this.#added.add(place);
-    }
-    const parts = places.map((place) => {
-      const { topicId, partition, nextOffset: baseOffset } = rig.at(place);
-      const key = `key ${baseOffset % 7}`;
-      const value = `<${place} ${baseOffset}>`.padEnd(bytes);
-      this.recordsOf(place).push({ key, value, state: isTransaction ? "open" : "visible" });
-      const stamp = isTransaction ? { ...rig.row("writer").producer, sequence: 0 } : undefined;
-      const records = [{ key: Buffer.from(key), value: Buffer.from(value) }];
-      const batch = encodeBatch(records, { nowMs: 1, stamp, baseOffset, leaderEpoch: 1 });
-      if (isTransaction) asTransactional(batch);
-      return { topicId, partition, batch };
-    });
-    if (parts.length > 0) rig.put(ENTRY_TYPE.topicRecords, encodeParts(parts));
-  }
-
-  end(result: "abort" | "commit"): void {
-    if (this.#added.size > 0) this.rig.end("writer", result);
-    for (const place of this.#added) {
-      const records = this.recordsOf(place);
-      for (const each of records)
-        if (each.state === "open") each.state = result === "commit" ? "visible" : "gone";
-      records.push({ key: "", value: "", state: "gone" });
-    }
-    this.#added.clear();
-  }
-
-  erase(place: Place, offset: number): void {
-    const record = this.recordsOf(place)[offset];
-    if (record?.state !== "visible" || offset < this.rig.at(place).lowestOffset) return;
-    this.rig.erase(place, offset, offset + 1);
-    record.value = null;
-  }
-
-  async compact(place: Place): Promise<void> {
-    const { rig } = this;
-    const { lowestOffset, stableOffset } = rig.at(place);
-    if (stableOffset === lowestOffset) return;
-    await compactByHand(rig.log, (type, payload) => rig.put(type, payload), rig.at(place));
-    const range = this.recordsOf(place).slice(lowestOffset, stableOffset);
-    const visible = range.filter(({ state, value }) => state === "visible" && value !== null);
-    const latest = new Set(new Map(visible.map((each) => [each.key, each])).values());
-    for (const each of range) if (!latest.has(each)) each.state = "gone";
-  }
-
-  /** Flips a bit in the entry of a record. */
-  damage(place: Place, offset: number): boolean {
-    const { medium } = this.disk;
-    for (const name of medium.names(DIRECTORY).filter((each) => each.endsWith(".log"))) {
-      const bytes = Buffer.from(medium.bytes(`${DIRECTORY}/${name}`));
-      const at = bytes.indexOf(`<${place} ${offset}>`);
-      if (at < 0) continue;
-      // No entry is larger, and damage costs only its entry.
-      const near = bytes.toString("latin1", Math.max(0, at - 4_000), at + 4_000);
-      for (const [value] of near.matchAll(/<\S+ \d+>/g)) this.lost.add(value);
-      medium.flipBit(`${DIRECTORY}/${name}`, 8 * at);
-      return true;
-    }
-    return false;
-  }
-
-  /** Reads once, compares the result with the model, and returns the next offset. */
-  async read(
-    place: Place,
-    from: number,
-    maxBytes: number,
-    companions?: readonly PartitionId[],
-  ): Promise<number> {
-    const reads = this.rig.reads(place);
-    const offset = Math.max(from, reads.lowestOffset);
-    if (offset >= reads.stableOffset) return offset;
-    const records = this.recordsOf(place);
-    const options = { maxBytes, limitOffset: reads.highWatermark, companions };
-    let batches: Uint8Array[];
-    try {
-      batches = await withFetches(() => reads.readBatches(offset, options));
-    } catch (error) {
-      assert.ok(error instanceof ProglogError && error.code === "DATA_LOSS", error as Error);
-      assert.ok(this.lost.has(`<${place} ${offset}>`), `${place} ${offset}: ${error.message}`);
-      return offset + 1;
-    }
-    const end = offsetsOf(batches.at(-1) ?? assert.fail(`nothing at ${place} ${offset}`)).to;
-    const found = batches
-      .filter((batch) => !isGapBatch(batch))
-      .flatMap((batch) => decodeBatch(batch))
-      .filter((each) => each.offset >= offset)
-      .map((each) => [each.offset, each.value && Buffer.from(each.value).toString()]);
-    const expected = records
-      .slice(offset, end)
-      .flatMap(({ state, value }, at) => (state === "gone" ? [] : [[offset + at, value]]));
-    assert.ok(end > offset && end <= reads.stableOffset);
-    assert.deepEqual(found, expected, `${place} from ${offset}`);
-    return end;
-  }
-
-  /** Reads partitions in turns until they end. */
-  async readAll(
-    places: readonly Place[],
-    maxBytes: number,
-    companions?: readonly PartitionId[],
-  ): Promise<void> {
-    const offsets = new Map(places.map((place) => [place, 0]));
-    while (offsets.size > 0) {
-      for (const [place, offset] of offsets) {
-        const next = await this.read(place, offset, maxBytes, companions);
-        if (next === offset) offsets.delete(place);
-        else offsets.set(place, next);
-      }
-    }
-  }
-
-  /** The bytes that are read from segments during the work. */
-  async bytesReadBy(work: () => Promise<unknown>): Promise<number> {
-    let bytes = 0;
-    this.disk.onCall = (call) => {
-      if (call.kind === "read" && call.path.endsWith(".log")) bytes += call.bytes;
-    };
-    await work();
-    this.disk.onCall = undefined;
-    return bytes;
-  }
-}
 
 function pick<T>(random: Random, all: readonly T[]): T {
   return all[below(random, all.length)] as T;
@@ -205,12 +26,17 @@ test("concurrent readers of interleaved partitions get what the model has", asyn
   const served = mock.method(BatchRun.prototype, "addTo");
   const scans = t.mock.method(scanWindow, "run");
   t.after(() => served.mock.restore());
-  for (let seed = 1; seed <= SEEDS; seed++) {
+  const runReads = t.mock.method(RunReads.prototype, "read");
+  for (let seed = 1; seed <= SEEDS.unsorted + SEEDS.sorted; seed++) {
     await t.test(`seed ${seed}`, async () => {
       const random = seededRandom(seed);
       // Only large segments have enough index rows for a row scan.
-      const isLarge = seed > SEEDS - 3;
-      const services = await Services.start({ segmentBytesMax: isLarge ? 1_200_000 : 60_000 });
+      const isSorted = seed > SEEDS.unsorted;
+      const isLarge = !isSorted && seed > SEEDS.unsorted - 3;
+      const services = isSorted
+        ? await Services.start({ segmentBytesMax: 60_000, sortedChunkBytes: 20_000 }, SORTED_LEVEL)
+        : await Services.start({ segmentBytesMax: isLarge ? 1_200_000 : 60_000 });
+      services.joinsBatches = seed % 2 === 1;
       const { rig } = services;
       const { log } = rig;
       const archive = await MemoryArchive.of(log);
@@ -228,6 +54,7 @@ test("concurrent readers of interleaved partitions get what the model has", asyn
         }
       };
       served.mock.resetCalls();
+      runReads.mock.resetCalls();
       for (let step = 0; step < STEPS; step++) {
         const place = pick(random, PLACES);
         const { lowestOffset, stableOffset } = rig.at(place);
@@ -253,8 +80,10 @@ test("concurrent readers of interleaved partitions get what the model has", asyn
         if (log.tiering.status.coldSegments > 0) reached.add("cold");
       }
       assert.ok(served.mock.callCount() > 0, "no read has used a window");
+      assert.equal(runReads.mock.callCount() > 0, isSorted, "whether a read has used runs");
       for (let left = 40; left > 0; left--) services.append(PLACES);
       await rig.commit();
+      if (isSorted) await log.retention.reclaim.run();
       if (services.damage("a/0", rig.at("a/0").nextOffset - 20)) reached.add("damaged");
       if (isLarge) await services.readAll(PLACES, 100_000, []);
       await services.readAll(PLACES, 100_000);
@@ -336,6 +165,25 @@ test("partitions that are read one after the other share a pass if they name eac
     }
   });
   assert.ok(bytes > 0 && bytes < 1.1 * rig.log.entries.sizeBytes, `${bytes} bytes`);
+  await rig.log.close();
+});
+
+test("partitions with different lags share one pass, also if their windows do not fit into the cache", async (t) => {
+  const services = await Services.start({ clock: new ManualClock(), segmentBytesMax: 1e9 });
+  const { rig } = services;
+  while (rig.log.entries.sizeBytes < 1.5 * memoryPlan().windowCacheBytes) {
+    for (let left = 20; left > 0; left--) services.append(PLACES, { bytes: 900 });
+    await rig.commit();
+  }
+  const placeReads = t.mock.method(BatchPlaces.prototype, "keep");
+  const [lagging, ...others] = PLACES as [Place, ...Place[]];
+  const bytes = await services.bytesReadBy(async () => {
+    let next = await services.read(lagging, 0, 2_000);
+    await services.readAll(others, 1e6);
+    while (next < rig.at(lagging).nextOffset) next = await services.read(lagging, next, 1e6);
+  });
+  assert.ok(placeReads.mock.callCount() > 0, "no window was evicted before its reader");
+  assert.ok(bytes < 1.5 * rig.log.entries.sizeBytes, `${bytes} bytes`);
   await rig.log.close();
 });
 

@@ -115,8 +115,8 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
 
 /** The subfolders and files of src/storage/log, from the lowest to the highest. Each imports only lower ones. */
 export const LOG_ORDER: readonly string[] = `
-  limits.ts turns.ts disk format options.ts free-space.ts zeros-ahead.ts
-  topics sorted segment directory cold read appender.ts parts.ts
+  limits.ts turns.ts disk format topics sorted options.ts free-space.ts zeros-ahead.ts
+  segment directory cold read appender.ts parts.ts
   replace sparse copy
   reclaim tiering retention recovery repair
   jobs.ts log.ts released-log.ts index.ts testing

@@ -30,6 +30,7 @@ async function begin(round: Round, java: BacklogDriver, passes: number): Promise
   const server = await round.startServer({ kafkaPort: "auto" });
   const address = await server.kafkaAddress();
   await java.fill(address);
+  await server.untilSorted();
   await round.beforeWork(server);
   const readAll = async (): Promise<number> => {
     for (let pass = 0; pass < passes; pass++) await java.read(address, PARTITIONS);

@@ -5,6 +5,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { freePort } from "../../peers/programs.ts";
 import { mainOf } from "../../support/agent-program.ts";
+import { metricAt } from "../../support/servers.ts";
 
 const SAMPLE_MS = 20;
 const OUTPUT_CHARS_MAX = 20_000;
@@ -89,14 +90,8 @@ export class LimitedServer implements AsyncDisposable {
   }
 
   /** The name includes its labels. */
-  async metric(name: string): Promise<number> {
-    const lines = (await (await fetch(`http://${this.address}/metrics`)).text()).split("\n");
-    return Number(
-      lines
-        .find((line) => line.startsWith(`proglog_${name} `))
-        ?.split(" ")
-        .at(-1) ?? 0,
-    );
+  metric(name: string): Promise<number> {
+    return metricAt(this.address, name);
   }
 
   assertRunning(): void {

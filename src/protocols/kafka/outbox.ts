@@ -1,5 +1,6 @@
+import { Socket } from "node:net";
 import type { Writable } from "node:stream";
-import { Deque } from "#base";
+import { Deque, freeBuffer, handedOverIn } from "#base";
 import * as limits from "./limits.ts";
 import type { RequestMemory } from "./request-memory.ts";
 
@@ -8,6 +9,8 @@ interface Answer {
   /** The first chunk that the socket does not have. */
   next: number;
   readonly memory: RequestMemory;
+  /** They are freed when the answer is sent. */
+  readonly buffers: readonly ArrayBufferLike[];
 }
 
 /**
@@ -44,7 +47,9 @@ export class AnswerOutbox {
 
   /** Call `flush` afterwards. The memory is released when the answer is sent. */
   add(chunks: Buffer[], memory: RequestMemory): void {
-    this.#queued.push({ chunks, next: 0, memory });
+    // Other streams can keep a chunk after its callback.
+    const buffers = chunks.length > 1 && this.#socket instanceof Socket ? handedOverIn(chunks) : [];
+    this.#queued.push({ chunks, next: 0, memory, buffers });
     this.#unsent.push(memory);
   }
 
@@ -61,7 +66,7 @@ export class AnswerOutbox {
       bytes += piece.length;
       if (isLast) this.#queued.shift();
       if (isLast || left === 0) {
-        socket.write(piece, this.#sent.bind(this, bytes, isLast));
+        socket.write(piece, this.#sent.bind(this, bytes, isLast ? first : undefined));
         bytes = 0;
       } else {
         socket.write(piece);
@@ -77,9 +82,11 @@ export class AnswerOutbox {
     while (this.#unsent.length > 0) this.#unsent.shift()?.end();
   }
 
-  #sent(bytes: number, isLast: boolean): void {
+  #sent(bytes: number, ended: Answer | undefined, error?: Error | null): void {
     this.sentBytes += bytes;
-    if (isLast) this.#unsent.shift()?.end();
+    if (ended !== undefined) this.#unsent.shift()?.end();
+    // After an error, the operating system may still have the write.
+    if (!error && !this.#socket.destroyed) ended?.buffers.forEach(freeBuffer);
     this.flush();
     if (!this.#wasBehind || this.isBehind) return;
     this.#wasBehind = false;

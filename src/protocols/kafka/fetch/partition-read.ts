@@ -78,6 +78,11 @@ export class PartitionRead {
     return this.#bytes === 0 && (this.#isAtLimit || this.hasMore);
   }
 
+  /** Whether the answer has batches of it from the disk. */
+  get isFromDisk(): boolean {
+    return this.#isFromDisk && this.#bytes > 0;
+  }
+
   get batches(): Batches {
     return this.#batches;
   }
@@ -272,11 +277,24 @@ export class PartitionRead {
     this.#isAtLimit = true;
   }
 
-  /**
-   * Returns the response without `batches`, and tells the read-ahead where the client will continue. `bytesMax` is
-   * the limit of the request.
-   */
-  finish(bytesMax: number): PartitionResponse {
+  /** Reads ahead what the next fetch will ask for, and returns its size. `bytesMax` is the limit of the request. */
+  expectNext(bytesMax: number): number {
+    if (this.#log === undefined || this.errorCode !== KAFKA_ERROR.none || this.#isAtEnd) return 0;
+    const stepBytes = Math.min(bytesMax, this.#bytesMax);
+    this.#context.ahead.expect(this.#log, this.#next, stepBytes, this.#context.isolation);
+    return stepBytes;
+  }
+
+  /** Tells the read-ahead where the client will continue. */
+  noteAnswered(bytesMax: number): void {
+    const { ahead, isolation } = this.#context;
+    const stepBytes = Math.min(bytesMax, this.#bytesMax);
+    if (this.isFromDisk && this.errorCode === KAFKA_ERROR.none && this.#ends !== undefined)
+      ahead.answered(this.#log as PartitionReader, this.#from, this.#next, stepBytes, isolation);
+  }
+
+  /** Returns the response without `batches`. */
+  finish(): PartitionResponse {
     const { isolation } = this.#context;
     const abortedTransactions = isolation === "committed" ? NONE : null;
     const partitionIndex = this.#partition;
@@ -287,11 +305,6 @@ export class PartitionRead {
       // The client may have lost its permission, or this server the leadership.
       this.#context.ahead.clear();
       return { partitionIndex, errorCode, highWatermark: -1, abortedTransactions, records: NONE };
-    }
-    if (this.#isFromDisk && this.#bytes > 0) {
-      const log = this.#log as PartitionReader;
-      const stepBytes = Math.min(bytesMax, this.#bytesMax);
-      this.#context.ahead.answered(log, this.#from, this.#next, stepBytes, isolation);
     }
     const { highWatermark, stableOffset: lastStableOffset, lowestOffset: logStartOffset } = ends;
     return {

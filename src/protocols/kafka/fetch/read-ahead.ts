@@ -15,6 +15,8 @@ interface Range {
   readonly isolation: Isolation;
   readonly erasures: number;
   readonly lowestOffset: number;
+  /** Whether it is read ahead. Otherwise it only shows whether the next fetch continues this one. */
+  readonly isPlanned: boolean;
   /** The checks that it has outlived. */
   checks: number;
   /** A fetch has come for it. */
@@ -30,8 +32,8 @@ interface Range {
  * Reads the next batches of a connection's partitions from the disk while the client works on the
  * last ones. Kafka's clients have one fetch in flight, so the disk and the client would wait for each other.
  *
- * - A read begins when two fetches in a row have continued each other. A client that reads once, or
- *   seldom, causes none.
+ * - A read begins when two fetches in a row have continued each other, or when an answer from the disk is full. A client
+ *   that reads a little causes none.
  * - Reads use only spare memory, never wait for it, and run one at a time.
  * - Batches are returned only if the partition has lost no records since. Permissions are the
  *   matter of the fetch that takes them.
@@ -59,13 +61,30 @@ export class ReadAhead {
     bytesMax: number,
     isolation: Isolation,
   ): void {
-    const isContinued = this.#ranges.get(log)?.offset === from;
+    this.#note(log, to, bytesMax, isolation, this.#ranges.get(log)?.offset === from);
+  }
+
+  /** The next fetch will begin with this partition, because the answer was full. */
+  expect(log: PartitionReader, offset: number, bytesMax: number, isolation: Isolation): void {
+    const range = this.#ranges.get(log);
+    const isBegun = range?.offset === offset && range.isPlanned && !range.isAsked;
+    if (!isBegun) this.#note(log, offset, bytesMax, isolation, true);
+  }
+
+  #note(
+    log: PartitionReader,
+    offset: number,
+    bytesMax: number,
+    isolation: Isolation,
+    isPlanned: boolean,
+  ): void {
     this.drop(log);
-    if (to >= log.highWatermark || this.#ending.aborted) return;
+    if (offset >= log.highWatermark || this.#ending.aborted) return;
     if (this.#ranges.size >= limits.kafkaAheadPartitionsMax) return;
     const range: Range = {
       log,
-      offset: to,
+      offset,
+      isPlanned,
       isolation,
       erasures: log.erasures,
       lowestOffset: log.lowestOffset,
@@ -77,7 +96,7 @@ export class ReadAhead {
     };
     this.#ranges.set(log, range);
     this.#timer ??= setInterval(() => this.#check(), limits.kafkaAheadCheckMs).unref();
-    if (!isContinued) return;
+    if (!isPlanned) return;
     const begin = (): Promise<void> | undefined =>
       range.isAsked ? undefined : (range.read = this.#read(range, bytesMax));
     this.#lastRead = this.#lastRead.then(begin);

@@ -237,6 +237,7 @@ export class FetchReads {
     // For an error in one partition, kafkajs drops the records of all.
     if (this.#bytes === 0) for (const read of this.#all) read.errorCode ||= read.archiveErrorCode;
     if (this.#call.services.gate?.version !== this.#conditions.accessVersion) watched.invalidate();
+    this.#readAhead();
     // A commit during a pause leaves its partition pending for the next fetch.
     const pacer = new Pacer(this.#call.subject);
     const responses: TopicResponse[] = [];
@@ -258,6 +259,22 @@ export class FetchReads {
     return responses;
   }
 
+  /** After a full answer, the next one has the partitions that were left out, and then those that were served. */
+  #readAhead(): void {
+    const maxBytes = this.#maxBytes;
+    const served = this.#all.filter(({ isFromDisk }) => isFromDisk);
+    if (served.length === 0) return;
+    const leftOut = this.#isFull ? this.#all.filter(({ isLeftOut }) => isLeftOut) : [];
+    if (leftOut.length === 0) {
+      for (const read of served) read.noteAnswered(maxBytes);
+      return;
+    }
+    for (const { log } of served) this.#context.ahead.drop(log as PartitionReader);
+    let bytes = 0;
+    for (const read of [...leftOut, ...served].slice(0, limits.kafkaAheadPartitionsMax))
+      if (bytes < maxBytes) bytes += read.expectNext(maxBytes);
+  }
+
   /** Every topic in a response is authorized again, because the ACL can change while the request waits. */
   #denyIfRevoked(partitions: readonly WatchedPartition[]): void {
     const access = this.#call.access();
@@ -276,7 +293,7 @@ export class FetchReads {
       assert(partition.lastResponse !== undefined, "an idle partition has had a response");
       return partition.lastResponse;
     }
-    const response = read.finish(this.#maxBytes);
+    const response = read.finish();
     const { isCaughtUp } = read;
     // Full fetches repeat the response for as long as the partition is idle.
     partition.lastResponse =

@@ -1,4 +1,4 @@
-import { batchBaseOffset, firstIndexWhere, hasErasedRecords } from "#base";
+import { batchBaseOffset, firstIndexWhere, handOver, hasErasedRecords } from "#base";
 import { type PartitionId, withoutTrailer } from "../format/topic-entry.ts";
 import type { EntryPlace } from "../sorted/chunk-format.ts";
 import { type FoundBatches, foundBatch } from "./found-batches.ts";
@@ -81,7 +81,8 @@ export class BatchRun implements PartitionId {
       from: batchBaseOffset(bytes, position),
       to: this.#field(last, BATCH_FIELD.endOffset),
     };
-    const joined = Buffer.from(bytes.subarray(position, endOf(last)));
+    const joined = handOver(Buffer.allocUnsafeSlow(endOf(last) - position));
+    joined.set(bytes.subarray(position, endOf(last)));
     found.takeJoined(joined, offsets, this.#entryOf(first));
     return count;
   }

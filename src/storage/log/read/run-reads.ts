@@ -1,5 +1,5 @@
 /** Reads a partition from a sorted segment. It loads and verifies only that partition's runs. */
-import { batchEndOffset, hasErasedRecords } from "#base";
+import { batchEndOffset, handOver, hasErasedRecords } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import type { DiskFile } from "../disk/disk.ts";
 import { FENCE_BYTES } from "../format/entry.ts";
@@ -8,17 +8,31 @@ import * as limits from "../limits.ts";
 import type { PartRow } from "../segment/parts-index.ts";
 import type { Segment } from "../segment/segment.ts";
 import { isIntactRun, type Run, RunCursor, type SortedChunk } from "../sorted/chunk-format.ts";
-import { endOf, loadSlice } from "../sorted/restored-frames.ts";
+import { endOf } from "../sorted/restored-frames.ts";
 import { type SortedFile, storedBytesOf } from "../sorted/sorted-file.ts";
 import { type FoundBatches, foundBatch } from "./found-batches.ts";
 import { INDEX_ROWS_MAX, readRows } from "./indexed-reads.ts";
 import { clientFlow } from "./reader.ts";
 
-/** Adjacent runs, which one disk call gets. */
+/** Index rows only let a read skip chunks. A partition with more rows than this is in most of them. */
+const FIRST_ROWS_MAX = 16;
+
+/** Adjacent runs of a chunk, which one disk call gets. */
 interface Load {
   readonly chunk: SortedChunk;
-  /** Undefined if the chunk's directory is damaged. */
-  readonly runs: readonly Run[] | undefined;
+  readonly runs: readonly Run[];
+  readonly sizeBytes: number;
+}
+
+/** What a read loads from some chunks that follow each other. */
+interface Plan {
+  readonly loads: Load[];
+  /** The position after the last chunk that it has considered. */
+  endPosition: number;
+  /** Whether the read ends with these loads. */
+  isLast: boolean;
+  /** The chunk after the loads, if its directory is damaged. */
+  damaged?: SortedChunk;
 }
 
 /** Adds the batches of an intact run. Returns false if no further batch is wanted. */
@@ -60,7 +74,7 @@ export class RunReads {
     const { frames } = this.#sorted;
     const { sizeBytes } = this.#segment;
     const found = this.#found;
-    this.#rows = await this.#nextRows();
+    this.#rows = await this.#nextRows(FIRST_ROWS_MAX);
     for (let position = this.#rows[0]?.position ?? sizeBytes; position < sizeBytes;) {
       const number = frames.numberAt(position);
       const plainEnd = frames.chunks[number]?.position ?? sizeBytes;
@@ -71,16 +85,16 @@ export class RunReads {
     }
   }
 
-  #nextRows(): Promise<PartRow[]> {
+  #nextRows(countMax: number): Promise<PartRow[]> {
     const { next, expectedBytes } = this.#found;
     const flow = clientFlow(this.#id, expectedBytes);
-    return this.#segment.partRows(this.#id, next, INDEX_ROWS_MAX, flow);
+    return this.#segment.partRows(this.#id, next, countMax, flow);
   }
 
   /** False if the index shows that a range has none of the wanted batches. */
   #mayHaveBatches(position: number, endPosition: number): boolean {
     const rows = this.#rows;
-    if (rows.length === INDEX_ROWS_MAX && (rows.at(-1) as PartRow).position < endPosition)
+    if (rows.length === FIRST_ROWS_MAX && (rows.at(-1) as PartRow).position < endPosition)
       return true;
     return rows.some((row) => reaches(row, position, endPosition));
   }
@@ -90,7 +104,9 @@ export class RunReads {
     const found = this.#found;
     for (let before = -1; found.wantsMore && found.next > before;) {
       before = found.next;
-      const rows = (await this.#nextRows()).filter((row) => reaches(row, position, endPosition));
+      const rows = (await this.#nextRows(INDEX_ROWS_MAX)).filter((row) =>
+        reaches(row, position, endPosition),
+      );
       await readRows(this.#segment, this.#id, found, rows);
       if (rows.length < INDEX_ROWS_MAX - 1) return;
     }
@@ -99,46 +115,38 @@ export class RunReads {
   /** Reads some chunks that follow each other. Returns the position at which the read continues. */
   async #readChunks(first: number): Promise<number> {
     const found = this.#found;
+    const load = async (file: DiskFile): Promise<[Plan, Buffer]> => {
+      const plan = await this.#plan(file, first);
+      return [plan, await this.#load(file, plan.loads)];
+    };
     const flow = clientFlow(this.#id, found.expectedBytes);
-    const { loads, endPosition, isLast, loaded } = await this.#segment.withStoredFile(
-      async (file) => {
-        const plan = await this.#plan(file, first);
-        const loading = plan.loads.map((load) => this.#load(file, load));
-        await Promise.allSettled(loading);
-        return { ...plan, loaded: await Promise.all(loading) };
-      },
-      flow,
-    );
-    for (const [at, load] of loads.entries()) {
-      if (this.#take(load, loaded[at])) continue;
+    const [plan, loaded] = await this.#segment.withStoredFile(load, flow);
+    const damaged = this.#take(plan, loaded);
+    if (damaged !== undefined) {
       this.#sorted.isFlawed = true;
       // The entries show which batches of a damaged run are intact.
-      await this.#readEntries(load.chunk.position, endOf(load.chunk));
-      return endOf(load.chunk);
+      await this.#readEntries(damaged.position, endOf(damaged));
+      return endOf(damaged);
     }
-    if (isLast && found.batches.length > 0) found.end();
-    return endPosition;
+    if (plan.isLast && found.batches.length > 0) found.end();
+    return plan.endPosition;
   }
 
   /** A read ends with a whole run if it can, because the next one would load and verify the rest again. */
-  async #plan(
-    file: DiskFile,
-    first: number,
-  ): Promise<{ loads: Load[]; endPosition: number; isLast: boolean }> {
+  async #plan(file: DiskFile, first: number): Promise<Plan> {
     const { chunks } = this.#sorted.frames;
     const { next, limitOffset, batches } = this.#found;
-    const loads: Load[] = [];
+    const { position } = chunks[first] as SortedChunk;
+    const plan: Plan = { loads: [], endPosition: position, isLast: false };
     let { roomBytes } = this.#found;
     let isEmpty = batches.length === 0;
-    let endPosition = (chunks[first] as SortedChunk).position;
     for (const chunk of chunks.slice(first)) {
-      if (chunk.position - endPosition > FENCE_BYTES || loads.length === limits.sortedReadsMax)
-        break;
-      endPosition = endOf(chunk);
-      if (!this.#mayHaveBatches(chunk.position, endPosition)) continue;
+      const follows = chunk.position - plan.endPosition <= FENCE_BYTES;
+      if (!follows || plan.isLast || plan.loads.length === limits.sortedReadsMax) break;
+      plan.endPosition = endOf(chunk);
+      if (!this.#mayHaveBatches(chunk.position, plan.endPosition)) continue;
       const all = await this.#sorted.runsOf(file, chunk, this.#id);
-      if (all === undefined)
-        return { loads: [...loads, { chunk, runs: all }], endPosition, isLast: false };
+      if (all === undefined) return { ...plan, damaged: chunk };
       const wanted = all.filter(({ to }) => to > next);
       const runs: Run[] = [];
       for (const run of wanted) {
@@ -147,31 +155,42 @@ export class RunReads {
         roomBytes -= run.batchBytes;
         isEmpty = false;
       }
-      if (runs.length > 0) loads.push({ chunk, runs });
-      if (runs.length < wanted.length || roomBytes <= 0)
-        return { loads, endPosition, isLast: true };
+      const sizeBytes = runs.reduce((sum, run) => sum + run.sizeBytes, 0);
+      if (runs.length > 0) plan.loads.push({ chunk, runs, sizeBytes });
+      plan.isLast = runs.length < wanted.length || roomBytes <= 0;
     }
-    return { loads, endPosition, isLast: false };
+    return plan;
   }
 
-  async #load(file: DiskFile, { chunk, runs }: Load): Promise<Buffer | undefined> {
-    const [first, last] = [runs?.[0], runs?.at(-1)];
-    if (first === undefined || last === undefined) return undefined;
-    const slice = { from: first.position, to: last.position + last.sizeBytes };
-    this.#found.onRead?.(slice.to - slice.from);
-    return loadSlice(storedBytesOf(file), chunk, slice);
+  /** The runs of all loads, one after the other. What a shortened file lacks is zeros. */
+  async #load(file: DiskFile, loads: readonly Load[]): Promise<Buffer> {
+    const bytes = Buffer.allocUnsafeSlow(loads.reduce((sum, load) => sum + load.sizeBytes, 0));
+    if (this.#found.joinsBatches) handOver(bytes);
+    if (bytes.length > 0) this.#found.onRead?.(bytes.length);
+    const stored = storedBytesOf(file);
+    let end = 0;
+    const reads = loads.map(async ({ chunk, runs, sizeBytes }) => {
+      const into = bytes.subarray(end, (end += sizeBytes));
+      const count = await stored.read(into, chunk.position + (runs[0] as Run).position);
+      if (count < sizeBytes) into.fill(0, count);
+    });
+    // No read may outlast the call, because the caller then closes the file.
+    await Promise.allSettled(reads);
+    await Promise.all(reads);
+    return bytes;
   }
 
-  /** Returns false if a wanted run is damaged. */
-  #take({ runs }: Load, bytes: Buffer | undefined): boolean {
-    if (runs === undefined || bytes === undefined) return false;
+  /** Returns the first chunk with damage that keeps the reader from its runs. */
+  #take(plan: Plan, loaded: Buffer): SortedChunk | undefined {
     let at = 0;
-    for (const run of runs) {
-      const own = bytes.subarray(at, (at += run.sizeBytes));
-      if (!isIntactRun(run, own)) return false;
-      if (!takeRun(this.#found, run, own)) break;
+    for (const { chunk, runs } of plan.loads) {
+      for (const run of runs) {
+        const bytes = loaded.subarray(at, (at += run.sizeBytes));
+        if (!isIntactRun(run, bytes)) return chunk;
+        if (!takeRun(this.#found, run, bytes)) return undefined;
+      }
     }
-    return true;
+    return plan.damaged;
   }
 }
 

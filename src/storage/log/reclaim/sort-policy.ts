@@ -126,7 +126,7 @@ export class SortPolicy {
     if (partition === undefined || partition.ownLowestOffset >= share.from + share.records)
       return true;
     const { retentionMs, retentionBytes } = retentionOf(partition.topic.settings);
-    const leftMs = end.appendedAt + retentionMs - options.clock.now();
+    const leftMs = retentionMs - Math.max(0, options.clock.now() - end.appendedAt);
     return (
       (retentionMs >= 0 && leftMs < limits.sortedLifetimeMsMin) ||
       (retentionBytes >= 0 && retentionBytes < limits.sortedLifetimeSegmentsMin * share.bytes)

@@ -76,7 +76,8 @@ export class Sorter {
 
   /** Sorts all that can be sorted now, without pauses. */
   async run(): Promise<void> {
-    if (this.#candidates().length > 0) await this.#loop.run();
+    const { sealed } = this.#deps.segments;
+    if (sealed.some((segment) => this.#isCandidate(segment, true))) await this.#loop.run();
   }
 
   close(): Promise<void> {
@@ -121,7 +122,7 @@ export class Sorter {
     return this.#deps.segments.sealed.filter((segment) => this.#isCandidate(segment));
   }
 
-  #isCandidate(segment: Segment): boolean {
+  #isCandidate(segment: Segment, isHurried = this.#loop.isHurried): boolean {
     const { policy, owners, appender, awaitsRewrite } = this.#deps;
     const { isCold, isSorted, end } = segment;
     return (
@@ -131,7 +132,7 @@ export class Sorter {
       this.#isCommitted(end.index) &&
       lossesIn(segment).length === 0 &&
       !awaitsRewrite(segment) &&
-      (this.#loop.isHurried || owners.isDue(segment, "sort"))
+      (isHurried || owners.isDue(segment, "sort"))
     );
   }
 
@@ -151,6 +152,7 @@ export class Sorter {
       .reduce((sum, { sizeBytes }) => sum + sizeBytes, limits.sortBacklogBytesMin);
     const rate = new WriteRate(options.clock, backlogBytes);
     const job = { loop: this.#loop, rate, bytes: segment.sizeBytes, isOptional: true };
+    await space.refresh();
     if (space.isShort) return false;
     return (await rewriter.sort(segment, job)) === "rewritten";
   }

@@ -90,7 +90,7 @@ class ChunkBuilder {
       (entry, position) => this.#addHeader(entry, position),
     );
     this.#addLiteralUpTo(frames.length);
-    if (this.#gatheredCount * limits.sortedBytesPerGatheredBatchMax < frames.length)
+    if (this.#gatheredCount * limits.sortedBytesPerGatheredBatchMax <= frames.length)
       return undefined;
     // The sort is stable, so the runs of a partition stay in the order of their offsets.
     const runs = this.#runs.sort(comparePartitions);
