@@ -80,7 +80,8 @@ export type RowName =
   | "background-replay"
   | "background-backlog"
   | "background-archive"
-  | "background-merges";
+  | "background-merges"
+  | "background-sorting";
 
 function memoryRow(limitMiB: number): ListedRow {
   return {
@@ -417,5 +418,11 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "merges of segments: append p99 against a second server, and the event loop's time",
     load: () => import("./background/background-merges.ts"),
     minutesMax: 6,
+  },
+  "background-sorting": {
+    subject: "Background work",
+    title: "sorting beside 20,000 single-record appends a second; reads of ten times the backlog",
+    load: () => import("./background/background-sorting.ts"),
+    minutesMax: 14,
   },
 };

@@ -211,10 +211,10 @@ export abstract class DiskMachine extends Machine {
     return this.site.swarm.tiny ? 2_048 : 64 * 1024;
   }
 
-  /** In every second seed, the chunks are as small as the segments, so these are sorted. */
+  /** In half of the seeds, the chunks are as small as the segments, so these are sorted. */
   protected get sorting(): Pick<LogOptions, "sortedChunkBytes"> {
     const { swarm, world } = this.site;
-    const isOn = swarm.sorts ?? Math.floor(world.seed / 16) % 2 === 0;
+    const isOn = swarm.sorts ?? Math.floor(world.seed / 16) % 4 < 2;
     return isOn ? { sortedChunkBytes: swarm.tiny ? 2_048 : 16 * 1024 } : {};
   }
 

@@ -5,6 +5,7 @@ import { ENTRY_TYPE, heldEntries, SORTED_LEVEL } from "../../src/base/index.ts";
 import type { LogOptions } from "../../src/storage/log/index.ts";
 import * as limits from "../../src/storage/log/limits.ts";
 import { entriesOf } from "../../src/storage/log/testing/tiered-log.ts";
+import { untilTurn } from "../support/until.ts";
 import { ManualClock } from "./manual-clock.ts";
 import { PLACES, Services } from "./services.ts";
 import { reopen } from "./sparse-rig.ts";
@@ -36,9 +37,9 @@ async function sortedBacklog(options: Partial<LogOptions> = {}): Promise<Service
   return services;
 }
 
-async function restart(services: Services): Promise<void> {
+async function restart(services: Services, clock = new ManualClock()): Promise<void> {
   await services.rig.log.close();
-  const log = await reopen(services.rig, services.disk, SIZES);
+  const log = await reopen(services.rig, services.disk, { ...SIZES, clock });
   log.setCommitIndex(log.lastIndex);
 }
 
@@ -119,11 +120,21 @@ describe("a sorted segment", () => {
   test("becomes plain before its damaged end is given up", async () => {
     const services = await sortedBacklog();
     const { rig } = services;
-    const entries = await entriesOf(rig.log);
-    await restart(services);
+    const [entries, clock] = [await entriesOf(rig.log), new ManualClock()];
+    await restart(services, clock);
     assert.ok(services.damage("a/0", rig.at("a/0").nextOffset - 10));
     await rig.log.repairs.verify();
     const { fromIndex } = rig.log.repairs.damage[0] ?? assert.fail("the damage is not found");
+    // A read that fails only once must not cost the entries before the damage.
+    const { medium } = services.disk;
+    const path = services.sortedFiles.at(-1) ?? assert.fail();
+    const bit = 8 * Buffer.from(medium.bytes(path)).indexOf("<a/1 ");
+    for (let sweeps = 0; sweeps < 3; sweeps++) clock.advance(limits.sortedChunkIdleMs);
+    medium.flipBit(path, bit);
+    await assert.rejects(rig.log.truncation.giveUpFrom(fromIndex), { code: "STORAGE_FAILED" });
+    medium.flipBit(path, bit);
+    await restart(services);
+    await rig.log.repairs.verify();
     await rig.log.truncation.giveUpFrom(fromIndex);
     assert.equal(services.sortedFiles.length, CLOSED_SEGMENTS - 1);
     await restart(services);
@@ -158,6 +169,21 @@ describe("a segment is not sorted", () => {
     for (const topic of ["a", "b", "c"]) services.rig.create(topic, 6, settings);
     assert.equal(await sortedCountOf(await fill(services)), 0);
     await services.rig.log.close();
+  });
+
+  test("while the archive uploads it, but not for long", async () => {
+    const clock = new ManualClock();
+    const services = await backlog({ clock });
+    const { log } = services.rig;
+    log.entries.committed.hold(1);
+    log.retention.reclaim.start();
+    const startMs = clock.monotonic();
+    await untilTurn(() => {
+      clock.advance(limits.sortPauseMs);
+      return services.sortedFiles.length > 0;
+    });
+    assert.ok(clock.monotonic() - startMs >= limits.sortUploadWaitMsMax);
+    await log.close();
   });
 
   test("while the disk has no room for its copy", async () => {

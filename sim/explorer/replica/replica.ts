@@ -131,11 +131,9 @@ export class Replica implements Driver {
     await log.startAsOf(log.commitIndex);
     if (log.repairs.damage.length > 0) await this.#repairAll();
     this.#setCommitIndex(commitIndex);
-    // Merges and sorts wait until the entries are committed that the log had when it first checked its feature level. A server
+    // Merges wait until the entries are committed that the log had when it first checked its feature level. A server
     // checks soon after its start. Without this, an uncommitted tail would prevent every merge.
     assert.equal(typeof Reflect.get(log.retention.reclaim, "allowsSparse"), "boolean");
-    const sortPolicy = Reflect.get(log.retention.reclaim, "sortPolicy") as { isAllowed: unknown };
-    assert.equal(typeof sortPolicy.isAllowed, "boolean");
   }
 
   get topics(): readonly string[] {

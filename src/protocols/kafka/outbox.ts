@@ -9,7 +9,7 @@ interface Answer {
   /** The first chunk that the socket does not have. */
   next: number;
   readonly memory: RequestMemory;
-  /** They are freed when the answer is sent. */
+  /** They are freed when the response is sent. */
   readonly buffers: readonly ArrayBufferLike[];
 }
 

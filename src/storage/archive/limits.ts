@@ -112,3 +112,7 @@ export const chunkRestoresMax = 2;
 export const chunkRestoreBytes: number = 1024 * 1024;
 /** The sorted packs whose directories stay in memory. A reader looks ahead into several. */
 export const sortedPacksMax = 16;
+/** Of their directories, this much stays decoded besides those of the last pack. That takes about ten times the memory. */
+export const decodedDirectoryBytesMax: number = MiB / 4;
+/** A chunk is sorted in one step, so the event loop makes smaller ones than a thread. This takes about 10 ms. */
+export const eventLoopChunkBytes: number = 1 * MiB;

@@ -99,6 +99,8 @@ export const sortedLifetimeSegmentsMin = 3;
 export const sortBacklogBytesMin: number = 256 * MiB;
 /** The pause before a pass of the sorter, so that one pass serves a burst of commits. */
 export const sortPauseMs = 10;
+/** How long a sort waits until the archive has the segment. */
+export const sortUploadWaitMsMax = 15_000;
 /** The pause before a failed or postponed sort is tried again. */
 export const sortRetryMs = 10_000;
 /** The part of a sorted chunk that is written and fsynced at once. An append can wait for that fsync. */

@@ -78,7 +78,7 @@ export class PartitionRead {
     return this.#bytes === 0 && (this.#isAtLimit || this.hasMore);
   }
 
-  /** Whether the answer has batches of it from the disk. */
+  /** Whether the response has batches of it from the disk. */
   get isFromDisk(): boolean {
     return this.#isFromDisk && this.#bytes > 0;
   }
@@ -250,12 +250,12 @@ export class PartitionRead {
 
   /** Adds the first batches, up to `bytesMax`. Returns their size, and the next one. */
   add(
-    joined: Batches,
+    read: Batches,
     bytesMax: number,
   ): { readonly bytes: number; readonly leftOut: Uint8Array | undefined } {
     let bytes = 0;
     let count = 0;
-    let batches = joined;
+    let batches = read;
     for (let batch; (batch = batches[count]) !== undefined;) {
       if (bytes + batch.length <= bytesMax) {
         bytes += batch.length;

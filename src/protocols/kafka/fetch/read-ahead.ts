@@ -32,7 +32,7 @@ interface Range {
  * Reads the next batches of a connection's partitions from the disk while the client works on the
  * last ones. Kafka's clients have one fetch in flight, so the disk and the client would wait for each other.
  *
- * - A read begins when two fetches in a row have continued each other, or when an answer from the disk is full. A client
+ * - A read begins when two fetches in a row have continued each other, or when a response from the disk is full. A client
  *   that reads a little causes none.
  * - Reads use only spare memory, never wait for it, and run one at a time.
  * - Batches are returned only if the partition has lost no records since. Permissions are the
@@ -64,7 +64,7 @@ export class ReadAhead {
     this.#note(log, to, bytesMax, isolation, this.#ranges.get(log)?.offset === from);
   }
 
-  /** The next fetch will begin with this partition, because the answer was full. */
+  /** The next fetch will begin with this partition, because the response was full. */
   expect(log: PartitionReader, offset: number, bytesMax: number, isolation: Isolation): void {
     const range = this.#ranges.get(log);
     const isBegun = range?.offset === offset && range.isPlanned && !range.isAsked;

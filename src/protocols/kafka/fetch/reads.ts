@@ -259,7 +259,7 @@ export class FetchReads {
     return responses;
   }
 
-  /** After a full answer, the next one has the partitions that were left out, and then those that were served. */
+  /** After a full response, the next one has the partitions that were left out, and then those that were served. */
   #readAhead(): void {
     const maxBytes = this.#maxBytes;
     const served = this.#all.filter(({ isFromDisk }) => isFromDisk);

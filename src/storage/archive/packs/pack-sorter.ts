@@ -2,10 +2,12 @@
  * Sorts the section `log` of a pack by partition, in the same chunks as a segment (`storage/log/sorted`). The frames
  * of a pack are read twice, for its digest and for its upload, so they are sorted twice too.
  */
+import { isMainThread } from "node:worker_threads";
 import { crc32 } from "node:zlib";
 import { concatBytes, freeBuffer, NOT_RETRYABLE, ProglogError, putU32, putU64 } from "#base";
 import type { Entry } from "#base";
 import { directoryOf, type Frames, indexAfter, sortInPlace, wholeFramesBytes } from "#storage/log";
+import * as limits from "../limits.ts";
 import { RUNS_BYTES_MAX } from "./row.ts";
 
 /** A row of the section `runs`: position u32 · first index u64 · next index u64. The chunk's head and directory follow. */
@@ -33,7 +35,7 @@ export class PackSorter {
 
   /** `onStored` gets the bytes of the section in order. They are valid only during the call. */
   constructor(chunkBytes: number, onStored: (bytes: Uint8Array) => void) {
-    this.#chunkBytes = chunkBytes;
+    this.#chunkBytes = Math.min(chunkBytes, isMainThread ? limits.eventLoopChunkBytes : Infinity);
     this.#onStored = onStored;
   }
 

@@ -16,7 +16,7 @@ export type Download = (range: ByteRange) => Promise<Uint8Array>;
 interface ListedChunk extends SortedChunk {
   readonly entries: IndexRange;
   readonly directory: Uint8Array;
-  runs?: readonly Run[];
+  runs?: readonly Run[] | undefined;
 }
 
 export class SortedPack {
@@ -49,6 +49,15 @@ export class SortedPack {
 
   get chunks(): readonly SortedChunk[] {
     return this.#chunks;
+  }
+
+  get directoryBytes(): number {
+    return this.#chunks.reduce((sum, { directoryBytes }) => sum + directoryBytes, 0);
+  }
+
+  /** `runsOf` then decodes the directories again. */
+  dropRuns(): void {
+    for (const chunk of this.#chunks) chunk.runs = undefined;
   }
 
   isSorted(index: number): boolean {
@@ -118,9 +127,19 @@ export class SortedPacks {
     if (this.#kept.size > limits.sortedPacksMax) this.#kept.delete(oldest);
     try {
       const pack = await kept.opening;
+      this.#dropRunsBesides(pack);
       return pack && (kept.pack = pack);
     } finally {
       if (kept.pack === undefined && this.#kept.get(key) === kept) this.#kept.delete(key);
+    }
+  }
+
+  #dropRunsBesides(used: SortedPack | undefined): void {
+    let bytes = 0;
+    for (const { pack } of [...this.#kept.values()].reverse()) {
+      if (pack === undefined || pack === used) continue;
+      bytes += pack.directoryBytes;
+      if (bytes > limits.decodedDirectoryBytesMax) pack.dropRuns();
     }
   }
 

@@ -77,7 +77,7 @@ export class ColdRuns {
     return run?.bytes !== undefined;
   }
 
-  /** Begins to download about `aheadBytes` from the offset on, as far as runs continue each other. Never rejects. */
+  /** Begins to download about `aheadBytes` from the offset on, as far as runs continue each other. Rejects only for a bug. */
   async fetchAhead(request: RunRequest, demand: Demand, isAwaited = false): Promise<void> {
     const { id, limit } = request;
     let { offset, index } = request;
@@ -126,7 +126,7 @@ export class ColdRuns {
 
   async #runsAt(index: number, id: PartitionId): ReturnType<RunSource["runsAt"]> {
     const { source } = this;
-    return source && this.#fetcher.inTime(() => source.runsAt(index, id)).catch(unlessOurs);
+    return source && this.#fetcher.inTime(() => source.runsAt(index, id)).catch(ignoreUnlessBug);
   }
 
   /** Runs and entries share the cold cache. */
@@ -175,7 +175,7 @@ export class ColdRuns {
       if (waiting.has(run))
         await this.#fetcher.request(run.demand.subject, download, takeNeighbours);
     } catch (error) {
-      unlessOurs(error);
+      ignoreUnlessBug(error);
     } finally {
       // A request can fail while it waits for its slot.
       if (waiting.has(run)) takeNeighbours();
@@ -258,8 +258,7 @@ function positionOf(runs: readonly FetchedRun[], offset: number): number {
   return firstIndexWhere(runs.length, (at) => (runs[at] as FetchedRun).to > offset);
 }
 
-/** For `catch`: only our own mistakes are thrown. */
-function unlessOurs(error: unknown): undefined {
+function ignoreUnlessBug(error: unknown): undefined {
   if (!(error instanceof ProglogError)) throw error;
   return undefined;
 }

@@ -18,9 +18,15 @@ export class CommittedLevel {
    */
   get isReached(): boolean {
     const { appender, committed } = this.#deps;
-    if (appender.control.featureLevel < this.#level) this.#levelIndex = undefined;
-    else this.#levelIndex ??= appender.lastIndex;
+    this.look();
     const { index } = committed;
     return index >= (this.#levelIndex ?? Infinity) && index <= appender.commitIndex;
+  }
+
+  /** The first look must wait for all entries up to the last one, so an early one makes `isReached` true sooner. */
+  look(): void {
+    const { appender } = this.#deps;
+    if (appender.control.featureLevel < this.#level) this.#levelIndex = undefined;
+    else this.#levelIndex ??= appender.lastIndex;
   }
 }

@@ -37,6 +37,10 @@ export class SortPolicy {
     return this.#level.isReached;
   }
 
+  noteCommit(): void {
+    this.#level.look();
+  }
+
   /** Readers scan a smaller segment in one step anyway. */
   get segmentBytesMin(): number {
     return this.#deps.options.sortedChunkBytes * limits.sortedSegmentFractionMin;

@@ -32,6 +32,8 @@ export class Sorter {
   /** The first index of the active segment at the last pass, and its size at which the next pass is due. */
   #seenIndex = 0;
   #dueBytes = 0;
+  /** When each segment first had to wait for the archive. */
+  readonly #heldSinceMs = new WeakMap<Segment, number>();
 
   constructor(deps: SorterDeps) {
     this.#deps = deps;
@@ -56,6 +58,7 @@ export class Sorter {
   /** Call this after each commit. */
   noteCommit(): void {
     const { active } = this.#deps.segments;
+    this.#deps.policy.noteCommit();
     const hasRolled = active.firstIndex !== this.#seenIndex;
     if (hasRolled && this.#isCommitted(active.firstIndex)) {
       [this.#seenIndex, this.#dueBytes] = [active.firstIndex, 0];
@@ -92,6 +95,7 @@ export class Sorter {
     }
     if (!this.#deps.policy.isAllowed) return limits.reclaimBusyPauseMs;
     const tried = new Set<Segment>();
+    let pauseMs = Infinity;
     // A segment that is sealed during the pass comes before the older ones.
     for (let seenIndex = -1, waiting: Segment[] = []; !this.#loop.signal.aborted;) {
       if (seenIndex !== this.#seenIndex) waiting = this.#candidates();
@@ -100,9 +104,20 @@ export class Sorter {
       if (segment === undefined) break;
       if (tried.has(segment) || !this.#isCandidate(segment)) continue;
       tried.add(segment);
-      await this.#loop.attempt(() => this.#sortIfWorth(segment, waiting));
+      if (this.#awaitsUpload(segment)) pauseMs = limits.reclaimBusyPauseMs;
+      else await this.#loop.attempt(() => this.#sortIfWorth(segment, waiting));
     }
-    return Infinity;
+    return pauseMs;
+  }
+
+  /** A new file would make the archive's writer discard the pack that it is building from the old one. */
+  #awaitsUpload(segment: Segment): boolean {
+    const { hold, options } = this.#deps;
+    if (this.#loop.isHurried || segment.end.index <= hold.firstHeld()) return false;
+    const nowMs = options.clock.monotonic();
+    const sinceMs = this.#heldSinceMs.get(segment) ?? nowMs;
+    this.#heldSinceMs.set(segment, sinceMs);
+    return nowMs - sinceMs < limits.sortUploadWaitMsMax;
   }
 
   async #lookForWork(): Promise<void> {

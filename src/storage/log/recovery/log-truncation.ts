@@ -182,7 +182,9 @@ export class LogTruncation {
     const inputs = segments.from(segment);
     const { position, before } = await segment.positionBefore(fromIndex);
     const indexes = await segment.loadIndexes(appender.control.featureLevel);
-    if (segment.isSorted) await unsort(options, segment, indexes, swap);
+    const finding = segment.sortedFile();
+    if ((finding instanceof Promise ? await finding : finding) !== undefined)
+      await unsort(options, segment, { indexes, keptBytes: position }, swap);
     // The mark says that all entries before it are durable.
     if (!options.fsync) await appender.syncWritten();
     const steps = async (): Promise<void> => {

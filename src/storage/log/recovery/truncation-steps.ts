@@ -24,9 +24,11 @@ import { type StateFile, type SyncedMark, syncedMarkAt } from "../format/state-f
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import type { Indexes } from "../segment/indexes.ts";
+import { scanSegment } from "../segment/scan.ts";
 import type { RunSwap } from "../segment/segment-editor.ts";
 import {
   COLD_FILE,
+  damagedFile,
   INSTALL_FILE,
   listFiles,
   readWhole,
@@ -73,13 +75,13 @@ export async function truncateFile(disk: Disk, path: string, sizeBytes: number):
 }
 
 /**
- * Replaces a sorted file by its restored frames, damaged or not, because a sorted chunk cannot be cut. If the disk is
- * full, nothing has changed, and the error is `RESOURCE_EXHAUSTED`.
+ * Replaces a sorted file by its restored frames, because a sorted chunk cannot be cut. Only those after `keptBytes` may
+ * be damaged. Nothing has changed after `DATA_LOSS`, or after `RESOURCE_EXHAUSTED` for a full disk.
  */
 export async function unsort(
   { disk, files }: ResolvedLogOptions,
   segment: Segment,
-  indexes: Indexes,
+  { indexes, keptBytes }: { readonly indexes: Indexes; readonly keptBytes: number },
   swap: RunSwap,
 ): Promise<void> {
   const { sizeBytes, damage } = segment;
@@ -98,6 +100,9 @@ export async function unsort(
     } finally {
       await file.close();
     }
+    // A read error gives zeros, and may be temporary.
+    if (!(await isIntact(disk, path, segment, keptBytes)))
+      throw damagedFile(segment.path("log"), "cannot be read");
   };
   const rename = (name: string): Promise<void> => atomically(disk.rename(path, name));
   const steps = async (): Promise<void> => {
@@ -112,6 +117,19 @@ export async function unsort(
   } finally {
     await files.discard(path);
   }
+}
+
+/** Whether a copy of a segment's file begins with this many bytes of intact entries. */
+async function isIntact(
+  disk: Disk,
+  path: string,
+  { head, start }: Segment,
+  sizeBytes: number,
+): Promise<boolean> {
+  const file = await disk.open(path, "read");
+  const scan = { file, sizeBytes, salt: head.salt, position: 0, cursor: start };
+  const { damage, endPosition } = await scanSegment(scan).finally(() => file.close());
+  return endPosition === sizeBytes && damage.every(({ fence }) => fence !== undefined);
 }
 
 /**

@@ -6,6 +6,8 @@ import { type Layout, SortedFile } from "../sorted/sorted-file.ts";
 export class KnownLayout {
   readonly #cache: ChunkCache;
   #layout: Layout | undefined;
+  /** Whether the next use must look again. Until then, writers must still take a sorted file for one. */
+  #isStale = false;
   #finding: Promise<Layout> | undefined;
 
   constructor(cache: ChunkCache) {
@@ -13,7 +15,7 @@ export class KnownLayout {
   }
 
   get isKnown(): boolean {
-    return this.#layout !== undefined;
+    return this.#layout !== undefined && !this.#isStale;
   }
 
   get sorted(): SortedFile | undefined {
@@ -23,6 +25,7 @@ export class KnownLayout {
   /** For a file that this process has written. */
   set(sorted: SortedFile | undefined): void {
     this.#layout = { sorted, isCertain: true };
+    this.#isStale = false;
     this.cancel();
   }
 
@@ -34,15 +37,18 @@ export class KnownLayout {
   /** Lets the next reads see the disk again. */
   refresh(): void {
     this.#cache.forget(this.sorted?.frames.chunks ?? []);
-    if (this.#layout?.isCertain === false) this.#layout = undefined;
+    this.#isStale = this.#layout?.isCertain === false;
   }
 
   async find(file: DiskFile, sizeBytes: number, salt: Uint8Array): Promise<SortedFile | undefined> {
     const finding = (this.#finding ??= SortedFile.open(file, { sizeBytes, salt }, this.#cache));
     try {
-      const layout = await finding;
-      if (this.#finding === finding) this.#layout = layout;
-      return layout.sorted;
+      const found = await finding;
+      if (this.#finding !== finding) return found.sorted;
+      // A read error can hide all chunks.
+      this.#layout = found.isCertain ? found : { ...found, sorted: found.sorted ?? this.sorted };
+      this.#isStale = false;
+      return this.sorted;
     } finally {
       if (this.#finding === finding) this.#finding = undefined;
     }

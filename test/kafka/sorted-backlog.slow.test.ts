@@ -1,0 +1,74 @@
+/** A consumer catches up on segments that a server has sorted by itself. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { decodeBatch, encodeBatch, splitBatches } from "../../src/base/index.ts";
+import { ReadAhead } from "../../src/protocols/kafka/fetch/read-ahead.ts";
+import { CREATE_TOPICS, FETCH, PRODUCE } from "../../src/protocols/kafka/messages/index.ts";
+import { TailCache } from "../../src/storage/log/read/tail-cache.ts";
+import { Segment } from "../../src/storage/log/segment/segment.ts";
+import { watchFreedBuffers } from "../support/freed-buffers.ts";
+import { KafkaClient } from "../support/kafka-client.ts";
+import { startServer } from "../support/server.ts";
+import { until } from "../support/until.ts";
+
+const PARTITIONS = 16;
+const RECORDS = 600;
+const PARTITION_BYTES_MAX = 100_000;
+const timeoutMs = 30_000;
+
+const valueAt = (partition: number, offset: number): string => `${partition} ${offset}`.padEnd(500);
+
+test("a consumer gets every record of sorted segments, whose buffers are read ahead and freed", async (t) => {
+  const swaps = t.mock.method(Segment.prototype, "useFile").mock;
+  const agent = await startServer(t, { kafkaPort: "auto", segmentBytes: 2 * 2 ** 20 });
+  using client = await KafkaClient.open(agent.kafkaAddress ?? "");
+  const topics = [{ name: "t", numPartitions: PARTITIONS, replicationFactor: -1 }];
+  await client.ask(CREATE_TOPICS, 4, { topics, timeoutMs });
+  const offsets = Array.from({ length: PARTITIONS }, () => 0);
+  for (let offset = 0; offset < RECORDS; offset++) {
+    const partitionData = offsets.map((_, index) => ({
+      index,
+      records: encodeBatch([{ value: Buffer.from(valueAt(index, offset)) }], { nowMs: 1 }),
+    }));
+    await client.ask(PRODUCE, 9, {
+      acks: -1,
+      timeoutMs,
+      topicData: [{ name: "t", partitionData }],
+    });
+  }
+  await until(() => swaps.calls.filter(({ arguments: [file] }) => file.sorted).length === 2);
+
+  t.mock.method(TailCache.prototype, "read", () => undefined);
+  const freed = watchFreedBuffers(t);
+  const takes = t.mock.method(ReadAhead.prototype, "take").mock;
+  const fetch = async (): Promise<void> => {
+    const partitions = offsets.map((fetchOffset, partition) => {
+      return { partition, fetchOffset, partitionMaxBytes: PARTITION_BYTES_MAX };
+    });
+    const request = { maxBytes: 3 * PARTITION_BYTES_MAX, topics: [{ topic: "t", partitions }] };
+    const { responses } = await client.ask(FETCH, 12, request);
+    for (const { partitionIndex: at, records } of responses[0]?.partitions ?? []) {
+      const batches = splitBatches(records ?? new Uint8Array());
+      for (const { offset, value } of batches.flatMap((batch) => decodeBatch(batch))) {
+        assert.deepEqual(
+          [offset, String(value && Buffer.from(value))],
+          [offsets[at], valueAt(at, offset)],
+        );
+        offsets[at] = offset + 1;
+      }
+    }
+  };
+  await fetch();
+  takes.resetCalls();
+  await fetch();
+  assert.ok(
+    await takes.calls[0]?.result,
+    "the first partition that was left out is not read ahead",
+  );
+  assert.ok(
+    freed.some((bytes) => bytes > PARTITION_BYTES_MAX / 2),
+    "no sent batches are freed",
+  );
+  for (let left = RECORDS; left > 0 && Math.min(...offsets) < RECORDS; left--) await fetch();
+  assert.deepEqual(new Set(offsets), new Set([RECORDS]));
+});
