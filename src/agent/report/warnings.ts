@@ -321,7 +321,7 @@ function* ofLevel(status: ClusterStatus, { config, levelRefusal }: ServerFacts):
   if (levelRefusal === undefined || leader !== name) return;
   const cost =
     featureLevel < SPARSE_LEVEL
-      ? "removed records or idle producers keep costing files, space and time"
+      ? "removed records, idle producers or unsorted small batches keep costing files, space and time"
       : "backlogs of small batches stay slow to read, idle producers keep costing space, and produce() can lose its idempotence";
   yield warning(
     "level-too-low",
