@@ -70,7 +70,7 @@ const METERED_MIB = {
   /** The sorted chunks from which entries are being restored, in the log and in the archive. */
   sortedChunkCacheBytes: [5, 10, 20, 64],
   /** Entries that were downloaded from the archive. */
-  coldCacheBytes: [12, 28, 40, 192],
+  coldCacheBytes: [12, 28, 48, 192],
   /** The records that wait for workers. */
   workerCacheBytes: [8, 24, 64, 256],
   /** Of these, one read for the cursors of all partitions of a topic. */
@@ -81,7 +81,7 @@ const METERED_MIB = {
   poolThreadYoungBytes: [2, 4, 8, 8],
   schemaThreadYoungBytes: [3, 6, 24, 24],
   /** A schema thread keeps its schemas parsed. Beyond this size, a new thread replaces it. */
-  schemaCacheBytes: [24, 48, 88, 96],
+  schemaCacheBytes: [24, 48, 80, 96],
 } as const;
 
 const COUNTS = {

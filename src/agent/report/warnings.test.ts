@@ -478,7 +478,7 @@ describe("warnings", () => {
     const { said, facts, observer } = server();
     const levelRefusal = "merges need more";
     assert.match(said({ featureLevel: 5 }, { levelRefusal }), /^warning level-too-low: .* 5,/);
-    assert.match(said({ featureLevel: 6 }, { levelRefusal }), /6, so idle producers/);
+    assert.match(said({ featureLevel: 6 }, { levelRefusal }), /6, so backlogs .* idle producers/);
     assert.equal(said({ featureLevel: 5, leader: "b" }, { levelRefusal }), "");
     const config = { ...facts.config, featureLevelMax: 5 };
     assert.equal(said({ featureLevel: 5 }, { config }), "");

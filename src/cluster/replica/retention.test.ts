@@ -18,7 +18,7 @@ test("the removals of a partition wait for the end of its round of compaction", 
     control: { logStart: {} },
     committedTopics: { table: { size: 1, all: [] } },
     retention: {
-      reclaim: { needsSparseLevel: false },
+      reclaim: { needsSparseLevel: false, sorter: { needsLevel: false } },
       planLogStart: () => undefined,
       planExpiry: () => Promise.resolve(undefined),
       topics: { findFirstNeededIndex: () => Promise.resolve() },
