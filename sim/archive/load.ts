@@ -14,8 +14,12 @@ const TARGETS: readonly TopicPartition[] = [
   { topic: "stock", partition: 1 },
 ];
 const CHANGES_PER_MINUTE = 90;
+/** Small records of all topics in turn, so that a segment and its pack are worth sorting. */
+const BURST = { perMinute: 12, rounds: 5 } as const;
 /** Errors of a rewrite: the log has changed meanwhile, or the disk is full or fails. */
 const REWRITE_CODES: readonly unknown[] = ["UNAVAILABLE", "ENOSPC", "EIO", "STORAGE_FAILED"];
+
+type Call = (replica: Replica, log: Log, machine: ReplicaMachine) => Promise<unknown>;
 
 /** Clients that append, delete and erase. They check nothing: the history has what was committed. */
 export class Load {
@@ -24,19 +28,30 @@ export class Load {
   topicRecords = 0;
   readonly #random: Random;
   readonly #stops: (() => void)[];
+  readonly #every: (perMinute: number, call: Call) => () => void;
   #producer: (ProducerIdentity & { sequence: number }) | undefined;
 
   /** `leaders`: the machines that take requests now. */
   constructor(world: World, perSecond: number, leaders: () => readonly ReplicaMachine[]) {
     const random = (this.#random = world.random("load"));
-    const every = (perMinute: number, call: (replica: Replica, log: Log) => Promise<void>) =>
+    this.#every = (perMinute, call) =>
       world.every(random, perMinute, () => {
         for (const machine of leaders()) ask(machine, call);
       });
     this.#stops = [
-      every(60 * perSecond, (replica) => this.append(replica, this.#target())),
-      every(CHANGES_PER_MINUTE, (replica, log) => this.#change(replica, log)),
+      this.#every(60 * perSecond, (replica) => this.append(replica, this.#target())),
+      this.#every(CHANGES_PER_MINUTE, (replica, log, machine) =>
+        this.#change(replica, log, machine),
+      ),
     ];
+  }
+
+  startBursts(): void {
+    const burst = async (replica: Replica): Promise<void> => {
+      for (let round = 0; round < BURST.rounds; round++)
+        for (const to of TARGETS.slice(1)) await this.append(replica, to, 1);
+    };
+    this.#stops.push(this.#every(BURST.perMinute, burst));
   }
 
   stop(): void {
@@ -48,14 +63,14 @@ export class Load {
   }
 
   /** No value is a part of another one, so that objects can be searched for it. */
-  async append(replica: Replica, to: TopicPartition): Promise<void> {
+  async append(replica: Replica, to: TopicPartition, bytesMax = 500): Promise<void> {
     const isDefault = to === DEFAULT_TARGET;
     if (!isDefault && replica.topicTable.named(to.topic) === undefined) {
       const partitions = TOPICS[to.topic as keyof typeof TOPICS];
       return replica.appends.changeTopic({ kind: "create", name: to.topic, partitions });
     }
     this.appends += 1;
-    const value = Buffer.from(`<${this.appends}>`.padEnd(below(this.#random, 500), "."));
+    const value = Buffer.from(`<${this.appends}>`.padEnd(below(this.#random, bytesMax), "."));
     const producer = isDefault ? this.#producer : undefined;
     const stamp = producer && { ...producer, sequence: producer.sequence++ };
     try {
@@ -68,7 +83,7 @@ export class Load {
     if (!isDefault) this.topicRecords += 1;
   }
 
-  async #change(replica: Replica, log: Log): Promise<void> {
+  async #change(replica: Replica, log: Log, machine: ReplicaMachine): Promise<void> {
     const random = this.#random;
     const to = this.#target();
     const draw = below(random, 20);
@@ -90,7 +105,7 @@ export class Load {
     } else if (draw < 15) {
       this.#producer = { ...(await replica.appends.createProducer("")), sequence: 0 };
     } else if (draw < 18) {
-      await reclaim(log);
+      await reclaim(log, machine);
     } else {
       // All but one partition, or all: then the log start moves, and segments are deleted.
       const kept = chance(random, 0.3) ? to : undefined;
@@ -103,7 +118,7 @@ export class Load {
   }
 }
 
-/** Rewrites segments sooner than the log would. A merge can be the first to find the damage that a fault has made. */
+/** Rewrites segments sooner than the log would. A merge or a sort can be the first to find the damage that a fault has made. */
 export function reclaim(log: Log, machine?: Pick<ReplicaMachine, "wasDamaged">): Promise<void> {
   return log.retention.reclaim.run().catch((error: unknown) => {
     const { code } = error as { readonly code?: unknown };
@@ -115,14 +130,11 @@ export function reclaim(log: Log, machine?: Pick<ReplicaMachine, "wasDamaged">):
 }
 
 /** Sends a request to a machine. Any `ProglogError` is an allowed answer. */
-export function ask(
-  machine: ReplicaMachine,
-  call: (replica: Replica, log: Log) => Promise<unknown>,
-): void {
+export function ask(machine: ReplicaMachine, call: Call): void {
   machine.run(() => {
     const { replica, log } = machine;
     if (replica === undefined || log === undefined) return;
-    call(replica, log).catch((error: unknown) => {
+    call(replica, log, machine).catch((error: unknown) => {
       if (!(error instanceof ProglogError)) throw error;
     });
   }, true);

@@ -6,7 +6,7 @@
 import { isIncomplete } from "../../src/storage/archive/index.ts";
 import { below, DEFAULT_TARGET, ProglogError, type Random } from "../../src/base/index.ts";
 import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
-import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
+import { DEFAULT_MINUTES, type RunOptions, type RunResult, violationOf } from "../outcome.ts";
 import { finale } from "../replica/finale.ts";
 import { type DiskCluster, startStorageFaults } from "../replica/storage-faults.ts";
 import { ReplicaCluster } from "../replica/cluster.ts";
@@ -37,6 +37,8 @@ export async function runArchive(options: RunOptions): Promise<RunResult> {
   const { world, violations } = stage;
   const restore = collectRejections((error) => violations.push(violationOf(error)));
   try {
+    // A short storm needs its few segments for the other traffic.
+    if (options.minutes >= DEFAULT_MINUTES) load.startBursts();
     await run.storm(60_000 * options.minutes);
     await run.settle();
     await finale(play);

@@ -129,7 +129,7 @@ export class Host extends DiskMachine {
         segmentBytes: this.segmentBytesMax,
         scrubBytesPerSecond: 256 * 1024,
       },
-      { disk: this.disk, onFailure, hasOthers: true, waitsIfNew: true, ports, ...this.sorting },
+      { disk: this.disk, onFailure, hasOthers: true, waitsIfNew: true, ports },
     );
     if (life !== this.process.life) return;
     this.data = data;

@@ -48,7 +48,6 @@ export interface DataLogOptions {
   readonly offline?: boolean | undefined;
   /** See `LogOptions`. */
   readonly salvages?: boolean | undefined;
-  readonly sortedChunkBytes?: number | undefined;
   readonly ports?: AgentPorts | undefined;
 }
 
@@ -72,7 +71,6 @@ export async function openDataLog(
   const { observer, onFailure, disk, hasOthers = false, hadOthers } = options;
   const { mustExist = false, readOnly = false, waitsIfNew = false, offline, ports } = options;
   const { clock, random, jobs } = ports ?? {};
-  const { sortedChunkBytes } = options;
   if (mustExist) await refuseEmpty(settings.dataDir);
   const directory = await openDataDirectory(settings.dataDir, {
     name: settings.nodeName || undefined,
@@ -110,7 +108,6 @@ export async function openDataLog(
       ...(clock === undefined ? {} : { clock }),
       ...(random === undefined ? {} : { random }),
       ...(jobs === undefined ? {} : { jobs }),
-      ...(sortedChunkBytes === undefined ? {} : { sortedChunkBytes }),
       ...(observer === undefined ? {} : { observer }),
       ...(onFailure === undefined ? {} : { onFailure }),
     });
