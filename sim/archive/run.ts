@@ -124,7 +124,9 @@ export class ArchiveRun {
         world.note("store down", archive.bucket.downUntilMs);
       }),
       ...rivals.map((rival) => world.every(random, RIVAL_KILLS_PER_MINUTE, () => rival.restart())),
-      world.every(random, 20, () => ask(anyArchiver().machine, (_, log) => reclaim(log))),
+      world.every(random, 20, () =>
+        ask(anyArchiver().machine, (_, log, machine) => reclaim(log, machine)),
+      ),
     ];
     for (const { machine } of rivals) world.after(below(random, ms), () => machine.start());
     await this.play.run(ms);
