@@ -10,7 +10,7 @@ import { snapshotOf, SUBJECTS } from "./snapshot.ts";
 import { runSolo } from "./solo.ts";
 
 /** At least the number of pairs. */
-const SCHEDULES = 1_200;
+const SCHEDULES = 1_300;
 
 async function traceOf(schedule: Schedule): Promise<string[]> {
   const lines: string[] = [];
