@@ -19,7 +19,7 @@ const SEEDS = {
   batches: 2,
   delays: 3,
   archive: 2,
-  transactions: 2,
+  transactions: 3,
   compaction: 2,
   tiering: 1,
   years: 1,
