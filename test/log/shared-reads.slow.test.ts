@@ -168,7 +168,7 @@ test("partitions that are read one after the other share a pass if they name eac
   await rig.log.close();
 });
 
-test("partitions with different lags share one pass, also if their windows do not fit into the cache", async (t) => {
+test("partitions with different lags share one pass, even if their windows do not fit in the cache", async (t) => {
   const services = await Services.start({ clock: new ManualClock(), segmentBytesMax: 1e9 });
   const { rig } = services;
   while (rig.log.entries.sizeBytes < 1.5 * memoryPlan().windowCacheBytes) {
