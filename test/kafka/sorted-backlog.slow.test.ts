@@ -71,4 +71,30 @@ test("a consumer gets every record of sorted segments, whose buffers are read ah
   );
   for (let left = RECORDS; left > 0 && Math.min(...offsets) < RECORDS; left--) await fetch();
   assert.deepEqual(new Set(offsets), new Set([RECORDS]));
+
+  await t.test(
+    "a session serves neighbouring partitions together, in any order of the request",
+    async () => {
+      using other = await KafkaClient.open(agent.kafkaAddress ?? "");
+      const partitions = [9, 8, 7, 3, 15, 1, 12, 2].map((partition) => {
+        return { partition, fetchOffset: 0, partitionMaxBytes: PARTITION_BYTES_MAX };
+      });
+      const maxBytes = 3 * PARTITION_BYTES_MAX;
+      const expected = t.mock.method(ReadAhead.prototype, "expect").mock;
+      const request = { maxBytes, sessionEpoch: 0, topics: [{ topic: "t", partitions }] };
+      const { sessionId } = await other.ask(FETCH, 12, request);
+      const planned = expected.calls.map(({ arguments: [log] }) => log.partition);
+      assert.deepEqual(planned, [9, 8, 7, 1, 2, 3]);
+      const { responses } = await other.ask(FETCH, 12, {
+        maxBytes,
+        sessionId,
+        sessionEpoch: 1,
+        topics: [],
+      });
+      assert.deepEqual(
+        responses[0]?.partitions.map((each) => each.partitionIndex),
+        [1, 2, 3],
+      );
+    },
+  );
 });

@@ -71,6 +71,23 @@ describe("a sorted segment", () => {
     });
   }
 
+  test("is read without its index once the directories are in memory", async () => {
+    const services = await sortedBacklog();
+    await restart(services);
+    const indexReadsOf = async (place: (typeof PLACES)[number]): Promise<number> => {
+      let count = 0;
+      services.disk.onCall = ({ kind, path }) => {
+        if (kind === "read" && path.endsWith(".parts")) count++;
+      };
+      await services.readAll([place], 1e6);
+      services.disk.onCall = undefined;
+      return count;
+    };
+    assert.ok((await indexReadsOf("b/2")) > 0);
+    assert.equal(await indexReadsOf("a/1"), 0);
+    await services.rig.log.close();
+  });
+
   test("is read once for a follower, and the memory is freed", async () => {
     const clock = new ManualClock();
     const heldBytes = heldEntries.bytes;

@@ -15,9 +15,9 @@ const PROTOCOLS = ["Kafka", "gRPC", "HTTP"] as const;
 const BACKLOG = { topic: "events", partitions: 10, records: 60, consumers: 50 };
 const READ_DELAY_MS = 160;
 const APPENDS_PER_SECOND = 100;
-/** Only `pread64` stops in the tracer, so writes and sockets keep their speed. */
+/** Only reads of files stop in the tracer, so writes and sockets keep their speed. */
 const SLOW_READS =
-  `strace -D -f --seccomp-bpf -o /dev/null -e trace=pread64 -e inject=pread64:delay_enter=${READ_DELAY_MS * 1_000}`.split(
+  `strace -D -f --seccomp-bpf -o /dev/null -e trace=pread64,preadv -e inject=pread64,preadv:delay_enter=${READ_DELAY_MS * 1_000}`.split(
     " ",
   );
 

@@ -115,6 +115,11 @@ export const sortedSliceRoundsMax = 4;
 export const sortedChunkIdleMs = 1_000;
 /** The chunks from which one read of a partition loads runs concurrently. */
 export const sortedReadsMax = 16;
+/** A read may return this fraction less than was requested, in order to end with a whole chunk. */
+export const sortedPostponedFraction: number = 1 / 8;
+/** The adjacent reads that share one system call, and their total size. Other flows wait for the whole call. */
+export const mergedReadsMax = 64;
+export const mergedReadBytesMax: number = 1 * MiB;
 /** Segment files that are open for reading. */
 export const openSegmentsMax = 64;
 /** Segments that all readers of a log together read ahead. Each takes an open file and the memory of its batches. */

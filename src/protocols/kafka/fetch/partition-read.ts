@@ -83,6 +83,12 @@ export class PartitionRead {
     return this.#isFromDisk && this.#bytes > 0;
   }
 
+  /** Whether it has no batches yet, and its next ones are not in the log's memory. */
+  get needsDisk(): boolean {
+    if (this.#bytes > 0 || !this.hasMore || this.#ends === undefined) return false;
+    return this.#log?.readCached(this.#next, 1, this.#context.isolation) === undefined;
+  }
+
   get batches(): Batches {
     return this.#batches;
   }
@@ -148,7 +154,11 @@ export class PartitionRead {
    * The next batches: at most `bytesMax`, or one. None after an error, and none from the disk after `diskEndMs`.
    * A consumer at the tail usually gets them synchronously, because promises would cost more than the read.
    */
-  next(bytesMax: number, diskEndMs: number): Batches | Promise<Batches> {
+  next(
+    bytesMax: number,
+    diskEndMs: number,
+    beforeDiskRead?: () => void,
+  ): Batches | Promise<Batches> {
     const log = this.#log as PartitionReader;
     const wanted = Math.max(1, bytesMax);
     this.skippedBytes = 0;
@@ -156,6 +166,7 @@ export class PartitionRead {
       const cached = log.readCached(this.#next, wanted, this.#context.isolation);
       if (cached === undefined && performance.now() >= diskEndMs) return [];
       this.#isFromDisk = cached === undefined;
+      if (this.#isFromDisk) beforeDiskRead?.();
       const isReady =
         cached !== undefined &&
         !this.#mustSkip(cached) &&
@@ -277,7 +288,7 @@ export class PartitionRead {
     this.#isAtLimit = true;
   }
 
-  /** Reads ahead what the next fetch will ask for, and returns its size. `bytesMax` is the limit of the request. */
+  /** Reads ahead what this fetch or the next one will ask for, and returns its size. `bytesMax` is the limit of the request. */
   expectNext(bytesMax: number): number {
     if (this.#log === undefined || this.errorCode !== KAFKA_ERROR.none || this.#isAtEnd) return 0;
     const stepBytes = Math.min(bytesMax, this.#bytesMax);

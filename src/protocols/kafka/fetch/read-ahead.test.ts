@@ -15,6 +15,8 @@ const BATCH = new Uint8Array(MiB);
 class Partition {
   readonly reads: number[] = [];
   readonly highWatermark = 100;
+  topicId = 1;
+  partition = 0;
   erasures = 0;
   lowest: number | "deleted" = 0;
   onRead = (): Uint8Array[] => [BATCH];
@@ -49,7 +51,7 @@ async function settle(reads = 1): Promise<void> {
   for (let turn = 0; turn <= 2 * reads; turn++) await nextTurn();
 }
 
-test("the next batches are read after two fetches in a row, and counted until they are taken", async () => {
+test("after a seek, batches are read only after two consecutive fetches, and counted until they are taken", async () => {
   const { memory, account, fetched, take } = connect();
   const log = new Partition();
   fetched(log, 7, 3, 98, 99);
@@ -67,12 +69,39 @@ test("the next batches are read after two fetches in a row, and counted until th
   assert.deepEqual(log.reads, [2, 3]);
 });
 
-test("a fetch does not wait for the reads of other partitions", async () => {
+test("the first response from the disk begins a read", async () => {
+  const { fetched } = connect();
+  const log = new Partition();
+  fetched(log, 7);
+  await settle();
+  assert.deepEqual(log.reads, [8]);
+});
+
+test("the partitions of a topic are read concurrently in their order, and the next topic after them", async () => {
+  const { fetched } = connect();
+  const logs = [2, 0, 1].map((partition) => Object.assign(new Partition(), { partition }));
+  const other = Object.assign(new Partition(), { topicId: 2 });
+  const ended: string[] = [];
+  for (const log of [...logs, other]) {
+    log.onRead = () => {
+      const begun = [...logs, other].filter(({ reads }) => reads.length > 0).length;
+      ended.push(`${log.topicId}/${log.partition} of ${begun}`);
+      return [BATCH];
+    };
+    fetched(log, 0);
+  }
+  await settle(2);
+  assert.deepEqual(ended, ["1/0 of 3", "1/1 of 3", "1/2 of 3", "2/0 of 4"]);
+});
+
+test("a fetch does not wait for the reads of other topics", async () => {
   const { fetched, take } = connect();
-  const logs = Array.from({ length: 5 }, () => new Partition());
+  const logs = Array.from({ length: 5 }, (_, topicId) =>
+    Object.assign(new Partition(), { topicId }),
+  );
   const last = logs.at(-1) as Partition;
   for (const log of logs) fetched(log, 0, 1);
-  assert.equal(await take(last, 2), undefined);
+  assert.equal((await take(last, 2))?.length, undefined);
   await settle(logs.length);
   assert.deepEqual(last.reads, [], "the fetch has read it itself");
 });

@@ -12,6 +12,7 @@ type Batches = readonly Uint8Array[];
 interface Range {
   readonly log: PartitionReader;
   readonly offset: number;
+  readonly bytesMax: number;
   readonly isolation: Isolation;
   readonly erasures: number;
   readonly lowestOffset: number;
@@ -32,9 +33,10 @@ interface Range {
  * Reads the next batches of a connection's partitions from the disk while the client works on the
  * last ones. Kafka's clients have one fetch in flight, so the disk and the client would wait for each other.
  *
- * - A read begins when two fetches in a row have continued each other, or when a response from the disk is full. A client
- *   that reads a little causes none.
- * - Reads use only spare memory, never wait for it, and run one at a time.
+ * - A read begins after each response from the disk. Once a client has left one unused, because it seeks or is slow, it
+ *   gets further ones only after two consecutive fetches, or after a full response.
+ * - Reads use only spare memory, and never wait for it. The partitions of one topic are read concurrently, so that they
+ *   share disk calls. Topics are read one at a time, because the disk scheduler gives each topic its own share.
  * - Batches are returned only if the partition has lost no records since. Permissions are the
  *   matter of the fetch that takes them.
  */
@@ -44,7 +46,11 @@ export class ReadAhead {
   readonly #ending: AbortSignal;
   readonly #ranges = new Map<PartitionReader, Range>();
   #bytes = 0;
-  #lastRead: Promise<void> = Promise.resolve();
+  /** The ranges whose reads have not begun, in the order in which the client will ask for them. */
+  readonly #planned = new Set<Range>();
+  #isReading = false;
+  /** Whether the client has ever left a planned range unused. */
+  #hasGuessedWrong = false;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(memory: KafkaMemory, account: Account, ending: AbortSignal) {
@@ -61,10 +67,12 @@ export class ReadAhead {
     bytesMax: number,
     isolation: Isolation,
   ): void {
-    this.#note(log, to, bytesMax, isolation, this.#ranges.get(log)?.offset === from);
+    const continues = this.#ranges.get(log)?.offset === from;
+    this.drop(log);
+    this.#note(log, to, bytesMax, isolation, continues || !this.#hasGuessedWrong);
   }
 
-  /** The next fetch will begin with this partition, because the response was full. */
+  /** The current fetch or the next one is about to read this range. */
   expect(log: PartitionReader, offset: number, bytesMax: number, isolation: Isolation): void {
     const range = this.#ranges.get(log);
     const isBegun = range?.offset === offset && range.isPlanned && !range.isAsked;
@@ -84,6 +92,7 @@ export class ReadAhead {
     const range: Range = {
       log,
       offset,
+      bytesMax,
       isPlanned,
       isolation,
       erasures: log.erasures,
@@ -97,9 +106,8 @@ export class ReadAhead {
     this.#ranges.set(log, range);
     this.#timer ??= setInterval(() => this.#check(), limits.kafkaAheadCheckMs).unref();
     if (!isPlanned) return;
-    const begin = (): Promise<void> | undefined =>
-      range.isAsked ? undefined : (range.read = this.#read(range, bytesMax));
-    this.#lastRead = this.#lastRead.then(begin);
+    this.#planned.add(range);
+    if (!this.#isReading) void this.#readPlanned();
   }
 
   /** The batches from `offset` on, once; undefined if the caller must read them. Never rejects. */
@@ -113,6 +121,7 @@ export class ReadAhead {
     // A read that is next begins first. For a later one, the fetch would wait for those of all other partitions.
     if (range.read === undefined) await nextTurn();
     range.isAsked = true;
+    this.#planned.delete(range);
     await range.read;
     const { batches } = range;
     this.#release(range);
@@ -129,7 +138,9 @@ export class ReadAhead {
   drop(log: PartitionReader): void {
     const range = this.#ranges.get(log);
     if (range === undefined) return;
+    this.#hasGuessedWrong ||= range.isPlanned && !range.isAsked;
     this.#ranges.delete(log);
+    this.#planned.delete(range);
     this.#release(range);
   }
 
@@ -140,14 +151,36 @@ export class ReadAhead {
     this.#timer = undefined;
   }
 
-  async #read(range: Range, bytesMax: number): Promise<void> {
-    const { log, offset, isolation } = range;
-    if (this.#ranges.get(log) !== range) return;
-    // The answer is sent first.
-    await nextTurn();
-    // A read can return a whole batch whatever it was asked for, and its buffers have other bytes too.
-    const reserved = 2 * Math.max(bytesMax, baseLimits.batchBytesMax);
-    if (this.#ranges.get(log) !== range || !this.#hasRoomFor(reserved)) return;
+  async #readPlanned(): Promise<void> {
+    this.#isReading = true;
+    while (this.#planned.size > 0) {
+      // The response is sent first.
+      await nextTurn();
+      await Promise.all(this.#beginReads());
+    }
+    this.#isReading = false;
+  }
+
+  /** Begins the reads of the next topic that fit into the memory, in the order of their runs on the disk. */
+  #beginReads(): Promise<void>[] {
+    const ranges: Range[] = [];
+    let reserved = 0;
+    for (const range of this.#planned) {
+      const hasRoom = this.#hasRoomFor(reserved + reservedBytesOf(range));
+      const [first] = ranges;
+      if (first !== undefined && !(hasRoom && range.log.topicId === first.log.topicId)) break;
+      this.#planned.delete(range);
+      if (!hasRoom) continue;
+      ranges.push(range);
+      reserved += reservedBytesOf(range);
+    }
+    ranges.sort((a, b) => a.log.partition - b.log.partition);
+    return ranges.map((range) => (range.read = this.#read(range)));
+  }
+
+  async #read(range: Range): Promise<void> {
+    const { log, offset, bytesMax, isolation } = range;
+    const reserved = reservedBytesOf(range);
     this.#hold(reserved);
     // After an error, the fetch reads again and reports it.
     const read = await log
@@ -156,7 +189,7 @@ export class ReadAhead {
     this.#hold(-reserved);
     if (this.#ranges.get(log) !== range || read.length === 0) return;
     const batches =
-      keptBytesOf(read) > reserved ? read.map((batch) => new Uint8Array(batch)) : read;
+      keptBytesOf(read) > 2 * reserved ? read.map((batch) => new Uint8Array(batch)) : read;
     const bytes = keptBytesOf(batches);
     if (!this.#hasRoomFor(bytes)) return;
     range.batches = batches;
@@ -187,6 +220,11 @@ export class ReadAhead {
     }
     if (this.#ranges.size === 0) this.clear();
   }
+}
+
+/** A read can return a whole batch whatever it was asked for. */
+function reservedBytesOf({ bytesMax }: Range): number {
+  return Math.max(bytesMax, baseLimits.batchBytesMax);
 }
 
 function isCurrent({ log, erasures, lowestOffset }: Range): boolean {

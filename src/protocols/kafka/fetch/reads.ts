@@ -13,14 +13,13 @@ import type { RequestMemory } from "../request-memory.ts";
 import { PartitionRead } from "./partition-read.ts";
 import type { Batches, ReadContext } from "./partition-read.ts";
 import type { FetchConditions, FetchContext } from "./session.ts";
+import { byTopic } from "./watched-partitions.ts";
 import type {
-  ListedTopic,
   Listing,
   PartitionResponse,
   TopicResponse,
   WatchedPartition,
   WatchedPartitions,
-  WatchedTopic,
 } from "./watched-partitions.ts";
 
 /** The reads of one request: one for each pending partition, and none for idle ones. */
@@ -28,6 +27,7 @@ export class FetchReads {
   readonly #call: KafkaCall;
   readonly #watched: WatchedPartitions;
   readonly #listing: Listing | undefined;
+  readonly #opensSession: boolean;
   readonly #conditions: FetchConditions;
   readonly #context: ReadContext;
   readonly #byPartition = new Map<WatchedPartition, PartitionRead>();
@@ -54,6 +54,7 @@ export class FetchReads {
     this.#call = call;
     this.#watched = context.watched;
     this.#listing = context.listing;
+    this.#opensSession = context.listing !== undefined && context.sessionId !== 0;
     this.#conditions = {
       term: topics.servers().term,
       isLeading: topics.isLeading,
@@ -143,16 +144,21 @@ export class FetchReads {
   async advance(): Promise<void> {
     const endMs = performance.now() + limits.kafkaFetchReadsMs;
     const pacer = new Pacer(this.#call.subject);
-    for (const read of this.#all) {
+    let at = 0;
+    let plannedEnd = 0;
+    const beforeDiskRead = (): void => {
+      if (at >= plannedEnd) plannedEnd = this.#readTogether(at);
+    };
+    for (; at < this.#all.length; at++) {
+      const read = this.#all[at] as PartitionRead;
       if (this.#isFull) return;
       if (!read.hasMore) continue;
-      // What does not fit would be dropped and read again. The next fetch begins with this partition.
-      if (this.#bytes >= Math.max(1, this.#minBytes) && read.aheadBytes > this.#freeBytes) {
+      if (this.#bytes >= Math.max(1, this.#minBytes) && this.#belongsInNextFetch(read)) {
         this.#isFull = true;
         return;
       }
       if (pacer.isDue()) await pacer.pause();
-      const batches = this.#next(read, this.#bytes === 0 ? Infinity : endMs);
+      const batches = this.#next(read, this.#bytes === 0 ? Infinity : endMs, beforeDiskRead);
       const missingBytes = this.#add(read, batches instanceof Promise ? await batches : batches);
       if (missingBytes === 0) continue;
       // The batch is read again, because a request holds no records while it waits for room.
@@ -161,8 +167,43 @@ export class FetchReads {
     }
   }
 
-  #next(read: PartitionRead, diskEndMs: number): Batches | Promise<Batches> {
-    return read.next(Math.min(this.#freeBytes, read.freeBytes), diskEndMs);
+  /**
+   * Batches that were read ahead and do not fit would be read again. A partition that only fills up the response would
+   * get out of step with its neighbours, and could no longer share their disk calls.
+   */
+  #belongsInNextFetch(read: PartitionRead): boolean {
+    const freeBytes = this.#freeBytes;
+    const { aheadBytes } = read;
+    if (aheadBytes > 0) return aheadBytes > freeBytes;
+    const isNearlyFull = freeBytes < this.#bytes * limits.kafkaFetchSlackFraction;
+    return isNearlyFull && freeBytes < read.freeBytes && read.needsDisk;
+  }
+
+  /**
+   * Begins the disk reads of the next partitions of one topic, as far as they fit into the response, so that they can
+   * share their disk calls. Returns the position in `#all` after them.
+   */
+  #readTogether(first: number): number {
+    const topicId = this.#all[first]?.log?.topicId;
+    let freeBytes = this.#freeBytes;
+    let end = first;
+    for (; end < Math.min(this.#all.length, first + limits.kafkaAheadPartitionsMax); end++) {
+      const read = this.#all[end] as PartitionRead;
+      freeBytes -= read.freeBytes;
+      if (freeBytes < 0 || read.log?.topicId !== topicId || !read.needsDisk) break;
+    }
+    if (end - first > 1) {
+      for (const read of this.#all.slice(first, end)) read.expectNext(this.#maxBytes);
+    }
+    return end;
+  }
+
+  #next(
+    read: PartitionRead,
+    diskEndMs: number,
+    beforeDiskRead?: () => void,
+  ): Batches | Promise<Batches> {
+    return read.next(Math.min(this.#freeBytes, read.freeBytes), diskEndMs, beforeDiskRead);
   }
 
   /** Adds the batches that fit. Returns the size of the answer's first batch if it has no room, or 0. */
@@ -264,7 +305,7 @@ export class FetchReads {
     const maxBytes = this.#maxBytes;
     const served = this.#all.filter(({ isFromDisk }) => isFromDisk);
     if (served.length === 0) return;
-    const leftOut = this.#isFull ? this.#all.filter(({ isLeftOut }) => isLeftOut) : [];
+    const leftOut = this.#isFull ? this.#inNextOrder().filter(({ isLeftOut }) => isLeftOut) : [];
     if (leftOut.length === 0) {
       for (const read of served) read.noteAnswered(maxBytes);
       return;
@@ -273,6 +314,12 @@ export class FetchReads {
     let bytes = 0;
     for (const read of [...leftOut, ...served].slice(0, limits.kafkaAheadPartitionsMax))
       if (bytes < maxBytes) bytes += read.expectNext(maxBytes);
+  }
+
+  /** The fetch that opens a session follows the order of its request, but the next one follows the session's queue. */
+  #inNextOrder(): readonly PartitionRead[] {
+    if (!this.#opensSession) return this.#all;
+    return [...this.#watched.pending].flatMap((each) => this.#byPartition.get(each) ?? []);
   }
 
   /** Every topic in a response is authorized again, because the ACL can change while the request waits. */
@@ -329,17 +376,6 @@ function errorOf({ currentLeaderEpoch, fetchOffset }: WatchedPartition, term: nu
   const stale = epochError(currentLeaderEpoch, term);
   const isNegative = stale === KAFKA_ERROR.none && fetchOffset < 0;
   return isNegative ? KAFKA_ERROR.offsetOutOfRange : stale;
-}
-
-function byTopic(partitions: Iterable<WatchedPartition>): Listing {
-  const entries = new Map<WatchedTopic, ListedTopic>();
-  for (const partition of partitions) {
-    const { topic } = partition;
-    const entry = entries.get(topic);
-    if (entry === undefined) entries.set(topic, { topic, partitions: [partition] });
-    else entry.partitions.push(partition);
-  }
-  return [...entries.values()];
 }
 
 /** As in Kafka, an error is repeated in every response, and the offsets are sent again once it clears. */

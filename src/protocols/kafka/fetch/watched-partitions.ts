@@ -58,6 +58,8 @@ export class WatchedPartitions {
   /** A full fetch may list a partition several times, and gets a response for each. */
   readonly #duplicates: WatchedPartition[] = [];
   readonly #pending = new Set<WatchedPartition>();
+  /** The partitions that the current request has added. */
+  readonly #added: WatchedPartition[] = [];
   #count = 0;
   #topicBytes = 0;
   #fullFetches = 0;
@@ -112,6 +114,7 @@ export class WatchedPartitions {
       }
       listing.push({ topic, partitions });
     }
+    this.#sortAdded();
     if (listedCount < this.#count) {
       for (const partition of this.#all()) {
         if (partition.listedIn !== fetchNumber) this.#forget(partition);
@@ -131,6 +134,7 @@ export class WatchedPartitions {
         this.#upsert(topic, topic.partitions.get(request.partition), request);
       }
     }
+    this.#sortAdded();
     for (const forgotten of forgottenTopicsData) {
       if (pacer.isDue()) await pacer.pause();
       const topic = this.#topics.get(this.#keyOf(forgotten));
@@ -184,6 +188,17 @@ export class WatchedPartitions {
     for (const partition of this.#duplicates) this.attach(partition, undefined);
   }
 
+  /**
+   * Queues the new partitions by topic and index, so that one response gets neighbouring runs of sorted segments. Java's
+   * client lists them in the order of a hash table.
+   */
+  #sortAdded(): void {
+    if (this.#added.length === 0) return;
+    for (const { partitions } of byTopic(this.#added.splice(0))) {
+      for (const partition of partitions.sort((a, b) => a.index - b.index)) this.requeue(partition);
+    }
+  }
+
   *#all(): Generator<WatchedPartition, void> {
     for (const { partitions } of this.#topics.values()) yield* partitions.values();
   }
@@ -221,6 +236,7 @@ export class WatchedPartitions {
     const partition = this.#create(topic, request);
     topic.partitions.set(request.partition, partition);
     this.#count += 1;
+    if (this.#added.length < limits.kafkaSortedPartitionsMax) this.#added.push(partition);
     return partition;
   }
 
@@ -251,6 +267,17 @@ export class WatchedPartitions {
     this.#topics.delete(this.#keyOf(topic));
     this.#topicBytes -= topicBytesOf(topic);
   }
+}
+
+export function byTopic(partitions: Iterable<WatchedPartition>): Listing {
+  const entries = new Map<WatchedTopic, ListedTopic>();
+  for (const partition of partitions) {
+    const { topic } = partition;
+    const entry = entries.get(topic);
+    if (entry === undefined) entries.set(topic, { topic, partitions: [partition] });
+    else entry.partitions.push(partition);
+  }
+  return [...entries.values()];
 }
 
 /** Compares the fields that the server uses. */

@@ -4,8 +4,8 @@ import * as limits from "../limits.ts";
 import { isIoError } from "./disk-errors.ts";
 import type { DiskFile } from "./disk.ts";
 
-/** Returns memory of this size for the next load of a window. */
-export type Allocate = (bytes: number) => Buffer;
+/** Returns memory of this size for the next load of a window, which begins at this position of the file. */
+export type Allocate = (bytes: number, position?: number) => Buffer;
 
 const allocateNew: Allocate = (bytes) => Buffer.allocUnsafeSlow(bytes);
 
@@ -77,7 +77,7 @@ export class FileWindow {
     if (this.has(position, length)) return true;
     const wanted = Math.min(Math.max(length, this.#chunkBytes), this.#sizeBytes - position);
     if (wanted < length) return false;
-    const bytes = this.#allocate(wanted);
+    const bytes = this.#allocate(wanted, position);
     const largeBytes = length > baseLimits.entryPayloadBytesMax ? wanted : 0;
     heldEntries.bytes += largeBytes;
     let read: number;

@@ -31,6 +31,19 @@ async function withDirectory(work: (directory: string) => Promise<void>): Promis
   }
 }
 
+test("concurrent adjacent reads get their own bytes, also at the end of the file", () =>
+  withDirectory(async (directory) => {
+    const content = Buffer.from(Array.from({ length: 2_550 }, (_, at) => at % 251));
+    await writeFile(join(directory, "file"), content);
+    const file = await realDisk.open(join(directory, "file"), "read");
+    const reads = Array.from({ length: 30 }, async (_, n) => {
+      const into = Buffer.alloc(100);
+      const count = await file.read(into, 100 * n);
+      assert.deepEqual(into.subarray(0, count), content.subarray(100 * n, 100 * (n + 1)));
+    });
+    await Promise.all([...reads, file.close()]);
+  }));
+
 /** Runs a shell line with `"$@"` as a process that writes 20,000 bytes, and returns its result. */
 async function write(line: string, path: string): Promise<string> {
   const command = [process.execPath, "--import", "tsx", WRITER, path];

@@ -12,6 +12,7 @@ import {
 } from "#threads";
 import { symbolicLinkError } from "./disk-errors.ts";
 import type { Disk, DiskFile, DurableWriter } from "./disk.ts";
+import { ReadMerger, type ReadVector } from "./read-merger.ts";
 import { withPosixRules } from "./windows-disk.ts";
 
 /**
@@ -153,11 +154,43 @@ export function hasDurableOverwrites(platform: string, fileSystemType: number): 
   return platform === "linux" && IN_PLACE_TYPES.includes(fileSystemType);
 }
 
+/** Repeats short reads until the end of the file. */
+function readFully(
+  descriptor: number,
+  { position, buffers }: ReadVector,
+  end: (error: Error | null, count: number) => void,
+): void {
+  const readFrom = (at: number, rest: readonly Uint8Array[]): void => {
+    const onRead = (error: Error | null, count: number): void => {
+      const unfilled = error !== null || count === 0 ? [] : withoutFirstBytes(rest, count);
+      if (unfilled.length === 0) end(error, at + count);
+      else readFrom(at + count, unfilled);
+    };
+    const first = rest[0] as Uint8Array;
+    if (rest.length === 1) fs.read(descriptor, first, 0, first.length, position + at, onRead);
+    else fs.readv(descriptor, rest, position + at, onRead);
+  };
+  readFrom(0, buffers);
+}
+
+function withoutFirstBytes(buffers: readonly Uint8Array[], count: number): Uint8Array[] {
+  const rest: Uint8Array[] = [];
+  let skippedBytes = count;
+  for (const buffer of buffers) {
+    if (skippedBytes < buffer.length) rest.push(buffer.subarray(skippedBytes));
+    skippedBytes = Math.max(0, skippedBytes - buffer.length);
+  }
+  return rest;
+}
+
 class RealFile implements DiskFile {
   readonly #path: string;
   readonly descriptor: number;
   readonly #isWritable: boolean;
   readonly #flow: IoFlow;
+  readonly #reads = new ReadMerger((flow, take) =>
+    this.#call((end) => readFully(this.descriptor, take(), end), flow),
+  );
   /**
    * The number of waiting and running system calls. The file is closed after them, because its descriptor may
    * be reused.
@@ -173,17 +206,9 @@ class RealFile implements DiskFile {
     this.#isWritable = isWritable;
   }
 
-  /** Repeats short reads until the end of the file. */
-  read(into: Uint8Array, position: number, flow?: IoFlow): Promise<number> {
-    return this.#call((end) => {
-      const readFrom = (at: number): void => {
-        fs.read(this.descriptor, into, at, into.length - at, position + at, (error, count) => {
-          if (error !== null || count === 0 || at + count === into.length) end(error, at + count);
-          else readFrom(at + count);
-        });
-      };
-      readFrom(0);
-    }, flow);
+  read(into: Uint8Array, position: number, flow: IoFlow = this.#flow): Promise<number> {
+    assert(this.#closed === undefined, `${this.#path} is open`);
+    return this.#reads.read(into, position, flow);
   }
 
   /** Repeats short writes. On a full disk or at a size limit, the next write returns the error. */
@@ -244,6 +269,7 @@ class RealFile implements DiskFile {
 
   /** Waits for running calls. Idempotent; no other call is allowed afterwards. */
   close(): Promise<void> {
+    this.#reads.close();
     this.#closed ??= this.#whenIdle().then(() => close(this.descriptor));
     return this.#closed;
   }

@@ -365,6 +365,14 @@ interface SparseRead {
   readonly isComplete: boolean;
 }
 
+/** Whether the first directory of a sorted segment is in memory, and shows more than a few records of a partition. */
+function isKnownToBeDense(segment: Segment, id: PartitionId): boolean {
+  const sorted = segment.knownSortedFile;
+  const chunk = sorted?.frames.chunks[0];
+  const run = chunk && sorted.cachedRunsOf(chunk, id)?.[0];
+  return run !== undefined && run.to - run.from > GROUPS_MAX;
+}
+
 /**
  * The batches of a segment that has only a few, as far as `found` has room now. It makes one disk
  * call at a time, and leaves damage and missing indexes to `readSegment`.
@@ -375,7 +383,7 @@ async function readSparse(
   found: FoundBatches,
 ): Promise<SparseRead> {
   const batches: FoundBatch[] = [];
-  if (segment.isCold) return { batches, isComplete: false };
+  if (segment.isCold || isKnownToBeDense(segment, id)) return { batches, isComplete: false };
   const rows = await segment.indexedPartRows(
     id,
     found.next,

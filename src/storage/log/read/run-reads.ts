@@ -54,14 +54,17 @@ export function takeRun(found: FoundBatches, run: Run, bytes: Uint8Array): boole
   return true;
 }
 
-/** One read of one segment. The index tells it which chunks to look at, and leads it through plain and damaged ranges. */
+/**
+ * One read of one segment. The index tells it which directories to load, and leads it through plain and damaged ranges.
+ * If the directories are in memory, the read needs no index, and so only the disk calls for its runs.
+ */
 export class RunReads {
   readonly #segment: Segment;
   readonly #sorted: SortedFile;
   readonly #id: PartitionId;
   readonly #found: FoundBatches;
-  /** The first rows of the read. */
-  #rows: readonly PartRow[] = [];
+  /** The partition's next index rows, from the first time that the read has needed them. */
+  #rows: readonly PartRow[] | undefined;
 
   constructor(segment: Segment, sorted: SortedFile, id: PartitionId, found: FoundBatches) {
     this.#segment = segment;
@@ -74,8 +77,7 @@ export class RunReads {
     const { frames } = this.#sorted;
     const { sizeBytes } = this.#segment;
     const found = this.#found;
-    this.#rows = await this.#nextRows(FIRST_ROWS_MAX);
-    for (let position = this.#rows[0]?.position ?? sizeBytes; position < sizeBytes;) {
+    for (let position = 0; position < sizeBytes;) {
       const number = frames.numberAt(position);
       const plainEnd = frames.chunks[number]?.position ?? sizeBytes;
       if (plainEnd - position > FENCE_BYTES) await this.#readEntries(position, plainEnd);
@@ -92,15 +94,15 @@ export class RunReads {
   }
 
   /** False if the index shows that a range has none of the wanted batches. */
-  #mayHaveBatches(position: number, endPosition: number): boolean {
-    const rows = this.#rows;
+  async #mayHaveBatches(position: number, endPosition: number): Promise<boolean> {
+    const rows = (this.#rows ??= await this.#nextRows(FIRST_ROWS_MAX));
     if (rows.length === FIRST_ROWS_MAX && (rows.at(-1) as PartRow).position < endPosition)
       return true;
     return rows.some((row) => reaches(row, position, endPosition));
   }
 
   async #readEntries(position: number, endPosition: number): Promise<void> {
-    if (!this.#mayHaveBatches(position, endPosition)) return;
+    if (!(await this.#mayHaveBatches(position, endPosition))) return;
     const found = this.#found;
     for (let before = -1; found.wantsMore && found.next > before;) {
       before = found.next;
@@ -135,7 +137,7 @@ export class RunReads {
   /** A read ends with a whole run if it can, because the next one would load and verify the rest again. */
   async #plan(file: DiskFile, first: number): Promise<Plan> {
     const { chunks } = this.#sorted.frames;
-    const { next, limitOffset, batches } = this.#found;
+    const { next, limitOffset, batches, expectedBytes } = this.#found;
     const { position } = chunks[first] as SortedChunk;
     const plan: Plan = { loads: [], endPosition: position, isLast: false };
     let { roomBytes } = this.#found;
@@ -144,11 +146,11 @@ export class RunReads {
       const follows = chunk.position - plan.endPosition <= FENCE_BYTES;
       if (!follows || plan.isLast || plan.loads.length === limits.sortedReadsMax) break;
       plan.endPosition = endOf(chunk);
-      if (!this.#mayHaveBatches(chunk.position, plan.endPosition)) continue;
-      const all = await this.#sorted.runsOf(file, chunk, this.#id);
+      const all = this.#sorted.cachedRunsOf(chunk, this.#id) ?? (await this.#findRuns(file, chunk));
       if (all === undefined) return { ...plan, damaged: chunk };
       const wanted = all.filter(({ to }) => to > next);
       const runs: Run[] = [];
+      const wasEmpty = isEmpty;
       for (const run of wanted) {
         if (!isEmpty && (run.batchBytes > roomBytes || run.from >= limitOffset)) break;
         runs.push(run);
@@ -156,10 +158,20 @@ export class RunReads {
         isEmpty = false;
       }
       const sizeBytes = runs.reduce((sum, run) => sum + run.sizeBytes, 0);
+      const rest = wanted[runs.length];
+      plan.isLast = rest !== undefined || roomBytes <= 0;
+      // A small part of a chunk's runs is left to the next read, which gets all of them with one disk call.
+      const isSplit = rest !== undefined && rest.from < limitOffset;
+      if (isSplit && !wasEmpty && sizeBytes < expectedBytes * limits.sortedPostponedFraction) break;
       if (runs.length > 0) plan.loads.push({ chunk, runs, sizeBytes });
-      plan.isLast = runs.length < wanted.length || roomBytes <= 0;
     }
     return plan;
+  }
+
+  /** Undefined if the chunk's directory is needed, and is damaged. */
+  async #findRuns(file: DiskFile, chunk: SortedChunk): Promise<Run[] | undefined> {
+    const isNeeded = await this.#mayHaveBatches(chunk.position, endOf(chunk));
+    return isNeeded ? this.#sorted.loadRunsOf(file, chunk, this.#id) : [];
   }
 
   /** The runs of all loads, one after the other. What a shortened file lacks is zeros. */

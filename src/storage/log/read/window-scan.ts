@@ -151,6 +151,10 @@ class WindowScan {
   readonly #runs = new PartitionMap<OpenRun | false>();
   /** Reused for each lookup. */
   readonly #id = { topicId: 0, partition: 0 };
+  /**
+   * A window is read into this buffer, so its batches are copied only by `finish`. A scan of rows covers far too many
+   * bytes for that, and copies its few batches here.
+   */
   readonly #staged: Buffer;
   #stagedBytes = 0;
   /** The rows of the batches in the order of the log. */
@@ -165,8 +169,11 @@ class WindowScan {
     const readable = readableOf(file, rows !== undefined);
     const stepBytes = rows === undefined ? limits.windowStepBytes : baseLimits.indexIntervalBytes;
     this.#input = input;
-    this.#file = new FileWindow(readable, endPosition, stepBytes, memory.file);
     this.#staged = memory.staged(rows?.bytesMax ?? endPosition - position);
+    const inPlace: Allocate = (bytes, from = position) =>
+      this.#staged.subarray(from - position, from - position + bytes);
+    const allocate = rows === undefined ? inPlace : memory.file;
+    this.#file = new FileWindow(readable, endPosition, stepBytes, allocate);
     for (const each of wanted?.partitions ?? []) this.#wanted.set(each, each);
   }
 
@@ -276,17 +283,22 @@ class WindowScan {
     const row = this.#rowCount++ * BATCH_FIELDS;
     if (row === this.#rows.length) this.#rows = grown(this.#rows, new Float64Array(2 * row));
     const rows = this.#rows;
-    rows[row + BATCH_FIELD.position] = this.#stagedBytes;
+    const filePosition = this.#file.end - bytes.length + at;
+    const isInPlace = this.#input.rows === undefined;
+    rows[row + BATCH_FIELD.position] = isInPlace
+      ? filePosition - this.#input.position
+      : this.#stagedBytes;
     rows[row + BATCH_FIELD.length] = length;
     rows[row + BATCH_FIELD.endOffset] = run.endOffset;
     rows[row + BATCH_FIELD.index] = entry.index;
     rows[row + BATCH_FIELD.baseOffset] = entry.baseOffset;
     rows[row + BATCH_FIELD.appendedAt] = entry.appendedAt;
-    rows[row + BATCH_FIELD.filePosition] = this.#file.end - bytes.length + at;
+    rows[row + BATCH_FIELD.filePosition] = filePosition;
     rows[row + BATCH_FIELD.leaderEpoch] = bytes.readInt32BE(at + 12);
     run.isPlain &&= isPlainBatch(bytes, at);
     run.rows.push(row);
-    this.#stagedBytes += bytes.copy(this.#staged, this.#stagedBytes, at, end);
+    if (!isInPlace) bytes.copy(this.#staged, this.#stagedBytes, at, end);
+    this.#stagedBytes += length;
   }
 
   #runOf(bytes: Buffer, at: number): OpenRun | false {

@@ -114,6 +114,11 @@ export class Segment {
     return this.#layout.sorted !== undefined;
   }
 
+  /** Defined if `isSorted`. */
+  get knownSortedFile(): SortedFile | undefined {
+    return this.#layout.sorted;
+  }
+
   /** See `SortedFile.isFlawed`. */
   get hasFlawedLayout(): boolean {
     return this.#layout.sorted?.isFlawed === true;

@@ -36,7 +36,8 @@ export class SortedFile {
   isFlawed: boolean;
   /** The plain form of each range fence, by its position. */
   readonly #fences: ReadonlyMap<number, Uint8Array>;
-  readonly #directories = new Map<SortedChunk, Promise<readonly Run[] | undefined>>();
+  readonly #directories = new Map<SortedChunk, readonly Run[]>();
+  readonly #loading = new Map<SortedChunk, Promise<readonly Run[] | undefined>>();
   #runCount = 0;
 
   private constructor(
@@ -107,14 +108,25 @@ export class SortedFile {
     return { ...callsOf(file), descriptor: undefined, read };
   }
 
-  /** The runs of a partition in a chunk. Undefined if its directory is damaged. */
-  async runsOf(file: Readable, chunk: SortedChunk, id: PartitionId): Promise<Run[] | undefined> {
-    const loading = this.#directories.get(chunk) ?? this.#loadDirectory(file, chunk);
-    this.#directories.set(chunk, loading);
-    const runs = await loading.catch((error: unknown) => {
-      this.#directories.delete(chunk);
-      throw error;
-    });
+  /** The runs of a partition in a chunk. Undefined unless the chunk's directory is in memory. */
+  cachedRunsOf(chunk: SortedChunk, id: PartitionId): Run[] | undefined {
+    const runs = this.#directories.get(chunk);
+    return runs && runsOfPartition(runs, id);
+  }
+
+  /** Loads the directory for `cachedRunsOf`, and returns the runs. Undefined if the directory is damaged. */
+  async loadRunsOf(
+    file: Readable,
+    chunk: SortedChunk,
+    id: PartitionId,
+  ): Promise<Run[] | undefined> {
+    const cached = this.cachedRunsOf(chunk, id);
+    if (cached !== undefined) return cached;
+    const loading =
+      this.#loading.get(chunk) ??
+      this.#loadDirectory(file, chunk).finally(() => this.#loading.delete(chunk));
+    this.#loading.set(chunk, loading);
+    const runs = await loading;
     return runs && runsOfPartition(runs, id);
   }
 
@@ -143,8 +155,9 @@ export class SortedFile {
     const range = { from: CHUNK_HEAD_BYTES, to: piecesStart(chunk) };
     const runs = decodeDirectory(chunk, await loadSlice(storedBytesOf(file), chunk, range));
     this.isFlawed ||= runs === undefined;
-    if (runs === undefined) this.#directories.delete(chunk);
-    else this.#runCount += runs.length;
+    if (runs === undefined) return undefined;
+    this.#directories.set(chunk, runs);
+    this.#runCount += runs.length;
     return runs;
   }
 }

@@ -1,0 +1,82 @@
+/**
+ * Merges adjacent reads of a file while they wait for a thread, as the kernel's elevator does for a disk.
+ *
+ * The runs of a topic's partitions are neighbours in a sorted chunk. Handing a call to libuv's pool costs more CPU time
+ * than copying a run from the page cache, and a disk serves one large request faster than many small ones.
+ */
+import type { IoFlow } from "#threads";
+import * as limits from "../limits.ts";
+
+export interface ReadVector {
+  readonly position: number;
+  readonly buffers: readonly Uint8Array[];
+}
+
+/**
+ * Waits for a thread, and only then calls `take` to get the buffers. Resolves with the number of bytes read, which is
+ * smaller than the buffers only at the end of the file.
+ */
+export type ScheduleRead = (flow: IoFlow, take: () => ReadVector) => Promise<number>;
+
+interface WaitingCall extends ReadVector {
+  readonly flow: IoFlow;
+  readonly buffers: Uint8Array[];
+  endPosition: number;
+  result: Promise<number> | undefined;
+}
+
+export class ReadMerger {
+  readonly #schedule: ScheduleRead;
+  /** The calls that wait for a thread, by their end position. */
+  readonly #waiting = new Map<number, WaitingCall>();
+  #isClosed = false;
+
+  constructor(schedule: ScheduleRead) {
+    this.#schedule = schedule;
+  }
+
+  /** As `DiskFile.read`. A read is never delayed in order to merge it. */
+  async read(into: Uint8Array, position: number, flow: IoFlow): Promise<number> {
+    const call = this.#join(into, position, flow) ?? this.#begin(into, position, flow);
+    try {
+      const endPosition = call.position + ((await call.result) as number);
+      return Math.max(0, Math.min(into.length, endPosition - position));
+    } catch (error) {
+      if (call.buffers.length === 1 || this.#isClosed) throw error;
+      // A bad sector must fail only the read that needs it.
+      return this.#schedule(flow, () => ({ position, buffers: [into] }));
+    }
+  }
+
+  /** Call this before the file is closed. Reads that have begun continue, but are not retried. */
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  #join(into: Uint8Array, position: number, flow: IoFlow): WaitingCall | undefined {
+    const call = this.#waiting.get(position);
+    // A read of another flow would get the wrong priority.
+    if (call?.flow.kind !== flow.kind || call.flow.name !== flow.name) return undefined;
+    const endPosition = position + into.length;
+    const isFull =
+      endPosition - call.position > limits.mergedReadBytesMax ||
+      call.buffers.length === limits.mergedReadsMax;
+    if (isFull) return undefined;
+    call.buffers.push(into);
+    call.endPosition = endPosition;
+    this.#waiting.delete(position);
+    this.#waiting.set(endPosition, call);
+    return call;
+  }
+
+  #begin(into: Uint8Array, position: number, flow: IoFlow): WaitingCall {
+    const endPosition = position + into.length;
+    const call: WaitingCall = { flow, position, endPosition, buffers: [into], result: undefined };
+    this.#waiting.set(endPosition, call);
+    call.result = this.#schedule(flow, () => {
+      if (this.#waiting.get(call.endPosition) === call) this.#waiting.delete(call.endPosition);
+      return call;
+    });
+    return call;
+  }
+}
