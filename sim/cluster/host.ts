@@ -12,7 +12,7 @@ import { type Clock, ProglogError, silentObserver } from "../../src/base/index.t
 import type { Replica } from "../../src/cluster/replica/index.ts";
 import { Tails } from "../../src/server/service/tails/tails.ts";
 import type { Site } from "../harness/index.ts";
-import { DiskMachine } from "../replica/machine.ts";
+import { DiskMachine, sortsSegments } from "../replica/machine.ts";
 import type { SimulatedSocket } from "./socket.ts";
 
 export const CLUSTER_NAME = "simulated";
@@ -129,7 +129,15 @@ export class Host extends DiskMachine {
         segmentBytes: this.segmentBytesMax,
         scrubBytesPerSecond: 256 * 1024,
       },
-      { disk: this.disk, onFailure, hasOthers: true, waitsIfNew: true, ports },
+      {
+        disk: this.disk,
+        onFailure,
+        hasOthers: true,
+        waitsIfNew: true,
+        ports,
+        observer: this.observer,
+        sortedChunkBytes: sortsSegments(this.site) ? this.segmentBytesMax : undefined,
+      },
     );
     if (life !== this.process.life) return;
     this.data = data;

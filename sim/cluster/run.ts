@@ -5,6 +5,7 @@ import { finale } from "../replica/finale.ts";
 import { startStorageFaults } from "../replica/storage-faults.ts";
 import { ServerClients } from "./clients.ts";
 import { Fleet, type FleetOptions } from "./fleet.ts";
+import { addInterleavedTopic } from "./interleaved-topic.ts";
 
 const EXPECT = 3;
 
@@ -13,7 +14,9 @@ export function runCluster(options: RunOptions): Promise<RunResult> {
   const world = worldOf(options);
   const fleet = new Fleet(world, drawOptions(world.random("options"), options.replicas));
   startStorageFaults(fleet);
-  return runStorm(options, fleet, new ServerClients(fleet, 0.3), { finale });
+  const clients = new ServerClients(fleet, 0.3);
+  addInterleavedTopic(options, clients, fleet);
+  return runStorm(options, fleet, clients, { finale });
 }
 
 /** The bootstrap waits for all servers, or for three; the others join later. */

@@ -211,11 +211,10 @@ export abstract class DiskMachine extends Machine {
     return this.site.swarm.tiny ? 2_048 : 64 * 1024;
   }
 
-  /** In half of the seeds, the chunks are as small as the segments, so these are sorted. */
+  /** Segments this small are sorted only if the chunks are small too. */
   protected get sorting(): Pick<LogOptions, "sortedChunkBytes"> {
-    const { swarm, world } = this.site;
-    const isOn = swarm.sorts ?? Math.floor(world.seed / 16) % 4 < 2;
-    return isOn ? { sortedChunkBytes: swarm.tiny ? 2_048 : 16 * 1024 } : {};
+    const { site } = this;
+    return sortsSegments(site) ? { sortedChunkBytes: site.swarm.tiny ? 2_048 : 16 * 1024 } : {};
   }
 
   /** Heartbeats and elections take the same time whatever the length of a tick. */
@@ -446,4 +445,9 @@ function servedBy(replica: Replica): ServedReplica {
     append: (...call: Parameters<Replica["appends"]["append"]>) => replica.appends.append(...call),
     createProducer: (name) => replica.appends.createProducer(name),
   };
+}
+
+/** True in half of the seeds. */
+export function sortsSegments({ swarm, world }: Pick<Site, "swarm" | "world">): boolean {
+  return swarm.sorts ?? Math.floor(world.seed / 16) % 4 < 2;
 }

@@ -11,9 +11,10 @@ import { recordsAt } from "../../src/cluster/replica/index.ts";
 import type { Replica } from "../../src/cluster/replica/index.ts";
 import { checkDrain, checkTopicHistory } from "../checkers/index.ts";
 import type { TopicAttempt, TopicRead, TopicRecord, Violation } from "../checkers/index.ts";
-import { appendOutcome, drain, recordsIn } from "../harness/index.ts";
+import { appendOutcome, recordsIn } from "../harness/index.ts";
 import type { Clients, Guests, Outcome, Play } from "../harness/index.ts";
 import type { ReplicaCluster } from "./cluster.ts";
+import { drainPartition } from "./drain-partition.ts";
 import type { ReplicaMachine } from "./machine.ts";
 
 /** The partitions that each topic has at first. */
@@ -23,8 +24,6 @@ const PRODUCERS = 2;
 const PRODUCER_PAUSE_MS = 300;
 const CHANGES_PER_MINUTE = 40;
 const READ_BYTES = 4_096;
-const DRAIN_MS = 30_000;
-const REPAIR_MS = 100;
 
 type Asked = Outcome<{ readonly baseOffset: number }>;
 
@@ -333,19 +332,14 @@ export class TopicClients implements Guests {
     to: AppendTarget,
     records: readonly TopicRecord[],
   ): Promise<readonly Violation[]> {
-    const members = this.#cluster.members().map(({ replicaId, replica }) => {
-      const of = replica && recordsAt(replica, to);
-      const served = replica && of && replica.reader(of);
-      return { replicaId, topicId: of?.topicId, served };
-    });
-    const pause = (): Promise<void> =>
-      new Promise((resolve) => void play.world.after(REPAIR_MS, resolve));
-    const holdings = await play.answer(drain(members, pause), DRAIN_MS);
+    const members = this.#cluster.members();
+    const ownId = members[0]?.replica?.topicTable.named(to.topic)?.id;
+    const holdings = await drainPartition(play, members, to);
     if (holdings === undefined) {
       return [{ rule: "I11", message: `the topic "${to.topic}" cannot be read completely` }];
     }
     const known = records.filter(
-      ({ topicId, partition }) => topicId === members[0]?.topicId && partition === to.partition,
+      ({ topicId, partition }) => topicId === ownId && partition === to.partition,
     );
     const values = new Map(known.map(({ offset, value, erased }) => [offset, erased ? "" : value]));
     return checkDrain(holdings, known.length, values).map(({ rule, message }) => {
@@ -353,8 +347,6 @@ export class TopicClients implements Guests {
     });
   }
 }
-
-/** A partition as `drain` reads a log. */
 
 function batchOf(values: readonly string[]): Uint8Array {
   const records = values.map((value) => ({ value: new TextEncoder().encode(value) }));

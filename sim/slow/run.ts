@@ -12,6 +12,7 @@
  */
 import { below, chance, type Random } from "../../src/base/index.ts";
 import { Fleet } from "../cluster/fleet.ts";
+import { addInterleavedTopic } from "../cluster/interleaved-topic.ts";
 import { type Nemesis, type Play, runStorm, worldOf } from "../harness/index.ts";
 import type { RunOptions, RunResult } from "../outcome.ts";
 import { restartAndVerify } from "../replica/finale.ts";
@@ -38,6 +39,7 @@ export async function runSlow(options: RunOptions): Promise<RunResult> {
   const swarm = swarmOf(drawSwarm(world.random("swarm")), hasStorm);
   const fleet = new Fleet(world, { hosts: replicas, expect: replicas, rumours }, swarm);
   const clients = new PatientClients(fleet, 0.3);
+  addInterleavedTopic(options, clients, fleet);
   const storm = async (play: Play, nemesis: Nemesis): Promise<void> => {
     const trial = new Trial(play, fleet, clients, random);
     await (hasStorm ? trial.afterStorm(seed, nemesis) : trial.afterBootstrap(seed));
@@ -62,6 +64,7 @@ function swarmOf(drawn: Swarm, hasStorm: boolean): Swarm {
     tiny: false,
     load: 1,
     topics: false,
+    sorts: undefined,
     variesDiskDelays: true,
   };
 }

@@ -44,7 +44,7 @@ export interface Swarm {
   /** The replicas stay below the level of merges, and only rewrite their segments. Default: in some seeds. */
   readonly holdsLevel?: boolean;
   /** The replicas sort their segments by partition. Default: in some seeds. */
-  readonly sorts?: boolean;
+  readonly sorts?: boolean | undefined;
 }
 
 /**

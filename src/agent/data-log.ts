@@ -48,6 +48,8 @@ export interface DataLogOptions {
   readonly offline?: boolean | undefined;
   /** See `LogOptions`. */
   readonly salvages?: boolean | undefined;
+  /** See `LogOptions`. */
+  readonly sortedChunkBytes?: number | undefined;
   readonly ports?: AgentPorts | undefined;
 }
 
@@ -68,7 +70,7 @@ export async function openDataLog(
   settings: DataLogSettings,
   options: DataLogOptions = {},
 ): Promise<DataLog> {
-  const { observer, onFailure, disk, hasOthers = false, hadOthers } = options;
+  const { observer, onFailure, disk, hasOthers = false, hadOthers, sortedChunkBytes } = options;
   const { mustExist = false, readOnly = false, waitsIfNew = false, offline, ports } = options;
   const { clock, random, jobs } = ports ?? {};
   if (mustExist) await refuseEmpty(settings.dataDir);
@@ -105,6 +107,7 @@ export async function openDataLog(
       fsync: settings.fsync === "always",
       scrubBytesPerSecond: settings.scrubBytesPerSecond,
       disk: directory.disk,
+      ...(sortedChunkBytes === undefined ? {} : { sortedChunkBytes }),
       ...(clock === undefined ? {} : { clock }),
       ...(random === undefined ? {} : { random }),
       ...(jobs === undefined ? {} : { jobs }),

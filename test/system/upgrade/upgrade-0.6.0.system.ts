@@ -1,6 +1,6 @@
 /**
  * The rolling upgrade from 0.6.0 and the rollback. That release has the formats of 0.5.0, whose test covers tiered
- * storage and merges.
+ * storage and merges. `upgrade-sorted` covers sorting.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
