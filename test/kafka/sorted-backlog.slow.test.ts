@@ -2,8 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeBatch, encodeBatch, splitBatches } from "../../src/base/index.ts";
+import { KAFKA_ERROR } from "../../src/protocols/kafka/errors.ts";
 import { ReadAhead } from "../../src/protocols/kafka/fetch/read-ahead.ts";
-import { CREATE_TOPICS, FETCH, PRODUCE } from "../../src/protocols/kafka/messages/index.ts";
+import {
+  CREATE_TOPICS,
+  DELETE_TOPICS,
+  FETCH,
+  PRODUCE,
+} from "../../src/protocols/kafka/messages/index.ts";
 import { TailCache } from "../../src/storage/log/read/tail-cache.ts";
 import { Segment } from "../../src/storage/log/segment/segment.ts";
 import { watchFreedBuffers } from "../support/freed-buffers.ts";
@@ -97,4 +103,21 @@ test("a consumer gets every record of sorted segments, whose buffers are read ah
       );
     },
   );
+
+  await t.test("a full response survives the deletion of a topic that it leaves out", async () => {
+    using admin = await KafkaClient.open(agent.kafkaAddress ?? "");
+    const doomed = [{ name: "u", numPartitions: 1, replicationFactor: -1 }];
+    await admin.ask(CREATE_TOPICS, 4, { topics: doomed, timeoutMs });
+    takes.mockImplementationOnce(async () => {
+      await admin.ask(DELETE_TOPICS, 4, { topicNames: ["u"], timeoutMs });
+      return undefined;
+    });
+    const partitions = [{ partition: 0, fetchOffset: 0, partitionMaxBytes: PARTITION_BYTES_MAX }];
+    const both = ["t", "u"].map((topic) => ({ topic, partitions }));
+    const { responses } = await client.ask(FETCH, 12, { maxBytes: 1, topics: both });
+    assert.deepEqual(
+      responses.map((each) => each.partitions[0]?.errorCode),
+      [KAFKA_ERROR.none, KAFKA_ERROR.unknownTopicOrPartition],
+    );
+  });
 });

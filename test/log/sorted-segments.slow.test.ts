@@ -4,6 +4,7 @@ import { describe, test } from "node:test";
 import { ENTRY_TYPE, heldEntries, SORTED_LEVEL } from "../../src/base/index.ts";
 import type { LogOptions } from "../../src/storage/log/index.ts";
 import * as limits from "../../src/storage/log/limits.ts";
+import { Segment } from "../../src/storage/log/segment/segment.ts";
 import { entriesOf } from "../../src/storage/log/testing/tiered-log.ts";
 import { untilTurn } from "../support/until.ts";
 import { ManualClock } from "./manual-clock.ts";
@@ -72,7 +73,7 @@ describe("a sorted segment", () => {
   }
 
   test("is read without its index once the directories are in memory", async () => {
-    const services = await sortedBacklog();
+    const services = await sortedBacklog({ sortedChunkBytes: 35_000 });
     await restart(services);
     const indexReadsOf = async (place: (typeof PLACES)[number]): Promise<number> => {
       let count = 0;
@@ -85,6 +86,16 @@ describe("a sorted segment", () => {
     };
     assert.ok((await indexReadsOf("b/2")) > 0);
     assert.equal(await indexReadsOf("a/1"), 0);
+    await services.rig.log.close();
+  });
+
+  test("has its lost index rebuilt once for concurrent readers", async (t) => {
+    const services = await sortedBacklog();
+    await services.disk.unlink((services.sortedFiles[0] as string).replace(/log$/, "parts"));
+    await restart(services);
+    const rebuilds = t.mock.method(Segment.prototype, "rebuildIndexes").mock;
+    await Promise.all(PLACES.map((place) => services.readAll([place], 1e6)));
+    assert.equal(rebuilds.callCount(), 1);
     await services.rig.log.close();
   });
 

@@ -44,7 +44,10 @@ export const kafkaCachedUuidsMax = 10_000;
 /** What is read ahead for one connection. */
 export const kafkaAheadBytesMax: number = 2 * kafkaFetchBytesMax;
 export const kafkaAheadPartitionsMax = 64;
-/** A response with less free space than this fraction of its size begins no further partition from the disk. */
+/**
+ * A response with less free space than this fraction of its size begins no further partition from the disk. With the
+ * clients' defaults, that is the last of 8 MiB.
+ */
 export const kafkaFetchSlackFraction: number = 1 / 7;
 /** A fetch session sorts this many new partitions of a request, without a pause. Further ones keep the client's order. */
 export const kafkaSortedPartitionsMax = 4_096;

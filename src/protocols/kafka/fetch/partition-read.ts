@@ -290,7 +290,8 @@ export class PartitionRead {
 
   /** Reads ahead what this fetch or the next one will ask for, and returns its size. `bytesMax` is the limit of the request. */
   expectNext(bytesMax: number): number {
-    if (this.#log === undefined || this.errorCode !== KAFKA_ERROR.none || this.#isAtEnd) return 0;
+    if (this.#log === undefined || this.errorCode !== KAFKA_ERROR.none) return 0;
+    if (this.#ends === undefined || this.#isAtEnd) return 0;
     const stepBytes = Math.min(bytesMax, this.#bytesMax);
     this.#context.ahead.expect(this.#log, this.#next, stepBytes, this.#context.isolation);
     return stepBytes;

@@ -106,6 +106,42 @@ test("a fetch does not wait for the reads of other topics", async () => {
   assert.deepEqual(last.reads, [], "the fetch has read it itself");
 });
 
+test("after a batch that exceeds its reservation, only one further batch is read ahead", async () => {
+  const { fetched, take } = connect();
+  const large = { onRead: () => [new Uint8Array(6 * MiB)] };
+  const logs = Array.from({ length: 4 }, () => Object.assign(new Partition(), large));
+  const first = logs.shift() as Partition;
+  fetched(first, 0);
+  await take(first, 1);
+  for (const log of logs) fetched(log, 0);
+  await settle(logs.length);
+  assert.deepEqual(
+    logs.map(({ reads }) => reads.length),
+    [1, 0, 0],
+  );
+});
+
+test("ranges that were taken do not count towards the limit of partitions", async () => {
+  const { fetched, take } = connect();
+  for (let count = 0; count <= limits.kafkaAheadPartitionsMax; count++) {
+    const log = new Partition();
+    fetched(log, 0);
+    assert.equal((await take(log, 1))?.length, 1);
+  }
+});
+
+test("a range that got no memory can be planned again", async () => {
+  const { memory, account, ahead, fetched, take } = connect();
+  const log = new Partition();
+  account.hold(memory.meter.bytesMax / 2);
+  fetched(log, 0);
+  await settle();
+  assert.deepEqual(log.reads, []);
+  account.hold(-memory.meter.bytesMax / 2);
+  ahead.expect(reader(log), 1, MiB, "uncommitted");
+  assert.equal((await take(log, 1))?.length, 1);
+});
+
 const CHANGES: Record<string, (log: Partition) => unknown> = {
   "an erasure": (log) => (log.erasures += 1),
   "a new log start": (log) => (log.lowest = 3),

@@ -16,12 +16,13 @@ interface Range {
   readonly isolation: Isolation;
   readonly erasures: number;
   readonly lowestOffset: number;
-  /** Whether it is read ahead. Otherwise it only shows whether the next fetch continues this one. */
-  readonly isPlanned: boolean;
+  /**
+   * A `noted` range is not read, and only shows whether the next fetch continues the last one. A `planned` range is read
+   * ahead, and becomes `taken` when a fetch asks for it.
+   */
+  state: "noted" | "planned" | "taken";
   /** The checks that it has outlived. */
   checks: number;
-  /** A fetch has come for it. */
-  isAsked: boolean;
   /** Resolves when `batches` is set, or will not be. Undefined until a read begins. */
   read: Promise<void> | undefined;
   batches: Batches | undefined;
@@ -33,7 +34,7 @@ interface Range {
  * Reads the next batches of a connection's partitions from the disk while the client works on the
  * last ones. Kafka's clients have one fetch in flight, so the disk and the client would wait for each other.
  *
- * - A read begins after each response from the disk. Once a client has left one unused, because it seeks or is slow, it
+ * - A read begins after each response from the disk. Once a read has gone unused, the connection
  *   gets further ones only after two consecutive fetches, or after a full response.
  * - Reads use only spare memory, and never wait for it. The partitions of one topic are read concurrently, so that they
  *   share disk calls. Topics are read one at a time, because the disk scheduler gives each topic its own share.
@@ -46,11 +47,13 @@ export class ReadAhead {
   readonly #ending: AbortSignal;
   readonly #ranges = new Map<PartitionReader, Range>();
   #bytes = 0;
-  /** The ranges whose reads have not begun, in the order in which the client will ask for them. */
-  readonly #planned = new Set<Range>();
+  /** The planned ranges whose reads have not begun, in the order in which the client will ask for them. */
+  readonly #waiting = new Set<Range>();
   #isReading = false;
-  /** Whether the client has ever left a planned range unused. */
+  /** Whether a planned range was ever dropped unused, as after a seek, a slow client's pause or an erasure. */
   #hasGuessedWrong = false;
+  /** Whether the last read exceeded its reservation. Only one such batch fits into a response. */
+  #hasLargeBatches = false;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(memory: KafkaMemory, account: Account, ending: AbortSignal) {
@@ -75,7 +78,7 @@ export class ReadAhead {
   /** The current fetch or the next one is about to read this range. */
   expect(log: PartitionReader, offset: number, bytesMax: number, isolation: Isolation): void {
     const range = this.#ranges.get(log);
-    const isBegun = range?.offset === offset && range.isPlanned && !range.isAsked;
+    const isBegun = range?.offset === offset && range.state === "planned";
     if (!isBegun) this.#note(log, offset, bytesMax, isolation, true);
   }
 
@@ -88,17 +91,16 @@ export class ReadAhead {
   ): void {
     this.drop(log);
     if (offset >= log.highWatermark || this.#ending.aborted) return;
-    if (this.#ranges.size >= limits.kafkaAheadPartitionsMax) return;
+    if (this.#ranges.size >= limits.kafkaAheadPartitionsMax && !this.#dropTaken()) return;
     const range: Range = {
       log,
       offset,
       bytesMax,
-      isPlanned,
+      state: isPlanned ? "planned" : "noted",
       isolation,
       erasures: log.erasures,
       lowestOffset: log.lowestOffset,
       checks: 0,
-      isAsked: false,
       read: undefined,
       batches: undefined,
       bytes: 0,
@@ -106,8 +108,18 @@ export class ReadAhead {
     this.#ranges.set(log, range);
     this.#timer ??= setInterval(() => this.#check(), limits.kafkaAheadCheckMs).unref();
     if (!isPlanned) return;
-    this.#planned.add(range);
-    if (!this.#isReading) void this.#readPlanned();
+    this.#waiting.add(range);
+    if (!this.#isReading) void this.#readWaiting();
+  }
+
+  /** Frees the slot of a range that a fetch has taken. Returns false if there is none. */
+  #dropTaken(): boolean {
+    for (const { log, state } of this.#ranges.values()) {
+      if (state !== "taken") continue;
+      this.drop(log);
+      return true;
+    }
+    return false;
   }
 
   /** The batches from `offset` on, once; undefined if the caller must read them. Never rejects. */
@@ -120,8 +132,8 @@ export class ReadAhead {
     if (range?.offset !== offset || range.isolation !== isolation) return undefined;
     // A read that is next begins first. For a later one, the fetch would wait for those of all other partitions.
     if (range.read === undefined) await nextTurn();
-    range.isAsked = true;
-    this.#planned.delete(range);
+    range.state = "taken";
+    this.#waiting.delete(range);
     await range.read;
     const { batches } = range;
     this.#release(range);
@@ -138,9 +150,9 @@ export class ReadAhead {
   drop(log: PartitionReader): void {
     const range = this.#ranges.get(log);
     if (range === undefined) return;
-    this.#hasGuessedWrong ||= range.isPlanned && !range.isAsked;
+    this.#hasGuessedWrong ||= range.state === "planned";
     this.#ranges.delete(log);
-    this.#planned.delete(range);
+    this.#waiting.delete(range);
     this.#release(range);
   }
 
@@ -151,9 +163,9 @@ export class ReadAhead {
     this.#timer = undefined;
   }
 
-  async #readPlanned(): Promise<void> {
+  async #readWaiting(): Promise<void> {
     this.#isReading = true;
-    while (this.#planned.size > 0) {
+    while (this.#waiting.size > 0) {
       // The response is sent first.
       await nextTurn();
       await Promise.all(this.#beginReads());
@@ -165,12 +177,18 @@ export class ReadAhead {
   #beginReads(): Promise<void>[] {
     const ranges: Range[] = [];
     let reserved = 0;
-    for (const range of this.#planned) {
-      const hasRoom = this.#hasRoomFor(reserved + reservedBytesOf(range));
+    for (const range of this.#waiting) {
+      // A second large batch would be read only to find that it does not fit.
+      const isBlocked = this.#hasLargeBatches && this.#bytes > 0;
+      const hasRoom = !isBlocked && this.#hasRoomFor(reserved + reservedBytesOf(range));
       const [first] = ranges;
-      if (first !== undefined && !(hasRoom && range.log.topicId === first.log.topicId)) break;
-      this.#planned.delete(range);
-      if (!hasRoom) continue;
+      const mayJoin = hasRoom && !this.#hasLargeBatches && range.log.topicId === first?.log.topicId;
+      if (first !== undefined && !mayJoin) break;
+      this.#waiting.delete(range);
+      if (!hasRoom) {
+        range.state = "noted";
+        continue;
+      }
       ranges.push(range);
       reserved += reservedBytesOf(range);
     }
@@ -188,6 +206,8 @@ export class ReadAhead {
       .catch(() => []);
     this.#hold(-reserved);
     if (this.#ranges.get(log) !== range || read.length === 0) return;
+    this.#hasLargeBatches = (read[0] as Uint8Array).length > reserved;
+    // The buffers can have the bytes of other partitions too.
     const batches =
       keptBytesOf(read) > 2 * reserved ? read.map((batch) => new Uint8Array(batch)) : read;
     const bytes = keptBytesOf(batches);

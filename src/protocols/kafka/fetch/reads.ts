@@ -168,8 +168,8 @@ export class FetchReads {
   }
 
   /**
-   * Batches that were read ahead and do not fit would be read again. A partition that only fills up the response would
-   * get out of step with its neighbours, and could no longer share their disk calls.
+   * Whether the response should end before a partition that would fit only in part. The rest of its read-ahead would be
+   * read again, and it would get out of step with its neighbours, with which it shares disk calls.
    */
   #belongsInNextFetch(read: PartitionRead): boolean {
     const freeBytes = this.#freeBytes;

@@ -365,12 +365,11 @@ interface SparseRead {
   readonly isComplete: boolean;
 }
 
-/** Whether the first directory of a sorted segment is in memory, and shows more than a few records of a partition. */
+/** Whether the directories in memory show that a partition has too many runs for `readSparse`. */
 function isKnownToBeDense(segment: Segment, id: PartitionId): boolean {
   const sorted = segment.knownSortedFile;
-  const chunk = sorted?.frames.chunks[0];
-  const run = chunk && sorted.cachedRunsOf(chunk, id)?.[0];
-  return run !== undefined && run.to - run.from > GROUPS_MAX;
+  const runs = sorted?.frames.chunks.flatMap((chunk) => sorted.cachedRunsOf(chunk, id) ?? []);
+  return runs !== undefined && runs.length > GROUPS_MAX;
 }
 
 /**

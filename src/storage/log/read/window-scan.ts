@@ -1,5 +1,6 @@
 /** The job that reads a range of an unsorted segment once, and extracts the batches of many partitions. */
 import {
+  assert,
   BATCH_OVERHEAD_BYTES,
   batchBaseOffset,
   batchEndOffset,
@@ -170,8 +171,10 @@ class WindowScan {
     const stepBytes = rows === undefined ? limits.windowStepBytes : baseLimits.indexIntervalBytes;
     this.#input = input;
     this.#staged = memory.staged(rows?.bytesMax ?? endPosition - position);
-    const inPlace: Allocate = (bytes, from = position) =>
-      this.#staged.subarray(from - position, from - position + bytes);
+    const inPlace: Allocate = (bytes, from) => {
+      assert(from !== undefined, "a window passes the position of each load");
+      return this.#staged.subarray(from - position, from - position + bytes);
+    };
     const allocate = rows === undefined ? inPlace : memory.file;
     this.#file = new FileWindow(readable, endPosition, stepBytes, allocate);
     for (const each of wanted?.partitions ?? []) this.#wanted.set(each, each);

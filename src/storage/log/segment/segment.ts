@@ -70,6 +70,7 @@ export class Segment {
   #end: Cursor;
   #indexes: Indexes | undefined;
   #loading: Promise<Indexes> | undefined;
+  #rebuildingParts: Promise<PartsIndex> | undefined;
   /** The directory of the `.parts` file, if it was read. */
   #partsFile: PartsFile | undefined;
   /** Incremented when the `.parts` file is replaced or deleted. */
@@ -233,7 +234,7 @@ export class Segment {
     this.#swap = swap;
     this.#isRemoved = isRemoved;
     this.#generation++;
-    this.#loading = undefined;
+    this.#loading = this.#rebuildingParts = undefined;
     this.#layout.cancel();
     await this.#cacheWrite;
     await this.#forgetParts();
@@ -505,10 +506,15 @@ export class Segment {
     return this.#oldestOpenIndex;
   }
 
-  async #rebuildParts(): Promise<PartsIndex> {
-    const rebuilt = (await this.rebuildIndexes()).parts as PartsIndex;
-    await this.#writeParts(rebuilt, TOPICS_LEVEL);
-    return rebuilt;
+  /** Concurrent readers share one scan. */
+  #rebuildParts(): Promise<PartsIndex> {
+    const rebuild = async (): Promise<PartsIndex> => {
+      const rebuilt = (await this.rebuildIndexes()).parts as PartsIndex;
+      await this.#writeParts(rebuilt, TOPICS_LEVEL);
+      return rebuilt;
+    };
+    this.#rebuildingParts ??= rebuild().finally(() => (this.#rebuildingParts = undefined));
+    return this.#rebuildingParts;
   }
 
   /** Undefined if the `.parts` file is missing or damaged. */
