@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeBatch, encodeBatch, splitBatches } from "../../src/base/index.ts";
+import { ClusterClient } from "../../src/clients/node/index.ts";
 import { KAFKA_ERROR } from "../../src/protocols/kafka/errors.ts";
 import { ReadAhead } from "../../src/protocols/kafka/fetch/read-ahead.ts";
 import {
@@ -47,6 +48,7 @@ test("a consumer gets every record of sorted segments, whose buffers are read ah
   t.mock.method(TailCache.prototype, "read", () => undefined);
   const freed = watchFreedBuffers(t);
   const takes = t.mock.method(ReadAhead.prototype, "take").mock;
+  const erased = new Set<string>();
   const fetch = async (): Promise<void> => {
     const partitions = offsets.map((fetchOffset, partition) => {
       return { partition, fetchOffset, partitionMaxBytes: PARTITION_BYTES_MAX };
@@ -58,7 +60,7 @@ test("a consumer gets every record of sorted segments, whose buffers are read ah
       for (const { offset, value } of batches.flatMap((batch) => decodeBatch(batch))) {
         assert.deepEqual(
           [offset, String(value && Buffer.from(value))],
-          [offsets[at], valueAt(at, offset)],
+          [offsets[at], erased.has(`${at} ${offset}`) ? "null" : valueAt(at, offset)],
         );
         offsets[at] = offset + 1;
       }
@@ -119,5 +121,16 @@ test("a consumer gets every record of sorted segments, whose buffers are read ah
       responses.map((each) => each.partitions[0]?.errorCode),
       [KAFKA_ERROR.none, KAFKA_ERROR.unknownTopicOrPartition],
     );
+  });
+
+  await t.test("an erasure during the read changes only its own record", async () => {
+    offsets.fill(0);
+    await fetch();
+    const partition = offsets.indexOf(0);
+    await using operator = new ClusterClient(agent.rpcAddress);
+    await operator.ask("EraseRecords", { log: "t", partition, from: 5, to: 6 });
+    erased.add(`${partition} 5`);
+    for (let left = RECORDS; left > 0 && Math.min(...offsets) < RECORDS; left--) await fetch();
+    assert.deepEqual(new Set(offsets), new Set([RECORDS]));
   });
 });
