@@ -1,3 +1,4 @@
+import type { Replica } from "../../src/cluster/replica/index.ts";
 import { checkDrain, type Violation } from "../checkers/index.ts";
 import type { Clients, Guests, Play } from "../harness/index.ts";
 import { DEFAULT_MINUTES, type RunOptions } from "../outcome.ts";
@@ -32,13 +33,14 @@ class InterleavedTopic implements Guests {
   readonly #fleet: Fleet;
   /** The acknowledged values of each partition, by offset. */
   readonly #values = Array.from({ length: PARTITIONS }, () => new Map<number, string>());
+  readonly #busy = new WeakSet<Replica>();
   #appends = 0;
 
   constructor(clients: Clients<Host>, fleet: Fleet) {
     this.#fleet = fleet;
     clients.repeat(BURSTS_PER_MINUTE, () =>
       clients.ask(
-        (_, host) => this.#burst(host),
+        (_, host) => this.#burstUnlessBusy(host),
         () => undefined,
         1,
       ),
@@ -49,8 +51,14 @@ class InterleavedTopic implements Guests {
     return this.#values.reduce((sum, { size }) => sum + size, 0);
   }
 
-  async #burst({ replica }: Host): Promise<void> {
-    if (replica === undefined) return;
+  /** Overlapping bursts would roll the small segments so often that a slow disk does little else. */
+  async #burstUnlessBusy({ replica }: Host): Promise<void> {
+    if (replica === undefined || this.#busy.has(replica)) return;
+    this.#busy.add(replica);
+    await this.#burst(replica).finally(() => this.#busy.delete(replica));
+  }
+
+  async #burst(replica: Replica): Promise<void> {
     if (replica.topicTable.named(TOPIC) === undefined) {
       await replica.appends.changeTopic({ kind: "create", name: TOPIC, partitions: PARTITIONS });
     }
