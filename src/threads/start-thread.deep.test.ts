@@ -21,7 +21,7 @@ async function evaluate(
   t: TestContext,
   expression: string,
   { flags = [], env = {} }: Launch,
-  usesTls = true,
+  usesNetwork = true,
 ): Promise<unknown> {
   const cwd = makeFolder(t);
   writeFileSync(join(cwd, "ca.pem"), (await credentials()).authority.cert);
@@ -33,7 +33,7 @@ async function evaluate(
   const script = `Promise.resolve(${expression})
     .then((value) => require("node:worker_threads").parentPort.postMessage(value));`;
   const contents = `require("./start-thread.ts")
-    .startThread(${JSON.stringify(script)}, { usesTls: ${usesTls} })
+    .startThread(${JSON.stringify(script)}, { usesNetwork: ${usesNetwork} })
     .on("message", async (thread) => console.log(JSON.stringify({ main: await (${expression}), thread })));`;
   const resolveDir = fileURLToPath(new URL(".", import.meta.url));
   const outfile = join(cwd, "main.cjs");
@@ -66,8 +66,8 @@ function trustingLaunches(): Launch[] {
 describe("a background thread", () => {
   test("does not rerun the application's preloads", async (t) => {
     for (const launch of launchesWith("--require=./monitor.cjs")) {
-      for (const usesTls of [true, false]) {
-        const values = await evaluate(t, `"isMonitored" in globalThis`, launch, usesTls);
+      for (const usesNetwork of [true, false]) {
+        const values = await evaluate(t, `"isMonitored" in globalThis`, launch, usesNetwork);
         assert.deepEqual(values, { main: true, thread: false });
       }
     }
@@ -83,6 +83,23 @@ describe("a background thread", () => {
     for (const launch of trustingLaunches()) {
       const values = await evaluate(t, connects, launch);
       assert.deepEqual(values, { main: true, thread: true }, JSON.stringify(launch));
+    }
+  });
+
+  test("chooses among the addresses of a host as the application does", async (t) => {
+    const flags = [
+      "--dns-result-order=ipv4first",
+      "--no-network-family-autoselection",
+      "--network-family-autoselection-attempt-timeout=1234",
+    ];
+    const defaults = `[
+      require("node:dns").getDefaultResultOrder(),
+      require("node:net").getDefaultAutoSelectFamily(),
+      require("node:net").getDefaultAutoSelectFamilyAttemptTimeout(),
+    ]`;
+    const expected = ["ipv4first", false, 1234];
+    for (const launch of [{ flags }, { env: { NODE_OPTIONS: flags.join(" ") } }]) {
+      assert.deepEqual(await evaluate(t, defaults, launch), { main: expected, thread: expected });
     }
   });
 

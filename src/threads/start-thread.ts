@@ -1,3 +1,5 @@
+import dns from "node:dns";
+import net from "node:net";
 import tls from "node:tls";
 import { Worker, type WorkerOptions } from "node:worker_threads";
 
@@ -5,8 +7,8 @@ interface ThreadOptions extends Pick<
   WorkerOptions,
   "workerData" | "transferList" | "resourceLimits"
 > {
-  /** The thread inherits the current CAs and TLS defaults, and the environment variables that may configure them. */
-  readonly usesTls?: boolean;
+  /** The thread inherits the current CAs, the DNS, TCP and TLS defaults, and the environment variables. */
+  readonly usesNetwork?: boolean;
 }
 
 /**
@@ -14,12 +16,31 @@ interface ThreadOptions extends Pick<
  * `NODE_OPTIONS`, and a preload such as a monitoring agent may crash if it runs twice.
  */
 export function startThread(script: string, options: ThreadOptions = {}): Worker {
-  const { usesTls = false, ...workerOptions } = options;
-  const variables = usesTls ? Object.entries(process.env) : [];
+  const { usesNetwork = false, ...workerOptions } = options;
+  const variables = usesNetwork ? Object.entries(process.env) : [];
   const env = Object.fromEntries(variables.filter(([name]) => !/^NODE_OPTIONS$/i.test(name)));
   // The script's own directive would have no effect after the prelude.
-  const source = usesTls ? `"use strict";${tlsPrelude()}${script}` : script;
+  const source = usesNetwork ? `"use strict";${addressPrelude()}${tlsPrelude()}${script}` : script;
   return new Worker(source, { ...workerOptions, eval: true, execArgv: [], env });
+}
+
+/**
+ * `--dns-result-order`, the `--network-family-autoselection` options and their setters apply to one thread only.
+ * Without them, the thread could connect to another address of a host than the application does. Other runtimes
+ * may lack some of these functions.
+ */
+function addressPrelude(): string {
+  const copy = (module: string, setter: string, get: (() => unknown) | undefined): string =>
+    get === undefined ? "" : `require("node:${module}").${setter}?.(${JSON.stringify(get())});`;
+  return [
+    copy("dns", "setDefaultResultOrder", dns.getDefaultResultOrder),
+    copy("net", "setDefaultAutoSelectFamily", net.getDefaultAutoSelectFamily),
+    copy(
+      "net",
+      "setDefaultAutoSelectFamilyAttemptTimeout",
+      net.getDefaultAutoSelectFamilyAttemptTimeout,
+    ),
+  ].join("");
 }
 
 /**

@@ -124,7 +124,7 @@ class Thread implements JobRunner {
     const { port1, port2 } = new MessageChannel();
     const worker = startThread(source, {
       resourceLimits,
-      usesTls: true,
+      usesNetwork: true,
       workerData: port2,
       transferList: [port2],
     });

@@ -99,7 +99,7 @@ export class LeaseThread {
       blockedLeasesMax: limits.blockedLeasesMax,
       answerBytesMax: limits.grpcAnswerBytesMax,
     };
-    this.#thread = startThread(SOURCE, { workerData, usesTls: true });
+    this.#thread = startThread(SOURCE, { workerData, usesNetwork: true });
     this.#thread.on("error", onError).unref();
   }
 
