@@ -1,9 +1,9 @@
-/** `npm run audit -- [SBOM...]` audits the bundled packages, by default those of the current build. */
+/** `npm run audit -- [FILE...]` audits SBOMs and lockfiles, by default those of the current build and its image. */
 import { buildBundle } from "./release/artifacts.ts";
-import { findAuditFaults } from "./release/audit.ts";
+import { findAuditFaults, IMAGE_LOCKFILE } from "./release/audit.ts";
 
 const given = process.argv.slice(2);
-for (const file of given.length > 0 ? given : [buildBundle()]) {
+for (const file of given.length > 0 ? given : [buildBundle(), IMAGE_LOCKFILE]) {
   const faults = findAuditFaults(file);
   if (faults.length === 0) {
     process.stdout.write(`No known vulnerabilities in ${file}.\n`);

@@ -29,4 +29,5 @@ jobs:
           scope=$(jq -er .release.npmScope package.json)
           if [ -z "$scope" ]; then echo "Nothing is published yet."; exit; fi
           npm install --ignore-scripts --no-audit --prefix "$RUNNER_TEMP/latest" "$scope/proglog@latest"
-          npm run audit -- "$RUNNER_TEMP/latest/node_modules/$scope/proglog/dist/bundle/sbom.cdx.json"
+          latest="$RUNNER_TEMP/latest/node_modules/$scope/proglog"
+          npm run audit -- "$latest/dist/bundle/sbom.cdx.json" "$latest/deploy/aws/package-lock.json"

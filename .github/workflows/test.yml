@@ -24,7 +24,9 @@ jobs:
     # The stages install Debian's packages, and their tests create mounts, namespaces and containers.
     container:
       image: node:24-bookworm
-      options: --privileged --init
+      # With cgroup v2, only the host's root cgroup can both have processes and give memory limits to its children.
+      # In a private cgroup namespace, runc could not start the nested containers (containerd/containerd#6659).
+      options: --privileged --init --cgroupns=host
       # Podman cannot keep its overlay file systems on the container's own.
       volumes: [/tmp]
     steps:

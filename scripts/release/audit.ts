@@ -1,5 +1,5 @@
 /**
- * Audits the packages in an SBOM. A plain `npm audit` cannot: users have no lockfile entries for
+ * Audits the packages in an SBOM or a lockfile. A plain `npm audit` is not enough: users have no lockfile entries for
  * bundled packages, and our own lockfile does not tell them from development tools.
  */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -7,7 +7,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { z } from "zod";
 
+import { root } from "../layout.mjs";
 import { npm, ReleaseError } from "./programs.ts";
+
+/** The packages that the image has besides the bundle. */
+export const IMAGE_LOCKFILE: string = join(root, "deploy", "aws", "package-lock.json");
 
 /**
  * `npm audit` succeeds in offline mode, and with a mirror that has no advisories. So every audit
@@ -21,19 +25,28 @@ const Component = z.object({
 });
 type Component = z.infer<typeof Component>;
 const Sbom = z.object({ components: z.array(Component).min(1) });
+/** The keys are install paths, and "" is the project itself. Only an aliased package states its name. */
+const Lockfile = z
+  .object({ packages: z.record(z.string(), Component.partial()) })
+  .transform(({ packages }): unknown => ({
+    components: Object.entries(packages)
+      .filter(([path]) => path !== "")
+      .map(([path, { name = path.split("node_modules/").at(-1), version }]) => ({ name, version })),
+  }))
+  .pipe(Sbom);
 
 const Advisory = z.object({ severity: z.string(), title: z.string(), url: z.string() });
 const Vulnerability = z.object({ nodes: z.array(z.string()), via: z.array(Advisory).min(1) });
 const Report = z.object({ vulnerabilities: z.record(z.string(), Vulnerability) });
 
 /** Returns a sentence for each advisory of any severity, or one that says why the audit failed. */
-export function findAuditFaults(sbomFile: string): string[] {
+export function findAuditFaults(file: string): string[] {
   try {
-    const sbom = parse(Sbom, readFileSync(sbomFile, "utf8"));
+    const sbom = parse(Sbom.or(Lockfile), readFileSync(file, "utf8"));
     if (sbom === undefined) throw new ReleaseError("the file does not list packages with versions");
     return findAdvisories(sbom.components);
   } catch (error) {
-    return [`cannot audit ${sbomFile}: ${(error as Error).message}`];
+    return [`cannot audit ${file}: ${(error as Error).message}`];
   }
 }
 

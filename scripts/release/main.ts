@@ -3,7 +3,7 @@ import { relative } from "node:path";
 
 import { manifest, packageName, root } from "../layout.mjs";
 import { buildArtifacts, buildBundle } from "./artifacts.ts";
-import { findAuditFaults } from "./audit.ts";
+import { findAuditFaults, IMAGE_LOCKFILE } from "./audit.ts";
 import {
   findChangelogFaults,
   findObstacles,
@@ -17,7 +17,7 @@ import { isPublished, pushTag, upload } from "./publish.ts";
 const USAGE = `usage: npm run release -- OPTION
 
 Checks the changelog and the version, builds the package, its SBOM and the chart into release/,
-and audits the SBOM.
+and audits the SBOM and the image's packages.
 
   --dry-run  only check and build
   --push     push the branch with a new tag, which starts the workflow that publishes
@@ -50,7 +50,7 @@ function release(args: readonly string[]): void {
     return;
   }
 
-  obstacles.push(...findAuditFaults(buildBundle()));
+  obstacles.push(...[buildBundle(), IMAGE_LOCKFILE].flatMap(findAuditFaults));
   if (!isDryRun && obstacles.length > 0) {
     throw new ReleaseError(`cannot release ${title}:${listOf(obstacles)}`);
   }

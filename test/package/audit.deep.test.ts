@@ -31,10 +31,16 @@ describe("npm run audit", () => {
     const sbom = readFileSync(join(root, "dist/bundle/sbom.cdx.json"), "utf8");
     const { components } = JSON.parse(sbom) as { components: { name: string; version: string }[] };
     const bundled = components.map(({ name, version }) => `${name}@${version}`);
-    const submitted = Object.entries(registry.audited).flatMap(([name, versions]) =>
+    const submitted = Object.entries(registry.audits[0] ?? {}).flatMap(([name, versions]) =>
       versions.map((version) => `${name}@${version}`),
     );
     assert.deepEqual(submitted.sort(), [...bundled, "minimist@0.0.8"].sort());
+  });
+
+  test("fails on an indirect dependency of the image's AWS packages", async (t) => {
+    const registry = await MockRegistry.start(t);
+    registry.vulnerable.set("@smithy/core", "*");
+    await assert.rejects(audit(t, registry.env), { code: 1, stderr: /^update @smithy\/core \d/m });
   });
 
   test("fails on a low severity, and names only the affected versions", async (t) => {

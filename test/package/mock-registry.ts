@@ -23,8 +23,8 @@ export class MockRegistry {
   readonly published: Publication[] = [];
   /** The vulnerable version range of each package. */
   readonly vulnerable: Map<string, string> = new Map([["minimist", "<0.2.4"]]);
-  /** The packages and versions in the last audit request. */
-  audited: Record<string, string[]> = {};
+  /** The packages and versions in each audit request. */
+  readonly audits: Record<string, string[]>[] = [];
   auditStatus = 200;
   hasTrustedPublisher = false;
 
@@ -73,7 +73,7 @@ export class MockRegistry {
         if (this.published.length === 0) return [404, {}];
         return [200, { ...this.published[0], _attachments: undefined }];
       case "POST /-/npm/v1/security/advisories/bulk":
-        this.audited = (await json(request.pipe(createGunzip()))) as Record<string, string[]>;
+        this.audits.push((await json(request.pipe(createGunzip()))) as Record<string, string[]>);
         return [this.auditStatus, this.#advisories()];
       default:
         return [404, {}];
@@ -84,7 +84,7 @@ export class MockRegistry {
     const advisory = { title: "A flaw", severity: "low", url: "https://advisory.invalid" };
     return Object.fromEntries(
       [...this.vulnerable]
-        .filter(([name]) => name in this.audited)
+        .filter(([name]) => name in (this.audits.at(-1) ?? {}))
         .map(([name, range], id) => [name, [{ ...advisory, id, vulnerable_versions: range }]]),
     );
   }
