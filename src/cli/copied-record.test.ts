@@ -23,7 +23,7 @@ test("a batch with gaps becomes batches that an append accepts, with the same re
   const copy = builder.finish(1).at(-1) as Uint8Array;
   assert.ok(batchHasGaps(copy));
 
-  const runs = await splitAtGaps(copy, 1);
+  const runs = await splitAtGaps(copy, 1, new Set());
   for (const run of runs) validateBatch(run);
   const offsets = runs.map((run) => decodeBatch(run).map(({ offset }) => offset));
   assert.deepEqual(offsets, [[1], [3, 4, 5], [8]]);

@@ -80,11 +80,12 @@ export function watchOrigins(context: Context): (line: Uint8Array, where: string
 
 /**
  * The records of a batch from an offset on, as batches with consecutive offsets. Compaction leaves gaps within
- * batches, and an append cannot have those.
+ * batches, and an append cannot have those. The `erased` offsets become gaps too.
  */
 export async function splitAtGaps(
   batch: Uint8Array,
   from: number,
+  erased: ReadonlySet<number>,
   recordLimit?: () => Promise<number>,
 ): Promise<Uint8Array[]> {
   const runs: Uint8Array[] = [];
@@ -98,6 +99,7 @@ export async function splitAtGaps(
   cursor.skipTo(from);
   while (cursor.next()) {
     const { offset } = cursor;
+    if (erased.has(offset)) continue;
     const record = toAppend(cursor.record());
     const oversized = isOversized(record)
       ? oversizedBatch(record, `the record at offset ${offset}`, await recordLimit?.())

@@ -68,6 +68,7 @@ export interface CliResult {
 /** A running command line in this process. */
 export interface CliRun {
   readonly stdin: PassThrough;
+  readonly stdout: PassThrough;
   readonly ended: Promise<CliResult>;
   readonly signal: (signal: EndSignal) => void;
   /** Resolves when stdout or stderr matches the pattern. */
@@ -137,7 +138,7 @@ export function beginCli(
   const end = (): void => signal("SIGTERM");
   running.add(end);
   ended.finally(() => running.delete(end)).catch(() => undefined);
-  return { stdin, ended, signal, says };
+  return { stdin, stdout, ended, signal, says };
 }
 
 /** Runs a command line in this process to its end. */

@@ -15,6 +15,7 @@ import {
 import type { ConnectionOptions, PartitionsChoice } from "../client-options.ts";
 import * as limits from "../limits.ts";
 import { PartitionMirror, producerNameOf } from "../mirror/partition-mirror.ts";
+import { eraserOf } from "../mirror/placeholders.ts";
 import { compactedIn, noticeOfRounds } from "../mirror/resume.ts";
 import { watchSchemas } from "../mirror/schema-notice.ts";
 import { TopicMirror } from "../mirror/topic-mirror.ts";
@@ -146,6 +147,7 @@ async function mirrorPartition(
       noticeOfRounds(context, before, (at) => (at === partition ? end + shift : Infinity));
     }
   }
+  await using operator = clientOf(context, { ...withUserOfMirror(options), address: options.to });
   const copy = new PartitionMirror(
     {
       source,
@@ -154,6 +156,7 @@ async function mirrorPartition(
       shiftFlag: String,
       recordLimit: recordLimitIn(mirrored, topic),
       isCompacted: compactedIn(original, mirrored, topic),
+      erase: topic === DEFAULT_TOPIC ? eraserOf(context, operator) : undefined,
     },
     options.name ?? producerNameOf({ topic, partition }),
   );

@@ -7,6 +7,7 @@ import {
   DEFAULT_TOPIC,
   gapBatch,
   isCompressed,
+  isIncompleteBatch,
   MAY_BE_INCOMPLETE,
   onAbort,
   portableBatch,
@@ -18,9 +19,11 @@ import type { TopicPartition } from "#base";
 import type { Producer, RecordsOptions } from "#clients/node";
 import { cursorIn, openBatch } from "#storage/compression";
 import { isOversized, oversizedBatch, splitAtGaps, toAppend } from "../copied-record.ts";
+import { erasedOffsets, erasureCheckIn } from "../erased-records.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
 import { Pieces } from "./pieces.ts";
+import { Placeholders } from "./placeholders.ts";
 import { startOf } from "./resume.ts";
 import type { PartitionPair } from "./resume.ts";
 import { SendWindow } from "./send-window.ts";
@@ -34,7 +37,10 @@ export interface CopyOptions {
   readonly onStart?: ((from: number) => void) | undefined;
 }
 
-/** Copies one partition. Each record is appended at its own offset, or not at all. Gaps are stored as gap batches. */
+/**
+ * Copies one partition. Each record is appended at its own offset, or not at all. Gaps and erased records are stored
+ * as gap batches.
+ */
 export class PartitionMirror {
   readonly pair: PartitionPair;
   readonly #producerName: string;
@@ -83,6 +89,10 @@ export class PartitionMirror {
     const { source, target, shift } = this.pair;
     const recordLimit = this.pair.recordLimit?.bind(undefined, stop.signal);
     const pieces = new Pieces(target, stop.signal);
+    const isErased = erasureCheckIn(source, stop.signal);
+    const placeholders = new Placeholders(this.pair, () => producer.flush());
+    await placeholders.recover(this.next, isErased, stop.signal);
+    const allowsGaps = this.pair.erase === undefined;
     // The offset after everything that the producer or `pieces` has got.
     let taken = this.next;
     const flushPieces = async (): Promise<void> => {
@@ -103,16 +113,17 @@ export class PartitionMirror {
     // An incomplete read is harmless: `isComplete` waits for open transactions, and other copies run again.
     const range = { ...options, from: taken, signal: stop.signal, ...MAY_BE_INCOMPLETE };
     for await (const batches of source.batches(range)) {
-      // Otherwise, each transaction would cost two round trips.
-      const hasGaps = batches.some(batchHasGaps);
+      // Otherwise, each transaction or erasure would cost two round trips.
+      const hasGaps = batches.some(allowsGaps ? isIncompleteBatch : batchHasGaps);
       for (const batch of batches) {
         checkBatchChecksum(batch, readBatchHeader(batch));
-        if (hasGaps && isPiece(batch, taken)) {
+        const erased = await erasedOffsets(batch, taken, isErased);
+        if (hasGaps && erased.size === 0 && isPiece(batch, taken)) {
           await addPiece(portableBatch(batch));
           continue;
         }
-        if (batchHasGaps(batch)) {
-          for (const run of await splitAtGaps(batch, taken, recordLimit)) {
+        if (batchHasGaps(batch) || (allowsGaps && erased.size > 0)) {
+          for (const run of await splitAtGaps(batch, taken, erased, recordLimit)) {
             await addGapTo(batchBaseOffset(run));
             await addPiece(run);
           }
@@ -132,14 +143,17 @@ export class PartitionMirror {
             continue;
           }
           if (!pieces.isEmpty) await flushPieces();
+          if (placeholders.isPending && !erased.has(offset)) await placeholders.erase();
           const sent = producer.trySend(record) ?? (await producer.send(record));
           taken = offset + 1;
           const bytes = recordBytes(record) + limits.mirrorSentRecordBytes;
           const settled = this.#track(sent.ack, taken, bytes, stop);
           if (this.#window.isFull) await settled;
+          if (erased.has(offset)) await placeholders.add(offset);
         }
       }
       await flushPieces();
+      await placeholders.erase();
     }
   }
 

@@ -10,7 +10,9 @@ import {
 } from "#base";
 import type { TopicInfo } from "#base";
 import type { Client, LogRecord, RecordInput, RecordsOptions, Topic } from "#clients/node";
+import type { OffsetRange } from "#storage/log";
 import { toAppend } from "../copied-record.ts";
+import { isBlank } from "../erased-records.ts";
 import { notice } from "../output/notice.ts";
 import { offsetsInWords } from "../output/words.ts";
 import type { Context } from "../run.ts";
@@ -24,6 +26,8 @@ export interface PartitionPair {
   readonly isCompacted: (side: "source" | "target", signal: AbortSignal) => Promise<boolean>;
   /** The largest record that the target takes. Default: that of a topic without settings. */
   readonly recordLimit?: (signal: AbortSignal) => Promise<number>;
+  /** Erases records in the target. Only for `default`: in other topics, erased records become gaps. */
+  readonly erase?: ((range: OffsetRange) => Promise<void>) | undefined;
   /** The offset in the source that is offset 0 of the target. */
   readonly shift: number;
   /** The value of `--shift` that gives this partition another shift. */
@@ -94,7 +98,8 @@ async function checkLastCopy(
     readIfThere(target, offset, signal),
   ]);
   if (original === undefined || copy === undefined) return;
-  if (original === null ? copy === null : isErased(original)) return;
+  // The original may have been erased, before or after it was copied.
+  if (original === null ? copy === null : isBlank(original)) return;
   if (original === null || copy === null) {
     if (await isCompacted(original === null ? "source" : "target", signal)) return;
   } else if (hasSameContent(copy, original)) {
@@ -110,7 +115,7 @@ async function checkLastCopy(
  * Null for a gap. Undefined if the record was deleted by retention or is damaged: mirroring continues without the
  * comparison.
  */
-async function readIfThere(
+export async function readIfThere(
   client: Topic,
   offset: number,
   signal: AbortSignal,
@@ -129,11 +134,6 @@ async function readIfThere(
 /** `minOffset` waits for a server that is behind. */
 function oneRecord(offset: number, signal: AbortSignal): RecordsOptions {
   return { from: offset, limit: 1, minOffset: offset, signal, ...MAY_BE_INCOMPLETE };
-}
-
-/** It may have been erased after it was copied. */
-function isErased({ key, value, headers }: LogRecord): boolean {
-  return key === null && value === null && headers.length === 0;
 }
 
 function hasSameContent(copy: LogRecord, { key, value, headers }: LogRecord): boolean {

@@ -78,4 +78,13 @@ test("without the permission administer, mirror copies one partition, and reject
   const grown = await cli(`${mirror} one`);
   assert.equal(grown.code, 1);
   assert.match(grown.stderr, /cannot add them \(run proglog topic set one --partitions 2/);
+
+  await cli("produce --value a");
+  await cli("cluster erase 0");
+  const erased = await cli(mirror);
+  assert.equal(erased.code, 0);
+  assert.match(
+    erased.stderr,
+    /copied as empty ones .* run proglog cluster erase 0 1 on the mirror/,
+  );
 });

@@ -21,6 +21,7 @@ import { isUnreadable, openBatch } from "#storage/compression";
 import type { DurableRecords } from "#clients/embedded";
 import { Partitions, type StoredTopic } from "#storage/log";
 import { splitAtGaps } from "../copied-record.ts";
+import { erasedOffsets, erasureCheckIn, isBlank } from "../erased-records.ts";
 import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
 import { writeRecord } from "../output/record-printer.ts";
@@ -53,7 +54,7 @@ export interface ExportSource extends AsyncDisposable {
   pending(topic: TopicShape): Promise<string | undefined>;
   /** From a position to the present end. Throws `UNKNOWN_LOG`. */
   range(of: TopicPartition, from: Position, signal?: AbortSignal): Promise<PartitionRange>;
-  /** Resolves to the number of the records. Calls can overlap. */
+  /** Leaves out erased records, and resolves to the number of the others. Calls can overlap. */
   write(range: PartitionRange, to: Writing): Promise<number>;
   /** Call it after the last `write` of a topic. Throws `UNKNOWN_LOG` if the topic was deleted meanwhile. */
   checkSame(topic: string): Promise<void>;
@@ -116,13 +117,17 @@ export class DirectorySource implements ExportSource {
     const { out, signal } = to;
     const records = new Partitions(this.#data.log).find(range);
     const options = { maxBytes: READ_BYTES, limitOffset: range.end };
+    const { erasures } = this.#data.log.committedTopics.table;
+    const isErased = (at: number): boolean =>
+      erasures.within(records, { from: at, to: at + 1 }).length > 0;
+    const writeBatch = this.#format === "json" ? writeRecords : writeBatches;
     let count = 0;
     for (let offset = range.from; offset < range.end;) {
       signal.throwIfAborted();
       try {
         for (const batch of await records.readBatches(offset, options)) {
-          if (this.#format === "json") count += await writeRecords(to, batch, offset);
-          else count += await writeBatches(to, batch, offset);
+          const erased = await erasedOffsets(batch, offset, isErased);
+          count += await writeBatch(to, batch, offset, erased);
           offset = batchEndOffset(batch);
         }
       } catch (caught) {
@@ -174,9 +179,15 @@ function skipDamage(caught: unknown, context: Context): number {
 }
 
 /** Resolves to the number of records from `from` on. */
-async function writeBatches({ out }: Writing, batch: Uint8Array, from: number): Promise<number> {
+async function writeBatches(
+  { out }: Writing,
+  batch: Uint8Array,
+  from: number,
+  erased: ReadonlySet<number>,
+): Promise<number> {
   let count = 0;
-  for (const each of batchHasGaps(batch) ? await splitAtGaps(batch, from) : [toExport(batch)]) {
+  const hasGaps = batchHasGaps(batch) || erased.size > 0;
+  for (const each of hasGaps ? await splitAtGaps(batch, from, erased) : [toExport(batch)]) {
     out.write(each);
     count += batchEndOffset(each) - Math.max(from, batchBaseOffset(each));
   }
@@ -187,11 +198,18 @@ function toExport(batch: Uint8Array): Uint8Array {
   return hasErasedRecords(batch) || isTransactionalBatch(batch) ? portableBatch(batch) : batch;
 }
 
-async function writeRecords({ out }: Writing, batch: Uint8Array, from: number): Promise<number> {
+async function writeRecords(
+  { out }: Writing,
+  batch: Uint8Array,
+  from: number,
+  erased: ReadonlySet<number>,
+): Promise<number> {
   const cursor = await openBatch(batch);
   cursor.skipTo(from);
   let count = 0;
-  for (; cursor.next(); count++) {
+  while (cursor.next()) {
+    if (erased.has(cursor.offset)) continue;
+    count += 1;
     const written = writeRecord(out, cursor, "\n");
     if (written !== undefined) await written;
   }
@@ -288,8 +306,11 @@ export class ClusterSource implements ExportSource {
     if (from === end) return 0;
     const range = { from, limit: end - from, minOffset: end - 1, signal, ...MAY_BE_INCOMPLETE };
     let count = 0;
-    for await (const record of this.#client.topic(topic, { partition }).records(range)) {
+    const source = this.#client.topic(topic, { partition });
+    const isErased = erasureCheckIn(source, signal);
+    for await (const record of source.records(range)) {
       if (record.offset >= end) break;
+      if (isBlank(record) && (await isErased(record.offset))) continue;
       out.line(recordToJson(record));
       count += 1;
       if (out.isFull) await out.flush();

@@ -1,0 +1,78 @@
+/**
+ * Finds the erased records in the source of a copy. A read returns them as blank records, which a producer can
+ * also write, and those must be copied.
+ */
+import { hasErasedRecords, isGapBatch, MAY_BE_INCOMPLETE, ProglogError } from "#base";
+import type { DecodedRecord, SearchOptions } from "#base";
+import type { Topic } from "#clients/node";
+import { isUnreadable, openBatch } from "#storage/compression";
+
+/** Whether the blank record at an offset was erased. */
+export type ErasureCheck = (offset: number) => boolean | Promise<boolean>;
+
+export function isBlank(record: Pick<DecodedRecord, "key" | "value" | "headers">): boolean {
+  return record.key === null && record.value === null && record.headers.length === 0;
+}
+
+/** The offsets of the erased records in a batch, from `from` on. */
+export async function erasedOffsets(
+  batch: Uint8Array,
+  from: number,
+  isErased: ErasureCheck,
+): Promise<ReadonlySet<number>> {
+  const erased = new Set<number>();
+  if (!hasErasedRecords(batch) || isGapBatch(batch)) return erased;
+  // Cut batches have the attribute too. If one is unreadable, no erasure has rewritten it.
+  const cursor = await openBatch(batch).catch((error: unknown) => {
+    if (!isUnreadable(error)) throw error;
+    return undefined;
+  });
+  cursor?.skipTo(from);
+  while (cursor?.next() === true) {
+    const { offset, keyStart, valueStart, headerCount } = cursor;
+    const hasContent = keyStart >= 0 || valueStart >= 0 || headerCount > 0;
+    if (!hasContent && (await isErased(offset))) erased.add(offset);
+  }
+  return erased;
+}
+
+interface SearchedRange {
+  readonly from: number;
+  readonly to: number;
+  /** The records that were written blank. Unlike a list of erased ones, this stays valid after further erasures. */
+  readonly writtenBlank: ReadonlySet<number>;
+}
+
+/** Asks a running cluster. Only search results mark erased records, and one page serves many checks. */
+export function erasureCheckIn(source: Topic, signal: AbortSignal): ErasureCheck {
+  let range: SearchedRange = { from: 0, to: 0, writtenBlank: new Set() };
+  return async (offset) => {
+    // The first search needs no leader. The second is for a server that does not have the record yet.
+    for (const consistency of ["stale", "linearizable"] as const) {
+      if (offset >= range.from && offset < range.to) break;
+      range = await searchFrom(source, offset, { consistency, signal });
+    }
+    return !range.writtenBlank.has(offset);
+  };
+}
+
+async function searchFrom(
+  source: Topic,
+  from: number,
+  options: SearchOptions,
+): Promise<SearchedRange> {
+  const query = { ...options, from, recordBytesMax: 1, ...MAY_BE_INCOMPLETE };
+  try {
+    for await (const page of source.search(query)) {
+      const to = page.from[0] ?? from;
+      if (to === from) continue;
+      const blank = page.records.filter((each) => isBlank(each) && !each.isCut && !each.isErased);
+      return { from, to, writtenBlank: new Set(blank.map(({ offset }) => offset)) };
+    }
+  } catch (error) {
+    // Servers before 0.3.0 cannot search.
+    if (ProglogError.from(error).code !== "UNKNOWN_METHOD") throw error;
+  }
+  // Without proof of an erasure, the record is copied.
+  return { from, to: from, writtenBlank: new Set([from]) };
+}
