@@ -1,175 +1,174 @@
-/** The steps of `docs/move-from-kafka.md`, with the settings from that page, against Apache Kafka. */
+/** Follows `docs/move-from-kafka.md` with MirrorMaker and Apache Kafka: in, back, and in again. */
 import assert from "node:assert/strict";
-import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { crc32 } from "node:zlib";
-import kafkajs from "kafkajs";
-import type { Admin, Kafka } from "kafkajs";
+import type { Message } from "kafkajs";
 import { KafkaSetup } from "../../../bench/peers/kafka.ts";
+import { EFFECTIVE_SETTINGS } from "../../../src/base/index.ts";
+import { TOPIC_CONFIGS } from "../../../src/protocols/kafka/topic-configs.ts";
 import { inFolder } from "../../prove/folder.ts";
 import { total } from "../../prove/proof.ts";
 import type { Figures, Proof } from "../../prove/proof.ts";
-import { root } from "../../support/root.ts";
-import { AgentProcess, proglog } from "../support/agent.ts";
+import { AgentProcess } from "../support/agent.ts";
 import { freePort } from "../support/ports.ts";
-import { classPath, MIRROR_MAKER } from "./tools/install.ts";
-import { JavaProcess, withOutput } from "./tools/java.ts";
+import { Manual } from "./migration/manual.ts";
+import { LARGE_BYTES, ORDERS, PARTITIONS, Side, STEP_RECORDS } from "./migration/side.ts";
+import { withOutput } from "./tools/java.ts";
 import { until } from "./tools/until.ts";
 
-const [topic, GROUP] = ["orders", "billing"];
-const PARTITIONS = 3;
-const STEP_RECORDS = 300;
-const LARGE_BYTES = 5_000_000;
+const GROUP = "billing";
+const MONTH_MS = 30 * 86_400_000;
+const KEYS = 30;
 
-/** The programs of one cluster. A record is a line with all that a copy must keep. */
-class Side implements AsyncDisposable {
-  readonly address: string;
-  readonly admin: Admin;
-  readonly #kafka: Kafka;
+/** Settings that Kafka 4 rejects. Its reason is the name, so our own ones can have their default values. */
+const REJECTED_BY_KAFKA: readonly string[] = [
+  ...Object.entries(EFFECTIVE_SETTINGS)
+    .filter(([name]) => !TOPIC_CONFIGS.has(name))
+    .map(([name, { fallback }]) => `${name}=${fallback}`),
+  "owner=billing",
+  "remote.storage.enable=true",
+  "message.format.version=3.0",
+];
 
-  constructor(address: string) {
-    this.address = address;
-    this.#kafka = new kafkajs.Kafka({ brokers: [address], logLevel: kafkajs.logLevel.NOTHING });
-    this.admin = this.#kafka.admin();
+interface Site {
+  readonly manual: Manual;
+  readonly kafka: Side;
+  readonly ours: Side;
+  /** The topics to migrate. */
+  readonly topics: string[];
+}
+
+function messagesOf(value: string, ageMs = 0): Message[] {
+  const timestamp = String(Date.now() - ageMs);
+  return Array.from({ length: KEYS }, (_, at) => ({ key: `key-${at}`, value, timestamp }));
+}
+
+async function writeEach(side: Side, step: string): Promise<void> {
+  await side.send("users", [...messagesOf(step), { key: "key-1", value: null }]);
+  await side.transact("payments", messagesOf(step), "commit");
+  await side.transact("payments", messagesOf("aborted"), "abort");
+  await side.send("audit", messagesOf(step, MONTH_MS));
+}
+
+async function fillKafka({ kafka, topics }: Site): Promise<void> {
+  const large = { "max.message.bytes": String(2 * LARGE_BYTES) };
+  await until("Kafka has started", () => kafka.create(ORDERS, large));
+  await kafka.create("users", { "cleanup.policy": "compact" });
+  await kafka.create("payments");
+  await kafka.create("audit", { "retention.ms": "-1" });
+  topics.push(ORDERS, "users", "payments", "audit");
+  await kafka.writeOrders("before");
+  await kafka.drain(GROUP);
+  await writeEach(kafka, "in Kafka");
+  // With this, the offsets of the copy differ.
+  const partitions = [{ partition: 0, offset: "10" }];
+  await kafka.admin.deleteTopicRecords({ topic: ORDERS, partitions });
+}
+
+async function fillOurs({ manual, ours, topics }: Site): Promise<void> {
+  await writeEach(ours, "in proglog");
+  await manual.run("proglog cluster erase --topic users --key key-2");
+  // These have no retention, and the two below inherit the server's.
+  for (const [at, setting] of REJECTED_BY_KAFKA.entries()) {
+    const topic = `setting-${at}`;
+    await manual.run(`proglog topic create ${topic} -p ${PARTITIONS} --set ${setting}`);
+    await ours.send(topic, messagesOf(setting, MONTH_MS));
+    topics.push(topic);
   }
-
-  async write(step: string): Promise<void> {
-    const producer = this.#kafka.producer({ idempotent: true });
-    await producer.connect();
-    const messages = Array.from({ length: STEP_RECORDS }, (_, at) => ({
-      key: `${step}-${at}`,
-      value: String(at).padEnd(at === 1 ? LARGE_BYTES : 100),
-      headers: { step },
-    }));
-    await producer.send({ topic, messages }).finally(() => producer.disconnect());
-  }
-
-  /** Reads up to the end, and commits. */
-  async drain(groupId: string): Promise<string[][]> {
-    const lines = Array.from({ length: PARTITIONS }, (): string[] => []);
-    const consumer = this.#kafka.consumer({ groupId, maxWaitTimeInMs: 200 });
-    try {
-      await consumer.subscribe({ topic, fromBeginning: true });
-      await consumer.run({
-        eachMessage: ({ partition, message: { key, value, timestamp, headers } }) => {
-          lines[partition]?.push([key, crc32(value ?? ""), timestamp, headers?.["step"]].join());
-          return Promise.resolve();
-        },
-      });
-      await until(`${groupId} has no lag`, async () => {
-        const [committed] = await this.admin.fetchOffsets({ groupId, topics: [topic] });
-        const ends = await this.admin.fetchTopicOffsets(topic);
-        const isAtEnd = ends.every(({ partition, high }) =>
-          committed?.partitions.some(
-            (each) => each.partition === partition && each.offset === high,
-          ),
-        );
-        return isAtEnd || undefined;
-      });
-    } finally {
-      await consumer.disconnect();
-    }
-    return lines;
-  }
-
-  async count(): Promise<number> {
-    // A request for its offsets could create the topic.
-    if (!(await this.admin.listTopics()).includes(topic)) return 0;
-    const ends = await this.admin.fetchTopicOffsets(topic);
-    return ends.reduce((sum, { low, high }) => sum + Number(high) - Number(low), 0);
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.admin.disconnect();
+  for (const [topic, ageMs] of Object.entries({ past: MONTH_MS, future: -MONTH_MS })) {
+    await ours.create(topic);
+    await ours.send(topic, messagesOf(topic, ageMs));
+    topics.push(topic);
   }
 }
 
-function settingsFor(source: Side, target: Side): string {
-  const page = readFileSync(join(root, "docs", "move-from-kafka.md"), "utf8");
-  const settings =
-    /```properties\n([^`]+)```/.exec(page)?.[1] ?? assert.fail("the page has no settings");
-  return settings
-    .replace("kafka:9092", source.address)
-    .replace("proglog:9092", target.address)
-    .replaceAll("factor = 3", "factor = 1");
+/** Rejects if the digests differ. */
+function compare({ manual }: Site, topic: string): Promise<string> {
+  const command = topic === "users" ? "digest.sh --latest" : "digest.sh";
+  return manual.run(manual.block("digest.sh", [topic]).replaceAll("digest.sh", command));
 }
 
-/** Returns the number of compared records. `toEnd` moves the group to the end of the copy. */
-async function move(
-  source: Side,
-  target: Side,
-  folder: string,
-  toEnd: () => Promise<unknown>,
-): Promise<number> {
-  const file = join(folder, "move.properties");
-  writeFileSync(file, settingsFor(source, target));
-  const main = "org.apache.kafka.connect.mirror.MirrorMaker";
-  const args = [file, "--clusters", "new"];
-  await using maker = new JavaProcess({
-    classPath: await classPath(MIRROR_MAKER),
-    main,
-    args,
-    folder,
+/** Kafka has applied retention when it has deleted month-old records from a topic with its defaults. */
+async function untilRetentionRan({ kafka }: Site, topic: string): Promise<void> {
+  await kafka.create(topic);
+  await kafka.send(topic, messagesOf("old", MONTH_MS));
+  await until("Kafka has applied its retention", async () => {
+    const ends = await kafka.admin.fetchTopicOffsets(topic);
+    return ends.every(({ low, high }) => low === high) || undefined;
   });
-  const copied = () =>
-    until(
-      "the copy is complete",
-      async () => (await target.count()) >= (await source.count()) || undefined,
-    );
+}
+
+/** Copies the topics and cuts over. Returns the number of records in the copy. */
+async function move(site: Site, step: string, source: Side, target: Side): Promise<number> {
+  const { manual, topics } = site;
+  const isRollback = target === site.kafka;
+  const file = isRollback ? "to-kafka.properties" : "from-kafka.properties";
+  const copied = (topic: string) => until(`${step}: ${topic} is equal`, () => compare(site, topic));
+  await using maker = await manual.startMirrorMaker(file, topics);
   await withOutput([maker], async () => {
-    await copied();
-    await source.write("during");
-    await source.drain(GROUP);
-    await copied();
-    await until("the group is copied", async () =>
-      (await target.admin.listGroups()).groups.find(({ groupId }) => groupId === GROUP),
+    await until("the topic is created", async () =>
+      (await target.admin.listTopics()).find((name) => name === ORDERS),
     );
+    await copied(ORDERS);
+    await source.writeOrders("during");
+    await source.drain(GROUP);
+    for (const topic of topics) await copied(topic);
+    await until("the group is copied", async () => {
+      const [found] = await target.admin.fetchOffsets({ groupId: GROUP, topics: [ORDERS] });
+      return found?.partitions.find(({ offset }) => offset !== "-1");
+    });
   });
   await maker.end("SIGTERM");
-  const original = await source.drain("original");
-  assert.deepEqual(await target.drain("copy"), original);
-  await toEnd();
-  await target.write("after");
+  await untilRetentionRan(site, `expiring-${step}`);
+  let records = 0;
+  for (const topic of topics) {
+    await compare(site, topic);
+    const ends = await target.admin.fetchTopicOffsets(topic);
+    const count = ends.reduce((sum, { low, high }) => sum + Number(high) - Number(low), 0);
+    assert.ok(count >= KEYS, `${step}: ${topic} has only ${count} records`);
+    records += count;
+  }
+  assert.deepEqual(await target.drain(`copy-${step}`), await source.drain(`original-${step}`));
+
+  await manual.run(manual.block(isRollback ? "--reset-offsets" : "group reset"));
+  await target.writeOrders("after");
   const steps = (await target.drain(GROUP)).flat().map((line) => line.split(",").at(-1));
   assert.deepEqual(steps, new Array(STEP_RECORDS).fill("after"));
-  return original.flat().length;
+  await assert.rejects(compare(site, ORDERS), { stdout: /^< orders/m });
+  return records;
 }
 
 async function run(folder: string): Promise<Figures> {
-  const setup = await KafkaSetup.format(join(folder, "kafka"), ["auto.create.topics.enable=false"]);
+  const setup = await KafkaSetup.format(join(folder, "kafka"), [
+    "log.retention.check.interval.ms=1000",
+  ]);
   await using broker = await setup.start();
   const port = await freePort();
   const flags = ["--kafka-port", String(port), "--kafka-group-delay", "0"];
+  flags.push("--kafka-topic-retention-ms", String(12 * MONTH_MS));
   await using server = new AgentProcess({ dataDir: join(folder, "proglog"), flags });
-  const address = await server.ready;
+  const rpc = await server.ready;
   await using kafka = new Side(setup.address);
   await using ours = new Side(`127.0.0.1:${port}`);
-  const configEntries = [{ name: "max.message.bytes", value: String(2 * LARGE_BYTES) }];
-  const topics = [{ topic, numPartitions: PARTITIONS, configEntries }];
-  await until("Kafka has started", () => kafka.admin.createTopics({ topics }));
-  await kafka.write("before");
-  await kafka.drain(GROUP);
-  // With this, the offsets of the copy differ.
-  await kafka.admin.deleteTopicRecords({ topic, partitions: [{ partition: 0, offset: "10" }] });
-  const there = await move(kafka, ours, folder, () =>
-    proglog(address, "group", "reset", GROUP, "--topic", topic, "--to", "end"),
-  );
+  const manual = new Manual(folder, { kafka: kafka.address, proglog: ours.address, rpc });
+  const site: Site = { manual, kafka, ours, topics: [] };
 
-  await kafka.admin.deleteGroups([GROUP]);
-  await kafka.admin.deleteTopics({ topics: [topic] });
-  const back = await move(ours, kafka, folder, async () => {
-    const partitions = await kafka.admin.fetchTopicOffsets(topic);
-    await kafka.admin.setOffsets({ groupId: GROUP, topic, partitions });
-  });
+  await fillKafka(site);
+  const there = await move(site, "in", kafka, ours);
+  await fillOurs(site);
+  await manual.run(manual.block("kafka:9092 --delete", site.topics));
+  const back = await move(site, "back", ours, kafka);
+  await writeEach(kafka, "in Kafka again");
+  await manual.run(manual.block("proglog:9092 --delete", site.topics));
+  const again = await move(site, "again", kafka, ours);
   assert.ok(!broker.hasEnded);
-  return { there, back };
+  return { there, back, again, topics: site.topics.length };
 }
 
 export const proof: Proof = {
   name: "move-from-kafka",
-  title: "MirrorMaker 2 moves a topic and its group from Apache Kafka, and back",
+  title: "MirrorMaker 2 moves topics and a group from Apache Kafka, back, and in again",
   parts: 1,
   run: () => inFolder(run),
   summary: (parts) =>
-    `${total(parts, "there")} records copied and ${total(parts, "back")} copied back, some of 5 MB; the group missed and repeated none`,
+    `${total(parts, "there")} records copied in, ${total(parts, "back")} back and ${total(parts, "again")} in again, in up to ${total(parts, "topics")} topics; all digests matched after Kafka's retention check, and the group missed and repeated no record`,
 };
