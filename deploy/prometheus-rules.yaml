@@ -329,6 +329,13 @@ groups:
           severity: warning
         annotations:
           summary: "The {{ $labels.kind }} of {{ $labels.files }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+      - alert: ProglogCertificateUntrusted
+        expr: proglog_tls_certificate_untrusted > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} rejects the certificate of {{ $labels.server }}, so a restart can lock out a server"
       - alert: ProglogAccessDenied
         expr: sum by (instance) (rate(proglog_access_denied_total[5m])) > 1
         for: 5m

@@ -144,6 +144,8 @@ export const writeHangsMs = 10_000;
 export const loopBlockedSumMs = 5_000;
 export const frequentElections = 6;
 export const certificateWarningMs: number = 14 * 86_400_000;
+/** The interval of the TLS handshakes that check the certificates of the other servers. */
+export const trustCheckIntervalMs = 5_000;
 export const archiveLateMs = 60_000;
 export const compactionLateMs = 3_600_000;
 export const consumerStuckMs = 900_000;

@@ -7,6 +7,7 @@ import {
   ANY_PEER,
   Authorizer,
   BasicLogins,
+  chainOrigin,
   DEFAULT_MODEL,
   ExpiryWatch,
   identityOf,
@@ -177,6 +178,13 @@ export class Security implements Disposable {
   /** For connections that this server opens to others. */
   get dialContext(): SecureContextOptions | undefined {
     return this.#peerContext ?? this.context;
+  }
+
+  /** Whether the certificate that this server shows to others descends from one of its own CAs. */
+  get trustsOwnCertificate(): boolean {
+    const shown = (this.#files.peer ?? this.#files.server)?.value;
+    if (shown === undefined) return false;
+    return chainOrigin(shown.certificate, this.#rules, shown.chain) !== "unknown";
   }
 
   /**

@@ -25,6 +25,7 @@ import { Cluster, LOG_NAME } from "./cluster/cluster.ts";
 import { type AgentGossip, hadOthers, startGossip } from "./cluster/gossip.ts";
 import { startMemberChanges } from "./cluster/member-changes.ts";
 import { seedRetention } from "./cluster/retention-seed.ts";
+import { TrustWatch } from "./cluster/trust-watch.ts";
 import { AgentCommitLog } from "./commit-log.ts";
 import { compactionOptionsOf } from "./compaction-options.ts";
 import { completeConfig } from "./config/config.ts";
@@ -289,6 +290,10 @@ async function startCluster(
     ),
   });
   stops.started(() => cluster.close());
+  const { name } = data.directory.meta;
+  const expectsPeers = config.startJoinAddrs.length > 0 || config.peerTlsCertFile !== "";
+  const trust = new TrustWatch({ name, expectsPeers, security, cluster, observer });
+  stops.started(() => trust.close());
   await archiving?.follow(cluster.replica, options.signal);
   stops.started(() => (state.hasServed ? archiving?.finish() : archiving?.close()));
   await seedRetention(cluster.replica, config, observer);

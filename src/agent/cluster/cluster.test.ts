@@ -8,7 +8,7 @@ import { FakeClock } from "../../cluster/replica/testing/harness.ts";
 import { completeConfig } from "../config/config.ts";
 import { openDataLog } from "../data-log.ts";
 import { Cluster } from "./cluster.ts";
-import type { PeerSecurity } from "./links.ts";
+import type { PeerSecurity } from "./peer-dial.ts";
 
 test("a start that fails on an invalid bootstrap.json leaves no timer of the replica", async (t) => {
   const dataDir = await mkdtemp(join(tmpdir(), "proglog-cluster-"));

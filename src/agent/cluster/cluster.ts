@@ -17,7 +17,7 @@ import { Bootstrapper } from "./bootstrapper.ts";
 import { KnownServers } from "./known-servers.ts";
 import { LeadershipTransfers } from "./leadership-transfer.ts";
 import { Links } from "./links.ts";
-import type { PeerSecurity } from "./links.ts";
+import type { PeerSecurity } from "./peer-dial.ts";
 import { ClusterMetrics } from "./metrics.ts";
 import { ClusterReadiness } from "./readiness.ts";
 import { OwnRemoval, Removals } from "./removals.ts";

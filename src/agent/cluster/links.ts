@@ -1,48 +1,25 @@
 import type { Socket } from "node:net";
-import { connect } from "node:tls";
-import type { TLSSocket } from "node:tls";
-import {
-  FEATURE_LEVEL_MAX,
-  membersOf,
-  misconfigured,
-  NO_MEMBERS,
-  onAbort,
-  ProglogError,
-} from "#base";
+import { FEATURE_LEVEL_MAX, membersOf, misconfigured, NO_MEMBERS, ProglogError } from "#base";
 import type { ConfigurationMember, Observer, ServerRelease } from "#base";
 import { logWire } from "#storage/log";
 import type { DataDirectory } from "#storage/log";
 import type { OlderServer, Replica } from "#cluster/replica";
-import {
-  dialPlain,
-  PEER_SERVER_NAME,
-  PeerCalls,
-  PeerLinks,
-  PeerListener,
-  RAFT_ALPN,
-} from "#cluster/transport";
+import { PeerCalls, PeerLinks, PeerListener } from "#cluster/transport";
 import type {
   Hello,
   HelloAnswer,
-  PeerDial,
   PeerIdentity,
   PeerMessage,
   PeerRole,
   Protocol,
   Refused,
 } from "#cluster/transport";
-import { scheduledLookup } from "#threads";
 import { PREPARED_FOR_FILE } from "../data-log.ts";
 import type { AgentPorts } from "../environment.ts";
-import type { Security } from "../security.ts";
 import * as transportLimits from "../../cluster/transport/limits.ts";
 import type { KnownServers } from "./known-servers.ts";
-
-/** The part of `Security` that authenticates other servers. */
-export type PeerSecurity = Pick<
-  Security,
-  "context" | "dialContext" | "peerOf" | "rejectsPeers" | "remedyFor"
->;
+import { peerDial, PEERS_REJECTED } from "./peer-dial.ts";
+import type { PeerSecurity } from "./peer-dial.ts";
 
 interface LinksOptions {
   readonly directory: DataDirectory;
@@ -316,68 +293,4 @@ function isFromLeader(message: PeerMessage): boolean {
   if (message.kind !== "raft") return false;
   const { kind } = message.message;
   return kind === "appendEntries" || kind === "heartbeat" || kind === "installSnapshot";
-}
-
-/** Reason for rejecting all servers with an access list but without TLS. */
-const PEERS_REJECTED = "an access list without TLS cannot identify other servers";
-
-/**
- * Opens connections to other servers. With TLS, the certificate of the other server must have its name. The current
- * certificates are used for each connection.
- */
-function peerDial(security: PeerSecurity): PeerDial {
-  if (security.rejectsPeers) return () => Promise.reject(new Error(PEERS_REJECTED));
-  if (security.context === undefined) return dialPlain;
-  return ({ host, port }, { name, signal }) =>
-    new Promise((resolve, reject) => {
-      const context = security.dialContext;
-      if (context?.ca === undefined) {
-        reject(
-          new Error(
-            "other servers cannot be authenticated without --peer-tls-ca-file or --server-tls-ca-file",
-          ),
-        );
-        return;
-      }
-      const socket = connect({
-        ...context,
-        host,
-        port,
-        lookup: scheduledLookup,
-        // Not a host name: it selects the certificate for servers. The name in it is checked below.
-        servername: PEER_SERVER_NAME,
-        checkServerIdentity: () => undefined,
-        ALPNProtocols: [RAFT_ALPN],
-        minVersion: "TLSv1.3",
-      });
-      socket.setNoDelay(true);
-      const release = onAbort(signal, () => socket.destroy(signal.reason as Error));
-      socket.once("error", reject);
-      socket.once("close", () =>
-        reject(new Error("the connection was closed during the TLS handshake")),
-      );
-      socket.once("secureConnect", () => {
-        release();
-        const reason = whyNotTrusted(socket, name, security);
-        if (reason === undefined) {
-          socket.off("error", reject);
-          resolve(socket);
-        } else socket.destroy(new Error(reason));
-      });
-    });
-}
-
-function whyNotTrusted(
-  socket: TLSSocket,
-  name: string,
-  security: PeerSecurity,
-): string | undefined {
-  if (socket.alpnProtocol !== RAFT_ALPN)
-    return "the other end does not support connections between servers";
-  const found = security.peerOf(socket);
-  if (found === undefined) {
-    return `its certificate does not identify a server of this cluster: ${security.remedyFor(name)}`;
-  }
-  if (found === "any" || found.name === name) return undefined;
-  return `its certificate is that of ${found.name}`;
 }

@@ -437,11 +437,24 @@ function* ofFiles(name: string, { readings, nowMs }: ServerFacts): Warnings {
     if (leftMs >= limits.certificateWarningMs) continue;
     const role = labels["files"] === "peer_tls" ? "peer" : "server";
     const isAuthority = labels["kind"] === "authority";
-    const what = `${isAuthority ? "An authority" : "The certificate"} in --${role}-tls-${isAuthority ? "ca" : "cert"}-file of ${name}`;
+    const own =
+      labels["kind"] === "intermediate" ? "An intermediate certificate" : "The certificate";
+    const what = `${isAuthority ? "An authority" : own} in --${role}-tls-${isAuthority ? "ca" : "cert"}-file of ${name}`;
     const advice = "Replace the file. The server loads it without a restart.";
     yield leftMs > 0
       ? warning("certificate-expires", `${what} expires in ${duration(leftMs)}.`, advice)
       : critical("certificate-expired", `${what} has expired.`, advice);
+  }
+  for (const { labels, value } of readings.series("tls_certificate_untrusted")) {
+    if (value === 0) continue;
+    const { server } = labels;
+    yield critical(
+      "certificate-untrusted",
+      server === name
+        ? `The CA files of ${name} cannot verify its own certificate, so it may be unable to rejoin after a restart.`
+        : `${name} rejects the certificate of ${server}, so the two cannot reconnect.`,
+      "Before you restart any server, add the missing CA to the CA files, or replace the certificate. The event peer_tls.untrusted has the reason.",
+    );
   }
   for (const [files, what] of Object.entries(RELOADED)) {
     if (readings.sum(`${files}_reload_failed`) === 0) continue;

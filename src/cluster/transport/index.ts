@@ -37,6 +37,7 @@ export { RAFT_ALPN } from "./peers/hello.ts";
 export type { Hello, HelloAnswer, PeerIdentity } from "./peers/hello.ts";
 export { dialPlain } from "./peers/link.ts";
 export type { PeerAddress, PeerDial } from "./peers/link.ts";
+export { firstReached } from "./peers/first-reached.ts";
 export { PeerLinks } from "./peers/links.ts";
 export { PeerListener } from "./peers/listener.ts";
 export type { PeerMessage } from "./peers/message.ts";

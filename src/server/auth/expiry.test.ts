@@ -115,6 +115,15 @@ describe("the expiry of certificates", () => {
     assert.deepEqual(lines, []);
   });
 
+  test("covers the intermediate certificates in the server's file", async () => {
+    const chain = [300, 29].map((days) => material(days).certificate);
+    const { files, gauges, lines } = watch({ ...material(300, 300), chain });
+    assert.equal(gauges.get(`${METRIC} intermediate`), 29);
+    assert.deepEqual(lines, ["warn server_tls.ends-soon intermediate 29"]);
+    await files.replace(material(300, 300));
+    assert.ok(!gauges.has(`${METRIC} intermediate`));
+  });
+
   test("is logged once a day when it is near, until the certificate is replaced", async () => {
     const { clock, files, lines, watched } = watch(material(31, 300));
     await clock.pass();

@@ -14,7 +14,7 @@ export interface ExpiryOptions {
 
 /**
  * Reports when the certificates in use expire: always as a metric, and once a day as a log event if
- * fewer than thirty days are left. Of several authorities, the first to expire counts.
+ * fewer than thirty days are left. Of several CAs or intermediates, the first to expire counts.
  */
 export class ExpiryWatch implements Disposable {
   readonly #name: string;
@@ -46,11 +46,12 @@ export class ExpiryWatch implements Disposable {
 
   /** Returns the time until the next check. */
   #check(): number {
-    for (const kind of ["certificate", "authority"]) {
+    for (const kind of ["certificate", "intermediate", "authority"]) {
       this.#observer.gauge(METRIC, undefined, { files: this.#name, kind });
     }
-    const { certificate, authorities } = this.#files.value;
+    const { certificate, chain, authorities } = this.#files.value;
     this.#report("certificate", [certificate]);
+    if (chain.length > 0) this.#report("intermediate", chain);
     if (authorities.length > 0) this.#report("authority", authorities);
     return DAY_MS;
   }

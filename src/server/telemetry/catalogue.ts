@@ -240,8 +240,13 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("access_revoked_total", "Streams terminated because their permission was revoked."),
   gauge(
     "tls_certificate_not_after_timestamp_seconds",
-    "Expiry of the certificates in use, in Unix seconds. For CAs, the earliest.",
+    "Expiry of the certificates in use, in Unix seconds. For CAs and intermediates, the earliest.",
     ["files", "kind"],
+  ),
+  gauge(
+    "tls_certificate_untrusted",
+    "1 while this server would reject the certificate of the named server, which can be itself.",
+    ["server"],
   ),
   counter("connections_cut_total", "Connections that were closed because they exceeded a limit."),
   ...["policy", "server_tls", "peer_tls", "kafka_users"].flatMap((name) => [

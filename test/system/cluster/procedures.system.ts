@@ -255,6 +255,7 @@ test("the procedures of the manual work on five servers", async (t) => {
     // Later procedures install the files of ~/certs again.
     const kept = new X509Certificate(readFileSync(join(certs, "a.pem")));
     assert.ok(kept.verify(authority.publicKey), "no old server certificate is left in ~/certs");
+    for (const name of NAMES) assert.doesNotMatch(machines.server(name).stderr, /_tls\.untrusted/);
     // New links between servers need the new certificates too.
     await machines.on("c", "systemctl restart proglog\n");
     await ready("c");

@@ -1,0 +1,120 @@
+import type { TLSSocket } from "node:tls";
+import { BackgroundLoop, membersOf, onAbort, systemClock } from "#base";
+import type { ConfigurationMember, Observer } from "#base";
+import { firstReached } from "#cluster/transport";
+import type { PeerAddress } from "#cluster/transport";
+import * as baseLimits from "../../base/limits.ts";
+import * as limits from "../limits.ts";
+import type { Security } from "../security.ts";
+import type { Cluster } from "./cluster.ts";
+import { peerHandshake, whyNotTrusted } from "./peer-dial.ts";
+
+const METRIC = "tls_certificate_untrusted";
+
+interface TrustWatchOptions {
+  /** The name of this server. */
+  readonly name: string;
+  /** The settings are those of a cluster, even if it has no other member yet. */
+  readonly expectsPeers: boolean;
+  readonly security: Security;
+  readonly cluster: Pick<Cluster, "replica" | "servers">;
+  readonly observer: Observer;
+}
+
+/**
+ * Reports TLS files that would lock out a server. Open connections survive a reload, so such a mistake would
+ * otherwise show only at the next restart.
+ *
+ * Those connections also keep the certificates of their handshakes, so the watch makes a new handshake with each
+ * running member. Every server does that, which covers both directions.
+ */
+export class TrustWatch {
+  readonly #options: TrustWatchOptions;
+  readonly #loop: BackgroundLoop;
+  /** Why the certificate of each checked server is rejected; undefined if it is trusted. */
+  readonly #problems = new Map<string, string | undefined>();
+
+  constructor(options: TrustWatchOptions) {
+    this.#options = options;
+    const step = (): Promise<number> => this.#check();
+    this.#loop = new BackgroundLoop({ name: "peer_tls.trust", clock: systemClock, step });
+    options.security.onRenewal(() => this.#loop.wake());
+    if (options.security.context !== undefined) this.#loop.wake();
+  }
+
+  close(): Promise<void> {
+    return this.#loop.close();
+  }
+
+  /** Returns the time until the next check. */
+  async #check(): Promise<number> {
+    const { name, expectsPeers, security, cluster, observer } = this.#options;
+    const members = membersOf(cluster.replica.status.configuration).map((each) => each.name);
+    // A single server may have a certificate from a public CA, and a CA file only for its clients.
+    const needsTrust = expectsPeers || members.length > 1;
+    const isRejected = needsTrust && !security.trustsOwnCertificate;
+    this.#report(name, isRejected ? "no CA in this server's CA files has signed it" : undefined);
+
+    // The former address of a stopped server may belong to another program by now.
+    const peers = cluster.servers
+      .alive()
+      .filter((each) => each.name !== name && members.includes(each.name));
+    for (const server of this.#problems.keys()) {
+      if (server === name || peers.some((each) => each.name === server)) continue;
+      this.#problems.delete(server);
+      observer.gauge(METRIC, undefined, { server });
+    }
+    await Promise.all(peers.map((peer) => this.#probe(peer)));
+    return limits.trustCheckIntervalMs;
+  }
+
+  /** Like a link, the probe needs only one of the two hosts, because DNS can still lead to another server. */
+  async #probe(peer: ConfigurationMember): Promise<void> {
+    const { security, cluster } = this.#options;
+    const stop = new AbortController();
+    const cancel = systemClock.after(baseLimits.handshakeTimeoutMs, () => stop.abort());
+    const release = onAbort(this.#loop.signal, () => stop.abort());
+    let problem: string | undefined;
+    const dial = async (address: PeerAddress, signal: AbortSignal): Promise<TLSSocket> => {
+      const socket = await peerHandshake(security, address, { signal, rejectUnauthorized: false });
+      const reason = whyNotTrusted(socket, peer.name, security);
+      closeGracefully(socket);
+      if (reason === undefined) return socket;
+      problem = reason;
+      throw new Error(reason);
+    };
+    try {
+      const { host, port, otherHost } = cluster.servers.addressOf(peer);
+      await firstReached(
+        otherHost === undefined ? [host] : [host, otherHost],
+        (each, signal) => dial({ host: each, port }, signal),
+        systemClock,
+        stop.signal,
+      );
+      this.#report(peer.name, undefined);
+    } catch {
+      // A failed connection says nothing about certificates, so the previous result stays then.
+      if (problem !== undefined) this.#report(peer.name, problem);
+    } finally {
+      cancel();
+      release();
+    }
+  }
+
+  #report(server: string, reason: string | undefined): void {
+    const { observer } = this.#options;
+    observer.gauge(METRIC, reason === undefined ? 0 : 1, { server });
+    const previous = this.#problems.get(server);
+    this.#problems.set(server, reason);
+    if (reason === previous) return;
+    if (reason === undefined) observer.log("info", "peer_tls.trusted", { server });
+    else observer.log("error", "peer_tls.untrusted", { server, reason });
+  }
+}
+
+/** After a reset, the other server would warn of an aborted handshake. */
+function closeGracefully(socket: TLSSocket): void {
+  const timer = setTimeout(() => socket.destroy(), baseLimits.handshakeTimeoutMs).unref();
+  socket.once("close", () => clearTimeout(timer));
+  socket.unref().resume().end();
+}
