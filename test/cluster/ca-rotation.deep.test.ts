@@ -87,6 +87,8 @@ async function startRotation(t: TestContext) {
 describe("a CA rotation", { concurrency: true }, () => {
   test("in the manual's order causes no warning", async (t) => {
     const { watches, trust, renew, untilRejected } = await startRotation(t);
+    // A server that joins renews its links, which can abort a handshake.
+    for (const { forget } of watches) forget();
     for (const name of NAMES) await trust(name, OLD, NEW);
     for (const name of NAMES) await renew(name);
     for (const { verdicts } of watches) verdicts.clear();

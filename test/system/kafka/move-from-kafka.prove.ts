@@ -19,11 +19,19 @@ const GROUP = "billing";
 const MONTH_MS = 30 * 86_400_000;
 const KEYS = 30;
 
-/** Settings that Kafka 4 rejects. Its reason is the name, so our own ones can have their default values. */
+/** Values for our own settings. One that is missing here is tested with its default. */
+const OWN_VALUES: Readonly<Record<string, string>> = {
+  "delete.when.empty": "true",
+  "erased.records": "skip",
+  "retention.unfinished": "keep",
+  "schema.validation": "value",
+};
+
+/** All our own settings, and others that this Kafka rejects. */
 const REJECTED_BY_KAFKA: readonly string[] = [
   ...Object.entries(EFFECTIVE_SETTINGS)
     .filter(([name]) => !TOPIC_CONFIGS.has(name))
-    .map(([name, { fallback }]) => `${name}=${fallback}`),
+    .map(([name, { fallback }]) => `${name}=${OWN_VALUES[name] ?? fallback}`),
   "owner=billing",
   "remote.storage.enable=true",
   "message.format.version=3.0",
@@ -70,8 +78,9 @@ async function fillOurs({ manual, ours, topics }: Site): Promise<void> {
   // These have no retention, and the two below inherit the server's.
   for (const [at, setting] of REJECTED_BY_KAFKA.entries()) {
     const topic = `setting-${at}`;
-    await manual.run(`proglog topic create ${topic} -p ${PARTITIONS} --set ${setting}`);
+    await manual.run(`proglog topic create ${topic} -p ${PARTITIONS}`);
     await ours.send(topic, messagesOf(setting, MONTH_MS));
+    await manual.run(`proglog topic set ${topic} --set ${setting}`);
     topics.push(topic);
   }
   for (const [topic, ageMs] of Object.entries({ past: MONTH_MS, future: -MONTH_MS })) {
