@@ -10,7 +10,7 @@ import { beginCli, runCli, startServer } from "../../test/support/server.ts";
 
 /** `null` is a record that its producer wrote without any content, which a copy must keep. */
 const VALUES = ["bob", "ada", null, "ada", "ada", "cy", "ada"];
-const KEPT = ["bob", "", "cy"];
+const KEPT = { 0: "bob", 2: "", 5: "cy" };
 
 async function cli(args: readonly string[], input?: string | Buffer): Promise<string> {
   const { code, stdout, stderr } = await runCli(args, input === undefined ? {} : { input });
@@ -59,10 +59,13 @@ for (const topic of ["orders", "default"]) {
     await cli(mirror);
     await cli(["produce", "--topic", topic, "-a", from], "later\n");
     await cli(mirror);
-    assert.deepEqual(await jobsAt(to, topic), { 0: "bob", 2: "", 5: "cy", 7: "later" });
+    assert.deepEqual(await jobsAt(to, topic), { ...KEPT, 7: "later" });
+    const third = await start(t);
+    await cli(["mirror", topic, "--from", to, "--to", third, "--until-end"]);
+    assert.deepEqual(await jobsAt(third, topic), { ...KEPT, 7: "later" });
   });
 
-  test(`each kind of export leaves out the erased records of ${topic}`, async (t) => {
+  test(`each kind of export and import keeps the erasures and offsets of ${topic}`, async (t) => {
     const dataDir = makeFolder(t);
     const server = await startServer(t, { dataDir, fsync: "relaxed" });
     await fill(server.rpcAddress, topic);
@@ -76,10 +79,28 @@ for (const topic of ["orders", "default"]) {
     for (const [format, input] of Object.entries({ json: online, batches })) {
       const to = await start(t);
       await cli(["log", "import", "--format", format, "-a", to], input);
-      assert.deepEqual(Object.values(await jobsAt(to, topic)), KEPT);
+      assert.deepEqual(await jobsAt(to, topic), KEPT);
     }
+    const copy = makeFolder(t);
+    await cli(["log", "import", "--data-dir", copy], online);
+    await using imported = await startServer(t, { dataDir: copy });
+    assert.deepEqual(await jobsAt(imported.rpcAddress, topic), KEPT);
   });
 }
+
+test("an export that begins with an erased record creates its topic, and produce skips that line", async (t) => {
+  const input = '{"offset":0,"value":null,"erased":true}\n{"offset":1,"value":"cy"}\n';
+  const dataDir = makeFolder(t);
+  await cli(["log", "import", "--topic", "offline", "--data-dir", dataDir], input);
+  await using server = await startServer(t, { dataDir });
+  const to = server.rpcAddress;
+  await cli(["log", "import", "--topic", "online", "-a", to], input);
+  await cli(["log", "import", "--topic", "resumed", "--skip", "1", "-a", to], input);
+  await cli(["produce", "--format", "json", "-a", to], input);
+  const topics = ["offline", "online", "resumed", "default"];
+  const jobs = await Promise.all(topics.map((topic) => jobsAt(to, topic)));
+  assert.deepEqual(jobs, [{ 1: "cy" }, { 1: "cy" }, { 0: "cy" }, { 0: "cy" }]);
+});
 
 test("a shifted mirror of default erases the placeholders that a crash has left", async (t) => {
   const [from, to] = [await start(t), await start(t)];

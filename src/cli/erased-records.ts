@@ -2,7 +2,7 @@
  * Finds the erased records in the source of a copy. A read returns them as blank records, which a producer can
  * also write, and those must be copied.
  */
-import { hasErasedRecords, isGapBatch, MAY_BE_INCOMPLETE, ProglogError } from "#base";
+import { hasErasedRecords, isCompressed, isGapBatch, MAY_BE_INCOMPLETE, ProglogError } from "#base";
 import type { DecodedRecord, SearchOptions } from "#base";
 import type { Topic } from "#clients/node";
 import { isUnreadable, openBatch } from "#storage/compression";
@@ -21,7 +21,8 @@ export async function erasedOffsets(
   isErased: ErasureCheck,
 ): Promise<ReadonlySet<number>> {
   const erased = new Set<number>();
-  if (!hasErasedRecords(batch) || isGapBatch(batch)) return erased;
+  // Erasing a placeholder does not change its batch, so that lacks the attribute. It is never compressed.
+  if (isGapBatch(batch) || (isCompressed(batch) && !hasErasedRecords(batch))) return erased;
   // Cut batches have the attribute too. If one is unreadable, no erasure has rewritten it.
   const cursor = await openBatch(batch).catch((error: unknown) => {
     if (!isUnreadable(error)) throw error;

@@ -37,8 +37,8 @@ export const heldNoticeMs = 2_000;
 /** A mirror appends gaps together with the batches between them, up to this size and number at once. */
 export const mirrorPiecesBytesMax: number = 512 * 1024;
 export const mirrorPiecesMax = 512;
-/** Placeholders that a mirror of `default` erases in one call. It checks as many when it resumes. */
-export const mirrorPlaceholdersMax = 1_000;
+/** Consecutive erased records that a copy handles in one call. A mirror of `default` checks as many when it resumes. */
+export const erasedRunRecordsMax = 1_000;
 
 /** The open transactions that a description names for one topic. */
 export const describedTransactionsMax = 5;

@@ -102,7 +102,9 @@ test("every reader gets large batches and oversized records", async (t) => {
   for (const directory of [dataDir, copy]) {
     await using log = await openLog(directory);
     await log.reclaim();
-    assert.deepEqual(await digestsOf(log.topic("t").records()), expected);
+    // The copy has a gap in place of the erased record.
+    const records = directory === copy ? expected.toSpliced(2, 1) : expected;
+    assert.deepEqual(await digestsOf(log.topic("t").records()), records);
     assert.equal(digestOf(await log.topic("t").read(6)), expected[6]);
   }
 });

@@ -42,6 +42,7 @@ export {
   readRecord,
   readRecordFields,
   readRecordLine,
+  erasedRecordToJson,
   RECORD_FIELDS,
   recordToJson,
   startOfRecord,

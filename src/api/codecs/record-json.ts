@@ -40,6 +40,7 @@ export const RECORD_FIELDS: readonly string[] = [
   "partition",
 ];
 const RECORD: ReadonlySet<string> = new Set(RECORD_FIELDS);
+const ERASED_FIELDS: ReadonlySet<string> = new Set(["offset", "timestamp_ms", "value", "erased"]);
 const HEADER_FIELDS: ReadonlySet<string> = new Set(["key", "value", "value_base64"]);
 /** UTF-8 cannot encode an unpaired surrogate: it would be stored as U+FFFD. */
 const LONE_SURROGATE = /\p{Surrogate}/u;
@@ -48,13 +49,13 @@ const MARK = Buffer.from("\ufeff");
 
 /**
  * Reads a record from one line; undefined if the line is blank. `path` is the start of the error
- * message.
+ * message. `isErased` is set for a line of `erasedRecordToJson`.
  */
 export function readRecordLine(
   line: Uint8Array,
   path: string,
   headersMax: number = baseLimits.recordHeadersMax,
-): RecordInput | undefined {
+): (RecordInput & { readonly isErased?: true }) | undefined {
   const bytes = Buffer.from(line.buffer, line.byteOffset, line.length);
   const start = startOfRecord(bytes, 0);
   if (start === bytes.length) return undefined;
@@ -63,7 +64,20 @@ export function readRecordLine(
   }
   const marksMax = limits.jsonMarksMax * (headersMax / baseLimits.recordHeadersMax);
   const json = parseJson(bytes.subarray(start), limits.jsonDepthMax, path, marksMax);
-  return readRecord(json, path, headersMax);
+  const object = asObject(json, path);
+  if (fieldOf(object, "erased") !== true || object["value"] !== null) {
+    return readRecord(object, path, headersMax);
+  }
+  refuseUnknownFields(object, ERASED_FIELDS, path);
+  return { value: null, timestampMs: readTimestamp(object, path), isErased: true };
+}
+
+/** The line of an erased record in an export. */
+export function erasedRecordToJson({
+  offset,
+  timestampMs,
+}: Pick<DecodedRecord, "offset" | "timestampMs">): string {
+  return `${startOfJson(offset, timestampMs, undefined)},"value":null,"erased":true}`;
 }
 
 /**

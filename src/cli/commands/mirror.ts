@@ -15,12 +15,12 @@ import {
 import type { ConnectionOptions, PartitionsChoice } from "../client-options.ts";
 import * as limits from "../limits.ts";
 import { PartitionMirror, producerNameOf } from "../mirror/partition-mirror.ts";
-import { eraserOf } from "../mirror/placeholders.ts";
 import { compactedIn, noticeOfRounds } from "../mirror/resume.ts";
 import { watchSchemas } from "../mirror/schema-notice.ts";
 import { TopicMirror } from "../mirror/topic-mirror.ts";
 import { clientOf } from "../operator.ts";
 import { counted, partitionsInWords } from "../output/words.ts";
+import { placeholderEraser } from "../placeholder-eraser.ts";
 import type { Context, Run } from "../run.ts";
 import {
   findTopic,
@@ -156,7 +156,7 @@ async function mirrorPartition(
       shiftFlag: String,
       recordLimit: recordLimitIn(mirrored, topic),
       isCompacted: compactedIn(original, mirrored, topic),
-      erase: topic === DEFAULT_TOPIC ? eraserOf(context, operator) : undefined,
+      erase: topic === DEFAULT_TOPIC ? placeholderEraser(context, operator) : undefined,
     },
     options.name ?? producerNameOf({ topic, partition }),
   );

@@ -262,7 +262,8 @@ function readerOf(context: Context, format: Format, keySeparator: string | undef
     const watch = watchOrigins(context);
     return (line, where) => {
       watch(line, where);
-      return readRecordLine(line, where);
+      const record = readRecordLine(line, where);
+      return record?.isErased === true ? undefined : record;
     };
   }
   const decode = (bytes: Uint8Array, where: string): Uint8Array =>

@@ -92,7 +92,7 @@ export class PartitionMirror {
     const isErased = erasureCheckIn(source, stop.signal);
     const placeholders = new Placeholders(this.pair, () => producer.flush());
     await placeholders.recover(this.next, isErased, stop.signal);
-    const allowsGaps = this.pair.erase === undefined;
+    const allowsGaps = target.name !== DEFAULT_TOPIC;
     // The offset after everything that the producer or `pieces` has got.
     let taken = this.next;
     const flushPieces = async (): Promise<void> => {
@@ -114,11 +114,11 @@ export class PartitionMirror {
     const range = { ...options, from: taken, signal: stop.signal, ...MAY_BE_INCOMPLETE };
     for await (const batches of source.batches(range)) {
       // Otherwise, each transaction or erasure would cost two round trips.
-      const hasGaps = batches.some(allowsGaps ? isIncompleteBatch : batchHasGaps);
+      const sendsPieces = batches.some(allowsGaps ? isIncompleteBatch : batchHasGaps);
       for (const batch of batches) {
         checkBatchChecksum(batch, readBatchHeader(batch));
         const erased = await erasedOffsets(batch, taken, isErased);
-        if (hasGaps && erased.size === 0 && isPiece(batch, taken)) {
+        if (sendsPieces && erased.size === 0 && isPiece(batch, taken)) {
           await addPiece(portableBatch(batch));
           continue;
         }

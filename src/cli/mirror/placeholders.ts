@@ -1,12 +1,7 @@
-import { pause, ProglogError } from "#base";
-import type { ClusterClient } from "#clients/node";
 import type { OffsetRange } from "#storage/log";
 import { isBlank } from "../erased-records.ts";
 import type { ErasureCheck } from "../erased-records.ts";
-import * as baseLimits from "../../base/limits.ts";
 import * as limits from "../limits.ts";
-import { notice } from "../output/notice.ts";
-import type { Context } from "../run.ts";
 import { readIfThere } from "./resume.ts";
 import type { PartitionPair } from "./resume.ts";
 
@@ -34,7 +29,7 @@ export class Placeholders {
   async add(offset: number): Promise<void> {
     const from = this.#run?.from ?? offset;
     this.#run = { from, to: offset + 1 };
-    if (offset + 1 - from >= limits.mirrorPlaceholdersMax) await this.erase();
+    if (offset + 1 - from >= limits.erasedRunRecordsMax) await this.erase();
   }
 
   async erase(): Promise<void> {
@@ -51,7 +46,7 @@ export class Placeholders {
     const { source, target, shift, erase } = this.#pair;
     if (erase === undefined) return;
     let from = end;
-    for (; from > Math.max(shift, end - limits.mirrorPlaceholdersMax); from--) {
+    for (; from > Math.max(shift, end - limits.erasedRunRecordsMax); from--) {
       const copy = await readIfThere(target, from - 1 - shift, signal);
       if (!copy || !isBlank(copy)) break;
     }
@@ -62,26 +57,4 @@ export class Placeholders {
     }
     await this.erase();
   }
-}
-
-/** Erases in the topic `default` of the mirror. If the mirror may only append there, it continues with a warning. */
-export function eraserOf(context: Context, target: ClusterClient): PartitionPair["erase"] {
-  const { signal } = context;
-  return async ({ from, to }) => {
-    for (let attempt = 1; ; attempt++) {
-      try {
-        await target.ask("EraseRecords", { from, to, partition: 0 }, { signal });
-        return;
-      } catch (caught) {
-        const { code, message, retryable } = ProglogError.from(caught);
-        if (code === "PERMISSION_DENIED" || code === "UNKNOWN_METHOD") {
-          const remedy = `run proglog cluster erase ${from} ${to} on the mirror`;
-          notice(context, `erased records were copied as empty ones (${message}): ${remedy}`);
-          return;
-        }
-        if (!retryable || attempt >= baseLimits.followRetryAttemptsMax) throw caught;
-        await pause(limits.mirrorPollMs, signal);
-      }
-    }
-  };
 }

@@ -10,11 +10,11 @@ import {
 } from "#base";
 import type { TopicInfo } from "#base";
 import type { Client, LogRecord, RecordInput, RecordsOptions, Topic } from "#clients/node";
-import type { OffsetRange } from "#storage/log";
 import { toAppend } from "../copied-record.ts";
 import { isBlank } from "../erased-records.ts";
 import { notice } from "../output/notice.ts";
 import { offsetsInWords } from "../output/words.ts";
+import type { PlaceholderEraser } from "../placeholder-eraser.ts";
 import type { Context } from "../run.ts";
 import { endOf, findTopic } from "../topic-shape.ts";
 
@@ -27,7 +27,7 @@ export interface PartitionPair {
   /** The largest record that the target takes. Default: that of a topic without settings. */
   readonly recordLimit?: (signal: AbortSignal) => Promise<number>;
   /** Erases records in the target. Only for `default`: in other topics, erased records become gaps. */
-  readonly erase?: ((range: OffsetRange) => Promise<void>) | undefined;
+  readonly erase?: PlaceholderEraser | undefined;
   /** The offset in the source that is offset 0 of the target. */
   readonly shift: number;
   /** The value of `--shift` that gives this partition another shift. */

@@ -83,8 +83,5 @@ test("without the permission administer, mirror copies one partition, and reject
   await cli("cluster erase 0");
   const erased = await cli(mirror);
   assert.equal(erased.code, 0);
-  assert.match(
-    erased.stderr,
-    /copied as empty ones .* run proglog cluster erase 0 1 on the mirror/,
-  );
+  assert.match(erased.stderr, /from offset 0 on, erased records are copied as empty ones/);
 });

@@ -6,6 +6,7 @@ import {
   compactedEndOf,
   DEFAULT_TOPIC,
   delayedTopicOf,
+  gapBatch,
   hasErasedRecords,
   isTransactionalBatch,
   MAY_BE_INCOMPLETE,
@@ -15,7 +16,7 @@ import {
   unknownTopic,
 } from "#base";
 import type { TopicInfo, TopicPartition } from "#base";
-import { recordToJson } from "#api/codecs";
+import { erasedRecordToJson, recordToJson } from "#api/codecs";
 import type { Client, Position } from "#clients/node";
 import { isUnreadable, openBatch } from "#storage/compression";
 import type { DurableRecords } from "#clients/embedded";
@@ -54,7 +55,7 @@ export interface ExportSource extends AsyncDisposable {
   pending(topic: TopicShape): Promise<string | undefined>;
   /** From a position to the present end. Throws `UNKNOWN_LOG`. */
   range(of: TopicPartition, from: Position, signal?: AbortSignal): Promise<PartitionRange>;
-  /** Leaves out erased records, and resolves to the number of the others. Calls can overlap. */
+  /** Resolves to the number of the records, including erased ones. Calls can overlap. */
   write(range: PartitionRange, to: Writing): Promise<number>;
   /** Call it after the last `write` of a topic. Throws `UNKNOWN_LOG` if the topic was deleted meanwhile. */
   checkSame(topic: string): Promise<void>;
@@ -178,7 +179,7 @@ function skipDamage(caught: unknown, context: Context): number {
   return next;
 }
 
-/** Resolves to the number of records from `from` on. */
+/** Resolves to the number of records from `from` on. Each erased record is written as a gap batch. */
 async function writeBatches(
   { out }: Writing,
   batch: Uint8Array,
@@ -187,7 +188,9 @@ async function writeBatches(
 ): Promise<number> {
   let count = 0;
   const hasGaps = batchHasGaps(batch) || erased.size > 0;
-  for (const each of hasGaps ? await splitAtGaps(batch, from, erased) : [toExport(batch)]) {
+  const runs = hasGaps ? await splitAtGaps(batch, from, erased) : [toExport(batch)];
+  const gaps = Array.from(erased, (offset) => gapBatch(offset, offset + 1));
+  for (const each of [...runs, ...gaps].sort((a, b) => batchBaseOffset(a) - batchBaseOffset(b))) {
     out.write(each);
     count += batchEndOffset(each) - Math.max(from, batchBaseOffset(each));
   }
@@ -207,9 +210,12 @@ async function writeRecords(
   const cursor = await openBatch(batch);
   cursor.skipTo(from);
   let count = 0;
-  while (cursor.next()) {
-    if (erased.has(cursor.offset)) continue;
-    count += 1;
+  for (; cursor.next(); count++) {
+    if (erased.has(cursor.offset)) {
+      out.line(erasedRecordToJson(cursor));
+      if (out.isFull) await out.flush();
+      continue;
+    }
     const written = writeRecord(out, cursor, "\n");
     if (written !== undefined) await written;
   }
@@ -310,8 +316,8 @@ export class ClusterSource implements ExportSource {
     const isErased = erasureCheckIn(source, signal);
     for await (const record of source.records(range)) {
       if (record.offset >= end) break;
-      if (isBlank(record) && (await isErased(record.offset))) continue;
-      out.line(recordToJson(record));
+      const wasErased = isBlank(record) && (await isErased(record.offset));
+      out.line(wasErased ? erasedRecordToJson(record) : recordToJson(record));
       count += 1;
       if (out.isFull) await out.flush();
     }

@@ -1,6 +1,15 @@
 /** Reads what `log export` has written. */
 import { readRecordLine } from "#api/codecs";
-import { batchSizeAt, invalid, ProglogError, validateBatchHeader } from "#base";
+import {
+  batchBaseOffset,
+  batchSizeAt,
+  checkBatchChecksum,
+  invalid,
+  isGapBatch,
+  ProglogError,
+  readBatchHeader,
+  validateBatchHeader,
+} from "#base";
 import type { RecordInput } from "#base";
 import { openBatch } from "#storage/compression";
 import { toAppend, watchOrigins } from "../copied-record.ts";
@@ -14,7 +23,7 @@ import type { Mark } from "./export-marks.ts";
 export type ImportItem = Mark | ExportedRecord;
 
 export interface ExportedRecord {
-  readonly record: RecordInput;
+  readonly record: RecordInput & { readonly isErased?: true };
   /** The offset that it had; undefined if the input does not tell it, or mixes partitions. */
   readonly offset: number | undefined;
 }
@@ -90,6 +99,11 @@ export async function* batchItems(chunks: AsyncIterable<Buffer>): AsyncGenerator
       rest = rest.subarray(size);
       if (beginsMark(item)) {
         yield readMark(item, BETWEEN_BATCHES);
+        continue;
+      }
+      if (isGapBatch(item)) {
+        checkBatchChecksum(item, readBatchHeader(item));
+        yield { record: { value: null, isErased: true }, offset: batchBaseOffset(item) };
         continue;
       }
       validateBatchHeader(item, false, baseLimits.largeRecordBytesMax);

@@ -1,9 +1,19 @@
 /** Where `log import` appends: in the directory of a stopped server, or through a running cluster. */
 import { startReplica } from "#agent";
-import { assert, BatchBuilder, DEFAULT_TOPIC, membersOf, misconfigured } from "#base";
+import {
+  assert,
+  BatchBuilder,
+  DEFAULT_TOPIC,
+  encodeBatch,
+  gapBatch,
+  membersOf,
+  misconfigured,
+  ProglogError,
+} from "#base";
 import type { RecordInput, TopicPartition, TopicSettings } from "#base";
 import type { Client, Producer } from "#clients/node";
-import { releasedLogOf } from "#storage/log";
+import { Partitions, releasedLogOf } from "#storage/log";
+import type { PlaceholderEraser } from "../placeholder-eraser.ts";
 import { currentTopicIfAny, endOf, findTopic, shapeOf } from "../topic-shape.ts";
 import type { TopicShape } from "../topic-shape.ts";
 import type { OfflineLog } from "./data-directory.ts";
@@ -28,12 +38,15 @@ export interface ImportSink {
   send(record: RecordInput): Promise<void>;
   /** Appends a batch with one record. */
   sendBatch(batch: Uint8Array): Promise<void>;
+  /** Gives erased records their offsets: as a gap, or in `default` as placeholders that it then erases. */
+  sendErased(records: readonly RecordInput[]): Promise<void>;
   /** Resolves when all records are durable. */
   finish(): Promise<void>;
 }
 
 export class ClusterSink implements ImportSink {
   readonly #client: Client;
+  readonly #erase: PlaceholderEraser;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal;
   /** One for all topics, because a log remembers a limited number of producers. */
@@ -42,8 +55,9 @@ export class ClusterSink implements ImportSink {
   #isCurrent = false;
   appended = 0;
 
-  constructor(client: Client, timeoutMs: number, signal: AbortSignal) {
+  constructor(client: Client, erase: PlaceholderEraser, timeoutMs: number, signal: AbortSignal) {
     this.#client = client;
+    this.#erase = erase;
     this.#timeoutMs = timeoutMs;
     this.#signal = signal;
   }
@@ -83,11 +97,43 @@ export class ClusterSink implements ImportSink {
   }
 
   async sendBatch(batch: Uint8Array): Promise<void> {
+    await this.#appendBatch(batch);
+    this.appended += 1;
+  }
+
+  async sendErased(records: readonly RecordInput[]): Promise<void> {
+    if (this.#current.topic === DEFAULT_TOPIC) return this.#sendPlaceholders(records);
+    await this.#appendBatch(gapBatch(0, records.length)).catch((error: unknown) => {
+      // Another client appends too, so the import cannot keep the offsets anyway.
+      if (ProglogError.from(error).code !== "OFFSET_MISMATCH") throw error;
+    });
+    this.appended += records.length;
+  }
+
+  async #sendPlaceholders(records: readonly RecordInput[]): Promise<void> {
+    const target = this.#current;
+    const producer = (this.#producer ??= this.#open(target));
+    const append = async (record: RecordInput): Promise<number> => {
+      const { offset } = await (await producer.send(record, target)).ack;
+      this.appended += 1;
+      return offset;
+    };
+    const offsets = await Promise.all(records.map(append));
+    // Records of other clients can lie between the placeholders.
+    let from: number | undefined;
+    for (const [at, offset] of offsets.entries()) {
+      from ??= offset;
+      if (offsets[at + 1] === offset + 1) continue;
+      await this.#erase({ from, to: offset + 1 });
+      from = undefined;
+    }
+  }
+
+  async #appendBatch(batch: Uint8Array): Promise<void> {
     const { topic, partition, create } = this.#current;
     await this.#producer?.flush();
     const log = this.#client.topic(topic, { partition, create });
     await log.produceBatches([batch], await endOf(log, this.#signal), this.#signal);
-    this.appended += 1;
   }
 
   async finish(): Promise<void> {
@@ -158,6 +204,25 @@ export class DirectorySink implements ImportSink, AsyncDisposable {
   async sendBatch(batch: Uint8Array): Promise<void> {
     await this.finish();
     await this.#append(batch, 1);
+  }
+
+  async sendErased(records: readonly RecordInput[]): Promise<void> {
+    await this.finish();
+    const to = this.#target;
+    assert(to !== undefined, "records follow begin");
+    const count = records.length;
+    if (to.topic === DEFAULT_TOPIC) {
+      const batch = encodeBatch(records, { nowMs: Date.now() });
+      const { baseOffset: from } = await this.#replica.appendBatch(batch, { to });
+      this.appended += count;
+      await this.#replica.eraseRecords(to, { from, to: from + count });
+      return;
+    }
+    const { log } = this.#data;
+    const isNew = log.topics.named(to.topic) === undefined;
+    const expectedOffset = isNew ? 0 : new Partitions(log).find(to).highWatermark;
+    await this.#replica.appendAll([{ to, batch: gapBatch(0, count), expectedOffset }]);
+    this.appended += count;
   }
 
   async finish(): Promise<void> {

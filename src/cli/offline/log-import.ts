@@ -1,11 +1,15 @@
 import { createReadStream } from "node:fs";
 import { addAbortSignal } from "node:stream";
 import { DEFAULT_TOPIC, misconfigured, recordLimitOf, unknownPartition } from "#base";
+import type { RecordInput } from "#base";
 import { letHeapGrow } from "#memory";
 import { connectTo } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { isOversized, oversizedBatch } from "../copied-record.ts";
+import * as limits from "../limits.ts";
+import { clientOf } from "../operator.ts";
 import { counted } from "../output/words.ts";
+import { placeholderEraser } from "../placeholder-eraser.ts";
 import type { Context } from "../run.ts";
 import { typedPath } from "../user-input.ts";
 import { openOffline } from "./data-directory.ts";
@@ -47,7 +51,9 @@ export async function importLog(
     options.format === "json" ? jsonItems(context, chunks, name, isTopic) : batchItems(chunks);
   if (address !== undefined) {
     await using client = connectTo(context, options);
-    const sink = new ClusterSink(client, 1_000 * options.timeout, context.signal);
+    await using operator = clientOf(context, options);
+    const erase = placeholderEraser(context, operator);
+    const sink = new ClusterSink(client, erase, 1_000 * options.timeout, context.signal);
     await sendAll(context, items, sink, options);
   } else if (dataDir !== undefined) {
     await using data = await openOffline(context, dataDir, "append");
@@ -69,8 +75,16 @@ async function sendAll(
   const router = new ImportRouter(context, sink, options);
   let read = 0;
   let sent = 0;
+  /** Consecutive erased records, which are sent together. */
+  const erased: RecordInput[] = [];
+  const sendErased = async (): Promise<void> => {
+    sent += erased.length;
+    await sink.sendErased(erased.splice(0));
+  };
   try {
     for await (const item of items) {
+      const isErased = "record" in item && item.record.isErased === true;
+      if (erased.length > 0 && !isErased) await sendErased();
       if ("export" in item) {
         await router.take(item);
         continue;
@@ -81,6 +95,11 @@ async function sendAll(
       router.watchOffset(offset);
       read += 1;
       if (read <= skip) continue;
+      if (isErased) {
+        erased.push({ value: null, timestampMs: record.timestampMs });
+        if (erased.length >= limits.erasedRunRecordsMax) await sendErased();
+        continue;
+      }
       if (target.topic !== DEFAULT_TOPIC && isOversized(record)) {
         const recordLimit = recordLimitOf((await sink.topic(target.topic))?.settings);
         await sink.sendBatch(oversizedBatch(record, `record ${read} of the input`, recordLimit));
@@ -88,6 +107,7 @@ async function sendAll(
       sent += 1;
       progress.show(() => `${sent} records`);
     }
+    if (erased.length > 0) await sendErased();
     router.end();
   } finally {
     progress.clear();

@@ -1,0 +1,36 @@
+import { pause, ProglogError } from "#base";
+import type { ClusterClient } from "#clients/node";
+import type { OffsetRange } from "#storage/log";
+import * as baseLimits from "../base/limits.ts";
+import * as limits from "./limits.ts";
+import { notice } from "./output/notice.ts";
+import type { Context } from "./run.ts";
+
+/** The topic `default` cannot have gaps. So a copy gets a blank placeholder for each erased record, and this erases it. */
+export type PlaceholderEraser = (range: OffsetRange) => Promise<void>;
+
+/** If the client may only append, or the server is too old to erase, the copy continues after one warning. */
+export function placeholderEraser(context: Context, target: ClusterClient): PlaceholderEraser {
+  const { signal } = context;
+  let canErase = true;
+  return async ({ from, to }) => {
+    for (let attempt = 1; canErase; attempt++) {
+      try {
+        await target.ask("EraseRecords", { from, to, partition: 0 }, { signal });
+        return;
+      } catch (caught) {
+        const { code, message, retryable } = ProglogError.from(caught);
+        if (code === "PERMISSION_DENIED" || code === "UNKNOWN_METHOD") {
+          canErase = false;
+          notice(
+            context,
+            `from offset ${from} on, erased records are copied as empty ones, because erasing them in the target failed: ${message}`,
+          );
+          return;
+        }
+        if (!retryable || attempt >= baseLimits.followRetryAttemptsMax) throw caught;
+        await pause(limits.mirrorPollMs, signal);
+      }
+    }
+  };
+}
