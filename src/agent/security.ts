@@ -4,6 +4,7 @@ import type { Duplex } from "node:stream";
 import { TLSSocket } from "node:tls";
 import type { SecureContextOptions } from "node:tls";
 import {
+  allowsRole,
   ANY_PEER,
   Authorizer,
   BasicLogins,
@@ -180,11 +181,16 @@ export class Security implements Disposable {
     return this.#peerContext ?? this.context;
   }
 
-  /** Whether the certificate that this server shows to others descends from one of its own CAs. */
-  get trustsOwnCertificate(): boolean {
+  /** Why a server with the same CA files would reject this one's certificate; undefined if it would not. */
+  get ownCertificateProblem(): string | undefined {
     const shown = (this.#files.peer ?? this.#files.server)?.value;
-    if (shown === undefined) return false;
-    return chainOrigin(shown.certificate, this.#rules, shown.chain) !== "unknown";
+    if (shown === undefined) return undefined;
+    const { certificate, chain } = shown;
+    if (chainOrigin(certificate, this.#rules, chain) === "unknown") {
+      return "no CA in this server's CA files has signed its certificate";
+    }
+    if ([certificate, ...chain].every((each) => allowsRole(each, "peer"))) return undefined;
+    return "its certificate or an intermediate lacks the extended key usage clientAuth or serverAuth";
   }
 
   /**

@@ -151,6 +151,13 @@ describe("a CA rotation", { concurrency: true }, () => {
     await untilRejected("a>b", "a>c", "b>b", "b>c", "c>b");
   });
 
+  test("warns of a certificate that is not valid for outgoing connections", async (t) => {
+    const { watches, install } = await startRotation(t);
+    await install("a", await issueCertificate({ authority: OLD, kind: "server", name: "a" }));
+    const warning = await watches[0]?.told("peer_tls.untrusted", ({ server }) => server === "a");
+    assert.match(String(warning?.fields["reason"]), /clientAuth/);
+  });
+
   for (const count of [1, 2]) {
     test(`separate CAs for clients and servers cause no warning in a cluster of ${count}`, async (t) => {
       const secure = await clusterCredentials(count);

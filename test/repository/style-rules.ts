@@ -10,7 +10,7 @@ const DEFAULT_EXPORT = /^export default\b|^export \{[^}]*\bas default\b/m;
 const SHARED_HOOK = /^(beforeEach|afterEach|before)\(/m;
 /** The literal event name in a call of an observer's `log`. */
 const EVENT = /\.log\(\s*(?:"(?:debug|info|warn|error)"|level),\s*["`]([^"`$]*)/g;
-const EVENT_NAME = /^[a-z]+\.([a-z]+(-[a-z]+)*)?$/;
+const EVENT_NAME = /^[a-z]+(_tls)?\.([a-z]+(-[a-z]+)*)?$/;
 const CHAPTER = /^(#!.*\n)?\/\*\*\n \* # \S+: .+\n \*\n/;
 
 type Rule = (source: Source) => string | undefined;

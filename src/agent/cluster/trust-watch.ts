@@ -26,7 +26,8 @@ interface TrustWatchOptions {
  * otherwise show only at the next restart.
  *
  * Those connections also keep the certificates of their handshakes, so the watch makes a new handshake with each
- * running member. Every server does that, which covers both directions.
+ * running member. That verifies the member as a TLS server. Whether a certificate also suits a TLS client is
+ * checked by its owner. A stopped member keeps its last result.
  */
 export class TrustWatch {
   readonly #options: TrustWatchOptions;
@@ -52,15 +53,14 @@ export class TrustWatch {
     const members = membersOf(cluster.replica.status.configuration).map((each) => each.name);
     // A single server may have a certificate from a public CA, and a CA file only for its clients.
     const needsTrust = expectsPeers || members.length > 1;
-    const isRejected = needsTrust && !security.trustsOwnCertificate;
-    this.#report(name, isRejected ? "no CA in this server's CA files has signed it" : undefined);
+    this.#report(name, needsTrust ? security.ownCertificateProblem : undefined);
 
     // The former address of a stopped server may belong to another program by now.
     const peers = cluster.servers
       .alive()
       .filter((each) => each.name !== name && members.includes(each.name));
     for (const server of this.#problems.keys()) {
-      if (server === name || peers.some((each) => each.name === server)) continue;
+      if (server === name || members.includes(server)) continue;
       this.#problems.delete(server);
       observer.gauge(METRIC, undefined, { server });
     }

@@ -310,6 +310,7 @@ describe("warnings", () => {
       1,
       /^critical .*rejects the certificate of z/,
     ],
+    ["server_tls_reload_failed", {}, 0, 1, /^critical reload-failed/],
     ["policy_reload_failed", {}, 0, 1, /reload-failed: .*access list/],
     ["log_scrub_damaged_ranges_total", {}, 0, 2, /^critical damage: .* 2 damaged ranges/],
     ["compaction_oldest_due_seconds", {}, 3_600, 7_200, /compaction-behind: .*waited 2 hours/],

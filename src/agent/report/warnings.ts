@@ -451,17 +451,17 @@ function* ofFiles(name: string, { readings, nowMs }: ServerFacts): Warnings {
     yield critical(
       "certificate-untrusted",
       server === name
-        ? `The CA files of ${name} cannot verify its own certificate, so it may be unable to rejoin after a restart.`
+        ? `${name} cannot verify its own certificate for connections between servers, so it may be unable to rejoin after a restart.`
         : `${name} rejects the certificate of ${server}, so the two cannot reconnect.`,
-      "Before you restart any server, add the missing CA to the CA files, or replace the certificate. The event peer_tls.untrusted has the reason.",
+      "Before you restart any server, fix the certificate or the CA files. The event peer_tls.untrusted has the reason.",
     );
   }
   for (const [files, what] of Object.entries(RELOADED)) {
     if (readings.sum(`${files}_reload_failed`) === 0) continue;
-    yield warning(
+    yield (files.endsWith("_tls") ? critical : warning)(
       "reload-failed",
       `${name} has rejected a change of its ${what}, and uses the previous version.`,
-      `The event ${files}.refused in its log names the file and the reason.`,
+      `The event ${files}.refused in its log names the file and the reason. The server cannot restart until that is fixed.`,
     );
   }
 }

@@ -38,6 +38,6 @@ export { DEFAULT_MODEL } from "./policy/default-model.ts";
 export { parsePolicy, type Policy } from "./policy/policy.ts";
 export { Reloaded } from "./reloaded.ts";
 export { Passwords } from "./sasl.ts";
-export { isClientCertificate, openTlsFiles, type TlsMaterial } from "./tls.ts";
+export { allowsRole, isClientCertificate, openTlsFiles, type TlsMaterial } from "./tls.ts";
 export { userLine, Users } from "./users.ts";
 export { createPkcs12 } from "./pkcs12.ts";

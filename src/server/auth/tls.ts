@@ -94,9 +94,14 @@ function isValidFor(certificate: X509Certificate, needed: readonly string[]): bo
   return usages === undefined || needed.every((usage) => usages.includes(usage));
 }
 
-function checkUsage(file: string, certificate: X509Certificate, role: TlsRole): void {
+/** Whether the extended key usages of a certificate allow a role. */
+export function allowsRole(certificate: X509Certificate, role: TlsRole): boolean {
   // Deno has the names of the basic usages there. A wrong certificate then fails at the handshake.
   const isUnknown = (certificate.keyUsage as string[] | undefined)?.some((use) => !/^\d/.test(use));
-  if (isUnknown === true || isValidFor(certificate, USAGES[role])) return;
+  return isUnknown === true || isValidFor(certificate, USAGES[role]);
+}
+
+function checkUsage(file: string, certificate: X509Certificate, role: TlsRole): void {
+  if (allowsRole(certificate, role)) return;
   throw misconfigured(`${file} has a certificate that is not valid for ${WRONG_USAGE[role]}`);
 }
