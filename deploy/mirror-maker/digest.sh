@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Prints a SHA-256 digest of each partition of a topic, to compare a copy with its source. It covers the keys, values,
-# headers, timestamps and order of all committed records, but not their offsets.
+# Prints the record count and SHA-256 digest of each partition of a topic, to compare a copy with its source. The digest
+# covers the keys, values, headers, timestamps and order of all committed records, but not their offsets.
 #
 #   --latest      only the latest value of each key, without deleted keys: for compacted topics
 #   --since MS    only records with this Unix timestamp or a later one: if retention deletes the older ones
@@ -19,7 +19,7 @@ since=""
 while [[ ${1:-} == --* ]]; do
   if [[ $1 == --latest ]]; then
     filter=latest_values
-  elif [[ $1 == --since && ${2:-} =~ ^[0-9]+$ ]]; then
+  elif [[ $1 == --since && ${2:-} =~ ^[0-9]{1,13}$ ]]; then
     since=$2
     shift
   else
@@ -30,6 +30,7 @@ done
 (($# >= 2)) || usage
 broker=$1 topic=$2
 shift 2
+[[ ${1:--X} == -[!-]* ]] || usage
 kcat=(kcat -b "$broker" "$@")
 
 # Prints a line for each record of a partition: key, value, timestamp and headers, separated by tabs. kcat's JSON
@@ -58,6 +59,14 @@ latest_values() {
     END { if (is_live) print line }'
 }
 
+# Usage: end_offset PARTITION ISOLATION-LEVEL
+end_offset() {
+  "${kcat[@]}" -Q -t "$topic:$1:-1" -X "isolation.level=$2" | awk '{ print $NF }'
+}
+
+count_file=$(mktemp)
+trap 'rm -f "$count_file"' EXIT
+
 # A request for only this topic could create it.
 partitions=$("${kcat[@]}" -L | awk -v name="\"$topic\"" '$1 == "topic" && $2 == name { print $4 }')
 if ((${partitions:-0} == 0)); then
@@ -65,6 +74,13 @@ if ((${partitions:-0} == 0)); then
   exit 1
 fi
 for ((partition = 0; partition < partitions; partition++)); do
-  digest=$(records "$partition" | "$filter" | sha256sum)
-  echo "$topic $partition ${digest%% *}"
+  # MirrorMaker stops at an open transaction too, so both digests would lack the records after it.
+  end=$(end_offset "$partition" read_uncommitted)
+  stable=$(end_offset "$partition" read_committed)
+  if ((stable < end)); then
+    echo "digest.sh: partition $partition of $topic has an open transaction at offset $stable" >&2
+    exit 1
+  fi
+  digest=$(records "$partition" | "$filter" | awk -v file="$count_file" '1; END { print NR > file }' | sha256sum)
+  echo "$topic [$partition] $(<"$count_file") records ${digest%% *}"
 done

@@ -4,6 +4,7 @@ import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
+import kafkajs from "kafkajs";
 import { startTestServer } from "../../../src/clients/test-server/index.ts";
 import { commandExists, skipUnless } from "../../support/require.ts";
 import { root } from "../../support/root.ts";
@@ -57,6 +58,26 @@ test("the digest of a migration", skipUnless(commandExists("kcat"), "kcat"), asy
 
   await t.test("ignores older records with --since", async () => {
     assert.equal(await digestOf([FIRST, SECOND], "--since", "20"), await digestOf([SECOND]));
+  });
+
+  await t.test("fails while a transaction is open, and counts no aborted record", async () => {
+    await client.createTopic("open");
+    const kafka = new kafkajs.Kafka({
+      brokers: [server.kafka],
+      logLevel: kafkajs.logLevel.NOTHING,
+    });
+    const producer = kafka.producer({ idempotent: true, transactionalId: "open" });
+    await producer.connect();
+    try {
+      const transaction = await producer.transaction();
+      await transaction.send({ topic: "open", messages: [{ value: "1" }] });
+      await client.produceAll([{ topic: "open", records: [FIRST, SECOND] }]);
+      await assert.rejects(run(server.kafka, "open"), /open transaction at offset 0/);
+      await transaction.abort();
+    } finally {
+      await producer.disconnect();
+    }
+    assert.match((await run(server.kafka, "open")).stdout, /^open \[0\] 2 records \w{64}\n$/);
   });
 
   await t.test("fails for a missing topic", async () => {

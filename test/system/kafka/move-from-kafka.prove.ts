@@ -138,10 +138,14 @@ async function move(site: Site, step: string, source: Side, target: Side): Promi
   }
   assert.deepEqual(await target.drain(`copy-${step}`), await source.drain(`original-${step}`));
 
-  await manual.run(manual.block(isRollback ? "--reset-offsets" : "group reset"));
+  const reset = manual.block("--reset-offsets").replace(site.ours.address, target.address);
+  const uncopiedGroup = `uncopied-${step}`;
+  await manual.run(reset.replace(GROUP, `${GROUP} --group ${uncopiedGroup}`));
   await target.writeOrders("after");
-  const steps = (await target.drain(GROUP)).flat().map((line) => line.split(",").at(-1));
-  assert.deepEqual(steps, new Array(STEP_RECORDS).fill("after"));
+  for (const group of [GROUP, uncopiedGroup]) {
+    const steps = (await target.drain(group)).flat().map((line) => line.split(",").at(-1));
+    assert.deepEqual(steps, new Array(STEP_RECORDS).fill("after"));
+  }
   await assert.rejects(compare(site, ORDERS), { stdout: /^< orders/m });
   return records;
 }
