@@ -20,6 +20,7 @@ import { watchSchemas } from "../mirror/schema-notice.ts";
 import { TopicMirror } from "../mirror/topic-mirror.ts";
 import { clientOf } from "../operator.ts";
 import { counted, partitionsInWords } from "../output/words.ts";
+import { placeholderEraser } from "../placeholder-eraser.ts";
 import type { Context, Run } from "../run.ts";
 import {
   findTopic,
@@ -146,6 +147,7 @@ async function mirrorPartition(
       noticeOfRounds(context, before, (at) => (at === partition ? end + shift : Infinity));
     }
   }
+  await using operator = clientOf(context, { ...withUserOfMirror(options), address: options.to });
   const copy = new PartitionMirror(
     {
       source,
@@ -154,6 +156,7 @@ async function mirrorPartition(
       shiftFlag: String,
       recordLimit: recordLimitIn(mirrored, topic),
       isCompacted: compactedIn(original, mirrored, topic),
+      erase: topic === DEFAULT_TOPIC ? placeholderEraser(context, operator) : undefined,
     },
     options.name ?? producerNameOf({ topic, partition }),
   );

@@ -32,11 +32,12 @@ export {
   isClusterName,
   type IdentityRules,
 } from "./identity.ts";
+export { chainOrigin } from "./identity-chain.ts";
 export { readAnyPair, readAuthorities, readPair, type PemPair, type PemSource } from "./pem.ts";
 export { DEFAULT_MODEL } from "./policy/default-model.ts";
 export { parsePolicy, type Policy } from "./policy/policy.ts";
 export { Reloaded } from "./reloaded.ts";
 export { Passwords } from "./sasl.ts";
-export { isClientCertificate, openTlsFiles, type TlsMaterial } from "./tls.ts";
+export { allowsRole, isClientCertificate, openTlsFiles, type TlsMaterial } from "./tls.ts";
 export { userLine, Users } from "./users.ts";
 export { createPkcs12 } from "./pkcs12.ts";
