@@ -62,9 +62,13 @@ export function hasAppendTimes(settings: TopicSettings): boolean {
 
 export const ERASED_RECORDS = "erased.records";
 
-/** Whether Kafka's consumers get no erased records. Earlier releases have stored any text under this name. */
-export function skipsErased(settings: TopicSettings | undefined): boolean {
-  return settings?.[ERASED_RECORDS] === "skip";
+/**
+ * Whether Kafka fetches skip erased records. That is the default for compacted topics, where Kafka never delivers a
+ * record without a key. Earlier releases stored any text under this name, so an unknown value counts as unset.
+ */
+export function skipsErased(settings: TopicSettings = {}): boolean {
+  const value = settings[ERASED_RECORDS];
+  return value === "skip" || (value !== "empty" && hasCompactPolicy(settings));
 }
 
 export const SCHEMA_VALIDATION = "schema.validation";

@@ -155,6 +155,17 @@ test("by default erased records are empty, and the command names the setting for
   assert.deepEqual(await scene.read(0, ISOLATION.committed), ["4:e"]);
 });
 
+test("a compacted topic skips erased records, unless it sets erased.records=empty", async (t) => {
+  using scene = await sceneOf(t, { "cleanup.policy": "compact,delete" });
+  await scene.send("a x b");
+  await scene.erase(1);
+  assert.deepEqual(await scene.read(0, ISOLATION.uncommitted), ["0:a", "2:b"]);
+
+  const settings = { "cleanup.policy": "compact", "erased.records": "empty" };
+  await scene.operator.ask("SetTopic", { name: topic, partitions: 0, settings });
+  assert.deepEqual(await scene.read(0, ISOLATION.uncommitted), ["0:a", "1:null", "2:b"]);
+});
+
 test("Kafka's tools set and see the setting, and an unknown value is rejected", async (t) => {
   using scene = await sceneOf(t, {});
   const name = "erased.records";

@@ -6,6 +6,8 @@ import {
   DEFAULT_TOPIC,
   deferredUntilOf,
   EFFECTIVE_SETTINGS,
+  ERASED_RECORDS,
+  hasCompactPolicy,
   isCompactionSetting,
   type PartitionCompaction,
   printable,
@@ -139,7 +141,9 @@ function settingsOf(topic: TopicInfo): Setting[] {
     .filter(
       ([name]) => !isCompactionSetting(name) || topic.compaction !== undefined || name in settings,
     )
-    .map(([name, { fallback }]): Setting => {
+    .map(([name, setting]): Setting => {
+      const skipsByDefault = name === ERASED_RECORDS && hasCompactPolicy(settings);
+      const fallback = skipsByDefault ? "skip" : setting.fallback;
       const value = settings[name] ?? fallback;
       return { name, value, source: value === fallback ? "Default" : "Set" };
     });

@@ -21,7 +21,7 @@ type Response = ResponseOf<typeof FETCH>;
  * served partitions move to the back of a queue instead.
  *
  * With `read_committed`, aborted batches are left out, so the list of aborted transactions is empty.
- * With `erased.records=skip`, erased records are left out at both isolation levels.
+ * If the topic skips erased records, they are left out at both isolation levels.
  *
  * A partition with cold records counts as empty until they are fetched, so that it delays no other one.
  */
