@@ -137,7 +137,8 @@ export class Listeners {
       this.#registry = { ...registryListener, gateway };
     }
     const http = this.#gateway.receiveStream;
-    this.#grpc = new GrpcServer({ ...ofAllPorts, name, backups, external, http });
+    const { isConnected } = options.availability;
+    this.#grpc = new GrpcServer({ ...ofAllPorts, name, backups, external, http, isConnected });
     this.#grpc.setServing(false);
     this.#kafka = config.kafkaPort === 0 ? undefined : this.#startKafka(options);
   }

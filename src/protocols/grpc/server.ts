@@ -6,7 +6,7 @@ import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "#api/codecs";
 import { ProglogError, silentObserver } from "#base";
 import type { CallObserver, Observer, ServerStatus } from "#base";
 import type { StreamReceiver } from "#protocols/http";
-import { serversFrom, WorkCalls } from "#server/service";
+import { WorkCalls } from "#server/service";
 import type {
   BackupControl,
   ClusterControl,
@@ -26,8 +26,8 @@ import { Health } from "./health.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
+import { listedServers } from "./listed-servers.ts";
 import { LogService } from "./log-service.ts";
-import { localPortOf } from "./open-call.ts";
 import { addReflection } from "./reflection.ts";
 import { watching } from "./watched-call.ts";
 
@@ -54,6 +54,8 @@ export interface GrpcServerOptions {
   readonly gate?: Gate | undefined;
   /** The port for clients outside the network. Default: all clients are inside. */
   readonly external?: ExternalPort | undefined;
+  /** Whether this server has a connection to another one. Default: to all. */
+  readonly isConnected?: ((name: string) => boolean) | undefined;
   /** Counts the memory held for callers. Default: the meter of the process. */
   readonly meter?: Meter | undefined;
   /** Answers requests that are not gRPC, on the same connections. Default: they get status 415. */
@@ -83,8 +85,7 @@ export class GrpcServer implements AsyncDisposable {
       observer,
       name,
       work: new WorkCalls(options),
-      serversAt: (call) =>
-        serversFrom(localPortOf(call), options.tails.topics.servers(), options.external),
+      serversAt: (call) => listedServers(call, options.tails.topics.servers(), options),
     });
     this.#server = new Server({
       "grpc.max_receive_message_length": baseLimits.grpcAppendBytesMax,

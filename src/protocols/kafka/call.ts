@@ -5,9 +5,11 @@ import type { Coordinator, GroupClient } from "#groups/kafka/driver";
 import { NO_TOPIC_ID, OPERATIONS, permissionOfKafka, TopicIds } from "#server/service";
 import type {
   CallAccess,
+  ClientSoftware,
   ClusterControl,
   Gate,
   KafkaApiName,
+  KafkaClientTraits,
   PartitionReader,
   Topics,
   Transactions,
@@ -19,6 +21,7 @@ import { KAFKA_ERROR } from "./errors.ts";
 import type { ReadAhead } from "./fetch/read-ahead.ts";
 import type { FetchSession } from "./fetch/session.ts";
 import type { InterceptorOf } from "./interceptor.ts";
+import type { KnownClients } from "./known-clients.ts";
 import type { Authentication, KafkaLogin } from "./login.ts";
 import type { ProducerOrder } from "./producer-order.ts";
 import type { RequestMemory } from "./request-memory.ts";
@@ -74,7 +77,11 @@ export interface ConnectionState {
   /** Resolves when the group has got the latest OffsetCommit. */
   lastCommit: Promise<void> | undefined;
   /** The library that the client has named in ApiVersions on this connection. */
-  software?: string | undefined;
+  software?: ClientSoftware | undefined;
+  /** The version of that request. */
+  handshakeVersion?: number | undefined;
+  /** Shared by all connections of the server. */
+  readonly knownClients: KnownClients;
   /** The client sends nothing more. */
   hasEnded: boolean;
 }
@@ -138,6 +145,11 @@ export class KafkaCall {
   async currentBrokers(): Promise<Brokers> {
     await this.services.availability?.refresh();
     return this.brokers;
+  }
+
+  get traits(): KafkaClientTraits {
+    const { software, handshakeVersion } = this.connection;
+    return { version: this.version, software, handshakeVersion };
   }
 
   /** Empty if clients have no names. */

@@ -1,6 +1,7 @@
 import type { Socket } from "node:net";
 import { assert, Deque, freeChunk, invalid, ProglogError, reportLimit } from "#base";
 import type { CallKind, CallObserver, ObservedCall } from "#base";
+import { WORKAROUNDS } from "#server/service";
 import type { Account } from "#server/service";
 import { AppendQueue } from "./append-queue.ts";
 import { KafkaCall } from "./call.ts";
@@ -9,6 +10,7 @@ import { KAFKA_ERROR } from "./errors.ts";
 import { ReadAhead } from "./fetch/read-ahead.ts";
 import { FetchSession } from "./fetch/session.ts";
 import { Frames } from "./frames.ts";
+import type { KnownClients } from "./known-clients.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { KafkaLogin } from "./login.ts";
@@ -36,6 +38,7 @@ export interface ConnectionOptions {
   readonly memory: KafkaMemory;
   /** See `appendingPool`. */
   readonly appending: Pool;
+  readonly knownClients: KnownClients;
   /** See `ConnectionState.number`. */
   readonly number: number;
   /** Called once when the server closes the connection because of the client. */
@@ -62,7 +65,6 @@ type Attempt =
   | { readonly hasRoom: true; readonly answer: Promise<WriteAnswer | undefined> }
   | { readonly hasRoom: false; readonly workBytes: number };
 
-const KAFKAJS_API_VERSIONS_MAX = 2;
 const NO_LEADER = "the server knows no leader, but the other servers may have one";
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
@@ -122,6 +124,7 @@ export class KafkaConnection {
       timeouts: new Timeouts(),
       ahead: new ReadAhead(options.memory, this.#account, this.#ending.signal),
       fetchSession: new FetchSession(options.memory, this.#account, this.#ending.signal),
+      knownClients: options.knownClients,
       lastCommit: undefined,
       hasEnded: false,
     };
@@ -368,11 +371,10 @@ export class KafkaConnection {
   #refusalOf(header: RequestHeader | undefined): string | undefined {
     const { topics, availability } = this.#options.services;
     if (availability?.isCutOff() === true) return NO_LEADER;
-    // kafkajs keeps the first server that answers ApiVersions, until that has given it metadata with a leader.
-    const mayBeKafkajs =
-      header?.apiKey === API_VERSIONS.key && header.apiVersion <= KAFKAJS_API_VERSIONS_MAX;
-    if (mayBeKafkajs && !topics.servers().servers.some(({ isLeader }) => isLeader))
-      return NO_LEADER;
+    const needsLeader =
+      header?.apiKey === API_VERSIONS.key &&
+      WORKAROUNDS.rejectHandshakeWithoutLeader({ version: header.apiVersion });
+    if (needsLeader && !topics.servers().servers.some(({ isLeader }) => isLeader)) return NO_LEADER;
     return topics.readRefusal?.()?.message;
   }
 

@@ -6,6 +6,7 @@ import { appendingPool } from "./append-queue.ts";
 import type { HostPort } from "./brokers.ts";
 import type { KafkaServices } from "./call.ts";
 import { KafkaConnection } from "./connection.ts";
+import { KnownClients } from "./known-clients.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as serviceLimits from "../../server/service/limits.ts";
 import * as limits from "./limits.ts";
@@ -27,6 +28,7 @@ export class KafkaServer {
   readonly #connections = new Map<Socket, KafkaConnection>();
   readonly #refusals = new Set<string>();
   readonly #appending = appendingPool();
+  readonly #knownClients = new KnownClients();
   #accepted = 0;
   #isDraining = false;
 
@@ -56,9 +58,15 @@ export class KafkaServer {
         ? withFields(this.#options, { addressOf: external.addressOf })
         : this.#options;
     const onRefused = (reason: string, client: string): void => this.#refused(reason, client);
-    const number = ++this.#accepted;
-    const options = { services, calls, memory, appending: this.#appending, number, onRefused };
-    const connection = new KafkaConnection(socket, options);
+    const connection = new KafkaConnection(socket, {
+      services,
+      calls,
+      memory,
+      appending: this.#appending,
+      knownClients: this.#knownClients,
+      number: ++this.#accepted,
+      onRefused,
+    });
     this.#connections.set(socket, connection);
     socket.on("close", () => this.#connections.delete(socket));
   }

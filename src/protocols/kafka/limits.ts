@@ -37,8 +37,11 @@ export const kafkaSessionsFraction: number = 2 / 16;
 export const kafkaLowMemoryFraction: number = 4 / 16;
 /** A fetched partition with its subscription. Measured: 800 bytes while it is idle, and 1,100 in a running fetch. */
 export const kafkaSessionPartitionBytes: number = 1.25 * KiB;
-/** An unused fetch session is evicted after this time, from which Kafka considers it stale too. */
+/** As in Kafka, a fetch session that is unused for this long is evicted if another one needs its memory. */
 export const kafkaSessionIdleMs = 120_000;
+/** Clients whose software is remembered, and the total length of the host, id and software of each. */
+export const kafkaKnownClientsMax = 4_096;
+export const kafkaKnownClientCharsMax = 512;
 /** Topic ids whose text is cached. Each takes about 300 bytes. */
 export const kafkaCachedUuidsMax = 10_000;
 /** What is read ahead for one connection. */

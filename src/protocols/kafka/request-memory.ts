@@ -48,6 +48,8 @@ export class KafkaMemory {
   aheadBytes = 0;
   /** The bytes of all fetch sessions, by subject. */
   readonly sessions: Quota;
+  /** The sessions that were unused for `kafkaSessionIdleMs`, oldest first. */
+  readonly idleSessions: Set<{ evict(): void }> = new Set();
   readonly #watchers = new Set<() => void>();
   #timer: NodeJS.Timeout | undefined;
 
@@ -71,9 +73,14 @@ export class KafkaMemory {
     return this.aheadBytes + bytes <= limits.kafkaAheadFraction * this.meter.bytesMax;
   }
 
-  /** Whether the fetch sessions of a subject may grow by so many bytes. */
-  admitsSession(subject: string, bytes: number): boolean {
-    return this.#leavesHalfFree(bytes) && this.sessions.admits(subject, bytes);
+  /** Evicts idle sessions until those of a subject may grow by `bytes`. Returns whether they may. */
+  makeRoomForSession(subject: string, bytes: number): boolean {
+    const fits = (): boolean => this.#leavesHalfFree(bytes) && this.sessions.admits(subject, bytes);
+    for (const session of this.idleSessions) {
+      if (fits()) break;
+      session.evict();
+    }
+    return fits();
   }
 
   get isLow(): boolean {

@@ -94,3 +94,4 @@ export {
 } from "./whole-topic.ts";
 export { isPoll, workBudget, WorkCalls } from "./work-calls.ts";
 export { readQueueOf } from "./read-queue.ts";
+export { type ClientSoftware, type KafkaClientTraits, WORKAROUNDS } from "./workarounds.ts";

@@ -4,6 +4,7 @@ import {
   batchSizeAt,
   ColdRead,
   isGapBatch,
+  isMarkerBatch,
   needsFetch,
   ProglogError,
   skipsErased,
@@ -11,12 +12,12 @@ import {
 } from "#base";
 import type { Isolation } from "#base";
 import { failureOf } from "#server/service";
-import type { PartitionReader, Topics } from "#server/service";
+import type { KafkaClientTraits, PartitionReader, Topics } from "#server/service";
 import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
-import { pastGaps, withoutGaps } from "../isolation.ts";
 import * as limits from "../limits.ts";
 import { keptBytesOf } from "../request-memory.ts";
 import type { RequestMemory } from "../request-memory.ts";
+import { extendedOver, gapCoverFor, hiddenMarkerFor, markerFor, pastGaps } from "./gaps.ts";
 import type { ReadAhead } from "./read-ahead.ts";
 import type { PartitionResponse, WatchedPartition } from "./watched-partitions.ts";
 
@@ -32,11 +33,21 @@ export interface ReadContext {
   readonly isolation: Isolation;
   readonly memory: RequestMemory;
   readonly signal: AbortSignal;
+  readonly client: { readonly traits: KafkaClientTraits };
 }
+
+interface UncoveredGap {
+  readonly topicId: number;
+  readonly from: number;
+  readonly to: number;
+}
+
+/** Gaps that the client could not be moved past. It fetches at `from` again, and the read then resumes at `to`. */
+const uncoveredGaps = new WeakMap<WatchedPartition, UncoveredGap>();
 
 /** What one request reads of one partition. */
 export class PartitionRead {
-  readonly #partition: number;
+  readonly #partition: WatchedPartition;
   readonly #log: PartitionReader | undefined;
   readonly #context: ReadContext;
   readonly #bytesMax: number;
@@ -61,9 +72,11 @@ export class PartitionRead {
   constructor(partition: WatchedPartition, errorCode: number, context: ReadContext) {
     this.#context = context;
     this.#from = partition.fetchOffset;
-    this.#partition = partition.index;
+    this.#partition = partition;
     this.#log = partition.log;
-    this.#next = partition.fetchOffset;
+    const gap = uncoveredGaps.get(partition);
+    const resumes = gap?.from === this.#from && gap.topicId === this.#log?.topicId;
+    this.#next = resumes ? gap.to : this.#from;
     this.#bytesMax = partition.partitionMaxBytes;
     this.errorCode = errorCode;
     this.#isOver = errorCode !== KAFKA_ERROR.none;
@@ -89,7 +102,7 @@ export class PartitionRead {
 
   /** The offsets that the answer covers. */
   get records(): number {
-    return this.#next - this.#from;
+    return this.#bytes === 0 ? 0 : this.#next - this.#from;
   }
 
   /** What is left of the client's limit for this partition. */
@@ -169,26 +182,23 @@ export class PartitionRead {
 
   async #readAndFilter(cached: Batches | undefined, wanted: number): Promise<Batches> {
     const log = this.#log as PartitionReader;
-    const { isolation, memory, signal } = this.#context;
+    const { isolation, ahead } = this.#context;
     try {
-      const readAt = (offset: number): Promise<Batches> =>
-        memory.reading(log, wanted, () => log.read(offset, wanted, signal, isolation, "joined"));
       let read =
         cached ??
-        (await this.#context.ahead.take(log, this.#next, isolation)) ??
-        (await readAt(this.#next));
+        (await ahead.take(log, this.#next, isolation)) ??
+        (await this.#readAt(this.#next, wanted));
       if (this.#mustSkip(read)) read = await this.#skipErased(read, this.#next);
       if (isolation === "uncommitted" && read.some(isGapBatch)) {
-        read = await pastGaps(read, log.highWatermark, async (offset) => {
-          const more = await readAt(offset);
-          return this.#mustSkip(more) ? this.#skipErased(more, offset) : more;
-        });
+        read = await pastGaps(read, log.highWatermark, (offset) =>
+          this.#readVisible(offset, wanted),
+        );
       }
       if (this.#repeats(read)) {
         this.close();
         return [];
       }
-      const batches = withoutGaps(read);
+      const batches = read.some(isGapBatch) ? await this.#withoutGaps(read) : read;
       // A gap batch does not tell the size of its aborted batch, and a read returns at least one.
       if (batches !== read && this.#isFromDisk && isolation === "committed") {
         const readBytes = Math.max(wanted, limits.kafkaAbortedReadBytesMin);
@@ -201,6 +211,53 @@ export class PartitionRead {
     } catch (error) {
       return this.#fail(error);
     }
+  }
+
+  #readAt(offset: number, bytesMax: number): Promise<Batches> {
+    const log = this.#log as PartitionReader;
+    const { isolation, memory, signal } = this.#context;
+    return memory.reading(log, bytesMax, () =>
+      log.read(offset, bytesMax, signal, isolation, "joined"),
+    );
+  }
+
+  async #readVisible(offset: number, bytesMax: number): Promise<Batches> {
+    const batches = await this.#readAt(offset, bytesMax);
+    return this.#mustSkip(batches) ? this.#skipErased(batches, offset) : batches;
+  }
+
+  /** Drops the gap batches. If the last batch is one, it is replaced by the cover that suits the client. */
+  async #withoutGaps(read: Batches): Promise<Batches> {
+    const kept = read.filter((batch) => !isGapBatch(batch));
+    const last = read.at(-1) as Uint8Array;
+    if (!isGapBatch(last)) return kept;
+    const cover = gapCoverFor(this.#context.client.traits);
+    if (cover === "marker") return [...kept, markerFor(last)];
+    // The other covers have records before the fetch offset, so they must begin the next response.
+    if (kept.length > 0 || this.#bytes > 0) {
+      this.close();
+      return kept;
+    }
+    if (cover === "hidden marker") {
+      this.close();
+      return [hiddenMarkerFor(last, this.#from)];
+    }
+    const previous = await this.#previousBatch();
+    if (previous !== undefined) return [extendedOver(last, previous)];
+    this.#next = batchEndOffset(last);
+    const { topicId } = this.#log as PartitionReader;
+    uncoveredGaps.set(this.#partition, { topicId, from: this.#from, to: this.#next });
+    return [];
+  }
+
+  /** The batch with the record directly before the fetch offset, if that is still visible. */
+  async #previousBatch(): Promise<Uint8Array | undefined> {
+    const { lowestOffset } = this.#log as PartitionReader;
+    if (this.#next !== this.#from || this.#from <= lowestOffset) return undefined;
+    const [batch] = (await this.#readVisible(this.#from - 1, 1)).flatMap(splitBatches);
+    if (batch === undefined || isGapBatch(batch) || isMarkerBatch(batch)) return undefined;
+    // Compaction may have packed later records into it since the gap was read.
+    return batchEndOffset(batch) <= this.#from ? batch : undefined;
   }
 
   #fail(error: unknown): Batches {
@@ -221,9 +278,8 @@ export class PartitionRead {
     const last = batches.at(-1);
     if (last === undefined || !skipsErased(this.#context.topics.withId(log.topicId)?.settings))
       return false;
-    return (
-      (log.erasedIn?.({ from: this.#next, to: batchEndOffset(last, lastBatchAt(last)) }) ?? 0) > 0
-    );
+    const from = batchBaseOffset(batches[0] as Uint8Array);
+    return (log.erasedIn?.({ from, to: batchEndOffset(last, lastBatchAt(last)) }) ?? 0) > 0;
   }
 
   async #skipErased(batches: Batches, offset: number): Promise<Batches> {
@@ -297,7 +353,7 @@ export class PartitionRead {
   finish(): PartitionResponse {
     const { isolation } = this.#context;
     const abortedTransactions = isolation === "committed" ? NONE : null;
-    const partitionIndex = this.#partition;
+    const partitionIndex = this.#partition.index;
     const ends = this.#log && this.#ends;
     const isDeleted = this.#log !== undefined && ends === undefined;
     const errorCode = isDeleted ? KAFKA_ERROR.unknownTopicOrPartition : this.errorCode;

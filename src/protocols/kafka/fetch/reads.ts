@@ -66,6 +66,7 @@ export class FetchReads {
       isolation: isolationOf(isolationLevel),
       memory: call.memory,
       signal: call.ending,
+      client: call,
     };
     this.#maxBytes = Math.min(maxBytes, limits.kafkaFetchBytesMax);
     this.#minBytes = Math.min(minBytes, this.#maxBytes);

@@ -49,16 +49,22 @@ test("a subject that has its share of sessions leaves room for another subject",
   assert.notEqual((await connect(t, memory).fetch({}, "bob")).sessionId, 0);
 });
 
-test("an unused session is evicted", async (t) => {
+test("an idle session is evicted only when another one needs its memory", async (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
-  const { account, fetch } = connect(t);
-  const { sessionId } = await fetch({});
-  t.mock.timers.tick(limits.kafkaSessionIdleMs - 1);
-  assert.ok(account.held > 0);
-  t.mock.timers.tick(1);
-  assert.equal(account.held, 0);
-  const { errorCode } = await fetch({ sessionId, sessionEpoch: 1 });
-  assert.equal(errorCode, KAFKA_ERROR.unknownFetchSession);
+  const memory = newMemory();
+  const resumed = connect(t, memory);
+  const idle = connect(t, memory);
+  const { sessionId } = await resumed.fetch({});
+  await idle.fetch({});
+  t.mock.timers.tick(limits.kafkaSessionIdleMs);
+  assert.equal((await resumed.fetch({ sessionId, sessionEpoch: 1 })).errorCode, 0);
+  await connect(t, memory).fetch({});
+  assert.ok(idle.account.held > 0);
+
+  const count = memory.sessions.max / limits.kafkaSessionPartitionBytes;
+  for (let at = 0; at < count; at++) await connect(t, memory).fetch({});
+  assert.equal(idle.account.held, 0);
+  assert.equal((await resumed.fetch({ sessionId, sessionEpoch: 2 })).errorCode, 0);
 });
 
 test("many topics without partitions take several turns of the event loop", async (t) => {

@@ -89,6 +89,7 @@ export class FetchSession {
   async begin(request: Request, { version, subject }: FetchCall): Promise<FetchContext | number> {
     assert(!this.#isFetching, "a connection runs one fetch at a time");
     this.#isFetching = true;
+    this.#memory.idleSessions.delete(this);
     if (this.#subject !== subject) this.#clear();
     this.#subject = subject;
     const usesTopicIds = version >= TOPIC_IDS_SINCE;
@@ -114,12 +115,16 @@ export class FetchSession {
     this.#isFetching = false;
     if (!this.#isRetained || this.isInTheWay || this.#ending.aborted) this.#clear();
     else if (this.#idleTimer !== undefined) this.#idleTimer.refresh();
-    else this.#idleTimer = setTimeout(() => this.evict(), limits.kafkaSessionIdleMs).unref();
+    else this.#idleTimer = setTimeout(() => this.#markIdle(), limits.kafkaSessionIdleMs).unref();
   }
 
   /** Does nothing during a fetch, which needs the partitions. `end` then decides. */
   evict(): void {
     if (!this.#isFetching) this.#clear();
+  }
+
+  #markIdle(): void {
+    if (!this.#isFetching) this.#memory.idleSessions.add(this);
   }
 
   async #beginFull(request: Request, usesTopicIds: boolean): Promise<FetchContext> {
@@ -154,7 +159,7 @@ export class FetchSession {
   #tryToReserve(bytes: number): boolean {
     const change = bytes - this.#reservedBytes;
     if (change === 0) return true;
-    if (change > 0 && !this.#memory.admitsSession(this.#subject, change)) return false;
+    if (change > 0 && !this.#memory.makeRoomForSession(this.#subject, change)) return false;
     this.#reservedBytes = bytes;
     this.#memory.sessions.add(this.#subject, change);
     this.#account.hold(change);
@@ -167,6 +172,7 @@ export class FetchSession {
     this.#id = NO_SESSION_ID;
     this.#isRetained = false;
     this.#tryToReserve(0);
+    this.#memory.idleSessions.delete(this);
     clearTimeout(this.#idleTimer);
     this.#idleTimer = undefined;
   }

@@ -34,6 +34,7 @@ import {
 } from "../messages/index.ts";
 import { ReadAhead } from "../fetch/read-ahead.ts";
 import { FetchSession } from "../fetch/session.ts";
+import { KnownClients } from "../known-clients.ts";
 import { RequestMemory, KafkaMemory } from "../request-memory.ts";
 import { WireReader, WireWriter } from "../wire.ts";
 import { ANSWER_ELEMENTS_MAX } from "./elements.ts";
@@ -144,6 +145,7 @@ async function ask<T extends ApiTable>(
     clientId: "",
     clientHost: "",
     connection: {
+      knownClients: new KnownClients(),
       ahead: new ReadAhead(memory, account, ending),
       fetchSession: new FetchSession(memory, account, ending),
     } as KafkaCall["connection"],

@@ -210,7 +210,9 @@ function apiVersions(
   request: RequestOf<typeof apis.API_VERSIONS>,
   call: KafkaCall,
 ): ResponseOf<typeof apis.API_VERSIONS> {
-  call.connection.software = request.clientSoftwareName;
+  const { clientSoftwareName: name, clientSoftwareVersion: version } = request;
+  call.connection.software = name === "" ? undefined : { name, version };
+  call.connection.handshakeVersion = call.version;
   const errorCode = identityError(request, call);
   return errorCode === 0 ? supportedVersions() : { errorCode, apiKeys: [] };
 }

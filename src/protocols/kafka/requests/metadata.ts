@@ -1,6 +1,6 @@
 import { DEFAULT_TARGET, DEFAULT_TOPIC, isInternalTopic, isTopicName } from "#base";
 import type { TopicState } from "#base";
-import { findPartition, NO_TOPIC_ID } from "#server/service";
+import { findPartition, NO_TOPIC_ID, WORKAROUNDS } from "#server/service";
 import type { Topics } from "#server/service";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
@@ -18,9 +18,6 @@ import { answerEach } from "./elements.ts";
 
 type Response = ResponseOf<typeof METADATA>;
 export type Topic = Response["topics"][number];
-
-/** The versions that `@platformatic/kafka` 1.x uses, and its name in ApiVersions. */
-const PLATFORMATIC = { versionMin: 9, versionMax: 12, software: "platformatic-kafka" } as const;
 
 /** The servers, and the topics with the leader of their partitions. Creates topics if it may. */
 export async function metadata(
@@ -41,7 +38,7 @@ export async function metadata(
     : found;
   // Clients report a denial only if they have a server to send their requests to.
   const own = call.access()?.allowsSomething === false ? brokerId(call.services.name) : undefined;
-  const listed = needsDeadBrokers(call) ? brokers.all : brokers.live;
+  const listed = needsDeadBrokers(request, call) ? brokers.all : brokers.live;
   return {
     brokers: listed.filter(({ nodeId }) => own === undefined || nodeId === own),
     clusterId: brokers.clusterId,
@@ -53,14 +50,14 @@ export async function metadata(
   };
 }
 
-/**
- * `@platformatic/kafka` 1.x crashes the process with a TypeError if its former coordinator is not listed. It sends
- * ApiVersions only on its first connection, while other clients of these versions send it on each.
- */
-function needsDeadBrokers({ version, connection }: KafkaCall): boolean {
-  const { versionMin, versionMax, software } = PLATFORMATIC;
-  const mayBePlatformatic = (connection.software ?? software) === software;
-  return mayBePlatformatic && version >= versionMin && version <= versionMax;
+function needsDeadBrokers(request: RequestOf<typeof METADATA>, call: KafkaCall): boolean {
+  const { version, connection, clientHost, clientId } = call;
+  const asksForOperations = request.includeTopicAuthorizedOperations;
+  // Only ambiguous requests are remembered, so that another library with the same host and client id cannot mask one.
+  const software = asksForOperations
+    ? connection.knownClients.identify(clientHost, clientId, connection.software)
+    : connection.software;
+  return WORKAROUNDS.listDeadBrokers({ version, software }, asksForOperations);
 }
 
 export function withOperations(topics: readonly Topic[], call: KafkaCall): Promise<Topic[]> {

@@ -368,7 +368,8 @@ export async function withoutErased(
 
 /**
  * The batches of a read at `offset`, with gaps in place of the erased records. It ends early when it has
- * decompressed as much as a small batch can have, but covers at least the first batch.
+ * decompressed as much as a small batch can have, but covers at least the first batch. Erased records before
+ * `offset` are dropped too, because some clients deserialize a whole batch.
  */
 export async function skipErased(
   id: PartitionId,
@@ -377,10 +378,9 @@ export async function skipErased(
   erasures: Erasures,
 ): Promise<readonly Uint8Array[]> {
   // Before any wait, because ranges can be forgotten meanwhile.
-  const erased = batches.map((batch) => {
-    const { from, to } = offsetsOf(batch);
-    return isErasable(batch) ? erasures.within(id, { from: Math.max(from, offset), to }) : [];
-  });
+  const erased = batches.map((batch) =>
+    isErasable(batch) ? erasures.within(id, offsetsOf(batch)) : [],
+  );
   const left: Uint8Array[] = [];
   let inflatedBytes = 0;
   for (const [at, batch] of batches.entries()) {
