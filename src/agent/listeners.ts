@@ -260,14 +260,14 @@ export class Listeners {
     const gate = this.#gate;
     const { logins } = this.#security;
     if (gate === undefined) return protocol;
-    const accept: Protocol["accept"] = (socket) => {
+    const accept: Protocol["accept"] = (socket, reset) => {
       const { subject } = gate.callerOf(socket);
       const needsLogin = logins?.accept(socket, (user) => this.#shares.admit(socket, user));
       const isAdmitted =
         needsLogin === true
           ? this.#shares.admitUntilLogin(socket, subject)
           : this.#shares.admit(socket, subject);
-      if (isAdmitted) protocol.accept(socket);
+      if (isAdmitted) protocol.accept(socket, reset);
       else socket.destroy();
     };
     return { ...protocol, accept };
@@ -399,7 +399,12 @@ export class Listeners {
 }
 
 function kafkaProtocol(kafka: KafkaServer): Protocol {
-  return { name: "kafka", sniff: sniffKafka, accept: (socket) => kafka.accept(socket) };
+  return {
+    name: "kafka",
+    sniff: sniffKafka,
+    rejectsWithReset: true,
+    accept: (socket, reset) => kafka.accept(socket, reset),
+  };
 }
 
 function isEverywhere(host: string): boolean {

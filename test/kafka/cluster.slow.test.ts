@@ -30,13 +30,19 @@ test("Metadata leaves out a server that is down, unless there is no leader", asy
   const [second, third] = servers.agents.filter((agent) => agent !== leader);
   assert.ok(second !== undefined && third !== undefined);
   const all = [leader, second, third].map(({ kafkaAddress = "" }) => kafkaAddress);
-  const untilListed = (expected: readonly string[], version = 13, software = ""): Promise<void> =>
+  const untilListed = (
+    expected: readonly string[],
+    version = 13,
+    { software = "", asksForOperations = false } = {},
+  ): Promise<void> =>
     until(async () => {
       using client = await KafkaClient.open(third.kafkaAddress ?? "");
-      const named = { clientSoftwareName: software, clientSoftwareVersion: "1" };
+      const [clientSoftwareName = "", clientSoftwareVersion = ""] = software.split(" ");
+      const named = { clientSoftwareName, clientSoftwareVersion };
       if (software !== "") await client.ask(API_VERSIONS, 3, named).catch(() => undefined);
+      const request = { topics: [], includeTopicAuthorizedOperations: asksForOperations };
       // A new leader closes its connections.
-      const answer = await client.ask(METADATA, version, { topics: [] }).catch(() => undefined);
+      const answer = await client.ask(METADATA, version, request).catch(() => undefined);
       const listed = answer?.brokers.map(({ host, port }) => `${host}:${port}`);
       return listed?.toSorted().join() === expected.toSorted().join();
     }, `the brokers are not ${expected.join()}`);
@@ -44,10 +50,15 @@ test("Metadata leaves out a server that is down, unless there is no leader", asy
   await leader.close();
   await untilListed(all.slice(1));
   await untilListed(all.slice(1), 6);
-  await untilListed(all.slice(1), 12, "apache-kafka-java");
-  // This client crashes if its former coordinator is not listed. It names itself only on its first connection.
-  await untilListed(all, 12, "platformatic-kafka");
-  await untilListed(all, 12);
+  await untilListed(all.slice(1), 12, { software: "kgo 1.18.1" });
+  await untilListed(all.slice(1), 12);
+  // Platformatic 1.x crashes if its former coordinator is not listed. It names itself only on its first connection.
+  const asksForOperations = true;
+  await untilListed(all, 12, { asksForOperations });
+  await untilListed(all.slice(1), 12, { asksForOperations, software: "platformatic-kafka 2.2.3" });
+  await untilListed(all.slice(1), 12, { asksForOperations });
+  await untilListed(all, 12, { asksForOperations, software: "platformatic-kafka 1.35.0" });
+  await untilListed(all, 12, { asksForOperations });
   await second.close();
   await untilListed(all);
 

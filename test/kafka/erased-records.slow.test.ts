@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
+import { Reader, readRecordsBatch } from "@platformatic/kafka";
 import kafkajs from "kafkajs";
 import {
   BATCH_CRC_START,
@@ -9,15 +10,18 @@ import {
   batchSizeAt,
   crc32c,
   isMarkerBatch,
+  splitBatches,
 } from "../../src/base/index.ts";
 import type { TopicSettings } from "../../src/base/index.ts";
 import { ClusterClient } from "../../src/clients/node/index.ts";
 import {
+  API_VERSIONS,
   CREATE_TOPICS,
   DESCRIBE_CONFIGS,
   FETCH,
   OFFSET_COMMIT,
 } from "../../src/protocols/kafka/messages/index.ts";
+import { kafkaGapReadsMax } from "../../src/protocols/kafka/limits.ts";
 import { openBatch } from "../../src/storage/compression/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { runCli, startServer } from "../support/server.ts";
@@ -130,6 +134,57 @@ test("kafkajs reaches the end of a partition whose last records are erased", asy
     await consumer.disconnect();
     assert.deepEqual(keys, ["a", "b"]);
   }
+});
+
+/** One fetch of at most `partitionMaxBytes`. Describes each batch by the offsets of its records and by its end. */
+async function fetchBatches(
+  client: KafkaClient,
+  version: number,
+  fetchOffset: number,
+  partitionMaxBytes = 2 ** 20,
+): Promise<string[]> {
+  const topics = [{ topic, partitions: [{ partition: 0, fetchOffset, partitionMaxBytes }] }];
+  const { responses } = await client.ask(FETCH, version, { topics, maxBytes: 2 ** 20 });
+  const records = Buffer.from(responses[0]?.partitions[0]?.records ?? []);
+  return (records.length === 0 ? [] : splitBatches(records)).map((batch) => {
+    const {
+      firstOffset,
+      crc,
+      records: decoded,
+    } = readRecordsBatch(Reader.from(Buffer.from(batch)));
+    assert.equal(crc, crc32c(batch, BATCH_CRC_START));
+    const offsets = decoded.map(({ offsetDelta }) => Number(firstOffset) + offsetDelta);
+    return `${isMarkerBatch(batch) ? "marker" : "records"} ${offsets.join()}, end ${batchEndOffset(batch)}`;
+  });
+}
+
+test("clients that deliver markers pass a trailing gap without a record at or after their position", async (t) => {
+  using scene = await sceneOf(t, SKIP);
+  await scene.send("x a b");
+  await scene.send("x x");
+  await scene.erase(0, 3, 4);
+  using client = await scene.connect();
+  assert.deepEqual(await fetchBatches(client, 10, 3), ["marker 4, end 5"]);
+  // kafka-go.
+  await client.ask(API_VERSIONS, 0, {});
+  assert.deepEqual(await fetchBatches(client, 10, 0), ["records 1,2, end 3"]);
+  assert.deepEqual(await fetchBatches(client, 10, 3), ["marker 2, end 5"]);
+  // kafka-python 2.0, which would also deserialize the erased record before its position.
+  assert.deepEqual(await fetchBatches(client, 4, 1), ["records 1,2, end 3"]);
+  assert.deepEqual(await fetchBatches(client, 4, 3), ["records 2, end 5"]);
+  assert.deepEqual(await fetchBatches(client, 4, 4), []);
+  await scene.send("c");
+  assert.deepEqual(await fetchBatches(client, 4, 4), ["records 5, end 6"]);
+});
+
+test("Fetch 4 resumes in a gap that is too long for one request", async (t) => {
+  using scene = await sceneOf(t, SKIP);
+  const count = kafkaGapReadsMax + 4;
+  for (let at = 0; at <= count; at++) await scene.send("x");
+  await scene.operator.ask("EraseRecords", { log: topic, from: 0, to: count });
+  using client = await scene.connect();
+  assert.deepEqual(await fetchBatches(client, 4, 0, 1), []);
+  assert.deepEqual(await fetchBatches(client, 4, 0, 1), [`records ${count}, end ${count + 1}`]);
 });
 
 test("by default erased records are empty, and the command names the setting for Kafka groups", async (t) => {

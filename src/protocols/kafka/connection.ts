@@ -41,6 +41,8 @@ export interface ConnectionOptions {
   readonly knownClients: KnownClients;
   /** See `ConnectionState.number`. */
   readonly number: number;
+  /** Closes the connection with RST. */
+  readonly reset: () => void;
   /** Called once when the server closes the connection because of the client. */
   readonly onRefused: (reason: string, client: string) => void;
 }
@@ -101,6 +103,8 @@ export class KafkaConnection {
   #clientId = "";
   readonly #clientHost: string;
   #willProceed = false;
+  /** No request besides ApiVersions and the login has completed. */
+  #isNew = true;
   readonly #state: ConnectionState;
   /** Aborted when requests must not wait any longer. */
   readonly #ending = new AbortController();
@@ -159,7 +163,17 @@ export class KafkaConnection {
     if (!isOpen || caller === undefined || this.#account.subject === caller.subject) return;
     this.#account.subject = caller.subject;
     if (this.#options.services.admit?.(this.#socket, caller.subject) !== false) return;
-    this.#refuse("the client has its share of connections");
+    this.#options.onRefused("the client has its share of connections", this.#clientId);
+    this.disconnect();
+  }
+
+  /**
+   * Closes the connection so that the client retries. If a new connection ends with FIN, franz-go assumes a TLS or
+   * SASL mismatch and fails the request, which costs a group member its partitions.
+   */
+  disconnect(): void {
+    if (this.#isNew) this.#options.reset();
+    else this.#socket.destroy();
   }
 
   /** Answers the requests that are being processed, then closes the connection, at the latest after a time. */
@@ -198,7 +212,9 @@ export class KafkaConnection {
     else if (socket.isPaused()) socket.resume();
     const timeoutMs = this.#awaitsRest ? limits.kafkaRequestSilentMs : limits.kafkaIdleMs;
     if (timeoutMs !== this.#timeoutMs) socket.setTimeout((this.#timeoutMs = timeoutMs));
-    if (this.#isFinished) socket.end();
+    if (!this.#isFinished) return;
+    if (this.#isNew && this.#ending.signal.aborted) this.disconnect();
+    else socket.end();
   }
 
   /** Proceeds after the requests that end at the same time, so that the answers of one fsync share a write. */
@@ -343,10 +359,9 @@ export class KafkaConnection {
       // Earlier appends get their outcome first.
       if (this.#exchanges.length > 1) return false;
       // Metadata has no error that makes all clients ask another server, and kafkajs tries its next
-      // bootstrap server only after a reset. Node cannot reset a connection with TLS.
+      // bootstrap server only after a reset.
       this.#options.onRefused(refusal, this.#clientId);
-      if ("encrypted" in this.#socket) this.#socket.destroy();
-      else this.#socket.resetAndDestroy();
+      this.#options.reset();
       return false;
     }
     if (handler.needsLogin && !this.#login.isOpen) {
@@ -388,6 +403,7 @@ export class KafkaConnection {
         ? this.#authenticate(exchange)
         : this.#answer(exchange, header));
       const bytes = finish(exchange, answer);
+      if (handler.needsLogin) this.#isNew = false;
       if (answer !== undefined) observed.sent(bytes);
       observed.end("OK");
     } catch (caught) {

@@ -44,12 +44,13 @@ export class KafkaServer {
    */
   #closeOlderConnections(): void {
     if (!this.#options.transactions.hasIds) return;
-    for (const socket of this.#connections.keys()) socket.destroy();
+    for (const connection of this.#connections.values()) connection.disconnect();
   }
 
-  accept(socket: Socket): void {
+  /** `reset` closes the connection with RST. */
+  accept(socket: Socket, reset: () => void = () => socket.destroy()): void {
     if (this.#isDraining) {
-      socket.destroy();
+      reset();
       return;
     }
     const { calls, memory = processKafkaMemory(), external } = this.#options;
@@ -66,6 +67,7 @@ export class KafkaServer {
       knownClients: this.#knownClients,
       number: ++this.#accepted,
       onRefused,
+      reset,
     });
     this.#connections.set(socket, connection);
     socket.on("close", () => this.#connections.delete(socket));

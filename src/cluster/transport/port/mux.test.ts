@@ -234,6 +234,14 @@ test("if clients use all file descriptors, other servers are still accepted", as
   for (const socket of [...served, peer]) socket.destroy();
 });
 
+test("a full port resets connections if its protocol asks for that", async () => {
+  const protocols = [{ ...taking("one!"), rejectsWithReset: true }];
+  await using mux = await Mux.listen({ ...loopback, protocols, slots: new ConnectionSlots(0) });
+  const socket = dial(mux).resume();
+  socket.write("one!");
+  await assert.rejects(once(socket, "end"), { code: "ECONNRESET" });
+});
+
 test("connections above the limit are closed", async () => {
   const refused: string[] = [];
   const observer = {

@@ -22,12 +22,14 @@ export interface Protocol {
   readonly name: string;
   /** Whether it is accepted even if clients use all available connections. */
   readonly isEssential?: boolean | undefined;
+  /** Whether its port sends RST instead of FIN when it is full or closing, so that clients retry. */
+  readonly rejectsWithReset?: boolean | undefined;
   /** Closes connections without a request. */
   readonly closeIdle?: (() => void) | undefined;
   /** Checks the first bytes. Called again with more bytes while the result is "maybe". */
   sniff(bytes: Uint8Array): Verdict;
-  /** Receives the connection; its first bytes are still unread. */
-  accept(socket: Socket): void;
+  /** Receives the connection; its first bytes are still unread. `reset` closes it with RST, even with TLS. */
+  accept(socket: Socket, reset: () => void): void;
 }
 
 /** The protocol of gRPC. `accept` receives sockets with HTTP/2. */
@@ -169,6 +171,7 @@ export class Mux implements AsyncDisposable {
     const closed = [...this.#sockets].map(
       (socket) => new Promise((resolve) => socket.on("close", resolve)),
     );
+    for (const socket of this.#undecided.values()) this.#reject(socket);
     for (const socket of this.#sockets) socket.destroy();
     await Promise.all(closed);
   }
@@ -182,13 +185,13 @@ export class Mux implements AsyncDisposable {
     // server.
     socket.on("error", () => undefined);
     if (this.#sockets.size >= this.#connectionsMax) {
-      socket.destroy();
+      this.#reject(socket);
       this.#refused("too many connections");
       reportLimit(this.#observer, "connections", undefined);
       return;
     }
     if (!this.#slots.take(socket)) {
-      socket.destroy();
+      this.#reject(socket);
       this.#refusedFull();
       return;
     }
@@ -222,7 +225,7 @@ export class Mux implements AsyncDisposable {
   /** The connection that has been silent for longest is the least likely to be used. */
   #closeOldestUndecided(): void {
     const [oldest] = this.#undecided.values();
-    oldest?.destroy();
+    if (oldest !== undefined) this.#reject(oldest);
   }
 
   /**
@@ -244,13 +247,25 @@ export class Mux implements AsyncDisposable {
   }
 
   #give(socket: Socket, protocol: Protocol): void {
-    this.#undecided.delete(endOf(socket));
+    const key = endOf(socket);
+    // Node can reset only the TCP socket, not the TLS socket that wraps it.
+    const tcp = this.#undecided.get(key) ?? socket;
+    this.#undecided.delete(key);
     if (this.#slots.isFull && protocol.isEssential !== true) {
+      this.#reject(tcp);
       socket.destroy();
       this.#refusedFull();
       return;
     }
-    protocol.accept(socket);
+    protocol.accept(socket, () => {
+      if (socket.writable) reset(tcp);
+      socket.destroy();
+    });
+  }
+
+  #reject(tcp: Socket): void {
+    if (this.#protocols.some(({ rejectsWithReset }) => rejectsWithReset === true)) reset(tcp);
+    else tcp.destroy();
   }
 
   #refusedFull(): void {
@@ -267,6 +282,12 @@ export class Mux implements AsyncDisposable {
   #refused(reason: string): void {
     this.#refusals.refused({ reason });
   }
+}
+
+function reset(socket: Socket): void {
+  // libuv cannot reset a socket that is shutting down.
+  if (socket.writable && !("encrypted" in socket)) socket.resetAndDestroy();
+  else socket.destroy();
 }
 
 const NO_TLS_HERE =

@@ -79,6 +79,13 @@ describe("a port with TLS", () => {
     assert.equal(PEER_SERVER_NAME.endsWith(".proglog"), true);
   });
 
+  test("a protocol can reset an encrypted connection", async () => {
+    await using port = await listening([{ ...echo("one!"), accept: (_, reset) => reset() }]);
+    const socket = port.dial([]).resume();
+    socket.write("one!");
+    await assert.rejects(once(socket, "end"), { code: "ECONNRESET" });
+  });
+
   test("beyond the limit, the oldest silent connection is closed, and active ones remain", async () => {
     await using port = await listening([echo("h2")], { handshakesMax: 3 });
     const { mux, refused, dial } = port;
