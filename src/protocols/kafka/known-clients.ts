@@ -1,14 +1,14 @@
 import type { ClientSoftware } from "#server/service";
 import * as limits from "./limits.ts";
 
-/** The software of clients by host and client id. Some libraries name themselves only on their first connection. */
+/** The software of clients by source (such as the host) and client id. Some libraries name themselves only on their first connection. */
 export class KnownClients {
   /** The least recently used entry is the first. */
   readonly #software = new Map<string, ClientSoftware>();
 
   /** Remembers and returns `named`. If the connection has named no software, returns the remembered one. */
-  identify(host: string, clientId: string, named?: ClientSoftware): ClientSoftware | undefined {
-    const key = `${host} ${clientId}`;
+  identify(source: string, clientId: string, named?: ClientSoftware): ClientSoftware | undefined {
+    const key = `${source} ${clientId}`;
     const software = named ?? this.#software.get(key);
     if (software === undefined) return undefined;
     this.#software.delete(key);

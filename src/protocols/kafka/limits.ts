@@ -39,6 +39,8 @@ export const kafkaLowMemoryFraction: number = 4 / 16;
 export const kafkaSessionPartitionBytes: number = 1.25 * KiB;
 /** As in Kafka, a fetch session that is unused for this long is evicted if another one needs its memory. */
 export const kafkaSessionIdleMs = 120_000;
+/** How long `listDeadBrokersAfterFailover` applies. It covers several heartbeats, and is shorter than a session. */
+export const kafkaDeadBrokerGraceMs = 15_000;
 /** Clients whose software is remembered, and the total length of the host, id and software of each. */
 export const kafkaKnownClientsMax = 4_096;
 export const kafkaKnownClientCharsMax = 512;

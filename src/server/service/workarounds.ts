@@ -20,6 +20,8 @@ export interface KafkaClientTraits {
   readonly handshakeVersion?: number | undefined;
 }
 
+const PLATFORMATIC = "platformatic-kafka";
+
 export const WORKAROUNDS = {
   /**
    * `@platformatic/kafka` 1.x crashes with a TypeError if Metadata omits its former coordinator. Dead brokers harm
@@ -30,7 +32,21 @@ export const WORKAROUNDS = {
    */
   listDeadBrokers({ version, software }: KafkaClientTraits, asksForOperations: boolean): boolean {
     if (software === undefined) return asksForOperations && version >= 9 && version <= 12;
-    return software.name === "platformatic-kafka" && Number.parseInt(software.version) <= 1;
+    return software.name === PLATFORMATIC && Number.parseInt(software.version) <= 1;
+  },
+
+  /**
+   * A `@platformatic/kafka` 2.x consumer looks for a new coordinator only after a connection to the old one has failed.
+   * If Metadata drops that broker before the next heartbeat, it never commits again (`Consumer.#handleError` in
+   * 2.15.0). Its admin client names no topics when it lists groups.
+   */
+  listDeadBrokersAfterFailover(
+    { version, software }: KafkaClientTraits,
+    namesTopics: boolean,
+  ): boolean {
+    return (
+      namesTopics && (software === undefined ? version === 12 : software.name === PLATFORMATIC)
+    );
   },
 
   /**

@@ -1,6 +1,6 @@
 import { DEFAULT_TARGET, DEFAULT_TOPIC, isInternalTopic, isTopicName } from "#base";
 import type { TopicState } from "#base";
-import { findPartition, NO_TOPIC_ID, WORKAROUNDS } from "#server/service";
+import { findPartition, NO_TOPIC_ID } from "#server/service";
 import type { Topics } from "#server/service";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
@@ -14,6 +14,7 @@ import type { Replicas } from "../replicas.ts";
 import { clusterOperations, topicOperations } from "./authorized-operations.ts";
 import { createMissing } from "./auto-create-topics.ts";
 import { controllerOf } from "./controller.ts";
+import { needsDeadBrokers } from "./dead-brokers.ts";
 import { answerEach } from "./elements.ts";
 
 type Response = ResponseOf<typeof METADATA>;
@@ -38,7 +39,7 @@ export async function metadata(
     : found;
   // Clients report a denial only if they have a server to send their requests to.
   const own = call.access()?.allowsSomething === false ? brokerId(call.services.name) : undefined;
-  const listed = needsDeadBrokers(request, call) ? brokers.all : brokers.live;
+  const listed = needsDeadBrokers(request, call, brokers) ? brokers.all : brokers.live;
   return {
     brokers: listed.filter(({ nodeId }) => own === undefined || nodeId === own),
     clusterId: brokers.clusterId,
@@ -48,16 +49,6 @@ export async function metadata(
       ? clusterOperations(call)
       : undefined,
   };
-}
-
-function needsDeadBrokers(request: RequestOf<typeof METADATA>, call: KafkaCall): boolean {
-  const { version, connection, clientHost, clientId } = call;
-  const asksForOperations = request.includeTopicAuthorizedOperations;
-  // Only ambiguous requests are remembered, so that another library with the same host and client id cannot mask one.
-  const software = asksForOperations
-    ? connection.knownClients.identify(clientHost, clientId, connection.software)
-    : connection.software;
-  return WORKAROUNDS.listDeadBrokers({ version, software }, asksForOperations);
 }
 
 export function withOperations(topics: readonly Topic[], call: KafkaCall): Promise<Topic[]> {

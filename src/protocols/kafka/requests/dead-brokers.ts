@@ -1,0 +1,39 @@
+import { WORKAROUNDS } from "#server/service";
+import type { Topics } from "#server/service";
+import type { RequestOf } from "../api.ts";
+import type { Brokers } from "../brokers.ts";
+import type { KafkaCall } from "../call.ts";
+import * as limits from "../limits.ts";
+import type { METADATA } from "../messages/index.ts";
+
+/** For each server, the current leader and the time of the first Metadata response with it. */
+const leaders = new WeakMap<Topics, { readonly leaderId: number; readonly sinceMs: number }>();
+
+/** Whether the response to this Metadata request must also list the brokers that are down. */
+export function needsDeadBrokers(
+  request: RequestOf<typeof METADATA>,
+  call: KafkaCall,
+  { leaderId }: Brokers,
+): boolean {
+  const { version, connection, clientHost, clientId } = call;
+  const asksForOperations = request.includeTopicAuthorizedOperations;
+  // Libraries that share a host and a client id cannot mask each other if their requests differ.
+  const source = `${clientHost} ${version} ${asksForOperations}`;
+  const client = {
+    version,
+    software: connection.knownClients.identify(source, clientId, connection.software),
+  };
+  const isLeaderNew = leaderAgeMs(call.topics, leaderId) < limits.kafkaDeadBrokerGraceMs;
+  if (WORKAROUNDS.listDeadBrokers(client, asksForOperations)) return true;
+  return (
+    isLeaderNew &&
+    WORKAROUNDS.listDeadBrokersAfterFailover(client, (request.topics ?? []).length > 0)
+  );
+}
+
+function leaderAgeMs(topics: Topics, leaderId: number): number {
+  const known = leaders.get(topics);
+  if (known?.leaderId === leaderId) return performance.now() - known.sinceMs;
+  leaders.set(topics, { leaderId, sinceMs: performance.now() });
+  return 0;
+}
