@@ -179,7 +179,7 @@ export class Host extends DiskMachine {
       clock,
     });
     methods.register(new MemberMethods(cluster).handlers);
-    this.accept = (socket) => links.protocol.accept(socket as never);
+    this.accept = (socket) => links.protocol.accept(socket as never, () => undefined);
     const membership = this.#site.gossip(this);
     cluster.servers.follow(membership, { rpcAddress: `${name}:${PORT}`, httpAddress: "" });
     const firstJoin = Promise.resolve();

@@ -63,7 +63,7 @@ export { located, readable, type ValueReader } from "./records/record-methods.ts
 export * from "./http/registry-answers.ts";
 export * from "./servers.ts";
 export { heldEntries } from "./sharing/held-entries.ts";
-export { Quota, shareRatio } from "./sharing/quota.ts";
+export { Quota, shareRatio, usedRatio } from "./sharing/quota.ts";
 export * from "./sharing/reached-limits.ts";
 export { Semaphore } from "./sharing/semaphore.ts";
 export { largestUser, UsageBySubject } from "./sharing/usage-by-subject.ts";

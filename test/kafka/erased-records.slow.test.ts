@@ -171,8 +171,8 @@ test("clients that deliver markers pass a trailing gap without a record at or af
   assert.deepEqual(await fetchBatches(client, 10, 3), ["marker 2, end 5"]);
   // kafka-python 2.0, which would also deserialize the erased record before its position.
   assert.deepEqual(await fetchBatches(client, 4, 1), ["records 1,2, end 3"]);
-  assert.deepEqual(await fetchBatches(client, 4, 3), ["records 2, end 5"]);
-  assert.deepEqual(await fetchBatches(client, 4, 4), []);
+  assert.deepEqual(await fetchBatches(client, 4, 3), ["records 1,2, end 5"]);
+  assert.deepEqual(await fetchBatches(client, 4, 4), ["records 1,2, end 5"]);
   await scene.send("c");
   assert.deepEqual(await fetchBatches(client, 4, 4), ["records 5, end 6"]);
 });

@@ -24,6 +24,8 @@ export const kafkaFetchStartsMax = 64;
 export const kafkaAbortedReadBytesMin: number = 256 * KiB;
 /** Further reads of a partition that pass gaps in search of a record. */
 export const kafkaGapReadsMax = 16;
+/** Batches before a gap that are searched for a visible record, for `coverGapWithPreviousBatch`. */
+export const kafkaLookBackBatchesMax = 64;
 /** The shares of the meter's limit for the pools of `request-memory.ts`. The rest is for the other ports. */
 export const kafkaRequestsFraction: number = 3 / 16;
 export const kafkaWorkFraction: number = 4 / 16;

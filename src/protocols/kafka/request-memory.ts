@@ -17,7 +17,7 @@
  *
  * Fetch sessions and batches that are read ahead (`fetch/`) belong to no request, and use memory that is spare.
  */
-import { ProglogError, Quota } from "#base";
+import { ProglogError, Quota, usedRatio } from "#base";
 import { processMeter, readQueueOf } from "#server/service";
 import type { Account, Meter, PartitionReader } from "#server/service";
 import * as baseLimits from "../../base/limits.ts";
@@ -38,6 +38,12 @@ export function keptBytesOf(batches: readonly Uint8Array[]): number {
   return bytes;
 }
 
+interface IdleSession {
+  readonly subject: string;
+  readonly reservedBytes: number;
+  evict(): void;
+}
+
 export class KafkaMemory {
   readonly meter: Meter;
   readonly requests: Pool;
@@ -49,7 +55,7 @@ export class KafkaMemory {
   /** The bytes of all fetch sessions, by subject. */
   readonly sessions: Quota;
   /** The sessions that were unused for `kafkaSessionIdleMs`, oldest first. */
-  readonly idleSessions: Set<{ evict(): void }> = new Set();
+  readonly idleSessions: Set<IdleSession> = new Set();
   readonly #watchers = new Set<() => void>();
   #timer: NodeJS.Timeout | undefined;
 
@@ -76,11 +82,30 @@ export class KafkaMemory {
   /** Evicts idle sessions until those of a subject may grow by `bytes`. Returns whether they may. */
   makeRoomForSession(subject: string, bytes: number): boolean {
     const fits = (): boolean => this.#leavesHalfFree(bytes) && this.sessions.admits(subject, bytes);
+    if (!fits() && !this.#fitsWithoutIdleSessions(subject, bytes)) return false;
     for (const session of this.idleSessions) {
       if (fits()) break;
       session.evict();
     }
     return fits();
+  }
+
+  #fitsWithoutIdleSessions(subject: string, bytes: number): boolean {
+    let ownBytes = this.sessions.of(subject) + bytes;
+    let growthBytes = bytes;
+    for (const session of this.idleSessions) {
+      growthBytes -= session.reservedBytes;
+      if (session.subject === subject) ownBytes -= session.reservedBytes;
+    }
+    const { max, total } = this.sessions;
+    const ratio = usedRatio(
+      subject,
+      ownBytes,
+      max,
+      total + growthBytes,
+      baseLimits.clientShareOfFree,
+    );
+    return ratio <= 1 && this.#leavesHalfFree(growthBytes);
   }
 
   get isLow(): boolean {

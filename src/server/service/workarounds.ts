@@ -4,6 +4,7 @@
  *
  * `npm run prove -- client-matrix` runs each row against the real client.
  */
+import type { Isolation } from "#base";
 
 /** A library, as it names itself in ApiVersions 3 and later. */
 export interface ClientSoftware {
@@ -28,7 +29,8 @@ export const WORKAROUNDS = {
    * other clients: franz-go keeps dialing its coordinator, and admin clients ask each broker for its groups.
    *
    * The client names itself only to its first server. The others recognize it because it always asks for authorized
-   * operations, unlike franz-go 1.18, which also leaves connections unnamed (twmb/franz-go#1298).
+   * operations, unlike franz-go 1.18, which also leaves connections unnamed (twmb/franz-go#1298). Early
+   * releases of 2.x ask for them too, so they match on servers that have not seen their name.
    */
   listDeadBrokers({ version, software }: KafkaClientTraits, asksForOperations: boolean): boolean {
     if (software === undefined) return asksForOperations && version >= 9 && version <= 12;
@@ -67,10 +69,16 @@ export const WORKAROUNDS = {
 
   /**
    * kafka-python 2.0 delivers markers too (dpkp/kafka-python#1853), and raises an IndexError for a response with only
-   * an empty batch. It deserializes even the records before its position, so those must be real as well.
+   * an empty batch. It deserializes even the records before its position, so those must be real as well. If there is no
+   * such record nearby, the client stays before the gap until the next record arrives.
+   *
+   * Most of its connections send no ApiVersions, so other old clients can match too.
    */
-  coverGapWithPreviousBatch({ version, software }: KafkaClientTraits): boolean {
-    return version === 4 && software === undefined;
+  coverGapWithPreviousBatch(
+    { version, handshakeVersion = 0 }: KafkaClientTraits,
+    isolation: Isolation,
+  ): boolean {
+    return version === 4 && handshakeVersion === 0 && isolation === "uncommitted";
   },
 
   /**

@@ -38,7 +38,7 @@ const PARTS: readonly Part[] = [
   { library: "Platformatic", version: "2.15.0", scenarios: USUAL },
   { library: "franz-go", version: "1.18.1", scenarios: [...USUAL, connectionLimit] },
   { library: "franz-go", version: "1.22.5", scenarios: [...USUAL, connectionLimit] },
-  { library: "sarama", version: "1.40.1", scenarios: USUAL },
+  { library: "sarama", version: "1.41.2", scenarios: USUAL },
   { library: "sarama", version: "1.62.0", scenarios: USUAL },
   // coverGapWithHiddenMarker
   { library: "kafka-go", version: "0.4.42", scenarios: USUAL },

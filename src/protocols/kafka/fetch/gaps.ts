@@ -12,6 +12,7 @@ import {
   markerBatch,
   readBatchHeader,
 } from "#base";
+import type { Isolation } from "#base";
 import { WORKAROUNDS } from "#server/service";
 import type { KafkaClientTraits } from "#server/service";
 import * as limits from "../limits.ts";
@@ -23,14 +24,14 @@ const LAST_OFFSET_DELTA_AT = 23;
 const OFFSET_DELTA_MAX = 2 ** 31 - 1;
 /** In a marker's record, it follows the length, the attributes and the timestamp delta, of one byte each. */
 const MARKER_OFFSET_DELTA_AT = BATCH_OVERHEAD_BYTES + 3;
-const VARINT_MINUS_ONE = 1;
+const ZIGZAG_MINUS_ONE = 1;
 
 /** The batch that moves a client past a gap. */
 export type GapCover = "marker" | "hidden marker" | "previous batch";
 
-export function gapCoverFor(client: KafkaClientTraits): GapCover {
+export function gapCoverFor(client: KafkaClientTraits, isolation: Isolation): GapCover {
   if (WORKAROUNDS.coverGapWithHiddenMarker(client)) return "hidden marker";
-  return WORKAROUNDS.coverGapWithPreviousBatch(client) ? "previous batch" : "marker";
+  return WORKAROUNDS.coverGapWithPreviousBatch(client, isolation) ? "previous batch" : "marker";
 }
 
 /** Reads on from gap batches to the next records. Ends with a record, unless it reaches `end` or its limit. */
@@ -58,8 +59,13 @@ export function markerFor(gap: Uint8Array): Uint8Array {
 /** A batch from `fetchOffset` to the end of the gap. Its marker lies before `fetchOffset`, so the client drops it. */
 export function hiddenMarkerFor(gap: Uint8Array, fetchOffset: number): Uint8Array {
   const marker = markerAt(fetchOffset, gap);
-  marker[MARKER_OFFSET_DELTA_AT] = VARINT_MINUS_ONE;
+  marker[MARKER_OFFSET_DELTA_AT] = ZIGZAG_MINUS_ONE;
   return extendedOver(gap, marker);
+}
+
+/** False if compaction has meanwhile packed later records into the batch, or if its header cannot span the distance. */
+export function canExtendPast(offset: number, batch: Uint8Array): boolean {
+  return batchEndOffset(batch) <= offset && offset - batchBaseOffset(batch) <= OFFSET_DELTA_MAX;
 }
 
 /** A copy of `batch` that ends with the gap, like a batch whose last records Kafka has compacted. */

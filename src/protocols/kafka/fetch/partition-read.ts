@@ -17,7 +17,14 @@ import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
 import * as limits from "../limits.ts";
 import { keptBytesOf } from "../request-memory.ts";
 import type { RequestMemory } from "../request-memory.ts";
-import { extendedOver, gapCoverFor, hiddenMarkerFor, markerFor, pastGaps } from "./gaps.ts";
+import {
+  canExtendPast,
+  extendedOver,
+  gapCoverFor,
+  hiddenMarkerFor,
+  markerFor,
+  pastGaps,
+} from "./gaps.ts";
 import type { ReadAhead } from "./read-ahead.ts";
 import type { PartitionResponse, WatchedPartition } from "./watched-partitions.ts";
 
@@ -209,7 +216,7 @@ export class PartitionRead {
         this.close();
         return [];
       }
-      const batches = read.some(isGapBatch) ? await this.#withoutGaps(read) : read;
+      const batches = read.some(isGapBatch) ? await this.#coverGaps(read) : read;
       // A gap batch does not tell the size of its aborted batch, and a read returns at least one.
       if (batches !== read && this.#isFromDisk && isolation === "committed") {
         const readBytes = Math.max(wanted, limits.kafkaAbortedReadBytesMin);
@@ -238,11 +245,11 @@ export class PartitionRead {
   }
 
   /** Drops the gap batches. If the last batch is one, it is replaced by the cover that suits the client. */
-  async #withoutGaps(read: Batches): Promise<Batches> {
+  async #coverGaps(read: Batches): Promise<Batches> {
     const kept = read.filter((batch) => !isGapBatch(batch));
     const last = read.at(-1) as Uint8Array;
     if (!isGapBatch(last)) return kept;
-    const cover = gapCoverFor(this.#context.client.traits);
+    const cover = gapCoverFor(this.#context.client.traits, this.#context.isolation);
     if (cover === "marker") return [...kept, markerFor(last)];
     // The other covers have records before the fetch offset, so they must begin the next response.
     if (kept.length > 0 || this.#bytes > 0) {
@@ -253,7 +260,11 @@ export class PartitionRead {
       this.close();
       return [hiddenMarkerFor(last, this.#from)];
     }
-    const previous = await this.#previousBatch();
+    const previous = await this.#previousBatch().catch((error: unknown) => {
+      // The client did not ask for that batch, so its fetch must not fail if the batch is deleted, damaged or cold.
+      if (error instanceof ProglogError || error instanceof ColdRead) return undefined;
+      throw error;
+    });
     if (previous !== undefined) return [extendedOver(last, previous)];
     this.#next = batchEndOffset(last);
     const { topicId } = this.#log as PartitionReader;
@@ -261,14 +272,23 @@ export class PartitionRead {
     return [];
   }
 
-  /** The batch with the record directly before the fetch offset, if that is still visible. */
+  /** The last batch with visible records before the fetch offset, if there is one nearby. */
   async #previousBatch(): Promise<Uint8Array | undefined> {
+    // An earlier search has found none.
+    if (this.#next !== this.#from) return undefined;
     const { lowestOffset } = this.#log as PartitionReader;
-    if (this.#next !== this.#from || this.#from <= lowestOffset) return undefined;
-    const [batch] = (await this.#readVisible(this.#from - 1, 1)).flatMap(splitBatches);
-    if (batch === undefined || isGapBatch(batch) || isMarkerBatch(batch)) return undefined;
-    // Compaction may have packed later records into it since the gap was read.
-    return batchEndOffset(batch) <= this.#from ? batch : undefined;
+    let end = this.#from;
+    for (let reads = 0; reads < limits.kafkaLookBackBatchesMax && end > lowestOffset; reads++) {
+      const [stored] = (await this.#readAt(end - 1, 1)).flatMap(splitBatches);
+      if (stored === undefined) break;
+      end = batchBaseOffset(stored);
+      const [batch = stored] = this.#mustSkip([stored])
+        ? await this.#skipErased([stored], end)
+        : [];
+      if (isGapBatch(batch) || isMarkerBatch(batch)) continue;
+      return canExtendPast(this.#from, batch) ? batch : undefined;
+    }
+    return undefined;
   }
 
   #fail(error: unknown): Batches {

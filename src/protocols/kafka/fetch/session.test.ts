@@ -59,9 +59,12 @@ test("an idle session is evicted only when another one needs its memory", async 
   t.mock.timers.tick(limits.kafkaSessionIdleMs);
   assert.equal((await resumed.fetch({ sessionId, sessionEpoch: 1 })).errorCode, 0);
   await connect(t, memory).fetch({});
+  const count = memory.sessions.max / limits.kafkaSessionPartitionBytes;
+  const partitions = Array.from({ length: 2 * count }, (_, partition) => ({ partition }));
+  const tooLarge = await connect(t, memory).fetch({ topics: [{ topic: "a", partitions }] });
+  assert.equal(tooLarge.sessionId, 0);
   assert.ok(idle.account.held > 0);
 
-  const count = memory.sessions.max / limits.kafkaSessionPartitionBytes;
   for (let at = 0; at < count; at++) await connect(t, memory).fetch({});
   assert.equal(idle.account.held, 0);
   assert.equal((await resumed.fetch({ sessionId, sessionEpoch: 2 })).errorCode, 0);

@@ -80,6 +80,14 @@ export class FetchSession {
     onAbort(ending, () => this.evict());
   }
 
+  get subject(): string {
+    return this.#subject;
+  }
+
+  get reservedBytes(): number {
+    return this.#reservedBytes;
+  }
+
   /** Whether it holds memory that requests need. */
   get isInTheWay(): boolean {
     return this.#reservedBytes > 0 && this.#memory.isLow;
