@@ -60,10 +60,11 @@ export const proof: Proof = {
     const { library, version, scenarios } = PARTS[part] ?? assert.fail(`no part ${part}`);
     const command = await installLibrary(library, version);
     for (const scenario of scenarios) await inFolder((folder) => scenario(command, folder));
-    return { scenarios: scenarios.length };
+    return { [`${library} ${version}`]: scenarios.length };
   },
   summary(parts) {
-    const clients = PARTS.map(({ library, version }) => `${library} ${version}`);
-    return `${total(parts, "scenarios")} scenarios passed with ${clients.join(", ")}`;
+    const clients = parts.flatMap((figures) => Object.keys(figures));
+    const count = clients.reduce((sum, client) => sum + total(parts, client), 0);
+    return `${count} scenarios passed with ${clients.join(", ")}`;
   },
 };
