@@ -1,6 +1,7 @@
 import type { Socket } from "node:net";
 import { assert, Deque, freeChunk, invalid, ProglogError, reportLimit } from "#base";
 import type { CallKind, CallObserver, ObservedCall } from "#base";
+import { WORKAROUNDS } from "#server/service";
 import type { Account } from "#server/service";
 import { AppendQueue } from "./append-queue.ts";
 import { KafkaCall } from "./call.ts";
@@ -9,6 +10,7 @@ import { KAFKA_ERROR } from "./errors.ts";
 import { ReadAhead } from "./fetch/read-ahead.ts";
 import { FetchSession } from "./fetch/session.ts";
 import { Frames } from "./frames.ts";
+import type { KnownClients } from "./known-clients.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { KafkaLogin } from "./login.ts";
@@ -36,8 +38,11 @@ export interface ConnectionOptions {
   readonly memory: KafkaMemory;
   /** See `appendingPool`. */
   readonly appending: Pool;
+  readonly knownClients: KnownClients;
   /** See `ConnectionState.number`. */
   readonly number: number;
+  /** Closes the connection with RST. */
+  readonly reset: () => void;
   /** Called once when the server closes the connection because of the client. */
   readonly onRefused: (reason: string, client: string) => void;
 }
@@ -62,7 +67,6 @@ type Attempt =
   | { readonly hasRoom: true; readonly answer: Promise<WriteAnswer | undefined> }
   | { readonly hasRoom: false; readonly workBytes: number };
 
-const KAFKAJS_API_VERSIONS_MAX = 2;
 const NO_LEADER = "the server knows no leader, but the other servers may have one";
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
@@ -99,6 +103,8 @@ export class KafkaConnection {
   #clientId = "";
   readonly #clientHost: string;
   #willProceed = false;
+  /** No request besides ApiVersions and the login has completed. */
+  #isNew = true;
   readonly #state: ConnectionState;
   /** Aborted when requests must not wait any longer. */
   readonly #ending = new AbortController();
@@ -122,6 +128,7 @@ export class KafkaConnection {
       timeouts: new Timeouts(),
       ahead: new ReadAhead(options.memory, this.#account, this.#ending.signal),
       fetchSession: new FetchSession(options.memory, this.#account, this.#ending.signal),
+      knownClients: options.knownClients,
       lastCommit: undefined,
       hasEnded: false,
     };
@@ -156,7 +163,17 @@ export class KafkaConnection {
     if (!isOpen || caller === undefined || this.#account.subject === caller.subject) return;
     this.#account.subject = caller.subject;
     if (this.#options.services.admit?.(this.#socket, caller.subject) !== false) return;
-    this.#refuse("the client has its share of connections");
+    this.#options.onRefused("the client has its share of connections", this.#clientId);
+    this.disconnect();
+  }
+
+  /**
+   * Closes the connection so that the client retries. If a new connection ends with FIN, franz-go assumes a TLS or
+   * SASL mismatch and fails the request, which costs a group member its partitions.
+   */
+  disconnect(): void {
+    if (this.#isNew) this.#options.reset();
+    else this.#socket.destroy();
   }
 
   /** Answers the requests that are being processed, then closes the connection, at the latest after a time. */
@@ -195,7 +212,9 @@ export class KafkaConnection {
     else if (socket.isPaused()) socket.resume();
     const timeoutMs = this.#awaitsRest ? limits.kafkaRequestSilentMs : limits.kafkaIdleMs;
     if (timeoutMs !== this.#timeoutMs) socket.setTimeout((this.#timeoutMs = timeoutMs));
-    if (this.#isFinished) socket.end();
+    if (!this.#isFinished) return;
+    if (this.#isNew && this.#ending.signal.aborted) this.disconnect();
+    else socket.end();
   }
 
   /** Proceeds after the requests that end at the same time, so that the answers of one fsync share a write. */
@@ -340,10 +359,9 @@ export class KafkaConnection {
       // Earlier appends get their outcome first.
       if (this.#exchanges.length > 1) return false;
       // Metadata has no error that makes all clients ask another server, and kafkajs tries its next
-      // bootstrap server only after a reset. Node cannot reset a connection with TLS.
+      // bootstrap server only after a reset.
       this.#options.onRefused(refusal, this.#clientId);
-      if ("encrypted" in this.#socket) this.#socket.destroy();
-      else this.#socket.resetAndDestroy();
+      this.#options.reset();
       return false;
     }
     if (handler.needsLogin && !this.#login.isOpen) {
@@ -368,11 +386,10 @@ export class KafkaConnection {
   #refusalOf(header: RequestHeader | undefined): string | undefined {
     const { topics, availability } = this.#options.services;
     if (availability?.isCutOff() === true) return NO_LEADER;
-    // kafkajs keeps the first server that answers ApiVersions, until that has given it metadata with a leader.
-    const mayBeKafkajs =
-      header?.apiKey === API_VERSIONS.key && header.apiVersion <= KAFKAJS_API_VERSIONS_MAX;
-    if (mayBeKafkajs && !topics.servers().servers.some(({ isLeader }) => isLeader))
-      return NO_LEADER;
+    const needsLeader =
+      header?.apiKey === API_VERSIONS.key &&
+      WORKAROUNDS.rejectHandshakeWithoutLeader({ version: header.apiVersion });
+    if (needsLeader && !topics.servers().servers.some(({ isLeader }) => isLeader)) return NO_LEADER;
     return topics.readRefusal?.()?.message;
   }
 
@@ -386,6 +403,7 @@ export class KafkaConnection {
         ? this.#authenticate(exchange)
         : this.#answer(exchange, header));
       const bytes = finish(exchange, answer);
+      if (handler.needsLogin) this.#isNew = false;
       if (answer !== undefined) observed.sent(bytes);
       observed.end("OK");
     } catch (caught) {

@@ -24,6 +24,8 @@ export const kafkaFetchStartsMax = 64;
 export const kafkaAbortedReadBytesMin: number = 256 * KiB;
 /** Further reads of a partition that pass gaps in search of a record. */
 export const kafkaGapReadsMax = 16;
+/** Batches before a gap that are searched for a visible record, for `coverGapWithPreviousBatch`. */
+export const kafkaLookBackBatchesMax = 64;
 /** The shares of the meter's limit for the pools of `request-memory.ts`. The rest is for the other ports. */
 export const kafkaRequestsFraction: number = 3 / 16;
 export const kafkaWorkFraction: number = 4 / 16;
@@ -37,8 +39,13 @@ export const kafkaSessionsFraction: number = 2 / 16;
 export const kafkaLowMemoryFraction: number = 4 / 16;
 /** A fetched partition with its subscription. Measured: 800 bytes while it is idle, and 1,100 in a running fetch. */
 export const kafkaSessionPartitionBytes: number = 1.25 * KiB;
-/** An unused fetch session is evicted after this time, from which Kafka considers it stale too. */
+/** As in Kafka, a fetch session that is unused for this long is evicted if another one needs its memory. */
 export const kafkaSessionIdleMs = 120_000;
+/** How long `listDeadBrokersAfterFailover` applies. It covers several heartbeats, and is shorter than a session. */
+export const kafkaDeadBrokerGraceMs = 15_000;
+/** Clients whose software is remembered, and the total length of the host, id and software of each. */
+export const kafkaKnownClientsMax = 4_096;
+export const kafkaKnownClientCharsMax = 512;
 /** Topic ids whose text is cached. Each takes about 300 bytes. */
 export const kafkaCachedUuidsMax = 10_000;
 /** What is read ahead for one connection. */
