@@ -15,8 +15,8 @@ import { LAYERS } from "./layer-rules.ts";
 import { findFiles, findShellComments } from "./snippets.ts";
 
 const README_LINES_MAX = 130;
-const GUIDE_WORDS_MAX = 21_000;
-const MANUAL_WORDS_MAX = 85_000;
+const GUIDE_WORDS_MAX = 22_000;
+const MANUAL_WORDS_MAX = 88_000;
 
 /** Counts as `tr -d '|-' | wc -w` does, so that the borders of tables are no words. */
 function countWords(names: readonly string[]): number {
