@@ -19,6 +19,10 @@ export interface LinkedWorker {
   /** Whether it would take another lease. */
   hasFreeSlot(): boolean;
   isClosing(): boolean;
+  /** This and `hasResults` are missing if the client is older than release 0.7.0. */
+  readonly lacksOnError?: boolean;
+  /** Whether it has results that the server has not responded to. */
+  hasResults?(): boolean;
   /** Drops its calls and leases, and makes no call until `resume`. The result tells whether its aborted handlers have returned. */
   suspend(): () => boolean;
   /** Continues with a server that has none of its earlier state. */
@@ -41,6 +45,8 @@ export interface LinkedServer {
   readonly tables?: Set<LinkedTable>;
   /** Called with what a handler has thrown. */
   readonly onThrown?: (thrown: unknown) => void;
+  /** Called with a worker's error that no `onError` has handled. Missing before release 0.7.0. */
+  readonly onUnhandled?: (error: unknown, describe: () => string) => void;
   /** With `fakeDate`: the time of the server. The package itself keeps the real `Date`. */
   readonly fakeNow?: (() => number) | undefined;
   /** The real time, also if the test has installed fake timers. */

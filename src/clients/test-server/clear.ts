@@ -1,26 +1,31 @@
 /** `TestServer.clear`. It first stops the deliveries, so that no handler refills a topic that is already empty. */
-import { DEFAULT_TOPIC, isInternalTopic } from "#base";
+import { DEFAULT_TOPIC } from "#base";
+import type { Failures } from "./failures.ts";
 import type { ServerLink } from "./link.ts";
-import { logsOf } from "./partitions.ts";
+import { logsOf, namesOf } from "./partitions.ts";
 import type { Replicas, Running } from "./replicas.ts";
 import type { Waits } from "./waits.ts";
 
-export async function clear(replicas: Replicas, link: ServerLink, waits: Waits): Promise<void> {
-  const { fetches } = replicas.kafka;
+export async function clear(
+  replicas: Replicas,
+  link: ServerLink,
+  waits: Waits,
+  failures: Failures,
+): Promise<void> {
+  const { fetches, crashes } = replicas.kafka;
   const workers = [...link.workers];
   const aborted = workers.map((worker) => worker.suspend());
   const resumeFetches = fetches.suspend();
+  let unseen: Error | undefined;
   try {
     await waits.handlersEnded(() => aborted.every((haveReturned) => haveReturned()));
     const leader = await replicas.whenLeading();
+    unseen = failures.takeUnseen();
     const { consumers, replica, topics } = leader;
     await abortTransactions(leader);
     await consumers.clear();
-    const names = [...topics.listed.all]
-      .filter((topic) => !isInternalTopic(topic))
-      .map(({ name }) => name);
     await Promise.all(
-      [DEFAULT_TOPIC, ...names].map(async (name) => {
+      [DEFAULT_TOPIC, ...namesOf(topics)].map(async (name) => {
         await replica.retention.truncateTopic(name);
         for (const log of logsOf(topics, name)) fetches.noteCleared(log);
       }),
@@ -29,12 +34,14 @@ export async function clear(replicas: Replicas, link: ServerLink, waits: Waits):
     await consumers.clear();
     await replicas.caughtUp();
   } finally {
-    link.forgetFailedAssertion();
+    link.forgetErrors();
+    crashes.forget();
     waits.forgetHandlers();
     resumeFetches();
     for (const worker of workers) worker.resume();
   }
   await waits.tablesSynced();
+  if (unseen !== undefined) throw unseen;
 }
 
 /** A transaction that a test has left open would hide the records of later tests. */

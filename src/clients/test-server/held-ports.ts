@@ -27,6 +27,11 @@ export class HeldPorts {
   readonly #ports = new Map<string, { readonly port: Port; readonly held: HeldPort }>();
   readonly #sockets = new Set<Socket>();
   #newcomers: Newcomers = "wait";
+  readonly #onConnection: (port: string, socket: Socket) => void;
+
+  constructor(onConnection: (port: string, socket: Socket) => void) {
+    this.#onConnection = onConnection;
+  }
 
   /** Gives the port with this name to an agent. It closes when that agent stops, unless `cut` has come first. */
   async open<Options extends Listening>(
@@ -36,7 +41,10 @@ export class HeldPorts {
   ): Promise<Port> {
     const known = this.#ports.get(name);
     const held = known?.held ?? { accept: options.accept, waiting: [] };
-    const accept = (socket: Socket): void => this.#take(held, socket);
+    const accept = (socket: Socket): void => {
+      this.#onConnection(name, socket);
+      this.#take(held, socket);
+    };
     const port = known?.port ?? (await open({ ...options, accept }));
     this.#ports.set(name, { port, held });
     held.accept = options.accept;

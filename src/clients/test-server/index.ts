@@ -22,7 +22,8 @@
  * - `advance` moves only the time of day (`test-clock.ts`), so leases, sessions and elections notice nothing.
  * - `reset` starts new agents behind the same ports (`held-ports.ts`), so no state can survive it.
  * - `clear` keeps the agents, and only moves offsets forward (`clear.ts`), so clients need not notice it.
- * - What Kafka consumers have left to do is inferred from their requests (`kafka/`).
+ * - What Kafka consumers have left to do is inferred from their requests (`kafka/`), and so are their crashes.
+ * - Only `failOnError` turns crashes and handler errors into rejections (`failures.ts`).
  *
  * Data is not fsynced unless `settings` say so. To simulate a restart, close the server and start
  * another one with the same `dataDir`. TLS and access lists are set like those of an agent.

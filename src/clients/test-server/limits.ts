@@ -42,3 +42,13 @@ export const creepToleranceMs = 1_000;
 export const creepStepsMin = 5;
 /** The bytes of a key or a value that an error shows. */
 export const shownBytesMax = 100;
+/** A connection that has only bootstrapped is expected to send its next request within this time. */
+export const newConnectionWaitMs = 150;
+/** Within this time of a member's departure, its connections have closed, and those of other members have fetched. */
+export const departureWaitMs = 500;
+/** A consumer that refetches one record this often is failing. kafkajs's default backoff gets there in about 2 s. */
+export const refetchesMax = 3;
+/** The closed connections that are remembered for each partition and client id. The oldest are dropped. */
+export const closedPositionsMax = 100;
+/** A topic name that is at most this many edits from another one may be a typo. */
+export const typoDistanceMax = 2;

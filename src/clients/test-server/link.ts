@@ -1,5 +1,6 @@
 import {
   type Clock,
+  isError,
   type LinkedServer,
   type LinkedTable,
   type LinkedWorker,
@@ -15,6 +16,8 @@ export class ServerLink implements LinkedServer {
   fakeNow: (() => number) | undefined;
   /** The first one that no wait has reported. */
   #failedAssertion: Error | undefined;
+  /** Likewise, of the errors that no `onError` has handled. */
+  #unhandled: Error | undefined;
 
   readonly nextTurn = (callback: () => void): void => void setImmediate(callback);
 
@@ -22,22 +25,33 @@ export class ServerLink implements LinkedServer {
     if (isFailedAssertion(thrown)) this.#failedAssertion ??= thrown;
   }
 
+  onUnhandled(error: unknown, describe: () => string): void {
+    this.#unhandled ??= isError(error) ? error : new Error(describe(), { cause: error });
+  }
+
+  /** Returns a failed assertion or an unhandled error, once. */
+  takeError(): Error | undefined {
+    const error = this.#failedAssertion ?? this.#unhandled;
+    this.forgetErrors();
+    return error;
+  }
+
   /** Throws the original error, so that the test runner shows its diff and its line. */
   throwFailedAssertion(): void {
     const error = this.#failedAssertion;
-    this.forgetFailedAssertion();
+    this.forgetErrors();
     if (error !== undefined) throw error;
   }
 
-  forgetFailedAssertion(): void {
-    this.#failedAssertion = undefined;
+  forgetErrors(): void {
+    this.#failedAssertion = this.#unhandled = undefined;
   }
 
   noteReset(): void {
     this.resets += 1;
     // Their offsets no longer exist, so they cannot catch up.
     this.tables.clear();
-    this.forgetFailedAssertion();
+    this.forgetErrors();
   }
 }
 

@@ -1,4 +1,10 @@
+import { isInternalTopic } from "#base";
 import type { PartitionReader, Topics } from "#server/service";
+
+/** Without internal topics and `default`. */
+export function namesOf(topics: Topics): string[] {
+  return [...topics.listed.all].filter((topic) => !isInternalTopic(topic)).map(({ name }) => name);
+}
 
 /** Empty if the topic does not exist. */
 export function logsOf(topics: Topics, topic: string): PartitionReader[] {

@@ -8,6 +8,8 @@ export interface Unfinished {
   /** Changes whenever the work advances. */
   readonly progress: string | number;
   readonly text: string;
+  /** Its consumer is dead, which has been reported, and no other member can take over. */
+  readonly isAbandoned?: boolean;
 }
 
 /** A sign that work may follow. It expires silently at this monotonic time. */
@@ -73,8 +75,8 @@ export class Patience {
 }
 
 /** The first of these, for a message. */
-export function listed(texts: readonly string[]): string {
+export function listed(texts: readonly string[], separator = "; "): string {
   const named = texts.slice(0, limits.namedInErrorMax);
   if (texts.length > named.length) named.push(`and ${texts.length - named.length} more`);
-  return named.join("; ");
+  return named.join(separator);
 }

@@ -1,10 +1,12 @@
 /** `TestServer.records`. */
 import { foregroundClock, hasCode, invalid, ProglogError, sleep } from "#base";
 import type { ReadRecord, WholeTopic } from "#clients/node";
+import type { Failures } from "./failures.ts";
 import * as limits from "./limits.ts";
 import { versionOf } from "./partitions.ts";
 import { listed } from "./patience.ts";
 import type { Replicas } from "./replicas.ts";
+import { describeTopics, isMissing, missingTopic } from "./starved.ts";
 
 interface Wanted {
   readonly count: number;
@@ -14,6 +16,7 @@ interface Wanted {
 
 export async function awaitRecords(
   replicas: Replicas,
+  failures: Failures,
   topic: WholeTopic,
   { count, timeoutMs, signal }: Wanted,
 ): Promise<ReadRecord[]> {
@@ -22,23 +25,32 @@ export async function awaitRecords(
   }
   const endMs = foregroundClock.monotonic() + timeoutMs;
   let records: ReadRecord[] = [];
-  // A missing topic counts as empty, because a Kafka producer creates it with its first record.
   let readVersion = "";
   for (;;) {
     signal.throwIfAborted();
-    const version = versionOf((await replicas.whenLeading()).topics, topic.name);
+    const { topics } = await replicas.whenLeading();
+    const version = versionOf(topics, topic.name);
     if (version !== readVersion) {
       await replicas.caughtUp();
       records = await readAll(topic);
     }
     readVersion = version;
+    failures.check();
+    // With a count, it waits for the topic, because a Kafka producer creates it with its first record.
+    if (count === 0 && isMissing(topics, topic.name)) {
+      failures.report(missingTopic("records() reads", topics, topic.name));
+    }
     if (records.length >= count) return records;
     if (foregroundClock.monotonic() >= endMs) break;
     await sleep(foregroundClock, limits.lookIntervalMs);
   }
+  failures.checkStarved();
+  const { topics } = await replicas.whenLeading();
   const shown = records.length === 0 ? "" : `: ${listed(records.map(describe))}`;
   const found =
-    readVersion === "" ? "the topic does not exist" : `it has ${records.length}${shown}`;
+    readVersion === ""
+      ? `the topic does not exist. ${describeTopics(topics, topic.name)}`
+      : `it has ${records.length}${shown}`;
   const wanted = `${count} ${count === 1 ? "record" : "records"}`;
   const message = `records() has waited ${timeoutMs} ms for ${wanted} in "${topic.name}", but ${found}`;
   throw new ProglogError("DEADLINE_EXCEEDED", message);

@@ -73,7 +73,10 @@ export class Replicas {
     this.#options = options;
     this.clock = new TestClock(options.startMs);
     this.#replicas = Array.from({ length: options.count }, () => {
-      return { ports: new HeldPorts(), running: undefined, isUp: false };
+      const ports = new HeldPorts((port, socket) => {
+        if (options.interceptsKafka && port.startsWith("kafka")) this.kafka.noteConnection(socket);
+      });
+      return { ports, running: undefined, isUp: false };
     });
   }
 
@@ -138,6 +141,7 @@ export class Replicas {
   }
 
   async close(): Promise<void> {
+    this.kafka.forgetConnections();
     try {
       // An orderly stop would wait to hand the leadership to replicas that are stopping too.
       if (this.#replicas.length === 1) await this.up[0]?.agent.close();
@@ -198,6 +202,7 @@ export class Replicas {
   async #crash(replica: Replica, newcomers: Parameters<HeldPorts["cut"]>[0]): Promise<void> {
     if (!replica.isUp) return;
     replica.isUp = false;
+    this.kafka.forgetConnections();
     replica.ports.cut(newcomers);
     await replica.running?.crash();
   }

@@ -19,6 +19,7 @@ import {
   type WholeTopicConnectOptions,
 } from "#clients/node";
 import { clear } from "./clear.ts";
+import { Failures } from "./failures.ts";
 import { installFakeDate } from "./fake-date.ts";
 import { kafkaListenerOf } from "./kafka-listener.ts";
 import * as limits from "./limits.ts";
@@ -26,7 +27,7 @@ import { ServerLink } from "./link.ts";
 import { awaitRecords } from "./records.ts";
 import { Replicas, type ReplicasOptions } from "./replicas.ts";
 import { checkTopics, type TestTopic } from "./topics.ts";
-import { Waits, type WaitsOptions } from "./waits.ts";
+import { type WaitRequest, Waits, type WaitsOptions } from "./waits.ts";
 
 export type { TestTopic };
 
@@ -65,10 +66,17 @@ export interface TestServerOptions {
   readonly replicas?: 1 | 3 | undefined;
   /**
    * `idle` and `advance` reject if a Kafka consumer or a table is stuck, or if an assertion fails in a
-   * worker's handler, and `advance` never overtakes a handler. Recommended.
+   * worker's handler, and `advance` never overtakes a handler.
    * @defaultValue `false`
    */
   readonly strict?: boolean | undefined;
+  /**
+   * Implies `strict`, and rejects the next `idle`, `advance` or `records` if the application is broken: a
+   * Kafka consumer crashes or keeps retrying a record, a worker without `onError` has an error, or a topic
+   * is missing. With `strict` alone, these only warn. Recommended.
+   * @defaultValue `false`
+   */
+  readonly failOnError?: boolean | undefined;
   /**
    * The server's time on startup and after `reset`.
    * @defaultValue the real time
@@ -93,6 +101,12 @@ export interface IdleOptions {
    * @defaultValue 10,000
    */
   readonly timeoutMs?: number | undefined;
+  /**
+   * Also waits until these Kafka or worker groups have a consumer and are stable. Use it if the application
+   * starts in the background or in another process.
+   * @defaultValue none
+   */
+  readonly groups?: readonly string[] | undefined;
 }
 
 export interface TestRecordsOptions {
@@ -116,6 +130,7 @@ const OPTIONS: Readonly<Record<keyof TestServerOptions, true>> = {
   dataDir: true,
   replicas: true,
   strict: true,
+  failOnError: true,
   now: true,
   fakeDate: true,
 };
@@ -160,6 +175,8 @@ export interface TestServer extends AsyncDisposable {
    * Resolves once workers, Kafka consumer groups and tables have finished all records that are due.
    *
    * @throws `DEADLINE_EXCEEDED` after `timeoutMs`. The message names what is still running.
+   * @throws With `failOnError`: a worker's own error, `UNAVAILABLE` for a failed Kafka consumer or a paused
+   * group, and `UNKNOWN_LOG` for a consumer of a missing topic.
    * @example
    * ```ts
    * await server.client().topic("orders").produce({ value: "a book" });
@@ -170,9 +187,11 @@ export interface TestServer extends AsyncDisposable {
   /** The server's time, in milliseconds since 1970. */
   now(): number;
   /**
-   * Returns all records of a topic, ordered by partition and offset, once there are at least `count`. A
-   * missing topic counts as empty. It connects without TLS.
+   * Returns all records of a topic, ordered by partition and offset, once there are at least `count`. It
+   * connects without TLS.
    *
+   * @throws `UNKNOWN_LOG` for a missing topic, with `failOnError` and no `count`. Otherwise, a missing topic
+   * counts as empty.
    * @throws `DEADLINE_EXCEEDED` if there are too few after `timeoutMs`. The message shows them.
    * @example
    * ```ts
@@ -188,6 +207,7 @@ export interface TestServer extends AsyncDisposable {
    * It aborts open transactions, which fences their producers. It aborts workers' handlers, and waits for
    * Kafka handlers until they stall for 2 s.
    *
+   * @throws With `failOnError`, after clearing: a crash or an error that no wait has reported.
    * @example
    * ```ts
    * import { afterEach } from "node:test";
@@ -206,6 +226,7 @@ export interface TestServer extends AsyncDisposable {
    *   re-register them, as well as transactional producers and clients in other processes.
    *
    * @throws `CONFIGURATION` if the server has a `dataDir` or an archive.
+   * @throws With `failOnError`, after resetting: a crash or an error that no wait has reported.
    * @example
    * ```ts
    * import { beforeEach } from "node:test";
@@ -245,7 +266,7 @@ export interface TestServer extends AsyncDisposable {
  * ```ts
  * import { startTestServer } from "proglog/testing";
  *
- * await using server = await startTestServer({ topics: ["orders"], strict: true });
+ * await using server = await startTestServer({ topics: ["orders"], failOnError: true });
  * await server.client().topic("orders").produce({ value: "a book" });
  * ```
  */
@@ -261,11 +282,13 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     );
   }
   checkReplicas(count, settings);
-  const { strict = false, fakeDate = false, now } = options;
-  for (const [name, value] of Object.entries({ strict, fakeDate })) {
+  const { failOnError = false, strict = failOnError, fakeDate = false, now } = options;
+  for (const [name, value] of Object.entries({ failOnError, strict, fakeDate })) {
     if (typeof value !== "boolean")
       throw invalid(`"${name}" must be true or false, not ${JSON.stringify(value)}`);
   }
+  if (failOnError && !strict)
+    throw invalid('"failOnError" implies "strict": remove "strict: false"');
   if (now !== undefined && !(types.isDate(now) && now.getTime() >= 0)) {
     throw invalid(`"now" must be a valid Date from 1970 on, not ${String(now)}`);
   }
@@ -298,6 +321,7 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     startMs: now?.getTime(),
     interceptsKafka,
     strict,
+    failOnError,
     fakeDate,
   };
   const replicas = new Replicas(planned);
@@ -341,7 +365,8 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
     ),
   );
   const closed = new AbortController();
-  const waits = new Waits(replicas, link, closed.signal, planned);
+  const failures = new Failures(replicas, link, planned);
+  const waits = new Waits(replicas, link, failures, closed.signal, planned);
   const clients = new Set<Client>();
   const client = (options: ConnectOptions = {}): Client => {
     const opened = connect(address, options);
@@ -363,6 +388,7 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
         'reset() deletes all data, so it refuses a server with "dataDir" or "archive": remove that option',
       );
     }
+    const unseen = failures.takeUnseen();
     const workers = [...link.workers];
     for (const worker of workers) worker.suspend();
     try {
@@ -374,6 +400,7 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
     }
     // A group that begins at the end must exist before the test produces.
     if (workers.length > 0) await waits.workersStarted();
+    if (unseen !== undefined) throw unseen;
   };
   const failover = async (): Promise<void> => {
     if (count === 1) throw misconfigured("failover() needs startTestServer({ replicas: 3 })");
@@ -400,13 +427,13 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
     client,
     advance: async (ms, options) => {
       checkMs("the time of advance()", ms, limits.advanceMsMax);
-      const timeoutMs = timeoutOf("advance()", options);
-      await inOrder(() => waits.advance(ms, timeoutMs));
+      const request = waitRequestOf("advance()", options);
+      await inOrder(() => failures.watch(waits.advance(ms, request)));
     },
     idle: async (options) => {
-      const timeoutMs = timeoutOf("idle()", options);
+      const request = waitRequestOf("idle()", options);
       await last;
-      await waits.idle(timeoutMs);
+      await failures.watch(waits.idle(request));
     },
     now,
     records: async (topic, options) => {
@@ -414,13 +441,10 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
       await last;
       closed.signal.throwIfAborted();
       reader ??= connect(address, { partition: "all" });
-      return awaitRecords(replicas, reader.topic(topic), {
-        count: options?.count ?? 0,
-        timeoutMs,
-        signal: closed.signal,
-      });
+      const wanted = { count: options?.count ?? 0, timeoutMs, signal: closed.signal };
+      return failures.watch(awaitRecords(replicas, failures, reader.topic(topic), wanted));
     },
-    clear: () => inOrder(() => clear(replicas, link, waits)),
+    clear: () => inOrder(() => clear(replicas, link, waits, failures)),
     reset: () => inOrder(reset),
     failover: () => inOrder(failover),
     close,
@@ -434,6 +458,15 @@ async function closeClient(client: Client, { workers }: ServerLink): Promise<voi
     for (const worker of workers) if (worker.isClosing()) worker.suspend();
   });
   await client.close().finally(cancel);
+}
+
+function waitRequestOf(call: string, options: IdleOptions | undefined): WaitRequest {
+  const timeoutMs = timeoutOf(call, options, { groups: true });
+  const groups: unknown = options?.groups ?? [];
+  if (!Array.isArray(groups) || !groups.every((group) => typeof group === "string")) {
+    throw invalid(`"groups" of ${call} must be an array of group names, such as ["billing"]`);
+  }
+  return { timeoutMs, groups };
 }
 
 function timeoutOf(

@@ -1,7 +1,8 @@
 /** `idle` and `advance`: both ask what workers, Kafka consumers and tables have left to do, until that is nothing. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { foregroundClock, type LinkedWorker, ProglogError } from "#base";
-import { kafkaBacklog } from "./kafka/backlog.ts";
+import type { Failures, FailuresOptions } from "./failures.ts";
+import { kafkaBacklog, stableKafkaGroups } from "./kafka/backlog.ts";
 import * as limits from "./limits.ts";
 import type { ServerLink } from "./link.ts";
 import { listed, Patience, type Pending } from "./patience.ts";
@@ -12,9 +13,14 @@ import { TableSyncs } from "./table-syncs.ts";
 type Activity = NonNullable<ReturnType<Controls["consumers"]["activity"]>>;
 type GroupActivity = Activity["groups"][number];
 
-interface Wait {
-  readonly call: "idle()" | "advance()";
+export interface WaitRequest {
   readonly timeoutMs: number;
+  /** The groups that must be running. */
+  readonly groups: readonly string[];
+}
+
+interface Wait extends WaitRequest {
+  readonly call: "idle()" | "advance()";
   readonly patience: Patience;
   readonly selfScheduling?: SelfScheduling;
   /** The ids of handlers that it does not wait for. */
@@ -27,8 +33,7 @@ interface Rest {
   readonly nextAtMs: number;
 }
 
-export interface WaitsOptions {
-  readonly strict: boolean;
+export interface WaitsOptions extends FailuresOptions {
   readonly fakeDate: boolean;
 }
 
@@ -38,29 +43,38 @@ export class Waits {
   readonly #replicas: Replicas;
   readonly #workers: ReadonlySet<LinkedWorker>;
   readonly #link: ServerLink;
+  readonly #failures: Failures;
   readonly #tables: TableSyncs;
   readonly #options: WaitsOptions;
   readonly #closing: AbortSignal;
   /** The handlers that have outlasted an `advance`. The next one does not wait for them again. */
   #outlasting = NONE;
 
-  constructor(replicas: Replicas, link: ServerLink, closing: AbortSignal, options: WaitsOptions) {
+  constructor(
+    replicas: Replicas,
+    link: ServerLink,
+    failures: Failures,
+    closing: AbortSignal,
+    options: WaitsOptions,
+  ) {
     this.#replicas = replicas;
     this.#workers = link.workers;
     this.#link = link;
+    this.#failures = failures;
     this.#tables = new TableSyncs(link.tables, () => replicas.wake());
     this.#options = options;
     this.#closing = closing;
   }
 
-  async idle(timeoutMs: number): Promise<void> {
+  async idle(request: WaitRequest): Promise<void> {
     await this.#begin();
     const patience = new Patience("idle()", this.#options.strict);
-    await this.#rest({ call: "idle()", timeoutMs, patience, spared: () => NONE });
+    await this.#rest({ call: "idle()", ...request, patience, spared: () => NONE });
+    this.#failures.checkStarved();
     await this.#replicas.caughtUp();
   }
 
-  async advance(ms: number, timeoutMs: number): Promise<void> {
+  async advance(ms: number, { timeoutMs, groups }: WaitRequest): Promise<void> {
     const { clock } = this.#replicas;
     clock.holdAt(clock.now());
     try {
@@ -77,6 +91,7 @@ export class Waits {
       const wait: Wait = {
         call: "advance()",
         timeoutMs,
+        groups,
         patience: new Patience("advance()", strict),
         selfScheduling,
         spared: strict ? () => NONE : this.#sparing(timeoutMs),
@@ -91,6 +106,7 @@ export class Waits {
       await compaction.look();
       // Retention may have deleted rows.
       if (this.#link.tables.size > 0) await this.#rest(wait);
+      this.#failures.checkStarved();
     } finally {
       this.#replicas.onScheduledAt = undefined;
       clock.release();
@@ -117,6 +133,7 @@ export class Waits {
     await this.#begin();
     await this.#drain((leader) => [
       ...kafkaBacklog(leader, this.#replicas.kafka, "delivered"),
+      ...this.#failures.pending(),
       ...(haveReturned() ? [] : [{ untilMs }]),
     ]);
   }
@@ -141,11 +158,14 @@ export class Waits {
   async #drain(find: (leader: Running) => Pending[]): Promise<void> {
     const patience = new Patience("clear()", false);
     const endMs = foregroundClock.monotonic() + limits.idleTimeoutMs;
-    for (;;) {
+    for (let isConfirming = false; ;) {
       this.#closing.throwIfAborted();
       const pending = find(await this.#replicas.whenLeading());
-      if (patience.awaited(pending, endMs).length === 0) return;
-      await this.#change();
+      const isDone = patience.awaited(pending, endMs).length === 0;
+      if (isDone && (isConfirming || pending.length === 0)) return;
+      // If the event loop was blocked past a deadline, the expected request may be in a socket.
+      isConfirming = isDone;
+      await (isDone ? afterPoll() : this.#change());
     }
   }
 
@@ -186,6 +206,7 @@ export class Waits {
     let isConfirming = false;
     for (;;) {
       this.#closing.throwIfAborted();
+      this.#failures.check();
       if (this.#options.strict) this.#link.throwFailedAssertion();
       const isLate = foregroundClock.monotonic() >= endMs;
       const { leader, kafka } = this.#replicas;
@@ -200,8 +221,10 @@ export class Waits {
         leader !== undefined &&
         activity !== undefined
       ) {
-        if (isConfirming || isLate || !kafka.isUsed)
+        if (isConfirming || isLate || !kafka.isUsed) {
+          kafka.fetches.forgetRefetches();
           return { leader, nextAtMs: nextAtMsOf(activity) };
+        }
         // A handler may have sent records without waiting for the response.
         isConfirming = true;
         await afterPoll();
@@ -222,8 +245,11 @@ export class Waits {
   }
 
   #pending(leader: Running): Pending[] {
+    const { failOnError } = this.#options;
+    const backlog = [...kafkaBacklog(leader, this.#replicas.kafka, "available")];
     return [
-      ...kafkaBacklog(leader, this.#replicas.kafka, "available"),
+      ...backlog.filter((each) => !(failOnError && "id" in each && each.isAbandoned === true)),
+      ...this.#failures.pending(),
       ...this.#tables.pending(leader.topics),
     ];
   }
@@ -255,6 +281,23 @@ export class Waits {
     }
     if (activity.releaseAtMs <= nowMs) yield () => "delayed records are due";
     if (activity.isBusy) yield () => "the leader is committing calls of workers";
+    yield* this.#absentGroups(activity, wait);
+  }
+
+  *#absentGroups(activity: Activity, { groups }: Wait): Generator<() => string, void> {
+    const { leader, kafka } = this.#replicas;
+    if (groups.length === 0 || leader === undefined) return;
+    const running = new Set([
+      ...stableKafkaGroups(leader, kafka),
+      ...activity.groups.map(({ group }) => group),
+    ]);
+    for (const group of groups) {
+      if (running.has(group)) continue;
+      yield () => {
+        const names = Array.from(running, (name) => `"${name}"`);
+        return `the group "${group}" has no consumer or is not stable (running groups: ${listed(names, ", ") || "none"})`;
+      };
+    }
   }
 
   /** A worker has no poll between two calls, so only for those of other processes must polls decide. */

@@ -21,10 +21,17 @@
  */
 import * as limits from "./limits.ts";
 
+export { topicsOf as subscribedTopics } from "#groups/kafka/core";
 export { decodeAssignment } from "./assignment.ts";
 export type { Availability, HostPort } from "./brokers.ts";
 export type { Interceptor, KafkaCall } from "./call.ts";
-export type { ConsumerHeartbeatResponse, FetchRequest, FetchResponse } from "./interceptor.ts";
+export type {
+  ConsumerHeartbeatResponse,
+  FetchRequest,
+  FetchResponse,
+  MetadataRequest,
+  MetadataResponse,
+} from "./interceptor.ts";
 export type { Authentication } from "./login.ts";
 export { KafkaServer } from "./kafka-server.ts";
 

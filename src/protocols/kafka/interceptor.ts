@@ -1,6 +1,6 @@
 /** The hook by which a test server observes and adjusts requests. Other servers have none. */
 import type { RequestOf, ResponseOf } from "./api.ts";
-import type { CONSUMER_GROUP_HEARTBEAT, FETCH } from "./messages/index.ts";
+import type { CONSUMER_GROUP_HEARTBEAT, FETCH, METADATA } from "./messages/index.ts";
 
 /** Runs in place of `answer`. `call.api` determines the types of the request and the response. */
 export type InterceptorOf<Call> = <Request, Response>(
@@ -12,3 +12,5 @@ export type InterceptorOf<Call> = <Request, Response>(
 export type FetchRequest = RequestOf<typeof FETCH>;
 export type FetchResponse = ResponseOf<typeof FETCH>;
 export type ConsumerHeartbeatResponse = ResponseOf<typeof CONSUMER_GROUP_HEARTBEAT>;
+export type MetadataRequest = RequestOf<typeof METADATA>;
+export type MetadataResponse = ResponseOf<typeof METADATA>;

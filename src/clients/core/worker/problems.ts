@@ -1,5 +1,5 @@
 /** Reports the problems after which a worker continues. */
-import { type GroupWait, limits, NOT_RETRYABLE, printable, ProglogError } from "#base";
+import { type GroupWait, hasCode, limits, NOT_RETRYABLE, printable, ProglogError } from "#base";
 import type { ConsumerErrorListener, Delivery } from "./consumer-types.ts";
 import { describeError } from "./error-text.ts";
 import type { WorkerPorts } from "./ports.ts";
@@ -19,6 +19,15 @@ export class Problems {
     this.#ports = ports;
     this.#subject = subject;
     this.#listener = listener;
+  }
+
+  get hasListener(): boolean {
+    return this.#listener !== undefined;
+  }
+
+  /** `run()` rejects with this error. A test server gets it too, because applications often just log that rejection. */
+  ofExit(error: ProglogError): void {
+    if (this.#listener === undefined) this.#tellTestServer(error, () => error.message);
   }
 
   /** These are rare, so none is omitted. */
@@ -46,7 +55,7 @@ export class Problems {
 
   /** `text` is for the warning. */
   ofRecord(error: unknown, record: Delivery | undefined, text: () => string): void {
-    if (this.#listener === undefined) this.#warnLimited(text);
+    if (this.#listener === undefined) this.#unhandled(error, text);
     else void this.#call(this.#listener, error, record);
   }
 
@@ -54,8 +63,20 @@ export class Problems {
     try {
       await listener(error, record);
     } catch (own) {
-      this.#warnLimited(() => `onError threw ${describeError(own)}`);
+      this.#unhandled(own, () => `onError threw ${describeError(own)}`);
     }
+  }
+
+  #unhandled(error: unknown, text: () => string): void {
+    this.#tellTestServer(error, text);
+    this.#warnLimited(text);
+  }
+
+  #tellTestServer(error: unknown, text: () => string): void {
+    const server = this.#ports.testServer?.();
+    // A healthy worker can lose a lease in a failover, and the record is then redelivered.
+    if (server === undefined || hasCode(error, "LEASE_LOST")) return;
+    server.onUnhandled?.(error, () => `${this.#subject}: ${text()}`);
   }
 
   #warnLimited(text: () => string): void {

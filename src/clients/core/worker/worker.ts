@@ -133,6 +133,8 @@ export class Worker {
       group,
       hasFreeSlot: () => this.#state === "running" && slots.size < slotsMax,
       isClosing: () => this.#state === "closing",
+      lacksOnError: !this.#problems.hasListener,
+      hasResults: () => this.#exchange.hasResults,
       suspend: () => this.#suspend(isLoop),
       resume: () => this.#exchange.resume(),
     };
@@ -590,6 +592,7 @@ export class Worker {
 
   #fail(error: ProglogError): void {
     this.#failure = error;
+    this.#problems.ofExit(error);
     this.#state = "closing";
     this.#exchange.stop();
     this.close();

@@ -10,8 +10,10 @@ import * as limits from "../limits.ts";
 import { keyOf } from "../partitions.ts";
 import type { Pending, Unfinished } from "../patience.ts";
 import type { Controls } from "../replicas.ts";
+import { describeRecord, firstUncommitted } from "./crashes.ts";
 import { endOf, type Position } from "./fetches.ts";
 import type { Member } from "./members.ts";
+import type { Broker, Session } from "./sessions.ts";
 import type { KafkaTraffic } from "./traffic.ts";
 
 /** The records that count: all that consumers can fetch, or only those that they have fetched. */
@@ -47,6 +49,7 @@ export function* kafkaBacklog(
     return;
   }
   yield* traffic.running;
+  yield* traffic.newConnections.awaited();
   yield* traffic.members.joining();
   yield* traffic.fetches.awaited();
   const all = new Map<string, Readers>();
@@ -58,7 +61,16 @@ export function* kafkaBacklog(
       yield { id: `group ${name}`, progress: group.groupState, text };
       continue;
     }
+    const hasSurvivors = hasConnectedMember(group, traffic);
     for (const { memberId, clientId, log } of assignmentsOf(coordinator, topics, group)) {
+      const session = traffic.sessions.of(memberId);
+      // A dead member has no position, so as an owner it would make the other groups look unfinished.
+      if (session?.disconnectedAtMs !== undefined) {
+        if (hasSurvivors || scope === "available") {
+          yield* deadMemberBacklog({ coordinator, topics }, session, log, hasSurvivors);
+        }
+        continue;
+      }
       const key = `${keyOf(log)} ${clientId}`;
       const readers = all.get(key) ?? { clientId, log, owners: [] };
       all.set(key, readers);
@@ -68,6 +80,37 @@ export function* kafkaBacklog(
   }
   for (const readers of all.values())
     yield* new PartitionBacklog(readers, topics, traffic, scope).pending();
+}
+
+/** The names of the stable groups that have a connected member. */
+export function stableKafkaGroups({ coordinator }: Controls, traffic: KafkaTraffic): string[] {
+  return [...(coordinator?.names() ?? [])].filter((name) => {
+    const group = coordinator?.describe(name);
+    return group?.groupState === "Stable" && hasConnectedMember(group, traffic);
+  });
+}
+
+function hasConnectedMember({ members }: Group, { sessions }: KafkaTraffic): boolean {
+  return members.some(({ memberId }) => !sessions.isDisconnected(memberId));
+}
+
+function* deadMemberBacklog(
+  broker: Broker,
+  { group, isReported }: Session,
+  log: PartitionReader,
+  hasSurvivors: boolean,
+): Generator<Unfinished, void> {
+  const offset = firstUncommitted(broker, group, log, { from: 0, to: Infinity });
+  // Without a commit, the next owner may start at the end, and skip what is produced before it takes over.
+  const maySkip = hasSurvivors && broker.coordinator?.table?.offset(group, log) === undefined;
+  if (offset === undefined && !maySkip) return;
+  const record = describeRecord(log, offset ?? log.highWatermark);
+  yield {
+    id: `${keyOf(log)} ${group}`,
+    progress: record,
+    text: `the Kafka group "${group}" is stuck at ${record} (its consumer has disconnected, and keeps the partition until its session expires)`,
+    isAbandoned: isReported && !hasSurvivors,
+  };
 }
 
 function* assignmentsOf(
@@ -202,7 +245,7 @@ class PartitionBacklog {
     return {
       id: `${keyOf(log)} ${group}`,
       progress: [offset, committed, this.#isHeld && producedAtMs].join(),
-      text: `the Kafka group "${group}" has a lag of ${this.#lagFrom(offset)} in partition ${log.partition} of "${log.topic}" (${reason})`,
+      text: `the Kafka group "${group}" has a lag of ${this.#lagFrom(offset)} in partition ${log.partition} of "${log.topic}", from offset ${Math.max(offset, committed, log.lowestOffset)} (${reason})`,
     };
   }
 }

@@ -10,14 +10,22 @@ import { remember } from "./recent.ts";
 
 /** The latest fetch of a connection in one partition. It remains while the client has paused that partition. */
 export interface Position {
-  readonly offset: number;
-  readonly atMs: number;
-  readonly isCommittedOnly: boolean;
+  offset: number;
+  atMs: number;
+  isCommittedOnly: boolean;
   /** If the response had records and no fetch has followed: the end of the partition at that time. Otherwise 0. */
   heldTo: number;
   /** When this connection has last received records of the partition. */
   deliveredAtMs?: number;
+  /** From the first offset that this connection has received to the end of the partition at its latest delivery. */
+  delivered?: { readonly from: number; readonly to: number };
+  /** The offset of its latest delivery, and how often in a row it has received that offset again. */
+  refetches?: { readonly offset: number; readonly count: number } | undefined;
+  /** Infinity while the connection is open. */
+  closedAtMs: number;
 }
+
+type RefetchListener = (call: KafkaCall, log: PartitionReader, offset: number) => void;
 
 interface Fetcher {
   readonly clientId: string;
@@ -31,7 +39,10 @@ const READ_COMMITTED = 1;
 
 export class Fetches {
   readonly #onChange: () => void;
+  readonly #onRefetches: RefetchListener;
   readonly #byConnection = new Map<object, Fetcher>();
+  /** By partition and client id. */
+  readonly #closedPositions = new Map<string, readonly Position[]>();
   /** By partition and client id, because prefetched records outlast their connection. */
   readonly #deliveredAtMs = new Map<string, number>();
   readonly #clearedTo = new Map<string, number>();
@@ -39,14 +50,31 @@ export class Fetches {
   /** Aborted when the suspension ends. */
   #suspension: AbortSignal | undefined;
 
-  constructor(onChange: () => void) {
+  constructor(onChange: () => void, onRefetches: RefetchListener) {
     this.#onChange = onChange;
+    this.#onRefetches = onRefetches;
   }
 
   positionsOf(clientId: string, log: PartitionReader): Position[] {
     return [...this.#byConnection.values()]
       .filter((fetcher) => fetcher.clientId === clientId)
       .flatMap(({ positions }) => positions.get(keyOf(log)) ?? []);
+  }
+
+  closedPositionsOf(clientId: string, log: PartitionReader): readonly Position[] {
+    return this.#closedPositions.get(`${keyOf(log)} ${clientId}`) ?? [];
+  }
+
+  /** After finished work or a rebalance, fetching a record again is not a retry. */
+  forgetRefetches(): void {
+    for (const { positions } of this.#byConnection.values()) {
+      for (const position of positions.values()) position.refetches = undefined;
+    }
+  }
+
+  /** The current connections will leave no closed positions. */
+  forgetConnections(): void {
+    this.#byConnection.clear();
   }
 
   deliveredAtMs(clientId: string, log: PartitionReader): number {
@@ -121,8 +149,10 @@ export class Fetches {
       for (const { partition, fetchOffset: offset } of topic.partitions) {
         const log = logOf(call, topic, partition);
         if (log === undefined) continue;
-        const former = fetcher.positions.get(keyOf(log));
-        fetcher.positions.set(keyOf(log), { ...former, offset, atMs, isCommittedOnly, heldTo: 0 });
+        const former = fetcher.positions.get(keyOf(log)) ?? { closedAtMs: Infinity };
+        // Updated in place, because `Crashes` watches whether a position is fetched again.
+        const position = Object.assign(former, { offset, atMs, isCommittedOnly, heldTo: 0 });
+        fetcher.positions.set(keyOf(log), position);
       }
     }
     this.#onChange();
@@ -138,8 +168,19 @@ export class Fetches {
       running: undefined,
     };
     this.#byConnection.set(connection, fetcher);
-    onAbort(ending, () => this.#byConnection.delete(connection));
+    onAbort(ending, () => {
+      if (this.#byConnection.delete(connection)) this.#noteClosed(fetcher);
+    });
     return fetcher;
+  }
+
+  #noteClosed({ clientId, positions }: Fetcher): void {
+    for (const [partition, position] of positions) {
+      position.closedAtMs = systemClock.monotonic();
+      const key = `${partition} ${clientId}`;
+      const closed = [...(this.#closedPositions.get(key) ?? []), position];
+      remember(this.#closedPositions, key, closed.slice(-limits.closedPositionsMax));
+    }
   }
 
   #noteResponse(
@@ -157,8 +198,21 @@ export class Fetches {
         if (position.offset >= endOf(log, position.isCommittedOnly)) continue;
         position.deliveredAtMs = systemClock.monotonic();
         remember(this.#deliveredAtMs, `${keyOf(log)} ${clientId}`, position.deliveredAtMs);
+        this.#noteDelivery(position, log, call);
       }
     }
+  }
+
+  #noteDelivery(position: Position, log: PartitionReader, call: KafkaCall): void {
+    const { delivered, refetches } = position;
+    const offset = Math.max(position.offset, log.lowestOffset);
+    position.delivered = {
+      from: Math.min(offset, delivered?.from ?? offset),
+      to: log.highWatermark,
+    };
+    const count = refetches?.offset === offset ? refetches.count + 1 : 0;
+    position.refetches = { offset, count: count % limits.refetchesMax };
+    if (count === limits.refetchesMax) this.#onRefetches(call, log, offset);
   }
 
   #withoutCleared(request: FetchRequest, call: KafkaCall): FetchRequest {

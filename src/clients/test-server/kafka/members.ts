@@ -12,7 +12,11 @@ export interface GroupRequest {
   readonly groupsNames?: readonly string[];
   readonly groups?: readonly (string | { readonly groupId: string })[];
   readonly memberId?: string;
-  readonly protocols?: readonly { readonly name: string }[];
+  readonly memberEpoch?: number;
+  readonly members?: readonly { readonly memberId: string }[];
+  readonly protocolType?: string | null;
+  readonly protocols?: readonly { readonly name: string; readonly metadata: Uint8Array }[];
+  readonly subscribedTopicNames?: readonly string[] | null;
   readonly keyType?: number;
   readonly key?: string;
   readonly coordinatorKeys?: readonly string[];

@@ -20,6 +20,8 @@ export interface GroupActivity extends GroupName {
   readonly running: readonly RunningHandler[];
   /** A worker with a free slot would get a record now, or at `throttledUntilMs`. */
   readonly hasRecords: boolean;
+  /** A worker would get a record if the group were not paused. */
+  readonly hasPausedRecords: boolean;
   readonly hasPolls: boolean;
   /** When `ratePerSecond` allows the next record; undefined if it does now. */
   readonly throttledUntilMs: number | undefined;
@@ -89,6 +91,7 @@ function groupActivityOf(groups: ActiveGroups, group: Group): GroupActivity {
     group: group.name,
     running,
     hasRecords: group.doomed.first !== undefined || (!group.isPaused && hasRecords(groups, group)),
+    hasPausedRecords: group.isPaused && hasRecords(groups, group),
     hasPolls: groups.pollCountOf(group) > 0,
     throttledUntilMs: throttledMs > 0 ? wallMs + throttledMs : undefined,
     retryAtMs,

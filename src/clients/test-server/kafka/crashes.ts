@@ -1,0 +1,188 @@
+/**
+ * Infers that a Kafka consumer has crashed or keeps failing. All times are monotonic.
+ *
+ * A fetch names no group, and healthy consumers often share the client id of the broken one. So a departure is a crash
+ * only if a connection that has received records beyond the group's commit closes with it, or stops fetching.
+ */
+import { systemClock } from "#base";
+import type { KafkaCall } from "#protocols/kafka";
+import type { PartitionReader } from "#server/service";
+import * as limits from "../limits.ts";
+import { keyOf } from "../partitions.ts";
+import type { Expected } from "../patience.ts";
+import { endOf, type Fetches, type Position } from "./fetches.ts";
+import type { Members } from "./members.ts";
+import { remember } from "./recent.ts";
+import type { Broker, DepartureKind, Session, Sessions } from "./sessions.ts";
+
+/** A position that may be the departed member's. */
+interface Candidate {
+  readonly position: Position;
+  /** The first record that it had received and not finished at the departure, if any. */
+  readonly offset: number | undefined;
+}
+
+/** The departure of a member from one partition. */
+interface Departure {
+  readonly session: Session;
+  readonly kind: DepartureKind;
+  readonly atMs: number;
+  readonly log: PartitionReader;
+  readonly candidates: readonly Candidate[];
+  /** False if the remaining members account for all candidates. */
+  readonly hasFetched: boolean;
+}
+
+const DEPARTED: Readonly<Record<DepartureKind, string>> = {
+  left: "left the group",
+  disconnected: "died or lost its connection",
+  expired: "exceeded its session timeout",
+};
+
+export class Crashes {
+  readonly #fetches: Fetches;
+  readonly #members: Members;
+  readonly #sessions: Sessions;
+  /** The departures that are not decided yet. */
+  readonly #departures = new Map<string, Departure>();
+  /** The messages that `take` has not returned yet, by group and partition. */
+  readonly #messages = new Map<string, string>();
+  /** By group and partition: the offset of a reported refetch. Giving up on that record is the same failure. */
+  readonly #refetched = new Map<string, number>();
+  /** Each position explains only one crash. */
+  readonly #attributed = new WeakSet<Position>();
+
+  constructor(fetches: Fetches, members: Members, sessions: Sessions) {
+    this.#fetches = fetches;
+    this.#members = members;
+    this.#sessions = sessions;
+  }
+
+  noteDeparture(session: Session, kind: DepartureKind, broker: Broker): void {
+    const { group, memberId, clientId } = session;
+    const { prefetches, joinedAtMs } = this.#members.of(memberId);
+    const atMs = systemClock.monotonic();
+    // kafkajs leaves before it disconnects, but the connections of a killed process close in any order.
+    const closedFromMs = kind === "left" ? atMs : atMs - limits.departureWaitMs;
+    for (const log of logsOf(session, broker)) {
+      const closed = this.#fetches
+        .closedPositionsOf(clientId, log)
+        .filter(({ closedAtMs }) => prefetches || closedAtMs >= closedFromMs);
+      const candidates = [...this.#fetches.positionsOf(clientId, log), ...closed]
+        .filter((position) => position.atMs >= joinedAtMs)
+        .map((position) => {
+          const range = prefetches
+            ? position.delivered
+            : { from: position.offset, to: position.heldTo };
+          return { position, offset: range && firstUncommitted(broker, group, log, range) };
+        });
+      if (candidates.every(({ offset }) => offset === undefined)) continue;
+      const hasFetched = candidates.length > this.#sessions.ownersOf(clientId, log).length;
+      const departure = { session, kind, atMs, log, candidates, hasFetched };
+      remember(this.#departures, `${keyOf(log)} ${memberId}`, departure);
+    }
+  }
+
+  noteRefetches({ clientId, services }: KafkaCall, log: PartitionReader, offset: number): void {
+    const range = { from: offset, to: log.highWatermark };
+    const owners = this.#sessions.ownersOf(clientId, log).map(({ group }) => group);
+    const groups = [...new Set(owners)].filter(
+      (group) => firstUncommitted(services, group, log, range) === offset,
+    );
+    if (groups.length === 0) return;
+    for (const group of groups) remember(this.#refetched, `${keyOf(log)} ${group}`, offset);
+    const names = groups.join('" or "');
+    const message = `a consumer of the Kafka group "${names}" keeps refetching ${describeRecord(log, offset)}, so its handler is failing`;
+    remember(this.#messages, `${keyOf(log)} ${names}`, message);
+  }
+
+  /** When `take` can decide each departure at the latest. */
+  awaited(): Expected[] {
+    return Array.from(this.#departures.values(), ({ atMs }) => ({
+      untilMs: atMs + limits.departureWaitMs,
+    }));
+  }
+
+  /** Describes the failures since the previous call. */
+  take(broker: Broker): string[] {
+    this.#sessions.expire(broker);
+    const settledMs = systemClock.monotonic() - limits.departureWaitMs;
+    for (const [key, departure] of this.#departures) {
+      const isSettled = departure.atMs <= settledMs;
+      const culprit = this.#culpritOf(departure, isSettled);
+      if (culprit !== undefined || isSettled) this.#departures.delete(key);
+      if (culprit?.offset === undefined) continue;
+      this.#attributed.add(culprit.position);
+      this.#report(departure, culprit.offset);
+    }
+    for (const session of this.#sessions.all) {
+      const { isReported, disconnectedAtMs = Infinity } = session;
+      if (!isReported && disconnectedAtMs <= settledMs) this.#reportAbandoned(session, broker);
+    }
+    const messages = [...this.#messages.values()];
+    this.#messages.clear();
+    return messages;
+  }
+
+  /** For `clear`, which deletes the records in question. */
+  forget(): void {
+    this.#departures.clear();
+    this.#messages.clear();
+  }
+
+  #culpritOf(departure: Departure, isSettled: boolean): Candidate | undefined {
+    const { session, kind, atMs, hasFetched } = departure;
+    // The client may reconnect.
+    if (kind === "disconnected" && (!isSettled || session.disconnectedAtMs === undefined)) {
+      return undefined;
+    }
+    const candidates = departure.candidates.filter((each) => !this.#attributed.has(each.position));
+    const closed = candidates.find(
+      ({ position, offset }) =>
+        offset !== undefined && position.closedAtMs <= atMs + limits.departureWaitMs,
+    );
+    if (closed !== undefined || !isSettled || !hasFetched || kind === "disconnected") return closed;
+    const silent = candidates.filter(({ position }) => position.atMs <= atMs);
+    return silent.every(({ offset }) => offset !== undefined) ? silent[0] : undefined;
+  }
+
+  /** A dead member keeps its partitions until its session expires, so later records wait for it in vain. */
+  #reportAbandoned(session: Session, broker: Broker): void {
+    if (this.#sessions.connected.some(({ group }) => group === session.group)) return;
+    for (const log of logsOf(session, broker)) {
+      const offset = firstUncommitted(broker, session.group, log, { from: 0, to: Infinity });
+      if (offset !== undefined) this.#report({ session, kind: "disconnected", log }, offset);
+    }
+  }
+
+  #report(departure: Pick<Departure, "session" | "kind" | "log">, offset: number): void {
+    const { session, kind, log } = departure;
+    const key = `${keyOf(log)} ${session.group}`;
+    session.isReported = true;
+    if (this.#refetched.get(key) === offset && this.#refetched.delete(key)) return;
+    const message = `a consumer of the Kafka group "${session.group}" ${DEPARTED[kind]} without finishing ${describeRecord(log, offset)}`;
+    remember(this.#messages, key, message);
+  }
+}
+
+/** The first offset of the range that the group has not committed; undefined if no record is left there. */
+export function firstUncommitted(
+  { coordinator, topics }: Broker,
+  group: string,
+  log: PartitionReader,
+  range: { readonly from: number; readonly to: number },
+): number | undefined {
+  const table = coordinator?.table;
+  if (table === undefined) return undefined;
+  const from = Math.max(range.from, log.lowestOffset, table.offset(group, log)?.offset ?? 0);
+  const to = Math.min(range.to, endOf(log, true));
+  return from < to && topics.countRecords(log, from, to) > 0 ? from : undefined;
+}
+
+export function describeRecord({ topic, partition }: PartitionReader, offset: number): string {
+  return `offset ${offset} of partition ${partition} of "${topic}"`;
+}
+
+function logsOf({ partitions }: Session, { topics }: Broker): PartitionReader[] {
+  return partitions.flatMap((partition) => topics.partition(partition) ?? []);
+}

@@ -1,0 +1,36 @@
+/** Tracks connections that have not shown their purpose yet, because each may be a consumer that is starting. */
+import type { Socket } from "node:net";
+import { systemClock } from "#base";
+import type { KafkaCall } from "#protocols/kafka";
+import * as limits from "../limits.ts";
+import type { Expected } from "../patience.ts";
+
+/** Producers, consumers and admin clients all begin with these requests. */
+const BOOTSTRAP_APIS = new Set(["ApiVersions", "SaslHandshake", "SaslAuthenticate", "Metadata"]);
+
+export class NewConnections {
+  /** By the client's `address:port`. The times are monotonic. */
+  readonly #byName = new Map<string, { readonly openedAtMs: number; activeAtMs: number }>();
+
+  add(socket: Socket): void {
+    const name = `${socket.remoteAddress}:${socket.remotePort}`;
+    const nowMs = systemClock.monotonic();
+    this.#byName.set(name, { openedAtMs: nowMs, activeAtMs: nowMs });
+    socket.once("close", () => this.#byName.delete(name));
+  }
+
+  note({ api, connection: { name } }: KafkaCall): void {
+    const connection = this.#byName.get(name);
+    if (connection === undefined) return;
+    if (BOOTSTRAP_APIS.has(api)) connection.activeAtMs = systemClock.monotonic();
+    else this.#byName.delete(name);
+  }
+
+  *awaited(): Generator<Expected, void> {
+    for (const { openedAtMs, activeAtMs } of this.#byName.values()) {
+      // Some clients keep a connection just for refreshing metadata.
+      if (activeAtMs - openedAtMs > limits.joinWaitMs) continue;
+      yield { untilMs: activeAtMs + limits.newConnectionWaitMs };
+    }
+  }
+}

@@ -1,0 +1,81 @@
+/** Finds consumers that look idle only because they cannot get records: their topic is wrong, or their group is paused. */
+import { type LinkedWorker, nearest, NOT_RETRYABLE, ProglogError, sourcesOf } from "#base";
+import type { Topics } from "#server/service";
+import type { KafkaTraffic } from "./kafka/traffic.ts";
+import * as limits from "./limits.ts";
+import { logsOf, namesOf } from "./partitions.ts";
+import { listed } from "./patience.ts";
+import type { Controls } from "./replicas.ts";
+
+export function* starvedConsumers(
+  { topics, consumers }: Controls,
+  workers: readonly LinkedWorker[],
+  kafka: KafkaTraffic,
+): Generator<ProglogError, void> {
+  const groups = consumers.activity(workers)?.groups ?? [];
+  for (const { topic, group, lacksOnError } of workers) {
+    if (lacksOnError !== true) continue;
+    const subject = `a worker of the group "${group}"`;
+    if (isMissing(topics, topic)) yield missingTopic(`${subject} waits for`, topics, topic);
+    const activity = groups.find((each) => each.topic === topic && each.group === group);
+    if (activity?.hasPausedRecords !== true) continue;
+    const message = `${subject} cannot get the records of "${topic}", because its group is paused. If the test expects that, pass onError`;
+    yield new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
+  }
+  for (const { group, topics: subscribed } of kafka.sessions.connected) {
+    const subject = `the Kafka group "${group}" subscribes to`;
+    for (const topic of subscribed) {
+      if (isMissing(topics, topic)) yield missingTopic(subject, topics, topic);
+      const meant = intendedTopic(topics, kafka, group, topic);
+      if (meant === undefined) continue;
+      const message = `${subject} "${topic}", which was auto-created and has never had a record. Did you mean "${meant}"? If not, add "${topic}" to startTestServer({ topics })`;
+      yield new ProglogError("UNKNOWN_LOG", message);
+    }
+  }
+}
+
+/** A dead-letter topic is created with its first record, so it counts as empty if its source exists. */
+export function isMissing(topics: Topics, topic: string): boolean {
+  return [topic, ...sourcesOf(topic)].every((name) => topics.named(name) === undefined);
+}
+
+/** `subject` starts the message, and is followed by the topic. */
+export function missingTopic(subject: string, topics: Topics, topic: string): ProglogError {
+  const message = `${subject} "${topic}", which does not exist. ${describeTopics(topics, topic)}. Correct the name, or add it to startTestServer({ topics })`;
+  return new ProglogError("UNKNOWN_LOG", message);
+}
+
+/** A long list is cut, so the name that is most similar to `wanted` comes first. */
+export function describeTopics(topics: Topics, wanted: string): string {
+  const names = namesOf(topics).sort();
+  const ordered = new Set([nearest(wanted, names) ?? [], names].flat());
+  const quoted = Array.from(ordered, (name) => `"${name}"`);
+  return names.length === 0 ? "There are no topics" : `The topics are ${listed(quoted, ", ")}`;
+}
+
+/**
+ * kafkajs creates the topics that it subscribes to, even misspelt ones. Healthy applications have unused topics too,
+ * so a name is suspect only if it resembles that of an explicitly created topic whose records the group does not read.
+ */
+function intendedTopic(
+  topics: Topics,
+  { autoCreated, sessions }: KafkaTraffic,
+  group: string,
+  topic: string,
+): string | undefined {
+  const isUsed = (name: string): boolean =>
+    logsOf(topics, name).some(({ highWatermark }) => highWatermark > 0);
+  const isAutoCreated = (name: string): boolean =>
+    autoCreated.has(name) && autoCreated.get(name) === topics.named(name)?.id;
+  if (!isAutoCreated(topic) || isUsed(topic)) return undefined;
+  const read = new Set(sessions.all.flatMap((each) => (each.group === group ? each.topics : [])));
+  const others = namesOf(topics).filter(
+    (name) => !read.has(name) && !isAutoCreated(name) && isUsed(name) && !isSibling(name, topic),
+  );
+  return nearest(topic, others, limits.typoDistanceMax);
+}
+
+/** Such as "orders-1" and "orders-2". */
+function isSibling(a: string, b: string): boolean {
+  return a.replaceAll(/\d/g, "") === b.replaceAll(/\d/g, "");
+}
