@@ -12,6 +12,7 @@ export interface Took {
 export type Resets = Readonly<Record<"firstStart" | "laterStart" | "reset", Took>>;
 
 const OPTIONS = { topics: ["jobs"] };
+const KAFKA_OPTIONS = { failOnError: true, topics: ["orders", "invoices"] };
 const HOURS = 30 * 24;
 const RESETS = 9;
 const KAFKA_TESTS = 100;
@@ -59,9 +60,8 @@ async function resets(): Promise<Resets> {
   return { firstStart, laterStart: medianOf(ofStarts), reset: medianOf(ofResets) };
 }
 
-/** The mean of the tests of a consume-and-produce application that starts once. */
-async function kafkaTests(): Promise<Took> {
-  await using server = await startTestServer({ strict: true, topics: ["orders", "invoices"] });
+/** A consume-and-produce application with the defaults of kafkajs. */
+async function startBilling(server: TestServer) {
   const kafka = new Kafka({ brokers: [server.kafka], logLevel: logLevel.NOTHING });
   const [producer, consumer] = [kafka.producer(), kafka.consumer({ groupId: "billing" })];
   await Promise.all([producer.connect(), consumer.connect()]);
@@ -71,16 +71,42 @@ async function kafkaTests(): Promise<Took> {
       await producer.send({ topic: "invoices", messages: [{ value }] });
     },
   });
-  const { ms, cpuMs } = await timed(async () => {
-    for (let test = 0; test < KAFKA_TESTS; test++) {
-      await server.clear();
+  return {
+    async test(): Promise<void> {
       await producer.send({ topic: "orders", messages: [{ value: "a book" }] });
       await server.idle();
       const { length } = await server.records("invoices");
       if (length !== 1) throw new Error(`a test has found ${length} invoices, not 1`);
+    },
+    async [Symbol.asyncDispose](): Promise<void> {
+      await Promise.all([consumer.disconnect(), producer.disconnect()]);
+    },
+  };
+}
+
+/** The mean of the tests of an application that starts once. */
+async function kafkaTests(): Promise<Took> {
+  await using server = await startTestServer(KAFKA_OPTIONS);
+  await using billing = await startBilling(server);
+  const { ms, cpuMs } = await timed(async () => {
+    for (let test = 0; test < KAFKA_TESTS; test++) {
+      await server.clear();
+      await billing.test();
     }
-  }).finally(() => Promise.all([consumer.disconnect(), producer.disconnect()]));
+  });
   return { ms: ms / KAFKA_TESTS, cpuMs: cpuMs / KAFKA_TESTS };
 }
 
-answerParent({ month, resets, kafkaTests }, () => Promise.resolve());
+async function kafkaFailover(): Promise<Took> {
+  await using server = await startTestServer({ ...KAFKA_OPTIONS, replicas: 3 });
+  await using billing = await startBilling(server);
+  await server.clear();
+  await billing.test();
+  await server.clear();
+  return await timed(async () => {
+    await server.failover();
+    await billing.test();
+  });
+}
+
+answerParent({ month, resets, kafkaTests, kafkaFailover }, () => Promise.resolve());

@@ -20,7 +20,10 @@ async function start(t) {
   // The pool does not wait until its connections are closed, so PostgreSQL may end one first.
   pool.on("error", () => {});
   t.after(() => pool.end().finally(postgres.close));
-  const server = await startTestServer({ topics: [{ name: "payments", partitions: 3 }] });
+  const server = await startTestServer({
+    failOnError: true,
+    topics: [{ name: "payments", partitions: 3 }],
+  });
   t.after(() => server.close());
   return {
     pool,
@@ -48,7 +51,10 @@ test("books a payment once, also if two workers have it at the same time", async
 test("the id identifies a payment, even if a restored log reuses offsets", async (t) => {
   const { pool, payments } = await start(t);
   await pool.query(SCHEMA);
-  const restored = await startTestServer({ topics: [{ name: "payments", partitions: 3 }] });
+  const restored = await startTestServer({
+    failOnError: true,
+    topics: [{ name: "payments", partitions: 3 }],
+  });
   t.after(() => restored.close());
   async function pay(topic, ids) {
     for (const id of ids)

@@ -11,7 +11,7 @@ async function listen(server) {
 }
 
 async function start(t, { statuses = [], remindMs }) {
-  const server = await startTestServer();
+  const server = await startTestServer({ failOnError: true });
   const client = server.client();
   const receiver = createServer((_, response) => response.writeHead(statuses.shift() ?? 200).end());
   const url = await listen(receiver);

@@ -2,61 +2,10 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Admin, Consumer as StreamConsumer } from "@platformatic/kafka";
-import { type Consumer, type ConsumerConfig, Kafka, logLevel } from "kafkajs";
 import { Deferred } from "../../src/base/index.ts";
-import { startTestServer, type TestServerOptions } from "../../src/clients/test-server/index.ts";
+import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { DAY_MS, textsIn } from "../../src/clients/test-server/testing/helpers.ts";
-
-const topics = ["orders", "invoices", "mails"];
-const SHORT = { timeoutMs: 100 };
-const PATIENT = { timeoutMs: 60_000 };
-
-async function start(options: TestServerOptions = {}) {
-  const server = await startTestServer({ strict: true, topics, ...options });
-  const kafka = new Kafka({
-    brokers: [server.kafka],
-    logLevel: logLevel.NOTHING,
-    connectionTimeout: 30_000,
-  });
-  const producer = kafka.producer({ idempotent: true });
-  await producer.connect();
-  const opened: { disconnect(): Promise<void> }[] = [producer];
-  const gate = new Deferred<void>();
-  return {
-    server,
-    /** For handlers that must not end yet. */
-    gate,
-    send: (topic: string, value: string) => producer.send({ topic, messages: [{ value }] }),
-    async transactional() {
-      const opening = kafka.producer({ transactionalId: "billing" });
-      opened.push(opening);
-      await opening.connect();
-      return opening;
-    },
-    async consume(
-      groupId: string,
-      topic: string,
-      handle: (value: string) => unknown,
-      config: Partial<ConsumerConfig> = {},
-    ): Promise<Consumer> {
-      const consumer = kafka.consumer({ groupId, ...config });
-      opened.push(consumer);
-      await consumer.subscribe({ topic });
-      await consumer.run({
-        eachMessage: async ({ message }) => {
-          await handle(String(message.value));
-        },
-      });
-      await server.idle(PATIENT);
-      return consumer;
-    },
-    async [Symbol.asyncDispose]() {
-      gate.resolve();
-      await Promise.all(opened.map((each) => each.disconnect()));
-      await server.close();
-    },
-  };
-}
+import { PATIENT, SHORT, start, topics } from "./test-application.ts";
 
 describe("a test server with Kafka consumers", () => {
   test("idle() waits for a chain with a transaction and a worker, after each clear()", async () => {
@@ -282,6 +231,54 @@ describe("a test server with Kafka consumers", () => {
     await app.server.advance(3 * DAY_MS);
     const [mail] = await app.server.records("mails");
     assert.deepEqual([hasAged, mail?.timestampMs], [false, at.getTime()]);
+  });
+
+  test("clear() waits for a consumer that has only begun to connect", async () => {
+    await using app = await start();
+    await app.server.idle();
+    const seen: string[] = [];
+    const started = app.consume("billing", "orders", (value) => seen.push(value));
+    await app.server.clear();
+    await app.send("orders", "a");
+    await started;
+    await app.server.idle();
+    assert.deepEqual(seen, ["a"]);
+  });
+
+  test("idle({ groups }) waits for Kafka groups and workers, even without strict", async () => {
+    await using app = await start({ strict: false });
+    const { server } = app;
+    const groups = ["billing", "mailer"];
+    void server
+      .client()
+      .topic("mails")
+      .consumer("mailer")
+      .run(() => undefined);
+    await server.idle();
+    const absent = /"billing" has no consumer.*running groups: "mailer"/;
+    await assert.rejects(server.idle({ groups, ...SHORT }), absent);
+    const waited = server.idle({ groups, ...PATIENT });
+    const consumer = await app.consume("billing", "orders", () => undefined);
+    await waited;
+    await consumer.disconnect();
+    await assert.rejects(server.advance(1, { groups, ...SHORT }), absent);
+    await assert.rejects(server.idle({ groups: "billing" as never }), { code: "INVALID_ARGUMENT" });
+  });
+
+  test("kafkajs polls only the leader, and skips no record after a failover before its first commit", async () => {
+    await using app = await start({ replicas: 3, failOnError: true });
+    const seen = new Set<string>();
+    const consumer = await app.consume("billing", "orders", (value) => seen.add(value));
+    const polled = new Set<unknown>();
+    consumer.on(consumer.events.FETCH_START, ({ payload }) => polled.add(JSON.stringify(payload)));
+    await app.server.failover();
+    await app.server.client().topic("orders").produce({ value: "a" });
+    await app.server.idle(PATIENT);
+    assert.deepEqual([...seen], ["a"]);
+    assert.ok(polled.size < 3, "it has polled the replica that has never led");
+    const admin = app.kafka.admin();
+    const { brokers } = await admin.describeCluster().finally(() => admin.disconnect());
+    assert.equal(brokers.length, 3);
   });
 
   test("idle() follows a group through a failover, and reset() keeps the leader epoch", async () => {

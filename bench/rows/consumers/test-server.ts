@@ -9,7 +9,7 @@ import { median } from "../../support/statistics.ts";
 /** Each in a new process, as test runners start one for each file. */
 async function inProcesses<T>(
   context: RowContext,
-  call: "month" | "resets" | "kafkaTests",
+  call: "month" | "resets" | "kafkaTests" | "kafkaFailover",
 ): Promise<T[]> {
   const results: T[] = [];
   for (let round = 0; round < pairsOf(context); round++) {
@@ -27,6 +27,7 @@ async function run(context: RowContext): Promise<RowResult[]> {
   const months = await inProcesses<Took>(context, "month");
   const files = await inProcesses<Resets>(context, "resets");
   const kafkaTests = await inProcesses<Took>(context, "kafkaTests");
+  const failovers = await inProcesses<Took>(context, "kafkaFailover");
   const resets = files.map(({ reset }) => reset);
   const firstStarts = files.map(({ firstStart }) => firstStart);
   const laterStarts = files.map(({ laterStart }) => laterStart);
@@ -67,6 +68,15 @@ async function run(context: RowContext): Promise<RowResult[]> {
       },
       msOf(kafkaTests),
       { is: "<", bound: 100 },
+    ),
+    rated(
+      {
+        row: "test server: failover(), one record and idle(), with a kafkajs application",
+        unit: "ms",
+        note: `default settings of kafkajs; median of ${failovers.length} new processes; CPU time ${cpuOf(failovers)}`,
+      },
+      msOf(failovers),
+      { is: "<", bound: 3_000 },
     ),
   ];
 }

@@ -52,11 +52,18 @@ export class Failures {
 
   /** What may still turn out to be a failure. */
   *pending(): Generator<Pending, void> {
-    if (this.#options.strict) yield* this.#replicas.kafka.crashes.awaited();
-    if (!this.#options.failOnError) return;
+    const { strict, failOnError } = this.#options;
+    if (!strict) return;
+    for (const departure of this.#replicas.kafka.crashes.undecided()) {
+      // The wait for a mere warning must not cause a timeout.
+      yield failOnError ? departure : { untilMs: Infinity };
+    }
+    if (!failOnError) return;
     // A worker learns from the response that the server has rejected its outputs.
     for (const worker of this.#link.workers) {
-      if (worker.hasResults?.() === true) yield { untilMs: Infinity };
+      if (worker.hasResults?.() !== true) continue;
+      const text = `a worker of the group "${worker.group}" is sending its results`;
+      yield { id: text, progress: 0, text };
     }
   }
 

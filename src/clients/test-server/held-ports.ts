@@ -14,6 +14,8 @@ interface HeldPort {
   /** Undefined between two agents. */
   accept: Listening["accept"] | undefined;
   readonly waiting: Socket[];
+  /** New connections wait, even if it has an agent. */
+  isPaused: boolean;
 }
 
 /** What happens to new connections while a port has no agent. */
@@ -40,7 +42,7 @@ export class HeldPorts {
     open: (options: Options) => Promise<Port>,
   ): Promise<Port> {
     const known = this.#ports.get(name);
-    const held = known?.held ?? { accept: options.accept, waiting: [] };
+    const held = known?.held ?? { accept: options.accept, waiting: [], isPaused: false };
     const accept = (socket: Socket): void => {
       this.#onConnection(name, socket);
       this.#take(held, socket);
@@ -48,7 +50,7 @@ export class HeldPorts {
     const port = known?.port ?? (await open({ ...options, accept }));
     this.#ports.set(name, { port, held });
     held.accept = options.accept;
-    for (const socket of held.waiting.splice(0)) if (!socket.destroyed) options.accept(socket);
+    if (!held.isPaused) acceptWaiting(held);
     const stop = (): void => {
       if (held.accept === options.accept) port.stop();
     };
@@ -62,6 +64,17 @@ export class HeldPorts {
     for (const socket of this.#sockets) this.#break(socket);
   }
 
+  /** New connections to this port wait until the result is called. */
+  pause(name: string): () => void {
+    const held = this.#ports.get(name)?.held;
+    if (held === undefined) return () => undefined;
+    held.isPaused = true;
+    return () => {
+      held.isPaused = false;
+      acceptWaiting(held);
+    };
+  }
+
   close(): void {
     this.cut("are closed");
     for (const { port } of this.#ports.values()) port.stop();
@@ -70,12 +83,13 @@ export class HeldPorts {
   #take(held: HeldPort, socket: Socket): void {
     this.#sockets.add(socket);
     socket.on("close", () => this.#sockets.delete(socket));
-    if (held.accept !== undefined) {
+    if (held.accept !== undefined && !held.isPaused) {
       held.accept(socket);
       return;
     }
     socket.on("error", () => undefined);
-    if (this.#newcomers === "wait" && held.waiting.length < limits.heldConnectionsMax) {
+    const mayWait = held.isPaused || this.#newcomers === "wait";
+    if (mayWait && held.waiting.length < limits.heldConnectionsMax) {
       held.waiting.push(socket);
     } else this.#break(socket);
   }
@@ -89,4 +103,9 @@ export class HeldPorts {
     if (this.#newcomers === "are reset" && socket.writable) socket.resetAndDestroy();
     else socket.destroy();
   }
+}
+
+function acceptWaiting({ accept, waiting }: HeldPort): void {
+  if (accept === undefined) return;
+  for (const socket of waiting.splice(0)) if (!socket.destroyed) accept(socket);
 }

@@ -6,6 +6,7 @@ import { type Agent, type AgentConfig, type AgentOptions, parseAddress, startAge
 import { assert, foregroundClock, ProglogError, sleep, TEST_SEAM } from "#base";
 import { folderRemovalRetries } from "../../base/limits.ts";
 import { HeldPorts } from "./held-ports.ts";
+import { watchRecovery } from "./kafka/recovery.ts";
 import { KafkaTraffic } from "./kafka/traffic.ts";
 import * as limits from "./limits.ts";
 import { scratchDisk } from "./scratch-disk.ts";
@@ -123,12 +124,23 @@ export class Replicas {
   async failover(): Promise<void> {
     const leader = await this.#whenComplete();
     const former = this.#replicas.find(({ running }) => running === leader) as Replica;
-    await this.#crash(former, "are reset");
-    await this.#until("no other replica has become the leader", () => this.leader);
-    // At another address, gossip would take it for a second server with the same name.
-    await this.#startAgent(former, { bindAddr: leader.agent.gossipAddress });
-    await this.#whenComplete();
-    await this.caughtUp();
+    const haveRecovered = watchRecovery(leader, this.kafka);
+    // kafkajs knows only this replica, and doubles its backoff with each failed connection.
+    const resume = this.kafka.hasHiddenFollowers ? former.ports.pause("kafkaPort") : undefined;
+    try {
+      await this.#crash(former, "are reset");
+      await this.#until("no other replica has become the leader", () => this.leader);
+      // At another address, gossip would take it for a second server with the same name.
+      await this.#startAgent(former, { bindAddr: leader.agent.gossipAddress });
+      await this.#whenComplete();
+      await this.caughtUp();
+    } finally {
+      resume?.();
+    }
+    const endMs = foregroundClock.monotonic() + limits.joinWaitMs;
+    while (!haveRecovered(await this.whenLeading()) && foregroundClock.monotonic() < endMs) {
+      await sleep(foregroundClock, limits.lookIntervalMs);
+    }
   }
 
   whenLeading(): Promise<Running> {

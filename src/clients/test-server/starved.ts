@@ -22,7 +22,7 @@ export function* starvedConsumers(
     const message = `${subject} cannot get the records of "${topic}", because its group is paused. If the test expects that, pass onError`;
     yield new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
   }
-  for (const { group, topics: subscribed } of kafka.sessions.connected) {
+  for (const { group, topics: subscribed } of kafka.subscriptions()) {
     const subject = `the Kafka group "${group}" subscribes to`;
     for (const topic of subscribed) {
       if (isMissing(topics, topic)) yield missingTopic(subject, topics, topic);
@@ -59,14 +59,13 @@ export function describeTopics(topics: Topics, wanted: string): string {
  */
 function intendedTopic(
   topics: Topics,
-  { autoCreated, sessions }: KafkaTraffic,
+  { lookups, sessions }: KafkaTraffic,
   group: string,
   topic: string,
 ): string | undefined {
   const isUsed = (name: string): boolean =>
     logsOf(topics, name).some(({ highWatermark }) => highWatermark > 0);
-  const isAutoCreated = (name: string): boolean =>
-    autoCreated.has(name) && autoCreated.get(name) === topics.named(name)?.id;
+  const isAutoCreated = (name: string): boolean => lookups.isAutoCreated(topics, name);
   if (!isAutoCreated(topic) || isUsed(topic)) return undefined;
   const read = new Set(sessions.all.flatMap((each) => (each.group === group ? each.topics : [])));
   const others = namesOf(topics).filter(

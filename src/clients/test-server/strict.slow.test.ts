@@ -55,6 +55,8 @@ describe("the clock", () => {
       { now: 5 },
       { now: new Date(NaN) },
       { strict: 1 },
+      { failOnError: 1 },
+      { failOnError: true, strict: false },
       { fakeDate: "yes" },
     ]) {
       await assert.rejects(startTestServer(options as never), { code: "INVALID_ARGUMENT" });

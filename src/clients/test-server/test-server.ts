@@ -237,7 +237,8 @@ export interface TestServer extends AsyncDisposable {
   reset(): Promise<void>;
   /**
    * Crashes the leader. Its connections break, so in-flight calls can fail as in a real crash. Resolves
-   * once another replica leads and the former leader has rejoined as a follower.
+   * once another replica leads and the former leader has rejoined as a follower. It also waits up to 3 s for
+   * Kafka consumers without a commit, which could otherwise skip the next records.
    *
    * @throws `CONFIGURATION` without `replicas: 3`.
    * @example

@@ -242,10 +242,12 @@ class PartitionBacklog {
   #unfinished({ group, committed }: Owner, offset: number, reason: string): Unfinished {
     const { clientId, log } = this.#readers;
     const producedAtMs = this.#traffic.producedAtMs.get(clientId);
+    // A commit at the end says nothing about a consumer that has rewound.
+    const from = Math.max(offset, this.#lagFrom(committed) > 0 ? committed : 0, log.lowestOffset);
     return {
       id: `${keyOf(log)} ${group}`,
       progress: [offset, committed, this.#isHeld && producedAtMs].join(),
-      text: `the Kafka group "${group}" has a lag of ${this.#lagFrom(offset)} in partition ${log.partition} of "${log.topic}", from offset ${Math.max(offset, committed, log.lowestOffset)} (${reason})`,
+      text: `the Kafka group "${group}" has a lag of ${this.#lagFrom(from)} in partition ${log.partition} of "${log.topic}", from offset ${from} (${reason})`,
     };
   }
 }

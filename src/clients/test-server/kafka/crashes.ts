@@ -9,7 +9,7 @@ import type { KafkaCall } from "#protocols/kafka";
 import type { PartitionReader } from "#server/service";
 import * as limits from "../limits.ts";
 import { keyOf } from "../partitions.ts";
-import type { Expected } from "../patience.ts";
+import type { Unfinished } from "../patience.ts";
 import { endOf, type Fetches, type Position } from "./fetches.ts";
 import type { Members } from "./members.ts";
 import { remember } from "./recent.ts";
@@ -33,7 +33,10 @@ interface Departure {
   readonly hasFetched: boolean;
 }
 
-const DEPARTED: Readonly<Record<DepartureKind, string>> = {
+type Cause = DepartureKind | "stopped";
+
+const CAUSES: Readonly<Record<Cause, string>> = {
+  stopped: "stopped fetching",
   left: "left the group",
   disconnected: "died or lost its connection",
   expired: "exceeded its session timeout",
@@ -96,11 +99,16 @@ export class Crashes {
     remember(this.#messages, `${keyOf(log)} ${names}`, message);
   }
 
-  /** When `take` can decide each departure at the latest. */
-  awaited(): Expected[] {
-    return Array.from(this.#departures.values(), ({ atMs }) => ({
-      untilMs: atMs + limits.departureWaitMs,
-    }));
+  /** The departures that may still turn out to be crashes. */
+  *undecided(): Generator<Unfinished, void> {
+    for (const [id, { session, kind, atMs }] of this.#departures) {
+      if (systemClock.monotonic() >= atMs + limits.departureWaitMs) continue;
+      yield {
+        id,
+        progress: atMs,
+        text: `a consumer of the Kafka group "${session.group}" just ${CAUSES[kind]}`,
+      };
+    }
   }
 
   /** Describes the failures since the previous call. */
@@ -113,12 +121,13 @@ export class Crashes {
       if (culprit !== undefined || isSettled) this.#departures.delete(key);
       if (culprit?.offset === undefined) continue;
       this.#attributed.add(culprit.position);
-      this.#report(departure, culprit.offset);
+      this.#report(departure.session, departure.kind, departure.log, culprit.offset);
     }
     for (const session of this.#sessions.all) {
       const { isReported, disconnectedAtMs = Infinity } = session;
       if (!isReported && disconnectedAtMs <= settledMs) this.#reportAbandoned(session, broker);
     }
+    for (const session of this.#sessions.connected) this.#reportStopped(session, broker, settledMs);
     const messages = [...this.#messages.values()];
     this.#messages.clear();
     return messages;
@@ -151,16 +160,37 @@ export class Crashes {
     if (this.#sessions.connected.some(({ group }) => group === session.group)) return;
     for (const log of logsOf(session, broker)) {
       const offset = firstUncommitted(broker, session.group, log, { from: 0, to: Infinity });
-      if (offset !== undefined) this.#report({ session, kind: "disconnected", log }, offset);
+      if (offset !== undefined) this.#report(session, "disconnected", log, offset);
     }
   }
 
-  #report(departure: Pick<Departure, "session" | "kind" | "log">, offset: number): void {
-    const { session, kind, log } = departure;
+  /** An exception in a loop over Platformatic's stream closes the fetch connection, but the member stays in its group. */
+  #reportStopped(session: Session, broker: Broker, settledMs: number): void {
+    const { clientId, memberId } = session;
+    const { prefetches, assignedAtMs } = this.#members.of(memberId);
+    if (!prefetches) return;
+    for (const log of logsOf(session, broker)) {
+      const position = this.#fetches.closedPositionsOf(clientId, log).at(-1);
+      if (position?.delivered === undefined || this.#attributed.has(position)) continue;
+      const { delivered, atMs, closedAtMs } = position;
+      if (atMs < assignedAtMs || closedAtMs > settledMs) continue;
+      const owners = this.#sessions.ownersOf(clientId, log);
+      if (this.#fetches.positionsOf(clientId, log).length >= owners.length) continue;
+      const offsetOf = ({ group }: Session) => firstUncommitted(broker, group, log, delivered);
+      const offset = offsetOf(session);
+      // While several owners lag, the connection could be that of any of them.
+      const isAmbiguous = owners.some((each) => each !== session && offsetOf(each) !== undefined);
+      if (offset === undefined || isAmbiguous) continue;
+      this.#attributed.add(position);
+      this.#report(session, "stopped", log, offset);
+    }
+  }
+
+  #report(session: Session, cause: Cause, log: PartitionReader, offset: number): void {
     const key = `${keyOf(log)} ${session.group}`;
     session.isReported = true;
     if (this.#refetched.get(key) === offset && this.#refetched.delete(key)) return;
-    const message = `a consumer of the Kafka group "${session.group}" ${DEPARTED[kind]} without finishing ${describeRecord(log, offset)}`;
+    const message = `a consumer of the Kafka group "${session.group}" ${CAUSES[cause]} without finishing ${describeRecord(log, offset)}`;
     remember(this.#messages, key, message);
   }
 }

@@ -120,6 +120,8 @@ export class Fetches {
     call: KafkaCall,
     answer: (request: FetchRequest) => Promise<FetchResponse>,
   ): Promise<FetchResponse> {
+    // A follower rejects the fetch, after which the client may rejoin and start elsewhere.
+    if (!call.topics.isLeading) return answer(withoutSession(request));
     const fetcher = this.#noteRequest(request, call);
     if (this.#suspension !== undefined)
       await sleep(systemClock, limits.emptyFetchMs, this.#suspension);

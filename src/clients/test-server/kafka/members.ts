@@ -4,6 +4,7 @@ import type { KafkaCall } from "#protocols/kafka";
 import * as limits from "../limits.ts";
 import type { Expected } from "../patience.ts";
 import { remember } from "./recent.ts";
+import type { Requester } from "./topic-lookups.ts";
 
 /** The fields by which the different requests name groups and members. */
 export interface GroupRequest {
@@ -46,7 +47,7 @@ const STANDARD_ASSIGNORS = new Set(["range", "roundrobin", "sticky", "cooperativ
 export class Members {
   readonly #byId = new Map<string, Member>();
   /** By group. Some clients join in the background, after the application's start has resolved. */
-  readonly #joining = new Map<string, Expected>();
+  readonly #joining = new Map<string, Expected & Requester>();
   readonly #committedAtMs = new Map<string, number>();
   /** The connections on which members talk to their coordinator. */
   readonly #established = new WeakSet<object>();
@@ -59,11 +60,13 @@ export class Members {
     return this.#committedAtMs.get(group) ?? 0;
   }
 
-  *joining(): Generator<Expected, void> {
-    for (const [group, expected] of this.#joining) {
-      if (expected.untilMs <= systemClock.monotonic()) this.#joining.delete(group);
-      else yield expected;
-    }
+  /** By group: the clients that have looked up its coordinator, and have sent no other request about it. */
+  get unjoined(): ReadonlyMap<string, Requester> {
+    return this.#joining;
+  }
+
+  joining(): Iterable<Expected> {
+    return this.#joining.values();
   }
 
   note(call: KafkaCall, request: GroupRequest, response: GroupResponse = {}): void {
@@ -85,12 +88,17 @@ export class Members {
   }
 
   /** Admin clients look up coordinators too. The next request about the group shows what the client wanted. */
-  #noteNewcomer({ api }: KafkaCall, request: GroupRequest, { errorCode }: GroupResponse): void {
+  #noteNewcomer(
+    { api, clientId, connection }: KafkaCall,
+    request: GroupRequest,
+    { errorCode }: GroupResponse,
+  ): void {
     const isLookup = api === "FindCoordinator";
     if (isLookup && request.keyType !== GROUP_KEY) return;
     const untilMs = systemClock.monotonic() + limits.joinWaitMs;
+    const lookup = { untilMs, clientId, client: connection.client };
     for (const group of groupsIn(request)) {
-      if (isLookup || errorCode === MEMBER_ID_REQUIRED) remember(this.#joining, group, { untilMs });
+      if (isLookup || errorCode === MEMBER_ID_REQUIRED) remember(this.#joining, group, lookup);
       else this.#joining.delete(group);
     }
   }

@@ -6,7 +6,7 @@ import {
   type KafkaCall,
   subscribedTopics,
 } from "#protocols/kafka";
-import type { Controls } from "../replicas.ts";
+import type { Topics } from "#server/service";
 import type { GroupRequest, GroupResponse } from "./members.ts";
 import { remember } from "./recent.ts";
 
@@ -26,7 +26,12 @@ export interface Session {
 }
 
 export type DepartureKind = "left" | "disconnected" | "expired";
-export type Broker = Pick<Controls, "coordinator" | "topics">;
+
+export interface Broker {
+  readonly coordinator: KafkaCall["coordinator"] | undefined;
+  readonly topics: Topics;
+}
+
 type DepartureListener = (session: Session, kind: DepartureKind, broker: Broker) => void;
 
 export class Sessions {

@@ -17,7 +17,8 @@ import { type GroupRequest, type GroupResponse, Members } from "./members.ts";
 import { withoutFollowers } from "./metadata.ts";
 import { NewConnections } from "./new-connections.ts";
 import { remember } from "./recent.ts";
-import { Sessions } from "./sessions.ts";
+import { type Session, Sessions } from "./sessions.ts";
+import { TopicLookups } from "./topic-lookups.ts";
 
 type Answer = (request: unknown, call: KafkaCall) => unknown;
 
@@ -28,13 +29,14 @@ export class KafkaTraffic {
   readonly sessions: Sessions;
   readonly crashes: Crashes;
   readonly newConnections: NewConnections = new NewConnections();
-  /** The ids of the topics that Metadata requests have created, by name. */
-  readonly autoCreated: Map<string, number> = new Map();
+  readonly lookups: TopicLookups = new TopicLookups();
   /** Without fetches. */
   readonly running: Set<Expected> = new Set();
   /** By client id. It is the only sign of progress while kafkajs handles a batch. */
   readonly producedAtMs: Map<string, number> = new Map();
   isUsed = false;
+  /** Whether some client knows only the leader. */
+  hasHiddenFollowers = false;
   readonly intercept: Interceptor = this.#handle.bind(this) as Interceptor;
   readonly #onChange: () => void;
 
@@ -48,6 +50,16 @@ export class KafkaTraffic {
   noteConnection(socket: Socket): void {
     this.isUsed = true;
     this.newConnections.add(socket);
+  }
+
+  /** Includes groups without members, because librdkafka does not join while none of its topics exists. */
+  *subscriptions(): Generator<Pick<Session, "group" | "topics">, void> {
+    const { connected } = this.sessions;
+    yield* connected;
+    for (const [group, { clientId, client }] of this.members.unjoined) {
+      if (!client.isConnected || connected.some((session) => session.group === group)) continue;
+      yield { group, topics: this.lookups.failedFor(clientId) };
+    }
   }
 
   /** Call it before the server breaks its connections, so that their clients do not count as crashed. */
@@ -93,14 +105,11 @@ export class KafkaTraffic {
     call: KafkaCall,
     answer: Answer,
   ): Promise<MetadataResponse> {
-    const names = request.topics?.flatMap(({ name }) => name ?? []) ?? [];
-    const missing = names.filter((name) => call.topics.named(name) === undefined);
-    const response = (await answer(request, call)) as MetadataResponse;
-    for (const name of missing) {
-      const created = call.topics.named(name);
-      if (created !== undefined) remember(this.autoCreated, name, created.id);
-    }
-    return withoutFollowers(response, request, call);
+    const respond = () => answer(request, call) as Promise<MetadataResponse>;
+    const response = await this.lookups.watch(request, call, respond);
+    const shown = withoutFollowers(response, request, call);
+    this.hasHiddenFollowers ||= shown !== response;
+    return shown;
   }
 }
 

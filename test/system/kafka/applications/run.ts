@@ -29,6 +29,7 @@ export const APPLICATIONS: readonly Application[] = [
     settings: { ...FAST_COMMITS, "group.protocol": "consumer" },
     toolchain: CONFLUENT_JS,
   },
+  { client: "worker", settings: {} },
 ];
 
 export function nameOf({ client, settings }: Application): string {
@@ -36,21 +37,29 @@ export function nameOf({ client, settings }: Application): string {
   return `${client} (${listed.join(", ") || "defaults"})`;
 }
 
-/** Checks that all tests pass, and that all fail with a broken handler. Resolves with the milliseconds for one test. */
-export async function runSuite(
+/** Runs a program of this folder with the built package. `result` is the last line of its standard output. */
+export async function runProgram(
+  program: string,
   { client, settings, toolchain }: Application,
-  { tests, movesTime }: { readonly tests: number; readonly movesTime: boolean },
-): Promise<number> {
+  more: object,
+): Promise<{ readonly result: unknown; readonly output: string }> {
   const folder = toolchain === undefined ? root : await installed(toolchain);
   const testing = join(root, "dist", "testing", "index.js");
-  const given = JSON.stringify({ client, settings, folder, testing, tests, movesTime });
-  const args = [join(import.meta.dirname, "suite.mjs"), given];
+  const given = JSON.stringify({ client, settings, folder, testing, ...more });
+  const args = [join(import.meta.dirname, program), given];
   const options = { env: cleanEnvironment(), timeout: SUITE_MS_MAX };
   const { stdout, stderr } = await promisify(execFile)(process.execPath, args, options);
-  const { testMs, ...counts } = JSON.parse(stdout.trim().split("\n").at(-1) ?? "") as {
-    readonly testMs: number;
-  };
-  assert.deepEqual(counts, { passed: tests, passedWhenBroken: 0 }, stdout + stderr);
-  assert.doesNotMatch(stdout + stderr, /ProglogWarning|timed out/);
+  return { result: JSON.parse(stdout.trim().split("\n").at(-1) ?? ""), output: stdout + stderr };
+}
+
+/** Checks that all tests pass, and that all fail with a broken handler. Resolves with the milliseconds for one test. */
+export async function runSuite(
+  application: Application,
+  suite: { readonly tests: number; readonly movesTime: boolean },
+): Promise<number> {
+  const { result, output } = await runProgram("suite.mjs", application, suite);
+  const { testMs, ...counts } = result as { readonly testMs: number };
+  assert.deepEqual(counts, { passed: suite.tests, passedWhenBroken: 0 }, output);
+  assert.doesNotMatch(output, /ProglogWarning|timed out/);
   return testMs;
 }

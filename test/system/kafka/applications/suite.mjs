@@ -2,18 +2,15 @@
  * The test suite of a user, with the built package: an application starts once, and each test begins with `clear()`.
  * The tests then run again with a broken handler. `run.ts` passes the options, and reads the last line.
  */
-import { createRequire } from "node:module";
-import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { pathToFileURL } from "node:url";
 import { isDeepStrictEqual } from "node:util";
 import * as applications from "./applications.mjs";
+import { loaderIn } from "./load.mjs";
 
 const { client, settings, folder, testing, tests, movesTime } = JSON.parse(process.argv[2]);
 const DAY_MS = 86_400_000;
 const PATIENT = { timeoutMs: 60_000 };
-const require = createRequire(join(folder, "package.json"));
-const load = (name) => import(pathToFileURL(require.resolve(name)).href);
+const load = loaderIn(folder);
 
 let isBroken = false;
 /** Free orders get no invoice. The broken handler has it the other way round. */
@@ -25,9 +22,10 @@ async function handle(order) {
 
 const { startTestServer } = await load(testing);
 const topics = [{ name: "orders", partitions: 3 }, "invoices"];
-const server = await startTestServer({ strict: true, fakeDate: movesTime, topics });
+const server = await startTestServer({ failOnError: true, fakeDate: movesTime, topics });
 const orders = server.client({ partition: "all" }).topic("orders");
-const stop = await applications[client]({ load, brokers: [server.kafka], settings, handle });
+const service = { load, brokers: [server.kafka], address: server.address, topic: "orders" };
+const stop = await applications[client]({ ...service, settings, handle });
 await server.idle(PATIENT);
 
 async function countPassed() {
