@@ -46,7 +46,7 @@ export interface LinkedServer {
   /** Called with what a handler has thrown. */
   readonly onThrown?: (thrown: unknown) => void;
   /** Called with a worker's error that no `onError` has handled. Missing before release 0.7.0. */
-  readonly onUnhandled?: (error: unknown, describe: () => string) => void;
+  readonly onUnhandled?: (worker: string, error: unknown, describe: () => string) => void;
   /** With `fakeDate`: the time of the server. The package itself keeps the real `Date`. */
   readonly fakeNow?: (() => number) | undefined;
   /** The real time, also if the test has installed fake timers. */

@@ -36,13 +36,39 @@ async function startChild(t: TestContext, server: TestServer) {
 }
 
 describe("failOnError with Kafka consumers", () => {
-  test("a crash rejects one wait, and names the record", async () => {
+  test("a crash names its record, and fails later tests until the consumer is restarted", async () => {
     await using app = await start(FAILING);
     await app.consume("audit", "orders", ignore, {}, NO_COMMITS);
     await app.consume("billing", "orders", parse);
     for (const value of ["1", "{"]) await app.send("orders", value);
     await assert.rejects(app.server.idle(PATIENT), failure("left the group", 1));
     await app.server.idle(PATIENT);
+    await app.server.clear();
+    await app.send("orders", "2");
+    await assert.rejects(app.server.idle(PATIENT), /"billing" crashed earlier.* offset 2 /);
+    const restarted = await app.consume("billing", "orders", parse);
+    await restarted.disconnect();
+    await app.send("orders", "3");
+    await app.server.idle(PATIENT);
+  });
+
+  test("ignoreCrashesOf exempts only its groups", async () => {
+    await using app = await start({ ...FAILING, ignoreCrashesOf: ["probe"] });
+    await app.consume("probe", "orders", parse);
+    await app.send("orders", "{");
+    await app.server.idle(PATIENT);
+    await app.consume("billing", "orders", parse);
+    await app.send("orders", "{");
+    await assert.rejects(app.server.idle(PATIENT), failure("left the group", 1));
+  });
+
+  test("clear() reports a retry that it cuts short", async () => {
+    await using app = await start(FAILING);
+    const failed = new Deferred<void>();
+    await app.consume("billing", "orders", () => (failed.resolve(), assert.fail()), FAST_RETRIES);
+    await app.send("orders", "a");
+    await failed.promise;
+    await assert.rejects(app.server.clear(), failure("keeps refetching", 0));
   });
 
   test("clear() reports a crash that no wait has seen", async () => {

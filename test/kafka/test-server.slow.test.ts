@@ -7,6 +7,8 @@ import { startTestServer } from "../../src/clients/test-server/index.ts";
 import { DAY_MS, textsIn } from "../../src/clients/test-server/testing/helpers.ts";
 import { PATIENT, SHORT, start, topics } from "./test-application.ts";
 
+const BROKER_RESOURCE = 4;
+
 describe("a test server with Kafka consumers", () => {
   test("idle() waits for a chain with a transaction and a worker, after each clear()", async () => {
     await using app = await start();
@@ -277,8 +279,18 @@ describe("a test server with Kafka consumers", () => {
     assert.deepEqual([...seen], ["a"]);
     assert.ok(polled.size < 3, "it has polled the replica that has never led");
     const admin = app.kafka.admin();
-    const { brokers } = await admin.describeCluster().finally(() => admin.disconnect());
-    assert.equal(brokers.length, 3);
+    try {
+      await admin.fetchTopicOffsets("orders");
+      const { brokers } = await admin.describeCluster();
+      const resources = brokers.map(({ nodeId }) => ({
+        type: BROKER_RESOURCE,
+        name: String(nodeId),
+      }));
+      const configs = await admin.describeConfigs({ resources, includeSynonyms: false });
+      assert.equal(configs.resources.length, 3);
+    } finally {
+      await admin.disconnect();
+    }
   });
 
   test("idle() follows a group through a failover, and reset() keeps the leader epoch", async () => {

@@ -19,18 +19,18 @@ async function start(t: TestContext, options: TestServerOptions = { failOnError:
 }
 
 describe("failOnError with workers", () => {
-  test("a handler's error rejects exactly one wait of any kind", async (t) => {
+  test("a handler's error rejects idle() or advance() once, and records() until then", async (t) => {
     const { server, jobs } = await start(t);
     void jobs.consumer("g", { attempts: 1 }).run(fail);
-    for (const wait of [
-      () => server.idle(),
-      () => server.advance(DAY_MS),
-      () => server.records("jobs", { count: 9 }),
-    ]) {
+    for (const wait of [() => server.idle(), () => server.advance(DAY_MS)]) {
       await assert.rejects(wait(), isBug);
       await server.idle();
       await jobs.produce({ value: "a" });
     }
+    await assert.rejects(server.records("jobs", { count: 9 }), isBug);
+    await assert.rejects(server.records("jobs"), isBug);
+    await server.clear();
+    await server.records("jobs");
   });
 
   test("onError handles an error, unless it throws", async (t) => {
@@ -63,8 +63,9 @@ describe("failOnError with workers", () => {
     void client.topic("josb").consumer("g").run(fail);
     await assert.rejects(server.idle(), missing);
     await assert.rejects(server.records("josb"), missing);
-    assert.deepEqual(await server.records("jobs.g.dead"), []);
+    await assert.rejects(server.records("jobs"), missing);
     await client.createTopic("josb");
+    assert.deepEqual(await server.records("jobs.g.dead"), []);
     await server.idle();
   });
 
@@ -81,15 +82,18 @@ describe("failOnError with workers", () => {
   });
 
   for (const method of ["clear", "reset"] as const) {
-    test(`${method}() reports an error only if no wait has rejected`, async (t) => {
+    test(`${method}() reports an error unless its worker has rejected a wait`, async (t) => {
       const { server, jobs } = await start(t);
       const runToEnd = (group: string) =>
         jobs.consumer(group, { attempts: 1, follow: false }).run(fail);
       await runToEnd("seen");
       await assert.rejects(server.idle(), isBug);
-      await runToEnd("later");
+      await jobs.produce({ value: "a" });
+      await runToEnd("seen");
       await server[method]();
       await jobs.produce({ value: "b" });
+      await runToEnd("seen");
+      await assert.rejects(server.idle(), isBug);
       await runToEnd("unseen");
       await assert.rejects(server[method](), isBug);
       assert.deepEqual(await server.records("jobs"), []);

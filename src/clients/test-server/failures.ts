@@ -1,23 +1,37 @@
 /** Decides what a failure of the application does to a wait: `failOnError` rejects it, and `strict` alone warns. */
 import { NOT_RETRYABLE, printable, ProglogError } from "#base";
+import type { Crash } from "./kafka/crashes.ts";
 import { remember } from "./kafka/recent.ts";
 import type { ServerLink } from "./link.ts";
-import { listed, type Pending } from "./patience.ts";
+import type { Pending } from "./patience.ts";
 import type { Replicas } from "./replicas.ts";
 import { starvedConsumers } from "./starved.ts";
 
 export interface FailuresOptions {
   readonly strict: boolean;
   readonly failOnError: boolean;
+  readonly ignoreCrashesOf: readonly string[];
 }
+
+interface Failure {
+  /** The worker, or the Kafka groups. */
+  readonly sources: readonly string[];
+  readonly error: Error;
+}
+
+const CRASH_ADVICE =
+  "Check the Kafka client's log for an error. If the consumer stops or retries on purpose, add its group to startTestServer({ ignoreCrashesOf })";
 
 export class Failures {
   readonly #replicas: Replicas;
   readonly #link: ServerLink;
   readonly #options: FailuresOptions;
   readonly #warned = new Map<string, true>();
-  /** Whether a wait has rejected since the last `clear` or `reset`. */
-  #hasRejected = false;
+  /** The sources of the failures that have rejected a wait since the last `clear` or `reset`. */
+  readonly #reported = new Set<string>();
+  #hasTimedOut = false;
+  /** The failure that `peek` has thrown. */
+  #peeked: Error | undefined;
 
   constructor(replicas: Replicas, link: ServerLink, options: FailuresOptions) {
     this.#replicas = replicas;
@@ -25,22 +39,37 @@ export class Failures {
     this.#options = options;
   }
 
-  /** Reports the handler errors and crashes since the previous call. */
+  /** Reports a failure once. A handler's error is thrown as it is, so that the test runner shows its diff and its line. */
   check(): void {
-    const error = this.#take();
+    if (!this.#options.strict) return;
+    const failure = this.#next();
+    const error = this.#link.takeFailedAssertion() ?? failure;
+    this.#peeked = undefined;
     if (error !== undefined) throw error;
+  }
+
+  /** For `records`, which tests may poll until it resolves: the failure stays until `check` or `takeUnseen`. */
+  peek(): void {
+    this.#peeked = this.#next();
+    if (this.#peeked !== undefined) throw this.#peeked;
+  }
+
+  noteTimeout(): void {
+    this.#hasTimedOut = true;
   }
 
   /** For the end of a wait, because a running handler may still create a topic or resume a group. */
   checkStarved(): void {
     const { leader, kafka } = this.#replicas;
     if (!this.#options.strict || leader === undefined) return;
+    for (const { error } of this.#failuresOf(kafka.crashes.notRestarted(leader)))
+      this.report(error);
     for (const error of starvedConsumers(leader, [...this.#link.workers], kafka)) {
       this.report(error);
     }
   }
 
-  report(error: ProglogError): void {
+  report(error: Error): void {
     if (this.#options.failOnError) throw error;
     if (!this.#options.strict || this.#warned.has(error.message)) return;
     remember(this.#warned, error.message, true);
@@ -67,39 +96,51 @@ export class Failures {
     }
   }
 
-  /** Passes on the outcome of a wait, and notes a rejection. */
-  async watch<T>(wait: Promise<T>): Promise<T> {
-    try {
-      return await wait;
-    } catch (error) {
-      this.#hasRejected = true;
-      throw error;
-    }
-  }
-
   /**
-   * For `clear` and `reset`: a failure that the finished test has not seen. If it were dropped, later tests could pass
-   * without a consumer. After a rejected wait, further errors are its aftermath, and must not fail the next test.
+   * For `clear` and `reset`: a failure that the finished test has not seen. Further errors of a reported source, and
+   * those after a timeout, are the aftermath of a rejection, and must not fail the next test.
    */
   takeUnseen(): Error | undefined {
-    const error = this.#take();
-    const hasRejected = this.#hasRejected;
-    this.#hasRejected = false;
-    return hasRejected ? undefined : error;
+    const unseen = this.#take().find(
+      ({ sources }) => !this.#hasTimedOut && !sources.some((each) => this.#reported.has(each)),
+    );
+    this.#reported.clear();
+    this.#hasTimedOut = false;
+    this.#peeked = undefined;
+    return unseen?.error;
   }
 
-  #take(): Error | undefined {
+  #next(): Error | undefined {
+    const failures = this.#take();
+    for (const source of failures.flatMap(({ sources }) => sources)) this.#reported.add(source);
+    return this.#peeked ?? failures[0]?.error;
+  }
+
+  #take(): Failure[] {
     const { strict, failOnError } = this.#options;
-    // Otherwise the worker's own warning is enough.
-    const thrown = failOnError ? this.#link.takeError() : undefined;
     const { leader, kafka } = this.#replicas;
-    if (thrown !== undefined || !strict || leader === undefined) return thrown;
-    const crashes = kafka.crashes.take(leader);
-    if (crashes.length === 0) return undefined;
-    const message = `${listed(crashes)}. See the Kafka client's log for the cause`;
-    const error = new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
-    if (failOnError) return error;
-    this.report(error);
-    return undefined;
+    const crashes =
+      strict && leader !== undefined ? this.#failuresOf(kafka.crashes.take(leader)) : [];
+    if (!failOnError) {
+      // Workers emit their own warnings.
+      for (const { error } of crashes) this.report(error);
+      return [];
+    }
+    const { unhandled } = this.#link;
+    const errors = Array.from(unhandled, ([worker, error]) => ({ sources: [worker], error }));
+    unhandled.clear();
+    return [...errors, ...crashes];
+  }
+
+  #failuresOf(crashes: Iterable<Crash>): Failure[] {
+    const { ignoreCrashesOf } = this.#options;
+    return [...crashes]
+      .filter(({ groups }) => !groups.some((group) => ignoreCrashesOf.includes(group)))
+      .map(({ groups, message }) => ({
+        sources: groups,
+        error: new ProglogError("UNAVAILABLE", `${message}. ${CRASH_ADVICE}`, {
+          details: NOT_RETRYABLE,
+        }),
+      }));
   }
 }

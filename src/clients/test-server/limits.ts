@@ -51,4 +51,4 @@ export const refetchesMax = 3;
 /** The closed connections that are remembered for each partition and client id. The oldest are dropped. */
 export const closedPositionsMax = 100;
 /** A topic name that is at most this many edits from another one may be a typo. */
-export const typoDistanceMax = 2;
+export const typoDistanceMax = 1;

@@ -6,6 +6,7 @@ import {
   type LinkedWorker,
   systemClock,
 } from "#base";
+import { remember } from "./kafka/recent.ts";
 
 /** What the clients of this process tell a test server. */
 export class ServerLink implements LinkedServer {
@@ -16,8 +17,8 @@ export class ServerLink implements LinkedServer {
   fakeNow: (() => number) | undefined;
   /** The first one that no wait has reported. */
   #failedAssertion: Error | undefined;
-  /** Likewise, of the errors that no `onError` has handled. */
-  #unhandled: Error | undefined;
+  /** By worker: the first error that neither an `onError` nor a wait has got. */
+  readonly unhandled: Map<string, Error> = new Map();
 
   readonly nextTurn = (callback: () => void): void => void setImmediate(callback);
 
@@ -25,26 +26,24 @@ export class ServerLink implements LinkedServer {
     if (isFailedAssertion(thrown)) this.#failedAssertion ??= thrown;
   }
 
-  onUnhandled(error: unknown, describe: () => string): void {
-    this.#unhandled ??= isError(error) ? error : new Error(describe(), { cause: error });
+  onUnhandled(worker: string, error: unknown, describe: () => string): void {
+    if (this.unhandled.has(worker)) return;
+    remember(
+      this.unhandled,
+      worker,
+      isError(error) ? error : new Error(`${worker}: ${describe()}`, { cause: error }),
+    );
   }
 
-  /** Returns a failed assertion or an unhandled error, once. */
-  takeError(): Error | undefined {
-    const error = this.#failedAssertion ?? this.#unhandled;
-    this.forgetErrors();
+  takeFailedAssertion(): Error | undefined {
+    const error = this.#failedAssertion;
+    this.#failedAssertion = undefined;
     return error;
   }
 
-  /** Throws the original error, so that the test runner shows its diff and its line. */
-  throwFailedAssertion(): void {
-    const error = this.#failedAssertion;
-    this.forgetErrors();
-    if (error !== undefined) throw error;
-  }
-
   forgetErrors(): void {
-    this.#failedAssertion = this.#unhandled = undefined;
+    this.#failedAssertion = undefined;
+    this.unhandled.clear();
   }
 
   noteReset(): void {

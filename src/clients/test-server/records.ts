@@ -35,11 +35,12 @@ export async function awaitRecords(
       records = await readAll(topic);
     }
     readVersion = version;
-    failures.check();
+    failures.peek();
     // With a count, it waits for the topic, because a Kafka producer creates it with its first record.
     if (count === 0 && isMissing(topics, topic.name)) {
       failures.report(missingTopic("records() reads", topics, topic.name));
     }
+    if (count === 0) failures.checkStarved();
     if (records.length >= count) return records;
     if (foregroundClock.monotonic() >= endMs) break;
     await sleep(foregroundClock, limits.lookIntervalMs);

@@ -126,7 +126,7 @@ export class Replicas {
     const former = this.#replicas.find(({ running }) => running === leader) as Replica;
     const haveRecovered = watchRecovery(leader, this.kafka);
     // kafkajs knows only this replica, and doubles its backoff with each failed connection.
-    const resume = this.kafka.hasHiddenFollowers ? former.ports.pause("kafkaPort") : undefined;
+    const resume = this.kafka.hiddenFollowers.isUsed ? former.ports.pause("kafkaPort") : undefined;
     try {
       await this.#crash(former, "are reset");
       await this.#until("no other replica has become the leader", () => this.leader);

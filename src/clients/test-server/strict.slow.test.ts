@@ -55,6 +55,7 @@ describe("the clock", () => {
       { now: 5 },
       { now: new Date(NaN) },
       { strict: 1 },
+      { ignoreCrashesOf: "g" },
       { failOnError: 1 },
       { failOnError: true, strict: false },
       { fakeDate: "yes" },

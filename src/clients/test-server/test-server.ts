@@ -78,6 +78,11 @@ export interface TestServerOptions {
    */
   readonly failOnError?: boolean | undefined;
   /**
+   * Kafka groups whose consumers may crash, disconnect with unfinished records, or keep refetching a record.
+   * @defaultValue none
+   */
+  readonly ignoreCrashesOf?: readonly string[] | undefined;
+  /**
    * The server's time on startup and after `reset`.
    * @defaultValue the real time
    */
@@ -131,6 +136,7 @@ const OPTIONS: Readonly<Record<keyof TestServerOptions, true>> = {
   replicas: true,
   strict: true,
   failOnError: true,
+  ignoreCrashesOf: true,
   now: true,
   fakeDate: true,
 };
@@ -323,6 +329,7 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     interceptsKafka,
     strict,
     failOnError,
+    ignoreCrashesOf: checkGroups("ignoreCrashesOf", options.ignoreCrashesOf),
     fakeDate,
   };
   const replicas = new Replicas(planned);
@@ -429,12 +436,12 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
     advance: async (ms, options) => {
       checkMs("the time of advance()", ms, limits.advanceMsMax);
       const request = waitRequestOf("advance()", options);
-      await inOrder(() => failures.watch(waits.advance(ms, request)));
+      await inOrder(() => waits.advance(ms, request));
     },
     idle: async (options) => {
       const request = waitRequestOf("idle()", options);
       await last;
-      await failures.watch(waits.idle(request));
+      await waits.idle(request);
     },
     now,
     records: async (topic, options) => {
@@ -443,7 +450,7 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
       closed.signal.throwIfAborted();
       reader ??= connect(address, { partition: "all" });
       const wanted = { count: options?.count ?? 0, timeoutMs, signal: closed.signal };
-      return failures.watch(awaitRecords(replicas, failures, reader.topic(topic), wanted));
+      return awaitRecords(replicas, failures, reader.topic(topic), wanted);
     },
     clear: () => inOrder(() => clear(replicas, link, waits, failures)),
     reset: () => inOrder(reset),
@@ -463,11 +470,12 @@ async function closeClient(client: Client, { workers }: ServerLink): Promise<voi
 
 function waitRequestOf(call: string, options: IdleOptions | undefined): WaitRequest {
   const timeoutMs = timeoutOf(call, options, { groups: true });
-  const groups: unknown = options?.groups ?? [];
-  if (!Array.isArray(groups) || !groups.every((group) => typeof group === "string")) {
-    throw invalid(`"groups" of ${call} must be an array of group names, such as ["billing"]`);
-  }
-  return { timeoutMs, groups };
+  return { timeoutMs, groups: checkGroups("groups", options?.groups) };
+}
+
+function checkGroups(option: string, groups: unknown = []): string[] {
+  if (Array.isArray(groups) && groups.every((group) => typeof group === "string")) return groups;
+  throw invalid(`"${option}" must be an array of group names, such as ["billing"]`);
 }
 
 function timeoutOf(

@@ -207,7 +207,6 @@ export class Waits {
     for (;;) {
       this.#closing.throwIfAborted();
       this.#failures.check();
-      if (this.#options.strict) this.#link.throwFailedAssertion();
       const isLate = foregroundClock.monotonic() >= endMs;
       const { leader, kafka } = this.#replicas;
       const activity = leader?.consumers.activity([...this.#workers]);
@@ -238,6 +237,7 @@ export class Waits {
       }
       if (isLate) {
         const texts = others.flatMap((each) => ("text" in each ? each.text : []));
+        this.#failures.noteTimeout();
         throw notIdle(wait, [...unfinished.map((describe) => describe()), ...texts]);
       }
       await this.#change();

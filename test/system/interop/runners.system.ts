@@ -59,10 +59,10 @@ test("the packed file works in test runners", async (t) => {
 
   const jest = [...JEST, "--testTimeout=60000"];
   const vitest = [...VITEST, "--testTimeout=60000", "--hookTimeout=60000"];
-  await t.test("Jest", () => passes("jest", jest, /Tests: +20 passed, 20 total/));
+  await t.test("Jest", () => passes("jest", jest, /Tests: +21 passed, 21 total/));
   await t.test("Jest, global setup", () => passes("jest-global", jest, /Tests: +1 passed/));
   await t.test("ts-jest, as in NestJS", () => passes("nest", jest, /Tests: +1 passed/));
-  await t.test("Vitest", () => passes("vitest", vitest, /Tests +15 passed/));
+  await t.test("Vitest", () => passes("vitest", vitest, /Tests +16 passed/));
   await t.test("Vitest, global setup", () => passes("vitest-global", vitest, /Tests +1 passed/));
   await t.test("Mocha and sinon", () => passes("mocha", [...MOCHA, "."], /5 passing/));
   const guide = ["--test-reporter=tap", "released-0.5.0-application.test.mjs"];

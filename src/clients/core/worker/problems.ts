@@ -76,7 +76,7 @@ export class Problems {
     const server = this.#ports.testServer?.();
     // A healthy worker can lose a lease in a failover, and the record is then redelivered.
     if (server === undefined || hasCode(error, "LEASE_LOST")) return;
-    server.onUnhandled?.(error, () => `${this.#subject}: ${text()}`);
+    server.onUnhandled?.(this.#subject, error, text);
   }
 
   #warnLimited(text: () => string): void {

@@ -4,7 +4,7 @@
  * A fetch names no group, and healthy consumers often share the client id of the broken one. So a departure is a crash
  * only if a connection that has received records beyond the group's commit closes with it, or stops fetching.
  */
-import { systemClock } from "#base";
+import { systemClock, type TopicPartition } from "#base";
 import type { KafkaCall } from "#protocols/kafka";
 import type { PartitionReader } from "#server/service";
 import * as limits from "../limits.ts";
@@ -33,6 +33,12 @@ interface Departure {
   readonly hasFetched: boolean;
 }
 
+export interface Crash {
+  /** More than one if a shared client id leaves open which of them has failed. */
+  readonly groups: readonly string[];
+  readonly message: string;
+}
+
 type Cause = DepartureKind | "stopped";
 
 const CAUSES: Readonly<Record<Cause, string>> = {
@@ -48,8 +54,10 @@ export class Crashes {
   readonly #sessions: Sessions;
   /** The departures that are not decided yet. */
   readonly #departures = new Map<string, Departure>();
-  /** The messages that `take` has not returned yet, by group and partition. */
-  readonly #messages = new Map<string, string>();
+  /** The crashes that `take` has not returned yet, by group and partition. */
+  readonly #found = new Map<string, Crash>();
+  /** By group: where its partitions ended when its latest member crashed. */
+  readonly #endsAtCrash = new Map<string, readonly (TopicPartition & { readonly end: number })[]>();
   /** By group and partition: the offset of a reported refetch. Giving up on that record is the same failure. */
   readonly #refetched = new Map<string, number>();
   /** Each position explains only one crash. */
@@ -65,6 +73,7 @@ export class Crashes {
     const { group, memberId, clientId } = session;
     const { prefetches, joinedAtMs } = this.#members.of(memberId);
     const atMs = systemClock.monotonic();
+    if (!session.isReported) this.#endsAtCrash.delete(group);
     // kafkajs leaves before it disconnects, but the connections of a killed process close in any order.
     const closedFromMs = kind === "left" ? atMs : atMs - limits.departureWaitMs;
     for (const log of logsOf(session, broker)) {
@@ -95,8 +104,8 @@ export class Crashes {
     if (groups.length === 0) return;
     for (const group of groups) remember(this.#refetched, `${keyOf(log)} ${group}`, offset);
     const names = groups.join('" or "');
-    const message = `a consumer of the Kafka group "${names}" keeps refetching ${describeRecord(log, offset)}, so its handler is failing`;
-    remember(this.#messages, `${keyOf(log)} ${names}`, message);
+    const message = `a consumer of the Kafka group "${names}" keeps refetching ${describeRecord(log, offset)}, because its handler fails or seeks back`;
+    remember(this.#found, `${keyOf(log)} ${names}`, { groups, message });
   }
 
   /** The departures that may still turn out to be crashes. */
@@ -112,7 +121,7 @@ export class Crashes {
   }
 
   /** Describes the failures since the previous call. */
-  take(broker: Broker): string[] {
+  take(broker: Broker): Crash[] {
     this.#sessions.expire(broker);
     const settledMs = systemClock.monotonic() - limits.departureWaitMs;
     for (const [key, departure] of this.#departures) {
@@ -121,22 +130,36 @@ export class Crashes {
       if (culprit !== undefined || isSettled) this.#departures.delete(key);
       if (culprit?.offset === undefined) continue;
       this.#attributed.add(culprit.position);
-      this.#report(departure.session, departure.kind, departure.log, culprit.offset);
+      this.#report(departure.session, departure.kind, departure.log, culprit.offset, broker);
     }
     for (const session of this.#sessions.all) {
       const { isReported, disconnectedAtMs = Infinity } = session;
       if (!isReported && disconnectedAtMs <= settledMs) this.#reportAbandoned(session, broker);
     }
     for (const session of this.#sessions.connected) this.#reportStopped(session, broker, settledMs);
-    const messages = [...this.#messages.values()];
-    this.#messages.clear();
-    return messages;
+    const found = [...this.#found.values()];
+    this.#found.clear();
+    return found;
+  }
+
+  /** The crashed groups that have new records, and still no consumer. */
+  *notRestarted(broker: Broker): Generator<Crash, void> {
+    for (const [group, ends] of this.#endsAtCrash) {
+      if (this.#sessions.connected.some((session) => session.group === group)) continue;
+      for (const { end, ...partition } of ends) {
+        const log = broker.topics.partition(partition);
+        const offset = log && firstUncommitted(broker, group, log, { from: end, to: Infinity });
+        if (log === undefined || offset === undefined) continue;
+        const message = `the Kafka group "${group}" crashed earlier, and has no consumer for ${describeRecord(log, offset)}`;
+        yield { groups: [group], message };
+      }
+    }
   }
 
   /** For `clear`, which deletes the records in question. */
   forget(): void {
     this.#departures.clear();
-    this.#messages.clear();
+    this.#found.clear();
   }
 
   #culpritOf(departure: Departure, isSettled: boolean): Candidate | undefined {
@@ -160,7 +183,7 @@ export class Crashes {
     if (this.#sessions.connected.some(({ group }) => group === session.group)) return;
     for (const log of logsOf(session, broker)) {
       const offset = firstUncommitted(broker, session.group, log, { from: 0, to: Infinity });
-      if (offset !== undefined) this.#report(session, "disconnected", log, offset);
+      if (offset !== undefined) this.#report(session, "disconnected", log, offset, broker);
     }
   }
 
@@ -182,16 +205,28 @@ export class Crashes {
       const isAmbiguous = owners.some((each) => each !== session && offsetOf(each) !== undefined);
       if (offset === undefined || isAmbiguous) continue;
       this.#attributed.add(position);
-      this.#report(session, "stopped", log, offset);
+      this.#report(session, "stopped", log, offset, broker);
     }
   }
 
-  #report(session: Session, cause: Cause, log: PartitionReader, offset: number): void {
+  #report(
+    session: Session,
+    cause: Cause,
+    log: PartitionReader,
+    offset: number,
+    broker: Broker,
+  ): void {
     const key = `${keyOf(log)} ${session.group}`;
     session.isReported = true;
+    const ends = logsOf(session, broker).map(({ topic, partition, highWatermark }) => ({
+      topic,
+      partition,
+      end: highWatermark,
+    }));
+    remember(this.#endsAtCrash, session.group, ends);
     if (this.#refetched.get(key) === offset && this.#refetched.delete(key)) return;
     const message = `a consumer of the Kafka group "${session.group}" ${CAUSES[cause]} without finishing ${describeRecord(log, offset)}`;
-    remember(this.#messages, key, message);
+    remember(this.#found, key, { groups: [session.group], message });
   }
 }
 

@@ -153,8 +153,19 @@ export class Fetches {
         if (log === undefined) continue;
         const former = fetcher.positions.get(keyOf(log)) ?? { closedAtMs: Infinity };
         // Updated in place, because `Crashes` watches whether a position is fetched again.
-        const position = Object.assign(former, { offset, atMs, isCommittedOnly, heldTo: 0 });
+        const position: Position = Object.assign(former, {
+          offset,
+          atMs,
+          isCommittedOnly,
+          heldTo: 0,
+        });
         fetcher.positions.set(keyOf(log), position);
+        // `clear` is about to delete the record, so this retry cannot succeed.
+        const from = Math.max(offset, log.lowestOffset);
+        if (this.#suspension !== undefined && position.refetches?.offset === from) {
+          position.refetches = undefined;
+          this.#onRefetches(call, log, from);
+        }
       }
     }
     this.#onChange();

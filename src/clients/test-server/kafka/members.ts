@@ -65,8 +65,11 @@ export class Members {
     return this.#joining;
   }
 
-  joining(): Iterable<Expected> {
-    return this.#joining.values();
+  *joining(): Generator<Expected, void> {
+    for (const [group, lookup] of this.#joining) {
+      if (lookup.untilMs > systemClock.monotonic()) yield lookup;
+      else if (!lookup.client.isConnected) this.#joining.delete(group);
+    }
   }
 
   note(call: KafkaCall, request: GroupRequest, response: GroupResponse = {}): void {

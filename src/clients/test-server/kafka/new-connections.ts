@@ -6,7 +6,12 @@ import * as limits from "../limits.ts";
 import type { Expected } from "../patience.ts";
 
 /** Producers, consumers and admin clients all begin with these requests. */
-const BOOTSTRAP_APIS = new Set(["ApiVersions", "SaslHandshake", "SaslAuthenticate", "Metadata"]);
+export const BOOTSTRAP_APIS: ReadonlySet<string> = new Set([
+  "ApiVersions",
+  "SaslHandshake",
+  "SaslAuthenticate",
+  "Metadata",
+]);
 
 export class NewConnections {
   /** By the client's `address:port`. The times are monotonic. */

@@ -13,8 +13,8 @@ import * as limits from "../limits.ts";
 import type { Expected } from "../patience.ts";
 import { Crashes } from "./crashes.ts";
 import { Fetches } from "./fetches.ts";
+import { HiddenFollowers } from "./hidden-followers.ts";
 import { type GroupRequest, type GroupResponse, Members } from "./members.ts";
-import { withoutFollowers } from "./metadata.ts";
 import { NewConnections } from "./new-connections.ts";
 import { remember } from "./recent.ts";
 import { type Session, Sessions } from "./sessions.ts";
@@ -29,14 +29,13 @@ export class KafkaTraffic {
   readonly sessions: Sessions;
   readonly crashes: Crashes;
   readonly newConnections: NewConnections = new NewConnections();
+  readonly hiddenFollowers: HiddenFollowers = new HiddenFollowers();
   readonly lookups: TopicLookups = new TopicLookups();
   /** Without fetches. */
   readonly running: Set<Expected> = new Set();
   /** By client id. It is the only sign of progress while kafkajs handles a batch. */
   readonly producedAtMs: Map<string, number> = new Map();
   isUsed = false;
-  /** Whether some client knows only the leader. */
-  hasHiddenFollowers = false;
   readonly intercept: Interceptor = this.#handle.bind(this) as Interceptor;
   readonly #onChange: () => void;
 
@@ -78,6 +77,7 @@ export class KafkaTraffic {
         (changed) => answer(changed, call) as Promise<FetchResponse>,
       );
     }
+    this.hiddenFollowers.note(call);
     const nowMs = systemClock.monotonic();
     if (call.api === "Produce") remember(this.producedAtMs, call.clientId, nowMs);
     const expected = { untilMs: nowMs + limits.requestWaitMs };
@@ -107,9 +107,11 @@ export class KafkaTraffic {
   ): Promise<MetadataResponse> {
     const respond = () => answer(request, call) as Promise<MetadataResponse>;
     const response = await this.lookups.watch(request, call, respond);
-    const shown = withoutFollowers(response, request, call);
-    this.hasHiddenFollowers ||= shown !== response;
-    return shown;
+    const isAssigning = this.sessions.connected.some(
+      ({ clientId, memberId }) =>
+        clientId === call.clientId && this.members.of(memberId).assignedAtMs === Infinity,
+    );
+    return this.hiddenFollowers.filter(request, response, call, isAssigning);
   }
 }
 

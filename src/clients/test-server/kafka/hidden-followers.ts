@@ -1,0 +1,44 @@
+/**
+ * Hides the followers from kafkajs's consumer. It sleeps for `maxWaitTimeInMs`, 5 s by default, for each broker without
+ * partitions, and awaits that before it recovers, rebalances or disconnects. A client that knows only the leader still
+ * finds the next one, because `failover` restarts the crashed replica on the same port.
+ */
+import type { KafkaCall, MetadataRequest, MetadataResponse } from "#protocols/kafka";
+import { BOOTSTRAP_APIS } from "./new-connections.ts";
+
+/** kafkajs sends this version of Metadata, and no software name. */
+const KAFKAJS_VERSION = 6;
+
+export class HiddenFollowers {
+  /** Whether some client knows only the leader. */
+  isUsed = false;
+  /** By connection. A new one counts as a consumer's for one Metadata request, which may be that of `subscribe()`. */
+  readonly #isConsumer = new WeakMap<object, boolean>();
+
+  note({ api, connection }: KafkaCall): void {
+    if (api === "JoinGroup" || api === "Heartbeat") {
+      this.#isConsumer.set(connection, true);
+    } else if (!BOOTSTRAP_APIS.has(api)) {
+      this.#isConsumer.set(connection, this.#isConsumer.get(connection) ?? false);
+    }
+  }
+
+  /** `isAssigning`: a member with this client id is between JoinGroup and SyncGroup, and may ask on any connection. */
+  filter(
+    { topics }: MetadataRequest,
+    response: MetadataResponse,
+    { version, connection }: KafkaCall,
+    isAssigning: boolean,
+  ): MetadataResponse {
+    const isKafkajs = version === KAFKAJS_VERSION && !connection.software;
+    const isConsumer = this.#isConsumer.get(connection);
+    this.#isConsumer.set(connection, isConsumer ?? false);
+    // An admin client may call each broker. Its `describeCluster()` names no topics.
+    if (!isKafkajs || !topics?.length || (isConsumer === false && !isAssigning)) return response;
+    const leaderId = response.topics.flatMap(({ partitions }) => partitions)[0]?.leaderId;
+    const brokers = response.brokers.filter(({ nodeId }) => nodeId === leaderId);
+    if (brokers.length === 0 || leaderId !== response.controllerId) return response;
+    this.isUsed = true;
+    return { ...response, brokers };
+  }
+}
