@@ -157,6 +157,16 @@ describe("failOnError with Kafka consumers", () => {
     await assert.rejects(app.server.idle(PATIENT), failure("exceeded its session timeout", 0));
   });
 
+  test("an output to a misspelt topic rejects until it is cleared", async () => {
+    await using app = await start(FAILING);
+    await app.send("undeclared", "a");
+    await app.server.idle();
+    await app.send("invoces", "a");
+    await assert.rejects(app.server.idle(), /written to "invoces".*mean "invoices"/);
+    await app.server.clear();
+    await app.server.idle();
+  });
+
   test("a misspelt subscription rejects, but an unused topic does not", async () => {
     await using app = await start(FAILING);
     await app.consume("refunds", "refunds", ignore);

@@ -44,7 +44,7 @@ describe("failOnError with workers", () => {
   test("an output to a missing topic rejects", async (t) => {
     const { server, jobs } = await start(t);
     void jobs.consumer("g").run((record) => record.produce("mials", { value: "a" }));
-    await assert.rejects(server.idle(), { code: "UNKNOWN_LOG", message: /mials/ });
+    await assert.rejects(server.idle(), { code: "UNKNOWN_LOG", message: /"g" of "jobs".*mials/ });
   });
 
   test("the error that ends a worker rejects, even if the application catches it", async (t) => {
@@ -65,8 +65,9 @@ describe("failOnError with workers", () => {
     await assert.rejects(server.records("josb"), missing);
     await assert.rejects(server.records("jobs"), missing);
     await client.createTopic("josb");
-    assert.deepEqual(await server.records("jobs.g.dead"), []);
     await server.idle();
+    assert.deepEqual(await server.records("josb.g.dead"), []);
+    await assert.rejects(server.records("josb.gg.dead"), { code: "UNKNOWN_LOG" });
   });
 
   test("a paused group rejects only while it has records", async (t) => {

@@ -5,7 +5,7 @@ import { remember } from "./kafka/recent.ts";
 import type { ServerLink } from "./link.ts";
 import type { Pending } from "./patience.ts";
 import type { Replicas } from "./replicas.ts";
-import { starvedConsumers } from "./starved.ts";
+import { misdirectedRecords, starvedConsumers } from "./starved.ts";
 
 export interface FailuresOptions {
   readonly strict: boolean;
@@ -62,11 +62,13 @@ export class Failures {
   checkStarved(): void {
     const { leader, kafka } = this.#replicas;
     if (!this.#options.strict || leader === undefined) return;
-    for (const { error } of this.#failuresOf(kafka.crashes.notRestarted(leader)))
-      this.report(error);
-    for (const error of starvedConsumers(leader, [...this.#link.workers], kafka)) {
-      this.report(error);
-    }
+    const workers = [...this.#link.workers];
+    const errors = [
+      ...this.#failuresOf(kafka.crashes.notRestarted(leader)).map(({ error }) => error),
+      ...starvedConsumers(leader, workers, kafka),
+      ...misdirectedRecords(leader, workers, kafka),
+    ];
+    for (const error of errors) this.report(error);
   }
 
   report(error: Error): void {

@@ -4,6 +4,7 @@ import {
   type LinkedServer,
   type LinkedTable,
   type LinkedWorker,
+  ProglogError,
   systemClock,
 } from "#base";
 import { remember } from "./kafka/recent.ts";
@@ -28,11 +29,7 @@ export class ServerLink implements LinkedServer {
 
   onUnhandled(worker: string, error: unknown, describe: () => string): void {
     if (this.unhandled.has(worker)) return;
-    remember(
-      this.unhandled,
-      worker,
-      isError(error) ? error : new Error(`${worker}: ${describe()}`, { cause: error }),
-    );
+    remember(this.unhandled, worker, withContext(error, `${worker}: ${describe()}`));
   }
 
   takeFailedAssertion(): Error | undefined {
@@ -52,6 +49,14 @@ export class ServerLink implements LinkedServer {
     this.tables.clear();
     this.forgetErrors();
   }
+}
+
+/** The application's own errors stay as they are, because their stacks show the handler. */
+function withContext(cause: unknown, message: string): Error {
+  if (cause instanceof ProglogError) {
+    return new ProglogError(cause.code, message, { cause, details: cause.details });
+  }
+  return isError(cause) ? cause : new Error(message, { cause });
 }
 
 /** `AssertionError` is that of `node:assert`, Chai and Vitest, and `AssertError` that of sinon. Jest names only the class. */

@@ -6,7 +6,7 @@ import * as limits from "./limits.ts";
 import { versionOf } from "./partitions.ts";
 import { listed } from "./patience.ts";
 import type { Replicas } from "./replicas.ts";
-import { describeTopics, isMissing, missingTopic } from "./starved.ts";
+import { describeTopics, isUnreadable, missingTopic } from "./starved.ts";
 
 interface Wanted {
   readonly count: number;
@@ -28,7 +28,8 @@ export async function awaitRecords(
   let readVersion = "";
   for (;;) {
     signal.throwIfAborted();
-    const { topics } = await replicas.whenLeading();
+    const leader = await replicas.whenLeading();
+    const { topics } = leader;
     const version = versionOf(topics, topic.name);
     if (version !== readVersion) {
       await replicas.caughtUp();
@@ -37,7 +38,7 @@ export async function awaitRecords(
     readVersion = version;
     failures.peek();
     // With a count, it waits for the topic, because a Kafka producer creates it with its first record.
-    if (count === 0 && isMissing(topics, topic.name)) {
+    if (count === 0 && isUnreadable(leader, topic.name)) {
       failures.report(missingTopic("records() reads", topics, topic.name));
     }
     if (count === 0) failures.checkStarved();

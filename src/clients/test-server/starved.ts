@@ -1,4 +1,4 @@
-/** Finds consumers that look idle only because they cannot get records: their topic is wrong, or their group is paused. */
+/** Finds consumers that look idle only because they cannot get records: a topic name is wrong, or their group is paused. */
 import { type LinkedWorker, nearest, NOT_RETRYABLE, ProglogError, sourcesOf } from "#base";
 import type { Topics } from "#server/service";
 import type { KafkaTraffic } from "./kafka/traffic.ts";
@@ -28,14 +28,57 @@ export function* starvedConsumers(
       if (isMissing(topics, topic)) yield missingTopic(subject, topics, topic);
       const meant = intendedTopic(topics, kafka, group, topic);
       if (meant === undefined) continue;
-      const message = `${subject} "${topic}", which was auto-created and has never had a record. Did you mean "${meant}"? If not, add "${topic}" to startTestServer({ topics })`;
-      yield new ProglogError("UNKNOWN_LOG", message);
+      yield misspeltTopic(
+        `${subject} "${topic}", which was auto-created and has never had a record`,
+        topic,
+        meant,
+      );
     }
   }
 }
 
+/** Auto-created topics with unread records, whose names resemble that of an explicitly created topic. */
+export function* misdirectedRecords(
+  { topics }: Controls,
+  workers: readonly LinkedWorker[],
+  { lookups, sessions }: KafkaTraffic,
+): Generator<ProglogError, void> {
+  const names = namesOf(topics);
+  const declared = new Set(names.filter((name) => !lookups.isAutoCreated(topics, name)));
+  const read = new Set([
+    ...workers.map(({ topic }) => topic),
+    ...sessions.all.flatMap((each) => each.topics),
+  ]);
+  for (const topic of names) {
+    if (declared.has(topic) || read.has(topic)) continue;
+    if (logsOf(topics, topic).every((log) => log.lowestOffset === log.highWatermark)) continue;
+    const meant = correctionOf(topic, [...declared]);
+    if (meant === undefined) continue;
+    yield misspeltTopic(
+      `a Kafka producer has written to "${topic}", which was auto-created and has no consumer`,
+      topic,
+      meant,
+    );
+  }
+}
+
+function misspeltTopic(problem: string, topic: string, meant: string): ProglogError {
+  const message = `${problem}. Did you mean "${meant}"? If not, add "${topic}" to startTestServer({ topics })`;
+  return new ProglogError("UNKNOWN_LOG", message);
+}
+
+/** Like `isMissing`, but a dead-letter topic also needs its group, or a misspelt name would have no dead letters. */
+export function isUnreadable({ topics, consumers }: Controls, name: string): boolean {
+  if (topics.named(name) !== undefined) return false;
+  const [topic] = sourcesOf(name);
+  if (topic === undefined) return true;
+  const group = name.split(".").at(-2) ?? "";
+  const groups = consumers.activity([{ topic, group }])?.groups;
+  return groups?.some((each) => each.topic === topic && each.group === group) === false;
+}
+
 /** A dead-letter topic is created with its first record, so it counts as empty if its source exists. */
-export function isMissing(topics: Topics, topic: string): boolean {
+function isMissing(topics: Topics, topic: string): boolean {
   return [topic, ...sourcesOf(topic)].every((name) => topics.named(name) === undefined);
 }
 
@@ -69,12 +112,14 @@ function intendedTopic(
   if (!isAutoCreated(topic) || isUsed(topic)) return undefined;
   const read = new Set(sessions.all.flatMap((each) => (each.group === group ? each.topics : [])));
   const others = namesOf(topics).filter(
-    (name) => !read.has(name) && !isAutoCreated(name) && isUsed(name) && !isSibling(name, topic),
+    (name) => !read.has(name) && !isAutoCreated(name) && isUsed(name),
   );
-  return nearest(topic, others, limits.typoDistanceMax);
+  return correctionOf(topic, others);
 }
 
-/** Such as "orders-1" and "orders-2". */
-function isSibling(a: string, b: string): boolean {
-  return a.replaceAll(/\d/g, "") === b.replaceAll(/\d/g, "");
+/** Names that differ only in digits, such as "orders-1" and "orders-2", are not typos of each other. */
+function correctionOf(topic: string, names: readonly string[]): string | undefined {
+  const stem = topic.replaceAll(/\d/g, "");
+  const others = names.filter((name) => name.replaceAll(/\d/g, "") !== stem);
+  return nearest(topic, others, limits.typoDistanceMax);
 }

@@ -223,7 +223,9 @@ export class Fetches {
       from: Math.min(offset, delivered?.from ?? offset),
       to: log.highWatermark,
     };
-    const count = refetches?.offset === offset ? refetches.count + 1 : 0;
+    // After a failure in the middle of a batch, the client continues inside its previous delivery.
+    const isInside = refetches !== undefined && offset < (delivered?.to ?? 0);
+    const count = refetches?.offset === offset ? refetches.count + 1 : Number(isInside);
     position.refetches = { offset, count: count % limits.refetchesMax };
     if (count === limits.refetchesMax) this.#onRefetches(call, log, offset);
   }
