@@ -29,7 +29,8 @@ export async function start(options: TestServerOptions = {}) {
     kafka,
     /** For handlers that must not end yet. */
     gate,
-    send: (topic: string, value: string) => producer.send({ topic, messages: [{ value }] }),
+    send: (topic: string, ...values: string[]) =>
+      producer.send({ topic, messages: values.map((value) => ({ value })) }),
     async transactional() {
       const opening = kafka.producer({ transactionalId: "billing" });
       opened.push(opening);

@@ -65,10 +65,14 @@ describe("failOnError with Kafka consumers", () => {
   test("clear() reports a retry that it cuts short", async () => {
     await using app = await start(FAILING);
     const failed = new Deferred<void>();
-    await app.consume("billing", "orders", () => (failed.resolve(), assert.fail()), FAST_RETRIES);
-    await app.send("orders", "a");
+    const handle = (value: string): void => {
+      if (value === "bad") failed.resolve();
+      assert.equal(value, "good");
+    };
+    await app.consume("billing", "orders", handle, FAST_RETRIES);
+    await app.send("orders", "good", "bad");
     await failed.promise;
-    await assert.rejects(app.server.clear(), failure("keeps refetching", 0));
+    await assert.rejects(app.server.clear(), failure("keeps refetching", 1));
   });
 
   test("clear() reports a crash that no wait has seen", async () => {

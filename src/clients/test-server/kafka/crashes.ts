@@ -85,7 +85,7 @@ export class Crashes {
         .map((position) => {
           const range = prefetches
             ? position.delivered
-            : { from: position.offset, to: position.heldTo };
+            : { from: position.offset, to: Math.min(position.heldTo, position.delivered?.to ?? 0) };
           return { position, offset: range && firstUncommitted(broker, group, log, range) };
         });
       if (candidates.every(({ offset }) => offset === undefined)) continue;

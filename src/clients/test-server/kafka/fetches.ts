@@ -1,5 +1,5 @@
 /** Tracks where each connection fetches, ends empty fetches early, and skips cleared records. All times are monotonic. */
-import { onAbort, sleep, systemClock } from "#base";
+import { batchEndOffset, onAbort, sleep, splitBatches, systemClock } from "#base";
 import { withoutSession } from "#protocols/kafka";
 import type { FetchRequest, FetchResponse, KafkaCall } from "#protocols/kafka";
 import type { PartitionReader } from "#server/service";
@@ -17,7 +17,7 @@ export interface Position {
   heldTo: number;
   /** When this connection has last received records of the partition. */
   deliveredAtMs?: number;
-  /** From the first offset that this connection has received to the end of the partition at its latest delivery. */
+  /** From the first offset that this connection has received to the end of its latest delivery. */
   delivered?: { readonly from: number; readonly to: number };
   /** The offset of its latest delivery, and how often in a row it has received that offset again. */
   refetches?: { readonly offset: number; readonly count: number } | undefined;
@@ -162,7 +162,7 @@ export class Fetches {
         fetcher.positions.set(keyOf(log), position);
         // `clear` is about to delete the record, so this retry cannot succeed.
         const from = Math.max(offset, log.lowestOffset);
-        if (this.#suspension !== undefined && position.refetches?.offset === from) {
+        if (this.#suspension !== undefined && isRefetch(position, from)) {
           position.refetches = undefined;
           this.#onRefetches(call, log, from);
         }
@@ -211,21 +211,18 @@ export class Fetches {
         if (position.offset >= endOf(log, position.isCommittedOnly)) continue;
         position.deliveredAtMs = systemClock.monotonic();
         remember(this.#deliveredAtMs, `${keyOf(log)} ${clientId}`, position.deliveredAtMs);
-        this.#noteDelivery(position, log, call);
+        const last = [records ?? []].flat().slice(-1).flatMap(splitBatches).at(-1);
+        if (last !== undefined) this.#noteDelivery(position, log, batchEndOffset(last), call);
       }
     }
   }
 
-  #noteDelivery(position: Position, log: PartitionReader, call: KafkaCall): void {
+  #noteDelivery(position: Position, log: PartitionReader, to: number, call: KafkaCall): void {
     const { delivered, refetches } = position;
     const offset = Math.max(position.offset, log.lowestOffset);
-    position.delivered = {
-      from: Math.min(offset, delivered?.from ?? offset),
-      to: log.highWatermark,
-    };
-    // After a failure in the middle of a batch, the client continues inside its previous delivery.
-    const isInside = refetches !== undefined && offset < (delivered?.to ?? 0);
-    const count = refetches?.offset === offset ? refetches.count + 1 : Number(isInside);
+    const count =
+      refetches?.offset === offset ? refetches.count + 1 : Number(isRefetch(position, offset));
+    position.delivered = { from: Math.min(offset, delivered?.from ?? offset), to };
     position.refetches = { offset, count: count % limits.refetchesMax };
     if (count === limits.refetchesMax) this.#onRefetches(call, log, offset);
   }
@@ -244,6 +241,11 @@ export class Fetches {
     }));
     return { ...request, topics, maxWaitMs: isSuspended ? 0 : request.maxWaitMs };
   }
+}
+
+/** After a failure in the middle of a batch, the client continues inside its previous delivery. */
+function isRefetch({ refetches, delivered }: Position, offset: number): boolean {
+  return refetches !== undefined && offset >= refetches.offset && offset < (delivered?.to ?? 0);
 }
 
 /** The offset after the last record that a consumer can get. */

@@ -91,12 +91,17 @@ export class Sessions {
   expire(broker: Broker): void {
     const { coordinator } = broker;
     if (coordinator?.table === undefined) return;
+    const idsByGroup = new Map<string, ReadonlySet<string>>();
     for (const session of this.all) {
-      const members = coordinator.describe(session.group)?.members ?? [];
-      if (members.some(({ memberId }) => memberId === session.memberId)) continue;
+      const { group } = session;
+      const ids =
+        idsByGroup.get(group) ??
+        new Set(coordinator.describe(group)?.members.map(({ memberId }) => memberId));
+      idsByGroup.set(group, ids);
+      if (ids.has(session.memberId)) continue;
       this.#byMemberId.delete(session.memberId);
       // Another member may be the same client, which has rejoined with a new id.
-      if (members.length === 0 && session.disconnectedAtMs === undefined) {
+      if (ids.size === 0 && session.disconnectedAtMs === undefined) {
         this.#onDeparture(session, "expired", broker);
       }
     }
