@@ -1,10 +1,13 @@
 import {
   type Clock,
+  isError,
   type LinkedServer,
   type LinkedTable,
   type LinkedWorker,
+  ProglogError,
   systemClock,
 } from "#base";
+import { remember } from "./kafka/recent.ts";
 
 /** What the clients of this process tell a test server. */
 export class ServerLink implements LinkedServer {
@@ -15,6 +18,8 @@ export class ServerLink implements LinkedServer {
   fakeNow: (() => number) | undefined;
   /** The first one that no wait has reported. */
   #failedAssertion: Error | undefined;
+  /** By worker: the first error that neither an `onError` nor a wait has got. */
+  readonly unhandled: Map<string, Error> = new Map();
 
   readonly nextTurn = (callback: () => void): void => void setImmediate(callback);
 
@@ -22,23 +27,36 @@ export class ServerLink implements LinkedServer {
     if (isFailedAssertion(thrown)) this.#failedAssertion ??= thrown;
   }
 
-  /** Throws the original error, so that the test runner shows its diff and its line. */
-  throwFailedAssertion(): void {
-    const error = this.#failedAssertion;
-    this.forgetFailedAssertion();
-    if (error !== undefined) throw error;
+  onUnhandled(worker: string, error: unknown, describe: () => string): void {
+    if (this.unhandled.has(worker)) return;
+    remember(this.unhandled, worker, withContext(error, `${worker}: ${describe()}`));
   }
 
-  forgetFailedAssertion(): void {
+  takeFailedAssertion(): Error | undefined {
+    const error = this.#failedAssertion;
     this.#failedAssertion = undefined;
+    return error;
+  }
+
+  forgetErrors(): void {
+    this.#failedAssertion = undefined;
+    this.unhandled.clear();
   }
 
   noteReset(): void {
     this.resets += 1;
     // Their offsets no longer exist, so they cannot catch up.
     this.tables.clear();
-    this.forgetFailedAssertion();
+    this.forgetErrors();
   }
+}
+
+/** The application's own errors stay as they are, because their stacks show the handler. */
+function withContext(cause: unknown, message: string): Error {
+  if (cause instanceof ProglogError) {
+    return new ProglogError(cause.code, message, { cause, details: cause.details });
+  }
+  return isError(cause) ? cause : new Error(message, { cause });
 }
 
 /** `AssertionError` is that of `node:assert`, Chai and Vitest, and `AssertError` that of sinon. Jest names only the class. */

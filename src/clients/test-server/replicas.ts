@@ -6,6 +6,7 @@ import { type Agent, type AgentConfig, type AgentOptions, parseAddress, startAge
 import { assert, foregroundClock, ProglogError, sleep, TEST_SEAM } from "#base";
 import { folderRemovalRetries } from "../../base/limits.ts";
 import { HeldPorts } from "./held-ports.ts";
+import { watchRecovery } from "./kafka/recovery.ts";
 import { KafkaTraffic } from "./kafka/traffic.ts";
 import * as limits from "./limits.ts";
 import { scratchDisk } from "./scratch-disk.ts";
@@ -73,7 +74,10 @@ export class Replicas {
     this.#options = options;
     this.clock = new TestClock(options.startMs);
     this.#replicas = Array.from({ length: options.count }, () => {
-      return { ports: new HeldPorts(), running: undefined, isUp: false };
+      const ports = new HeldPorts((port, socket) => {
+        if (options.interceptsKafka && port.startsWith("kafka")) this.kafka.noteConnection(socket);
+      });
+      return { ports, running: undefined, isUp: false };
     });
   }
 
@@ -120,12 +124,23 @@ export class Replicas {
   async failover(): Promise<void> {
     const leader = await this.#whenComplete();
     const former = this.#replicas.find(({ running }) => running === leader) as Replica;
-    await this.#crash(former, "are reset");
-    await this.#until("no other replica has become the leader", () => this.leader);
-    // At another address, gossip would take it for a second server with the same name.
-    await this.#startAgent(former, { bindAddr: leader.agent.gossipAddress });
-    await this.#whenComplete();
-    await this.caughtUp();
+    const haveRecovered = watchRecovery(leader, this.kafka);
+    // kafkajs knows only this replica, and doubles its backoff with each failed connection.
+    const resume = this.kafka.hiddenFollowers.isUsed ? former.ports.pause("kafkaPort") : undefined;
+    try {
+      await this.#crash(former, "are reset");
+      await this.#until("no other replica has become the leader", () => this.leader);
+      // At another address, gossip would take it for a second server with the same name.
+      await this.#startAgent(former, { bindAddr: leader.agent.gossipAddress });
+      await this.#whenComplete();
+      await this.caughtUp();
+    } finally {
+      resume?.();
+    }
+    const endMs = foregroundClock.monotonic() + limits.joinWaitMs;
+    while (!haveRecovered(await this.whenLeading()) && foregroundClock.monotonic() < endMs) {
+      await sleep(foregroundClock, limits.lookIntervalMs);
+    }
   }
 
   whenLeading(): Promise<Running> {
@@ -138,6 +153,7 @@ export class Replicas {
   }
 
   async close(): Promise<void> {
+    this.kafka.forgetConnections();
     try {
       // An orderly stop would wait to hand the leadership to replicas that are stopping too.
       if (this.#replicas.length === 1) await this.up[0]?.agent.close();
@@ -198,6 +214,7 @@ export class Replicas {
   async #crash(replica: Replica, newcomers: Parameters<HeldPorts["cut"]>[0]): Promise<void> {
     if (!replica.isUp) return;
     replica.isUp = false;
+    this.kafka.forgetConnections();
     replica.ports.cut(newcomers);
     await replica.running?.crash();
   }

@@ -55,6 +55,9 @@ describe("the clock", () => {
       { now: 5 },
       { now: new Date(NaN) },
       { strict: 1 },
+      { ignoreCrashesOf: "g" },
+      { failOnError: 1 },
+      { failOnError: true, strict: false },
       { fakeDate: "yes" },
     ]) {
       await assert.rejects(startTestServer(options as never), { code: "INVALID_ARGUMENT" });

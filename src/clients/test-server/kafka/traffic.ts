@@ -1,3 +1,4 @@
+import type { Socket } from "node:net";
 import { systemClock } from "#base";
 import type {
   ConsumerHeartbeatResponse,
@@ -5,12 +6,19 @@ import type {
   FetchResponse,
   Interceptor,
   KafkaCall,
+  MetadataRequest,
+  MetadataResponse,
 } from "#protocols/kafka";
 import * as limits from "../limits.ts";
 import type { Expected } from "../patience.ts";
+import { Crashes } from "./crashes.ts";
 import { Fetches } from "./fetches.ts";
+import { HiddenFollowers } from "./hidden-followers.ts";
 import { type GroupRequest, type GroupResponse, Members } from "./members.ts";
+import { NewConnections } from "./new-connections.ts";
 import { remember } from "./recent.ts";
+import { type Session, Sessions } from "./sessions.ts";
+import { TopicLookups } from "./topic-lookups.ts";
 
 type Answer = (request: unknown, call: KafkaCall) => unknown;
 
@@ -18,6 +26,11 @@ type Answer = (request: unknown, call: KafkaCall) => unknown;
 export class KafkaTraffic {
   readonly fetches: Fetches;
   readonly members: Members = new Members();
+  readonly sessions: Sessions;
+  readonly crashes: Crashes;
+  readonly newConnections: NewConnections = new NewConnections();
+  readonly hiddenFollowers: HiddenFollowers = new HiddenFollowers();
+  readonly lookups: TopicLookups = new TopicLookups();
   /** Without fetches. */
   readonly running: Set<Expected> = new Set();
   /** By client id. It is the only sign of progress while kafkajs handles a batch. */
@@ -28,11 +41,35 @@ export class KafkaTraffic {
 
   constructor(onChange: () => void) {
     this.#onChange = onChange;
-    this.fetches = new Fetches(onChange);
+    this.fetches = new Fetches(onChange, (...args) => this.crashes.noteRefetches(...args));
+    this.sessions = new Sessions((...args) => this.crashes.noteDeparture(...args));
+    this.crashes = new Crashes(this.fetches, this.members, this.sessions);
+  }
+
+  noteConnection(socket: Socket): void {
+    this.isUsed = true;
+    this.newConnections.add(socket);
+  }
+
+  /** Includes groups without members, because librdkafka does not join while none of its topics exists. */
+  *subscriptions(): Generator<Pick<Session, "group" | "topics">, void> {
+    const { connected } = this.sessions;
+    yield* connected;
+    for (const [group, { clientId, client }] of this.members.unjoined) {
+      if (!client.isConnected || connected.some((session) => session.group === group)) continue;
+      yield { group, topics: this.lookups.failedFor(clientId) };
+    }
+  }
+
+  /** Call it before the server breaks its connections, so that their clients do not count as crashed. */
+  forgetConnections(): void {
+    this.fetches.forgetConnections();
+    this.sessions.forgetConnections();
   }
 
   async #handle(request: unknown, call: KafkaCall, answer: Answer): Promise<unknown> {
     this.isUsed = true;
+    this.newConnections.note(call);
     if (call.api === "Fetch") {
       return this.fetches.handle(
         request as FetchRequest,
@@ -40,20 +77,41 @@ export class KafkaTraffic {
         (changed) => answer(changed, call) as Promise<FetchResponse>,
       );
     }
+    this.hiddenFollowers.note(call);
     const nowMs = systemClock.monotonic();
     if (call.api === "Produce") remember(this.producedAtMs, call.clientId, nowMs);
     const expected = { untilMs: nowMs + limits.requestWaitMs };
     this.running.add(expected);
     try {
-      const response = await answer(request, call);
-      this.members.note(call, request as GroupRequest, response as GroupResponse | undefined);
+      if (call.api === "Metadata") {
+        return await this.#metadata(request as MetadataRequest, call, answer);
+      }
+      const response = (await answer(request, call)) as GroupResponse | undefined;
+      this.members.note(call, request as GroupRequest, response);
+      this.sessions.note(call, request as GroupRequest, response);
+      if (response?.assignment) this.fetches.forgetRefetches();
       return call.api === "ConsumerGroupHeartbeat"
         ? withShortInterval(response as ConsumerHeartbeatResponse)
         : response;
     } finally {
       this.running.delete(expected);
+      this.newConnections.note(call);
       this.#onChange();
     }
+  }
+
+  async #metadata(
+    request: MetadataRequest,
+    call: KafkaCall,
+    answer: Answer,
+  ): Promise<MetadataResponse> {
+    const respond = () => answer(request, call) as Promise<MetadataResponse>;
+    const response = await this.lookups.watch(request, call, respond);
+    const isAssigning = this.sessions.connected.some(
+      ({ clientId, memberId }) =>
+        clientId === call.clientId && this.members.of(memberId).assignedAtMs === Infinity,
+    );
+    return this.hiddenFollowers.filter(request, response, call, isAssigning);
   }
 }
 

@@ -1,0 +1,148 @@
+/** Decides what a failure of the application does to a wait: `failOnError` rejects it, and `strict` alone warns. */
+import { NOT_RETRYABLE, printable, ProglogError } from "#base";
+import type { Crash } from "./kafka/crashes.ts";
+import { remember } from "./kafka/recent.ts";
+import type { ServerLink } from "./link.ts";
+import type { Pending } from "./patience.ts";
+import type { Replicas } from "./replicas.ts";
+import { misdirectedRecords, starvedConsumers } from "./starved.ts";
+
+export interface FailuresOptions {
+  readonly strict: boolean;
+  readonly failOnError: boolean;
+  readonly ignoreCrashesOf: readonly string[];
+}
+
+interface Failure {
+  /** The worker, or the Kafka groups. */
+  readonly sources: readonly string[];
+  readonly error: Error;
+}
+
+const CRASH_ADVICE =
+  "Check the Kafka client's log for an error. If the consumer stops or retries on purpose, add its group to startTestServer({ ignoreCrashesOf })";
+
+export class Failures {
+  readonly #replicas: Replicas;
+  readonly #link: ServerLink;
+  readonly #options: FailuresOptions;
+  readonly #warned = new Map<string, true>();
+  /** The sources of the failures that have rejected a wait since the last `clear` or `reset`. */
+  readonly #reported = new Set<string>();
+  #hasTimedOut = false;
+  /** The failure that `peek` has thrown. */
+  #peeked: Error | undefined;
+
+  constructor(replicas: Replicas, link: ServerLink, options: FailuresOptions) {
+    this.#replicas = replicas;
+    this.#link = link;
+    this.#options = options;
+  }
+
+  /** Reports a failure once. A handler's error is thrown as it is, so that the test runner shows its diff and its line. */
+  check(): void {
+    if (!this.#options.strict) return;
+    const failure = this.#next();
+    const error = this.#link.takeFailedAssertion() ?? failure;
+    this.#peeked = undefined;
+    if (error !== undefined) throw error;
+  }
+
+  /** For `records`, which tests may poll until it resolves: the failure stays until `check` or `takeUnseen`. */
+  peek(): void {
+    this.#peeked = this.#next();
+    if (this.#peeked !== undefined) throw this.#peeked;
+  }
+
+  noteTimeout(): void {
+    this.#hasTimedOut = true;
+  }
+
+  /** For the end of a wait, because a running handler may still create a topic or resume a group. */
+  checkStarved(): void {
+    const { leader, kafka } = this.#replicas;
+    if (!this.#options.strict || leader === undefined) return;
+    const workers = [...this.#link.workers];
+    const errors = [
+      ...this.#failuresOf(kafka.crashes.notRestarted(leader)).map(({ error }) => error),
+      ...starvedConsumers(leader, workers, kafka),
+      ...misdirectedRecords(leader, workers, kafka),
+    ];
+    for (const error of errors) this.report(error);
+  }
+
+  report(error: Error): void {
+    if (this.#options.failOnError) throw error;
+    if (!this.#options.strict || this.#warned.has(error.message)) return;
+    remember(this.#warned, error.message, true);
+    process.emitWarning(
+      `${printable(error.message)}. To fail the test, use startTestServer({ failOnError: true })`,
+      "ProglogWarning",
+    );
+  }
+
+  /** What may still turn out to be a failure. */
+  *pending(): Generator<Pending, void> {
+    const { strict, failOnError } = this.#options;
+    if (!strict) return;
+    for (const departure of this.#replicas.kafka.crashes.undecided()) {
+      // The wait for a mere warning must not cause a timeout.
+      yield failOnError ? departure : { untilMs: Infinity };
+    }
+    if (!failOnError) return;
+    // A worker learns from the response that the server has rejected its outputs.
+    for (const worker of this.#link.workers) {
+      if (worker.hasResults?.() !== true) continue;
+      const text = `a worker of the group "${worker.group}" is sending its results`;
+      yield { id: text, progress: 0, text };
+    }
+  }
+
+  /**
+   * For `clear` and `reset`: a failure that the finished test has not seen. Further errors of a reported source, and
+   * those after a timeout, are the aftermath of a rejection, and must not fail the next test.
+   */
+  takeUnseen(): Error | undefined {
+    const unseen = this.#take().find(
+      ({ sources }) => !this.#hasTimedOut && !sources.some((each) => this.#reported.has(each)),
+    );
+    this.#reported.clear();
+    this.#hasTimedOut = false;
+    this.#peeked = undefined;
+    return unseen?.error;
+  }
+
+  #next(): Error | undefined {
+    const failures = this.#take();
+    for (const source of failures.flatMap(({ sources }) => sources)) this.#reported.add(source);
+    return this.#peeked ?? failures[0]?.error;
+  }
+
+  #take(): Failure[] {
+    const { strict, failOnError } = this.#options;
+    const { leader, kafka } = this.#replicas;
+    const crashes =
+      strict && leader !== undefined ? this.#failuresOf(kafka.crashes.take(leader)) : [];
+    if (!failOnError) {
+      // Workers emit their own warnings.
+      for (const { error } of crashes) this.report(error);
+      return [];
+    }
+    const { unhandled } = this.#link;
+    const errors = Array.from(unhandled, ([worker, error]) => ({ sources: [worker], error }));
+    unhandled.clear();
+    return [...errors, ...crashes];
+  }
+
+  #failuresOf(crashes: Iterable<Crash>): Failure[] {
+    const { ignoreCrashesOf } = this.#options;
+    return [...crashes]
+      .filter(({ groups }) => !groups.some((group) => ignoreCrashesOf.includes(group)))
+      .map(({ groups, message }) => ({
+        sources: groups,
+        error: new ProglogError("UNAVAILABLE", `${message}. ${CRASH_ADVICE}`, {
+          details: NOT_RETRYABLE,
+        }),
+      }));
+  }
+}

@@ -1,0 +1,253 @@
+/**
+ * Infers that a Kafka consumer has crashed or keeps failing. All times are monotonic.
+ *
+ * A fetch names no group, and healthy consumers often share the client id of the broken one. So a departure is a crash
+ * only if a connection that has received records beyond the group's commit closes with it, or stops fetching.
+ */
+import { systemClock, type TopicPartition } from "#base";
+import type { KafkaCall } from "#protocols/kafka";
+import type { PartitionReader } from "#server/service";
+import * as limits from "../limits.ts";
+import { keyOf } from "../partitions.ts";
+import type { Unfinished } from "../patience.ts";
+import { endOf, type Fetches, type Position } from "./fetches.ts";
+import type { Members } from "./members.ts";
+import { remember } from "./recent.ts";
+import type { Broker, DepartureKind, Session, Sessions } from "./sessions.ts";
+
+/** A position that may be the departed member's. */
+interface Candidate {
+  readonly position: Position;
+  /** The first record that it had received and not finished at the departure, if any. */
+  readonly offset: number | undefined;
+}
+
+/** The departure of a member from one partition. */
+interface Departure {
+  readonly session: Session;
+  readonly kind: DepartureKind;
+  readonly atMs: number;
+  readonly log: PartitionReader;
+  readonly candidates: readonly Candidate[];
+  /** False if the remaining members account for all candidates. */
+  readonly hasFetched: boolean;
+}
+
+export interface Crash {
+  /** More than one if a shared client id leaves open which of them has failed. */
+  readonly groups: readonly string[];
+  readonly message: string;
+}
+
+type Cause = DepartureKind | "stopped";
+
+const CAUSES: Readonly<Record<Cause, string>> = {
+  stopped: "stopped fetching",
+  left: "left the group",
+  disconnected: "died or lost its connection",
+  expired: "exceeded its session timeout",
+};
+
+export class Crashes {
+  readonly #fetches: Fetches;
+  readonly #members: Members;
+  readonly #sessions: Sessions;
+  /** The departures that are not decided yet. */
+  readonly #departures = new Map<string, Departure>();
+  /** The crashes that `take` has not returned yet, by group and partition. */
+  readonly #found = new Map<string, Crash>();
+  /** By group: where its partitions ended when its latest member crashed. */
+  readonly #endsAtCrash = new Map<string, readonly (TopicPartition & { readonly end: number })[]>();
+  /** By group and partition: the offset of a reported refetch. Giving up on that record is the same failure. */
+  readonly #refetched = new Map<string, number>();
+  /** Each position explains only one crash. */
+  readonly #attributed = new WeakSet<Position>();
+
+  constructor(fetches: Fetches, members: Members, sessions: Sessions) {
+    this.#fetches = fetches;
+    this.#members = members;
+    this.#sessions = sessions;
+  }
+
+  noteDeparture(session: Session, kind: DepartureKind, broker: Broker): void {
+    const { group, memberId, clientId } = session;
+    const { prefetches, joinedAtMs } = this.#members.of(memberId);
+    const atMs = systemClock.monotonic();
+    if (!session.isReported) this.#endsAtCrash.delete(group);
+    // kafkajs leaves before it disconnects, but the connections of a killed process close in any order.
+    const closedFromMs = kind === "left" ? atMs : atMs - limits.departureWaitMs;
+    for (const log of logsOf(session, broker)) {
+      const closed = this.#fetches
+        .closedPositionsOf(clientId, log)
+        .filter(({ closedAtMs }) => prefetches || closedAtMs >= closedFromMs);
+      const candidates = [...this.#fetches.positionsOf(clientId, log), ...closed]
+        .filter((position) => position.atMs >= joinedAtMs)
+        .map((position) => {
+          const range = prefetches
+            ? position.delivered
+            : { from: position.offset, to: Math.min(position.heldTo, position.delivered?.to ?? 0) };
+          return { position, offset: range && firstUncommitted(broker, group, log, range) };
+        });
+      if (candidates.every(({ offset }) => offset === undefined)) continue;
+      const hasFetched = candidates.length > this.#sessions.ownersOf(clientId, log).length;
+      const departure = { session, kind, atMs, log, candidates, hasFetched };
+      remember(this.#departures, `${keyOf(log)} ${memberId}`, departure);
+    }
+  }
+
+  noteRefetches({ clientId, services }: KafkaCall, log: PartitionReader, offset: number): void {
+    const range = { from: offset, to: log.highWatermark };
+    const owners = this.#sessions.ownersOf(clientId, log).map(({ group }) => group);
+    const groups = [...new Set(owners)].filter(
+      (group) => firstUncommitted(services, group, log, range) === offset,
+    );
+    if (groups.length === 0) return;
+    for (const group of groups) remember(this.#refetched, `${keyOf(log)} ${group}`, offset);
+    const names = groups.join('" or "');
+    const message = `a consumer of the Kafka group "${names}" keeps refetching ${describeRecord(log, offset)}, because its handler fails or seeks back`;
+    remember(this.#found, `${keyOf(log)} ${names}`, { groups, message });
+  }
+
+  /** The departures that may still turn out to be crashes. */
+  *undecided(): Generator<Unfinished, void> {
+    for (const [id, { session, kind, atMs }] of this.#departures) {
+      if (systemClock.monotonic() >= atMs + limits.departureWaitMs) continue;
+      yield {
+        id,
+        progress: atMs,
+        text: `a consumer of the Kafka group "${session.group}" just ${CAUSES[kind]}`,
+      };
+    }
+  }
+
+  /** Describes the failures since the previous call. */
+  take(broker: Broker): Crash[] {
+    this.#sessions.expire(broker);
+    const settledMs = systemClock.monotonic() - limits.departureWaitMs;
+    for (const [key, departure] of this.#departures) {
+      const isSettled = departure.atMs <= settledMs;
+      const culprit = this.#culpritOf(departure, isSettled);
+      if (culprit !== undefined || isSettled) this.#departures.delete(key);
+      if (culprit?.offset === undefined) continue;
+      this.#attributed.add(culprit.position);
+      this.#report(departure.session, departure.kind, departure.log, culprit.offset, broker);
+    }
+    for (const session of this.#sessions.all) {
+      const { isReported, disconnectedAtMs = Infinity } = session;
+      if (!isReported && disconnectedAtMs <= settledMs) this.#reportAbandoned(session, broker);
+    }
+    for (const session of this.#sessions.connected) this.#reportStopped(session, broker, settledMs);
+    const found = [...this.#found.values()];
+    this.#found.clear();
+    return found;
+  }
+
+  /** The crashed groups that have new records, and still no consumer. */
+  *notRestarted(broker: Broker): Generator<Crash, void> {
+    for (const [group, ends] of this.#endsAtCrash) {
+      if (this.#sessions.connected.some((session) => session.group === group)) continue;
+      for (const { end, ...partition } of ends) {
+        const log = broker.topics.partition(partition);
+        const offset = log && firstUncommitted(broker, group, log, { from: end, to: Infinity });
+        if (log === undefined || offset === undefined) continue;
+        const message = `the Kafka group "${group}" crashed earlier, and has no consumer for ${describeRecord(log, offset)}`;
+        yield { groups: [group], message };
+      }
+    }
+  }
+
+  /** For `clear`, which deletes the records in question. */
+  forget(): void {
+    this.#departures.clear();
+    this.#found.clear();
+  }
+
+  #culpritOf(departure: Departure, isSettled: boolean): Candidate | undefined {
+    const { session, kind, atMs, hasFetched } = departure;
+    // The client may reconnect.
+    if (kind === "disconnected" && (!isSettled || session.disconnectedAtMs === undefined)) {
+      return undefined;
+    }
+    const candidates = departure.candidates.filter((each) => !this.#attributed.has(each.position));
+    const closed = candidates.find(
+      ({ position, offset }) =>
+        offset !== undefined && position.closedAtMs <= atMs + limits.departureWaitMs,
+    );
+    if (closed !== undefined || !isSettled || !hasFetched || kind === "disconnected") return closed;
+    const silent = candidates.filter(({ position }) => position.atMs <= atMs);
+    return silent.every(({ offset }) => offset !== undefined) ? silent[0] : undefined;
+  }
+
+  /** A dead member keeps its partitions until its session expires, so later records wait for it in vain. */
+  #reportAbandoned(session: Session, broker: Broker): void {
+    if (this.#sessions.connected.some(({ group }) => group === session.group)) return;
+    for (const log of logsOf(session, broker)) {
+      const offset = firstUncommitted(broker, session.group, log, { from: 0, to: Infinity });
+      if (offset !== undefined) this.#report(session, "disconnected", log, offset, broker);
+    }
+  }
+
+  /** An exception in a loop over Platformatic's stream closes the fetch connection, but the member stays in its group. */
+  #reportStopped(session: Session, broker: Broker, settledMs: number): void {
+    const { clientId, memberId } = session;
+    const { prefetches, assignedAtMs } = this.#members.of(memberId);
+    if (!prefetches) return;
+    for (const log of logsOf(session, broker)) {
+      const position = this.#fetches.closedPositionsOf(clientId, log).at(-1);
+      if (position?.delivered === undefined || this.#attributed.has(position)) continue;
+      const { delivered, atMs, closedAtMs } = position;
+      if (atMs < assignedAtMs || closedAtMs > settledMs) continue;
+      const owners = this.#sessions.ownersOf(clientId, log);
+      if (this.#fetches.positionsOf(clientId, log).length >= owners.length) continue;
+      const offsetOf = ({ group }: Session) => firstUncommitted(broker, group, log, delivered);
+      const offset = offsetOf(session);
+      // While several owners lag, the connection could be that of any of them.
+      const isAmbiguous = owners.some((each) => each !== session && offsetOf(each) !== undefined);
+      if (offset === undefined || isAmbiguous) continue;
+      this.#attributed.add(position);
+      this.#report(session, "stopped", log, offset, broker);
+    }
+  }
+
+  #report(
+    session: Session,
+    cause: Cause,
+    log: PartitionReader,
+    offset: number,
+    broker: Broker,
+  ): void {
+    const key = `${keyOf(log)} ${session.group}`;
+    session.isReported = true;
+    const ends = logsOf(session, broker).map(({ topic, partition, highWatermark }) => ({
+      topic,
+      partition,
+      end: highWatermark,
+    }));
+    remember(this.#endsAtCrash, session.group, ends);
+    if (this.#refetched.get(key) === offset && this.#refetched.delete(key)) return;
+    const message = `a consumer of the Kafka group "${session.group}" ${CAUSES[cause]} without finishing ${describeRecord(log, offset)}`;
+    remember(this.#found, key, { groups: [session.group], message });
+  }
+}
+
+/** The first offset of the range that the group has not committed; undefined if no record is left there. */
+export function firstUncommitted(
+  { coordinator, topics }: Broker,
+  group: string,
+  log: PartitionReader,
+  range: { readonly from: number; readonly to: number },
+): number | undefined {
+  const table = coordinator?.table;
+  if (table === undefined) return undefined;
+  const from = Math.max(range.from, log.lowestOffset, table.offset(group, log)?.offset ?? 0);
+  const to = Math.min(range.to, endOf(log, true));
+  return from < to && topics.countRecords(log, from, to) > 0 ? from : undefined;
+}
+
+export function describeRecord({ topic, partition }: PartitionReader, offset: number): string {
+  return `offset ${offset} of partition ${partition} of "${topic}"`;
+}
+
+function logsOf({ partitions }: Session, { topics }: Broker): PartitionReader[] {
+  return partitions.flatMap((partition) => topics.partition(partition) ?? []);
+}
