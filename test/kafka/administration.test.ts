@@ -80,7 +80,7 @@ describe("topics of Kafka's tools", () => {
     const settings = [
       ...[{ "no.such.setting": "1" }, { "retention.ms": "7d" }, { "segment.ms": "7d" }],
       ...[{ "segment.bytes": "3000000000" }, { preallocate: "1" }, { "cleanup.policy": "none" }],
-      ...[{ "remote.storage.enable": "true" }, { "min.insync.replicas": "2" }],
+      ...[{ "errors.deadletterqueue.group.enable": "true" }, { "min.insync.replicas": "2" }],
       ...[{ "delete.retention.ms": "-1" }, { "min.cleanable.dirty.ratio": "2" }],
       { "min.compaction.lag.ms": "2", "max.compaction.lag.ms": "1" },
     ];

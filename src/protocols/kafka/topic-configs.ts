@@ -87,11 +87,18 @@ const STORED: Readonly<Record<StoredSettingName, TopicConfig>> = {
   "remote.copy.lag.ms": config("long", 0),
   "remote.log.copy.disable": config("boolean", false),
   "remote.log.delete.on.disable": config("boolean", false),
-  "remote.storage.enable": missing("there is no remote storage"),
+  // Tiered storage is a server setting here, and covers all topics.
+  "remote.storage.enable": config("boolean", false),
   "segment.index.bytes": config("int", 10_485_760),
   "segment.jitter.ms": config("long", 0),
   "unclean.leader.election.enable": config("boolean", false),
 };
+
+/** Kafka 4 has removed these, but topics that are copied from older brokers still have them. */
+const LEGACY: ReadonlyMap<string, TopicConfig> = new Map([
+  ["message.downconversion.enable", config("boolean", true)],
+  ["message.format.version", config("string", "")],
+]);
 
 /**
  * Settings without a default in the list: ours, and Kafka's for tests with small segments.
@@ -100,6 +107,7 @@ const UNLISTED: ReadonlySet<string> = new Set([
   COMPACTION_ENABLED,
   "delete.when.empty",
   "erased.records",
+  "retention.unfinished",
   "schema.validation",
   "internal.segment.bytes",
 ]);
@@ -139,7 +147,7 @@ export function configProblem(
   votersCount: number,
 ): string | undefined {
   if (UNLISTED.has(name)) return undefined;
-  const known = TOPIC_CONFIGS.get(name);
+  const known = TOPIC_CONFIGS.get(name) ?? LEGACY.get(name);
   if (known === undefined) return unknownTopicSetting(name);
   const problem = known.problem(value.trim());
   if (problem !== undefined) return `${name} cannot be "${value}": ${problem}`;

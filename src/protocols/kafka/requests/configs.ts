@@ -159,18 +159,20 @@ export function topicConfigs(
     const known = TOPIC_CONFIGS.get(name);
     const isMajority = name === "min.insync.replicas";
     const fallback = isMajority ? inSyncMin(settings, votersCount) : (known?.value ?? "");
-    const own = settings[name];
-    const source = isInherited(settings, name) ? SOURCE.server : SOURCE.topic;
-    const defaults = { name, value: fallback, source: SOURCE.default };
+    const value = settings[name] ?? fallback;
+    // An inherited retention is reported as a default. MirrorMaker never copies a value from `SOURCE.server`, so
+    // the copy would get Kafka's seven days.
+    const isOwn = settings[name] !== undefined && !isInherited(settings, name);
+    const inForce = { name, value, source: isOwn ? SOURCE.topic : SOURCE.default };
     return {
       name,
-      value: own ?? fallback,
+      value,
       readOnly: false,
-      configSource: own === undefined ? SOURCE.default : source,
+      configSource: inForce.source,
       isSensitive: false,
       configType: known?.type ?? 0,
       // All values that the topic has or would have, the one in force first.
-      synonyms: own === undefined ? [defaults] : [{ name, value: own, source }, defaults],
+      synonyms: isOwn ? [inForce, { name, value: fallback, source: SOURCE.default }] : [inForce],
     };
   });
 }
