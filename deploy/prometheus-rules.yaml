@@ -145,6 +145,13 @@ groups:
           severity: warning
         annotations:
           summary: "The consumer group {{ $labels.group }} has {{ $value }} records in its dead-letter queue for {{ $labels.topic }}"
+      - alert: ProglogRetentionHeld
+        expr: max by (job, group, topic) (proglog_retention_held_seconds) > 3600
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.topic }} keeps records beyond its retention for {{ with $labels.group }}the consumer group {{ . }}{{ else }}its first consumer group{{ end }}; the oldest was appended {{ $value | humanizeDuration }} ago"
       - alert: ProglogConsumerStateDamaged
         expr: max by (job) (proglog_consumer_state_damaged) > 0
         for: 1m

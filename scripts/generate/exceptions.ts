@@ -74,6 +74,7 @@ export const WRAPPERS: readonly string[] = ["HeldBack", "Offsets"];
 /** Messages that occur only within requests, and follow their rules. */
 export const REQUEST_PARTS: readonly string[] = [
   "GroupRecord",
+  "JobPosition",
   "ScheduleChange",
   "WorkOutput",
   "WorkResult",
@@ -87,6 +88,7 @@ export const ENUM_FALLBACKS: Readonly<Record<string, string>> = {
   CompactionState: "disabled",
   GroupKind: "kafka",
   GroupLaneState: "failing",
+  JobState: "unknown",
   MemberRole: "voter",
   Role: "voter",
   // `searchQueryOf` refuses it.
@@ -123,12 +125,16 @@ const OF_CLUSTER: Exceptions = {
   "GroupTopic.postponed_lanes": { absent: "omitted" },
   "GroupTopic.settled": { absent: "omitted" },
   "GroupTopic.waits": { absent: "omitted" },
+  "JobReport.attempts": { absent: "omitted" },
+  "JobReport.error": { absent: "omitted" },
+  "JobReport.next_attempt_at_ms": { absent: "omitted" },
   "ListGroupsRequest.after_value": { absent: "omitted" },
   "ListGroupsRequest.contains": { absent: "omitted" },
   "ListGroupsRequest.descending": { absent: "omitted" },
   "ListGroupsRequest.sort": { absent: "omitted" },
   "ListGroupsResponse.matches": { absent: "omitted" },
   "ListGroupsResponse.problem": { absent: "omitted" },
+  "ListReadersResponse.holds": { absent: "omitted" },
   "ListReadersResponse.problem": { absent: "omitted" },
   "ListTransactionsRequest.in_topic": { json: "topic" },
   "Member.matched_index": { absent: "undefined" },
@@ -146,6 +152,7 @@ const OF_CLUSTER: Exceptions = {
   "Storage.tiering": { absent: "omitted" },
   "TopicTotals.compaction": { absent: "omitted" },
   "TopicTotalsPage.matches": { absent: "omitted" },
+  "WaitForJobsRequest.wait_ms": { max: "workWaitMsMax" },
   "Warning.critical": { name: "severity", json: "severity", ...flagAsWord("warning", "critical") },
 };
 

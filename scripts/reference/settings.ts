@@ -20,6 +20,8 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "segmentBytes",
     "retentionBytes",
     "retentionMs",
+    "topicRetentionMs",
+    "topicRetentionBytes",
     "retentionTotalBytes",
     "scrubBytesPerSecond",
     "compactionInterval",

@@ -3,13 +3,15 @@ import { CONSUMERS_TOPIC, GROUPS_TOPIC, MODERN_GROUPS_SETTINGS, systemClock } fr
 import type { Observer } from "#base";
 import { Consumers } from "#groups/consumers/driver";
 import { Coordinator, GroupService } from "#groups/kafka/driver";
-import { GroupAdmin, GroupMetrics } from "#groups/admin";
+import { GroupAdmin, GroupMetrics, GroupRetentionGuard, RemovalFence } from "#groups/admin";
 import { decodeAssignment } from "#protocols/kafka";
 import type { Gate, Topics, Transactions } from "#server/service";
 import type { Cluster } from "./cluster/cluster.ts";
 import type { AgentConfig } from "./config/settings.ts";
 import { groupMethods } from "./methods/group-methods.ts";
+import { jobMethods } from "./methods/job-methods.ts";
 import type { LeaderMethods } from "./methods/leader-methods.ts";
+import { topicMethods } from "./methods/topic-methods.ts";
 import type { TestSeam } from "./test-seam.ts";
 import { WorkRouter } from "./work/work-router.ts";
 
@@ -42,8 +44,10 @@ export function startGroups(
   const { replica, links, appendDrain, transfers } = cluster;
   const clock = seam?.clock ?? systemClock;
   const onLeaderChange = (listener: () => void): (() => void) => replica.onChange(listener);
+  const fence = new RemovalFence();
   const consumers = new Consumers({
     topics,
+    pinning: (topic, change) => fence.pinning(topic, change),
     deleteBefore: (offset) =>
       replica.retention.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
     changeTopic: (change) => replica.appends.changeTopic({ isOfServer: true, ...change }),
@@ -84,19 +88,33 @@ export function startGroups(
         observer,
       }),
   );
+  replica.retention.guardBy(new GroupRetentionGuard({ kafka: groups, consumers, fence }));
+  const holds = () => replica.retention.holds;
   const admin = new GroupAdmin({
     topics,
+    fence,
+    holds,
     consumers,
     kafka: groups,
     decodeAssignment,
     hasGate: gate !== undefined,
   });
   methods.register(groupMethods(admin, consumers));
+  methods.register(jobMethods(consumers, gate !== undefined));
+  methods.register(topicMethods(replica, consumers));
   cluster.onRewriteGroups((topic) =>
     topic === CONSUMERS_TOPIC ? consumers.rewrite() : groups.rewrite(),
   );
   const table = () => groups.running?.table;
-  const metrics = new GroupMetrics({ topics, consumers, table, decodeAssignment, observer });
+  const metrics = new GroupMetrics({
+    topics,
+    consumers,
+    table,
+    decodeAssignment,
+    holds,
+    clock,
+    observer,
+  });
   const work = new WorkRouter({
     replica,
     topics,
@@ -104,8 +122,12 @@ export function startGroups(
     consumers: {
       // A worker repeats its call at the next leader, and a poll would hold a transfer up.
       work: (request, caller) => consumers.work(request, caller),
-      schedule: (request, caller) =>
-        transfers.admit(() => consumers.schedule(request, caller), caller.signal),
+      schedule: (request, caller) => {
+        // Delayed records share their entries with the progress of groups, and must not use its part of the reserve.
+        const full = replica.appends.admitsProgress ? replica.appends.admission() : undefined;
+        if (full !== undefined) return Promise.reject(full);
+        return transfers.admit(() => consumers.schedule(request, caller), caller.signal);
+      },
     },
     appendDrain,
     olderServers: (level) => links.below(level),

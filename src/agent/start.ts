@@ -46,13 +46,13 @@ import { LeaderMethods } from "./methods/leader-methods.ts";
 import { MemberMethods } from "./methods/member-methods.ts";
 import { deleteTopicMethod } from "./methods/delete-topic.ts";
 import { partitionOf } from "./methods/request-fields.ts";
-import { topicMethods } from "./methods/topic-methods.ts";
 import { transactionMethods } from "./methods/transaction-methods.ts";
 import { AppendSpans, hearingSyncs, startObservation } from "./observation.ts";
 import type { Observation } from "./observation.ts";
 import { ReleasedReplica } from "./released/replica.ts";
 import { DivergenceMarker } from "./cluster/divergence-marker.ts";
 import { HistoryCheck } from "./cluster/history-check.ts";
+import { configureNewTopics } from "./cluster/new-topics.ts";
 import { clusterStatusOf, membersWithout } from "./report/cluster-status.ts";
 import { logGauges } from "./report/gauges.ts";
 import { PeerReports } from "./report/peer-reports.ts";
@@ -113,6 +113,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   const addresses = await openPorts(startup, cluster, listeners);
   const gossip = await joinOthers(startup, storage, cluster, listeners, addresses);
   const { whenReady, whenClosing } = beginServing(startup, listeners);
+  stops.started(() => services.methods.endWaits());
 
   const close = (): Promise<void> => stops.stop();
   startup.seam?.attach({
@@ -291,6 +292,7 @@ async function startCluster(
   stops.started(() => cluster.close());
   await archiving?.follow(cluster.replica, options.signal);
   stops.started(() => (state.hasServed ? archiving?.finish() : archiving?.close()));
+  configureNewTopics(cluster.replica, config, observer);
   await seedRetention(cluster.replica, config, observer);
   options.signal?.throwIfAborted();
   return cluster;
@@ -350,7 +352,6 @@ function startServices(
     clock,
   });
   methods.register(new MemberMethods(cluster).handlers);
-  methods.register(topicMethods(replica));
   methods.register(deleteTopicMethod({ replica, methods, registry }));
   methods.register(archiveMethods(replica, data.log));
   methods.register(transactionMethods(replica, seam?.clock ?? clock));

@@ -8,6 +8,7 @@
 import { hashBytes } from "./consumer/hash.ts";
 import { rejected } from "./errors.ts";
 import { topicNameCharsMax } from "./limits.ts";
+import { keepsUnfinished } from "./retention.ts";
 import type { TopicLookup, TopicSettings } from "./topic.ts";
 
 /** The sources, with commas. Clients see it, so that a mirror or an export of the topic has it too. */
@@ -225,6 +226,7 @@ export function withoutShownExpiry(settings: TopicSettings): TopicSettings {
 
 /** Whether the server has created the topic, and no administrator has decided how long it is kept. */
 export function mayExpire(settings: TopicSettings): boolean {
+  if (keepsUnfinished(settings)) return false;
   const policy = settings["cleanup.policy"] ?? "delete";
   return CREATED in settings && !("retention.ms" in settings) && policy.includes("delete");
 }

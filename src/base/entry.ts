@@ -77,6 +77,9 @@ export const PRODUCER_EXPIRY_LEVEL = 7;
 /** The level of a log whose servers may have sorted segments, and whose archive may have sorted packs. */
 export const SORTED_LEVEL = 7;
 
+/** `retention.unfinished=keep`, which an older leader would ignore. */
+export const KEEP_UNFINISHED_LEVEL = 7;
+
 /** The types of frames that exist only in a log's files. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);
 

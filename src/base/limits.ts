@@ -191,6 +191,12 @@ export const workOutputsBytesMax: number = 1 * MiB;
 export const workRecordsBytesMax: number = 1536 * KiB;
 /** The time that a call waits for a lease. */
 export const workWaitMsMax = 30_000;
+/** The jobs in one call of `WaitForJobs`, and how long such a call of a client waits before it is renewed. */
+export const waitedJobsPerCallMax = 500;
+export const jobWaitMs = 20_000;
+/** A client sends so many of those calls for a group immediately. Each further one collects jobs for one step longer. */
+export const promptJobWaitsMax = 4;
+export const jobWaitLingerStepMs = 2;
 /** The duration of a lease. */
 export const leaseMsDefault = 30_000;
 export const leaseMsMin = 1_000;

@@ -3,7 +3,7 @@
  * keep all records, and the settings of a topic delete all, as in Kafka. So each use of 0 gets a
  * warning, and `unlimited` means the same in both.
  */
-import type { TopicSettings } from "./topic.ts";
+import type { TopicSettings, TopicState } from "./topic.ts";
 
 /** Milliseconds or bytes. `Infinity` is the same as `"unlimited"`. */
 export type RetentionLimit = number | "unlimited";
@@ -37,4 +37,41 @@ export function zeroDeletesAll(setting: string, topic?: string): string {
 /** The warning for a flag, a variable or an option that is 0. */
 export function zeroKeepsAll(source: string): string {
   return `${source}: 0 means no limit. Write unlimited instead, because 0 deletes all records in the settings retention.ms and retention.bytes of a topic`;
+}
+
+export const RETENTION_UNFINISHED = "retention.unfinished";
+
+/** Whether age and size limits delete a record only after every group of the topic has finished it. */
+export function keepsUnfinished(settings: TopicSettings | undefined): boolean {
+  return settings?.[RETENTION_UNFINISHED] === "keep";
+}
+
+/** The setting that the option `keepUnfinished` stands for. */
+export function unfinishedSetting(keeps: boolean): TopicSettings {
+  return { [RETENTION_UNFINISHED]: keeps ? "keep" : "delete" };
+}
+
+/** The group has finished all records of a partition below `offset`. */
+export interface GroupProgress {
+  readonly group: string;
+  readonly offset: number;
+}
+
+/** The progress of each group of a topic. */
+export type ProgressLookup = (topic: TopicState, partition: number) => readonly GroupProgress[];
+
+/** What the leader's retention needs from the consumer groups. */
+export interface RetentionGuard {
+  /** For planning: it can include uncommitted progress. Rejects unless both kinds of groups can be loaded. */
+  estimate(): Promise<ProgressLookup>;
+  /** For logging: it omits the groups that are not loaded. */
+  readonly loadedProgress: ProgressLookup;
+  /**
+   * Calls `propose` with the committed progress, which is valid only until its first `await`. Resets and new groups
+   * of these topics wait until it settles. Rejects like `estimate`.
+   */
+  removing(
+    topics: ReadonlySet<string>,
+    propose: (progressOf: ProgressLookup) => Promise<void>,
+  ): Promise<void>;
 }

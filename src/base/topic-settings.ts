@@ -107,6 +107,7 @@ export function settingInteger(text: string, bits: 32 | 64): bigint | undefined 
 type EffectiveSettingName =
   | "retention.ms"
   | "retention.bytes"
+  | "retention.unfinished"
   | "max.message.bytes"
   | "cleanup.policy"
   | "message.timestamp.type"
@@ -236,6 +237,12 @@ export const EFFECTIVE_SETTINGS: Readonly<Record<EffectiveSettingName, Effective
     what: "a number of bytes, or -1 or unlimited to keep everything",
     substitute: within(-1, Number.MAX_SAFE_INTEGER),
   },
+  "retention.unfinished": {
+    type: "string",
+    fallback: "delete",
+    parse: (value) => oneOf(value, ["delete", "keep"]),
+    what: '"delete" or "keep"',
+  },
   "max.message.bytes": {
     type: "int",
     fallback: String(batchBytesMax),
@@ -353,8 +360,8 @@ function checkValue(name: string, value: unknown): string {
 }
 
 /** A topic can have any text under these names, from a release in which they had no effect. */
-function isCheckedWhenNew(name: string): name is typeof SCHEMA_VALIDATION | typeof ERASED_RECORDS {
-  return name === SCHEMA_VALIDATION || name === ERASED_RECORDS;
+function isCheckedWhenNew(name: string): name is EffectiveSettingName {
+  return name === SCHEMA_VALIDATION || name === ERASED_RECORDS || name === "retention.unfinished";
 }
 
 /** Throws `INVALID_ARGUMENT` for a value that the setting does not accept. */

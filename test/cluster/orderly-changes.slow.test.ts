@@ -64,6 +64,13 @@ const REQUESTS: {
   TryCancel: (stage, id) => stage.pending(id),
   ListRefusals: () => ({ log: TOPIC }),
   ListGroups: () => ({}),
+  GetJobState: () => ({ log: TOPIC, group: "jobs", partition: 0, offset: 0 }),
+  WaitForJobs: () => ({
+    log: TOPIC,
+    group: "jobs",
+    jobs: [{ partition: 0, offset: 0 }],
+    waitMs: 5,
+  }),
   ListReaders: () => ({ topics: [TOPIC] }),
   DescribeGroup: (stage, id) => stage.group(id),
   ResetGroup: async (stage, id) => ({ ...(await stage.group(id)), to: "end" }),

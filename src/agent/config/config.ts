@@ -246,6 +246,10 @@ function finish({ given, problems }: Gathered, defaults: Partial<AgentConfig> = 
       problems.push(`${from.source}: ${isSecret ? "the value" : shown(from.value)} ${issue}`);
     }
   }
+  if (!given.has("kafkaTopicRetentionMs")) config.kafkaTopicRetentionMs ||= config.topicRetentionMs;
+  if (!given.has("kafkaTopicRetentionBytes")) {
+    config.kafkaTopicRetentionBytes ||= config.topicRetentionBytes;
+  }
   if (problems.length === 0) problems.push(...conflictsOf(config as unknown as AgentConfig));
   if (problems.length > 0) {
     const cause = new AggregateError(problems.map((problem) => new Error(problem)));

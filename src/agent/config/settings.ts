@@ -102,6 +102,9 @@ export interface AgentConfig {
   /** Of the topic `default`. 0: no limit, for both. */
   readonly retentionBytes: number;
   readonly retentionMs: number;
+  /** The defaults for new topics. 0: no limit, for both. */
+  readonly topicRetentionMs: number;
+  readonly topicRetentionBytes: number;
   /** Of all topics together. 0: no limit. */
   readonly retentionTotalBytes: number;
   /** 0: off. */
@@ -238,10 +241,12 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   kafkaTopicRetentionMs: retention(
     "duration",
     "default retention.ms for topics that Kafka clients create, like 7d",
+    "topic-retention-ms",
   ),
   kafkaTopicRetentionBytes: retention(
     "size",
     "default retention.bytes, per partition, for topics that Kafka clients create",
+    "topic-retention-bytes",
   ),
   kafkaGroupDelay: {
     argument: "<duration>",
@@ -432,6 +437,14 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     "duration",
     "delete records of the default topic that are older than this, like 7d. " +
       "Only for a new log; to change it later, use proglog cluster set",
+  ),
+  topicRetentionMs: retention(
+    "duration",
+    "default retention.ms for new topics, like 7d, except dead-letter queues. The leader's value applies",
+  ),
+  topicRetentionBytes: retention(
+    "size",
+    "default retention.bytes, per partition, for new topics, except dead-letter queues. The leader's value applies",
   ),
   retentionTotalBytes: retention(
     "size",
@@ -634,10 +647,14 @@ function size(description: string, usualBytes: number, schema = values.bytes(0))
   return { argument: "<size>", description, schema, fallback: () => usualBytes, fallbackText };
 }
 
-function retention(by: "duration" | "size", description: string): Setting<number> {
+function retention(
+  by: "duration" | "size",
+  description: string,
+  fallbackText = "unlimited",
+): Setting<number> {
   const schema = by === "size" ? values.retentionSize : values.retentionDuration;
   const type = { argument: `<${by}>`, schema, isRetention: true };
-  return { ...type, description, fallback: () => 0, fallbackText: "unlimited" };
+  return { ...type, description, fallback: () => 0, fallbackText };
 }
 
 /** `dataDir` → `data-dir`: the key in a file, and with two hyphens the flag. */

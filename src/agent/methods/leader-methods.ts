@@ -1,7 +1,7 @@
 import { CLUSTER_METHODS, CONTROL_METHODS } from "#api/codecs";
 import { isLeaderMethod, METHOD_NAMES, METHODS } from "#api/methods";
 import type { ControlRequest, ControlResponse, LeaderMethodName } from "#api/methods";
-import { assert, ProglogError } from "#base";
+import { assert, KEEP_UNFINISHED_LEVEL, keepsUnfinished, onAbort, ProglogError } from "#base";
 import type { Clock, ConfigurationMember, Observer } from "#base";
 import { changeOrTimeout } from "#cluster/replica";
 import type { Replica } from "#cluster/replica";
@@ -57,11 +57,18 @@ export class LeaderMethods implements ClusterControl {
   readonly #deps: LeaderMethodsDeps;
   readonly #sender: CommandSender;
   readonly #handlers: SomeHandlers = {};
+  readonly #stopping = new AbortController();
 
   constructor(deps: LeaderMethodsDeps) {
     this.#deps = deps;
     this.#sender = new CommandSender(deps.calls, deps.clock, deps.observer);
     deps.calls.handle("control", (payload) => this.#answer(decodeForwardedCall(payload)));
+    deps.calls.handle("longPoll", (payload) => this.#answer(decodeForwardedCall(payload)));
+  }
+
+  /** Rejects present and later long polls, which would delay a graceful shutdown. */
+  endWaits(): void {
+    this.#stopping.abort();
   }
 
   /** All parts register before the ports open, so no command arrives before its handler. */
@@ -86,7 +93,22 @@ export class LeaderMethods implements ClusterControl {
     }
   }
 
-  async ask<Name extends LeaderMethodName>(
+  ask<Name extends LeaderMethodName>(
+    name: Name,
+    request: ControlRequest<Name>,
+    access?: CallAccess,
+    signal?: AbortSignal,
+  ): Promise<ControlResponse<Name>> {
+    if (METHODS[name].longPoll !== true) return this.#ask(name, request, access, signal);
+    return new Promise((resolve, reject) => {
+      const release = onAbort(this.#stopping.signal, () =>
+        reject(new ProglogError("UNAVAILABLE", "the server is stopping", { notAppended: true })),
+      );
+      this.#ask(name, request, access, signal).finally(release).then(resolve, reject);
+    });
+  }
+
+  async #ask<Name extends LeaderMethodName>(
     name: Name,
     request: ControlRequest<Name>,
     access?: CallAccess,
@@ -136,13 +158,17 @@ export class LeaderMethods implements ClusterControl {
     // This throws for other partitions of `default`: a leader of 0.2.0 would use partition 0.
     partitionOf(request);
     const { topicsRefusal } = this.#deps.replica.levels;
-    const { scope, slow = false, ofPrograms } = METHODS[name];
+    const { scope, slow = false, ofPrograms, longPoll = false } = METHODS[name];
     const { encodeRequest, decodeResponse } = CONTROL_METHODS[name];
     const isOfTopics = scope === "topic" || topicOf(request) !== undefined;
     // A leader of an earlier version would ignore the topic, and for example delete records of `default`.
     if (isOfTopics && topicsRefusal !== undefined) throw topicsRefusal;
     const log = topicOf(request) ?? "";
-    const { creator = "" }: CommonFields = request;
+    const { creator = "", settings, waitMs = 0 }: CommonFields = request;
+    // An older leader would store the setting, and go on deleting unfinished records.
+    const tooEarly =
+      keepsUnfinished(settings) && this.#deps.replica.levels.refusal(KEEP_UNFINISHED_LEVEL);
+    if (tooEarly) throw tooEarly;
     const named = creator === "" ? undefined : { subject: creator, peer: "" };
     // Only the leader finds out which topics these affect.
     const findsTopics = ["EraseRecords", "EraseKey", "GiveUpRecords"].includes(name);
@@ -158,6 +184,10 @@ export class LeaderMethods implements ClusterControl {
         request: encodeRequest({ ...request, log }),
         caller,
       });
+      if (longPoll) {
+        const options = { timeoutMs: waitMs + baseLimits.controlTimeoutMs };
+        return this.#deps.calls.call(leader, "longPoll", payload, options);
+      }
       const subject = access?.caller.subject ?? creator;
       return this.#sender.send(leader, payload, subject, timeoutMs, ofPrograms);
     };
@@ -218,6 +248,8 @@ export class LeaderMethods implements ClusterControl {
     if (name === "GetStatus") return handler(request, access, signal);
     // A new leader can decide as soon as it has committed an entry.
     await this.#leadingOr(() => !replica.decides);
+    // A transfer waits for admitted calls. These only read, and fail with `NOT_LEADER` if it overtakes them.
+    if (name === "GetJobState" || name === "WaitForJobs") return handler(request, access, signal);
     return transfers.admit(async () => {
       if (!replica.isLeading) throw replica.appends.notLeader();
       if (METHODS[name].changes && METHODS[name].ofPrograms === undefined) {

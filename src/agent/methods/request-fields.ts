@@ -1,10 +1,12 @@
 /** Which topic and partition the request of an operator names. */
-import type { TopicPartition } from "#base";
+import type { TopicPartition, TopicSettings } from "#base";
 import { leaderTarget } from "#cluster/replica";
 import { partitionIn } from "#server/service";
 
 /** The fields that are read before a request reaches its handler. A request has some of them. */
 export interface CommonFields {
+  readonly settings?: TopicSettings | undefined;
+  readonly waitMs?: number | undefined;
   readonly log?: string | undefined;
   readonly name?: string | undefined;
   readonly topic?: string | undefined;

@@ -3,19 +3,29 @@ import type { ControlRequest, ControlResponse } from "#api/methods";
 import { retentionOf } from "#base";
 import type { RetentionSettings } from "#base";
 import type { Replica } from "#cluster/replica";
+import type { Consumers } from "#groups/consumers/driver";
 import { partitionNamed } from "#storage/log";
 import type { SomeHandlers } from "./leader-methods.ts";
 import { partitionOf, topicOf } from "./request-fields.ts";
 
-export function topicMethods(replica: Replica): SomeHandlers {
+export function topicMethods(
+  replica: Replica,
+  consumers: Pick<Consumers, "ensureDeadTopic">,
+): SomeHandlers {
   return {
     CreateTopic: (request) => changeTopic(replica, "create", request),
-    SetTopic: (request) => changeTopic(replica, "set", request),
+    SetTopic: async (request) => {
+      await consumers.ensureDeadTopic(request.name);
+      return changeTopic(replica, "set", request);
+    },
     TruncateTopic: async ({ name }, _access, signal) => {
       const ends = await replica.retention.truncateTopic(name, signal);
       return { partitions: ends.map((lowest, partition) => ({ partition, lowest })) };
     },
-    SetRetention: (request) => setRetention(replica, request),
+    SetRetention: async (request) => {
+      await consumers.ensureDeadTopic(partitionOf(request).topic);
+      return setRetention(replica, request);
+    },
     DeleteBefore: (request) => deleteBefore(replica, request),
   };
 }

@@ -194,18 +194,19 @@ function* ofDisk(status: ClusterStatus, facts: ServerFacts, views: Views): Warni
   const free = `The disk of ${name} has ${size(freeBytes)} free.`;
   const { reclaim } = facts;
   const makeRoom = roomAdvice(views, { mayReclaim: mayReclaim(reclaim) });
+  const held = heldText(facts.readings);
   if (freeBytes < reserveBytes) {
     const missing = size(reserveBytes - freeBytes, Math.ceil);
     yield critical(
       "disk-full",
-      `${free} Appends are rejected until it has ${size(reserveBytes)}. It needs ${missing} more. ${reclaimText(reclaim)}`,
+      `${free} Appends are rejected until it has ${size(reserveBytes)}. It needs ${missing} more. ${reclaimText(reclaim)}${held}`,
       makeRoom,
     );
   } else if (freeBytes < Math.max(limits.diskLowBytes, 2 * reserveBytes)) {
     const deleted = (reclaim?.bytes ?? 0) > 0 ? ` ${reclaimText(reclaim)}` : "";
     yield warning(
       "disk-low",
-      `${free} Below ${size(reserveBytes)}, appends are rejected.${deleted}`,
+      `${free} Below ${size(reserveBytes)}, appends are rejected.${deleted}${held}`,
       makeRoom,
     );
   }
@@ -604,6 +605,15 @@ function* ofGroups(readings: ServerFacts["readings"]): Warnings {
       "Read them, correct the cause, and send them again with proglog group redrive.",
     );
   }
+}
+
+/** Names the group that has kept records beyond their retention the longest. Only the leader knows it. */
+function heldText(readings: ServerFacts["readings"]): string {
+  const [oldest] = readings.series("retention_held_seconds").toSorted((a, b) => b.value - a.value);
+  if (oldest === undefined) return "";
+  const { group, topic } = oldest.labels;
+  const cause = group ? `the group ${group} has not finished them` : "it has no group";
+  return ` The topic ${topic} keeps records beyond its retention, the oldest for ${duration(1_000 * oldest.value)}, because ${cause}.`;
 }
 
 type Samples = ReturnType<ServerFacts["readings"]["series"]>;

@@ -1,7 +1,7 @@
 /** One row for each method of `cluster.v1.Cluster`: what the proto file does not say. */
-import { checkPendingCall, checkTopicNames, invalid } from "#base";
+import { checkConsumerName, checkPendingCall, checkTopicNames, invalid } from "#base";
 import type { ControlMethods } from "#base";
-import { letterRangesMax } from "../../base/limits.ts";
+import { letterRangesMax, waitedJobsPerCallMax, workWaitMsMax } from "../../base/limits.ts";
 
 export type ControlMethodName = keyof ControlMethods;
 
@@ -47,6 +47,8 @@ export interface Method<Name extends ControlMethodName> {
   readonly slow?: true;
   /** Programs call it for single records, so it is not logged. The word is the size that its answer can have. */
   readonly ofPrograms?: "small" | "large";
+  /** It waits for up to `waitMs` of its request, so nothing else may wait for it. */
+  readonly longPoll?: true;
   /** It may change a topic in which the server stores its own state. */
   readonly allowsInternal?: true;
   /** Checks what the types of the fields cannot say, before any handler or other server gets the request. */
@@ -79,6 +81,13 @@ const CHANGES_PENDING = {
   changes: true,
   ofPrograms: "small",
   anyOrigin: true,
+} as const;
+const READS_JOBS = {
+  scope: "records",
+  permission: "consume",
+  changes: false,
+  ofPrograms: "small",
+  errors: [404, 429],
 } as const;
 const OF_SERVER = { scope: "server", changes: false } as const;
 
@@ -186,6 +195,21 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     http: "POST /v1/groups/change",
     errors: [404, 409, 429],
   },
+  GetJobState: {
+    ...READS_JOBS,
+    checked: (request) => {
+      checkConsumerName(request.group);
+      return request;
+    },
+    http: "GET /v1/jobs/state",
+  },
+  WaitForJobs: {
+    ...READS_JOBS,
+    longPoll: true,
+    checked: withValidJobs,
+    http: "POST /v1/jobs/wait",
+    anyOrigin: true,
+  },
 
   ListTransactions: {
     scope: "cluster",
@@ -235,6 +259,15 @@ function withTopicNames(request: ControlRequest<"ListReaders">): ControlRequest<
 function withValidId(request: ControlRequest<"TryCancel">): ControlRequest<"TryCancel"> {
   checkPendingCall(request.log, request.id);
   return request;
+}
+
+function withValidJobs(request: ControlRequest<"WaitForJobs">): ControlRequest<"WaitForJobs"> {
+  const { group, jobs = [], waitMs = 0 } = request;
+  checkConsumerName(group);
+  if (waitMs > workWaitMsMax)
+    throw invalid(`"wait_ms" must be at most ${workWaitMsMax}, not ${waitMs}`);
+  if (jobs.length > 0 && jobs.length <= waitedJobsPerCallMax) return request;
+  throw invalid(`"jobs" must have from 1 to ${waitedJobsPerCallMax} positions, not ${jobs.length}`);
 }
 
 function withPositionOrOrder(request: ControlRequest<"ResetGroup">): ControlRequest<"ResetGroup"> {

@@ -22,6 +22,8 @@ export type GroupLaneState = "running" | "postponed" | "failing";
 /** Which records wait for each other: those of one key, those of one partition, or none. */
 export type GroupOrder = "key" | "partition" | "none";
 
+export type JobState = "waiting" | "active" | "retrying" | "finished" | "dead" | "unknown";
+
 /** What happened to the record at `offset`. The records of the lease below it are done. */
 export type WorkOutcome = "done" | "fail" | "reject" | "release" | "extend";
 
@@ -695,6 +697,20 @@ export interface TopicReader {
   readonly lagRecords: number;
 }
 
+/** An unfinished record that retention would have deleted without `retention.unfinished=keep`. */
+export interface RetentionHold {
+  /** The topic name. */
+  readonly topic: string;
+  /** The group that has not finished the record. Empty if the topic has no group. */
+  readonly group: string;
+  /** The record's partition. */
+  readonly partition: number;
+  /** The record's offset. */
+  readonly offset: number;
+  /** When the record was appended, in milliseconds since 1970. */
+  readonly sinceMs: number;
+}
+
 export interface TopicReaders {
   /** By topic, in the order of the request, and then by group. */
   readonly readers: readonly TopicReader[];
@@ -702,6 +718,8 @@ export interface TopicReaders {
   readonly incomplete: readonly string[];
   /** Set if worker groups are missing from the list because their state is corrupt. Describes the problem. */
   readonly problem?: string;
+  /** For each topic that keeps unfinished records beyond a retention limit: the oldest of them. */
+  readonly holds?: readonly RetentionHold[];
 }
 
 export interface DescribeGroupRequest {
@@ -960,6 +978,53 @@ export interface ChangeGroupResponse {
   readonly discarded: number;
 }
 
+export interface GetJobStateRequest {
+  /** Required. The group name. */
+  readonly group: string;
+  /** Can be absent if the topic has only one. */
+  readonly partition?: number | undefined;
+  /** Required. The record's offset. */
+  readonly offset: number;
+}
+
+/** What has become of a record in a worker group. */
+export interface JobReport {
+  /** `unknown` if there is no such record, if the group has skipped it, or if the evidence has been deleted. */
+  readonly state: JobState;
+  /** The record's partition. */
+  readonly partition: number;
+  /** The record's offset. */
+  readonly offset: number;
+  /** The attempts so far, including a running one. Absent for a finished record. */
+  readonly attempts?: number;
+  /** The last error. That of a dead letter needs the permission `consume` for the dead-letter queue. */
+  readonly error?: string;
+  /** For a retrying or postponed record: when its next attempt is due, in milliseconds since 1970. */
+  readonly nextAttemptAtMs?: number;
+}
+
+/** Where a record was appended. */
+export interface JobPosition {
+  /** Can be absent if the topic has only one. */
+  readonly partition?: number | undefined;
+  /** Required. The record's offset. */
+  readonly offset: number;
+}
+
+export interface WaitForJobsRequest {
+  /** Required. The group name. */
+  readonly group: string;
+  /** From 1 to 500 records. */
+  readonly jobs?: readonly JobPosition[] | undefined;
+  /** The longest wait, at most 30,000. Default: no wait. */
+  readonly waitMs?: number | undefined;
+}
+
+export interface EndedJobs {
+  /** The requested records that are finished, dead or unknown. Empty if the wait has timed out. */
+  readonly jobs: readonly JobReport[];
+}
+
 export interface ListTransactionsRequest {
   /** Only transactions with records in this topic, and only its partitions. Empty: all. */
   readonly inTopic?: string | undefined;
@@ -1205,7 +1270,7 @@ export interface HeldRange {
 
 /** Why records of the group are not delivered. Servers up to version 0.3.0 never send it. */
 export interface WorkWait {
-  /** "paused", "keys-full", "slow-handler", "open-transaction" or "unreadable". Later versions can have more. */
+  /** "paused", "keys-full", "slow-handler", "open-transaction", "unreadable" or "records-deleted". Later versions can have more. */
   readonly reason: string;
   /** A sentence with the details and the remedy. */
   readonly message: string;
@@ -1309,6 +1374,10 @@ export interface ControlMethods {
   SkipRecord: { readonly request: SkipRecordRequest; readonly response: SkipRecordResponse };
   /** Pauses or resumes a group, retries waiting records, or redrives or discards selected dead letters. The first call raises the log to feature level 5. */
   ChangeGroup: { readonly request: ChangeGroupRequest; readonly response: ChangeGroupResponse };
+  /** Returns the state of a record in a worker group. It needs the permission `consume`. */
+  GetJobState: { readonly request: GetJobStateRequest; readonly response: JobReport };
+  /** Waits until at least one of some records is finished, dead or unknown. It needs the permission `consume`. */
+  WaitForJobs: { readonly request: WaitForJobsRequest; readonly response: EndedJobs };
   /** Lists open Kafka transactions, oldest first. */
   ListTransactions: { readonly request: ListTransactionsRequest; readonly response: OpenTransactions };
   /** Aborts an open transaction and fences its producer, as the timeout would. */

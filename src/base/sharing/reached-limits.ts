@@ -44,6 +44,7 @@ const REMEDIES = {
   consumer_letters: "Redrive or discard the dead letters between those that were chosen.",
   consumer_polls: "Stop workers that are not needed.",
   consumer_calls: "Use fewer workers with a higher concurrency.",
+  job_waits: "Wait for fewer jobs at a time.",
   dedupe_ids:
     "Shorten dedupeMs in the topic with the most ids, which the leader logs in table.nearly-full.",
   delayed_topics: "Delete topics that are not used.",

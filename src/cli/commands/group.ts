@@ -18,6 +18,7 @@ import {
   wholeNumber,
 } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
+import { addJobCommand } from "../job-state.ts";
 import { heldInGroup, printWithHeld } from "../open-transactions.ts";
 import { subcommandsOf } from "../operator.ts";
 import type { OperatorContext } from "../operator.ts";
@@ -134,6 +135,7 @@ export function define(command: Command, run: Run): void {
     ),
     { isRequired: true },
   );
+  addJobCommand(command, run);
 
   const addForLetters = subcommandsOf<LetterOptions>(command, run);
   withLetters(

@@ -14,6 +14,7 @@ import {
   storedSettings,
   topicSettingNotices,
   UINT32_MAX,
+  unfinishedSetting,
 } from "#base";
 import type { TopicSettings } from "#clients/node";
 import { connectTo, topicName, wholeNumber } from "../client-options.ts";
@@ -31,17 +32,19 @@ import {
   type PendingOptions,
   pendingText,
 } from "../pending.ts";
+import { holdIn, holdText } from "../retention-hold.ts";
 import type { Run } from "../run.ts";
 import { currentTopic, findTopic } from "../topic-shape.ts";
 
 interface TopicOptions extends PendingOptions, RetentionOptions {
   readonly partitions?: number;
   readonly compact?: boolean;
+  readonly keepUnfinished?: boolean;
   readonly force?: boolean;
 }
 
 const NOTHING_TO_SET =
-  "there is nothing to change: give --partitions, --retention, --retention-bytes, --compact or --set";
+  "there is nothing to change: give --partitions, --retention, --retention-bytes, --keep-unfinished, --compact or --set";
 
 export function define(command: Command, run: Run): void {
   command.addHelpText(
@@ -136,12 +139,16 @@ export function define(command: Command, run: Run): void {
         throw invalid(message);
       }
       const topic = await client.describeTopic(name, { signal });
-      const [held, delayed] = await Promise.all([
+      const [held, delayed, hold] = await Promise.all([
         heldInTopic(context, options, topic),
         pendingIn(context, client, topic),
+        holdIn(context, topic),
       ]);
-      const text = described(topic) + (delayed ? `\n\n${pendingText(name, delayed)}` : "");
-      printWithHeld(context, { json: { ...topic, ...(delayed && { delayed }) }, text }, held);
+      const text = [described(topic), hold && holdText(hold), delayed && pendingText(name, delayed)]
+        .filter((paragraph) => paragraph !== undefined)
+        .join("\n\n");
+      const json = { ...topic, ...(delayed && { delayed }), ...(hold && { hold }) };
+      printWithHeld(context, { json, text }, held);
     },
   );
 
@@ -190,6 +197,10 @@ function addSettings(command: Command, partitions: string): void {
         "remove the oldest records of a partition that is larger than this, like 10GB, or unlimited",
       ),
     )
+    .option(
+      "--keep-unfinished",
+      "let retention remove a record only after every group has finished it",
+    )
     .option("--compact", "enable log compaction: keep only the latest record for each key")
     .option(
       "--set <name=value>",
@@ -232,10 +243,16 @@ function settingsOf(options: TopicOptions, present: TopicSettings): TopicSetting
   return { "cleanup.policy": deletes ? "compact,delete" : "compact", ...enabled, ...given };
 }
 
-function givenSettings({ retention, retentionBytes, set }: TopicOptions): TopicSettings {
+function givenSettings({
+  retention,
+  retentionBytes,
+  keepUnfinished,
+  set,
+}: TopicOptions): TopicSettings {
   return {
     ...(retention !== undefined && { "retention.ms": limitOf(retention) }),
     ...(retentionBytes !== undefined && { "retention.bytes": limitOf(retentionBytes) }),
+    ...(keepUnfinished === true && unfinishedSetting(true)),
     ...set,
   };
 }

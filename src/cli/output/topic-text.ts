@@ -1,5 +1,12 @@
 /** Topics as `topic list` and `topic describe` print them. */
-import { compactionOf, deferredUntilOf, recordsIn, retentionOf, storedSettings } from "#base";
+import {
+  compactionOf,
+  deferredUntilOf,
+  keepsUnfinished,
+  recordsIn,
+  retentionOf,
+  storedSettings,
+} from "#base";
 import type { PartitionCompaction, TopicInfo } from "#base";
 import { table } from "./table.ts";
 import { counted } from "./words.ts";
@@ -42,7 +49,8 @@ function retentionInWords(topic: TopicInfo): string {
   const age = retentionMs < 0 ? "" : `${retentionMs} ms`;
   const size = retentionBytes < 0 ? "" : `${retentionBytes} bytes`;
   const forEver = age + size === "" && state !== "enabled" ? "for ever" : "";
-  return [age, size, forEver, STATES[state]].filter((part) => part !== "").join(", ");
+  const kept = keepsUnfinished(topic.settings) ? "keeps unfinished" : "";
+  return [age, size, forEver, kept, STATES[state]].filter((part) => part !== "").join(", ");
 }
 
 /** Why a topic with the policy `compact` has no rounds or late ones, and what to do; undefined for all others. */

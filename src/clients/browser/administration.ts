@@ -1,14 +1,27 @@
 /** The transport of `Admin` over HTTP, and the descriptions of topics. */
 import { checkTopicName, type TopicInfo } from "#base";
-import type { AdminPorts } from "#clients/core";
-import { fromJson, httpRequestOf, responseFromJson } from "#api/methods";
+import { type AdminPorts, JobCalls } from "#clients/core";
+import { fromJson, httpRequestOf, METHODS, responseFromJson } from "#api/methods";
 import { bodyOf, type Endpoint } from "./endpoint.ts";
+
+const jobCalls = new WeakMap<Endpoint, JobCalls>();
+
+/** The same object for all topics of a client, so that their waits share calls. */
+export function jobsOf(endpoint: Endpoint): JobCalls {
+  const jobs = jobCalls.get(endpoint) ?? new JobCalls(adminPorts(endpoint));
+  jobCalls.set(endpoint, jobs);
+  return jobs;
+}
 
 export function adminPorts(endpoint: Endpoint): AdminPorts {
   return {
     warnings: endpoint.warnings,
     async call(name, request, signal) {
       const { path, body } = httpRequestOf(name, request);
+      if (body !== undefined && METHODS[name].longPoll) {
+        const attempt = () => endpoint.postOnce(path, body, signal);
+        return responseFromJson(name, await endpoint.retrying(attempt, { signal, follow: true }));
+      }
       const json = await (body === undefined
         ? endpoint.get(path, signal, bodyOf)
         : endpoint.post(path, body, signal));

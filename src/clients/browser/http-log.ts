@@ -4,6 +4,7 @@ import {
   type ClosableStream,
   DEFAULT_TOPIC,
   endByError,
+  type JobPosition,
   offsetOutOfRange,
   ProglogError,
   reportIncomplete,
@@ -22,6 +23,7 @@ import {
   type DecodingTableOptions,
   isBeyondEnd,
   isScheduled,
+  type JobStatus,
   type KnownOffsets,
   neededEnd,
   type OwnEnd,
@@ -34,6 +36,7 @@ import {
   type ScheduleAnswer,
   type ScheduleOptions,
   SCHEDULING_OPTIONS,
+  type WaitForJobOptions,
   withScheduleFields,
   type SignalOptions,
   streamOf,
@@ -45,7 +48,7 @@ import {
   type WholeTopicOptions,
   type WholeTopicsDefault,
 } from "#clients/core";
-import { adminPorts, describeTopic } from "./administration.ts";
+import { adminPorts, describeTopic, jobsOf } from "./administration.ts";
 import { openConsumer } from "./consumer.ts";
 import {
   type AnyBrowserOptions,
@@ -275,6 +278,23 @@ export class HttpLog extends Admin {
   /** Like `cancel`, but resolves with whether the record was pending. With very many pending records, it is slower. */
   tryCancel(id: string, options: SignalOptions = {}): Promise<boolean> {
     return this.#pending().tryCancel(id, options);
+  }
+
+  /**
+   * Returns what has become of a record in a worker group, by the position that `produce()` returned. Delayed and
+   * deduplicated appends return no position.
+   */
+  jobState(group: string, position: JobPosition, options: SignalOptions = {}): Promise<JobStatus> {
+    return jobsOf(this.#endpoint).state(this.#partition, group, position, options);
+  }
+
+  /** Like `jobState`, but waits until the job is `finished`, `dead` or `unknown`. */
+  waitForJob(
+    group: string,
+    position: JobPosition,
+    options: WaitForJobOptions = {},
+  ): Promise<JobStatus> {
+    return jobsOf(this.#endpoint).wait(this.#partition, group, position, options);
   }
 
   /**

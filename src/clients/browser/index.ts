@@ -79,7 +79,10 @@ export {
   type TruncatedTopic,
   type DelayedRecord,
   type DelayedRecords,
+  type JobPosition,
+  type JobState,
   type PendingPage,
+  type RetentionHold,
 } from "#base";
 export type {
   ChangeGroupOptions,
@@ -92,6 +95,8 @@ export type {
   DecodingTableOptions,
   Delivery,
   OutputOptions,
+  JobStatus,
+  WaitForJobOptions,
   PendingPageOptions,
   PendingRecord,
   RescheduleOptions,

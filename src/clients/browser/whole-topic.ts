@@ -3,6 +3,7 @@ import {
   type ClosableStream,
   DEFAULT_TOPIC,
   heldRange,
+  type JobPosition,
   limits,
   type PartitionEnds,
   ProglogError,
@@ -16,6 +17,7 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   isScheduled,
+  type JobStatus,
   openTable,
   planRead,
   type Position,
@@ -24,6 +26,7 @@ import {
   type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
+  type WaitForJobOptions,
   withScheduleFields,
   type SignalOptions,
   streamOf,
@@ -34,7 +37,7 @@ import {
   type TopicEnds,
   topicEndsOf,
 } from "#clients/core";
-import { adminPorts, describeTopic } from "./administration.ts";
+import { adminPorts, describeTopic, jobsOf } from "./administration.ts";
 import { openConsumer } from "./consumer.ts";
 import { bodyOf, type Endpoint, epochParameter, warn } from "./endpoint.ts";
 import { endsFromJson, type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
@@ -136,6 +139,23 @@ export class HttpWholeTopic {
   /** Like `cancel`, but resolves with whether the record was pending. With very many pending records, it is slower. */
   tryCancel(id: string, options: SignalOptions = {}): Promise<boolean> {
     return this.#pending().tryCancel(id, options);
+  }
+
+  /**
+   * Returns what has become of a record in a worker group, by the position that `produce()` returned. Delayed and
+   * deduplicated appends return no position.
+   */
+  jobState(group: string, position: JobPosition, options: SignalOptions = {}): Promise<JobStatus> {
+    return jobsOf(this.#endpoint).state({ topic: this.#name }, group, position, options);
+  }
+
+  /** Like `jobState`, but waits until the job is `finished`, `dead` or `unknown`. */
+  waitForJob(
+    group: string,
+    position: JobPosition,
+    options: WaitForJobOptions = {},
+  ): Promise<JobStatus> {
+    return jobsOf(this.#endpoint).wait({ topic: this.#name }, group, position, options);
   }
 
   /** Appends all records or none. The results are in the order of the records. */

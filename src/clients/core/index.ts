@@ -10,6 +10,7 @@
 export { Admin, type AdminPorts } from "./admin/admin.ts";
 export { checkName } from "./admin/options.ts";
 export type * from "./admin/options.ts";
+export * from "./jobs/jobs.ts";
 export * from "./pending.ts";
 export * from "./read-plan.ts";
 export * from "./reads.ts";

@@ -3,6 +3,8 @@ import {
   checkTopicName,
   ENTRY_TYPE,
   hasAppendTimes,
+  KEEP_UNFINISHED_LEVEL,
+  keepsUnfinished,
   LARGE_RECORDS_LEVEL,
   offsetOutOfRange,
   ProglogError,
@@ -157,7 +159,9 @@ export class EmbeddedTopics {
 
   #putTopic(name: string, options: CreateTopicOptions = {}): void {
     const change = planChange({ kind: "create", name, ...options }, this.#table);
-    this.#writer.raiseLevel(TOPICS_LEVEL);
+    this.#writer.raiseLevel(
+      keepsUnfinished(options.settings) ? KEEP_UNFINISHED_LEVEL : TOPICS_LEVEL,
+    );
     this.#put(change);
     this.#retention.schedule();
   }

@@ -5,6 +5,7 @@ import {
   checkSignal,
   type ClosableStream,
   DEFAULT_TOPIC,
+  type JobPosition,
   type ProducerRecord,
   rejectionForCaller,
   type SearchOptions,
@@ -15,6 +16,7 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   isScheduled,
+  type JobStatus,
   PendingCalls,
   type PendingRecord,
   type RescheduleOptions,
@@ -24,6 +26,7 @@ import {
   streamOf,
   type Table,
   type TableOptions,
+  type WaitForJobOptions,
   withScheduleFields,
 } from "#clients/core";
 import { checkAppend } from "./arguments.ts";
@@ -45,7 +48,7 @@ import type {
 } from "./options.ts";
 import { activeTrace } from "./plain/caller-trace.ts";
 import { Producer, type ProducerOptions } from "./produce/producer.ts";
-import { adminPorts } from "./topics/administration.ts";
+import { adminPorts, jobsOf } from "./topics/administration.ts";
 import { type Codec, codecOf, json, type JsonValue } from "./typed/codec.ts";
 import { TypedLog } from "./typed/typed-log.ts";
 import { warnings } from "./warnings.ts";
@@ -219,6 +222,33 @@ export class Topic {
   /** Like `cancel`, but resolves with whether the record was pending. With very many pending records, it is slower. */
   tryCancel(id: string, options: CallOptions = {}): Promise<boolean> {
     return this.#pending().tryCancel(id, options);
+  }
+
+  /**
+   * Returns what has become of a record in a worker group, by the position that `produce()` returned. Delayed and
+   * deduplicated appends return no position.
+   */
+  jobState(group: string, position: JobPosition, options: CallOptions = {}): Promise<JobStatus> {
+    return jobsOf(this.#calls).state(
+      { topic: this.name, partition: this.#target.partition },
+      group,
+      position,
+      options,
+    );
+  }
+
+  /** Like `jobState`, but waits until the job is `finished`, `dead` or `unknown`. */
+  waitForJob(
+    group: string,
+    position: JobPosition,
+    options: WaitForJobOptions = {},
+  ): Promise<JobStatus> {
+    return jobsOf(this.#calls).wait(
+      { topic: this.name, partition: this.#target.partition },
+      group,
+      position,
+      options,
+    );
   }
 
   /** @private For `proglog mirror`: appends RecordBatches to a topic, from this offset on or not at all. */

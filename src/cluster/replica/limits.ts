@@ -245,3 +245,11 @@ export const compactionBusyMs = 1_000;
 export const copiedRecordBytesMax: number = batchBytesMax - 64 * KiB;
 /** The same where batches can be large. */
 export const largeCopiedRecordBytesMax: number = largeBatchBytesMax - 1 * KiB;
+
+/** The append times of held records that one pass of retention reads. Later passes read the others. */
+export const holdReadsMax = 1_000;
+/** The deletion of a group's unfinished records is logged once in this time, for at most so many groups. */
+export const lossLogIntervalMs: number = 10 * 60_000;
+export const lossesLoggedMax = 1_000;
+/** The part of the disk's reserve that the progress of groups may use, if retention waits for that progress. */
+export const progressReserveFraction: number = 1 / 2;

@@ -2,6 +2,7 @@ import {
   assert,
   BackgroundLoop,
   DEFAULT_TOPIC_ID,
+  KEEP_UNFINISHED_LEVEL,
   offsetOutOfRange,
   ProglogError,
   SORTED_LEVEL,
@@ -9,7 +10,7 @@ import {
   unknownTopic,
   withFields,
 } from "#base";
-import type { Clock, TopicPartition } from "#base";
+import type { Clock, RetentionGuard, RetentionHold, TopicPartition } from "#base";
 import {
   emptiedTopics,
   encodeRemovals,
@@ -18,7 +19,14 @@ import {
   REMOVALS_MAX,
   topicNamed,
 } from "#storage/log";
-import type { Log, LogStart, PartitionRecords, Partitions, Removal } from "#storage/log";
+import type {
+  FinishedOffsets,
+  Log,
+  LogStart,
+  PartitionRecords,
+  Partitions,
+  Removal,
+} from "#storage/log";
 import type { Appends } from "./appends/appends.ts";
 import { checkOffset } from "./appends/checks.ts";
 import * as baseLimits from "../../base/limits.ts";
@@ -26,6 +34,9 @@ import type { FeatureLevels } from "./feature-levels.ts";
 import type { TotalRetentionOptions } from "./options.ts";
 import { TotalRetention } from "./total-retention.ts";
 import type { TotalRetentionDeps } from "./total-retention.ts";
+import { GuardedRemovals } from "./unfinished/guarded-removals.ts";
+import { Holds } from "./unfinished/holds.ts";
+import { LossLog } from "./unfinished/loss-log.ts";
 
 /** How much of `default` is kept; 0 disables a limit. */
 export interface RetentionRule {
@@ -33,7 +44,7 @@ export interface RetentionRule {
   readonly retentionMs: number;
 }
 
-export interface RetentionDeps extends TotalRetentionDeps {
+export interface RetentionDeps extends Omit<TotalRetentionDeps, "remove" | "startAt"> {
   readonly partitions: Partitions;
   readonly levels: Pick<FeatureLevels, "raise">;
   readonly readBarrier: (signal?: AbortSignal) => Promise<void>;
@@ -54,6 +65,10 @@ export class Retention {
   readonly #total: TotalRetention | undefined;
   readonly #clock: Clock;
   readonly #loop: BackgroundLoop;
+  readonly #losses: LossLog;
+  readonly #removals: GuardedRemovals;
+  readonly #holds: Holds;
+  #guard: RetentionGuard | undefined;
   readonly #mayContinue = (): boolean => !this.#loop.signal.aborted && this.#appends.isLeading;
 
   constructor(deps: RetentionDeps) {
@@ -61,7 +76,15 @@ export class Retention {
     this.#appends = deps.appends;
     this.#deps = deps;
     const { total } = deps;
-    if (total !== undefined && total.bytesMax > 0) this.#total = new TotalRetention(deps, total);
+    const guard = (): RetentionGuard | undefined => this.#guard;
+    this.#losses = new LossLog({ ...deps, guard });
+    this.#removals = new GuardedRemovals({ ...deps, guard, losses: this.#losses });
+    this.#holds = new Holds(deps);
+    if (total !== undefined && total.bytesMax > 0) {
+      const remove: TotalRetentionDeps["remove"] = (removals) => this.#removals.propose(removals);
+      const startAt: TotalRetentionDeps["startAt"] = (plan) => this.#startByLimit(plan);
+      this.#total = new TotalRetention({ ...deps, remove, startAt }, total);
+    }
     this.#clock = deps.clock;
     const step = (): Promise<number> => this.#pass().then(() => baseLimits.retentionIntervalMs);
     this.#loop = new BackgroundLoop({ name: "replica.retention", clock: deps.clock, step });
@@ -75,6 +98,16 @@ export class Retention {
 
   stop(): void {
     this.#loop.stop();
+  }
+
+  /** The groups start after the replica. Until then, topics with `retention.unfinished=keep` keep all records. */
+  guardBy(guard: RetentionGuard): void {
+    this.#guard = guard;
+  }
+
+  /** On the leader, by topic: the group that kept records beyond a limit in the latest pass. */
+  get holds(): ReadonlyMap<string, RetentionHold> {
+    return this.#appends.isLeading ? this.#holds.byTopic : new Map();
   }
 
   /** Applies the rules now, after a pass that is running. */
@@ -176,14 +209,15 @@ export class Retention {
   }
 
   /** Removes the records of topics that their settings do not keep, and then empty topics. */
-  async #removeFromTopics(): Promise<void> {
+  async #removeFromTopics(finished: FinishedOffsets): Promise<void> {
     if (this.#log.committedTopics.table.size === 0) return;
-    const removals = await this.#log.retention.planTopicRemovals(this.#clock.now());
+    const removals = await this.#log.retention.planTopicRemovals(this.#clock.now(), finished);
     if (!this.#appends.isLeading) return;
     await this.#removeOutsideRounds(removals);
     const inSegments = await this.#log.retention.planBatchRemovals(
       this.#clock.now(),
       this.#mayContinue,
+      finished,
     );
     await this.#removeOutsideRounds(inSegments);
     for (const { id, name } of await emptiedTopics(this.#log.committedTopics.table)) {
@@ -195,8 +229,11 @@ export class Retention {
   }
 
   /** A removal cancels a round, so with steady removals no round would ever end. They wait for it. */
-  #removeOutsideRounds(removals: readonly Removal[]): Promise<void> {
-    return this.#remove(removals.filter((removal) => this.#deps.isCompacting?.(removal) !== true));
+  async #removeOutsideRounds(removals: readonly Removal[]): Promise<void> {
+    const due = removals.filter((removal) => this.#deps.isCompacting?.(removal) !== true);
+    for (let at = 0; at < due.length; at += REMOVALS_MAX) {
+      await this.#removals.propose(due.slice(at, at + REMOVALS_MAX));
+    }
   }
 
   async #remove(removals: readonly Removal[]): Promise<void> {
@@ -217,7 +254,20 @@ export class Retention {
       const isDue = present.retentionMs === retentionMs && offset > present.offset;
       return isDue ? this.#log.retention.logStartAt(offset) : present;
     };
+    await this.#startByLimit(plan);
+  }
+
+  /** Deletes records of `default` for an age or size limit. */
+  async #startByLimit(planStart: () => LogStart): Promise<void> {
+    let logLosses: (() => void) | undefined;
+    const plan = (): LogStart => {
+      const start = planStart();
+      const deletion = { topicId: DEFAULT_TOPIC_ID, partition: 0, offset: start.offset };
+      logLosses = this.#losses.prepare([deletion]);
+      return start;
+    };
     await this.#appends.propose({ kind: "logStart", plan }, {});
+    logLosses?.();
   }
 
   /**
@@ -236,13 +286,21 @@ export class Retention {
       // Followers plan too, because the log learns the age of old segments this way, and the next
       // leader needs it.
       if (planned() === undefined || !this.#appends.isLeading) this.#deps.trimMore();
-      else await this.#appends.propose({ kind: "logStart", plan }, {});
+      else await this.#startByLimit(plan);
       if (this.#appends.isLeading && planned() === undefined) await this.#expire();
-      await this.#removeFromTopics();
+      const { hasTopics, finished, backlogs } = await this.#removals.survey();
+      this.#appends.admitsProgress = hasTopics;
+      // An older leader may have stored the setting without the level.
+      if (hasTopics && this.#log.control.featureLevel < KEEP_UNFINISHED_LEVEL) {
+        await this.#deps.levels.raise(KEEP_UNFINISHED_LEVEL);
+      }
+      await this.#removeFromTopics(finished);
       if (this.#log.retention.reclaim.needsSparseLevel) await this.#deps.levels.raise(SPARSE_LEVEL);
       if (this.#log.retention.reclaim.sorter.needsLevel)
         await this.#deps.levels.raise(SORTED_LEVEL);
-      if (this.#total !== undefined && !this.#loop.signal.aborted) await this.#total.pass();
+      if (this.#loop.signal.aborted) return;
+      if (this.#total !== undefined) await this.#total.pass(finished);
+      await this.#holds.update(backlogs, this.#total?.cutAtMs ?? -Infinity);
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       this.#deps.observer.log("warn", "replica.retention-failed", { code: error.code });

@@ -1,7 +1,15 @@
 import { DEFAULT_TOPIC, SPARSE_LEVEL, withFields } from "#base";
 import type { Observer } from "#base";
-import { encodeRemovals } from "#storage/log";
-import type { Log, LogStart, Partition, PartitionId, Removal, TotalCut } from "#storage/log";
+import { NOTHING_FINISHED } from "#storage/log";
+import type {
+  FinishedOffsets,
+  Log,
+  LogStart,
+  Partition,
+  PartitionId,
+  Removal,
+  TotalCut,
+} from "#storage/log";
 import type { Appends } from "./appends/appends.ts";
 import * as limits from "./limits.ts";
 import type { TotalRetentionOptions } from "./options.ts";
@@ -10,6 +18,10 @@ export interface TotalRetentionDeps {
   readonly log: Log;
   readonly appends: Appends;
   readonly observer: Observer;
+  /** Resolves with the removals that were committed. A group may have been reset since the others were planned. */
+  readonly remove: (removals: readonly Removal[]) => Promise<readonly Removal[]>;
+  /** Proposes a log start. */
+  readonly startAt: (plan: () => LogStart) => Promise<void>;
   /** Whether a round of compaction is running on a partition. */
   readonly isCompacting?: ((partition: PartitionId) => boolean) | undefined;
   /** Asks for a round of compaction, which writes the records of a partition to the end of the log. */
@@ -26,17 +38,20 @@ interface Deleted {
 
 /**
  * Keeps the log below a size by deleting the oldest records of all topics, whatever their own
- * retention is. Only topics that are compacted and have no `delete` in their policy lose none.
+ * retention is. Only topics that are compacted and have no `delete` in their policy lose none,
+ * and topics with `retention.unfinished=keep` lose only finished records.
  *
  * It appends only removals and log starts, which every replica with topics can apply.
  * Topics and producers are in the state before each segment, so they outlast their entries.
  */
 export class TotalRetention {
+  /** The time of the last append before the latest cut. */
+  cutAtMs: number = -Infinity;
   readonly #deps: TotalRetentionDeps;
   readonly #options: TotalRetentionOptions;
   /** Only sets the pace: each cut removes everything before it. */
   #cutIndex = 0;
-  /** The last cut that has also moved the groups. That fails on a full disk, and must not delay further cuts. */
+  /** The last cut that has moved the groups and left no unfinished records. Neither may delay further cuts. */
   #completeIndex = 0;
 
   constructor(deps: TotalRetentionDeps, options: TotalRetentionOptions) {
@@ -46,7 +61,7 @@ export class TotalRetention {
   }
 
   /** Makes at most one cut. After an error, the next pass repeats what is left of it. */
-  async pass(): Promise<void> {
+  async pass(finished: FinishedOffsets = NOTHING_FINISHED): Promise<void> {
     const { log, appends, observer } = this.#deps;
     if (!appends.isLeading) {
       this.#cutIndex = 0;
@@ -54,30 +69,51 @@ export class TotalRetention {
       return;
     }
     const { bytesMax } = this.#options;
-    let cut = await log.retention.planTotalCut({ bytesMax, cutIndex: this.#cutIndex });
-    if (this.#completeIndex < this.#cutIndex)
-      cut ??= await log.retention.planTotalCut({ bytesMax, cutIndex: this.#completeIndex });
+    let cut = await log.retention.planTotalCut({ bytesMax, cutIndex: this.#cutIndex, finished });
+    if (this.#completeIndex < this.#cutIndex) {
+      cut ??= await log.retention.planTotalCut({
+        bytesMax,
+        cutIndex: this.#completeIndex,
+        finished,
+      });
+    }
     if (cut === undefined) return;
     if (cut.removals === undefined) {
       const reason = `the side file of the segment at index ${cut.index} is damaged: a later segment is used`;
       observer.log("warn", "replica.retention-failed", { code: "DATA_LOSS", reason });
     }
-    if (cut.removals === undefined || (await this.#carryOut(cut, cut.removals)))
+    const removals = cut.removals && [...cut.removals, ...(await this.#finishedIn(cut, finished))];
+    if (removals === undefined || (await this.#carryOut(cut, removals))) {
       this.#completeIndex = cut.index;
+    }
+    this.cutAtMs = Math.max(this.cutAtMs, cut.appendedAt);
     this.#cutIndex = Math.max(this.#cutIndex, cut.index);
   }
 
-  /** Resolves with false if the rewrite of the groups failed, so that they still hold old segments. */
+  /** The removals for the partitions that must keep some of their records before a cut. */
+  async #finishedIn({ held = [] }: TotalCut, finished: FinishedOffsets): Promise<Removal[]> {
+    const removals: Removal[] = [];
+    for (const partition of held) {
+      const offset = finished.get(partition) ?? 0;
+      if (offset <= partition.lowestOffset) continue;
+      removals.push(await this.#deps.log.retention.topics.removalBefore(partition, offset));
+    }
+    return removals;
+  }
+
+  /** Resolves with false if unfinished records, or groups whose rewrite failed, still hold old segments. */
   async #carryOut(cut: TotalCut, removals: readonly Removal[]): Promise<boolean> {
-    const { log, appends } = this.#deps;
+    const { log, remove } = this.#deps;
+    let hasRemovedAll = cut.held === undefined;
     const { sizeBytes } = log.entries;
     const deleted: Deleted[] = [];
     try {
       for (let at = 0; at < removals.length; at += limits.totalRemovalsMax) {
         const part = removals.slice(at, at + limits.totalRemovalsMax);
-        const ranges = part.flatMap((removal) => this.#deletedBy(removal));
-        await appends.propose({ kind: "removal", payload: encodeRemovals(part) }, {});
-        deleted.push(...ranges);
+        const ranges = new Map(part.map((removal) => [removal, this.#deletedBy(removal)]));
+        const committed = await remove(part);
+        hasRemovedAll &&= committed.length === part.length;
+        deleted.push(...committed.flatMap((removal) => ranges.get(removal) ?? []));
       }
       const isComplete = log.control.featureLevel >= SPARSE_LEVEL || (await this.#moveKept(cut));
       await log.retention.topics.findFirstNeededIndex();
@@ -85,7 +121,7 @@ export class TotalRetention {
       await this.#startAt(cut);
       if (cut.offset > from)
         deleted.push({ topic: DEFAULT_TOPIC, partition: 0, from, to: cut.offset });
-      return isComplete;
+      return isComplete && hasRemovedAll;
     } finally {
       this.#report(deleted, cut, sizeBytes);
     }
@@ -135,7 +171,7 @@ export class TotalRetention {
   }
 
   async #startAt(cut: TotalCut): Promise<void> {
-    const { log, appends } = this.#deps;
+    const { log, startAt } = this.#deps;
     const plan = (): LogStart => {
       const present = log.control.logStart;
       const offset = Math.max(present.offset, cut.offset);
@@ -146,7 +182,7 @@ export class TotalRetention {
       const isSame = index === present.index && offset === present.offset;
       return isSame ? present : withFields(present, { index, offset });
     };
-    if (plan() !== log.control.logStart) await appends.propose({ kind: "logStart", plan }, {});
+    if (plan() !== log.control.logStart) await startAt(plan);
   }
 
   #report(deleted: Deleted[], { appendedAt }: TotalCut, sizeBytes: number): void {

@@ -83,6 +83,8 @@ export const peerHungMs = 3_000;
 /** Pending calls to other servers, and running calls of one method from one server. */
 export const peerCallsMax = 1_024;
 export const peerCallsServedMax = 64;
+/** Both limits for long polls, which are counted separately. */
+export const peerLongPollsMax = 20_000;
 /** The time that a stopping server waits until the others have the replies to their calls: as long as for clients. */
 export const peerStoppingMsMax = 10_000;
 /** The time that the others send it no calls. It is longer, because a slow server closes its port late. */

@@ -26,6 +26,7 @@ import {
   deletesAllRecords,
   formOf,
   isLimit,
+  statedUnlimited,
   type TopicForm,
   type Units,
 } from "./topic-form.ts";
@@ -54,7 +55,7 @@ export function CreateTopicDialog({ onClose }: Closable): VNode {
   const [name, setName] = useState("");
   const [form, setForm] = useState(NEW_TOPIC);
   const create = async (signal: AbortSignal): Promise<void> => {
-    const settings = changedSettings(NEW_TOPIC, form);
+    const settings = { ...statedUnlimited(form), ...changedSettings(NEW_TOPIC, form) };
     await log.createTopic(name, { partitions: Number(form.partitions), settings, signal });
     toast(`The topic ${name} was created.`);
     navigate(topicHref(name));
@@ -83,7 +84,8 @@ export function CreateTopicDialog({ onClose }: Closable): VNode {
         onChange={setForm}
         hint="The records of one key stay in one partition. You can add more later."
       />
-      <Retention form={form} onChange={setForm} />
+      <Retention form={form} onChange={setForm} placeholder="Server default" />
+      <Unfinished form={form} onChange={setForm} />
       <Others form={form} onChange={setForm} />
     </FormDialog>
   );
@@ -122,7 +124,8 @@ export function ChangeTopicDialog({
           hint="The number can only grow. Adding partitions moves keys to other partitions."
         />
       )}
-      <Retention form={form} onChange={setForm} />
+      <Retention form={form} onChange={setForm} placeholder="Unlimited" />
+      {name !== DEFAULT_TOPIC && <Unfinished form={form} onChange={setForm} />}
       {name !== DEFAULT_TOPIC && <Others form={form} onChange={setForm} />}
       {setsLimit && (
         <Notice tone="warning">Records beyond a new limit are deleted within seconds.</Notice>
@@ -237,13 +240,40 @@ function Partitions({ form, onChange, min, hint }: PartitionsProps): VNode {
   );
 }
 
-function Retention({ form, onChange }: FormProps): VNode {
+function Unfinished({ form, onChange }: FormProps): VNode {
+  return (
+    <Field
+      label="Unfinished records"
+      hint="Keep them in job queues, so that retention drops no job."
+    >
+      {(control) => (
+        <select
+          {...control}
+          value={form.keepsUnfinished ? "keep" : "delete"}
+          onChange={(event) =>
+            onChange({ ...form, keepsUnfinished: event.currentTarget.value === "keep" })
+          }
+        >
+          <option value="delete">Delete at the retention limits</option>
+          <option value="keep">Keep until every group has finished them</option>
+        </select>
+      )}
+    </Field>
+  );
+}
+
+function Retention({
+  form,
+  onChange,
+  placeholder,
+}: FormProps & Pick<LimitProps, "placeholder">): VNode {
   return (
     <div class="field-pair">
       <Limit
         label="Retention time"
         unitLabel="Time unit"
         units={TIME_UNITS}
+        placeholder={placeholder}
         amount={form.age}
         onChange={(age) => onChange({ ...form, age })}
       />
@@ -251,6 +281,7 @@ function Retention({ form, onChange }: FormProps): VNode {
         label="Retention size per partition"
         unitLabel="Size unit"
         units={BYTE_UNITS}
+        placeholder={placeholder}
         amount={form.size}
         onChange={(size) => onChange({ ...form, size })}
       />
@@ -261,12 +292,13 @@ function Retention({ form, onChange }: FormProps): VNode {
 interface LimitProps {
   readonly label: string;
   readonly unitLabel: string;
+  readonly placeholder: string;
   readonly units: Units;
   readonly amount: Amount;
   readonly onChange: (amount: Amount) => void;
 }
 
-function Limit({ label, unitLabel, units, amount, onChange }: LimitProps): VNode {
+function Limit({ label, unitLabel, placeholder, units, amount, onChange }: LimitProps): VNode {
   return (
     <Field label={label}>
       {(control) => (
@@ -275,7 +307,7 @@ function Limit({ label, unitLabel, units, amount, onChange }: LimitProps): VNode
             {...control}
             inputMode="decimal"
             {...VERBATIM}
-            placeholder="Unlimited"
+            placeholder={placeholder}
             value={amount.number}
             onInput={(event) => onChange({ ...amount, number: event.currentTarget.value })}
           />

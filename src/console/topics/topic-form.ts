@@ -1,5 +1,12 @@
 /** The fields of the form that creates or changes a topic, and the request that they mean. */
-import { invalid, isUnlimited, type TopicSettings, zeroRetentions } from "#base";
+import {
+  invalid,
+  isUnlimited,
+  keepsUnfinished,
+  RETENTION_UNFINISHED,
+  type TopicSettings,
+  zeroRetentions,
+} from "#base";
 import { BYTE_UNITS, TIME_UNITS } from "../kit/format.ts";
 
 /** `number` is as it was typed. Empty or `unlimited` means no limit. */
@@ -12,6 +19,7 @@ export interface TopicForm {
   readonly partitions: string;
   readonly age: Amount;
   readonly size: Amount;
+  readonly keepsUnfinished: boolean;
   /** The other settings, as lines `name=value`. */
   readonly others: string;
 }
@@ -32,13 +40,14 @@ function amountOf(setting: string | undefined, units: Units, usualUnit: string):
 export function formOf(partitions: number, settings: TopicSettings): TopicForm {
   // A setting that is not one line stays out of the form, and so stays as it is.
   const lines = Object.entries(settings)
-    .filter(([name]) => name !== AGE && name !== SIZE && !name.includes("="))
+    .filter(([name]) => ![AGE, SIZE, RETENTION_UNFINISHED].includes(name) && !name.includes("="))
     .map(([name, value]) => `${name}=${value}`)
     .filter((line) => !/[\r\n]/.test(line));
   return {
     partitions: String(partitions),
     age: amountOf(settings[AGE], TIME_UNITS, "d"),
     size: amountOf(settings[SIZE], BYTE_UNITS, "GiB"),
+    keepsUnfinished: keepsUnfinished(settings),
     others: lines.join("\n"),
   };
 }
@@ -47,7 +56,8 @@ export function isLimit(number: string): boolean {
   return number.trim() !== "" && !isUnlimited(number);
 }
 
-function settingsOf({ age, size, others }: TopicForm): Map<string, string> {
+function settingsOf(form: TopicForm): Map<string, string> {
+  const { age, size, others } = form;
   const settings = new Map<string, string>();
   const limit = (name: string, { number, unit }: Amount, units: Units): void => {
     if (!isLimit(number)) return;
@@ -57,6 +67,7 @@ function settingsOf({ age, size, others }: TopicForm): Map<string, string> {
   };
   limit(AGE, age, TIME_UNITS);
   limit(SIZE, size, BYTE_UNITS);
+  if (form.keepsUnfinished) settings.set(RETENTION_UNFINISHED, "keep");
   for (const line of others.split("\n").filter((each) => each.trim() !== "")) {
     const at = line.indexOf("=");
     if (at < 1) throw invalid(`"${line}" is not a setting: write one name=value per line`);
@@ -78,10 +89,18 @@ export function changedSettings(from: TopicForm, to: TopicForm): TopicSettings {
   return Object.fromEntries(changed.map((name) => [name, after.get(name) ?? ""]));
 }
 
+/** For a new topic, an empty limit means the server's default, so `unlimited` must be stated. */
+export function statedUnlimited({ age, size }: TopicForm): TopicSettings {
+  return {
+    ...(isUnlimited(age.number) && { [AGE]: "-1" }),
+    ...(isUnlimited(size.number) && { [SIZE]: "-1" }),
+  };
+}
+
 /** Whether the change sets a retention of 0. False for an invalid form, which sends nothing. */
 export function deletesAllRecords(from: TopicForm, to: TopicForm): boolean {
   try {
-    return zeroRetentions(changedSettings(from, to)).length > 0;
+    return !to.keepsUnfinished && zeroRetentions(changedSettings(from, to)).length > 0;
   } catch {
     return false;
   }

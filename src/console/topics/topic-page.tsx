@@ -1,6 +1,6 @@
 /** The header and the tabs of one topic. */
 import type { VNode } from "preact";
-import { checkTopicName, DEFAULT_TOPIC, printable, unknownTopic } from "#base";
+import { checkTopicName, DEFAULT_TOPIC, keepsUnfinished, printable, unknownTopic } from "#base";
 import type { TopicInfo } from "#clients/browser";
 import {
   Badge,
@@ -113,6 +113,7 @@ export function TopicPage({ name }: { readonly name: string }): VNode {
       {header}
       <Problem error={error ?? permissions.error} />
       {data && name !== DEFAULT_TOPIC && <OpenTransaction topic={name} />}
+      {keepsUnfinished(data?.topic.settings) && <HeldRecords topic={name} />}
       {data && <CompactionProblem topic={data.topic} />}
       <dl class="stats">
         <Stat label="Records">{totals && formatCount(totals.records)}</Stat>
@@ -185,6 +186,27 @@ function OpenTransaction({ topic }: { readonly topic: string }): VNode | null {
       partition {position.partition}
       {others}. Its timeout is {formatPeriod(oldest.timeoutMs)};{" "}
       <code>proglog transaction abort</code> ends it earlier.
+    </Notice>
+  );
+}
+
+/** Names the group for which the topic keeps records beyond its retention. */
+function HeldRecords({ topic }: { readonly topic: string }): VNode | null {
+  const { data, error } = usePoll(topic, (signal) => log.topicReaders([topic], { signal }));
+  const hold = error === undefined ? data?.holds?.[0] : undefined;
+  if (hold === undefined) return null;
+  return (
+    <Notice tone="warning" title="Unfinished records are kept beyond the retention">
+      {hold.group === "" ? (
+        "The topic has no group to finish"
+      ) : (
+        <>
+          The group <code>{printable(hold.group)}</code> has not finished
+        </>
+      )}{" "}
+      offset {formatCount(hold.offset)} of partition {hold.partition}, which was appended{" "}
+      {formatAge(Math.max(0, Date.now() - hold.sinceMs))} ago. All later records of that partition
+      stay too.
     </Notice>
   );
 }

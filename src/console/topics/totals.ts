@@ -1,5 +1,5 @@
 /** The totals of topics, with their rates. */
-import { retentionOf, TOPIC_SORTS, type TopicSort } from "#base";
+import { keepsUnfinished, retentionOf, TOPIC_SORTS, type TopicSort } from "#base";
 import type { SortedPageOptions, TopicInfo, TopicTotals, TopicTotalsPage } from "#clients/browser";
 import { formatBytes, formatPeriod } from "../kit/index.ts";
 import * as limits from "../limits.ts";
@@ -70,5 +70,6 @@ export function retentionText(settings: TopicInfo["settings"]): string | undefin
     ...(retentionMs < 0 ? [] : [formatPeriod(retentionMs)]),
     ...(retentionBytes < 0 ? [] : [formatBytes(retentionBytes)]),
   ];
-  return limits.length === 0 ? undefined : limits.join(", ");
+  if (limits.length === 0) return undefined;
+  return [...limits, ...(keepsUnfinished(settings) ? ["keeps unfinished"] : [])].join(", ");
 }

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { GROUP_SORTS, isListSearch, PageSelector } from "#base";
-import type { GroupSummary, ProglogError } from "#base";
+import type { GroupSummary, ProglogError, RetentionHold } from "#base";
 import { notCoordinating } from "#groups/kafka/driver";
 import type { GroupService } from "#groups/kafka/driver";
 import { OPERATIONS } from "#server/service";
@@ -15,11 +15,15 @@ import * as coordinatorLimits from "../kafka/driver/limits.ts";
 import * as limits from "./limits.ts";
 import type { DecodeAssignment } from "./progress.ts";
 import { listReaders } from "./readers.ts";
+import type { RemovalFence } from "./removal-fence.ts";
 
 export interface GroupAdminOptions {
   readonly topics: Topics;
   readonly kafka: GroupService;
   readonly consumers: ConsumerControl;
+  readonly fence: RemovalFence;
+  /** By topic. */
+  readonly holds: () => ReadonlyMap<string, RetentionHold>;
   readonly decodeAssignment: DecodeAssignment;
   /** Whether this server checks permissions. If so, a command without `access` gets no content of records. */
   readonly hasGate: boolean;
@@ -106,7 +110,17 @@ export class GroupAdmin {
       const topics = [...new Set(names)].flatMap((name) => this.#options.topics.named(name) ?? []);
       const answer = await listReaders(all, topics);
       if (!areCurrent()) throw notCoordinating();
-      return { ...answer, ...(damage && { problem: damage.message }) };
+      const isVisible = ({ topic, group }: RetentionHold): boolean =>
+        access?.allowsToSee({ topics: [[topic]], owner: "", isTaken: true }) !== false &&
+        (group === "" || all.some((source) => source.has(group) && source.isListed(group)));
+      const holds = topics
+        .flatMap(({ name }) => this.#options.holds().get(name) ?? [])
+        .filter(isVisible);
+      return {
+        ...answer,
+        ...(holds.length > 0 && { holds }),
+        ...(damage && { problem: damage.message }),
+      };
     });
   }
 
@@ -133,7 +147,7 @@ export class GroupAdmin {
     access: CallAccess | undefined,
     work: (sources: Sources) => Promise<Answer>,
   ): Promise<Answer> {
-    const { topics, kafka, consumers, decodeAssignment, hasGate } = this.#options;
+    const { topics, kafka, consumers, fence, decodeAssignment, hasGate } = this.#options;
     // A server that forwards the command gives up, and offsets must not change after it has said so.
     const searchEndMs = performance.now() + baseLimits.controlTimeoutMs * SEARCH_TIME_FRACTION;
     // A former leader does not have the latest commits.
@@ -142,7 +156,7 @@ export class GroupAdmin {
     const reading = access?.withPermission(OPERATIONS.consume);
     const mayConsume = (topic: string): boolean => reading?.allows(topic) ?? !hasGate;
     return kafka.use((groups) => {
-      const command = { topics, access, mayConsume, searchEndMs };
+      const command = { topics, fence, access, mayConsume, searchEndMs };
       const hasPort = kafka.running !== undefined;
       return work({
         all: [

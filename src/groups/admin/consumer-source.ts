@@ -117,6 +117,10 @@ export class ConsumerSource implements GroupSource {
 
   async reset(request: Asked<"reset">): Promise<Answered<"reset">> {
     const key = this.#keyOf(request);
+    return this.#command.fence.pinning(key.topic, () => this.#reset(key, request));
+  }
+
+  async #reset(key: ConsumerKey, request: Asked<"reset">): Promise<Answered<"reset">> {
     const { group, topic } = key;
     const { partition, to, order } = request;
     if (to === "none") {
@@ -166,8 +170,10 @@ export class ConsumerSource implements GroupSource {
   async redrive(request: Asked<"redrive">): Promise<Answered<"redrive">> {
     const key = this.#keyOf(request);
     // The client's workers get the records of that topic, which may be another client's.
-    this.#command.access?.check(this.#deadTopicOf(key));
-    return { topic: key.topic, records: await this.#table.redrive(key) };
+    const deadTopic = this.#deadTopicOf(key);
+    this.#command.access?.check(deadTopic);
+    const records = await this.#command.fence.pinning(deadTopic, () => this.#table.redrive(key));
+    return { topic: key.topic, records };
   }
 
   async skip(request: Asked<"skip">): Promise<Answered<"skip">> {
@@ -181,7 +187,9 @@ export class ConsumerSource implements GroupSource {
     const key = this.#keyOf(request);
     const { retry, redrive = [], discard = [] } = request;
     if (redrive.length + discard.length > 0) this.#command.access?.check(this.#deadTopicOf(key));
-    return this.#table.change({ ...request, ...key, retry: retry && this.#positionOf(key, retry) });
+    const change = { ...request, ...key, retry: retry && this.#positionOf(key, retry) };
+    if (redrive.length === 0) return this.#table.change(change);
+    return this.#command.fence.pinning(this.#deadTopicOf(key), () => this.#table.change(change));
   }
 
   async #laneKeysOf(groups: readonly ConsumerDescription[]): Promise<LaneKeys> {

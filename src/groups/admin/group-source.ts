@@ -2,6 +2,7 @@
 import type { ControlMethods, GroupKind, GroupSummary, TopicState } from "#base";
 import type { CallAccess, Topics } from "#server/service";
 import * as limits from "./limits.ts";
+import type { RemovalFence } from "./removal-fence.ts";
 
 /** The method that each command answers. */
 interface Methods {
@@ -24,6 +25,7 @@ export type GroupCommand = Exclude<keyof Methods, "list" | "readers">;
 /** What a source knows about the command that it answers. */
 export interface CommandContext {
   readonly topics: Topics;
+  readonly fence: RemovalFence;
   /** Undefined if every client has all permissions, or a follower has admitted an operator. */
   readonly access: CallAccess | undefined;
   /** Whether the client may see the records of a topic, which the permission for its groups does not imply. */

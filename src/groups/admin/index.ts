@@ -12,3 +12,5 @@
  */
 export { GroupAdmin } from "./admin.ts";
 export { GroupMetrics } from "./metrics.ts";
+export { RemovalFence } from "./removal-fence.ts";
+export { GroupRetentionGuard } from "./retention-guard.ts";

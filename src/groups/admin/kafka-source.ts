@@ -1,5 +1,5 @@
 import { Firsts } from "#base";
-import type { GroupMember, GroupPartition, GroupSummary, TopicState } from "#base";
+import type { GroupMember, GroupPartition, GroupPosition, GroupSummary, TopicState } from "#base";
 import { byText } from "#groups/kafka/core";
 import { notCoordinating } from "#groups/kafka/driver";
 import type { Coordinator, GroupClient, LoadedGroups } from "#groups/kafka/driver";
@@ -126,6 +126,15 @@ export class KafkaSource implements GroupSource {
     if (!topic)
       throw unsuitable(group, "belongs to Kafka's clients, so name its topic with --topic");
     if (to === "none") return this.#deleteOffsets(group, topic, partition);
+    return this.#command.fence.pinning(topic, () => this.#commit(group, topic, partition, to));
+  }
+
+  async #commit(
+    group: string,
+    topic: string,
+    partition: number | undefined,
+    to: GroupPosition,
+  ): Promise<Answered<"reset">> {
     const { topics } = this.#command;
     const offsets = await offsetsAt(partitionsOf(topics, topic, partition), to, this.#command);
     const partitions = offsets.map((each) => ({

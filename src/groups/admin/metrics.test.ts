@@ -1,7 +1,7 @@
 /** The gauges of groups: bounded, computed in steps, and only on the leader. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { silentObserver } from "#base";
+import { silentObserver, systemClock } from "#base";
 import type { Labels } from "#base";
 import { encodeOffsetsEntry } from "../kafka/core/entry-codec.ts";
 import { GroupTable } from "#groups/kafka/core";
@@ -53,6 +53,8 @@ function metricsOf(state: { table: GroupTable | undefined }, consumers?: Consume
     assert.ok(seriesOf(name).size <= baseLimits.metricSeriesMax);
   };
   const metrics = new GroupMetrics({
+    holds: () => new Map(),
+    clock: systemClock,
     decodeAssignment,
     topics,
     observer: { ...silentObserver, gauge },

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Firsts, textPrefix } from "#base";
-import type { Labels, Observer } from "#base";
+import type { Clock, Labels, Observer, RetentionHold } from "#base";
 import { byText } from "#groups/kafka/core";
 import type { GroupTable } from "#groups/kafka/core";
 import type { ConsumerControl, ConsumerSummary, ConsumerTable, Topics } from "#server/service";
@@ -16,6 +16,8 @@ export interface GroupMetricsOptions {
   readonly table: () => GroupTable | undefined;
   readonly consumers: Pick<ConsumerControl, "table">;
   readonly decodeAssignment: DecodeAssignment;
+  readonly holds: () => ReadonlyMap<string, RetentionHold>;
+  readonly clock: Clock;
   readonly observer: Observer;
 }
 
@@ -31,7 +33,7 @@ const GAUGES = {
 
 const NUMBERS = Object.keys(GAUGES) as readonly (keyof typeof GAUGES)[];
 /** The last one has a series for each reason that applies. */
-const NAMES = [...NUMBERS, "consumer_group_waits"] as const;
+const NAMES = [...NUMBERS, "retention_held_seconds", "consumer_group_waits"] as const;
 type Gauge = (typeof NAMES)[number];
 
 interface Sample {
@@ -74,6 +76,11 @@ export class GroupMetrics {
     ) as Largest;
     if (kafka !== undefined) await this.#addKafka(kafka, largest.consumer_group_lag_records);
     if (consumers !== undefined) await addConsumers(consumers, largest);
+    for (const { group: name, topic, sinceMs } of options.holds().values()) {
+      const group = textPrefix(name, limits.groupLabelCharsMax);
+      const value = Math.max(0, options.clock.now() - sinceMs) / 1_000;
+      largest.retention_held_seconds.add({ group, topic, value });
+    }
     // The next leader reports them if this server was deposed meanwhile.
     const isCurrent = options.table() === kafka && options.consumers.table === consumers;
     for (const name of NAMES) this.#show(name, isCurrent ? largest[name].take() : []);

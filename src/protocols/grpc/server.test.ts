@@ -306,6 +306,8 @@ const REQUESTS: { readonly [Name in LeaderMethodName]: ControlRequest<Name> } = 
   TryCancel: { id: "a", log: "orders" },
   ListRefusals: {},
   ListGroups: { prefix: "", limit: 0 },
+  GetJobState: { group: "g", partition: 1, offset: 2, log: "orders" },
+  WaitForJobs: { group: "g", jobs: [{ partition: 1, offset: 2 }], waitMs: 5, log: "orders" },
   ListReaders: { topics: ["orders"] },
   DescribeGroup: { group: "readers" },
   ResetGroup: { group: "readers", topic: "orders", to: "end" },

@@ -41,7 +41,8 @@ export async function call<Name extends ControlMethodName>(
 ): Promise<ControlResponse<Name>> {
   // From now on, only the error tells whether something was changed.
   exchange.proposed = true;
-  const response = await callMethod(context, name, request, exchange.access);
+  const signal = METHODS[name].longPoll && exchange.signal;
+  const response = await callMethod(context, name, request, exchange.access, signal);
   const { topics } = context;
   // The next request to this server should see the changed topic. The change is committed even if this fails.
   if (METHODS[name].changes && topicFieldOf(name) !== undefined && !topics.isLeading)

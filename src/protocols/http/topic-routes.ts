@@ -15,6 +15,7 @@ import {
   invalid,
   isUnlimited,
   ProglogError,
+  RETENTION_UNFINISHED,
   topicSettingNotices,
   withNumericRetention,
 } from "#base";
@@ -36,7 +37,7 @@ interface TopicSettingsRequest {
 
 const OF_CHANGE: readonly string[] = ["partitions", "retention", "settings"];
 const OF_CREATION: readonly string[] = [...OF_CHANGE, "if_missing"];
-const OF_RETENTION: ReadonlySet<string> = new Set(["ms", "bytes"]);
+const OF_RETENTION: ReadonlySet<string> = new Set(["ms", "bytes", "keep_unfinished"]);
 
 /** `GET /v1/topics?prefix=&after=&limit=`: the topics that the caller may use, except `default`. */
 export async function getTopics(context: GatewayContext, exchange: HttpExchange): Promise<void> {
@@ -96,7 +97,7 @@ function readRequest(name: string, body: JsonObject): TopicSettingsRequest {
   return { name, partitions, settings: readSettings(body) };
 }
 
-/** `retention` is a shorter way to write two settings. The leader checks the values. */
+/** `retention` is a shorter way to write three settings. The leader checks the values. */
 function readSettings(body: JsonObject): TopicSettings {
   const given = asObject(fieldOf(body, "settings") ?? {}, '"settings"');
   const settings = Object.entries(given).map(([name, value]): [string, string] => {
@@ -106,11 +107,13 @@ function readSettings(body: JsonObject): TopicSettings {
   const retention = asObject(fieldOf(body, "retention") ?? {}, '"retention"');
   refuseUnknownFields(retention, OF_RETENTION, '"retention"');
   for (const [unit, limit] of Object.entries(retention)) {
-    const name = `retention.${unit}`;
+    const isFlag = unit === "keep_unfinished";
+    const name = isFlag ? RETENTION_UNFINISHED : `retention.${unit}`;
     if (Object.hasOwn(given, name)) {
       throw invalid(`${name} is given in "retention" and in "settings": give it once`);
     }
-    settings.push([name, limitAsSetting(limit, name)]);
+    if (isFlag) settings.push([name, flagOf(limit, unit) ? "keep" : "delete"]);
+    else settings.push([name, limitAsSetting(limit, name)]);
   }
   return withNumericRetention(Object.fromEntries(settings));
 }

@@ -5,12 +5,14 @@ import type {
   GroupCounters,
   GroupLane,
   GroupPartition,
+  GroupProgress,
   GroupRange,
   GroupTopic,
   ProglogError,
   ScheduleRequest,
   ScheduleResult,
   TopicPartition,
+  TopicState,
   WorkRequest,
   WorkResponse,
 } from "#base";
@@ -83,6 +85,10 @@ export interface ConsumerTable {
   /** Empty if no consumer has the name. Includes groups whose creation is not committed yet. */
   topicsOf(group: string): readonly string[];
   namesReading(topic: string): readonly string[];
+  /** The groups of a topic. A dead-letter queue has its group too, for which only redriven records are unfinished. */
+  progressIn(topic: TopicState, partition: number): GroupProgress[];
+  /** Calls `read` at a moment when this table has no uncommitted changes. It appends nothing. */
+  whenCommitted<T>(read: () => T | Promise<T>): Promise<T>;
   summary(key: ConsumerKey): ConsumerSummary | undefined;
   describe(key: ConsumerKey, lanesMax: number): ConsumerDescription | undefined;
   /** The beginning of each record's key; null if it has none, or cannot be read promptly. */

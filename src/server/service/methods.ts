@@ -75,6 +75,8 @@ export async function callMethod<Name extends ControlMethodName>(
   const answer: unknown = await (isLeaderMethod(name)
     ? (host.control ?? noCluster()).ask(name, request, access, signal)
     : handlersOf(host)[name as ServerMethodName](request as never, access, signal));
+  // The permission may have been revoked during the wait.
+  if (topic !== undefined && METHODS[name].longPoll) access?.check(topic);
   return answer as ControlResponse<Name>;
 }
 

@@ -192,6 +192,11 @@ export const DEFINITIONS: readonly Definition[] = [
     "On the leader: the longest time since an unfinished record was first leased.",
     GROUP,
   ),
+  gauge(
+    "retention_held_seconds",
+    "On the leader: the age of the oldest unfinished record that a topic keeps beyond a retention limit. The group is empty if the topic has none.",
+    GROUP,
+  ),
   gauge("consumer_state_damaged", "On the leader: 1 while the consumer state cannot be read."),
   counter("consumer_records_total", "On the leader: consumer records, by outcome.", ["outcome"]),
   gauge("delayed_records", "On the leader: approximate number of pending delayed records."),

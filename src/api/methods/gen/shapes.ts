@@ -36,6 +36,8 @@ export const SIGNATURES: Readonly<Record<keyof ControlMethods, Signature>> = {
   RedriveGroup: {"request":"RedriveGroupRequest","response":"RedriveGroupResponse"},
   SkipRecord: {"request":"SkipRecordRequest","response":"SkipRecordResponse"},
   ChangeGroup: {"request":"ChangeGroupRequest","response":"ChangeGroupResponse"},
+  GetJobState: {"request":"GetJobStateRequest","response":"JobReport"},
+  WaitForJobs: {"request":"WaitForJobsRequest","response":"EndedJobs"},
   ListTransactions: {"request":"ListTransactionsRequest","response":"ListTransactionsResponse"},
   AbortTransaction: {"request":"AbortTransactionRequest","response":"AbortTransactionResponse"},
 };
@@ -440,10 +442,18 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [3, "kind", "enum", { words: ["kafka","consumer"], fallback: "kafka" }],
     [4, "lag_records", "uint64"],
   ],
+  "RetentionHold": [
+    [1, "topic", "string"],
+    [2, "group", "string"],
+    [3, "partition", "uint32"],
+    [4, "offset", "uint64"],
+    [5, "since_ms", "uint64", { isMeasured: true }],
+  ],
   "ListReadersResponse": [
     [1, "readers", "message", { message: "TopicReader", isList: true }],
     [2, "incomplete", "string", { isList: true }],
     [3, "problem", "string", { isOptional: true, absent: "omitted" }],
+    [4, "holds", "message", { message: "RetentionHold", isList: true, absent: "omitted" }],
   ],
   "DescribeGroupRequest": [
     [1, "group", "string", { isRequired: true }],
@@ -590,6 +600,33 @@ export const SHAPES: Readonly<Record<string, readonly FieldRow[]>> = {
     [3, "retried", "uint32"],
     [4, "redriven", "uint64"],
     [5, "discarded", "uint64"],
+  ],
+  "GetJobStateRequest": [
+    [1, "group", "string", { isRequired: true }],
+    [2, "partition", "uint32", { isOptional: true, absent: "undefined" }],
+    [3, "offset", "uint64", { isOptional: true, absent: "undefined", isRequired: true }],
+    [10, "log", "string"],
+  ],
+  "JobReport": [
+    [1, "state", "enum", { words: ["waiting","active","retrying","finished","dead","unknown"], fallback: "unknown" }],
+    [2, "partition", "uint32"],
+    [3, "offset", "uint64"],
+    [4, "attempts", "uint32", { absent: "omitted" }],
+    [5, "error", "string", { absent: "omitted" }],
+    [6, "next_attempt_at_ms", "uint64", { isMeasured: true, absent: "omitted" }],
+  ],
+  "JobPosition": [
+    [1, "partition", "uint32", { isOptional: true, absent: "undefined" }],
+    [2, "offset", "uint64", { isOptional: true, absent: "undefined", isRequired: true }],
+  ],
+  "WaitForJobsRequest": [
+    [1, "group", "string", { isRequired: true }],
+    [2, "jobs", "message", { message: "JobPosition", isList: true }],
+    [3, "wait_ms", "uint32", { max: limits.workWaitMsMax }],
+    [10, "log", "string"],
+  ],
+  "EndedJobs": [
+    [1, "jobs", "message", { message: "JobReport", isList: true }],
   ],
   "ListTransactionsRequest": [
     [1, "in_topic", "string", { json: "topic" }],

@@ -275,9 +275,11 @@ export class Admin {
       parts.push(await this.#ports.call("ListReaders", { topics: list }, options.signal));
     }
     const problem = parts.find((part) => part.problem !== undefined)?.problem;
+    const holds = parts.flatMap((part) => part.holds ?? []);
     return {
       readers: parts.flatMap(({ readers }) => readers),
       incomplete: parts.flatMap(({ incomplete }) => incomplete),
+      ...(holds.length > 0 && { holds }),
       ...(problem !== undefined && { problem }),
     };
   }

@@ -9,9 +9,11 @@ import {
   hasCompactPolicy,
   isUnlimited,
   rejected,
+  RETENTION_UNFINISHED,
   type RetentionLimit,
   retentionOf,
   type TopicSettings,
+  unfinishedSetting,
   unknownOptions,
   withNumericRetention,
 } from "#base";
@@ -62,6 +64,11 @@ export interface SortedPageOptions<Sort extends string> extends PageOptions {
 export interface TopicRetention {
   readonly ms?: RetentionLimit | undefined;
   readonly bytes?: RetentionLimit | undefined;
+  /**
+   * The limits delete a record only after every group of the topic has finished it. Use it for job queues.
+   * @defaultValue `false`
+   */
+  readonly keepUnfinished?: boolean | undefined;
 }
 
 /** Omitted options stay unchanged. */
@@ -142,7 +149,11 @@ export interface TransactionsOptions extends SignalOptions {
   readonly limit?: number | undefined;
 }
 
-const OF_RETENTION: Readonly<Record<keyof TopicRetention, true>> = { ms: true, bytes: true };
+const OF_RETENTION: Readonly<Record<keyof TopicRetention, true>> = {
+  ms: true,
+  bytes: true,
+  keepUnfinished: true,
+};
 
 /** An unknown option of a change is an error: a topic with another retention than intended loses records. */
 export function checkOptions(
@@ -194,7 +205,7 @@ function withCompaction(settings: TopicSettings, compact: unknown): TopicSetting
   };
 }
 
-/** `retention` is a shorter way to write two settings. */
+/** `retention` is a shorter way to write three settings. */
 function settingsOf(options: ChangeTopicOptions): TopicSettings {
   const retention = options.retention ?? {};
   checkOptions('"retention"', retention, OF_RETENTION);
@@ -217,7 +228,13 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
     }
     all[name] = isUnlimited(limit) ? "unlimited" : String(limit);
   }
-  return withNumericRetention(all);
+  const { keepUnfinished } = retention;
+  if (keepUnfinished === undefined) return withNumericRetention(all);
+  if (typeof keepUnfinished !== "boolean") throw rejected('"keepUnfinished" must be true or false');
+  if (RETENTION_UNFINISHED in all) {
+    throw rejected(`${RETENTION_UNFINISHED} is given twice, in "retention" and in "settings"`);
+  }
+  return withNumericRetention({ ...all, ...unfinishedSetting(keepUnfinished) });
 }
 
 /** Pages pass the values of input fields, which the HTTP API has always accepted. */

@@ -13,19 +13,30 @@ import {
   reading,
   type TopicInfo,
 } from "#base";
-import type { AdminPorts } from "#clients/core";
+import { type AdminPorts, JobCalls } from "#clients/core";
 import {
   type ControlMethodName,
   type ControlRequest,
   type ControlResponse,
   METHODS,
 } from "#api/methods";
+import { jobWaitMs } from "../../../base/limits.ts";
 import { checkTarget } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
-import { isNotAppended } from "../retry.ts";
+import { attemptTimeoutMs } from "../limits.ts";
+import { isNotAppended, retrying } from "../retry.ts";
 import { warnings } from "../warnings.ts";
 import { listTopic, listTopics } from "./partition-counts.ts";
+
+const jobCalls = new WeakMap<Calls, JobCalls>();
+
+/** The same object for all topics of a client, so that their waits share calls. */
+export function jobsOf(calls: Calls): JobCalls {
+  const jobs = jobCalls.get(calls) ?? new JobCalls(adminPorts(calls));
+  jobCalls.set(calls, jobs);
+  return jobs;
+}
 
 export function adminPorts(calls: Calls): AdminPorts {
   return {
@@ -44,11 +55,25 @@ async function call<Name extends ControlMethodName>(
   const retention =
     name === "SetTopic" && defaultRetentionOf(request as ControlRequest<"SetTopic">);
   if (retention) return call(calls, "SetRetention", retention, signal).then(() => ({}));
-  const { changes, scope, slow } = METHODS[name];
+  const { changes, scope, slow, longPoll } = METHODS[name];
   const { encodeRequest, decodeResponse } = CONTROL_METHODS[name];
   const bytes = encodeRequest(request);
   const attempt = (timeoutMs: number): Promise<ControlResponse<Name>> =>
     calls.connection.unary(name, bytes, decodeResponse, { signal, timeoutMs });
+  if (longPoll) {
+    // Like a stream that follows a topic, it takes no slot of other reads, and outlasts the restart of a server.
+    const isRepeatable = ({ retryable }: ProglogError): boolean => retryable;
+    return retrying(
+      {
+        policy: calls.followRetry,
+        budget: calls.budget,
+        isRepeatable,
+        deadlineMs: Infinity,
+        signal,
+      },
+      () => attempt(jobWaitMs + attemptTimeoutMs),
+    );
+  }
   if (!changes && slow !== true) return calls.reading(signal, attempt);
   const timeoutMs = slow === true ? calls.slowTimeoutMs : calls.timeoutMs;
   if (!changes) {

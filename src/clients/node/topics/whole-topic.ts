@@ -1,6 +1,7 @@
 import type { Offsets, RequestedTarget } from "#api/codecs";
 import {
   ALL_PARTITIONS,
+  type JobPosition,
   partitionOfKey,
   type ProducerRecord,
   rejected,
@@ -13,12 +14,14 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   isScheduled,
+  type JobStatus,
   PendingCalls,
   type PendingRecord,
   type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
   SCHEDULING_OPTIONS,
+  type WaitForJobOptions,
   withScheduleFields,
   type Table,
   type TableOptions,
@@ -45,7 +48,7 @@ import { CALL_OPTIONS, OFFSETS_OPTIONS, Topic, TOPIC_RECORDS_OPTIONS } from "../
 import { type Codec, codecOf, json, type JsonValue } from "../typed/codec.ts";
 import { TypedTopic } from "../typed/typed-log.ts";
 import { warnings } from "../warnings.ts";
-import { adminPorts } from "./administration.ts";
+import { adminPorts, jobsOf } from "./administration.ts";
 
 const PRODUCE_OPTIONS = { signal: true, ...SCHEDULING_OPTIONS } as const;
 
@@ -126,6 +129,23 @@ export class WholeTopic {
   /** Like `cancel`, but resolves with whether the record was pending. With very many pending records, it is slower. */
   tryCancel(id: string, options: CallOptions = {}): Promise<boolean> {
     return this.#pending().tryCancel(id, options);
+  }
+
+  /**
+   * Returns what has become of a record in a worker group, by the position that `produce()` returned. Delayed and
+   * deduplicated appends return no position.
+   */
+  jobState(group: string, position: JobPosition, options: CallOptions = {}): Promise<JobStatus> {
+    return jobsOf(this.#calls).state({ topic: this.name }, group, position, options);
+  }
+
+  /** Like `jobState`, but waits until the job is `finished`, `dead` or `unknown`. */
+  waitForJob(
+    group: string,
+    position: JobPosition,
+    options: WaitForJobOptions = {},
+  ): Promise<JobStatus> {
+    return jobsOf(this.#calls).wait({ topic: this.name }, group, position, options);
   }
 
   /**

@@ -1,6 +1,7 @@
 import {
   type ClosableStream,
   invalid,
+  type JobPosition,
   type ProducerRecord,
   ProglogError,
   type RecordInput,
@@ -13,12 +14,14 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   isTemporary,
+  type JobStatus,
   type PendingRecord,
   type RescheduleOptions,
   type ScheduleAnswer,
   type ScheduleOptions,
   type Table,
   type TableOptions,
+  type WaitForJobOptions,
 } from "#clients/core";
 import { inBytes } from "../arguments.ts";
 import type { CallOptions } from "../connection/connection.ts";
@@ -69,6 +72,8 @@ interface BytesMethods extends Pick<BytesLog, "produce"> {
   pending(id: string, options: CallOptions): Promise<PendingRecord | undefined>;
   reschedule(id: string, options: RescheduleOptions): Promise<boolean>;
   tryCancel(id: string, options: CallOptions): Promise<boolean>;
+  jobState(group: string, position: JobPosition, options: CallOptions): Promise<JobStatus>;
+  waitForJob(group: string, position: JobPosition, options: WaitForJobOptions): Promise<JobStatus>;
   consumer(group: string, options?: ConsumerOptions): Consumer;
   table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
 }
@@ -156,6 +161,20 @@ export class TypedLog<Input, Output = Input> {
   /** The same as {@link Topic.tryCancel}. */
   tryCancel(id: string, options: CallOptions = {}): Promise<boolean> {
     return this.#log.tryCancel(id, options);
+  }
+
+  /** The same as {@link Topic.jobState}. */
+  jobState(group: string, position: JobPosition, options: CallOptions = {}): Promise<JobStatus> {
+    return this.#log.jobState(group, position, options);
+  }
+
+  /** The same as {@link Topic.waitForJob}. */
+  waitForJob(
+    group: string,
+    position: JobPosition,
+    options: WaitForJobOptions = {},
+  ): Promise<JobStatus> {
+    return this.#log.waitForJob(group, position, options);
   }
 
   /**

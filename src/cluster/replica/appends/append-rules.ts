@@ -1,4 +1,4 @@
-import { ProglogError } from "#base";
+import { CONSUMERS_TOPIC, GROUPS_TOPIC, ProglogError } from "#base";
 import type { TopicPartition } from "#base";
 import type { ProducerBatch } from "../producers/codec.ts";
 import type { ProducerDecision } from "../producers/producers.ts";
@@ -13,6 +13,8 @@ export interface DecisionRound {
   readonly appendedAt: number;
   /** The reason to refuse new data: a voter's disk is nearly full. Undefined if there is none. */
   readonly admission: ProglogError | undefined;
+  /** The state of groups is exempt from `admission`. */
+  readonly admitsProgress?: boolean;
   /**
    * Another replica may already lead, so a refusal is sent only after a quorum has confirmed this
    * leader.
@@ -63,7 +65,7 @@ export function decide(
       return { kind: "refuse", error: known.error, waitIndex: lastIndex };
     }
   }
-  if (round.admission !== undefined && isNewData(content)) {
+  if (round.admission !== undefined && isNewData(content) && !isExempt(proposal, round)) {
     return { kind: "refuse", error: round.admission, waitIndex: 0 };
   }
   if (expectedOffset !== undefined && expectedOffset !== nextOffset) {
@@ -71,6 +73,12 @@ export function decide(
     return { kind: "refuse", error, waitIndex: lastIndex };
   }
   return APPEND;
+}
+
+function isExempt({ content, to, subject }: Proposal, { admitsProgress }: DecisionRound): boolean {
+  if (admitsProgress !== true || subject !== undefined) return false;
+  const topic = (content.kind === "batches" ? content.batches[0]?.to : to)?.topic;
+  return topic === CONSUMERS_TOPIC || topic === GROUPS_TOPIC;
 }
 
 /** False for the changes that free space. They may use the reserve, or a full disk would stay full. */

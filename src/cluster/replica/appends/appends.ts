@@ -65,7 +65,7 @@ import type {
 import { Refusals } from "./refusals.ts";
 import { recordLimitFor, withOlderServers } from "./size-rules.ts";
 import { TopicCreators } from "./topic-creators.ts";
-import type { OlderServers } from "./topic-rules.ts";
+import type { NewTopics, OlderServers } from "./topic-rules.ts";
 import { AppendTraces } from "./traces.ts";
 import { needsValidation, validate } from "./schema-validation.ts";
 
@@ -93,6 +93,9 @@ export interface AppendsDeps {
  * `decider.ts` explains the states of a proposal, the invariants, and what each failure does.
  */
 export class Appends {
+  newTopics: NewTopics = { retention: {} };
+  /** Set while a topic keeps unfinished records. A full disk then stays full unless its groups can store progress. */
+  admitsProgress = false;
   /** Without one, topics with `schema.validation` take no records. */
   validator: RecordValidator | undefined;
   readonly #deps: AppendsDeps;
@@ -171,6 +174,7 @@ export class Appends {
       observer,
       transactions: this.#transactions,
       creators,
+      newTopics: () => this.newTopics,
       queue: this.#queue,
       answers: this.#answers,
       refusals: this.#refusals,
@@ -455,7 +459,8 @@ export class Appends {
       term,
       committedIndex: commitIndex,
       appendedAt: nextPosition.appendedAt,
-      admission: this.#admission(),
+      admission: this.admission(),
+      admitsProgress: this.admitsProgress && this.#hasRoomForProgress(),
       confirmsRefusals: !isAlone,
     };
     try {
@@ -472,7 +477,14 @@ export class Appends {
   }
 
   /** The reason to refuse new data: too little disk space on this replica or on a voter. */
-  #admission(): ProglogError | undefined {
+  #hasRoomForProgress(): boolean {
+    const { freeBytes, reserveBytes } = this.#log.space;
+    const ofVoters = this.#consensus.isAlone ? Infinity : this.#consensus.freeBytesOfVoters();
+    return Math.min(freeBytes, ofVoters) >= reserveBytes * (1 - limits.progressReserveFraction);
+  }
+
+  /** The error for new data while a voter's disk is nearly full. */
+  admission(): ProglogError | undefined {
     const own = this.#log.space.admission();
     if (own !== undefined || this.#consensus.isAlone) return own;
     const freeBytes = this.#consensus.freeBytesOfVoters();

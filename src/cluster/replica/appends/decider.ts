@@ -170,7 +170,7 @@ import { RoundEntries } from "./round-entries.ts";
 import { needsLargeEntry } from "./size-rules.ts";
 import type { TopicCreators } from "./topic-creators.ts";
 import { levelOf, partitionCountRefusal, TopicRules } from "./topic-rules.ts";
-import type { CleanupContent, OlderServers } from "./topic-rules.ts";
+import type { CleanupContent, NewTopics, OlderServers } from "./topic-rules.ts";
 import { missedValidation } from "./schema-validation.ts";
 
 /** Creating a topic takes as long as this number of proposals, and a round blocks the event loop. */
@@ -187,6 +187,7 @@ export interface DeciderDeps {
   readonly producers: ProducerTable;
   readonly olderServers: OlderServers;
   readonly creators: TopicCreators;
+  readonly newTopics: () => NewTopics;
   readonly queue: ProposalQueue;
   readonly answers: Answers;
   readonly refusals: Refusals;
@@ -216,7 +217,7 @@ export class Decider {
   #raisedLevel = 0;
 
   constructor(deps: DeciderDeps) {
-    const { log, producers, transactions, olderServers, creators } = deps;
+    const { log, producers, transactions, olderServers, creators, newTopics } = deps;
     this.#log = log;
     this.#consensus = deps.consensus;
     this.#producers = producers;
@@ -226,7 +227,7 @@ export class Decider {
     this.#comparisons = deps.comparisons;
     this.#transactions = transactions;
     this.#observer = deps.observer;
-    this.#topics = new TopicRules({ log, olderServers, creators });
+    this.#topics = new TopicRules({ log, olderServers, creators, newTopics });
     this.#stamps = new ProducerRules({ log, producers, transactions });
   }
 

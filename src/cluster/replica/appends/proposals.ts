@@ -99,6 +99,8 @@ export interface RemovalContent {
   readonly kind: "removal";
   /** As by `encodeRemovals`. */
   readonly payload: Uint8Array;
+  /** Called when the proposal is decided. Throws if an earlier decision has outdated it. */
+  readonly verify?: () => void;
 }
 
 /** Raises the feature level, for work that each server does without an entry of its own. */

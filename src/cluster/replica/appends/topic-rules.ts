@@ -1,5 +1,6 @@
 import {
   allowsControls,
+  allowsDeletion,
   allowsModernGroups,
   allowsOverlap,
   COMPACTION_LEVEL,
@@ -8,6 +9,9 @@ import {
   CONSUMERS_TOPIC_SETTINGS,
   CONTROLS_LEVEL,
   DELAYS_LEVEL,
+  isDerivedName,
+  KEEP_UNFINISHED_LEVEL,
+  keepsUnfinished,
   OVERLAP_LEVEL,
   GROUPS_TOPIC,
   MODERN_GROUPS_LEVEL,
@@ -28,7 +32,7 @@ import {
   validatedParts,
   withFields,
 } from "#base";
-import type { AppendTarget } from "#base";
+import type { AppendTarget, TopicSettings } from "#base";
 import { ENTRY_TYPE, planChange } from "#storage/log";
 import type { EntryType, Log, Partition, TopicChange, TopicRequest } from "#storage/log";
 import { encodeProducersExpired, ownerOf } from "../producers/codec.ts";
@@ -51,10 +55,18 @@ export type OlderServers = (level: number) => readonly OlderServer[];
 
 export type CleanupContent = RemovalContent | ExpiryContent | CompactionContent;
 
+/** How this server treats the topics that clients create while it leads. */
+export interface NewTopics {
+  /** The default limits. They are copied into each topic, so that a changed default deletes nothing. */
+  readonly retention: TopicSettings;
+  readonly onCreate?: (name: string) => void;
+}
+
 export interface TopicRulesDeps {
   readonly log: Pick<Log, "control" | "topics">;
   readonly olderServers: OlderServers;
   readonly creators: TopicCreators;
+  readonly newTopics: () => NewTopics;
 }
 
 /** Finds the topics of appends, and decides whether a topic can be created. */
@@ -149,6 +161,7 @@ export class TopicRules {
   plan(request: TopicRequest): TopicChange | undefined {
     const planned = this.#planned(request);
     const change = planned && this.#allowed(planned);
+    if (change?.kind === "create") this.#deps.newTopics().onCreate?.(change.name);
     if (change?.kind === "delete") this.#deps.creators.deleted(request.name);
     const creator = request.kind === "create" ? ownerOf(request.creator) : "";
     if (creator !== "") this.#deps.creators.created(request.name, creator);
@@ -162,7 +175,8 @@ export class TopicRules {
     const { kind, name, settings = {}, creator } = request;
     if (request.isOfServer !== true) {
       const present = kind === "set" ? topics.named(name)?.settings : undefined;
-      const allowed = settingsOfClient(name, settings, present);
+      const given = kind === "create" ? this.#withDefaults(name, settings) : settings;
+      const allowed = settingsOfClient(name, given, present);
       return planChange(withFields(request, { settings: allowed }), topics);
     }
     try {
@@ -172,6 +186,12 @@ export class TopicRules {
       if (kind !== "create" || !isFull || !this.#mayUseReserve(name, creator)) throw caught;
       return { kind, name, partitions: request.partitions ?? 1, settings };
     }
+  }
+
+  /** Dead letters wait for a person, so only an explicit setting limits their queue. */
+  #withDefaults(name: string, settings: TopicSettings): TopicSettings {
+    const isExempt = isInternalName(name) || isDerivedName(name) || !allowsDeletion(settings);
+    return isExempt ? settings : { ...this.#deps.newTopics().retention, ...settings };
   }
 
   /** The entry for a proposal, and the feature level that it needs. Throws the reason to refuse it. */
@@ -188,6 +208,7 @@ export class TopicRules {
     const level = content.kind === "removal" ? TOPICS_LEVEL : COMPACTION_LEVEL;
     this.checkAllowed(level);
     if (content.kind === "removal") {
+      content.verify?.();
       return { level, type: ENTRY_TYPE.removal, payload: content.payload };
     }
     return { level, ...compactionEntry(content, round, this.#deps.log.topics) };
@@ -223,7 +244,7 @@ export class TopicRules {
         kind: "create",
         name,
         partitions: 1,
-        settings: settingsOfClient(name, {}),
+        settings: settingsOfClient(name, this.#withDefaults(name, {})),
       });
     }
   }
@@ -267,6 +288,7 @@ export function partitionCountRefusal(
 
 /** The feature level that a log needs for a change. */
 export function levelOf(change: TopicChange, { topics }: TopicRulesDeps["log"]): number {
+  if (change.kind !== "delete" && keepsUnfinished(change.settings)) return KEEP_UNFINISHED_LEVEL;
   if (change.kind === "create" && change.name === SCHEMAS_TOPIC) return SCHEMAS_LEVEL;
   if (change.kind !== "delete" && validatedParts(change.settings)) return SCHEMAS_LEVEL;
   const isOfState =

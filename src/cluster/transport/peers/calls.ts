@@ -49,6 +49,8 @@ export const PEER_METHODS = {
   report: 24,
   /** A follower asks a new leader for the time of a committed entry. */
   fingerprint: 25,
+  /** Like `control`, for a request that waits at the leader and changes nothing. */
+  longPoll: 26,
 } as const;
 export type PeerMethod = keyof typeof PEER_METHODS;
 
@@ -131,6 +133,8 @@ export class PeerCalls {
   readonly #stopping = new Map<ReplicaId, Stopping>();
   readonly #unsubscribe: () => void;
   #next: number;
+  /** The long polls among the pending calls. */
+  #longPolls = 0;
   #isClosed = false;
 
   constructor(options: PeerCallsOptions) {
@@ -173,7 +177,11 @@ export class PeerCalls {
     if (stopping !== undefined && this.#clock.monotonic() < stopping.untilMs) {
       return refused("UNAVAILABLE", `${to.name} is shutting down`);
     }
-    if (this.#pending.size >= limits.peerCallsMax) {
+    const isLongPoll = method === "longPoll";
+    const isFull = isLongPoll
+      ? this.#longPolls >= limits.peerLongPollsMax
+      : this.#pending.size - this.#longPolls >= limits.peerCallsMax;
+    if (isFull) {
       reportLimit(this.#observer, "peer_calls", `node:${this.#options.identity().name}`);
       return refused(
         "RESOURCE_EXHAUSTED",
@@ -181,6 +189,7 @@ export class PeerCalls {
       );
     }
     const call = this.#next++;
+    if (isLongPoll) this.#longPolls += 1;
     return new Promise((resolve, reject) => {
       const cancelled = (): void => this.#fail(call, "CANCELLED", "the call was cancelled");
       const cancelTimer = this.#clock.after(timeoutMs, () =>
@@ -189,7 +198,8 @@ export class PeerCalls {
       const end = (): void => {
         cancelTimer();
         release();
-        this.#confirmStop(to.replicaId);
+        if (isLongPoll) this.#longPolls -= 1;
+        else this.#confirmStop(to.replicaId);
       };
       const release = onAbort(signal, cancelled);
       this.#pending.set(call, {
@@ -283,7 +293,8 @@ export class PeerCalls {
     if (stopping === undefined) return;
     // Two servers that stop together would each wait for the reply to their own announcement.
     const isIdle = [...this.#pending].every(
-      ([, { to, method }]) => to.replicaId !== replicaId || method === "stopping",
+      ([, { to, method }]) =>
+        to.replicaId !== replicaId || method === "stopping" || method === "longPoll",
     );
     if (isIdle) stopping.idle.resolve(EMPTY);
   }
@@ -301,7 +312,9 @@ export class PeerCalls {
   #answer(call: Call, { from }: Hello): void {
     const handler = this.#handlers.get(call.method);
     const kind = `${from.replicaId} ${handler === undefined ? "unknown" : call.method}`;
-    if (this.#served.of(kind) >= limits.peerCallsServedMax) {
+    const servedMax =
+      call.method === PEER_METHODS.longPoll ? limits.peerLongPollsMax : limits.peerCallsServedMax;
+    if (this.#served.of(kind) >= servedMax) {
       reportLimit(this.#observer, "peer_calls", `node:${from.name}`);
       const error = new ProglogError(
         "RESOURCE_EXHAUSTED",

@@ -24,6 +24,9 @@
  * The retry policies of leases are beside the record, where 0.3.0 ignores them. For each lease with a worker,
  * they have attempts · least delay · longest delay; −1 is a value that was not stated, and −2 is no limit.
  *
+ * So are the outcomes, which 0.6.0 ignores. For each source, they have unknown below · dead below · generation ·
+ * discarded ranges. A source without them was written by an older leader, so they need no feature level.
+ *
  * An error can quote a record, and must be erased with it. So a lane has `ERROR_APART` in its place, and
  * a further record repeats the lane with the text. Without that record, only the text is missing.
  */
@@ -37,6 +40,7 @@ import type {
   GroupValue,
   LaneValue,
   LeaseValue,
+  Outcomes,
   Ranges,
   RetryPolicy,
   SourceValue,
@@ -58,12 +62,13 @@ const ORDERS: readonly ConsumerOrder[] = ["key", "partition", "none"];
 
 /** Upper bounds of the encoded sizes. A varint has at most 8 bytes, and a UTF-16 unit at most 3. */
 export const SOURCE_BYTES_MAX = 50;
+export const RANGE_BYTES_MAX = 16;
 export const DELETED_BYTES_MAX = 9;
 /** The version, the key and the framing of the record with an error. */
 const ERROR_RECORD_BYTES_MAX = 64;
 
 export function groupBytesMax({ name, topic, owner, choice }: GroupValue): number {
-  return 41 + name.length + topic.length + 3 * owner.length + 16 * rangesIn(choice);
+  return 41 + name.length + topic.length + 3 * owner.length + RANGE_BYTES_MAX * rangesIn(choice);
 }
 
 export function laneBytesMax({ error, lease, from, leasedTo, count }: LaneValue): number {
@@ -83,6 +88,7 @@ export function laneBytesMax({ error, lease, from, leasedTo, count }: LaneValue)
 /** Writes one record. */
 export class StateWriter {
   readonly #fields: FieldWriter;
+  #outcomes: FieldWriter | undefined;
   #grant: GrantValue | undefined;
   readonly #policies: GrantValue["policy"][] = [];
 
@@ -107,11 +113,7 @@ export class StateWriter {
     fields.u8(isPaused ? 1 : 0);
     fields.u8(choice === undefined ? 0 : 1);
     for (const ranges of choice === undefined ? [] : [choice.settled, choice.redriven]) {
-      fields.varint(ranges.length);
-      for (const { from, to } of ranges) {
-        fields.varint(from);
-        fields.varint(to - from);
-      }
+      writeRanges(fields, ranges);
     }
   }
 
@@ -131,6 +133,15 @@ export class StateWriter {
     fields.varint(source.redriveTopicId);
     fields.varint(source.redriveTo);
     fields.u8(isCleared ? 1 : 0);
+  }
+
+  /** Call it after each `source`, or never. */
+  outcomesOfSource({ unknownBelow, deadBelow, generation, discarded }: Outcomes): void {
+    const fields = (this.#outcomes ??= new FieldWriter(SOURCE_BYTES_MAX));
+    fields.varint(unknownBelow);
+    fields.varint(deadBelow);
+    fields.varint(generation);
+    writeRanges(fields, discarded);
   }
 
   lane(lane: LaneValue, error: string = lane.error): void {
@@ -165,6 +176,10 @@ export class StateWriter {
 
   finish(): Uint8Array {
     return this.#fields.finishAsView();
+  }
+
+  outcomes(): Uint8Array | undefined {
+    return this.#outcomes?.finishAsView();
   }
 
   /** Undefined if no lease has a policy. */
@@ -213,6 +228,9 @@ function isTroubled(lane: LaneValue): boolean {
 
 export interface ReplayOptions {
   readonly policies?: Uint8Array | null | undefined;
+  readonly outcomes?: Uint8Array | null | undefined;
+  /** The record only adds an error to the one before it, so the outcomes stay. */
+  readonly isError?: boolean;
   /** Is added to the times in the record. */
   readonly shiftMs?: number;
 }
@@ -231,6 +249,7 @@ export function replay(
     new FieldReader(bytes, (why) => unsupported(offset, why));
   const fields = readerOf(record);
   const policies = options.policies ? readerOf(options.policies) : undefined;
+  const outcomes = options.outcomes ? readerOf(options.outcomes) : undefined;
   const version = fields.u8();
   if (version !== VERSION) throw fields.malformed(`has the version ${version}`);
   let group: StoredGroup | undefined;
@@ -248,7 +267,7 @@ export function replay(
     } else if (item === ITEM.deleted) {
       groups.delete(fields.varint());
     } else if (item === ITEM.source) {
-      source = replaySource(groups, fields);
+      source = replaySource(groups, fields, outcomes && readOutcomes(outcomes), options);
     } else if (item === ITEM.lane && source !== undefined) {
       const lane = readLane(fields, grant, policies, options.shiftMs ?? 0);
       grant = lane.lease?.grant ?? grant;
@@ -281,6 +300,23 @@ function readControls(fields: FieldReader): Pick<GroupValue, "isPaused" | "choic
   return { isPaused, choice: { settled: readRanges(fields), redriven: readRanges(fields) } };
 }
 
+function writeRanges(fields: FieldWriter, ranges: Ranges): void {
+  fields.varint(ranges.length);
+  for (const { from, to } of ranges) {
+    fields.varint(from);
+    fields.varint(to - from);
+  }
+}
+
+function readOutcomes(fields: FieldReader): Outcomes {
+  return {
+    unknownBelow: fields.varint(),
+    deadBelow: fields.varint(),
+    generation: fields.varint(),
+    discarded: readRanges(fields),
+  };
+}
+
 function readRanges(fields: FieldReader): Ranges {
   const ranges = [];
   for (let count = fields.varint(); count > 0; count--) {
@@ -290,7 +326,12 @@ function readRanges(fields: FieldReader): Ranges {
   return ranges;
 }
 
-function replaySource(groups: StoredGroups, fields: FieldReader): StoredSource {
+function replaySource(
+  groups: StoredGroups,
+  fields: FieldReader,
+  written: Outcomes | undefined,
+  { isError = false }: ReplayOptions,
+): StoredSource {
   // If the group is unknown, its record was deleted after a rewrite, which has all its values again.
   const sources = groups.get(fields.varint())?.sources;
   const value: SourceValue = {
@@ -301,7 +342,9 @@ function replaySource(groups: StoredGroups, fields: FieldReader): StoredSource {
     redriveTo: fields.varint(),
   };
   const known = fields.u8() === 0 ? sources?.get(value.partition) : undefined;
-  const source = { value, lanes: known?.lanes ?? new Map<number, LaneValue>() };
+  const outcomes = isError ? known?.outcomes : written;
+  const lanes = known?.lanes ?? new Map<number, LaneValue>();
+  const source = { value, lanes, ...(outcomes && { outcomes }) };
   sources?.set(value.partition, source);
   return source;
 }

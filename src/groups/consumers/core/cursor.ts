@@ -66,6 +66,6 @@ function skipTo(source: Source, offset: number, range?: KeyRange): void {
       ? offset - source.cursor - sizeOf(wantedBelow(source, offset))
       : range.gapsBelow(offset) - range.gapsBelow(source.cursor);
   if (gaps > 0) source.group.context.changes.source(source);
-  countSkipped(source, offset - source.cursor - gaps);
+  countSkipped(source, offset - source.cursor - gaps, { from: source.cursor, to: offset });
   source.cursor = offset;
 }

@@ -13,14 +13,15 @@ import {
 import { beginLease, endLease, grantFor } from "./leases.ts";
 import * as limits from "./limits.ts";
 import { resume } from "./offer.ts";
+import { markUnknown, outcomesFrom } from "./outcomes.ts";
 import { endDrain } from "./probes.ts";
 import { sizeOf } from "./ranges.ts";
-import { chooseLetters, setChoice, wantedBelow } from "./redrive.ts";
+import { chooseLetters, setChoice, settledOf, wantedBelow } from "./redrive.ts";
 import { expire } from "./results.ts";
 import { Changes, Context, Group, Source } from "./state.ts";
 import type { Lane, LaneLimits, Report } from "./state.ts";
 import { DEAD_LETTERS, shifted } from "./values.ts";
-import type { GroupValue, LaneValue, StoredGroups } from "./values.ts";
+import type { GroupValue, LaneValue, StoredGroup, StoredGroups } from "./values.ts";
 
 /** The present: a monotonic time, the time since 1970, and the offset of the next record of the state. */
 export interface Moment {
@@ -35,6 +36,8 @@ export interface StateRecord {
   readonly record: Uint8Array;
   /** The retry policies of its leases, to be stored with it. */
   readonly policies: Uint8Array | undefined;
+  /** The same for the outcomes of its sources. */
+  readonly outcomes?: Uint8Array | undefined;
 }
 
 /** A record of the state with the error of the record at `offset`. The state is valid without it. */
@@ -155,6 +158,7 @@ export class Dispatcher {
           if (++count % limits.restoredLanesPerTurn === 0) yield;
         }
       }
+      restoreOutcomes(group, sources);
     }
   }
 
@@ -210,7 +214,9 @@ export class Dispatcher {
     for (const source of group.sources) {
       // Lanes of one order mean nothing in another.
       const cursor = cursors.get(source) ?? (order === group.order ? undefined : lowestOf(source));
-      if (cursor !== undefined) this.#clear(source, cursor);
+      if (cursor === undefined) continue;
+      this.#clear(source, cursor);
+      if (source !== group.dead) source.outcomes = outcomesFrom(cursor, epoch);
     }
     group.order = order;
     group.epoch = epoch;
@@ -238,8 +244,10 @@ export class Dispatcher {
   /** For a topic of dead letters that was deleted. */
   forgetRedrive(group: Group): void {
     const { dead } = group;
-    countSkipped(dead, dead.pending + sizeOf(wantedBelow(dead, dead.redriveTo)));
+    const count = dead.pending + sizeOf(wantedBelow(dead, dead.redriveTo));
+    countSkipped(dead, count, { from: 0, to: dead.redriveTo });
     this.#clear(dead, 0);
+    dead.outcomes = outcomesFrom(0, group.epoch);
     dead.redriveTopicId = dead.redriveTo = 0;
     if (group.choice === undefined) return;
     setChoice(group, undefined);
@@ -308,6 +316,7 @@ export class Dispatcher {
     for (const [source, { isCleared, lanes }] of changes.sources) {
       if (source.group.isDeleted) continue;
       writer.source(source.group.id, source, isCleared);
+      writer.outcomesOfSource(source.outcomes);
       for (const lane of lanes) {
         lane.changedBytes = 0;
         if (isOpen(lane)) writer.lane(lane, lane.error && ERROR_APART);
@@ -318,6 +327,7 @@ export class Dispatcher {
     return {
       record: writer.finish(),
       policies: writer.policies(),
+      outcomes: writer.outcomes(),
       errors,
       reports: changes.reports,
     };
@@ -376,6 +386,20 @@ function dropLanes(source: Source): void {
   for (const lane of source.lanes.values()) {
     endLease(lane);
     dropLane(lane);
+  }
+}
+
+/** An older leader stores no outcomes, so nothing is known about the records that it may have passed. */
+function restoreOutcomes(group: Group, stored: StoredGroup["sources"]): void {
+  const { dead, epoch } = group;
+  const ofLetters = stored.get(DEAD_LETTERS)?.outcomes;
+  dead.outcomes = ofLetters ?? outcomesFrom(settledOf(group).at(-1)?.to ?? 0, epoch);
+  for (const source of group.partitions) {
+    source.outcomes = stored.get(source.partition)?.outcomes ?? outcomesFrom(source.cursor, epoch);
+    // Its redrives copy the headers of letters, which then understate `deadBelow`.
+    if (ofLetters === undefined && dead.redriveTo > 0) {
+      markUnknown(source.outcomes, source.outcomes.deadBelow);
+    }
   }
 }
 

@@ -28,6 +28,7 @@ export {
   isOpen,
   isPostponed,
   isWaiting,
+  laneKeyOf,
   requeue,
   retryNow,
   skipFront,
@@ -45,6 +46,7 @@ export {
 } from "./records.ts";
 export { type Due, isBefore, KEY_BYTES, type Position } from "./delays/positions.ts";
 export { NEVER, Timetable } from "./delays/timetable.ts";
+export { markUnknown } from "./outcomes.ts";
 export { within, without } from "./ranges.ts";
 export { chooseLetters, isRedriveDue, onlyChosen, settledOf, wantedBelow } from "./redrive.ts";
 export { applyResult, doom, restartLease, type Verdict } from "./results.ts";
@@ -59,5 +61,5 @@ export {
   requestKey,
   type Source,
 } from "./state.ts";
-export { DEAD_LETTERS, type Ranges, type StoredGroups } from "./values.ts";
+export { DEAD_LETTERS, type Outcomes, type Ranges, type StoredGroups } from "./values.ts";
 export { endLease } from "./leases.ts";

@@ -1,8 +1,10 @@
 /** The life of a lane: it opens, gets records, finishes them, and closes. */
 import { Deque } from "#base";
+import type { GroupRange } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
 import { unlink } from "./list.ts";
+import { markUnknown } from "./outcomes.ts";
 import { holeAt, NO_KEY } from "./records.ts";
 import type { Hole, SourceRecords } from "./records.ts";
 import { Lane } from "./state.ts";
@@ -102,7 +104,7 @@ export function keepOffset(lane: Lane, offset: number): void {
 
 /** Finishes the lane's records below `to`, which is above its front. Call `requeue` afterwards. */
 export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipped"): void {
-  const { source } = lane;
+  const { source, from } = lane;
   const { group } = source;
   const { context } = group;
   const count =
@@ -128,7 +130,10 @@ export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipp
   group.slow.delete(lane);
   if (!lane.isSuspect) lane.suspectTo = 0;
   context.changes.lane(lane);
-  if (outcome === "skipped") countSkipped(source, count);
+  // In the order `partition`, the count is an estimate, which can be 0.
+  if (outcome === "skipped") markUnknown(source.outcomes, to);
+  if (outcome === "dead") source.outcomes.deadBelow = Math.max(source.outcomes.deadBelow, to);
+  if (outcome === "skipped") countSkipped(source, count, { from, to });
   else context.changes.reportOf(group)[outcome] += outcome === "dead" ? 1 : count;
 }
 
@@ -208,8 +213,11 @@ export function retryNow(lane: Lane): boolean {
   return true;
 }
 
-export function countSkipped(source: Source, count: number): void {
+/** The skipped records are within the range. */
+export function countSkipped(source: Source, count: number, { from, to }: GroupRange): void {
   if (count === 0) return;
+  markUnknown(source.outcomes, to);
+  source.group.lastSkip = { source, offset: from };
   const { changes } = source.group.context;
   source.skipped += count;
   changes.source(source);

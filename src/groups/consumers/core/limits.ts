@@ -62,3 +62,5 @@ export const leasedHeaderOverheadBytes = 16;
 
 /** The hashes from which the number of a topic's pending records is estimated, with an error of about 4%. */
 export const delaySampleMax = 1_024;
+/** The ranges of discarded dead letters that a group remembers. The jobs of earlier ones have an unknown outcome. */
+export const discardedRangesMax = 64;

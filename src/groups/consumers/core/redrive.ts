@@ -2,6 +2,7 @@
 import { firstIndexWhere, limitError, ProglogError, rejected } from "#base";
 import type { GroupRange } from "#base";
 import * as baseLimits from "../../../base/limits.ts";
+import { markDiscarded } from "./outcomes.ts";
 import { rangesIn, sizeOf, unionOf, within, without } from "./ranges.ts";
 import { indexAt } from "./records.ts";
 import type { KeyRange, SourceRecords } from "./records.ts";
@@ -59,6 +60,7 @@ export function chooseLetters(
   };
   checkRoom(group, choice);
   setChoice(group, choice);
+  markDiscarded(dead.outcomes, discard);
   if (dead.lanes.size === 0) dead.cursor = choice.redriven[0]?.from ?? dead.cursor;
   dead.redriveTopicId = topicId;
   dead.redriveTo = Math.max(dead.cursor, choice.redriven.at(-1)?.to ?? 0);

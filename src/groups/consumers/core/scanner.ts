@@ -4,6 +4,7 @@
  */
 import type { Budget } from "./cursor.ts";
 import { countSkipped, requeue, remember } from "./lanes.ts";
+import { markUnknown } from "./outcomes.ts";
 import type { KeyRange, SourceRecords } from "./records.ts";
 import type { Lane, Source } from "./state.ts";
 
@@ -13,16 +14,31 @@ import type { Lane, Source } from "./state.ts";
  */
 export function scanFor(lane: Lane, records: SourceRecords, budget: Budget): boolean {
   const { source } = lane;
+  // A lane can pass missing records long before `dropMissing` counts them.
+  if (lane.scanFrom < records.lowest) markUnknown(source.outcomes, records.lowest);
   lane.scanFrom = Math.max(lane.scanFrom, records.lowest);
   budget.steps -= 1;
   if (lane.scanFrom < source.cursor) {
     const range = records.keysAt(lane.scanFrom, "scan");
     if (range === undefined) return false;
     budget.steps -= range.offsets.length + source.behind.size;
+    markMissing(source, range, records.lowest);
     scan(source, range, records.lowest);
   }
   if (lane.scanFrom >= source.cursor && lane.known < lane.count) dropMissing(lane);
   return true;
+}
+
+/** The same for all lanes that the scan of a range serves. */
+function markMissing({ behind, cursor, outcomes }: Source, range: KeyRange, lowest: number): void {
+  for (const { scanFrom } of behind) if (scanFrom < lowest) markUnknown(outcomes, lowest);
+  const { from, to, offsets } = range;
+  const gaps = range.gapsBelow(to) - range.gapsBelow(from);
+  if (offsets.length + gaps === to - from) return;
+  // The records at the end of the range that have no hole between them are not affected.
+  let end = to;
+  for (let at = offsets.length - 1; offsets[at] === end - 1; at--) end -= 1;
+  markUnknown(outcomes, Math.min(end, cursor));
 }
 
 function scan(source: Source, { from, to, offsets, keys }: KeyRange, lowest: number): void {
@@ -55,7 +71,7 @@ function scan(source: Source, { from, to, offsets, keys }: KeyRange, lowest: num
 function dropMissing(lane: Lane): void {
   const { source } = lane;
   const missing = lane.count - lane.known;
-  countSkipped(source, missing);
+  countSkipped(source, missing, { from: lane.from, to: source.cursor });
   source.pending -= missing;
   source.behind.delete(lane);
   lane.count -= missing;

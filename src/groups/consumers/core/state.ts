@@ -1,9 +1,10 @@
 /** The state of all groups in memory. It includes the changes whose entry is not committed yet. */
 import { Deadlines, firstIndexWhere, Quota } from "#base";
 import type { ConsumerOrder, Deque } from "#base";
-import { groupBytesMax, laneBytesMax, SOURCE_BYTES_MAX } from "./codec.ts";
+import { groupBytesMax, laneBytesMax, RANGE_BYTES_MAX, SOURCE_BYTES_MAX } from "./codec.ts";
 import * as limits from "./limits.ts";
 import { List } from "./list.ts";
+import { outcomesFrom } from "./outcomes.ts";
 import { DEAD_LETTERS } from "./values.ts";
 import type {
   Choice,
@@ -11,6 +12,7 @@ import type {
   GroupValue,
   LaneValue,
   LeaseValue,
+  Outcomes,
   SourceValue,
 } from "./values.ts";
 
@@ -116,6 +118,7 @@ export class Source implements SourceValue {
   skipped = 0;
   redriveTopicId = 0;
   redriveTo = 0;
+  outcomes: Outcomes;
 
   readonly lanes: Map<number, Lane> = new Map();
   /** The lanes that do not know the offsets of all their records. */
@@ -132,6 +135,7 @@ export class Source implements SourceValue {
     this.group = group;
     this.partition = partition;
     this.cursor = cursor;
+    this.outcomes = outcomesFrom(cursor, group.epoch);
   }
 }
 
@@ -148,12 +152,14 @@ export class Group implements GroupValue {
   choice: Choice | undefined = undefined;
 
   readonly partitions: Source[] = [];
-  readonly dead: Source = new Source(this, DEAD_LETTERS, 0);
+  readonly dead: Source;
   laneCount = 0;
   leaseCount = 0;
   isDeleted = false;
   /** A cursor has stopped at a record for which there was no lane left. */
   lacksLane = false;
+  /** The first record of the latest skip, until the driver has looked at it. */
+  lastSkip: { readonly source: Source; readonly offset: number } | undefined = undefined;
   /** The leased lanes whose handlers are slow. */
   readonly slow: Set<Lane> = new Set();
 
@@ -197,6 +203,7 @@ export class Group implements GroupValue {
     this.order = value.order;
     this.epoch = value.epoch;
     this.isPaused = value.isPaused ?? false;
+    this.dead = new Source(this, DEAD_LETTERS, 0);
   }
 
   get sources(): Source[] {
@@ -252,7 +259,7 @@ export class Changes {
     if (change === undefined) {
       change = { isCleared: false, lanes: [] };
       this.sources.set(source, change);
-      this.bytes += SOURCE_BYTES_MAX;
+      this.bytes += SOURCE_BYTES_MAX + RANGE_BYTES_MAX * source.outcomes.discarded.length;
     }
     return change;
   }

@@ -50,6 +50,18 @@ export interface SourceValue {
   readonly redriveTo: number;
 }
 
+/** What tells the outcome of a source's finished records, without any state for each. See `outcomes.ts`. */
+export interface Outcomes {
+  /** A finished record below this offset may have been skipped. */
+  unknownBelow: number;
+  /** No record from this offset on has become a dead letter in this generation. */
+  deadBelow: number;
+  /** Another number for a new group and after a reset, when earlier dead letters no longer tell an outcome. */
+  readonly generation: number;
+  /** For dead letters: the discarded offsets. */
+  discarded: Ranges;
+}
+
 /** What the leases of one call have in common. */
 export interface GrantValue {
   readonly worker: string;
@@ -106,6 +118,8 @@ export interface LaneValue {
 
 export interface StoredSource {
   value: SourceValue;
+  /** Absent if release 0.6.0 or an earlier one has written the value. */
+  readonly outcomes?: Outcomes;
   readonly lanes: Map<number, LaneValue>;
 }
 

@@ -1,6 +1,7 @@
-import { allowsControls, CONSUMERS_TOPIC, Quota } from "#base";
+import { allowsControls, CONSUMERS_TOPIC, deadTopicOf, isDerivedName, Quota } from "#base";
 import type { Dispatcher, Group } from "#groups/consumers/core";
 import { topicDeleted } from "#server/service";
+import { topicNameCharsMax } from "../../../base/limits.ts";
 import type { Call } from "./call.ts";
 import { Counters } from "./counters.ts";
 import { DeadTopics } from "./dead-topics.ts";
@@ -108,6 +109,18 @@ export class ActiveGroups {
   find(name: string, topic: string): Group | undefined {
     const group = this.core.get(name, topic);
     return group !== undefined && this.hasTopic(group) ? group : undefined;
+  }
+
+  /** The group whose dead-letter queue has this name. */
+  withDeadTopic(topic: string): Group | undefined {
+    if (!isDerivedName(topic)) return undefined;
+    const parts = topic.split(".");
+    const name = parts.at(-2) ?? "";
+    // Only a name of the maximum length can have a hash in place of its topic.
+    if (topic.length < topicNameCharsMax) return this.find(name, parts.slice(0, -2).join("."));
+    return [...this.core.named(name)].find(
+      (group) => deadTopicOf(group) === topic && this.hasTopic(group),
+    );
   }
 
   hasTopic({ topicId }: Group): boolean {

@@ -2,6 +2,7 @@ import {
   backoffMs,
   CONSUMERS_TOPIC,
   delayedTopicOf,
+  isDerivedName,
   leasesWithControls,
   ProglogError,
   systemRandom,
@@ -37,6 +38,7 @@ import { clearWork } from "./clearing.ts";
 import type { DelayedTopic } from "./delays/delayed-topic.ts";
 import type { Delays } from "./delays/delays.ts";
 import { queryOf } from "./delays/listing.ts";
+import type { Jobs } from "./jobs/jobs.ts";
 import { Leadership, notLeader } from "./leadership.ts";
 import * as limits from "./limits.ts";
 import type { ConsumersOptions, Dependencies } from "./options.ts";
@@ -68,6 +70,7 @@ export class Consumers implements ConsumerControl, WorkControl {
       ...options,
       onRest: options.onRest ?? (() => undefined),
       onScheduledAt: options.onScheduledAt ?? (() => undefined),
+      pinning: options.pinning ?? ((_topic, change) => change()),
       random: options.random ?? systemRandom,
       schedule: options.schedule ?? ((task) => void setImmediate(task)),
       inflate: options.inflate ?? inflateBatch,
@@ -148,7 +151,7 @@ export class Consumers implements ConsumerControl, WorkControl {
     }
     if (known !== undefined || !createsGroup(request)) return submit(undefined);
     const release = table.reserve(request);
-    try {
+    const create = async (): Promise<WorkResponse> => {
       const { topics, isKafkaGroup } = this.#deps;
       // First, so that "end" is the end at the arrival of the call.
       const cursors = await cursorsOf(topics, topic, request.settings.from ?? "start", caller);
@@ -157,10 +160,26 @@ export class Consumers implements ConsumerControl, WorkControl {
       }
       const group = { name: request.group, topic: request.topic, owner: caller.subject };
       await leadership.groups.deadTopics.checkNew(group, caller.signal);
-      return await submit(cursors);
+      return submit(cursors);
+    };
+    try {
+      return await this.#deps.pinning(request.topic, create);
     } finally {
       release();
     }
+  }
+
+  /** Rejects like `loaded`. */
+  async jobs(signal?: AbortSignal): Promise<Jobs> {
+    return (this.#current ?? (await this.#state.loaded(signal))).leadership.jobs;
+  }
+
+  /** Creates the topic if it is the missing dead-letter queue of a group, so that it can get settings in advance. */
+  async ensureDeadTopic(name: string): Promise<void> {
+    if (!isDerivedName(name) || this.#deps.topics.named(name) !== undefined) return;
+    const { groups } = (await this.#state.loaded()).leadership;
+    const group = groups.withDeadTopic(name);
+    if (group !== undefined) await groups.deadTopics.prepare(group);
   }
 
   async schedule(request: ScheduleRequest, caller: WorkCaller): Promise<ScheduleResult[]> {

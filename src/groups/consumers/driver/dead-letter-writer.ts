@@ -5,7 +5,7 @@
 import { deadTopicOf } from "#base";
 import type { ProglogError } from "#base";
 import { isUnreadable } from "#storage/compression";
-import { finish, requeue } from "#groups/consumers/core";
+import { finish, markUnknown, requeue } from "#groups/consumers/core";
 import type { Group } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { ActiveGroups } from "./active-groups.ts";
@@ -44,6 +44,10 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
       break;
     }
     entry.add(letters);
+    // Without its headers, the new letter of a redriven one does not name the job.
+    if (found.kind !== "record" && lane.source === group.dead) {
+      markUnknown(group.dead.outcomes, lane.from + 1);
+    }
     finish(lane, lane.from + 1, found.kind === "gone" ? "skipped" : "dead");
     requeue(lane);
   }

@@ -2,7 +2,7 @@
 import { deadTopicOf, recordSize } from "#base";
 import type { LeasedRecord, RecordHeader, RecordInput } from "#base";
 import { DEAD_LETTERS } from "#groups/consumers/core";
-import type { Found, Lane } from "#groups/consumers/core";
+import type { Found, Group, Lane, Outcomes } from "#groups/consumers/core";
 import type { RecordPosition } from "./error-records.ts";
 import * as baseLimits from "../../../base/limits.ts";
 import * as limits from "./limits.ts";
@@ -15,6 +15,8 @@ const HEADER = {
   group: "proglog-group",
   attempts: "proglog-attempts",
   error: "proglog-error",
+  /** The numbers of a `LetterTrail`, with a colon. */
+  trail: "proglog-trail",
   /** Why the letter lacks the value and the headers of the record. */
   omitted: "proglog-omitted",
 } as const;
@@ -54,6 +56,8 @@ export function deadLetterOf(
     header(HEADER.attempts, lane.failures + lane.expiries),
     header(HEADER.error, lane.error),
   ];
+  const trail = isLetter ? trailAfterRedrive(group, headers) : lane.source.outcomes;
+  if (trail !== undefined) own.push(header(HEADER.trail, `${trail.generation}:${trail.deadBelow}`));
   if (found.kind === "record") {
     const all = [...headers.filter(({ key }) => !OWN_HEADERS.has(key)), ...own];
     const whole = { key, value, headers: all, timestampMs };
@@ -65,6 +69,14 @@ export function deadLetterOf(
   return { key: isKeyKept ? key : null, value: null, headers: own, timestampMs };
 }
 
+function trailAfterRedrive(
+  group: Group,
+  headers: readonly RecordHeader[],
+): LetterTrail | undefined {
+  const outcomes = group.partitions[originOfLetter(headers).partition]?.outcomes;
+  return outcomes?.generation === trailOfLetter(headers)?.generation ? outcomes : undefined;
+}
+
 export interface LetterOrigin extends RecordPosition {
   readonly topic: string;
   /** The letter lacks the content of the record. */
@@ -73,19 +85,43 @@ export interface LetterOrigin extends RecordPosition {
 
 /** A record that is no letter has the topic "" and the numbers -1. */
 export function originOfLetter(headers: readonly RecordHeader[]): LetterOrigin {
-  const textIn = (name: string): string =>
-    decoder.decode(headers.find(({ key }) => key === name)?.value ?? undefined);
   const numberIn = (name: string): number => {
-    const text = textIn(name);
+    const text = textOf(headers, name);
     return /^\d{1,15}$/.test(text) ? Number(text) : -1;
   };
   return {
-    topic: textIn(HEADER.topic),
+    topic: textOf(headers, HEADER.topic),
     isOmitted: headers.some(({ key }) => key === HEADER.omitted),
     topicId: numberIn(HEADER.topicEpoch),
     partition: numberIn(HEADER.partition),
     offset: numberIn(HEADER.offset),
   };
+}
+
+/** The outcomes of a record's partition just before its letter. They show what earlier letters can have been about. */
+export type LetterTrail = Pick<Outcomes, "generation" | "deadBelow">;
+
+/** Undefined for a letter of release 0.6.0 or an earlier one. */
+export function trailOfLetter(headers: readonly RecordHeader[]): LetterTrail | undefined {
+  const match = /^(\d{1,10}):(\d{1,16})$/.exec(textOf(headers, HEADER.trail));
+  return match === null ? undefined : { generation: Number(match[1]), deadBelow: Number(match[2]) };
+}
+
+/** Clients can append letters too, so both values are limited. */
+export function failureOfLetter(headers: readonly RecordHeader[]): {
+  readonly attempts: number;
+  readonly error: string;
+} {
+  const attempts = textOf(headers, HEADER.attempts);
+  return {
+    attempts: /^\d{1,9}$/.test(attempts) ? Number(attempts) : 0,
+    error: textOf(headers, HEADER.error),
+  };
+}
+
+function textOf(headers: readonly RecordHeader[], name: string): string {
+  const value = headers.find(({ key }) => key === name)?.value;
+  return decoder.decode(value?.subarray(0, baseLimits.laneErrorBytesMax));
 }
 
 /** Whether a record has the headers of a letter of the group. */

@@ -14,7 +14,7 @@ export function isErasedIn(topics: Topics, source: Source, offset: number): bool
   return logOf(topics, source)?.isErased(offset) === true;
 }
 
-function logOf(topics: Topics, source: Source): PartitionReader | undefined {
+export function logOf(topics: Topics, source: Source): PartitionReader | undefined {
   const { topicId, partition } = positionIn(source, 0);
   const topic = topics.withId(topicId);
   return topic && findPartition(topics, { topic: topic.name, partition });

@@ -1,6 +1,6 @@
 import { deadTopicOf, ProglogError } from "#base";
 import type { Clock, LeasedRecord } from "#base";
-import { DEAD_LETTERS, holeAt, onlyChosen } from "#groups/consumers/core";
+import { DEAD_LETTERS, holeAt, markUnknown, onlyChosen } from "#groups/consumers/core";
 import type { Found, Group, Leased, Purpose, Source, SourceRecords } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import { topicDeleted } from "#server/service";
@@ -93,6 +93,13 @@ export class GroupRecords implements RecordsOwner {
       if (found.kind === "record") records.push(found.record);
       // A result for a later record would finish this one.
       else if (found.kind !== "gone") break;
+      // Gaps in the run of a partition were never records.
+      else if (
+        source.group.order !== "partition" ||
+        !holeAt(this.of(source), offset, "front").isGap
+      ) {
+        markUnknown(source.outcomes, later?.[at] ?? to);
+      }
       if (later !== undefined) offset = later[at] ?? to;
       else
         offset = found.kind === "gone" ? holeAt(this.of(source), offset, "front").to : offset + 1;

@@ -22,6 +22,7 @@ export { Consumers } from "./consumers.ts";
 export { originOfLetter } from "./dead-letter.ts";
 export { keyOfPending } from "./delays/stored.ts";
 export { positionOfError, type RecordPosition } from "./error-records.ts";
+export type { JobCaller } from "./jobs/job-lookup.ts";
 export type { ConsumersOptions } from "./options.ts";
 export { checkWorkRequest } from "./request.ts";
 export { isDamage } from "./state-log.ts";

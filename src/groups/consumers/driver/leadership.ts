@@ -11,6 +11,7 @@ import { Delays } from "./delays/delays.ts";
 import { recordOfError } from "./error-records.ts";
 import { isErasedIn } from "./gone-fronts.ts";
 import * as baseLimits from "../../../base/limits.ts";
+import { Jobs } from "./jobs/jobs.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { topicOf, type WorkerProgress, workerProgressOf } from "./progress.ts";
@@ -44,6 +45,7 @@ interface Command {
 export class Leadership {
   readonly groups: ActiveGroups;
   readonly delays: Delays;
+  readonly jobs: Jobs;
   readonly #options: LeadershipOptions;
   readonly #rewriter: StateRewriter;
   readonly #reporter: Reporter;
@@ -57,6 +59,8 @@ export class Leadership {
    */
   #isFenced = false;
   #isBusy = false;
+  /** Defined while the groups have uncommitted changes: the reads that wait for their commit. */
+  #reads: (() => void)[] | undefined;
   #sweepAtMs = 0;
   #timer: { readonly atMs: number; readonly cancel: () => void } | undefined;
   #ended: ProglogError | undefined;
@@ -68,6 +72,7 @@ export class Leadership {
     this.#rewriter = new StateRewriter(core, log, deps);
     this.#reporter = new Reporter(deps.observer, core, this.groups.polls.quota);
     this.delays = new Delays(deps, core, () => this.#requestRound());
+    this.jobs = new Jobs(this.groups, (read) => this.whenCommitted(read));
     if (log.exists || !this.delays.topics.isEmpty) this.#requestRound();
   }
 
@@ -89,6 +94,23 @@ export class Leadership {
       this.#commands.push(owner, { run, resolve: resolve as Command["resolve"], reject });
       this.#requestRound();
     });
+  }
+
+  /** Calls `read` between two rounds. Unlike a command, it needs no entry, so it also works on a full disk. */
+  whenCommitted<T>(read: () => T | Promise<T>): Promise<T> {
+    const run = async (): Promise<T> => {
+      if (this.#ended !== undefined) throw this.#ended;
+      if (!this.#options.session.isLeading()) throw notLeader();
+      return read();
+    };
+    const reads = this.#reads;
+    return reads === undefined ? run() : new Promise((resolve) => reads.push(() => resolve(run())));
+  }
+
+  #runReads(): void {
+    const reads = this.#reads ?? [];
+    this.#reads = undefined;
+    for (const read of reads) read();
   }
 
   rewrite(): Promise<boolean> {
@@ -117,6 +139,8 @@ export class Leadership {
     for (const waiting of [this.#backlog.calls, this.#commands, ...this.#unconfirmed]) {
       for (const { reject } of waiting) reject(error);
     }
+    this.#runReads();
+    this.jobs.close(error);
     this.groups.polls.close(error);
     this.groups.close();
     this.delays.close(error);
@@ -168,6 +192,7 @@ export class Leadership {
     const { core, log, deps, notBeforeMs } = this.#options;
     const nowMs = deps.clock.monotonic();
     if (this.#ended !== undefined || nowMs < notBeforeMs) return;
+    this.#reads = [];
     const skippedMs = deps.clock.skippedMs?.();
     core.begin({ nowMs, wallMs: deps.clock.now(), offset: log.next, skippedMs });
     const { changes, wallMs } = core.context;
@@ -214,9 +239,11 @@ export class Leadership {
       this.#isFenced = true;
       this.#options.onCommit();
       this.#rewriter.afterCommit();
+      this.jobs.committed();
       settle();
     } else if (command !== undefined || round.answers.some(statesLeases)) this.#confirm(settle);
     else settle();
+    this.#runReads();
   }
 
   /** A method, because the compiler would assume that an `await` changes no field. */

@@ -122,3 +122,16 @@ export const laneKeysWaitMsMax = 1_000;
 export const laneKeyOpenReadsMax = 64;
 /** The tombstones in one entry when a test server is cleared. */
 export const clearedPerEntryMax = 500;
+
+/** Responses to workers mention deleted unfinished records for this time, which is longer than any poll. */
+export const deletionToldMs = 35_000;
+
+/** The jobs in all calls that ask or wait for their state. */
+export const watchedJobsMax = 100_000;
+/** Waiting jobs are checked after commits, at most this many per millisecond on average. */
+export const jobChecksPerMs = 200;
+/** The passes over the jobs of one lookup. Each but the last has found that it must read something. */
+export const jobLookupPassesMax = 100;
+/** The dead letters in the index of one group, and in those of all groups. Each takes 16 bytes. */
+export const indexedLettersMax = 500_000;
+export const allIndexedLettersMax = 1_000_000;

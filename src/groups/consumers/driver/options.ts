@@ -50,6 +50,8 @@ export interface ConsumersOptions {
   readonly onLeaderChange: (listener: () => void) => () => void;
   /** Asked before the first group with a name is created. Meanwhile, `topicsOf` has the name. */
   readonly isKafkaGroup: (name: string) => Promise<boolean>;
+  /** Keeps retention away from a topic while a group is created. Default: it only calls `change`. */
+  readonly pinning?: (<T>(topic: string, change: () => Promise<T>) => Promise<T>) | undefined;
   /** Default: there are none. */
   readonly kafkaGroups?: KafkaGroups | undefined;
   readonly clock: Clock;

@@ -1,6 +1,6 @@
 /** How far a group is, for its workers and for operators. The group's topic must exist. */
 import { deadTopicOf, heldRange, partitionEnds } from "#base";
-import type { GroupLane, WorkResponse } from "#base";
+import type { GroupLane, GroupProgress, TopicState, WorkResponse } from "#base";
 import {
   DEAD_LETTERS,
   isPostponed,
@@ -32,6 +32,7 @@ export function workerProgressOf(groups: ActiveGroups, group: Group): WorkerProg
   const logs = partitionsOf(topics, group);
   const waits = groups.waits.forWorkers(group, logs, group.context.nowMs);
   waits.push(...unreadableWaitOf(group, groups.peek(group)?.records));
+  waits.push(...groups.waits.ofDeletion(group, topics));
   const why = waits.length > 0 && { waits };
   // A worker can end at a lag of 0. Before an open transaction, the count can be too low, so the lag is
   // at least 1 until the cursors have got there.
@@ -43,6 +44,27 @@ export function workerProgressOf(groups: ActiveGroups, group: Group): WorkerProg
     heldRange(partition, partitionEnds(log), group.partitions[partition]?.cursor ?? 0),
   );
   return { lagRecords, heldBack: held.slice(0, baseLimits.heldRangesMax), ...why };
+}
+
+/** See `ConsumerTable.progressIn`. */
+export function progressIn(
+  groups: ActiveGroups,
+  topic: TopicState,
+  partition: number,
+): GroupProgress[] {
+  const all: GroupProgress[] = [];
+  for (const { name, topicId, partitions } of groups.core.reading(topic.name)) {
+    if (topicId !== topic.id) continue;
+    const source = partitions[partition];
+    all.push({ group: name, offset: source === undefined ? 0 : lowestOf(source) });
+  }
+  const owner = partition === 0 ? groups.withDeadTopic(topic.name) : undefined;
+  if (owner === undefined) return all;
+  const { dead, name: group } = owner;
+  const redrivenFrom = dead.redriveTopicId === topic.id ? lowestOf(dead) : Infinity;
+  if (redrivenFrom < dead.redriveTo) all.push({ group, offset: redrivenFrom });
+  else if (groups.deadTopics.isReady(owner)) all.push({ group, offset: Infinity });
+  return all;
 }
 
 /** The unfinished records, with those of a redrive. */

@@ -6,7 +6,7 @@ import {
   isInternalName,
   ProglogError,
 } from "#base";
-import type { AppendedBatch, RecordInput, TargetedBatch } from "#base";
+import type { AppendedBatch, RecordHeader, RecordInput, TargetedBatch } from "#base";
 import { Dispatcher, replay } from "#groups/consumers/core";
 import type { StateRecord, StoredGroups } from "#groups/consumers/core";
 import { scanTopic, StateGrowth } from "#server/service";
@@ -15,6 +15,7 @@ import { nextTurn } from "./options.ts";
 import type { Dependencies } from "./options.ts";
 
 const POLICIES_HEADER = "policies";
+const OUTCOMES_HEADER = "outcomes";
 /** Outputs were checked at the arrival of their call, and dead letters are kept whatever they contain. */
 const CHECKED = { isChecked: true, isOfServer: true };
 const DAMAGE: readonly string[] = ["DATA_LOSS", "CORRUPT_BATCH", "UNSUPPORTED_FORMAT"];
@@ -101,6 +102,8 @@ export class StateLog {
         if (offset < from || isErasedError) continue;
         replay(stored, value ?? new Uint8Array(0), offset, {
           policies: headers.find(({ key }) => key === POLICIES_HEADER)?.value,
+          outcomes: headers.find(({ key }) => key === OUTCOMES_HEADER)?.value,
+          isError: offset > batchBaseOffset(batch),
           shiftMs: this.#setBackUntil(timestampMs),
         });
       }
@@ -116,10 +119,11 @@ export class StateLog {
   }
 }
 
-export function recordOfState({ record: value, policies }: StateRecord): RecordInput {
-  return policies === undefined
-    ? { value }
-    : { value, headers: [{ key: POLICIES_HEADER, value: policies }] };
+export function recordOfState({ record: value, policies, outcomes }: StateRecord): RecordInput {
+  const headers: RecordHeader[] = [];
+  if (policies !== undefined) headers.push({ key: POLICIES_HEADER, value: policies });
+  if (outcomes !== undefined) headers.push({ key: OUTCOMES_HEADER, value: outcomes });
+  return { value, headers };
 }
 
 /** Whether reading the state again does not help, until it is repaired or deleted. */

@@ -9,7 +9,7 @@ import {
   reported,
   unknownPartition,
 } from "#base";
-import type { ChangeGroupResponse } from "#base";
+import type { ChangeGroupResponse, GroupProgress, TopicState } from "#base";
 import { chooseLetters, doom, retryNow } from "#groups/consumers/core";
 import type { Group, Lane, Source } from "#groups/consumers/core";
 import { failureOf, findPartition, inPartition } from "#server/service";
@@ -26,7 +26,14 @@ import type {
 import type { ActiveGroups } from "./active-groups.ts";
 import { LaneKeys } from "./lane-keys.ts";
 import type { Leadership } from "./leadership.ts";
-import { countLetters, descriptionOf, lettersOf, summaryOf, topicOf } from "./progress.ts";
+import {
+  countLetters,
+  descriptionOf,
+  lettersOf,
+  progressIn,
+  summaryOf,
+  topicOf,
+} from "./progress.ts";
 import { checkOrder, checkRange } from "./request.ts";
 import { attempt } from "./round.ts";
 
@@ -61,6 +68,14 @@ export class OperatorTable implements ConsumerTable {
   namesReading(topic: string): readonly string[] {
     const groups = [...this.#groups.core.reading(topic)];
     return groups.filter((group) => this.#groups.hasTopic(group)).map(({ name }) => name);
+  }
+
+  progressIn(topic: TopicState, partition: number): GroupProgress[] {
+    return progressIn(this.#groups, topic, partition);
+  }
+
+  whenCommitted<T>(read: () => T | Promise<T>): Promise<T> {
+    return this.#leadership.whenCommitted(read);
   }
 
   /** Keeps Kafka's clients from taking the name. Returns a function that ends this. */

@@ -2,13 +2,19 @@
 import type { GroupWait } from "#base";
 import { DEAD_LETTERS, hasRoomForLane, isRedriveDue } from "#groups/consumers/core";
 import type { Group, Source } from "#groups/consumers/core";
-import type { PartitionReader } from "#server/service";
+import type { PartitionReader, Topics } from "#server/service";
+import { logOf } from "./gone-fronts.ts";
 import type { GroupRecords } from "./group-records.ts";
 import * as limits from "./limits.ts";
 
 export class Waits {
   /** Where an open transaction has stopped a cursor, and when that was first seen. */
   readonly #stops = new WeakMap<Source, { readonly offset: number; readonly sinceMs: number }>();
+  /** The latest deletion of a group's unfinished records, and until when its workers hear of it. */
+  readonly #deletions = new WeakMap<
+    Group,
+    { readonly wait: GroupWait; readonly untilMs: number }
+  >();
 
   /** Without the waits that are part of normal work. `nowMs` is monotonic. */
   forWorkers(group: Group, logs: readonly PartitionReader[], nowMs: number): GroupWait[] {
@@ -16,6 +22,20 @@ export class Waits {
       (log) => this.#stoppedMs(group, log, nowMs) >= limits.transactionWaitMsMin,
     );
     return waitsOf(group, stopped[0], nowMs);
+  }
+
+  /** Call it for each response to a worker. Erasure and compaction are meant to remove records, so they do not count. */
+  ofDeletion(group: Group, topics: Topics): GroupWait[] {
+    const { lastSkip, name, context } = group;
+    group.lastSkip = undefined;
+    const log = lastSkip && logOf(topics, lastSkip.source);
+    if (lastSkip !== undefined && log !== undefined && lastSkip.offset < log.lowestOffset) {
+      const message = `records below offset ${log.lowestOffset} of partition ${log.partition} of "${log.topic}" were deleted before the group "${name}" had finished them: if retention deleted them, raise its limits, or set retention.unfinished=keep`;
+      const untilMs = context.nowMs + limits.deletionToldMs;
+      this.#deletions.set(group, { wait: { reason: "records-deleted", message }, untilMs });
+    }
+    const latest = this.#deletions.get(group);
+    return latest !== undefined && context.nowMs < latest.untilMs ? [latest.wait] : [];
   }
 
   forOperators(group: Group, logs: readonly PartitionReader[], nowMs: number): GroupWait[] {

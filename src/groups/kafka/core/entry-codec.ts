@@ -183,7 +183,7 @@ export function groupIdIn(payload: Uint8Array): string {
 }
 
 /** The partitions whose offsets an entry changes. */
-export function changedPartitionsIn(payload: Uint8Array): GroupPartition[] {
+export function changedPartitionsIn(payload: Uint8Array): OffsetChange[] {
   const entry = decodeEntry(payload);
   if (entry.kind !== "offsets") return [];
   return entry.changes.filter(({ topicId }) => topicId !== OWNER_TOPIC_ID);

@@ -95,6 +95,8 @@ export class Coordinator {
   readonly #replies = new Map<number, (reply: GroupReply) => void>();
   /** The latest commit of each group that waits for the log. Commits are stored in their order. */
   readonly #lastCommits = new Map<string, Promise<unknown>>();
+  /** The entries that are being appended, by their tokens. */
+  readonly #appending = new Map<number, Uint8Array>();
   readonly #offsetsUsage: TableUsage;
   readonly #membersUsage: TableUsage;
   /** The same object for the same ids, because permissions are remembered by it. */
@@ -149,6 +151,11 @@ export class Coordinator {
   /** The committed offsets; undefined while this server does not coordinate. */
   get table(): GroupTable | undefined {
     return this.#log?.table;
+  }
+
+  /** The entries that `table` may still get: appends in flight, and the offsets of open transactions. */
+  get pendingEntries(): Uint8Array[] {
+    return [...this.#appending.values(), ...this.transactions.pendingEntries()];
   }
 
   /** Calls back whenever this server has become the leader. The one listener is Kafka's server, which needs this object. */
@@ -450,6 +457,7 @@ export class Coordinator {
   async #append(token: number, payload: Uint8Array): Promise<void> {
     const log = this.#log;
     if (log === undefined) return;
+    this.#appending.set(token, payload);
     try {
       const isCommitted = await log.append(payload).then(
         () => true,
@@ -463,6 +471,8 @@ export class Coordinator {
       if (log.isTableDue) await log.writeTable();
     } catch (error) {
       this.#state.fail(log, error);
+    } finally {
+      if (this.#appending.get(token) === payload) this.#appending.delete(token);
     }
   }
 

@@ -95,7 +95,7 @@ export class TransactionCoordinator {
     if (this.#topicIdsByGroup === undefined) {
       if (!this.#transactions.hasIds) return [];
       this.#topicIdsByGroup = new Map();
-      for (const entry of this.#pendingEntries()) this.#index(entry, this.#topicIdsByGroup);
+      for (const entry of this.pendingEntries()) this.#index(entry, this.#topicIdsByGroup);
       setImmediate(() => (this.#topicIdsByGroup = undefined));
     }
     return [...(this.#topicIdsByGroup.get(groupId) ?? [])];
@@ -125,7 +125,7 @@ export class TransactionCoordinator {
   async pendingIn(groupIds: ReadonlySet<string>): Promise<Map<string, GroupPartition[]>> {
     const pending = new Map<string, GroupPartition[]>();
     if (!this.#transactions.hasIds) return pending;
-    for (const entry of this.#pendingEntries()) {
+    for (const entry of this.pendingEntries()) {
       const groupId = groupIdIn(entry);
       if (!groupIds.has(groupId)) continue;
       const partitions = pending.get(groupId) ?? [];
@@ -146,7 +146,8 @@ export class TransactionCoordinator {
     byGroup.set(claim.groupId, lists.add(claim.topicIds));
   }
 
-  *#pendingEntries(): Generator<Uint8Array, void> {
+  /** The entries with offsets that transactions may still commit. */
+  *pendingEntries(): Generator<Uint8Array, void> {
     yield* this.#inTransit;
     yield* this.#transactions.allPendingOffsets();
   }

@@ -23,7 +23,15 @@ const changeFields = {
   retention: {
     type: "object",
     description: "The settings `retention.ms` and `retention.bytes`, for each partition.",
-    properties: { ms: retentionLimit, bytes: retentionLimit },
+    properties: {
+      ms: retentionLimit,
+      bytes: retentionLimit,
+      keep_unfinished: {
+        type: "boolean",
+        description:
+          "The limits delete a record only after every group of the topic has finished it.",
+      },
+    },
     additionalProperties: false,
   },
   settings: {

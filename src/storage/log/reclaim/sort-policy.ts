@@ -2,7 +2,7 @@
  * Sorting writes a segment a second time, so it must save its readers much. It does if partitions have small batches
  * that are far apart, and that stay long enough to be read.
  */
-import { ProglogError, retentionOf, SORTED_LEVEL } from "#base";
+import { keepsUnfinished, ProglogError, retentionOf, SORTED_LEVEL } from "#base";
 import { isDiskError } from "../disk/disk-errors.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
@@ -26,6 +26,8 @@ export class SortPolicy {
   readonly #level: CommittedLevel;
   /** The verdicts on sealed segments. */
   readonly #verdicts = new WeakMap<Segment, { readonly generation: number; isWorth: boolean }>();
+  /** The verdicts on these assume that groups finish their records soon. */
+  readonly #provisional = new WeakSet<Segment>();
 
   constructor(deps: LogParts) {
     this.#deps = deps;
@@ -64,6 +66,7 @@ export class SortPolicy {
   /** What is known about `isWorth` without reading a file. */
   mayBeWorth(segment: Segment): boolean {
     if (segment.sizeBytes < this.segmentBytesMin || segment.needsFile) return false;
+    if (this.#provisional.has(segment)) this.#expireVerdict(segment);
     const known = this.#verdicts.get(segment);
     return known?.generation !== segment.generation || known.isWorth;
   }
@@ -77,6 +80,13 @@ export class SortPolicy {
     const isWorth = await segment.reading(() => this.#judge(segment));
     if (isSealed) this.#verdicts.set(segment, { generation, isWorth });
     return isWorth;
+  }
+
+  #expireVerdict(segment: Segment): void {
+    const ageMs = this.#deps.options.clock.now() - segment.end.appendedAt;
+    if (ageMs < limits.sortedLifetimeMsMin) return;
+    this.#provisional.delete(segment);
+    this.#verdicts.delete(segment);
   }
 
   async #judge(segment: Segment): Promise<boolean> {
@@ -124,13 +134,19 @@ export class SortPolicy {
     });
   }
 
-  #expiresSoon(share: Share, { end }: Segment): boolean {
+  #expiresSoon(share: Share, segment: Segment): boolean {
     const { committed, options } = this.#deps;
     const partition = committed.table.partition(share);
     if (partition === undefined || partition.ownLowestOffset >= share.from + share.records)
       return true;
     const { retentionMs, retentionBytes } = retentionOf(partition.topic.settings);
-    const leftMs = retentionMs - Math.max(0, options.clock.now() - end.appendedAt);
+    const ageMs = Math.max(0, options.clock.now() - segment.end.appendedAt);
+    if (keepsUnfinished(partition.topic.settings)) {
+      // A backlog that has been kept for this long is likely to stay.
+      if (ageMs >= limits.sortedLifetimeMsMin) return false;
+      this.#provisional.add(segment);
+    }
+    const leftMs = retentionMs - ageMs;
     return (
       (retentionMs >= 0 && leftMs < limits.sortedLifetimeMsMin) ||
       (retentionBytes >= 0 && retentionBytes < limits.sortedLifetimeSegmentsMin * share.bytes)

@@ -19,6 +19,7 @@ import { TOPIC_ROWS } from "../topics/topic-table.ts";
 import type { Partition, TopicRow } from "../topics/topic-table.ts";
 import type { TimeRange } from "./segment-ages.ts";
 import { SegmentChanged } from "../segment/segment-changed.ts";
+import { deletableEnd, type FinishedOffsets, keepsAll } from "./unfinished.ts";
 
 /** Reads begin with one batch, because often no more is due, and grow to this size. */
 const READ_BYTES_MAX = 128 * 1024;
@@ -28,6 +29,7 @@ export interface BatchRetentionPass {
   readonly olderThan: (limitMs: number) => TimeRange;
   /** False ends the pass early, such as when the server stops. */
   readonly mayContinue: () => boolean;
+  readonly finished: FinishedOffsets;
 }
 
 interface Pass extends BatchRetentionPass {
@@ -47,7 +49,7 @@ interface Front {
   /** The batches at the start whose times are too early to be trusted: their end, and their size. */
   doubtful?: Passed | undefined;
   /** The oldest batch after them. */
-  first?: Pick<FoundBatch, "appendedAt" | "formerBytes"> | undefined;
+  first?: Pick<FoundBatch, "appendedAt" | "formerBytes" | "to"> | undefined;
   /** The exact size of all batches before it. The table's can be too small. */
   removedBytes?: number | undefined;
   /** While that size is determined: a later position with a known size, and the batches counted so far. */
@@ -63,6 +65,8 @@ interface Rule extends TopicRetentionRule {
   readonly slackBytes: number;
   /** For a copy: the size of its origin's own batches, which follow it and count for the limit. */
   readonly laterBytes: number;
+  /** See `deletableEnd`. */
+  readonly endOffset: number;
 }
 
 const NEVER: TimeRange = { from: 0, to: -Infinity };
@@ -98,9 +102,9 @@ export class BatchRetention {
     this.#random = random;
   }
 
-  async planRemovals({ olderThan, mayContinue }: BatchRetentionPass): Promise<Removal[]> {
+  async planRemovals({ olderThan, mayContinue, finished }: BatchRetentionPass): Promise<Removal[]> {
     const leftBytes = limits.retentionReadBytesMax;
-    const pass: Pass = { olderThan, mayContinue, leftBytes, states: new Map() };
+    const pass: Pass = { olderThan, mayContinue, finished, leftBytes, states: new Map() };
     const planned: { removal: Removal; isCurrent: () => boolean }[] = [];
     const resumeAfter = this.#resumeAfter;
     this.#resumeAfter = DEFAULT_PARTITION;
@@ -109,11 +113,14 @@ export class BatchRetention {
     topics: for (const topic of this.#committed.table.all) {
       if (++looks % limits.looksPerTurn === 0) await nextTurn();
       const { settings } = topic;
-      const rule = topic.id < resumeAfter.topicId ? undefined : ruleOf(settings, pass);
-      if (rule === undefined) continue;
+      if (topic.id < resumeAfter.topicId || keepsAll(topic, finished)) continue;
+      const ofTopic = ruleOf(settings, pass);
+      if (ofTopic === undefined) continue;
       for (const partition of topic.partitions) {
         if (++looks % limits.looksPerTurn === 0) await nextTurn();
         if (comparePartitions(partition, resumeAfter) <= 0) continue;
+        const endOffset = deletableEnd(partition, finished);
+        const rule = endOffset === Infinity ? ofTopic : { ...ofTopic, endOffset };
         const isDue = this.#isDue(partition, rule);
         const { copy } = partition;
         if (!isDue && copy === undefined) continue;
@@ -153,9 +160,10 @@ export class BatchRetention {
   }
 
   #isDue(partition: Partition, rule: Rule): boolean {
-    if (partition.ownLowestOffset >= partition.stableOffset) return false;
+    if (partition.ownLowestOffset >= Math.min(partition.stableOffset, rule.endOffset)) return false;
     const front = this.#frontOf(partition);
     if (this.#passes < (front.pausedUntil ?? 0)) return false;
+    if ((front.first?.to ?? 0) > rule.endOffset) return false;
     if (isTooLarge(partition, front, rule)) return true;
     const { from, to } = rule.old;
     if (front.first === undefined) return to > from;
@@ -231,8 +239,8 @@ export class BatchRetention {
           const keptBytes = appendedBytes + laterBytes - bytesBefore - passed.bytes - formerBytes;
           const isExcess = isExact && retentionBytes >= 0 && keptBytes >= retentionBytes;
           const goes = isExcess || (appendedAt >= old.from && appendedAt < old.to);
-          if (!goes && appendedAt >= old.from) {
-            first = { appendedAt, formerBytes };
+          if (to > rule.endOffset || (!goes && appendedAt >= old.from)) {
+            first = { appendedAt, formerBytes, to };
             break walk;
           }
           passed = { offset: to, bytes: passed.bytes + formerBytes };
@@ -343,6 +351,7 @@ function ruleOf(settings: TopicSettings, { olderThan }: Pass): Rule | undefined 
     slackMs: Math.min(slackMsOf(retentionMs), segmentOf("segment.ms")),
     slackBytes: Math.min(slackBytes, segmentOf("segment.bytes")),
     laterBytes: 0,
+    endOffset: Infinity,
   };
 }
 

@@ -10,13 +10,14 @@ import { retryAfterEdits } from "../segment/segment-changed.ts";
 import type { RunSwap } from "../segment/segment-editor.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { Tiering } from "../tiering/tiering.ts";
-import type { TopicTable } from "../topics/topic-table.ts";
+import type { Partition, TopicTable } from "../topics/topic-table.ts";
 import { BatchRetention, expiredEnd } from "./batch-retention.ts";
 import { dropCountMax, planRetention } from "./default-retention.ts";
 import { DefaultSize } from "./default-size.ts";
 import { SegmentAges, type TimeRange } from "./segment-ages.ts";
 import type { TopicRetention } from "./topic-retention.ts";
 import { planTotalCut, type TotalCut, type TotalRule } from "./total-retention.ts";
+import { type FinishedOffsets, NOTHING_FINISHED } from "./unfinished.ts";
 
 export interface LogRetentionDeps extends LogParts {
   readonly appendedTopics: TopicTable;
@@ -91,15 +92,21 @@ export class LogRetention {
    * The records of topics to remove by their settings. Also finds out which segments topics still
    * need, for the next `planLogStart`.
    */
-  async planTopicRemovals(nowMs: number): Promise<Removal[]> {
+  async planTopicRemovals(
+    nowMs: number,
+    finished: FinishedOffsets = NOTHING_FINISHED,
+  ): Promise<Removal[]> {
     const { topicRetention, appender } = this.#deps;
     await topicRetention.findFirstNeededIndex();
     return retryAfterEdits(() =>
-      topicRetention.planRemovals({
-        term: appender.appended.term,
-        agesMs: (segmentsThen, limitMs) => this.#ages.of(segmentsThen, nowMs, limitMs),
-        olderThan: (limitMs) => this.olderThan(limitMs, nowMs),
-      }),
+      topicRetention.planRemovals(
+        {
+          term: appender.appended.term,
+          agesMs: (segmentsThen, limitMs) => this.#ages.of(segmentsThen, nowMs, limitMs),
+          olderThan: (limitMs) => this.olderThan(limitMs, nowMs),
+        },
+        finished,
+      ),
     );
   }
 
@@ -107,9 +114,25 @@ export class LogRetention {
    * The same inside segments. It reads records, so call it only to carry it out, and after the removals
    * of `planTopicRemovals` are committed.
    */
-  planBatchRemovals(nowMs: number, mayContinue: () => boolean = () => true): Promise<Removal[]> {
+  planBatchRemovals(
+    nowMs: number,
+    mayContinue: () => boolean = () => true,
+    finished: FinishedOffsets = NOTHING_FINISHED,
+  ): Promise<Removal[]> {
     const olderThan = (limitMs: number): TimeRange => this.olderThan(limitMs, nowMs);
-    return this.#batches.planRemovals({ olderThan, mayContinue });
+    return this.#batches.planRemovals({ olderThan, mayContinue, finished });
+  }
+
+  /** When a record was appended. For a cold or damaged one, this is the last append of its segment. */
+  appendTimeOf(partition: Partition, offset: number): Promise<number | undefined> {
+    const { finder } = this.#deps;
+    return retryAfterEdits(async () => {
+      const segment = await finder.segmentWith(partition, offset);
+      if (segment?.isCold !== false || segment.damage.length > 0) return segment?.end.appendedAt;
+      const options = { maxBytes: 1, limitOffset: partition.nextOffset };
+      const [batch] = await finder.read(partition, offset, options);
+      return batch?.appendedAt;
+    });
   }
 
   /**

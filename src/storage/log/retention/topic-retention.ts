@@ -10,6 +10,7 @@ import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { Partition, StoredTopic, TopicTable } from "../topics/topic-table.ts";
 import type { TimeRange } from "./segment-ages.ts";
 import { retryAfterEdits } from "../segment/segment-changed.ts";
+import { deletableEnd, type FinishedOffsets, keepsAll } from "./unfinished.ts";
 
 /** Removals in one entry. */
 export const REMOVALS_MAX = 10_000;
@@ -113,7 +114,10 @@ export class TopicRetention {
    * whole segments, and all records of a partition whose last one is too old. Retention never passes
    * the stable offset. There can be more than `REMOVALS_MAX`.
    */
-  async planRemovals({ agesMs, olderThan, term }: TopicAges): Promise<Removal[]> {
+  async planRemovals(
+    { agesMs, olderThan, term }: TopicAges,
+    finished: FinishedOffsets,
+  ): Promise<Removal[]> {
     // Ages and cuts are matched by their positions, so both must come from the same list.
     const segments = [...this.#segments.all];
     const all = segments.filter((segment) => this.#isCommittedBefore(segment));
@@ -128,6 +132,7 @@ export class TopicRetention {
     for (const topic of this.#committed.table.all) {
       const looked = this.#look();
       if (looked !== undefined) await looked;
+      if (keepsAll(topic, finished)) continue;
       const { settings } = topic;
       const { retentionMs, retentionBytes } = retentionOf(settings);
       const expiry = expiryOf(settings);
@@ -135,24 +140,25 @@ export class TopicRetention {
       const oldEnd = retentionMs < 0 ? 0 : Math.min(oldEndOf(retentionMs), all.length - 1);
       const old = retentionMs < 0 ? undefined : oldOf(retentionMs);
       for (const partition of topic.partitions) {
-        if (partition.lowestOffset === partition.nextOffset) continue;
+        const endOffset = deletableEnd(partition, finished);
+        if (partition.lowestOffset >= Math.min(partition.nextOffset, endOffset)) continue;
         const { lastAppendedAt } = partition;
         const isOld =
           isWithin(old, lastAppendedAt) ||
           (expiry?.term === term &&
             isWithin(oldOf(expiry.keptMs), Math.max(expiry.atMs, lastAppendedAt)));
-        if (isOld && partition.stableOffset === partition.nextOffset) {
+        if (isOld && Math.min(partition.stableOffset, endOffset) === partition.nextOffset) {
           removals.push(removalOfAll(partition));
           continue;
         }
-        const isLimited = retentionBytes >= 0 && mayHaveExcess;
+        // Groups can finish excess records at any time.
+        const isLimited = retentionBytes >= 0 && (mayHaveExcess || endOffset < Infinity);
         const largeEnd = isLimited ? await lastWithBytesAfter(all, partition, retentionBytes) : 0;
         const segment = all[Math.max(oldEnd, largeEnd)];
         if (segment === undefined || segment === all[0]) continue;
         if (!cuts.has(segment)) cuts.set(segment, []);
-        cuts
-          .get(segment)
-          ?.push({ partition, settings, keptBytesMin: largeEnd > oldEnd ? retentionBytes : 0 });
+        const keptBytesMin = largeEnd > oldEnd ? retentionBytes : 0;
+        cuts.get(segment)?.push({ partition, settings, keptBytesMin, endOffset });
       }
     }
     const isComplete = await this.#planCuts(cuts, removals);
@@ -182,7 +188,7 @@ export class TopicRetention {
       }
       const before = await segment.topicsBefore();
       leftBytes -= readBytesOf(before);
-      for (const { partition, settings, keptBytesMin } of ofSegment) {
+      for (const { partition, settings, keptBytesMin, endOffset } of ofSegment) {
         const looked = this.#look();
         if (looked !== undefined) await looked;
         // The topic may have been deleted or changed during the reads.
@@ -198,6 +204,10 @@ export class TopicRetention {
         }
         // The search has read unverified rows.
         if (partition.appendedBytes - row.appendedBytes < keptBytesMin) continue;
+        if (row.nextOffset > endOffset) {
+          removals.push(await this.#removalBefore(partition, endOffset));
+          continue;
+        }
         const { topicId, partition: number } = partition;
         const [offset, removedBytes] = [row.nextOffset, row.appendedBytes];
         removals.push({ topicId, partition: number, offset, removedBytes });
@@ -237,6 +247,8 @@ interface Cut {
   readonly partition: Partition;
   readonly settings: TopicSettings;
   readonly keptBytesMin: number;
+  /** See `deletableEnd`. */
+  readonly endOffset: number;
 }
 
 /** What the read of a state counts for `retentionReadBytesMax`. */

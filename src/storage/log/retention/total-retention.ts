@@ -9,11 +9,13 @@ import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { Partition } from "../topics/topic-table.ts";
 import { passCountMax } from "./default-retention.ts";
 import { type SizedLog, TotalSize } from "./total-size.ts";
+import { deletableEnd, type FinishedOffsets, NOTHING_FINISHED } from "./unfinished.ts";
 
 export interface TotalRule {
   readonly bytesMax: number;
   /** The index of the last cut that was carried out; 0 if it is not known. */
   readonly cutIndex: number;
+  readonly finished?: FinishedOffsets;
 }
 
 /** The removal of all records before a segment, except those of consumer groups and compacted topics. */
@@ -29,6 +31,8 @@ export interface TotalCut {
   readonly internalTopics: readonly string[];
   /** The same for the partitions of compacted topics without `delete` in their policy. */
   readonly compacted: readonly Partition[];
+  /** The partitions that keep unfinished records before it. They have no removals. */
+  readonly held?: readonly Partition[];
 }
 
 /**
@@ -73,6 +77,7 @@ export async function planTotalCut(
   const removals = new Map<Partition, Removal>();
   const compacted = new Set<Partition>();
   const internalTopics: string[] = [];
+  const held = new Set<Partition>();
   for (let at = 0; at < before.count; at++) {
     if (at % limits.looksPerTurn === limits.looksPerTurn - 1) await nextTurn();
     const row = before.at(at);
@@ -85,12 +90,13 @@ export async function planTotalCut(
     const { nextOffset, appendedBytes: removedBytes } = row;
     if (keepsEveryKey(origin.topic.settings)) compacted.add(origin);
     else if (isInternalTopic(origin.topic)) internalTopics.push(origin.topic.name);
+    else if (nextOffset > deletableEnd(origin, rule.finished ?? NOTHING_FINISHED)) held.add(origin);
     // The row of a copy is after that of its origin, whose removal includes the whole copy.
-    else if (!removals.has(origin))
+    else if (!removals.has(origin) && !held.has(origin))
       removals.set(origin, { topicId, partition, offset: nextOffset, removedBytes });
   }
   const lists = { removals: [...removals.values()], internalTopics, compacted: [...compacted] };
-  return { index, offset, appendedAt, ...lists };
+  return { index, offset, appendedAt, ...lists, ...(held.size > 0 && { held: [...held] }) };
 }
 
 /**

@@ -5,6 +5,8 @@ import {
   checkTopicSettings,
   DEFAULT_PARTITIONS,
   DEFAULT_TOPIC,
+  hasCompactPolicy,
+  keepsUnfinished,
   limitError,
   ProglogError,
   rejected,
@@ -55,6 +57,7 @@ export function planChange(request: TopicRequest, topics: TopicTable): TopicChan
     checkPartitionCount(partitions);
     const settings = checkTopicSettings(withCompactionState(request.settings ?? {}));
     checkNewTopicSettings(settings);
+    checkUnfinished(settings, {});
     checkRoom(topics, partitions);
     return { kind: "create", name, partitions, settings };
   }
@@ -92,10 +95,20 @@ function planSettings(
   const wanted = Object.fromEntries(all.filter(([name]) => !isRemoved(name)));
   const settings = checkTopicSettings(withCompactionState(wanted, topic.settings));
   checkNewTopicSettings(settings, topic.settings);
+  checkUnfinished(settings, topic.settings);
   const isSame =
     partitions === count &&
     JSON.stringify(sorted(settings)) === JSON.stringify(sorted(topic.settings));
   return isSame ? undefined : { kind: "change", topicId: topic.id, partitions, settings };
+}
+
+/** An earlier release may have stored both settings, which must not prevent other changes. */
+function checkUnfinished(settings: TopicSettings, present: TopicSettings): void {
+  const hasBoth = (each: TopicSettings): boolean => keepsUnfinished(each) && hasCompactPolicy(each);
+  if (!hasBoth(settings) || hasBoth(present)) return;
+  throw rejected(
+    "a compacted topic cannot have retention.unfinished=keep, because compaction deletes unfinished records: use only one of them",
+  );
 }
 
 function sorted(settings: TopicSettings): [string, string][] {

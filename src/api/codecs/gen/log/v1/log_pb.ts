@@ -1748,7 +1748,8 @@ export const WorkResponseSchema: GenMessage<WorkResponse> = /*@__PURE__*/
  */
 export type WorkWait = Message<"log.v1.WorkWait"> & {
   /**
-   * "paused", "keys-full", "slow-handler", "open-transaction" or "unreadable". Later versions can have more.
+   * "paused", "keys-full", "slow-handler", "open-transaction", "unreadable" or "records-deleted". Later versions can
+   * have more.
    *
    * @generated from field: string reason = 1;
    */

@@ -1,0 +1,26 @@
+/** The group that keeps records beyond their retention, for `topic describe`. */
+import { keepsUnfinished, printable } from "#base";
+import type { RetentionHold, TopicInfo } from "#base";
+import * as limits from "./limits.ts";
+import type { OperatorContext } from "./operator.ts";
+
+/** Only the leader knows it, and a description must also work without a leader or the permission for groups. */
+export async function holdIn(
+  context: OperatorContext,
+  { name, settings }: TopicInfo,
+): Promise<RetentionHold | undefined> {
+  if (!keepsUnfinished(settings)) return undefined;
+  const timeout = AbortSignal.timeout(limits.describeTransactionsTimeoutMs);
+  const signal = AbortSignal.any([context.signal, timeout]);
+  const listed = await context
+    .ask("ListReaders", { topics: [name] }, { signal })
+    .catch(() => context.signal.throwIfAborted());
+  return listed?.holds?.[0];
+}
+
+export function holdText({ group, partition, offset, sinceMs }: RetentionHold): string {
+  const oldest = `offset ${offset} of partition ${partition} has been unfinished since ${new Date(sinceMs).toISOString()}`;
+  return group === ""
+    ? `records are kept beyond their retention, because the topic has no group: ${oldest}`
+    : `the group ${printable(group)} keeps records beyond their retention: ${oldest}`;
+}

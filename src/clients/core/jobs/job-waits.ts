@@ -1,0 +1,81 @@
+import { limits, ProglogError } from "#base";
+import type { JobPosition, JobReport } from "#base";
+
+/** One long poll: it resolves with the jobs that have ended. */
+export type Poll = (
+  jobs: readonly JobPosition[],
+  signal: AbortSignal,
+) => Promise<readonly JobReport[]>;
+
+export interface JobWait {
+  readonly position: JobPosition;
+  readonly end: (outcome: JobReport | ProglogError) => void;
+}
+
+interface Call {
+  readonly waits: Set<JobWait>;
+  readonly over: AbortController;
+}
+
+/**
+ * A client's waits for the jobs of one group in one partition. They share long polls, so that thousands of them need few
+ * calls. The more calls are open, the longer the next one collects jobs.
+ */
+export class JobWaits {
+  readonly #poll: Poll;
+  readonly #onIdle: () => void;
+  readonly #unsent = new Set<JobWait>();
+  readonly #sent = new Map<JobWait, Call>();
+  #openCalls = 0;
+  #isCollecting = false;
+
+  constructor(poll: Poll, onIdle: () => void) {
+    this.#poll = poll;
+    this.#onIdle = onIdle;
+  }
+
+  add(wait: JobWait): void {
+    this.#unsent.add(wait);
+    if (this.#isCollecting) return;
+    this.#isCollecting = true;
+    const lingerMs = (this.#openCalls - limits.promptJobWaitsMax) * limits.jobWaitLingerStepMs;
+    if (lingerMs > 0) setTimeout(() => this.#sendAll(), lingerMs);
+    else void Promise.resolve().then(() => this.#sendAll());
+  }
+
+  /** Call it once for each wait, when it has ended in any way. */
+  remove(wait: JobWait): void {
+    const call = this.#sent.get(wait);
+    this.#unsent.delete(wait);
+    this.#sent.delete(wait);
+    call?.waits.delete(wait);
+    if (call?.waits.size === 0) call.over.abort();
+    if (this.#unsent.size + this.#sent.size === 0) this.#onIdle();
+  }
+
+  #sendAll(): void {
+    this.#isCollecting = false;
+    // Neighbors tend to end together, so the other calls stay open.
+    const waits = [...this.#unsent].sort((a, b) => a.position.offset - b.position.offset);
+    this.#unsent.clear();
+    while (waits.length > 0) void this.#send(waits.splice(0, limits.waitedJobsPerCallMax));
+  }
+
+  async #send(waits: readonly JobWait[]): Promise<void> {
+    const call = { waits: new Set(waits), over: new AbortController() };
+    for (const wait of waits) this.#sent.set(wait, call);
+    this.#openCalls += 1;
+    const positions = waits.map(({ position }) => position);
+    const ended = await this.#poll(positions, call.over.signal).then(
+      (jobs) => new Map(jobs.map((job) => [job.offset, job])),
+      (caught: unknown) => ProglogError.from(caught),
+    );
+    this.#openCalls -= 1;
+    for (const wait of call.waits) {
+      this.#sent.delete(wait);
+      const outcome = ended instanceof Map ? ended.get(wait.position.offset) : ended;
+      if (outcome === undefined) this.add(wait);
+      else wait.end(outcome);
+    }
+  }
+}

@@ -1,0 +1,133 @@
+/** The calls of a topic that report what has become of a record in a worker group. */
+import {
+  abortError,
+  checkConsumerName,
+  checkSignal,
+  invalid,
+  limits,
+  onAbort,
+  ProglogError,
+} from "#base";
+import type { JobPosition, JobReport, JobState } from "#base";
+import type { AdminPorts } from "../admin/admin.ts";
+import { checkOptions } from "../admin/options.ts";
+import type { SignalOptions } from "../admin/options.ts";
+import { JobWaits } from "./job-waits.ts";
+import type { Poll } from "./job-waits.ts";
+
+/** What has become of a record in a worker group. */
+export interface JobStatus {
+  /** `unknown` if there is no such record, if the group has skipped it, or if the evidence has been deleted. */
+  readonly state: JobState;
+  /** The attempts so far, including a running one. Absent for a finished job. */
+  readonly attempts?: number;
+  /** The last error. That of a dead letter needs the permission `consume` for the dead-letter queue. */
+  readonly error?: string;
+  /** For a retrying or postponed job: when its next attempt is due. */
+  readonly nextAttemptAt?: Date;
+}
+
+export interface WaitForJobOptions extends SignalOptions {
+  /**
+   * After this time, the call rejects with `DEADLINE_EXCEEDED`. The job continues.
+   * @defaultValue no limit
+   */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** `partition` is that of the handle, which applies to a position without one. */
+interface JobTopic {
+  readonly topic: string;
+  readonly partition?: number | undefined;
+}
+
+/** For all topics of a client. */
+export class JobCalls {
+  readonly #ports: AdminPorts;
+  readonly #waits = new Map<string, JobWaits>();
+
+  constructor(ports: AdminPorts) {
+    this.#ports = ports;
+  }
+
+  async state(
+    of: JobTopic,
+    group: string,
+    given: JobPosition,
+    options: SignalOptions,
+  ): Promise<JobStatus> {
+    checkOptions("jobState()", options, { signal: true });
+    checkConsumerName(group);
+    const request = { log: of.topic, group, ...checkedPosition(given, of) };
+    return statusOf(await this.#ports.call("GetJobState", request, options.signal));
+  }
+
+  wait(
+    of: JobTopic,
+    group: string,
+    given: JobPosition,
+    options: WaitForJobOptions,
+  ): Promise<JobStatus> {
+    return new Promise((resolve, reject) => {
+      checkOptions("waitForJob()", options, { timeoutMs: true, signal: true });
+      checkConsumerName(group);
+      const position = checkedPosition(given, of);
+      const { timeoutMs = Infinity, signal } = options;
+      if (typeof timeoutMs !== "number" || !(timeoutMs >= 0)) {
+        throw invalid(
+          `timeoutMs must be a number of milliseconds from 0 on, not ${String(timeoutMs)}`,
+        );
+      }
+      checkSignal(signal);
+      if (signal?.aborted === true) throw abortError(signal);
+      const waits = this.#waitsFor(of.topic, group, position);
+      const end = (outcome: JobReport | ProglogError): void => {
+        waits.remove(wait);
+        clearTimeout(timer);
+        release();
+        if (outcome instanceof ProglogError) reject(outcome);
+        else resolve(statusOf(outcome));
+      };
+      const timeOut = (): void => {
+        const message = `the group "${group}" has not finished offset ${position.offset} of "${of.topic}" within ${timeoutMs} ms`;
+        end(new ProglogError("DEADLINE_EXCEEDED", message));
+      };
+      const wait = { position, end };
+      const timer = timeoutMs > limits.timerMsMax ? undefined : setTimeout(timeOut, timeoutMs);
+      const release = onAbort(signal, end);
+      waits.add(wait);
+    });
+  }
+
+  /** Partitions share no calls, so that a wrong one fails only its own waits. */
+  #waitsFor(log: string, group: string, { partition }: JobPosition): JobWaits {
+    const key = `${log} ${group} ${partition}`;
+    const poll: Poll = async (jobs, signal) => {
+      const request = { log, group, jobs, waitMs: limits.jobWaitMs };
+      return (await this.#ports.call("WaitForJobs", request, signal)).jobs;
+    };
+    const waits = this.#waits.get(key) ?? new JobWaits(poll, () => this.#waits.delete(key));
+    this.#waits.set(key, waits);
+    return waits;
+  }
+}
+
+function checkedPosition(given: Partial<JobPosition> | undefined, of: JobTopic): JobPosition {
+  const { partition = of.partition, offset } = given ?? {};
+  const isWhole = (value: unknown): value is number =>
+    Number.isSafeInteger(value) && Number(value) >= 0;
+  if (isWhole(offset) && (partition === undefined || isWhole(partition)))
+    return { partition, offset };
+  throw invalid(
+    "the position of a job must be { partition, offset } with whole numbers, as produce() returns it. Delayed and deduplicated appends return no position",
+  );
+}
+
+function statusOf({ state, attempts, error, nextAttemptAtMs }: JobReport): JobStatus {
+  return {
+    state,
+    ...(attempts !== undefined && { attempts }),
+    ...(error !== undefined && { error }),
+    ...(nextAttemptAtMs !== undefined && { nextAttemptAt: new Date(nextAttemptAtMs) }),
+  };
+}

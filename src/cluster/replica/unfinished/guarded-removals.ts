@@ -1,0 +1,142 @@
+/**
+ * Proposes the removals of age and size limits, so that none deletes an unfinished record of a topic with
+ * `retention.unfinished=keep`.
+ *
+ * A pass plans with an estimate of the groups' progress, and planning takes time. So each removal is checked against
+ * the committed progress in the turn that proposes it. Without that progress, such topics keep all records.
+ */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { keepsUnfinished, ProglogError } from "#base";
+import type { GroupProgress, Observer, ProgressLookup, RetentionGuard } from "#base";
+import { encodeRemovals } from "#storage/log";
+import type { FinishedOffsets, Log, Partition, Removal } from "#storage/log";
+import * as logLimits from "../../../storage/log/limits.ts";
+import type { Appends } from "../appends/appends.ts";
+import type { LossLog } from "./loss-log.ts";
+
+export interface GuardedRemovalsDeps {
+  readonly log: Log;
+  readonly appends: Pick<Appends, "isLeading" | "propose">;
+  readonly guard: () => RetentionGuard | undefined;
+  readonly losses: Pick<LossLog, "prepare">;
+  readonly observer: Observer;
+}
+
+/** A partition with unfinished records, and its slowest group. The name is empty if the topic has no group. */
+export interface Backlog extends GroupProgress {
+  readonly partition: Partition;
+}
+
+/** The topics with `retention.unfinished=keep` at the start of a pass. */
+export interface Survey {
+  readonly hasTopics: boolean;
+  readonly finished: FinishedOffsets;
+  readonly backlogs: readonly Backlog[];
+}
+
+const NO_GROUP: GroupProgress = { group: "", offset: 0 };
+
+export class GuardedRemovals {
+  readonly #deps: GuardedRemovalsDeps;
+
+  constructor(deps: GuardedRemovalsDeps) {
+    this.#deps = deps;
+  }
+
+  async survey(): Promise<Survey> {
+    const finished = new Map<Partition, number>();
+    const backlogs: Backlog[] = [];
+    let hasTopics = false;
+    let progressOf: ProgressLookup | undefined;
+    let looks = 0;
+    topics: for (const topic of this.#deps.log.committedTopics.table.all) {
+      if (!keepsUnfinished(topic.settings)) continue;
+      hasTopics = true;
+      for (const partition of topic.partitions) {
+        const { lowestOffset, nextOffset } = partition;
+        if (lowestOffset === nextOffset) continue;
+        if (++looks % logLimits.looksPerTurn === 0) await nextTurn();
+        progressOf ??= await this.#guard?.estimate().catch((error: unknown) => this.#report(error));
+        if (progressOf === undefined) break topics;
+        const { group, offset } = slowestOf(progressOf, partition);
+        if (offset > lowestOffset) finished.set(partition, Math.min(offset, nextOffset));
+        if (offset < nextOffset) backlogs.push({ partition, group, offset });
+      }
+    }
+    return { hasTopics, finished, backlogs };
+  }
+
+  /** Takes at most `REMOVALS_MAX`. Resolves with those that were committed. */
+  async propose(removals: readonly Removal[]): Promise<readonly Removal[]> {
+    const kept = new Map<Removal, Partition>();
+    for (const removal of removals) {
+      const partition = this.#keeping(removal);
+      if (partition !== undefined) kept.set(removal, partition);
+    }
+    const others = removals.filter((removal) => !kept.has(removal));
+    if (others.length > 0) await this.#proposeUnguarded(others);
+    return kept.size === 0 ? others : [...others, ...(await this.#proposeFinished(kept))];
+  }
+
+  async #proposeUnguarded(removals: readonly Removal[]): Promise<void> {
+    const { appends, losses } = this.#deps;
+    const verify = (): void => {
+      if (removals.every((removal) => this.#keeping(removal) === undefined)) return;
+      const message = "a topic has just got retention.unfinished=keep";
+      throw new ProglogError("UNAVAILABLE", message, { notAppended: true });
+    };
+    const logLosses = losses.prepare(removals);
+    await appends.propose({ kind: "removal", payload: encodeRemovals(removals), verify }, {});
+    logLosses();
+  }
+
+  async #proposeFinished(planned: ReadonlyMap<Removal, Partition>): Promise<readonly Removal[]> {
+    const topics = new Set(Array.from(planned.values(), ({ topic }) => topic.name));
+    let committed: readonly Removal[] = [];
+    const propose = async (progressOf: ProgressLookup): Promise<void> => {
+      const removals: Removal[] = [];
+      for (const [removal, partition] of planned) {
+        if (removal.offset <= slowestOf(progressOf, partition).offset) removals.push(removal);
+      }
+      if (removals.length === 0) return;
+      await this.#deps.appends.propose({ kind: "removal", payload: encodeRemovals(removals) }, {});
+      committed = removals;
+    };
+    await this.#guard?.removing(topics, propose).catch((error: unknown) => this.#report(error));
+    return committed;
+  }
+
+  /** The partition of a removal, if its topic keeps unfinished records. A setting counts before its commit. */
+  #keeping(removal: Removal): Partition | undefined {
+    const partition = this.#deps.log.topics.partition(removal);
+    return keepsUnfinished(partition?.topic.settings) ? partition : undefined;
+  }
+
+  /** A damaged table of topics may lack the topics that store the groups. */
+  get #guard(): RetentionGuard | undefined {
+    const { log, appends, guard } = this.#deps;
+    const { table, lacksEntries } = log.committedTopics;
+    return appends.isLeading && !table.isIncomplete && !lacksEntries ? guard() : undefined;
+  }
+
+  /** A problem of the groups must not stop the retention of other topics. */
+  #report(error: unknown): undefined {
+    if (!(error instanceof ProglogError)) throw error;
+    const reason = `topics with retention.unfinished=keep keep all records for now: ${error.message}`;
+    this.#deps.observer.log("warn", "replica.retention-failed", { code: error.code, reason });
+    return undefined;
+  }
+}
+
+function slowestOf(
+  progressOf: ProgressLookup,
+  { topic, partition, nextOffset }: Partition,
+): GroupProgress {
+  let slowest: GroupProgress | undefined;
+  for (const each of progressOf(topic, partition)) {
+    // A Kafka client can commit any offset. From one beyond the end, its group may start over.
+    if (each.offset > nextOffset && each.offset < Infinity) return { group: each.group, offset: 0 };
+    if (slowest === undefined || each.offset < slowest.offset) slowest = each;
+  }
+  return slowest ?? NO_GROUP;
+}

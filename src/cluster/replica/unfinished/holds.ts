@@ -1,0 +1,86 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { ProglogError, retentionOf } from "#base";
+import type { Clock, RetentionHold } from "#base";
+import type { Log, Partition, Partitions } from "#storage/log";
+import * as logLimits from "../../../storage/log/limits.ts";
+import * as limits from "../limits.ts";
+import type { Backlog } from "./guarded-removals.ts";
+
+export interface HoldsDeps {
+  readonly log: Log;
+  readonly partitions: Pick<Partitions, "countRecords">;
+  readonly clock: Clock;
+}
+
+/**
+ * Finds the groups whose unfinished records are beyond a retention limit. A hold counts from the append of the oldest
+ * such record, so its age outlasts a leader change, and stays low for a busy group that keeps up.
+ */
+export class Holds {
+  /** By topic, the oldest hold. */
+  byTopic: ReadonlyMap<string, RetentionHold> = new Map();
+  readonly #deps: HoldsDeps;
+  /** The oldest unfinished record of each partition, when it was last read. */
+  readonly #oldest = new WeakMap<Partition, RetentionHold>();
+  /** Where the reads continue, so that busy partitions cannot use them all in every pass. */
+  #resumeAt = 0;
+
+  constructor(deps: HoldsDeps) {
+    this.#deps = deps;
+  }
+
+  /** The limit for all topics has deleted the other records up to `cutAtMs`. */
+  async update(backlogs: readonly Backlog[], cutAtMs: number): Promise<void> {
+    const nowMs = this.#deps.clock.now();
+    const byTopic = new Map<string, RetentionHold>();
+    const first = this.#resumeAt;
+    let reads = 0;
+    for (let step = 1; step <= backlogs.length; step++) {
+      if (step % logLimits.looksPerTurn === 0) await nextTurn();
+      const at = (first + step) % backlogs.length;
+      const { partition, group, offset: finishedTo } = backlogs[at] as Backlog;
+      const offset = Math.max(finishedTo, partition.lowestOffset);
+      let hold = this.#oldest.get(partition);
+      if (hold?.offset !== offset || hold.group !== group) {
+        if (++reads > limits.holdReadsMax) continue;
+        this.#resumeAt = at;
+        hold = await this.#read({ partition, group, offset });
+        if (hold === undefined) continue;
+        this.#oldest.set(partition, hold);
+      }
+      const isHeld = hold.sinceMs <= cutAtMs || isBeyondLimit(partition, nowMs - hold.sinceMs);
+      const isOldest = hold.sinceMs < (byTopic.get(hold.topic)?.sinceMs ?? Infinity);
+      if (isHeld && isOldest) byTopic.set(hold.topic, hold);
+    }
+    this.byTopic = byTopic;
+  }
+
+  async #read({ partition, group, offset }: Backlog): Promise<RetentionHold | undefined> {
+    const { log, partitions } = this.#deps;
+    try {
+      // Some Kafka clients never commit the offset of a final transaction marker.
+      if (partitions.countRecords(partition, offset, Infinity) === 0) return undefined;
+      const sinceMs = await log.retention.appendTimeOf(partition, offset);
+      if (sinceMs === undefined) return undefined;
+      return {
+        topic: partition.topic.name,
+        group,
+        partition: partition.partition,
+        offset,
+        sinceMs,
+      };
+    } catch (error) {
+      // The record was just deleted, or is damaged, which has its own reports.
+      if (error instanceof ProglogError) return undefined;
+      throw error;
+    }
+  }
+}
+
+function isBeyondLimit(partition: Partition, ageMs: number): boolean {
+  const { retentionMs, retentionBytes } = retentionOf(partition.topic.settings);
+  if (retentionMs >= 0 && ageMs > retentionMs) return true;
+  // Any partition can exceed its size by the slack.
+  const bytesMax = retentionBytes * (1 + logLimits.retentionSlackBytesFraction);
+  return retentionBytes >= 0 && partition.sizeBytes > bytesMax;
+}

@@ -1,0 +1,229 @@
+/**
+ * Derives the state of jobs from the committed state of their group.
+ *
+ * A `JobView` is synchronous, so it sees one moment. If it lacks a record or a part of the letter index, it returns a
+ * read. The caller runs that, which adds to what the `Job` knows, and looks again.
+ */
+import type { JobReport } from "#base";
+import { abortError } from "#base";
+import {
+  indexAt,
+  isPostponed,
+  laneKeyOf,
+  lowestOf,
+  NO_KEY,
+  settledOf,
+} from "#groups/consumers/core";
+import type { Group, Lane, Ranges, Source } from "#groups/consumers/core";
+import type { ConsumerKey, PartitionReader, ReadCaller } from "#server/service";
+import type { ActiveGroups } from "../active-groups.ts";
+import { failureOfLetter } from "../dead-letter.ts";
+import * as limits from "../limits.ts";
+import { lettersOf } from "../progress.ts";
+import type { LetterIndex, LetterIndexes } from "./letter-index.ts";
+import { readChunk } from "./read-chunk.ts";
+
+export interface JobCaller extends ReadCaller {
+  /** Whether the caller may see the errors of dead letters. */
+  readonly mayReadLetters: () => boolean;
+}
+
+/** A job's record, or one of its dead letters. */
+interface Tracked {
+  readonly log: PartitionReader;
+  readonly offset: number;
+  /** Set by a read. */
+  content?:
+    | "gone"
+    | { readonly keyHash: number; readonly attempts: number; readonly error: string }
+    | undefined;
+  /**
+   * The end of the dead-letter queue when the record was first seen finished. Its letter is below, if it has one. So
+   * a lookup need not catch up with a queue that keeps growing.
+   */
+  lettersEnd?: number | undefined;
+}
+
+export interface Job extends Tracked {
+  /** What the fields that depend on the group were found for: its epoch, and the id of its dead-letter queue. */
+  basis?: string;
+  isPassed?: boolean;
+  letter?: Tracked | undefined;
+}
+
+export interface Finding extends Omit<JobReport, "partition" | "offset"> {
+  /** Only for a job that has not ended: a cheap test of whether another look is worthwhile. */
+  readonly mayHaveEnded?: () => boolean;
+}
+
+export type Read = () => Promise<void>;
+
+const UNKNOWN: Finding = { state: "unknown" };
+const FINISHED: Finding = { state: "finished" };
+
+export class JobView {
+  readonly #groups: ActiveGroups;
+  readonly #indexes: LetterIndexes;
+  readonly #key: ConsumerKey;
+  readonly #caller: JobCaller;
+  readonly #group: Group | undefined;
+  readonly #letters: PartitionReader | undefined;
+  readonly #basis: string;
+  readonly #lowest = new Map<Source, number>();
+
+  constructor(groups: ActiveGroups, indexes: LetterIndexes, key: ConsumerKey, caller: JobCaller) {
+    this.#groups = groups;
+    this.#indexes = indexes;
+    this.#key = key;
+    this.#caller = caller;
+    this.#group = groups.find(key.group, key.topic);
+    this.#letters = this.#group && lettersOf(groups.deps.topics, this.#group);
+    this.#basis = `${this.#group?.epoch} ${this.#letters?.topicId}`;
+  }
+
+  look(job: Job): Finding | Read {
+    const { log, offset } = job;
+    if (offset >= log.highWatermark) return UNKNOWN;
+    const source = this.#group?.partitions[log.partition];
+    if (source === undefined) return this.#beforeFirstPoll(job);
+    if (job.basis !== this.#basis) {
+      job.basis = this.#basis;
+      job.letter = job.lettersEnd = undefined;
+    }
+    const unfinished = this.#unlessPassed(source, job);
+    if (unfinished !== undefined) return unfinished;
+    // Compaction may have removed the record since an earlier look read it.
+    if (!job.isPassed && log.isCompacted === true) job.content = undefined;
+    job.isPassed = true;
+    if (offset >= source.outcomes.deadBelow) return this.#withoutLetter(source, job);
+    if (this.#letters === undefined) return UNKNOWN;
+    const index = this.#indexes.of(source.group, this.#letters);
+    const behind = this.#unlessIndexed(index, job);
+    if (behind !== undefined) return behind;
+    const found = index.find(log.partition, offset);
+    if (found === "unknown") return UNKNOWN;
+    if (found === "none") return this.#withoutLetter(source, job);
+    if (job.letter?.offset !== found) job.letter = { log: index.log, offset: found };
+    return this.#ofLetter(source.group, index, job.letter);
+  }
+
+  /** A job can be appended before the first worker has created its group, or has seen its partition. */
+  #beforeFirstPoll({ log, offset }: Job): Finding {
+    if (offset < log.lowestOffset) return UNKNOWN;
+    const { group, topic } = this.#key;
+    const mayHaveEnded = (): boolean =>
+      this.#groups.find(group, topic)?.partitions[log.partition] !== undefined;
+    return { state: "waiting", mayHaveEnded };
+  }
+
+  /** Undefined if the source has passed the record, with whichever outcome. */
+  #unlessPassed(source: Source, record: Tracked): Finding | Read | undefined {
+    const { log, offset, content } = record;
+    const { group, lanes } = source;
+    const isGone = (): boolean => offset < log.lowestOffset || log.isErased(offset);
+    if (offset >= source.cursor) {
+      if (isGone()) return UNKNOWN;
+      return { state: "waiting", mayHaveEnded: () => source.cursor > offset || group.isDeleted };
+    }
+    if (offset < this.#lowestOf(source)) return undefined;
+    let key = laneKeyOf(group, offset, NO_KEY);
+    if (group.order === "key" && !lanes.has(key)) {
+      if (content === undefined) return this.#readOf(record);
+      if (content === "gone") return UNKNOWN;
+      key = laneKeyOf(group, offset, content.keyHash);
+    }
+    const mayHaveEnded = (): boolean => (lanes.get(key)?.from ?? Infinity) > offset;
+    if (mayHaveEnded()) return undefined;
+    const lane = lanes.get(key) as Lane;
+    const isLeased = offset < (lane.lease?.to ?? 0);
+    if (!isLeased && isGone()) return UNKNOWN;
+    if (lane.from < offset) {
+      return isLeased
+        ? { state: "active", attempts: 1, mayHaveEnded }
+        : { state: "waiting", mayHaveEnded };
+    }
+    const showsError =
+      !log.isErased(offset) && (source !== group.dead || this.#caller.mayReadLetters());
+    return { ...ofFront(lane, isLeased), error: showsError ? lane.error : "", mayHaveEnded };
+  }
+
+  #withoutLetter({ outcomes }: Source, record: Tracked): Finding | Read {
+    const { log, offset, content } = record;
+    if (offset < outcomes.unknownBelow) return UNKNOWN;
+    // Compaction and aborted transactions leave gaps, which a group passes without counting them as skipped.
+    const { topics } = this.#groups.deps;
+    const mayBeGap =
+      log.isCompacted === true ||
+      (offset >= log.lowestOffset && topics.countRecords(log, offset, offset + 1) === 0);
+    if (!mayBeGap) return FINISHED;
+    if (content === undefined) return this.#readOf(record);
+    return content === "gone" ? UNKNOWN : FINISHED;
+  }
+
+  #ofLetter(group: Group, index: LetterIndex, letter: Tracked): Finding | Read {
+    const { dead, choice } = group;
+    const { log, offset, content } = letter;
+    if (offset < log.lowestOffset || log.isErased(offset) || content === "gone") return UNKNOWN;
+    if (content === undefined) return this.#readOf(letter);
+    const isSettled = dead.redriveTopicId === log.topicId && includes(settledOf(group), offset);
+    if (!isSettled || includes(dead.outcomes.discarded, offset)) {
+      const error = this.#caller.mayReadLetters() ? content.error : "";
+      return { state: "dead", attempts: content.attempts, error };
+    }
+    const isInRedrive = choice === undefined || includes(choice.redriven, offset);
+    const open =
+      (isInRedrive ? this.#unlessPassed(dead, letter) : undefined) ??
+      this.#unlessIndexed(index, letter);
+    if (open !== undefined) return open;
+    // If the job has failed again, a missing letter may have been its next one.
+    const mayHaveDied = offset < index.completeFrom && offset < dead.outcomes.deadBelow;
+    return mayHaveDied ? UNKNOWN : this.#withoutLetter(dead, letter);
+  }
+
+  /** Undefined if the index has the letter of a finished record, provided that there is one. */
+  #unlessIndexed(index: LetterIndex, record: Tracked): Read | undefined {
+    const end = (record.lettersEnd ??= index.log.highWatermark);
+    if (index.end >= end) return undefined;
+    return async () => {
+      while (index.end < end) {
+        if (this.#caller.signal?.aborted === true) throw abortError(this.#caller.signal);
+        await index.readMore(this.#groups.cache, this.#caller.subject);
+        this.#indexes.trim(index);
+      }
+    };
+  }
+
+  #readOf(record: Tracked): Read {
+    return async () => {
+      const { log, offset } = record;
+      const options = { readBytes: limits.frontReadBytes, subject: this.#caller.subject };
+      const chunk = await readChunk(this.#groups.cache, log, offset, options);
+      const found = chunk?.recordAt(offset);
+      if (chunk === undefined || (found?.kind !== "record" && found?.kind !== "unfit")) {
+        record.content = "gone";
+        return;
+      }
+      const keyHash = chunk.keys[indexAt(chunk, offset)] as number;
+      record.content = { keyHash, ...failureOfLetter(found.record.headers) };
+    };
+  }
+
+  #lowestOf(source: Source): number {
+    const lowest = this.#lowest.get(source) ?? lowestOf(source);
+    this.#lowest.set(source, lowest);
+    return lowest;
+  }
+}
+
+function ofFront(lane: Lane, isLeased: boolean): Finding {
+  const attempts = lane.failures + lane.expiries;
+  if (isLeased) return { state: "active", attempts: attempts + 1 };
+  // Its dead letter is about to be written.
+  if (lane.isDoomed) return { state: "active", attempts };
+  const state = attempts === 0 || isPostponed(lane) ? "waiting" : "retrying";
+  return { state, attempts, nextAttemptAtMs: lane.notBeforeMs };
+}
+
+function includes(ranges: Ranges, offset: number): boolean {
+  return ranges.some(({ from, to }) => from <= offset && offset < to);
+}

@@ -1,0 +1,173 @@
+import { abortError, limitError, onAbort, ProglogError, Quota, rejected, reported } from "#base";
+import type { JobPosition, JobReport } from "#base";
+import { findPartition } from "#server/service";
+import type { ConsumerKey } from "#server/service";
+import type { ActiveGroups } from "../active-groups.ts";
+import * as limits from "../limits.ts";
+import { JobView } from "./job-lookup.ts";
+import type { Finding, Job, JobCaller, Read } from "./job-lookup.ts";
+import { LetterIndexes } from "./letter-index.ts";
+
+type WhenCommitted = <T>(read: () => T) => Promise<T>;
+
+/** A call that waits for any of its jobs. */
+interface Wait {
+  readonly findings: readonly Finding[];
+  readonly end: (error?: ProglogError) => void;
+}
+
+/** Reports the state of jobs, and waits for their end. Results include all that was committed before the call. */
+export class Jobs {
+  readonly #groups: ActiveGroups;
+  readonly #whenCommitted: WhenCommitted;
+  readonly #indexes = new LetterIndexes();
+  readonly #watched = new Quota(limits.watchedJobsMax);
+  readonly #waits = new Set<Wait>();
+  #cancelCheck: (() => void) | undefined;
+  #ended: ProglogError | undefined;
+
+  constructor(groups: ActiveGroups, whenCommitted: WhenCommitted) {
+    this.#groups = groups;
+    this.#whenCommitted = whenCommitted;
+  }
+
+  stateOf(key: ConsumerKey, position: JobPosition, caller: JobCaller): Promise<JobReport> {
+    return this.#watching(key, [position], caller, async (jobs) => {
+      const [finding] = await this.#find(key, jobs, caller);
+      return reportOf(jobs[0] as Job, finding as Finding);
+    });
+  }
+
+  /** Resolves with the jobs that have ended, as soon as there are any, and with none after `waitMs`. */
+  waitFor(
+    key: ConsumerKey,
+    positions: readonly JobPosition[],
+    waitMs: number,
+    caller: JobCaller,
+  ): Promise<JobReport[]> {
+    const { clock } = this.#groups.deps;
+    const untilMs = clock.monotonic() + waitMs;
+    return this.#watching(key, positions, caller, async (jobs) => {
+      for (;;) {
+        const findings = await this.#find(key, jobs, caller);
+        const ended = findings.flatMap((finding, at) =>
+          finding.mayHaveEnded === undefined ? reportOf(jobs[at] as Job, finding) : [],
+        );
+        const leftMs = untilMs - clock.monotonic();
+        if (ended.length > 0 || leftMs <= 0) return ended;
+        await this.#changeOf(findings, leftMs, caller.signal);
+      }
+    });
+  }
+
+  /** Plans a check of the waiting jobs. The more there are, the more commits share one. */
+  committed(): void {
+    if (this.#waits.size === 0) return;
+    const pauseMs = Math.floor(this.#watched.total / limits.jobChecksPerMs);
+    this.#cancelCheck ??= this.#groups.deps.clock.after(pauseMs, () => {
+      this.#cancelCheck = undefined;
+      for (const { findings, end } of this.#waits) if (findings.some(mayHaveEnded)) end();
+    });
+  }
+
+  close(error: ProglogError): void {
+    this.#ended = error;
+    this.#cancelCheck?.();
+    for (const { end } of this.#waits) end(error);
+  }
+
+  async #watching<T>(
+    key: ConsumerKey,
+    positions: readonly JobPosition[],
+    { subject, signal }: JobCaller,
+    use: (jobs: readonly Job[]) => Promise<T>,
+  ): Promise<T> {
+    const { topics, observer, isKafkaGroup } = this.#groups.deps;
+    if (!this.#watched.admits(subject, positions.length))
+      throw reported(observer, tooManyJobs(), subject);
+    this.#watched.add(subject, positions.length);
+    try {
+      await topics.readBarrier(signal);
+      const jobs = positions.map((position) => this.#jobAt(key.topic, position));
+      if (
+        this.#groups.find(key.group, key.topic) === undefined &&
+        (await isKafkaGroup(key.group))
+      ) {
+        throw rejected(
+          `"${key.group}" is a Kafka group, which stores only offsets: proglog group describe shows them`,
+        );
+      }
+      return await use(jobs);
+    } finally {
+      this.#watched.add(subject, -positions.length);
+    }
+  }
+
+  #jobAt(topic: string, { partition, offset }: JobPosition): Job {
+    const { topics } = this.#groups.deps;
+    if (partition === undefined && (topics.named(topic)?.partitionCount ?? 1) > 1) {
+      throw rejected(`the topic "${topic}" has several partitions: give the partition of the job`);
+    }
+    return { log: findPartition(topics, { topic, partition: partition ?? 0 }), offset };
+  }
+
+  async #find(key: ConsumerKey, jobs: readonly Job[], caller: JobCaller): Promise<Finding[]> {
+    let found: (Finding | Read)[] = [];
+    for (let pass = 0; pass < limits.jobLookupPassesMax; pass++) {
+      found = await this.#whenCommitted(() => {
+        const view = new JobView(this.#groups, this.#indexes, key, caller);
+        return jobs.map((job, at) => (typeof found[at] === "object" ? found[at] : view.look(job)));
+      });
+      if (found.every((each) => typeof each === "object")) return found;
+      for (const each of found) if (typeof each === "function") await each();
+    }
+    throw new ProglogError("UNAVAILABLE", "the state of the job keeps changing: try again");
+  }
+
+  #changeOf(
+    findings: readonly Finding[],
+    waitMs: number,
+    signal: AbortSignal | undefined,
+  ): Promise<void> {
+    return new Promise((resolve, reject) => {
+      if (this.#ended !== undefined) throw this.#ended;
+      if (signal?.aborted === true) throw abortError(signal);
+      const end = (error?: ProglogError): void => {
+        this.#waits.delete(wait);
+        cancelTimer();
+        release();
+        if (error === undefined) resolve();
+        else reject(error);
+      };
+      const wait = { findings, end };
+      const cancelTimer = this.#groups.deps.clock.after(Math.ceil(waitMs), () => end());
+      const release = onAbort(signal, end);
+      this.#waits.add(wait);
+      // There may have been a commit during the reads of the lookup.
+      if (findings.some(mayHaveEnded)) this.committed();
+    });
+  }
+}
+
+function mayHaveEnded(finding: Finding): boolean {
+  return finding.mayHaveEnded?.() === true;
+}
+
+function reportOf({ log, offset }: Job, finding: Finding): JobReport {
+  const { state, attempts = 0, error = "", nextAttemptAtMs = 0 } = finding;
+  return {
+    state,
+    partition: log.partition,
+    offset,
+    ...(attempts > 0 && { attempts }),
+    ...(error !== "" && { error }),
+    ...(nextAttemptAtMs > 0 && { nextAttemptAtMs }),
+  };
+}
+
+function tooManyJobs(): ProglogError {
+  return limitError(
+    "job_waits",
+    `this client waits for too many jobs; the server has room for ${limits.watchedJobsMax} of all clients`,
+  );
+}

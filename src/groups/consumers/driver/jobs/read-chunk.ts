@@ -1,0 +1,23 @@
+import { ProglogError } from "#base";
+import type { PartitionReader } from "#server/service";
+import type { Chunk } from "../chunk.ts";
+import * as limits from "../limits.ts";
+import type { RecordCache } from "../record-cache.ts";
+
+/** The chunk with an offset below the stable one; undefined if that record has been deleted. */
+export async function readChunk(
+  cache: RecordCache,
+  log: PartitionReader,
+  offset: number,
+  { readBytes, subject }: { readonly readBytes: number; readonly subject: string },
+): Promise<Chunk | undefined> {
+  for (let attempt = 0; attempt < limits.fetchAttemptsMax; attempt++) {
+    if (offset < log.lowestOffset) return undefined;
+    const chunk = cache.peek(log, offset);
+    if (chunk !== undefined) return chunk;
+    await cache.load(log, offset, readBytes, subject).catch((error: unknown) => {
+      if (offset >= log.lowestOffset) throw error;
+    });
+  }
+  throw new ProglogError("UNAVAILABLE", "the server has no memory for records: try again");
+}
