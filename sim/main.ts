@@ -16,6 +16,7 @@
  * topics, their readers and their consumers. `batches` is `consumers` with batches and limits, and
  * `tiering` is `compaction` with cold segments. `years` adds busy expiring traffic beside permanent records.
  * `slow` is `cluster` with slow disks, a slow network, or links that drop large messages.
+ * `queues` runs replicas with both kinds of groups, on topics that keep unfinished records.
  *
  * Exits with status 1 if a rule was violated, and prints the command that repeats the run.
  */

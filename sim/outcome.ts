@@ -15,6 +15,7 @@ export type Subject =
   | "consumers"
   | "batches"
   | "delays"
+  | "queues"
   | "archive"
   | "transactions"
   | "compaction"

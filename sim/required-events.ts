@@ -20,6 +20,16 @@ const REQUIRED: Readonly<Record<Subject, readonly string[]>> = {
   compaction: [...STORAGE_EVENTS, "switches", "droppedReplaced", "readsOfCopies"],
   tiering: [...STORAGE_EVENTS, "coldSegments"],
   years: [...STORAGE_EVENTS, "merges", "pieces", "forgottenRanges"],
+  queues: [
+    ...STORAGE_EVENTS,
+    "removals.age",
+    "removals.size",
+    "removals.total",
+    "resets",
+    "newGroups",
+    "transactions",
+    "restores",
+  ],
 };
 
 const LENGTH_FACTOR_MAX = 4;

@@ -22,6 +22,7 @@ export const SUBJECTS: readonly Subject[] = [
   "compaction",
   "tiering",
   "years",
+  "queues",
 ];
 
 /** Runs one seed. */
@@ -72,6 +73,10 @@ async function runOnce(options: RunOptions): Promise<RunResult> {
     case "tiering": {
       const { runTiering } = await import("./tiering/run.ts");
       return runTiering(options);
+    }
+    case "queues": {
+      const { runQueues } = await import("./queues/run.ts");
+      return runQueues(options);
     }
     case "years": {
       const { runYears } = await import("./years/run.ts");

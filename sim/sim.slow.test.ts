@@ -23,6 +23,7 @@ const SEEDS = {
   compaction: 2,
   tiering: 1,
   years: 1,
+  queues: 1,
 } as const;
 
 for (const subject of SUBJECTS) {

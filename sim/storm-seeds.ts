@@ -17,6 +17,7 @@ export const MINUTES: Readonly<Record<Subject, number>> = {
   compaction: 0.04,
   tiering: 0.03,
   years: 0.03,
+  queues: 0.05,
 };
 
 /**

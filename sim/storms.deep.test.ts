@@ -21,6 +21,7 @@ const SEEDS = {
   compaction: 8,
   tiering: 2,
   years: 2,
+  queues: 4,
 } as const;
 
 for (const subject of SUBJECTS) {

@@ -39,6 +39,8 @@ export type RowName =
   | "consumers-latency"
   | "consumers-keys"
   | "consumers-batches"
+  | "jobs-idle"
+  | "jobs-waits"
   | "delays"
   | "delays-pending"
   | "test-server"
@@ -159,6 +161,18 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "a consumer beside 100 failing keys",
     load: () => import("./consumers/consumers-keys.ts"),
     minutesMax: 4,
+  },
+  "jobs-idle": {
+    subject: "Job queues",
+    title: "an idle leader with 10,000 topics that keep unfinished records",
+    load: () => import("./consumers/jobs-idle.ts"),
+    minutesMax: 15,
+  },
+  "jobs-waits": {
+    subject: "Job queues",
+    title: "a worker beside 10,000 calls of waitForJob",
+    load: () => import("./consumers/jobs-waits.ts"),
+    minutesMax: 6,
   },
   "consumers-batches": {
     subject: "Job queues",

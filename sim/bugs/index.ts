@@ -18,6 +18,7 @@ import { DELAY_BUGS } from "./delay-bugs.ts";
 import { DISK_BUGS } from "./disk-bugs.ts";
 import { FOUND_BY } from "./found-by.ts";
 import { GROUP_BUGS } from "./group-bugs.ts";
+import { QUEUE_BUGS } from "./queue-bugs.ts";
 import { REPLICA_BUGS } from "./replica-bugs.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
 import { SLOW_BUGS } from "./slow-bugs.ts";
@@ -47,6 +48,7 @@ export const MISTAKES: readonly Mistake[] = [
   ...COMPACTION_BUGS,
   ...TIERING_BUGS,
   ...YEARS_BUGS,
+  ...QUEUE_BUGS,
 ];
 
 /** The bugs that have a finder. */

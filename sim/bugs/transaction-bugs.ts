@@ -129,7 +129,7 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   {
     name: "retention-passes-open",
     file: "src/storage/log/retention/topic-retention.ts",
-    find: "if (isOld && partition.stableOffset === partition.nextOffset) {",
+    find: "if (isOld && Math.min(partition.stableOffset, endOffset) === partition.nextOffset) {",
     replace: "if (isOld) {",
     why: "retention deletes records that readers could not get yet",
   },

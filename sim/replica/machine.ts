@@ -24,6 +24,7 @@ import {
   Replica,
   type ReplicaStatus,
   type ReplicaTiming,
+  type TotalRetentionOptions,
 } from "../../src/cluster/replica/index.ts";
 import type { VoteFacts } from "../checkers/index.ts";
 import { type DiskCall, type DiskCallKind, isSync } from "../disk/faults.ts";
@@ -280,6 +281,7 @@ export abstract class DiskMachine extends Machine {
 export interface Companion {
   /** Without this, the replica runs no rounds. */
   readonly compaction?: CompactionOptions;
+  readonly totalRetention?: TotalRetentionOptions;
   /** The replica starts when this resolves. */
   opened(log: Log): Promise<void> | void;
   started(replica: Replica): void;
@@ -404,6 +406,7 @@ export class ReplicaMachine extends DiskMachine {
       },
       catchUpBytesPerSecond: this.site.swarm.catchUpBytesPerSecond,
       compaction: this.companion?.compaction,
+      totalRetention: this.companion?.totalRetention,
       olderServers: (level) =>
         this.#holdsLevel && level >= SPARSE_LEVEL
           ? [{ name: this.name, hasAnswered: true, isHolding: true }]

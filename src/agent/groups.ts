@@ -1,5 +1,11 @@
 /** Assembles both kinds of groups: those of consumers, and those of Kafka's clients. */
-import { CONSUMERS_TOPIC, GROUPS_TOPIC, MODERN_GROUPS_SETTINGS, systemClock } from "#base";
+import {
+  CONSUMERS_TOPIC,
+  GROUPS_TOPIC,
+  keepsUnfinished,
+  MODERN_GROUPS_SETTINGS,
+  systemClock,
+} from "#base";
 import type { Observer } from "#base";
 import { Consumers } from "#groups/consumers/driver";
 import { Coordinator, GroupService } from "#groups/kafka/driver";
@@ -115,16 +121,25 @@ export function startGroups(
     clock,
     observer,
   });
+  // Outputs and delayed records share their entries with the progress of groups. They may use its part of the disk
+  // reserve only to finish kept records.
+  const admission = () =>
+    replica.appends.admitsProgress ? replica.appends.admission() : undefined;
   const work = new WorkRouter({
     replica,
     topics,
     calls: links.calls,
     consumers: {
       // A worker repeats its call at the next leader, and a poll would hold a transfer up.
-      work: (request, caller) => consumers.work(request, caller),
+      work: (request, caller) => {
+        const isNewData =
+          request.results.some(({ outputs = [] }) => outputs.length > 0) &&
+          !keepsUnfinished(topics.named(request.topic)?.settings);
+        const full = isNewData ? admission() : undefined;
+        return full === undefined ? consumers.work(request, caller) : Promise.reject(full);
+      },
       schedule: (request, caller) => {
-        // Delayed records share their entries with the progress of groups, and must not use its part of the reserve.
-        const full = replica.appends.admitsProgress ? replica.appends.admission() : undefined;
+        const full = admission();
         if (full !== undefined) return Promise.reject(full);
         return transfers.admit(() => consumers.schedule(request, caller), caller.signal);
       },

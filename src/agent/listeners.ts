@@ -408,7 +408,8 @@ function isEverywhere(host: string): boolean {
 function kafkaTopicSettings(config: AgentConfig): TopicSettings {
   const { kafkaTopicRetentionMs: ms, kafkaTopicRetentionBytes: bytes } = config;
   const settings: Record<string, string> = {};
-  if (ms > 0) settings["retention.ms"] = String(ms);
-  if (bytes > 0) settings["retention.bytes"] = String(bytes);
+  // Without the -1, the default for all topics would replace an explicit `unlimited`.
+  if (ms + config.topicRetentionMs > 0) settings["retention.ms"] = String(ms || -1);
+  if (bytes + config.topicRetentionBytes > 0) settings["retention.bytes"] = String(bytes || -1);
   return settings;
 }

@@ -67,8 +67,9 @@ export interface RetentionGuard {
   /** For logging: it omits the groups that are not loaded. */
   readonly loadedProgress: ProgressLookup;
   /**
-   * Calls `propose` with the committed progress, which is valid only until its first `await`. Resets and new groups
-   * of these topics wait until it settles. Rejects like `estimate`.
+   * Calls `propose` with the committed progress, which is valid only until its first `await`. Resets and new worker
+   * groups of these topics wait until it settles. A Kafka client's commit does not: as in Kafka, it can name a deleted
+   * offset. Rejects like `estimate`.
    */
   removing(
     topics: ReadonlySet<string>,

@@ -6,6 +6,7 @@ import {
   isInternalTopic,
   ProglogError,
   recordLimitOf,
+  RETENTION_SETTINGS,
   settingsOfCopy,
   storedSettings,
 } from "#base";
@@ -149,6 +150,22 @@ export function creatable(context: Context, original: TopicShape): TopicShape {
     }
   });
   return { name, partitions, settings: Object.fromEntries(accepted) };
+}
+
+/** Creates a topic without the server's default retention, which would delete records that the original keeps. */
+export async function createCopy(
+  client: Client,
+  { name, partitions, settings }: TopicShape,
+  signal: AbortSignal,
+): Promise<void> {
+  await client.createTopic(name, { partitions, settings, signal });
+  const stored = (await currentTopic(client, name, signal)).settings;
+  const added = RETENTION_SETTINGS.filter((limit) => limit in stored && !(limit in settings));
+  if (added.length === 0) return;
+  await client.changeTopic(name, {
+    settings: Object.fromEntries(added.map((limit) => [limit, ""])),
+    signal,
+  });
 }
 
 /** A copy does not change the settings of a topic that exists. */

@@ -269,6 +269,18 @@ const ROWS: Record<
       log("Work", api.encodeWorkRequest(WORK)),
       log("WorkStream", api.encodeWorkRequest(WORK)),
       http("POST /v1/work?topic=orders&group=workers", {}),
+      control("GetJobState", { ...orders, group: "workers", partition: 0, offset: 0 }),
+      http("GET /v1/jobs/state?topic=orders&group=workers&partition=0&offset=0"),
+      control("WaitForJobs", {
+        ...orders,
+        group: "workers",
+        jobs: [{ partition: 0, offset: 0 }],
+        waitMs: 0,
+      }),
+      http("POST /v1/jobs/wait?topic=orders", {
+        group: "workers",
+        jobs: [{ partition: 0, offset: 0 }],
+      }),
       control("ListDelayed", orders),
       http("GET /v1/topics/delayed?topic=orders"),
       control("ListPending", orders),

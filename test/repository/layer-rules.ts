@@ -134,6 +134,7 @@ export const SIM_MAY_IMPORT: readonly string[] = [
   "groups/kafka/core",
   "groups/consumers/core",
   "groups/consumers/driver",
+  "groups/admin",
   "groups/kafka/driver",
   "protocols/kafka",
   "cluster/replica",

@@ -8,6 +8,7 @@ import { describe, test } from "node:test";
 
 import { JOBS } from "../../src/agent/threads/jobs.ts";
 import { ClusterClient, connect } from "../../src/clients/node/index.ts";
+import { Retention } from "../../src/cluster/replica/retention.ts";
 import { DEFINITIONS } from "../../src/server/telemetry/index.ts";
 import { commitOffsets } from "../support/consumer-groups.ts";
 import { credentials, writeServerFiles } from "../support/credentials.ts";
@@ -25,6 +26,7 @@ async function metricsOfUsedServer(t: Parameters<typeof startServer>[0]): Promis
   const tlsFiles = { serverTlsCertFile, serverTlsKeyFile };
   const ports = { healthPort: "auto", kafkaPort: "auto" } as const;
   const archive = join(files, "archive");
+  const { mock } = t.mock.method(Retention.prototype, "start");
   await using agent = await startServer(t, { ...tlsFiles, ...ports, archive });
   const tls = { ca: made.authority.cert };
   await using client = connect(agent.rpcAddress, { tls });
@@ -36,6 +38,8 @@ async function metricsOfUsedServer(t: Parameters<typeof startServer>[0]): Promis
   await consumer.run(() => void consumer.close());
   await using operator = new ClusterClient(agent.rpcAddress, { tls });
   await operator.ask("ChangeGroup", { group: "search", paused: true });
+  await client.changeTopic("orders", { retention: { bytes: 1, keepUnfinished: true } });
+  await (mock.calls[0]?.this as Retention).look();
   await client.read(0);
   await assert.rejects(client.produce({ value: Buffer.from("x") }, { expectedOffset: 9 }));
   const response = await fetch(`http://${agent.healthAddress}/metrics`);
@@ -96,7 +100,12 @@ describe("log events in docs/reference/events.md", () => {
   const jobs = source.matchAll(/new (?:BackgroundLoop\(\{\s*name: |CleanupLoop\([^"]*)"([^"]+)"/g);
   for (const [, job] of jobs) literals.delete(job);
   for (const { name } of JOBS) literals.delete(name);
-  for (const setting of ["retention.ms", "retention.bytes", "compaction.enabled"])
+  for (const setting of [
+    "retention.ms",
+    "retention.bytes",
+    "retention.unfinished",
+    "compaction.enabled",
+  ])
     literals.delete(setting);
   /** Event names with a variable part, such as `member.${kind}`, as patterns. */
   const patterns = [...source.matchAll(/`((?:[a-z_]+|\$\{[^}]+\})\.(?:[a-z-]+|\$\{[^}]+\}))`/g)]

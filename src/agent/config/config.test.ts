@@ -523,7 +523,7 @@ describe("numbers that could delete data by surprise", () => {
 
   test("every retention takes unlimited silently, and 0 with a warning", async () => {
     const names = Object.keys(SETTINGS).filter((name) => /retention/i.test(name));
-    assert.equal(names.length, 6);
+    assert.equal(names.length, 8);
     for (const name of names as (keyof AgentConfig)[]) {
       const unlimited = await warned({}, { [variableOf(name)]: "unlimited" });
       assert.deepEqual([unlimited.config[name], unlimited.warnings], [0, []], name);

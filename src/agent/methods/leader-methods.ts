@@ -1,7 +1,16 @@
 import { CLUSTER_METHODS, CONTROL_METHODS } from "#api/codecs";
 import { isLeaderMethod, METHOD_NAMES, METHODS } from "#api/methods";
 import type { ControlRequest, ControlResponse, LeaderMethodName } from "#api/methods";
-import { assert, KEEP_UNFINISHED_LEVEL, keepsUnfinished, onAbort, ProglogError } from "#base";
+import {
+  assert,
+  KEEP_UNFINISHED_LEVEL,
+  keepsUnfinished,
+  limitError,
+  onAbort,
+  ProglogError,
+  Quota,
+  reported,
+} from "#base";
 import type { Clock, ConfigurationMember, Observer } from "#base";
 import { changeOrTimeout } from "#cluster/replica";
 import type { Replica } from "#cluster/replica";
@@ -10,6 +19,7 @@ import { permissionOfMethod } from "#server/service";
 import type { CallAccess, ClusterControl, Gate, Handlers } from "#server/service";
 import { erasureTimeoutMs } from "../../api/codecs/limits.ts";
 import * as baseLimits from "../../base/limits.ts";
+import { peerLongPollsMax } from "../../cluster/transport/limits.ts";
 import type { AppendDrain } from "../cluster/append-drain.ts";
 import type { LeadershipTransfers } from "../cluster/leadership-transfer.ts";
 import type { OwnRemoval } from "../cluster/removals.ts";
@@ -57,6 +67,7 @@ export class LeaderMethods implements ClusterControl {
   readonly #deps: LeaderMethodsDeps;
   readonly #sender: CommandSender;
   readonly #handlers: SomeHandlers = {};
+  readonly #polls = new Quota(peerLongPollsMax);
   readonly #stopping = new AbortController();
 
   constructor(deps: LeaderMethodsDeps) {
@@ -184,11 +195,8 @@ export class LeaderMethods implements ClusterControl {
         request: encodeRequest({ ...request, log }),
         caller,
       });
-      if (longPoll) {
-        const options = { timeoutMs: waitMs + baseLimits.controlTimeoutMs };
-        return this.#deps.calls.call(leader, "longPoll", payload, options);
-      }
       const subject = access?.caller.subject ?? creator;
+      if (longPoll) return this.#poll(leader, payload, subject, waitMs);
       return this.#sender.send(leader, payload, subject, timeoutMs, ofPrograms);
     };
     // The leader shows keys only to a caller that it has checked. An operator still gets the rest of the
@@ -209,6 +217,31 @@ export class LeaderMethods implements ClusterControl {
         throw new ProglogError(error.code, text, { cause: error, notAppended: true });
       }),
     );
+  }
+
+  /** A cancelled poll keeps its slot at the leader, so it also counts here until the leader responds. */
+  async #poll(
+    leader: ConfigurationMember,
+    payload: Uint8Array,
+    subject: string,
+    waitMs: number,
+  ): Promise<Uint8Array> {
+    const { calls, observer } = this.#deps;
+    if (!this.#polls.admits(subject, 1)) {
+      throw reported(
+        observer,
+        limitError("job_waits", "this client has too many requests that wait for jobs"),
+        subject,
+      );
+    }
+    this.#polls.add(subject, 1);
+    try {
+      return await calls.call(leader, "longPoll", payload, {
+        timeoutMs: waitMs + baseLimits.controlTimeoutMs,
+      });
+    } finally {
+      this.#polls.add(subject, -1);
+    }
   }
 
   async #answer({ name, request, caller }: ForwardedCall): Promise<Uint8Array> {
@@ -248,8 +281,7 @@ export class LeaderMethods implements ClusterControl {
     if (name === "GetStatus") return handler(request, access, signal);
     // A new leader can decide as soon as it has committed an entry.
     await this.#leadingOr(() => !replica.decides);
-    // A transfer waits for admitted calls. These only read, and fail with `NOT_LEADER` if it overtakes them.
-    if (name === "GetJobState" || name === "WaitForJobs") return handler(request, access, signal);
+    if (METHODS[name].yieldsToTransfer === true) return handler(request, access, signal);
     return transfers.admit(async () => {
       if (!replica.isLeading) throw replica.appends.notLeader();
       if (METHODS[name].changes && METHODS[name].ofPrograms === undefined) {

@@ -545,7 +545,7 @@ function* ofClients({ readings }: ServerFacts, views: Views): Warnings {
     yield critical(
       "consumer-state-damaged",
       `The state of consumers in the topic ${CONSUMERS_TOPIC} cannot be read, so no consumer gets records.`,
-      `${first}If no other server repairs it, restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force. All consumers then begin as new groups, and the dead letters of those that do not return can expire.`,
+      `${first}If no other server repairs it, restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force. All consumers then begin as new groups, and the dead letters of those that do not return can expire. Before that, remove the limits of topics with retention.unfinished=keep, which forget their groups too.`,
     );
   }
   const deferred = readings.sum("compaction_deferred_topics");

@@ -49,6 +49,8 @@ export interface Method<Name extends ControlMethodName> {
   readonly ofPrograms?: "small" | "large";
   /** It waits for up to `waitMs` of its request, so nothing else may wait for it. */
   readonly longPoll?: true;
+  /** A leadership transfer does not wait for it. It only reads, and fails with `NOT_LEADER` if it is overtaken. */
+  readonly yieldsToTransfer?: true;
   /** It may change a topic in which the server stores its own state. */
   readonly allowsInternal?: true;
   /** Checks what the types of the fields cannot say, before any handler or other server gets the request. */
@@ -86,6 +88,7 @@ const READS_JOBS = {
   scope: "records",
   permission: "consume",
   changes: false,
+  yieldsToTransfer: true,
   ofPrograms: "small",
   errors: [404, 429],
 } as const;

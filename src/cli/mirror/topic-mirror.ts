@@ -10,6 +10,7 @@ import { counted, partitionsInWords } from "../output/words.ts";
 import type { Context } from "../run.ts";
 import {
   creatable,
+  createCopy,
   currentTopic,
   currentTopicIfAny,
   findTopic,
@@ -137,7 +138,7 @@ export class TopicMirror {
     const { name, partitions, settings } = creatable(this.#context, shapeOf(source));
     const { signal } = this.#context;
     try {
-      await this.#options.mirrored.createTopic(name, { partitions, settings, signal });
+      await createCopy(this.#options.mirrored, { name, partitions, settings }, signal);
       noticeOfAppendTimes(this.#context, { name, settings });
     } catch (caught) {
       if (ProglogError.from(caught).code !== "PERMISSION_DENIED") throw caught;

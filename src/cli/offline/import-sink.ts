@@ -4,7 +4,7 @@ import { assert, BatchBuilder, DEFAULT_TOPIC, membersOf, misconfigured } from "#
 import type { RecordInput, TopicPartition, TopicSettings } from "#base";
 import type { Client, Producer } from "#clients/node";
 import { releasedLogOf } from "#storage/log";
-import { currentTopicIfAny, endOf, findTopic, shapeOf } from "../topic-shape.ts";
+import { createCopy, currentTopicIfAny, endOf, findTopic, shapeOf } from "../topic-shape.ts";
 import type { TopicShape } from "../topic-shape.ts";
 import type { OfflineLog } from "./data-directory.ts";
 import { shapeInLog } from "./export-source.ts";
@@ -55,9 +55,8 @@ export class ClusterSink implements ImportSink {
     return topic && shapeOf(topic);
   }
 
-  async create({ name, partitions, settings }: TopicShape): Promise<void> {
-    await this.#client.createTopic(name, { partitions, settings, signal: this.#signal });
-    this.#isCurrent = false;
+  async create(topic: TopicShape): Promise<void> {
+    await createCopy(this.#client, topic, this.#signal);
   }
 
   async change(name: string, settings: TopicSettings): Promise<void> {

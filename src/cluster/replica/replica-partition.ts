@@ -56,6 +56,10 @@ export class ReplicaPartition {
     return this.#records.visibleEnd;
   }
 
+  get hasHiddenOffsets(): boolean {
+    return this.#records.hasHiddenOffsets === true;
+  }
+
   get isCompacted(): boolean {
     return this.#records.isCompacted;
   }

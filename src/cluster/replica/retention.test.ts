@@ -16,6 +16,7 @@ test("the removals of a partition wait for the end of its round of compaction", 
     );
   const log = {
     control: { logStart: {} },
+    topics: { partition: () => undefined },
     committedTopics: { table: { size: 1, all: [] } },
     retention: {
       reclaim: { needsSparseLevel: false, sorter: { needsLevel: false } },

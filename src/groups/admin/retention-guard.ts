@@ -56,7 +56,7 @@ export class GroupRetentionGuard implements RetentionGuard {
   ): Promise<T> {
     const { consumers, kafka } = this.#options;
     if (consumers.damage !== undefined) throw consumers.damage;
-    // Loading can wait for the archive, and the retention of other topics must not.
+    // Loading can wait for the archive. Only without a Kafka port does `use` load anything here.
     const workers = consumers.table;
     const isLoading = kafka.running !== undefined && kafka.running.table === undefined;
     if (workers === undefined || isLoading) {

@@ -3,7 +3,7 @@
  * topic, so that a changed flag deletes nothing. A note marks the copy, because tools remove each setting
  * of a topic that their own file lacks.
  */
-import { allowsDeletion, KAFKA_NOTE } from "#base";
+import { allowsDeletion, KAFKA_NOTE, keepsUnfinished, RETENTION_UNFINISHED } from "#base";
 import type { TopicSettings } from "#base";
 
 const RETENTION = ["retention.ms", "retention.bytes"] as const;
@@ -72,6 +72,10 @@ export function retentionChange(
       if (isKept && present[name] !== undefined && (!wasInherited || beginsToDelete))
         kept.push(name);
     }
+  }
+  if (changed[RETENTION_UNFINISHED] === null && keepsUnfinished(present)) {
+    settings[RETENTION_UNFINISHED] = "keep";
+    kept.push(RETENTION_UNFINISHED);
   }
   return { settings, kept };
 }

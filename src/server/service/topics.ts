@@ -173,6 +173,8 @@ export interface PartitionReader extends TopicPartition {
   readonly stableOffset: number;
   /** The offset after the last record that is neither aborted nor in an open transaction. */
   readonly visibleEnd?: number | undefined;
+  /** Whether it has ever had a marker, an aborted record or a gap batch. */
+  readonly hasHiddenOffsets?: boolean;
 
   /**
    * Whole batches of committed records from `offset` on: about `maxBytes`, but at least one batch.

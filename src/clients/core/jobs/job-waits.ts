@@ -4,11 +4,13 @@ import type { JobPosition, JobReport } from "#base";
 /** One long poll: it resolves with the jobs that have ended. */
 export type Poll = (
   jobs: readonly JobPosition[],
+  waitMs: number,
   signal: AbortSignal,
 ) => Promise<readonly JobReport[]>;
 
 export interface JobWait {
   readonly position: JobPosition;
+  readonly timeoutMs: number;
   readonly end: (outcome: JobReport | ProglogError) => void;
 }
 
@@ -66,7 +68,13 @@ export class JobWaits {
     for (const wait of waits) this.#sent.set(wait, call);
     this.#openCalls += 1;
     const positions = waits.map(({ position }) => position);
-    const ended = await this.#poll(positions, call.over.signal).then(
+    // A forwarded poll cannot be cancelled, so it should not last much longer than its waits.
+    const longestMs = Math.ceil(Math.max(...waits.map(({ timeoutMs }) => timeoutMs)));
+    const ended = await this.#poll(
+      positions,
+      Math.min(longestMs, limits.jobWaitMs),
+      call.over.signal,
+    ).then(
       (jobs) => new Map(jobs.map((job) => [job.offset, job])),
       (caught: unknown) => ProglogError.from(caught),
     );

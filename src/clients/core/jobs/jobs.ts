@@ -92,7 +92,7 @@ export class JobCalls {
         const message = `the group "${group}" has not finished offset ${position.offset} of "${of.topic}" within ${timeoutMs} ms`;
         end(new ProglogError("DEADLINE_EXCEEDED", message));
       };
-      const wait = { position, end };
+      const wait = { position, timeoutMs, end };
       const timer = timeoutMs > limits.timerMsMax ? undefined : setTimeout(timeOut, timeoutMs);
       const release = onAbort(signal, end);
       waits.add(wait);
@@ -102,8 +102,8 @@ export class JobCalls {
   /** Partitions share no calls, so that a wrong one fails only its own waits. */
   #waitsFor(log: string, group: string, { partition }: JobPosition): JobWaits {
     const key = `${log} ${group} ${partition}`;
-    const poll: Poll = async (jobs, signal) => {
-      const request = { log, group, jobs, waitMs: limits.jobWaitMs };
+    const poll: Poll = async (jobs, waitMs, signal) => {
+      const request = { log, group, jobs, waitMs };
       return (await this.#ports.call("WaitForJobs", request, signal)).jobs;
     };
     const waits = this.#waits.get(key) ?? new JobWaits(poll, () => this.#waits.delete(key));

@@ -1,4 +1,4 @@
-import { CONSUMERS_TOPIC, GROUPS_TOPIC, ProglogError } from "#base";
+import { CONSUMERS_TOPIC, GROUPS_TOPIC, isDerivedName, ProglogError } from "#base";
 import type { TopicPartition } from "#base";
 import type { ProducerBatch } from "../producers/codec.ts";
 import type { ProducerDecision } from "../producers/producers.ts";
@@ -75,8 +75,15 @@ export function decide(
   return APPEND;
 }
 
-function isExempt({ content, to, subject }: Proposal, { admitsProgress }: DecisionRound): boolean {
+/** Whether a proposal stores the progress of groups, and may use the reserve for that. */
+export function isExempt(
+  { content, to, subject }: Proposal,
+  { admitsProgress }: DecisionRound,
+): boolean {
   if (admitsProgress !== true || subject !== undefined) return false;
+  // A job that fails for good is finished only with its dead letter.
+  if (content.kind === "topic")
+    return content.request.isOfServer === true && isDerivedName(content.request.name);
   const topic = (content.kind === "batches" ? content.batches[0]?.to : to)?.topic;
   return topic === CONSUMERS_TOPIC || topic === GROUPS_TOPIC;
 }

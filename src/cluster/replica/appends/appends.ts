@@ -476,7 +476,6 @@ export class Appends {
     this.#resolveIdleWaiters();
   }
 
-  /** The reason to refuse new data: too little disk space on this replica or on a voter. */
   #hasRoomForProgress(): boolean {
     const { freeBytes, reserveBytes } = this.#log.space;
     const ofVoters = this.#consensus.isAlone ? Infinity : this.#consensus.freeBytesOfVoters();

@@ -150,7 +150,7 @@ import type { TargetPartition } from "../target-partition.ts";
 import { refusal } from "../transactions/errors.ts";
 import type { TransactionRules, TransactionStep } from "../transactions/rules.ts";
 import type { Answers } from "./answers.ts";
-import { decide, offsetMismatch } from "./append-rules.ts";
+import { decide, isExempt, offsetMismatch } from "./append-rules.ts";
 import type { Decision, DecisionRound } from "./append-rules.ts";
 import { notAppended } from "./checks.ts";
 import type { Comparisons } from "./comparisons.ts";
@@ -623,7 +623,7 @@ export class Decider {
    */
   #createMissingTopics(proposal: Proposal, round: DecisionRound): number | undefined {
     if (this.#hasTopicChange && !this.#handOver()) return undefined;
-    if (round.admission !== undefined) return 0;
+    if (round.admission !== undefined && !isExempt(proposal, round)) return 0;
     // The usual append has nothing to create.
     if (proposal.to?.create !== true && proposal.content.kind !== "batches") return 0;
     let count = 0;

@@ -399,6 +399,7 @@ function restoreOutcomes(group: Group, stored: StoredGroup["sources"]): void {
     // Its redrives copy the headers of letters, which then understate `deadBelow`.
     if (ofLetters === undefined && dead.redriveTo > 0) {
       markUnknown(source.outcomes, source.outcomes.deadBelow);
+      group.hasDerivedOutcomes = true;
     }
   }
 }

@@ -158,6 +158,8 @@ export class Group implements GroupValue {
   isDeleted = false;
   /** A cursor has stopped at a record for which there was no lane left. */
   lacksLane = false;
+  /** The outcomes of its partitions rely on those of `dead` being absent from the log, so all are stored together. */
+  hasDerivedOutcomes = false;
   /** The first record of the latest skip, until the driver has looked at it. */
   lastSkip: { readonly source: Source; readonly offset: number } | undefined = undefined;
   /** The leased lanes whose handlers are slow. */
@@ -260,6 +262,10 @@ export class Changes {
       change = { isCleared: false, lanes: [] };
       this.sources.set(source, change);
       this.bytes += SOURCE_BYTES_MAX + RANGE_BYTES_MAX * source.outcomes.discarded.length;
+      if (source.group.hasDerivedOutcomes) {
+        source.group.hasDerivedOutcomes = false;
+        for (const each of source.group.sources) this.source(each);
+      }
     }
     return change;
   }

@@ -50,7 +50,7 @@ export interface SourceValue {
   readonly redriveTo: number;
 }
 
-/** What tells the outcome of a source's finished records, without any state for each. See `outcomes.ts`. */
+/** Determines the outcomes of a source's finished records, without state per record. See `outcomes.ts`. */
 export interface Outcomes {
   /** A finished record below this offset may have been skipped. */
   unknownBelow: number;

@@ -1,6 +1,6 @@
 import { deadTopicOf, ProglogError } from "#base";
 import type { Clock, LeasedRecord } from "#base";
-import { DEAD_LETTERS, holeAt, markUnknown, onlyChosen } from "#groups/consumers/core";
+import { DEAD_LETTERS, holeAt, onlyChosen } from "#groups/consumers/core";
 import type { Found, Group, Leased, Purpose, Source, SourceRecords } from "#groups/consumers/core";
 import { memoryPlan } from "#memory";
 import { topicDeleted } from "#server/service";
@@ -85,8 +85,14 @@ export class GroupRecords implements RecordsOwner {
     throw new ProglogError("UNAVAILABLE", "the server has no memory for records: try again");
   }
 
-  /** The records of a lease that was given earlier, without those that no longer exist. */
-  async fetchLeased({ source, from, to, later }: Leased): Promise<LeasedRecord[]> {
+  /** The records of a lease that was given earlier, without those that no longer exist. Those are below `lostBelow`. */
+  async fetchLeased({
+    source,
+    from,
+    to,
+    later,
+  }: Leased): Promise<{ records: LeasedRecord[]; lostBelow: number }> {
+    let lostBelow = 0;
     const records: LeasedRecord[] = [];
     for (let offset = from, at = 0; offset < to; at++) {
       const found = await this.fetch(source, offset);
@@ -98,13 +104,13 @@ export class GroupRecords implements RecordsOwner {
         source.group.order !== "partition" ||
         !holeAt(this.of(source), offset, "front").isGap
       ) {
-        markUnknown(source.outcomes, later?.[at] ?? to);
+        lostBelow = later?.[at] ?? to;
       }
       if (later !== undefined) offset = later[at] ?? to;
       else
         offset = found.kind === "gone" ? holeAt(this.of(source), offset, "front").to : offset + 1;
     }
-    return records;
+    return { records, lostBelow };
   }
 
   onRead(afterMs: number): void {

@@ -1,7 +1,7 @@
 import { limitError, ProglogError, reported, topicEpochOf, RoundRobinQueue } from "#base";
 import type { Lease, LeasedRecord, WorkResponse } from "#base";
-import { restartLease } from "#groups/consumers/core";
-import type { Dispatcher, Group, Leased } from "#groups/consumers/core";
+import { markUnknown, restartLease } from "#groups/consumers/core";
+import type { Dispatcher, Group, Leased, Source } from "#groups/consumers/core";
 import { failureOf } from "#server/service";
 import type { LeaderSession } from "#server/service";
 import { ActiveGroups } from "./active-groups.ts";
@@ -313,8 +313,11 @@ export class Leadership {
     const { records } = this.groups.use(group);
     const respond = async (): Promise<WorkResponse> => {
       const leases: Lease[] = [];
-      for (const leased of repeated)
-        leases.push(leaseOf(leased, await records.fetchLeased(leased)));
+      for (const leased of repeated) {
+        const found = await records.fetchLeased(leased);
+        await this.#storeUnknown(leased.source, found.lostBelow);
+        leases.push(leaseOf(leased, found.records));
+      }
       return responseOf(leases.filter((lease) => lease.records.length > 0));
     };
     // `close` may have rejected the call, which would then ignore a promise and leave its error unhandled.
@@ -323,6 +326,15 @@ export class Leadership {
         .finally(startLeases)
         .then(call.resolve, (caught: unknown) => call.reject(failureOf(caught)));
     };
+  }
+
+  /** The result for a later record finishes the lost ones too, possibly at the next leader. */
+  async #storeUnknown(source: Source, below: number): Promise<void> {
+    if (below === 0) return;
+    await this.command(() => {
+      markUnknown(source.outcomes, below);
+      source.group.context.changes.source(source);
+    }, source.group.owner);
   }
 }
 

@@ -124,7 +124,7 @@ export const laneKeyOpenReadsMax = 64;
 export const clearedPerEntryMax = 500;
 
 /** Responses to workers mention deleted unfinished records for this time, which is longer than any poll. */
-export const deletionToldMs = 35_000;
+export const deletionNoticeMs = 35_000;
 
 /** The jobs in all calls that ask or wait for their state. */
 export const watchedJobsMax = 100_000;

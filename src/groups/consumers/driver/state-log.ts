@@ -141,7 +141,7 @@ function damaged(cause: ProglogError): ProglogError {
         : "Other servers of the cluster repair it if they have a copy";
   return new ProglogError(
     cause.code,
-    `the state of all consumers, in the topic ${CONSUMERS_TOPIC}, cannot be read: ${cause.message}. ${remedy}. Otherwise restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force, after which all consumers begin as new groups, and the dead letters of those that do not return can expire`,
+    `the state of all consumers, in the topic ${CONSUMERS_TOPIC}, cannot be read: ${cause.message}. ${remedy}. Otherwise restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force, after which all consumers begin as new groups, and the dead letters of those that do not return can expire. Before that, remove the limits of topics with retention.unfinished=keep, which forget their groups too`,
     { cause, details: { topic: CONSUMERS_TOPIC } },
   );
 }

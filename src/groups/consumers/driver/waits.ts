@@ -31,7 +31,7 @@ export class Waits {
     const log = lastSkip && logOf(topics, lastSkip.source);
     if (lastSkip !== undefined && log !== undefined && lastSkip.offset < log.lowestOffset) {
       const message = `records below offset ${log.lowestOffset} of partition ${log.partition} of "${log.topic}" were deleted before the group "${name}" had finished them: if retention deleted them, raise its limits, or set retention.unfinished=keep`;
-      const untilMs = context.nowMs + limits.deletionToldMs;
+      const untilMs = context.nowMs + limits.deletionNoticeMs;
       this.#deletions.set(group, { wait: { reason: "records-deleted", message }, untilMs });
     }
     const latest = this.#deletions.get(group);

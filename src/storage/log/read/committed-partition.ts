@@ -79,6 +79,10 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     return Math.max(this.#state.stableOffset, this.lowestOffset);
   }
 
+  get hasHiddenOffsets(): boolean {
+    return this.#state.hasHiddenOffsets;
+  }
+
   get visibleEnd(): number {
     return this.#state.visibleEnd;
   }

@@ -55,6 +55,8 @@ export interface PartitionRecords extends PartitionReads, PartitionId {
   readonly stableOffset: number;
   /** The offset after the last record that is neither aborted nor in an open transaction. */
   readonly visibleEnd?: number;
+  /** Whether it has ever had a marker, an aborted record or a gap batch. */
+  readonly hasHiddenOffsets?: boolean;
   /** Calls back after each commit that changes the partition. Returns a function that ends this. */
   onCommit(listener: () => void): () => void;
 }

@@ -79,6 +79,10 @@ export class Partition implements PartitionId {
     return this.topic.transactions.countsOf(this)?.visibleEnd ?? this.nextOffset;
   }
 
+  get hasHiddenOffsets(): boolean {
+    return (this.topic.transactions.countsOf(this)?.hiddenOffsets ?? 0) > 0;
+  }
+
   /** When the last batch was appended, in ms since 1970, rounded up to seconds; 0: never. */
   get lastAppendedAt(): number {
     const { rows, place } = this.topic;

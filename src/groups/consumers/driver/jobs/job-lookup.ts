@@ -151,11 +151,7 @@ export class JobView {
     const { log, offset, content } = record;
     if (offset < outcomes.unknownBelow) return UNKNOWN;
     // Compaction and aborted transactions leave gaps, which a group passes without counting them as skipped.
-    const { topics } = this.#groups.deps;
-    const mayBeGap =
-      log.isCompacted === true ||
-      (offset >= log.lowestOffset && topics.countRecords(log, offset, offset + 1) === 0);
-    if (!mayBeGap) return FINISHED;
+    if (log.isCompacted !== true && log.hasHiddenOffsets !== true) return FINISHED;
     if (content === undefined) return this.#readOf(record);
     return content === "gone" ? UNKNOWN : FINISHED;
   }

@@ -1,0 +1,114 @@
+/**
+ * Follows the committed entries, and checks the topics with `retention.unfinished=keep`. No client deletes records
+ * explicitly, so each removal is one of retention.
+ *
+ * - U1: a removal deletes no record that a stored group has not finished, and none of a topic without groups.
+ * - U2: no reset, redrive or new group begins at a deleted record, and no group skips one.
+ */
+import { CONSUMERS_TOPIC, decodeBatch, ENTRY_TYPE, GROUPS_TOPIC } from "../../src/base/index.ts";
+import type { Entry } from "../../src/base/index.ts";
+import { DEAD_LETTERS, replay } from "../../src/groups/consumers/core/index.ts";
+import type { StoredGroups } from "../../src/groups/consumers/core/index.ts";
+import { GroupTable } from "../../src/groups/kafka/core/index.ts";
+import { decodeRemovals, TopicTable } from "../../src/storage/log/index.ts";
+import type { Partition } from "../../src/storage/log/index.ts";
+import type { Report } from "../checkers/index.ts";
+import { partsOf } from "../replica/content.ts";
+
+/** Marks the commits of Kafka clients. Unlike a reset, they may name a deleted offset, as in Kafka. */
+export const OF_CLIENT = "client";
+
+/** The lowest unfinished offset of a group. */
+interface Position {
+  readonly group: string;
+  readonly offset: number;
+  readonly mayBeDeleted?: boolean;
+}
+
+export class QueueChecker {
+  readonly topics: TopicTable = new TopicTable();
+  readonly #workers: StoredGroups = new Map();
+  readonly #kafka = new GroupTable();
+  readonly #report: Report;
+  readonly #onRemoval: (from: Partition) => void;
+
+  constructor(report: Report, onRemoval: (from: Partition) => void) {
+    this.#report = report;
+    this.#onRemoval = onRemoval;
+  }
+
+  get kept(): Partition[] {
+    return [...this.topics.all]
+      .filter(({ settings }) => settings["retention.unfinished"] === "keep")
+      .flatMap(({ partitions }) => partitions);
+  }
+
+  committed(entry: Entry): void {
+    const { type, payload } = entry;
+    for (const removal of type === ENTRY_TYPE.removal ? decodeRemovals(payload).removals : []) {
+      const from = this.topics.partition(removal);
+      if (from !== undefined && this.kept.includes(from)) this.#checkRemoval(from, removal.offset);
+    }
+    this.topics.apply(entry);
+    for (const { topicId, batch } of partsOf(type, payload)) {
+      const name = this.topics.withId(topicId)?.name;
+      if (name !== CONSUMERS_TOPIC && name !== GROUPS_TOPIC) continue;
+      for (const { offset, key, value } of decodeBatch(batch)) {
+        if (value === null) continue;
+        if (name === CONSUMERS_TOPIC) replay(this.#workers, value, offset);
+        else if (key === null) this.#kafka.apply({ payload: value, appendedAt: entry.appendedAt });
+      }
+      this.#checkPositions();
+    }
+  }
+
+  #checkRemoval(from: Partition, to: number): void {
+    if (to <= from.lowestOffset) return;
+    this.#onRemoval(from);
+    const positions = this.#positionsIn(from);
+    const what = `the records below ${to} of ${nameOf(from)} are deleted`;
+    if (positions.length === 0) this.#report("U1", `${what}, but it has no group`);
+    for (const { group, offset } of positions) {
+      if (offset < to) this.#report("U1", `${what}, but ${group} has not finished ${offset}`);
+    }
+  }
+
+  #checkPositions(): void {
+    for (const partition of this.kept) {
+      for (const { group, offset, mayBeDeleted = false } of this.#positionsIn(partition)) {
+        if (offset >= partition.lowestOffset || mayBeDeleted) continue;
+        this.#report("U2", `${group} is at the deleted offset ${offset} of ${nameOf(partition)}`);
+      }
+    }
+    for (const { value, sources } of this.#workers.values()) {
+      if ([...sources.values()].some((source) => source.value.skipped > 0)) {
+        this.#report("U2", `${value.name} has skipped records of ${value.topic}`);
+      }
+    }
+  }
+
+  #positionsIn(of: Partition): Position[] {
+    const positions: Position[] = [];
+    for (const { value, sources } of this.#workers.values()) {
+      const isDeadTopic = of.topic.name === `${value.topic}.${value.name}.dead`;
+      if (!isDeadTopic && value.topicId !== of.topicId) continue;
+      const source = sources.get(isDeadTopic ? DEAD_LETTERS : of.partition);
+      const { cursor = 0, redriveTo = 0 } = source?.value ?? {};
+      const fronts = [...(source?.lanes.values() ?? [])].filter(({ count }) => count > 0);
+      const next = isDeadTopic && cursor >= redriveTo ? Infinity : cursor;
+      positions.push({
+        group: value.name,
+        offset: Math.min(next, ...fronts.map(({ from }) => from)),
+      });
+    }
+    for (const group of this.#kafka.groupIdsIn(of.topicId)) {
+      const { offset = 0, metadata = OF_CLIENT } = this.#kafka.offset(group, of) ?? {};
+      positions.push({ group, offset, mayBeDeleted: metadata === OF_CLIENT });
+    }
+    return positions;
+  }
+}
+
+export function nameOf({ topic, partition }: Partition): string {
+  return `${topic.name}/${partition}`;
+}

@@ -1,0 +1,107 @@
+/**
+ * The subject `queues`: topics with `retention.unfinished=keep` under an age limit, a size limit and the total limit,
+ * with both kinds of groups, transactions and restores. `checker.ts` has the rules U1 and U2.
+ *
+ * - U3: after the faults, retention deletes the expired records that all groups have finished.
+ */
+import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
+import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
+import { finale } from "../replica/finale.ts";
+import { startStorageFaults } from "../replica/storage-faults.ts";
+import { BY_AGE, Clients, MAILER, type Topic, TOPICS, VISITOR } from "./clients.ts";
+import { restoreRecent } from "./restores.ts";
+import type { Served } from "./server.ts";
+import { Stage } from "./stage.ts";
+
+const SETTLE_MS = 90_000;
+const LOOK_MS = 100;
+const LINES_SHOWN = 120;
+
+export async function runQueues(options: RunOptions): Promise<RunResult> {
+  const world = worldOf(options);
+  const stage = new Stage(world, options.replicas);
+  const { cluster } = stage;
+  const clients = new Clients(stage);
+  // The archive and Kafka's coordinator yield to the event loop, so it runs after every event.
+  const play = new Play(cluster, true);
+  const repeat = async (
+    rule: string,
+    what: string,
+    attempt: (served: Served) => Promise<boolean>,
+  ): Promise<void> => {
+    const endMs = world.nowMs + SETTLE_MS;
+    while (play.violations.length === 0 && (await play.answer(stage.atLeader(attempt))) !== true) {
+      play.expect(rule, world.nowMs < endMs, `not reached without faults: ${what}`);
+      await play.run(LOOK_MS);
+    }
+  };
+  const restore = collectRejections((error) => play.violations.push(violationOf(error)));
+  try {
+    await repeat("I11", "the topics are created", (served) => clients.createTopics(served));
+    const nemesis = new Nemesis(cluster);
+    startStorageFaults(cluster);
+    startClients(stage, clients);
+    await play.run(60_000 * options.minutes);
+    stage.isStormy = false;
+    cluster.endFaults();
+    nemesis.stop();
+    await repeat("U3", "finished records are deleted", (served) => drain(served, clients));
+    await finale(play);
+  } catch (error) {
+    play.violations.push(violationOf(error));
+  }
+  const violations = [...play.violations];
+  await new Promise(setImmediate);
+  restore();
+  return {
+    simulatedMs: world.nowMs,
+    violations,
+    transcript: world.transcript.hash(),
+    lastEvents: violations.length > 0 ? world.transcript.tail(LINES_SHOWN) : [],
+    events: play.events,
+    appends: clients.appends,
+    acknowledged: clients.acknowledged,
+    topicRecords: stage.checker.kept.reduce((sum, { nextOffset }) => sum + nextOffset, 0),
+    leaders: cluster.watch.elections.leaders.size,
+    counts: { ...stage.counts, ...cluster.counts },
+  };
+}
+
+function startClients(stage: Stage, clients: Clients): void {
+  type Action = (served: Served, topic: Topic) => Promise<unknown>;
+  const act = (action: Action): Promise<unknown> =>
+    stage.atLeader((served) => action(served, stage.pick(...TOPICS)));
+  const every = (perMinute: number, action: Action): void =>
+    stage.every(perMinute, () => act(action));
+  stage.isStormy = true;
+  every(250, (served, topic) => clients.produce(served, topic));
+  every(30, (served, topic) => clients.transact(served, topic));
+  every(450, (served, topic) => clients.work(served, MAILER, topic));
+  every(30, (served, topic) => clients.work(served, VISITOR, topic));
+  every(200, (served, topic) => clients.commit(served, topic));
+  every(300, (served, topic) => clients.deleteGroup(served, topic));
+  every(10, ({ consumers, coordinator }) =>
+    Promise.all([consumers.rewrite(), coordinator.rewrite()]),
+  );
+  stage.every(8, () => restoreRecent(stage));
+  // A rewind matters most just before or during a pass of retention.
+  const soon = (action: Action): Promise<unknown> =>
+    stage.sleep(stage.below(stage.pick(2, 10, 40))).then(() => act(action));
+  stage.every(150, () => {
+    if (stage.chance(0.7)) void soon((served, topic) => clients.rewind(served, topic));
+    return soon(({ replica }) => replica.retention.look());
+  });
+}
+
+/** One step of all groups of the topic with an age limit. Resolves with whether that is empty. */
+async function drain(served: Served, clients: Clients): Promise<boolean> {
+  const { partitions } = served.replica.topicTable.named(BY_AGE) ?? {};
+  if (partitions?.every((each) => each.lowestOffset === each.nextOffset) === true) return true;
+  await Promise.all([
+    clients.work(served, MAILER, BY_AGE),
+    clients.work(served, VISITOR, BY_AGE),
+    clients.commit(served, BY_AGE),
+    served.replica.retention.look(),
+  ]);
+  return false;
+}

@@ -1,0 +1,97 @@
+import { below, chance, type Random } from "../../src/base/index.ts";
+import { Bucket, NO_STORE_FAULTS } from "../archive/bucket.ts";
+import { drawMixture } from "../compaction/mixture.ts";
+import { worldsError } from "../compaction/stage.ts";
+import { ReplicaCluster } from "../replica/cluster.ts";
+import { Objects } from "../tiering/objects.ts";
+import { Tier } from "../tiering/tier.ts";
+import type { World } from "../world/index.ts";
+import { QueueChecker } from "./checker.ts";
+import { type Served, Server } from "./server.ts";
+
+const CALL_TIMEOUT_MS = 1_500;
+const ARCHIVE_RETENTION_MS = 5_000;
+
+/** What the parts of a run share: the servers, their archive, and the checker that follows their log. */
+export class Stage {
+  readonly world: World;
+  readonly cluster: ReplicaCluster;
+  readonly objects: Objects;
+  readonly checker: QueueChecker;
+  readonly counts: Record<string, number> = {};
+  isStormy = false;
+  readonly #servers: Server[] = [];
+  readonly #random: Random;
+
+  constructor(world: World, replicas: number) {
+    this.world = world;
+    this.#random = world.random("queues");
+    this.objects = new Objects(world.random("objects"));
+    const archive = {
+      bucket: new Bucket(world, "bucket", NO_STORE_FAULTS, this.objects.store),
+      localBytes: 0,
+      retentionMs: ARCHIVE_RETENTION_MS,
+      limits: { packIntervalMs: 1_000 },
+      beginsTiering: () => false,
+      onDiskCall: () => undefined,
+      count: () => undefined,
+    };
+    const swarm = { ...drawMixture(world.random("mixture")).swarm, tiny: true, holdsLevel: false };
+    this.cluster = new ReplicaCluster(world, replicas, swarm, (machine) => {
+      return (this.#servers[machine.number - 1] = new Server(new Tier(machine, archive)));
+    });
+    this.cluster.logStart.ordered(Infinity);
+    this.checker = new QueueChecker(this.cluster.report, ({ topic }) =>
+      this.count(`removals.${topic.name}`),
+    );
+    const { fullLog } = this.cluster;
+    const { onCommitted } = fullLog;
+    fullLog.onCommitted = (entry) => {
+      onCommitted?.(entry);
+      this.checker.committed(entry);
+    };
+  }
+
+  /** Undefined after an error that a client must expect, or without a response in time. */
+  atLeader<T>(work: (served: Served) => Promise<T>): Promise<T | undefined> {
+    const machine = this.cluster.leader();
+    if (machine === undefined) return Promise.resolve(undefined);
+    return new Promise((resolve) => {
+      const cancel = this.world.after(CALL_TIMEOUT_MS, () => resolve(undefined));
+      const call = async (): Promise<T | undefined> => {
+        const served = this.#servers[machine.number - 1]?.served;
+        return served && work(served);
+      };
+      const failed = (error: unknown): undefined => void worldsError(error);
+      machine.run(() => void call().catch(failed).then(resolve).finally(cancel), true);
+    });
+  }
+
+  /** At a mean rate per minute, until the storm ends. */
+  every(perMinute: number, action: () => Promise<unknown>): void {
+    const stop = this.world.every(this.#random, perMinute, () => {
+      if (this.isStormy) void action();
+      else stop();
+    });
+  }
+
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => void this.world.after(ms, resolve));
+  }
+
+  pick<T>(...of: readonly [T, ...T[]]): T {
+    return of[this.below(of.length)] as T;
+  }
+
+  below(end: number): number {
+    return below(this.#random, end);
+  }
+
+  chance(of: number): boolean {
+    return chance(this.#random, of);
+  }
+
+  count(name: string): void {
+    this.counts[name] = (this.counts[name] ?? 0) + 1;
+  }
+}

@@ -1,0 +1,143 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { CONSUMERS_TOPIC, encodeBatch } from "#base";
+import type { JobReport, WorkOutcome } from "#base";
+import { DEAD_TOPIC, KEY, resultOf, withRig } from "../testing/rig.ts";
+import type { Rig } from "../testing/rig.ts";
+
+const CALLER = { subject: "", mayReadLetters: () => true };
+const JOBS = { topic: KEY.topic, partition: 0 };
+const LETTERS = { topic: DEAD_TOPIC, partition: 0 };
+
+async function reportOf(rig: Rig, offset: number): Promise<JobReport> {
+  return (await rig.consumers.jobs()).stateOf(KEY, { offset }, CALLER);
+}
+
+async function statesOf(rig: Rig): Promise<string> {
+  const length = rig.topics.partition(JOBS)?.highWatermark ?? 0;
+  const reports = await Promise.all(Array.from({ length }, (_, offset) => reportOf(rig, offset)));
+  return reports.map(({ state }) => state).join(" ");
+}
+
+/** Appends a job for each outcome, and ends it that way. */
+async function handle(rig: Rig, ...outcomes: WorkOutcome[]): Promise<void> {
+  for (const outcome of outcomes) {
+    await rig.produce(["a"]);
+    const lease = await rig.leaseOne();
+    await rig.consumers.ensureDeadTopic(DEAD_TOPIC);
+    await rig.report(resultOf(lease, outcome));
+    await rig.until(() => rig.summary.lagRecords === 0);
+  }
+}
+
+test("a job has its attempts, its error and the time of its next attempt", () =>
+  withRig(async (rig) => {
+    const at = { partition: 0, offset: 0 };
+    assert.equal((await reportOf(rig, 0)).state, "unknown");
+    await rig.produce(["a"]);
+    assert.deepEqual(await reportOf(rig, 0), { ...at, state: "waiting" });
+    await rig.report(resultOf(await rig.leaseOne(), "fail", { error: "busy", delayMs: 500 }));
+    const nextAttemptAtMs = rig.clock.now() + 500;
+    assert.deepEqual(await reportOf(rig, 0), {
+      ...at,
+      state: "retrying",
+      attempts: 1,
+      error: "busy",
+      nextAttemptAtMs,
+    });
+    await rig.pass(500);
+    const lease = await rig.leaseOne();
+    assert.deepEqual(await reportOf(rig, 0), {
+      ...at,
+      state: "active",
+      attempts: 2,
+      error: "busy",
+    });
+    await rig.report(resultOf(lease, "reject", { error: "no mailbox" }));
+    await rig.until(() => rig.summary.deadRecords === 1);
+    assert.deepEqual(await reportOf(rig, 0), {
+      ...at,
+      state: "dead",
+      attempts: 2,
+      error: "no mailbox",
+    });
+  }));
+
+test("deleted finished records keep their outcome, and a deleted letter costs only those up to its own", () =>
+  withRig(async (rig) => {
+    await handle(rig, "done", "reject", "done", "reject", "done");
+    await rig.replica.retention.removeBefore(JOBS, 5);
+    assert.equal(await statesOf(rig), "finished dead finished dead finished");
+    await rig.replica.retention.removeBefore(LETTERS, 1);
+    await rig.failOver();
+    assert.equal(await statesOf(rig), "unknown unknown finished dead finished");
+    await rig.deleteTopic(DEAD_TOPIC);
+    await handle(rig, "reject");
+    assert.equal(await statesOf(rig), "unknown unknown unknown unknown finished dead");
+  }));
+
+test("the jobs that an older leader may have passed are unknown", () =>
+  withRig(async (rig) => {
+    await handle(rig, "done");
+    // Such a leader writes the same record without headers.
+    const { value } = (await rig.read(CONSUMERS_TOPIC)).at(-1) ?? assert.fail();
+    const to = { topic: CONSUMERS_TOPIC, partition: 0 };
+    await rig.topics.appendBatch(encodeBatch([{ value }], { nowMs: rig.clock.now() }), { to });
+    await rig.failOver();
+    await handle(rig, "done");
+    assert.equal(await statesOf(rig), "unknown finished");
+  }));
+
+test("a wait ends with its job, its time, its signal or its leader", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a", "b"]);
+    const lease = await rig.leaseOne();
+    const jobs = await rig.consumers.jobs();
+    const waitFor = (offsets: number[], waitMs: number, signal?: AbortSignal) =>
+      jobs.waitFor(
+        KEY,
+        offsets.map((offset) => ({ offset })),
+        waitMs,
+        { ...CALLER, signal },
+      );
+    const over = new AbortController();
+    let ended: JobReport[] | undefined;
+    void waitFor([0, 1], 9_000).then((reports) => (ended = reports));
+    const timed = waitFor([1], 1_000);
+    const cancelled = assert.rejects(waitFor([1], 9_000, over.signal), { code: "CANCELLED" });
+    const deposed = assert.rejects(waitFor([1], 9_000), { code: "NOT_LEADER" });
+    await rig.pass(0);
+    await rig.report(resultOf(lease));
+    await rig.until(() => ended !== undefined);
+    assert.deepEqual(ended, [{ state: "finished", partition: 0, offset: 0 }]);
+    await rig.pass(1_000);
+    assert.deepEqual(await timed, []);
+    over.abort();
+    await cancelled;
+    await rig.failOver();
+    await deposed;
+  }));
+
+test("workers hear of unfinished records that were deleted, but not of erased ones", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a", "b"]);
+    await rig.replica.eraser.eraseRecords(JOBS, { from: 0, to: 1 });
+    const { leases, waits } = await rig.work({ maxLeases: 1 });
+    assert.deepEqual([rig.summary.skippedRecords, waits], [1, undefined]);
+    await rig.report(resultOf(leases[0] ?? assert.fail(), "release", { delayMs: 3_600_000 }));
+    await rig.replica.retention.removeBefore(JOBS, 2);
+    assert.equal((await rig.work({ maxLeases: 1 })).waits?.[0]?.reason, "records-deleted");
+    assert.equal(await statesOf(rig), "unknown unknown");
+  }));
+
+test("a job that a repeated lease omits is unknown at the next leader too", () =>
+  withRig(async (rig) => {
+    await rig.produce(["a", "b", "c"]);
+    const poll = { settings: { order: "partition" }, runRecords: 3, requestId: "r" } as const;
+    await rig.leaseOne(poll);
+    await rig.replica.retention.removeBefore(JOBS, 1);
+    const repeated = await rig.leaseOne(poll);
+    await rig.failOver();
+    await rig.report(resultOf(repeated, "done"));
+    assert.equal(await statesOf(rig), "unknown finished finished");
+  }));

@@ -1,0 +1,183 @@
+/** Compares the state of every job with a model, after each step of a random history. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { below, CONSUMER_ORDERS, seededRandom } from "#base";
+import type { ConsumerOrder, JobState, Lease, Random } from "#base";
+import { LANE_LIMITS } from "#groups/consumers/core";
+import { bytes, DEAD_TOPIC, KEY, resultOf, textOf, withRig } from "../testing/rig.ts";
+import type { Rig } from "../testing/rig.ts";
+
+const SEEDS = Number(process.env["JOB_SEEDS"] ?? 12);
+const STEPS = 120;
+const CALLER = { subject: "", mayReadLetters: () => true };
+const LETTERS = { topic: DEAD_TOPIC, partition: 0 };
+
+interface Job {
+  readonly partition: number;
+  readonly offset: number;
+  state: JobState;
+  /** Evidence has been deleted since its append, so `unknown` is right too. */
+  mayBeUnknown: boolean;
+}
+
+class History {
+  readonly seen = new Set<JobState>();
+  readonly #rig: Rig;
+  readonly #random: Random;
+  readonly #order: ConsumerOrder;
+  readonly #jobs: Job[] = [];
+  readonly #leases: Lease[] = [];
+  /** By offset. Undefined once it is redriven, discarded or deleted. */
+  #letters: (Job | undefined)[] = [];
+
+  constructor(rig: Rig, seed: number) {
+    this.#rig = rig;
+    this.#random = seededRandom(seed);
+    this.#order = CONSUMER_ORDERS[seed % CONSUMER_ORDERS.length] ?? "key";
+  }
+
+  async run(deletesEvidence: boolean): Promise<void> {
+    await this.#failOver();
+    await this.#rig.work({ settings: { order: this.#order } });
+    for (let step = 0; step < STEPS; step++) {
+      await this.#rig.consumers.ensureDeadTopic(DEAD_TOPIC);
+      const drawn = this.#below(deletesEvidence ? 22 : 20);
+      if (drawn < 3) await this.#produce();
+      else if (drawn < 8) await this.#lease();
+      else if (drawn < 15) await this.#report();
+      else if (drawn < 18) await this.#settleLetter();
+      else if (drawn < 19) await this.#failOver();
+      else if (drawn < 20) await this.#deleteFinished();
+      else await this.#deleteEvidence();
+      await this.#compare(step);
+    }
+  }
+
+  async #compare(step: number): Promise<void> {
+    const jobs = await this.#rig.consumers.jobs();
+    for (const job of this.#jobs) {
+      const { state } = await jobs.stateOf(KEY, job, CALLER);
+      this.seen.add(state);
+      if (state === "unknown" && job.mayBeUnknown) continue;
+      assert.equal(state, job.state, `step ${step}: ${state} for ${JSON.stringify(job)}`);
+    }
+  }
+
+  async #produce(): Promise<void> {
+    const partition = this.#below(2);
+    for (let left = 1 + this.#below(3); left > 0; left--) {
+      const offset = this.#jobsIn(partition).length;
+      const number =
+        this.#jobs.push({ partition, offset, state: "waiting", mayBeUnknown: false }) - 1;
+      const key = this.#below(5) === 0 ? null : bytes(`${partition}.${this.#below(3)}`);
+      await this.#rig.produce([{ key, value: bytes(String(number)) }], partition);
+    }
+  }
+
+  async #lease(): Promise<void> {
+    for (const lease of await this.#rig.lease({ maxLeases: 3, settings: { attempts: 100 } })) {
+      this.#leases.push(lease);
+      this.#jobOf(lease).state = "active";
+    }
+  }
+
+  async #report(): Promise<void> {
+    const rig = this.#rig;
+    const [lease] = this.#leases.splice(this.#below(this.#leases.length || 1), 1);
+    if (lease === undefined) return;
+    const job = this.#jobOf(lease);
+    job.state =
+      (["finished", "finished", "dead", "dead", "retrying"] as const)[this.#below(5)] ?? "dead";
+    if (job.state === "finished") await rig.report(resultOf(lease));
+    else if (job.state === "retrying") await rig.report(resultOf(lease, "fail", { delayMs: 0 }));
+    else {
+      await rig.report(resultOf(lease, "reject"));
+      const end = this.#letters.push(job);
+      await rig.until(() => rig.topics.partition(LETTERS)?.highWatermark === end);
+    }
+  }
+
+  /** Redrives all letters, or redrives or discards one. */
+  async #settleLetter(): Promise<void> {
+    const table = await this.#rig.consumers.loaded();
+    const kind = (["all", "redrive", "discard"] as const)[this.#below(3)] ?? "all";
+    const from = kind === "all" ? 0 : this.#below(this.#letters.length || 1);
+    const to = kind === "all" ? this.#letters.length : from + 1;
+    try {
+      await (kind === "all"
+        ? table.redrive(KEY)
+        : table.change({ ...KEY, [kind]: [{ from, to }] }));
+    } catch (error) {
+      assert.match(String(error), /is handling dead letters/);
+      return;
+    }
+    for (const job of this.#letters.slice(from, to))
+      if (job && kind !== "discard") job.state = "waiting";
+    this.#letters.fill(undefined, from, to);
+  }
+
+  /** Few offsets per lane make the next leader search for the others. */
+  #failOver(): Promise<void> {
+    return this.#rig.failOver({ laneLimits: { ...LANE_LIMITS, laneOffsetsMax: 2 } });
+  }
+
+  async #deleteFinished(): Promise<void> {
+    const { consumers, replica } = this.#rig;
+    await consumers.rewrite();
+    for (const { topic, partition, committed } of consumers.table?.describe(KEY, 0)?.partitions ??
+      []) {
+      await replica.retention.removeBefore({ topic, partition }, committed);
+    }
+  }
+
+  async #deleteEvidence(): Promise<void> {
+    const rig = this.#rig;
+    while (this.#leases.length > 0) await this.#report();
+    for (const job of this.#jobs) job.mayBeUnknown = true;
+    const kind = this.#below(6);
+    const of = kind < 3 ? LETTERS : { topic: KEY.topic, partition: this.#below(2) };
+    const { lowestOffset, highWatermark } = rig.topics.partition(of) ?? assert.fail();
+    if (lowestOffset === highWatermark) return;
+    const from = lowestOffset + this.#below(highWatermark - lowestOffset);
+    if (kind % 3 === 0) await rig.replica.retention.removeBefore(of, from + 1);
+    else if (kind % 3 === 1) await rig.replica.eraser.eraseRecords(of, { from, to: from + 1 });
+    else if (of === LETTERS) {
+      await rig.deleteTopic(DEAD_TOPIC);
+      this.#letters = [];
+    } else await this.#reset(of.partition, from);
+  }
+
+  /** A redrive of earlier letters would run a job twice at the same time, which the model does not have. */
+  async #reset(partition: number, offset: number): Promise<void> {
+    const table = await this.#rig.consumers.loaded();
+    const [redriving] = table.progressIn(this.#rig.topics.named(DEAD_TOPIC) ?? assert.fail(), 0);
+    if (redriving?.offset !== Infinity) return;
+    await table.change({ ...KEY, discard: [{ from: 0, to: this.#letters.length }] });
+    this.#letters.fill(undefined);
+    await table.reset({ ...KEY, offsets: [{ partition, offset }] });
+    for (const job of this.#jobsIn(partition))
+      job.state = job.offset < offset ? "unknown" : "waiting";
+  }
+
+  #jobsIn(partition: number): Job[] {
+    return this.#jobs.filter((job) => job.partition === partition);
+  }
+
+  #jobOf({ records }: Lease): Job {
+    return this.#jobs[Number(textOf(records[0]?.value))] ?? assert.fail();
+  }
+
+  #below(end: number): number {
+    return below(this.#random, end);
+  }
+}
+
+for (let seed = 1; seed <= SEEDS; seed++) {
+  const deletesEvidence = seed % 2 === 0;
+  test(`seed ${seed}: job states match the model ${deletesEvidence ? "or are unknown" : "exactly"}`, () =>
+    withRig(async (rig) => {
+      const history = new History(rig, seed);
+      await history.run(deletesEvidence);
+      assert.ok(history.seen.has("finished") && history.seen.has("dead"));
+    }, 2));
+}
