@@ -12,15 +12,17 @@ type Batches = readonly Uint8Array[];
 interface Range {
   readonly log: PartitionReader;
   readonly offset: number;
+  readonly bytesMax: number;
   readonly isolation: Isolation;
   readonly erasures: number;
   readonly lowestOffset: number;
-  /** Whether it is read ahead. Otherwise it only shows whether the next fetch continues this one. */
-  readonly isPlanned: boolean;
+  /**
+   * A `noted` range is not read, and only shows whether the next fetch continues the last one. A `planned` range is read
+   * ahead, and becomes `taken` when a fetch asks for it.
+   */
+  state: "noted" | "planned" | "taken";
   /** The checks that it has outlived. */
   checks: number;
-  /** A fetch has come for it. */
-  isAsked: boolean;
   /** Resolves when `batches` is set, or will not be. Undefined until a read begins. */
   read: Promise<void> | undefined;
   batches: Batches | undefined;
@@ -32,9 +34,10 @@ interface Range {
  * Reads the next batches of a connection's partitions from the disk while the client works on the
  * last ones. Kafka's clients have one fetch in flight, so the disk and the client would wait for each other.
  *
- * - A read begins when two fetches in a row have continued each other, or when a response from the disk is full. A client
- *   that reads a little causes none.
- * - Reads use only spare memory, never wait for it, and run one at a time.
+ * - A read begins after each response from the disk. Once a read has gone unused, the connection
+ *   gets further ones only after two consecutive fetches, or after a full response.
+ * - Reads use only spare memory, and never wait for it. The partitions of one topic are read concurrently, so that they
+ *   share disk calls. Topics are read one at a time, because the disk scheduler gives each topic its own share.
  * - Batches are returned only if the partition has lost no records since. Permissions are the
  *   matter of the fetch that takes them.
  */
@@ -44,7 +47,13 @@ export class ReadAhead {
   readonly #ending: AbortSignal;
   readonly #ranges = new Map<PartitionReader, Range>();
   #bytes = 0;
-  #lastRead: Promise<void> = Promise.resolve();
+  /** The planned ranges whose reads have not begun, in the order in which the client will ask for them. */
+  readonly #waiting = new Set<Range>();
+  #isReading = false;
+  /** Whether a planned range was ever dropped unused, as after a seek, a slow client's pause or an erasure. */
+  #hasGuessedWrong = false;
+  /** Whether the last read exceeded its reservation. Only one such batch fits into a response. */
+  #hasLargeBatches = false;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(memory: KafkaMemory, account: Account, ending: AbortSignal) {
@@ -61,13 +70,15 @@ export class ReadAhead {
     bytesMax: number,
     isolation: Isolation,
   ): void {
-    this.#note(log, to, bytesMax, isolation, this.#ranges.get(log)?.offset === from);
+    const continues = this.#ranges.get(log)?.offset === from;
+    this.drop(log);
+    this.#note(log, to, bytesMax, isolation, continues || !this.#hasGuessedWrong);
   }
 
-  /** The next fetch will begin with this partition, because the response was full. */
+  /** The current fetch or the next one is about to read this range. */
   expect(log: PartitionReader, offset: number, bytesMax: number, isolation: Isolation): void {
     const range = this.#ranges.get(log);
-    const isBegun = range?.offset === offset && range.isPlanned && !range.isAsked;
+    const isBegun = range?.offset === offset && range.state === "planned";
     if (!isBegun) this.#note(log, offset, bytesMax, isolation, true);
   }
 
@@ -80,16 +91,16 @@ export class ReadAhead {
   ): void {
     this.drop(log);
     if (offset >= log.highWatermark || this.#ending.aborted) return;
-    if (this.#ranges.size >= limits.kafkaAheadPartitionsMax) return;
+    if (this.#ranges.size >= limits.kafkaAheadPartitionsMax && !this.#dropTaken()) return;
     const range: Range = {
       log,
       offset,
-      isPlanned,
+      bytesMax,
+      state: isPlanned ? "planned" : "noted",
       isolation,
       erasures: log.erasures,
       lowestOffset: log.lowestOffset,
       checks: 0,
-      isAsked: false,
       read: undefined,
       batches: undefined,
       bytes: 0,
@@ -97,9 +108,18 @@ export class ReadAhead {
     this.#ranges.set(log, range);
     this.#timer ??= setInterval(() => this.#check(), limits.kafkaAheadCheckMs).unref();
     if (!isPlanned) return;
-    const begin = (): Promise<void> | undefined =>
-      range.isAsked ? undefined : (range.read = this.#read(range, bytesMax));
-    this.#lastRead = this.#lastRead.then(begin);
+    this.#waiting.add(range);
+    if (!this.#isReading) void this.#readWaiting();
+  }
+
+  /** Frees the slot of a range that a fetch has taken. Returns false if there is none. */
+  #dropTaken(): boolean {
+    for (const { log, state } of this.#ranges.values()) {
+      if (state !== "taken") continue;
+      this.drop(log);
+      return true;
+    }
+    return false;
   }
 
   /** The batches from `offset` on, once; undefined if the caller must read them. Never rejects. */
@@ -112,7 +132,8 @@ export class ReadAhead {
     if (range?.offset !== offset || range.isolation !== isolation) return undefined;
     // A read that is next begins first. For a later one, the fetch would wait for those of all other partitions.
     if (range.read === undefined) await nextTurn();
-    range.isAsked = true;
+    range.state = "taken";
+    this.#waiting.delete(range);
     await range.read;
     const { batches } = range;
     this.#release(range);
@@ -129,7 +150,9 @@ export class ReadAhead {
   drop(log: PartitionReader): void {
     const range = this.#ranges.get(log);
     if (range === undefined) return;
+    this.#hasGuessedWrong ||= range.state === "planned";
     this.#ranges.delete(log);
+    this.#waiting.delete(range);
     this.#release(range);
   }
 
@@ -140,14 +163,42 @@ export class ReadAhead {
     this.#timer = undefined;
   }
 
-  async #read(range: Range, bytesMax: number): Promise<void> {
-    const { log, offset, isolation } = range;
-    if (this.#ranges.get(log) !== range) return;
-    // The answer is sent first.
-    await nextTurn();
-    // A read can return a whole batch whatever it was asked for, and its buffers have other bytes too.
-    const reserved = 2 * Math.max(bytesMax, baseLimits.batchBytesMax);
-    if (this.#ranges.get(log) !== range || !this.#hasRoomFor(reserved)) return;
+  async #readWaiting(): Promise<void> {
+    this.#isReading = true;
+    while (this.#waiting.size > 0) {
+      // The response is sent first.
+      await nextTurn();
+      await Promise.all(this.#beginReads());
+    }
+    this.#isReading = false;
+  }
+
+  /** Begins the reads of the next topic that fit into the memory, in the order of their runs on the disk. */
+  #beginReads(): Promise<void>[] {
+    const ranges: Range[] = [];
+    let reserved = 0;
+    for (const range of this.#waiting) {
+      // A second large batch would be read only to find that it does not fit.
+      const isBlocked = this.#hasLargeBatches && this.#bytes > 0;
+      const hasRoom = !isBlocked && this.#hasRoomFor(reserved + reservedBytesOf(range));
+      const [first] = ranges;
+      const mayJoin = hasRoom && !this.#hasLargeBatches && range.log.topicId === first?.log.topicId;
+      if (first !== undefined && !mayJoin) break;
+      this.#waiting.delete(range);
+      if (!hasRoom) {
+        range.state = "noted";
+        continue;
+      }
+      ranges.push(range);
+      reserved += reservedBytesOf(range);
+    }
+    ranges.sort((a, b) => a.log.partition - b.log.partition);
+    return ranges.map((range) => (range.read = this.#read(range)));
+  }
+
+  async #read(range: Range): Promise<void> {
+    const { log, offset, bytesMax, isolation } = range;
+    const reserved = reservedBytesOf(range);
     this.#hold(reserved);
     // After an error, the fetch reads again and reports it.
     const read = await log
@@ -155,8 +206,10 @@ export class ReadAhead {
       .catch(() => []);
     this.#hold(-reserved);
     if (this.#ranges.get(log) !== range || read.length === 0) return;
+    this.#hasLargeBatches = (read[0] as Uint8Array).length > reserved;
+    // The buffers can have the bytes of other partitions too.
     const batches =
-      keptBytesOf(read) > reserved ? read.map((batch) => new Uint8Array(batch)) : read;
+      keptBytesOf(read) > 2 * reserved ? read.map((batch) => new Uint8Array(batch)) : read;
     const bytes = keptBytesOf(batches);
     if (!this.#hasRoomFor(bytes)) return;
     range.batches = batches;
@@ -187,6 +240,11 @@ export class ReadAhead {
     }
     if (this.#ranges.size === 0) this.clear();
   }
+}
+
+/** A read can return a whole batch whatever it was asked for. */
+function reservedBytesOf({ bytesMax }: Range): number {
+  return Math.max(bytesMax, baseLimits.batchBytesMax);
 }
 
 function isCurrent({ log, erasures, lowestOffset }: Range): boolean {

@@ -365,6 +365,13 @@ interface SparseRead {
   readonly isComplete: boolean;
 }
 
+/** Whether the directories in memory show that a partition has too many runs for `readSparse`. */
+function isKnownToBeDense(segment: Segment, id: PartitionId): boolean {
+  const sorted = segment.knownSortedFile;
+  const runs = sorted?.frames.chunks.flatMap((chunk) => sorted.cachedRunsOf(chunk, id) ?? []);
+  return runs !== undefined && runs.length > GROUPS_MAX;
+}
+
 /**
  * The batches of a segment that has only a few, as far as `found` has room now. It makes one disk
  * call at a time, and leaves damage and missing indexes to `readSegment`.
@@ -375,7 +382,7 @@ async function readSparse(
   found: FoundBatches,
 ): Promise<SparseRead> {
   const batches: FoundBatch[] = [];
-  if (segment.isCold) return { batches, isComplete: false };
+  if (segment.isCold || isKnownToBeDense(segment, id)) return { batches, isComplete: false };
   const rows = await segment.indexedPartRows(
     id,
     found.next,
