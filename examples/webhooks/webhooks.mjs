@@ -4,7 +4,10 @@ import { json } from "node:stream/consumers";
 const recordOf = (event) => ({ key: event.customer, value: JSON.stringify(event) });
 
 export async function startWebhooks(client, { urlOf, store, remindMs = 86_400_000 }) {
-  for (const name of ["events", "results"]) await client.createTopic(name, { ifMissing: true });
+  const retention = { ms: 7 * 86_400_000, keepUnfinished: true };
+  for (const name of ["events", "results"]) {
+    await client.createTopic(name, { ifMissing: true, retention });
+  }
   const events = client.topic("events", { partition: "all" });
 
   const front = createServer((request, response) => {

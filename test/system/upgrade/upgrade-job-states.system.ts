@@ -9,6 +9,7 @@ import { seededRandom } from "../../../src/base/index.ts";
 import { connect, ProglogError } from "../../../src/clients/node/index.ts";
 import type { Client } from "../../../src/clients/node/index.ts";
 import { makeFolder } from "../../support/program.ts";
+import { succeeds } from "../../support/server.ts";
 import { AgentProcess } from "../support/agent.ts";
 import { installRelease } from "./upgrade.ts";
 
@@ -32,7 +33,7 @@ class Queue {
     this.#order = ORDERS[seed % ORDERS.length] ?? "key";
   }
 
-  async change(client: Client): Promise<void> {
+  async change(client: Client, address: string): Promise<void> {
     const name = this.#name;
     const letters = client.topic(`${name}.${name}.dead`);
     const pickLetter = async () => {
@@ -50,7 +51,16 @@ class Queue {
         await this.#work(client);
       },
       async () => client.changeGroup(name, { discard: [await pickLetter()] }),
-      async () => letters.deleteBefore((await pickLetter()).to),
+      async () =>
+        succeeds([
+          "cluster",
+          "delete-before",
+          String((await pickLetter()).to),
+          "--topic",
+          `${name}.${name}.dead`,
+          "--address",
+          address,
+        ]),
     ];
     const rareSteps = [
       () => client.truncateTopic(name),
@@ -99,7 +109,7 @@ class Queue {
   }
 
   #below(count: number): number {
-    return Math.floor(this.#random() * count);
+    return this.#random.u32() % Math.max(1, count);
   }
 }
 
@@ -115,7 +125,7 @@ test("a rollback to 0.6.0 can make outcomes unknown, but never wrong", async (t)
     for (let at = 0; at < QUEUES; at += 30) {
       await Promise.all(
         queues.slice(at, at + 30).map(async (queue) => {
-          await queue.change(client);
+          await queue.change(client, await server.ready);
           if (release === "new") await queue.check(client, counts);
         }),
       );
