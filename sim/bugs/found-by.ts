@@ -259,4 +259,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "forgotten-span-ignored": { rule: "L6", by: "scenario", name: "years-forgotten-while-away" },
   "clean-span-survives-repair": { rule: "L6", by: "scenario", name: "years-forgotten-and-repaired" },
   "empty-segments-stay-apart": { rule: "Y3", by: "scenario", name: "years-twice-the-traffic" },
+  "retention-ignores-lanes": { rule: "U1", by: "sim", subject: "queues", minutes: 0.1, seed: 1, replicas: 3 },
+  "removal-trusts-estimate": { rule: "U1", by: "sim", subject: "queues", minutes: 0.1, seed: 1, replicas: 3 },
+  "reset-overtakes-removal": { rule: "U2", by: "sim", subject: "queues", minutes: 0.1, seed: 7, replicas: 3 },
 };

@@ -26,8 +26,8 @@ export function addJobCommand(command: Command, run: Run): void {
       wholeNumber(0, UINT32_MAX),
     )
     .requiredOption("--offset <offset>", "offset of the record", wholeNumber(0))
-    .option("--wait", "wait until the job is finished, dead or unknown")
-    .addHelpText("after", "\nThe state is waiting, active, retrying, finished, dead or unknown.");
+    .option("--wait", "wait until the job is finished, dead or unknown, for at most --timeout")
+    .addHelpText("after", "\nThe state is waiting, active, retrying, finished, dead or unknown. The exit code is 0 for all of them.");
 }
 
 async function showJob(
@@ -38,11 +38,8 @@ async function showJob(
   const { topic: name = DEFAULT_TOPIC, partition, offset, wait = false } = options;
   await using client = connectTo(context, options);
   const topic = client.topic(name, { partition: ALL_PARTITIONS });
-  const status = await topic[wait ? "waitForJob" : "jobState"](
-    group,
-    { partition, offset },
-    { signal: context.signal },
-  );
+  const { signal } = context;
+  const status = wait ? await topic.waitForJob(group, { partition, offset }, { signal, timeoutMs: 1_000 * options.timeout }) : await topic.jobState(group, { partition, offset }, { signal });
   const { state, attempts, error, nextAttemptAt } = status;
   const lines: string[] = [state];
   if (attempts !== undefined) lines.push(`attempts: ${attempts}`);

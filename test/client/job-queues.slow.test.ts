@@ -327,3 +327,14 @@ test("a job's state needs consume on its topic, and a dead letter's error needs 
     assert.equal((await other.http(route, body)).status, 403);
   }
 });
+
+test("a handle without a partition looks where it appends", async (t) => {
+  const { client, cli } = await start(t);
+  await client.createTopic("jobs");
+  const jobs = client.topic("jobs");
+  const position = await jobs.produce({ value: "a" });
+  await client.changeTopic("jobs", { partitions: 2 });
+  assert.deepEqual(await jobs.jobState("mailer", position), { state: "waiting" });
+  const wait = "group job mailer --topic jobs -p 0 --offset 0 --wait --timeout 1";
+  await assert.rejects(cli(...wait.split(" ")), /within 1000 ms/);
+});

@@ -199,7 +199,7 @@ function addSettings(command: Command, partitions: string): void {
     )
     .option(
       "--keep-unfinished",
-      "let retention remove a record only after every group has finished it",
+      "let retention remove a record only after every group has finished it; undo it with --set retention.unfinished=delete",
     )
     .option("--compact", "enable log compaction: keep only the latest record for each key")
     .option(

@@ -230,7 +230,7 @@ export class Topic {
    */
   jobState(group: string, position: JobPosition, options: CallOptions = {}): Promise<JobStatus> {
     return jobsOf(this.#calls).state(
-      { topic: this.name, partition: this.#target.partition },
+      { topic: this.name, partition: this.#target.partition ?? 0 },
       group,
       position,
       options,
@@ -244,7 +244,7 @@ export class Topic {
     options: WaitForJobOptions = {},
   ): Promise<JobStatus> {
     return jobsOf(this.#calls).wait(
-      { topic: this.name, partition: this.#target.partition },
+      { topic: this.name, partition: this.#target.partition ?? 0 },
       group,
       position,
       options,

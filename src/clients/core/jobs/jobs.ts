@@ -119,7 +119,7 @@ function checkedPosition(given: Partial<JobPosition> | undefined, of: JobTopic):
   if (isWhole(offset) && (partition === undefined || isWhole(partition)))
     return { partition, offset };
   throw invalid(
-    "the position of a job must be { partition, offset } with whole numbers, as produce() returns it. Delayed and deduplicated appends return no position",
+    "the position of a job must be the result of produce(), or { offset } and an optional partition as whole numbers. Delayed and deduplicated appends return no position",
   );
 }
 

@@ -211,12 +211,14 @@ export class Dispatcher {
     epoch: number,
   ): void {
     assert(group.leaseCount === 0, "a group with leases is not reset");
+    const movesLetters = cursors.has(group.dead) || group.dead.lanes.size > 0;
     for (const source of group.sources) {
       // Lanes of one order mean nothing in another.
       const cursor = cursors.get(source) ?? (order === group.order ? undefined : lowestOf(source));
       if (cursor === undefined) continue;
+      const moves = movesLetters || cursor !== source.cursor || source.lanes.size > 0;
       this.#clear(source, cursor);
-      if (source !== group.dead) source.outcomes = outcomesFrom(cursor, epoch);
+      if (moves && source !== group.dead) source.outcomes = outcomesFrom(cursor, epoch);
     }
     group.order = order;
     group.epoch = epoch;

@@ -129,7 +129,7 @@ export const deletionNoticeMs = 35_000;
 /** The jobs in all calls that ask or wait for their state. */
 export const watchedJobsMax = 100_000;
 /** Waiting jobs are checked after commits, at most this many per millisecond on average. */
-export const jobChecksPerMs = 200;
+export const jobChecksPerMs = 100;
 /** The passes over the jobs of one lookup. Each but the last has found that it must read something. */
 export const jobLookupPassesMax = 100;
 /** The dead letters in the index of one group, and in those of all groups. Each takes 16 bytes. */

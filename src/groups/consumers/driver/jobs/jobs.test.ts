@@ -141,3 +141,14 @@ test("a job that a repeated lease omits is unknown at the next leader too", () =
     await rig.report(resultOf(repeated, "done"));
     assert.equal(await statesOf(rig), "unknown finished finished");
   }));
+
+test("only a reset that moves the group makes outcomes unknown", () =>
+  withRig(async (rig) => {
+    const resetTo = (offset: number) => rig.consumers.table?.reset({ ...KEY, offsets: [{ partition: 0, offset }] });
+    await handle(rig, "done", "reject");
+    await rig.produce(["a"]);
+    await resetTo(2);
+    assert.equal(await statesOf(rig), "finished dead waiting");
+    await resetTo(3);
+    assert.equal(await statesOf(rig), "unknown unknown unknown");
+  }));
