@@ -4,9 +4,11 @@ import type { Duplex } from "node:stream";
 import { TLSSocket } from "node:tls";
 import type { SecureContextOptions } from "node:tls";
 import {
+  allowsRole,
   ANY_PEER,
   Authorizer,
   BasicLogins,
+  chainOrigin,
   DEFAULT_MODEL,
   ExpiryWatch,
   identityOf,
@@ -177,6 +179,18 @@ export class Security implements Disposable {
   /** For connections that this server opens to others. */
   get dialContext(): SecureContextOptions | undefined {
     return this.#peerContext ?? this.context;
+  }
+
+  /** Why a server with the same CA files would reject this one's certificate; undefined if it would not. */
+  get ownCertificateProblem(): string | undefined {
+    const shown = (this.#files.peer ?? this.#files.server)?.value;
+    if (shown === undefined) return undefined;
+    const { certificate, chain } = shown;
+    if (chainOrigin(certificate, this.#rules, chain) === "unknown") {
+      return "no CA in this server's CA files has signed its certificate";
+    }
+    if ([certificate, ...chain].every((each) => allowsRole(each, "peer"))) return undefined;
+    return "its certificate or an intermediate lacks the extended key usage clientAuth or serverAuth";
   }
 
   /**

@@ -27,7 +27,10 @@ export function addJobCommand(command: Command, run: Run): void {
     )
     .requiredOption("--offset <offset>", "offset of the record", wholeNumber(0))
     .option("--wait", "wait until the job is finished, dead or unknown, for at most --timeout")
-    .addHelpText("after", "\nThe state is waiting, active, retrying, finished, dead or unknown. The exit code is 0 for all of them.");
+    .addHelpText(
+      "after",
+      "\nThe state is waiting, active, retrying, finished, dead or unknown. The exit code is 0 for all of them.",
+    );
 }
 
 async function showJob(
@@ -39,7 +42,13 @@ async function showJob(
   await using client = connectTo(context, options);
   const topic = client.topic(name, { partition: ALL_PARTITIONS });
   const { signal } = context;
-  const status = wait ? await topic.waitForJob(group, { partition, offset }, { signal, timeoutMs: 1_000 * options.timeout }) : await topic.jobState(group, { partition, offset }, { signal });
+  const status = wait
+    ? await topic.waitForJob(
+        group,
+        { partition, offset },
+        { signal, timeoutMs: 1_000 * options.timeout },
+      )
+    : await topic.jobState(group, { partition, offset }, { signal });
   const { state, attempts, error, nextAttemptAt } = status;
   const lines: string[] = [state];
   if (attempts !== undefined) lines.push(`attempts: ${attempts}`);

@@ -144,7 +144,8 @@ test("a job that a repeated lease omits is unknown at the next leader too", () =
 
 test("only a reset that moves the group makes outcomes unknown", () =>
   withRig(async (rig) => {
-    const resetTo = (offset: number) => rig.consumers.table?.reset({ ...KEY, offsets: [{ partition: 0, offset }] });
+    const resetTo = (offset: number) =>
+      rig.consumers.table?.reset({ ...KEY, offsets: [{ partition: 0, offset }] });
     await handle(rig, "done", "reject");
     await rig.produce(["a"]);
     await resetTo(2);
