@@ -49,6 +49,7 @@ const NEEDS: readonly (readonly [RegExp, Need])[] = [
   [/^\/grpc\.reflection\./, "administer"],
   [/^POST \/(v1\/records|v1\/schedule)?$/, "produce"],
   [/^POST \/v1\/(work|search)$/, "consume"],
+  [/ \/v1\/jobs\//, "consume"],
   [/^POST \/v1\/topics\/pending\//, "produce"],
   [/^(GET|HEAD) \/v1\/topics\/pending(\/list)?$/, "consume"],
   [/^POST \/v1\/topics(?!\/pending\/)/, "administer"],

@@ -285,7 +285,7 @@ export class HttpLog extends Admin {
    * deduplicated appends return no position.
    */
   jobState(group: string, position: JobPosition, options: SignalOptions = {}): Promise<JobStatus> {
-    return jobsOf(this.#endpoint).state(this.#jobTopic, group, position, options);
+    return jobsOf(this.#endpoint).state(this.#partition, group, position, options);
   }
 
   /** Like `jobState`, but waits until the job is `finished`, `dead` or `unknown`. */
@@ -294,12 +294,7 @@ export class HttpLog extends Admin {
     position: JobPosition,
     options: WaitForJobOptions = {},
   ): Promise<JobStatus> {
-    return jobsOf(this.#endpoint).wait(this.#jobTopic, group, position, options);
-  }
-
-  get #jobTopic(): { topic: string; partition: number } {
-    const { topic, partition = 0 } = this.#partition;
-    return { topic, partition };
+    return jobsOf(this.#endpoint).wait(this.#partition, group, position, options);
   }
 
   /**

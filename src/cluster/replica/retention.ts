@@ -77,13 +77,13 @@ export class Retention {
     this.#deps = deps;
     const { total } = deps;
     const guard = (): RetentionGuard | undefined => this.#guard;
-    this.#losses = new LossLog({ ...deps, guard });
-    this.#removals = new GuardedRemovals({ ...deps, guard, losses: this.#losses });
+    this.#losses = new LossLog({ guard, ...deps });
+    this.#removals = new GuardedRemovals({ guard, losses: this.#losses, ...deps });
     this.#holds = new Holds(deps);
     if (total !== undefined && total.bytesMax > 0) {
       const remove: TotalRetentionDeps["remove"] = (removals) => this.#removals.propose(removals);
       const startAt: TotalRetentionDeps["startAt"] = (plan) => this.#startByLimit(plan);
-      this.#total = new TotalRetention({ ...deps, remove, startAt }, total);
+      this.#total = new TotalRetention({ remove, startAt, ...deps }, total);
     }
     this.#clock = deps.clock;
     const step = (): Promise<number> => this.#pass().then(() => baseLimits.retentionIntervalMs);

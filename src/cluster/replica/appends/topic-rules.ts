@@ -191,7 +191,7 @@ export class TopicRules {
   /** Dead letters wait for a person, so only an explicit setting limits their queue. */
   #withDefaults(name: string, settings: TopicSettings): TopicSettings {
     const isExempt = isInternalName(name) || isDerivedName(name) || !allowsDeletion(settings);
-    return isExempt ? settings : { ...this.#deps.newTopics().retention, ...settings };
+    return isExempt ? settings : withFields(this.#deps.newTopics().retention, settings);
   }
 
   /** The entry for a proposal, and the feature level that it needs. Throws the reason to refuse it. */

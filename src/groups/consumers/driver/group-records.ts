@@ -99,16 +99,14 @@ export class GroupRecords implements RecordsOwner {
       if (found.kind === "record") records.push(found.record);
       // A result for a later record would finish this one.
       else if (found.kind !== "gone") break;
+      const hole =
+        found.kind === "gone" && later === undefined
+          ? holeAt(this.of(source), offset, "front")
+          : undefined;
+      offset = later === undefined ? (hole?.to ?? offset + 1) : (later[at] ?? to);
       // Gaps in the run of a partition were never records.
-      else if (
-        source.group.order !== "partition" ||
-        !holeAt(this.of(source), offset, "front").isGap
-      ) {
-        lostBelow = later?.[at] ?? to;
-      }
-      if (later !== undefined) offset = later[at] ?? to;
-      else
-        offset = found.kind === "gone" ? holeAt(this.of(source), offset, "front").to : offset + 1;
+      const isGap = source.group.order === "partition" && hole?.isGap === true;
+      if (found.kind === "gone" && !isGap) lostBelow = Math.min(offset, to);
     }
     return { records, lostBelow };
   }

@@ -155,8 +155,10 @@ class History {
     await table.change({ ...KEY, discard: [{ from: 0, to: this.#letters.length }] });
     this.#letters.fill(undefined);
     await table.reset({ ...KEY, offsets: [{ partition, offset }] });
-    for (const job of this.#jobsIn(partition))
-      job.state = job.offset < offset ? "unknown" : "waiting";
+    for (const job of this.#jobsIn(partition)) {
+      if (job.offset >= offset) job.state = "waiting";
+      else if (job.state !== "finished" && job.state !== "dead") job.state = "unknown";
+    }
   }
 
   #jobsIn(partition: number): Job[] {
