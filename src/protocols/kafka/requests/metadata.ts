@@ -14,13 +14,11 @@ import type { Replicas } from "../replicas.ts";
 import { clusterOperations, topicOperations } from "./authorized-operations.ts";
 import { createMissing } from "./auto-create-topics.ts";
 import { controllerOf } from "./controller.ts";
+import { needsDeadBrokers } from "./dead-brokers.ts";
 import { answerEach } from "./elements.ts";
 
 type Response = ResponseOf<typeof METADATA>;
 export type Topic = Response["topics"][number];
-
-/** The versions that `@platformatic/kafka` 1.x uses, and its name in ApiVersions. */
-const PLATFORMATIC = { versionMin: 9, versionMax: 12, software: "platformatic-kafka" } as const;
 
 /** The servers, and the topics with the leader of their partitions. Creates topics if it may. */
 export async function metadata(
@@ -41,7 +39,7 @@ export async function metadata(
     : found;
   // Clients report a denial only if they have a server to send their requests to.
   const own = call.access()?.allowsSomething === false ? brokerId(call.services.name) : undefined;
-  const listed = needsDeadBrokers(call) ? brokers.all : brokers.live;
+  const listed = needsDeadBrokers(request, call, brokers) ? brokers.all : brokers.live;
   return {
     brokers: listed.filter(({ nodeId }) => own === undefined || nodeId === own),
     clusterId: brokers.clusterId,
@@ -51,16 +49,6 @@ export async function metadata(
       ? clusterOperations(call)
       : undefined,
   };
-}
-
-/**
- * `@platformatic/kafka` 1.x crashes the process with a TypeError if its former coordinator is not listed. It sends
- * ApiVersions only on its first connection, while other clients of these versions send it on each.
- */
-function needsDeadBrokers({ version, connection }: KafkaCall): boolean {
-  const { versionMin, versionMax, software } = PLATFORMATIC;
-  const mayBePlatformatic = (connection.software ?? software) === software;
-  return mayBePlatformatic && version >= versionMin && version <= versionMax;
 }
 
 export function withOperations(topics: readonly Topic[], call: KafkaCall): Promise<Topic[]> {
