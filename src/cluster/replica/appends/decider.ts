@@ -150,7 +150,7 @@ import type { TargetPartition } from "../target-partition.ts";
 import { refusal } from "../transactions/errors.ts";
 import type { TransactionRules, TransactionStep } from "../transactions/rules.ts";
 import type { Answers } from "./answers.ts";
-import { decide, offsetMismatch } from "./append-rules.ts";
+import { decide, isExempt, offsetMismatch } from "./append-rules.ts";
 import type { Decision, DecisionRound } from "./append-rules.ts";
 import { notAppended } from "./checks.ts";
 import type { Comparisons } from "./comparisons.ts";
@@ -170,7 +170,7 @@ import { RoundEntries } from "./round-entries.ts";
 import { needsLargeEntry } from "./size-rules.ts";
 import type { TopicCreators } from "./topic-creators.ts";
 import { levelOf, partitionCountRefusal, TopicRules } from "./topic-rules.ts";
-import type { CleanupContent, OlderServers } from "./topic-rules.ts";
+import type { CleanupContent, NewTopics, OlderServers } from "./topic-rules.ts";
 import { missedValidation } from "./schema-validation.ts";
 
 /** Creating a topic takes as long as this number of proposals, and a round blocks the event loop. */
@@ -187,6 +187,7 @@ export interface DeciderDeps {
   readonly producers: ProducerTable;
   readonly olderServers: OlderServers;
   readonly creators: TopicCreators;
+  readonly newTopics: () => NewTopics;
   readonly queue: ProposalQueue;
   readonly answers: Answers;
   readonly refusals: Refusals;
@@ -216,7 +217,7 @@ export class Decider {
   #raisedLevel = 0;
 
   constructor(deps: DeciderDeps) {
-    const { log, producers, transactions, olderServers, creators } = deps;
+    const { log, producers, transactions, olderServers, creators, newTopics } = deps;
     this.#log = log;
     this.#consensus = deps.consensus;
     this.#producers = producers;
@@ -226,7 +227,7 @@ export class Decider {
     this.#comparisons = deps.comparisons;
     this.#transactions = transactions;
     this.#observer = deps.observer;
-    this.#topics = new TopicRules({ log, olderServers, creators });
+    this.#topics = new TopicRules({ log, olderServers, creators, newTopics });
     this.#stamps = new ProducerRules({ log, producers, transactions });
   }
 
@@ -622,7 +623,7 @@ export class Decider {
    */
   #createMissingTopics(proposal: Proposal, round: DecisionRound): number | undefined {
     if (this.#hasTopicChange && !this.#handOver()) return undefined;
-    if (round.admission !== undefined) return 0;
+    if (round.admission !== undefined && !isExempt(proposal, round)) return 0;
     // The usual append has nothing to create.
     if (proposal.to?.create !== true && proposal.content.kind !== "batches") return 0;
     let count = 0;

@@ -85,19 +85,30 @@ export class GroupRecords implements RecordsOwner {
     throw new ProglogError("UNAVAILABLE", "the server has no memory for records: try again");
   }
 
-  /** The records of a lease that was given earlier, without those that no longer exist. */
-  async fetchLeased({ source, from, to, later }: Leased): Promise<LeasedRecord[]> {
+  /** The records of a lease that was given earlier, without those that no longer exist. Those are below `lostBelow`. */
+  async fetchLeased({
+    source,
+    from,
+    to,
+    later,
+  }: Leased): Promise<{ records: LeasedRecord[]; lostBelow: number }> {
+    let lostBelow = 0;
     const records: LeasedRecord[] = [];
     for (let offset = from, at = 0; offset < to; at++) {
       const found = await this.fetch(source, offset);
       if (found.kind === "record") records.push(found.record);
       // A result for a later record would finish this one.
       else if (found.kind !== "gone") break;
-      if (later !== undefined) offset = later[at] ?? to;
-      else
-        offset = found.kind === "gone" ? holeAt(this.of(source), offset, "front").to : offset + 1;
+      const hole =
+        found.kind === "gone" && later === undefined
+          ? holeAt(this.of(source), offset, "front")
+          : undefined;
+      offset = later === undefined ? (hole?.to ?? offset + 1) : (later[at] ?? to);
+      // Gaps in the run of a partition were never records.
+      const isGap = source.group.order === "partition" && hole?.isGap === true;
+      if (found.kind === "gone" && !isGap) lostBelow = Math.min(offset, to);
     }
-    return records;
+    return { records, lostBelow };
   }
 
   onRead(afterMs: number): void {

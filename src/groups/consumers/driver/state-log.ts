@@ -6,7 +6,7 @@ import {
   isInternalName,
   ProglogError,
 } from "#base";
-import type { AppendedBatch, RecordInput, TargetedBatch } from "#base";
+import type { AppendedBatch, RecordHeader, RecordInput, TargetedBatch } from "#base";
 import { Dispatcher, replay } from "#groups/consumers/core";
 import type { StateRecord, StoredGroups } from "#groups/consumers/core";
 import { scanTopic, StateGrowth } from "#server/service";
@@ -15,6 +15,7 @@ import { nextTurn } from "./options.ts";
 import type { Dependencies } from "./options.ts";
 
 const POLICIES_HEADER = "policies";
+const OUTCOMES_HEADER = "outcomes";
 /** Outputs were checked at the arrival of their call, and dead letters are kept whatever they contain. */
 const CHECKED = { isChecked: true, isOfServer: true };
 const DAMAGE: readonly string[] = ["DATA_LOSS", "CORRUPT_BATCH", "UNSUPPORTED_FORMAT"];
@@ -101,6 +102,8 @@ export class StateLog {
         if (offset < from || isErasedError) continue;
         replay(stored, value ?? new Uint8Array(0), offset, {
           policies: headers.find(({ key }) => key === POLICIES_HEADER)?.value,
+          outcomes: headers.find(({ key }) => key === OUTCOMES_HEADER)?.value,
+          isError: offset > batchBaseOffset(batch),
           shiftMs: this.#setBackUntil(timestampMs),
         });
       }
@@ -116,10 +119,11 @@ export class StateLog {
   }
 }
 
-export function recordOfState({ record: value, policies }: StateRecord): RecordInput {
-  return policies === undefined
-    ? { value }
-    : { value, headers: [{ key: POLICIES_HEADER, value: policies }] };
+export function recordOfState({ record: value, policies, outcomes }: StateRecord): RecordInput {
+  const headers: RecordHeader[] = [];
+  if (policies !== undefined) headers.push({ key: POLICIES_HEADER, value: policies });
+  if (outcomes !== undefined) headers.push({ key: OUTCOMES_HEADER, value: outcomes });
+  return { value, headers };
 }
 
 /** Whether reading the state again does not help, until it is repaired or deleted. */
@@ -137,7 +141,7 @@ function damaged(cause: ProglogError): ProglogError {
         : "Other servers of the cluster repair it if they have a copy";
   return new ProglogError(
     cause.code,
-    `the state of all consumers, in the topic ${CONSUMERS_TOPIC}, cannot be read: ${cause.message}. ${remedy}. Otherwise restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force, after which all consumers begin as new groups, and the dead letters of those that do not return can expire`,
+    `the state of all consumers, in the topic ${CONSUMERS_TOPIC}, cannot be read: ${cause.message}. ${remedy}. Otherwise restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force, after which all consumers begin as new groups, and the dead letters of those that do not return can expire. Before that, remove the limits of topics with retention.unfinished=keep, which forget their groups too`,
     { cause, details: { topic: CONSUMERS_TOPIC } },
   );
 }
