@@ -197,6 +197,8 @@ export const jobWaitMs = 20_000;
 /** A client sends so many of those calls for a group immediately. Each further one collects jobs for one step longer. */
 export const promptJobWaitsMax = 4;
 export const jobWaitLingerStepMs = 2;
+/** A call collects jobs for another millisecond per this many open waits, because each response resends a whole call. */
+export const jobWaitsPerLingerMs = 100;
 /** The duration of a lease. */
 export const leaseMsDefault = 30_000;
 export const leaseMsMin = 1_000;

@@ -21,7 +21,7 @@ interface Call {
 
 /**
  * A client's waits for the jobs of one group in one partition. They share long polls, so that thousands of them need few
- * calls. The more calls are open, the longer the next one collects jobs.
+ * calls. The more calls and waits are open, the longer the next one collects jobs.
  */
 export class JobWaits {
   readonly #poll: Poll;
@@ -40,7 +40,9 @@ export class JobWaits {
     this.#unsent.add(wait);
     if (this.#isCollecting) return;
     this.#isCollecting = true;
-    const lingerMs = (this.#openCalls - limits.promptJobWaitsMax) * limits.jobWaitLingerStepMs;
+    const lingerMs =
+      (this.#openCalls - limits.promptJobWaitsMax) * limits.jobWaitLingerStepMs +
+      Math.floor(this.#sent.size / limits.jobWaitsPerLingerMs);
     if (lingerMs > 0) setTimeout(() => this.#sendAll(), lingerMs);
     else void Promise.resolve().then(() => this.#sendAll());
   }
