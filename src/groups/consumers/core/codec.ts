@@ -21,11 +21,11 @@
  * Controls belong to the group before them. A group without them is not paused and has no choice, so a log
  * below `CONTROLS_LEVEL` never has this item, nor a run.
  *
- * The retry policies of leases are beside the record, where 0.3.0 ignores them. For each lease with a worker,
+ * The retry policies of leases are in a header of the record, where 0.3.0 ignores them. For each lease with a worker,
  * they have attempts · least delay · longest delay; −1 is a value that was not stated, and −2 is no limit.
  *
- * So are the outcomes, which 0.6.0 ignores. For each source, they have unknown below · dead below · generation ·
- * discarded ranges. A source without them was written by an older leader, so they need no feature level.
+ * The outcomes are in another header, which 0.6.0 ignores. For each source, they have unknown below · dead below ·
+ * generation · discarded ranges. A source without them was written by an older leader, so they need no feature level.
  *
  * An error can quote a record, and must be erased with it. So a lane has `ERROR_APART` in its place, and
  * a further record repeats the lane with the text. Without that record, only the text is missing.
@@ -50,7 +50,7 @@ import type {
 } from "./values.ts";
 
 const VERSION = 1;
-/** Leaders of 0.3.0 show this text. */
+/** Stored in place of an error that has a record of its own. Leaders of 0.3.0 show this text. */
 export const ERROR_APART = "the text of the error is not available";
 const ITEM = { group: 1, deleted: 2, source: 3, lane: 4, closed: 5, controls: 6 } as const;
 const FLAG = { front: 1, doomed: 2, trouble: 4, lease: 8, probe: 16, grant: 32, run: 64 } as const;
@@ -73,7 +73,7 @@ export function groupBytesMax({ name, topic, owner, choice }: GroupValue): numbe
 
 export function laneBytesMax({ error, lease, from, leasedTo, count }: LaneValue): number {
   const { worker = "", requestId = "" } = lease?.grant ?? {};
-  // The distance to the next offset has no more bytes than its value.
+  // The varint of an offset delta never has more bytes than the delta's value.
   const runBytes =
     leasedTo > from + 1
       ? 2 + Math.min(leasedTo - from, 8 * count, 8 * baseLimits.runRecordsMax)
@@ -229,7 +229,7 @@ function isTroubled(lane: LaneValue): boolean {
 export interface ReplayOptions {
   readonly policies?: Uint8Array | null | undefined;
   readonly outcomes?: Uint8Array | null | undefined;
-  /** The record only adds an error to the one before it, so the outcomes stay. */
+  /** The record only adds an error text to the preceding state record, so the outcomes are unchanged. */
   readonly isError?: boolean;
   /** Is added to the times in the record. */
   readonly shiftMs?: number;

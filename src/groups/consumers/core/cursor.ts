@@ -23,7 +23,7 @@ export function advance(
 ): Lane | "end" | "reading" | "paused" {
   const { group, lanes } = source;
   const { changes, nowMs } = group.context;
-  // In this order, the cursor advances with the runs of the one lane.
+  // In the order `partition`, the cursor advances as the runs of the single lane are leased.
   if (group.order === "partition" && lanes.size > 0) return "end";
   const { lowest, end } = records;
   skipTo(source, Math.min(lowest, end));
@@ -40,7 +40,7 @@ export function advance(
       const known = lanes.get(key);
       if (known === undefined) group.lacksLane = !hasRoomForLane(group);
       if (known === undefined && group.lacksLane) {
-        // Other groups do not wake this one when they make room.
+        // Other groups do not wake this group when they free lanes.
         group.wakeAt(nowMs + limits.laneRoomCheckMs);
         return "end";
       }
@@ -58,7 +58,7 @@ export function advance(
   return "end";
 }
 
-/** Passes offsets without a record. Only those that have lost one count as skipped. */
+/** Moves the cursor past offsets without a record. Lost records count as skipped; gaps do not. */
 function skipTo(source: Source, offset: number, range?: KeyRange): void {
   if (offset <= source.cursor) return;
   const gaps =

@@ -36,7 +36,7 @@ export interface StateRecord {
   readonly record: Uint8Array;
   /** The retry policies of its leases, to be stored with it. */
   readonly policies: Uint8Array | undefined;
-  /** The same for the outcomes of its sources. */
+  /** The outcomes of the record's sources, to be stored with it. */
   readonly outcomes?: Uint8Array | undefined;
 }
 
@@ -46,7 +46,7 @@ export interface StoredError extends StateRecord {
   readonly offset: number;
 }
 
-/** What the driver must commit before it answers. */
+/** What the driver must commit before it responds. */
 export interface StateEntry extends StateRecord {
   /** They follow `record`. */
   readonly errors: readonly StoredError[];
@@ -63,9 +63,9 @@ export class Dispatcher {
   readonly partitionQuota: Quota = new Quota(limits.consumerPartitionsMax);
   /** By name and topic. */
   readonly #groups = new Map<string, Map<string, Group>>();
-  /** The same by topic. */
+  /** The groups that read each topic. */
   readonly #readers = new Map<string, Set<Group>>();
-  /** The errors that this leader has stored. Each record of one takes a range if it is erased. */
+  /** The errors that this leader has stored. They are not repeated, because erasing each copy takes a range. */
   readonly #storedErrors = new WeakMap<Lane, { readonly from: number; readonly error: string }>();
   #lastId = 0;
   #skippedMs = 0;
@@ -111,7 +111,10 @@ export class Dispatcher {
     if (skipMs !== 0) this.#skip(skipMs);
   }
 
-  /** The time that a test server skips counts for waits and rates. Leases keep theirs, because handlers get none of it. */
+  /**
+   * Time that a test server skips counts towards waits and rate limits. Leases keep their remaining time, because
+   * handlers do not run during the skip.
+   */
   #skip(skipMs: number): void {
     const { timers, nowMs, wallMs } = this.context;
     for (const group of this.all()) {
@@ -136,15 +139,12 @@ export class Dispatcher {
     }
   }
 
-  /**
-   * Takes over stored groups, and adds `shiftMs` to their times. The time of their leases begins again.
-   * Yields between steps.
-   */
+  /** Takes over stored groups, and adds `shiftMs` to their times. Their lease timers restart. Yields between steps. */
   *restore(stored: StoredGroups, shiftMs = 0): Generator<void, void> {
     let count = 0;
     for (const { value, sources } of stored.values()) {
       const group = this.#add(value);
-      // The former leader may just have used the credit.
+      // The previous leader may just have used up the rate limit credit.
       group.rateUsedUntilMs = this.context.nowMs;
       const partitions = sources.size - (sources.has(DEAD_LETTERS) ? 1 : 0);
       this.#addSources(group, new Array<number>(partitions).fill(0));
@@ -173,7 +173,7 @@ export class Dispatcher {
     return group;
   }
 
-  /** Follows a topic that has got further partitions. Throws `RESOURCE_EXHAUSTED`. */
+  /** Adds sources for the new partitions of the group's topic. Throws `RESOURCE_EXHAUSTED`. */
   grow(group: Group, partitionCount: number): void {
     const more = partitionCount - group.partitions.length;
     if (more <= 0) return;
@@ -233,7 +233,7 @@ export class Dispatcher {
       const all = { redrive: [{ from: 0, to: end }], discard: [] };
       return sizeOf(chooseLetters(group, { topicId, lowest, end }, all).redrive);
     }
-    // Letters that were removed before any redrive are not the group's loss.
+    // Dead letters that were removed before any redrive do not count as skipped.
     if (dead.cursor === dead.redriveTo) dead.cursor = Math.max(dead.cursor, lowest);
     const count = end - Math.max(dead.redriveTo, lowest);
     dead.redriveTopicId = topicId;
@@ -243,7 +243,7 @@ export class Dispatcher {
     return count;
   }
 
-  /** For a topic of dead letters that was deleted. */
+  /** Abandons the redrive, for example because the dead-letter topic was deleted. */
   forgetRedrive(group: Group): void {
     const { dead } = group;
     const count = dead.pending + sizeOf(wantedBelow(dead, dead.redriveTo));
@@ -264,8 +264,8 @@ export class Dispatcher {
   }
 
   /**
-   * Ends the leases and waits that were due at this time, as far as the entry has room. A lease stays for
-   * a later call of this method if `mayBeExtended`.
+   * Ends the leases and waits that are due by `untilMs`, as far as the entry has capacity. A lease for which
+   * `mayBeExtended` returns true is left for a later call.
    */
   expire(untilMs: number, mayBeExtended?: (group: Group, dueAtMs: number) => boolean): void {
     const { timers, changes } = this.context;
@@ -289,8 +289,8 @@ export class Dispatcher {
   }
 
   /**
-   * Stores all values again, and yields whenever an entry has its part. Records from before the entry of
-   * the first step are not needed when the entry of the last one is committed.
+   * Stores all values again, and yields whenever the entry reaches `rewriteStepBytes`. Once the last step is committed,
+   * the records before the first step's entry are no longer needed.
    */
   *rewrite(): Generator<void, void> {
     const isFull = (): boolean =>
@@ -398,7 +398,7 @@ function restoreOutcomes(group: Group, stored: StoredGroup["sources"]): void {
   dead.outcomes = ofLetters ?? outcomesFrom(settledOf(group).at(-1)?.to ?? 0, epoch);
   for (const source of group.partitions) {
     source.outcomes = stored.get(source.partition)?.outcomes ?? outcomesFrom(source.cursor, epoch);
-    // Its redrives copy the headers of letters, which then understate `deadBelow`.
+    // An older leader's redrives copy the headers of dead letters, which then understate `deadBelow`.
     if (ofLetters === undefined && dead.redriveTo > 0) {
       markUnknown(source.outcomes, source.outcomes.deadBelow);
       group.hasDerivedOutcomes = true;

@@ -16,7 +16,7 @@ export function laneKeyOf({ order }: Group, offset: number, hash: number): numbe
   return order === "none" || hash === NO_KEY ? -1 - offset : hash;
 }
 
-/** Whether the records of a range that have this hash of their key are finished. Without a source, none is. */
+/** Whether all records in the range with this key hash are finished. False if there is no source. */
 export function hasFinished(
   source: Source | undefined,
   { from, to }: { readonly from: number; readonly to: number },
@@ -158,7 +158,7 @@ function recordsBelow({ from, count, source }: Lane, to: number, least: number):
 /** Moves the front of a lane in the order `partition` past a hole. Call `requeue` afterwards. */
 export function passHole(lane: Lane, { to, isGap }: Hole): void {
   const { cursor, group } = lane.source;
-  // A front that has failed was a record, and the next one must not inherit its failures.
+  // A front with failures was a real record, not a gap, and the next record must not inherit those failures.
   if (!isGap || to >= cursor || lane.failures + lane.expiredProbes > 0) {
     finish(lane, Math.min(to, cursor), "skipped");
     return;
@@ -167,7 +167,7 @@ export function passHole(lane: Lane, { to, isGap }: Hole): void {
   group.context.changes.lane(lane);
 }
 
-/** Passes a first record that no longer exists. The next one does not wait for its next attempt. */
+/** Skips a first record that no longer exists. The next record does not inherit its backoff. */
 export function skipFront(lane: Lane, records: SourceRecords): void {
   lane.notBeforeMs = 0;
   if (lane.source.group.order === "partition") passHole(lane, holeAt(records, lane.from, "front"));
@@ -175,7 +175,7 @@ export function skipFront(lane: Lane, records: SourceRecords): void {
   requeue(lane);
 }
 
-/** For a first record that is erased: the error may quote it. */
+/** Clears the lane's error after its first record was erased, because the error may quote that record. */
 export function forgetError(lane: Lane): void {
   if (lane.error === "") return;
   lane.error = "";
@@ -224,7 +224,7 @@ export function countSkipped(source: Source, count: number, { from, to }: GroupR
   changes.reportOf(source.group).skipped += count;
 }
 
-/** Puts a lane where its state says, or closes it. A leased lane stays as it is. */
+/** Moves a lane to the list or timer that matches its state, or closes it if it is empty. Ignores a leased lane. */
 export function requeue(lane: Lane): void {
   if (lane.lease !== undefined) return;
   const { group } = lane.source;
@@ -250,7 +250,7 @@ export function makeReady(lane: Lane): void {
   (lane.isSuspect ? group.probes : group.ready).push(lane);
 }
 
-/** The lanes that `parkIfTwinned` has set aside for this one look again. */
+/** Makes the lanes that `parkIfTwinned` has parked under this lane's key ready again. */
 export function unpark({ key, source: { group } }: Lane): void {
   const parked = group.parked.get(key);
   if (parked === undefined) return;

@@ -6,7 +6,10 @@ import { requestKey } from "./state.ts";
 import type { Grant, Group, Lane, LaneLease } from "./state.ts";
 import type { GrantValue } from "./values.ts";
 
-/** Identifies the process of a worker. Names that are equal up to their last "#" share one, also across groups. */
+/**
+ * Identifies the process of a worker. Workers whose names are equal up to the last "#" share a process, even across
+ * groups.
+ */
 export function processOf({ id, owner }: Group, worker: string): string {
   const end = worker.lastIndexOf("#");
   return end > 0 ? `#${end} ${worker.slice(0, end)}${owner}` : `${id} ${worker}`;
@@ -47,7 +50,7 @@ export function beginLease(lane: Lane, lease: LaneLease): void {
   holder.aloneUntilMs = group.context.nowMs + grant.leaseMs;
 }
 
-/** This is not stored, because the next leader begins the time of each lease again. */
+/** An extension is not stored, because the next leader restarts every lease timer. */
 export function extendLease(lane: Lane, { grant }: LaneLease): void {
   const { context, slow } = lane.source.group;
   context.timers.set(lane, context.nowMs + grant.leaseMs);
@@ -81,9 +84,9 @@ function countLease({ holders }: Group, worker: string, more: number): void {
 }
 
 /**
- * Sets a lane aside while its key has both a dead letter and other records, and the other lane goes first. The
- * letter follows the records from before the redrive. It precedes later ones, or a busy key would never
- * let it begin.
+ * Parks a lane if its key has both a redriven dead letter and other records, and the key's other lane must go first.
+ * The dead letter follows the records from before the redrive. It precedes later records, because a busy key would
+ * otherwise starve it.
  */
 export function parkIfTwinned(lane: Lane): boolean {
   const { key, source } = lane;

@@ -1,54 +1,60 @@
 const KiB = 1024;
 
-/** The groups of consumers, and the partitions of their topics. */
+/** The total number of consumer groups, and of the partitions that they read. */
 export const consumerGroupsMax = 10_000;
 export const consumerPartitionsMax = 100_000;
 /** The lanes of all groups, and of one group. At the limit, the records of further keys wait. */
 export const lanesMax = 200_000;
 export const groupLanesMax = 20_000;
-/** A group can have so many lanes also if other groups have filled the table. */
+/** A group can always have this many lanes, even if other groups have filled the table. */
 export const groupLanesMin = 16;
-/** The interval at which a group without room for a lane looks again. */
+/** The interval at which a group that has reached a lane limit checks for free capacity. */
 export const laneRoomCheckMs = 1_000;
 
-/** The offsets that one lane remembers, and all lanes. The scanner finds the others again. */
+/** The record offsets kept in memory for one lane, and for all lanes. The scanner finds the rest in the log. */
 export const laneOffsetsMax = 1_024;
 export const lanesOffsetsMax = 2_000_000;
 
-/** A subject with more lanes stores shorter errors, so that an outage does not fill the memory with them. */
+/**
+ * If a subject has more lanes than this, its error texts are truncated to `shortErrorBytesMax`, so that an outage does
+ * not fill the memory with them.
+ */
 export const longErrorLanesMax = 2_000;
 export const shortErrorBytesMax = 256;
-/** The ranges of chosen dead letters in all groups. */
+/** The offset ranges of redriven or discarded dead letters, summed over all groups. */
 export const allLetterRangesMax = 200_000;
 
-/** A handler is slow if it has run for this many leases, and for this time. */
+/** A handler counts as slow once it has run for both this many lease durations and `slowHandlerMsMin`. */
 export const slowHandlerLeasesMin = 2;
 export const slowHandlerMsMin = 30_000;
-/** If the time of day and the monotonic time move apart by more than this, the clock was set. */
+/** If the wall clock and the monotonic clock diverge by more than this, the wall clock is assumed to have been set. */
 export const clockStepMsMin = 250;
 
-/** The interval at which a worker looks again while it waits for another group in its process. */
+/** The interval at which a poll is checked again while it waits for another group in the same worker process. */
 export const sharedProcessCheckMs = 100;
-/** After so many expired leases, a record is leased alone, as a probe. */
+/** After this many expired leases, a record is leased alone, as a probe. */
 export const expiriesBeforeProbe = 2;
-/** After so many expired probes, it becomes a dead letter. */
+/** After this many expired probes, the record becomes a dead letter. */
 export const expiredProbesMax = 2;
-/** A backoff is longer or shorter by up to this part, so that retries do not come together. */
+/** A backoff varies by up to this fraction in either direction, so that retries are spread out. */
 export const backoffJitterRatio = 0.2;
-/** In a group with more lanes, so many neighbouring records have the same jitter, and so share a read. */
+/**
+ * In a group with more lanes than this, each block of `sharedJitterOffsets` offsets gets the same jitter, so that the
+ * retries of neighbouring records share a read.
+ */
 export const ownJitterLanesMax = 2_048;
 export const sharedJitterOffsets = 64;
 /** The pause before records that could not be read are read again. */
 export const unreadableRetryMs = 5_000;
 
-/** Unused rate accumulates for this time, which is the interval at which followers repeat polls. */
+/** Unused rate limit credit accumulates for this time, which is the interval at which followers repeat polls. */
 export const rateBurstMs = 250;
-/** A batch waits until the rate allows the records of this time, or it would have single ones. */
+/** A poll for a batch waits for this much rate limit credit. Otherwise each batch would have a single record. */
 export const rateBatchMs = 100;
 
 /** Above this size, an entry takes no further changes. One more change still fits into a record. */
 export const stateEntryBytes: number = 768 * KiB;
-/** The part of an entry for values that are written again. */
+/** The bytes of each entry that a rewrite of the state may use. */
 export const rewriteStepBytes: number = 128 * KiB;
 /** The work for one group in a turn of the event loop. Looking at one record is one step. */
 export const groupStepsPerTurn = 8_192;
@@ -56,11 +62,14 @@ export const groupStepsPerTurn = 8_192;
 export const stepsPerLease = 4;
 /** Stored lanes that are restored in one turn. */
 export const restoredLanesPerTurn = 2_000;
-/** The bytes that a record needs in an answer besides its content, and that each header needs. */
+/** The overhead of each record in a response, and of each of its headers. */
 export const leasedRecordOverheadBytes = 48;
 export const leasedHeaderOverheadBytes = 16;
 
-/** The hashes from which the number of a topic's pending records is estimated, with an error of about 4%. */
+/**
+ * The size of the sample of hashes from which the number of a topic's pending records is estimated, with an error of
+ * about 4%.
+ */
 export const delaySampleMax = 1_024;
-/** The ranges of discarded dead letters that a group remembers. The jobs of earlier ones have an unknown outcome. */
+/** The ranges of discarded dead letters that a group remembers. Jobs in earlier ranges have an unknown outcome. */
 export const discardedRangesMax = 64;

@@ -10,7 +10,7 @@ export class List<T extends Member<T>> {
   first: T | undefined;
   last: T | undefined;
 
-  /** Takes the member from its present list. */
+  /** Appends the member, after removing it from its current list. */
   push(member: T): void {
     unlink(member);
     this.#link(member, this.last, undefined);

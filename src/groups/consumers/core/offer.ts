@@ -35,7 +35,7 @@ export interface Leased {
   readonly attempt: number;
   readonly from: number;
   readonly to: number;
-  /** In a repeated answer: the offsets after `from`, if other keys have records between them. */
+  /** In the response to a retried call: the offsets after `from`, if other keys have records between them. */
   readonly later?: readonly number[] | undefined;
 }
 
@@ -60,7 +60,7 @@ export class Offer implements Budget {
   /** The sources whose cursors may advance; the last one is next. */
   #sources: Source[] | undefined;
   #isPassReading = false;
-  /** The dead letters are not among them, because other records go first. */
+  /** The dead letters are not in `#sources` yet, because other records go first. */
   #defersLetters = false;
 
   constructor(group: Group, recordsOf: (source: Source) => SourceRecords) {
@@ -71,7 +71,7 @@ export class Offer implements Budget {
     if (dead.cursor < dead.redriveTo || dead.lanes.size > 0) {
       for (const source of group.partitions) source.endAtRedrive ??= recordsOf(source).end;
     }
-    // Also while cursors find enough work, or a lane that is behind would wait for the end of the topic.
+    // Scan even if the cursors find enough work. Otherwise a lane that is behind would wait for the end of the topic.
     this.#scan();
   }
 
@@ -118,7 +118,7 @@ export class Offer implements Budget {
     return offered;
   }
 
-  /** Lets the cursors pass so many records. Otherwise each new lane would be leased with its first one. */
+  /** Advances the cursors by up to `records` records. Otherwise each new lane would be leased with a single record. */
   #lookAhead(records: number): void {
     const { ready, pass, context } = this.#group;
     if (ready.first !== undefined || pass.first !== undefined) return;
@@ -155,7 +155,7 @@ export class Offer implements Budget {
     this.steps -= Math.min(lanes.length, limits.groupStepsPerTurn / 4);
   }
 
-  /** The pass reads only what a poll needs next: records that are read ahead would leave the memory again. */
+  /** The pass reads only what a poll needs next: records that are read ahead would be evicted again. */
   #nextOfPass(): Lane | undefined {
     const lane = this.#group.pass.first;
     if (lane === undefined || this.#isPassReading) return undefined;
@@ -172,7 +172,7 @@ export class Offer implements Budget {
     for (const lane of group.scansNewest ? [last, first] : [first, last]) {
       const budget = { steps: 0 };
       if (!scanFor(lane, this.#recordsOf(lane.source), budget)) continue;
-      // A step can cost more than a turn, and must leave some for leases.
+      // A scan step can exceed a whole turn's budget, so its cost is capped to leave steps for leases.
       this.steps += Math.max(budget.steps, -limits.groupStepsPerTurn / 4);
       group.scansNewest = lane === first;
       return true;
@@ -186,7 +186,7 @@ export class Offer implements Budget {
     const next = this.#nextOfPass();
     if (next !== undefined) return next;
     const { ready, unread } = this.#group;
-    // No read would wake the group for the next pass.
+    // No read of the pass is in progress, so nothing else would wake the group for the next pass.
     if (!this.#isPassReading && unread.first !== undefined) {
       this.isBusy = true;
       this.#group.wake();
@@ -248,7 +248,7 @@ export class Offer implements Budget {
     if (found?.kind === "record") return found;
     if (found === undefined) {
       this.isBusy = true;
-      // A worker is drained for a probe, and waits for it.
+      // A suspect lane stays in `probes`: a worker has been drained for the probe, and waits for it.
       if (!lane.isSuspect) group.unread.push(lane);
     } else if (found.kind === "gone") {
       skipFront(lane, records);
@@ -354,7 +354,7 @@ export function leasesOfRequest(group: Group, call: GrantValue): Leased[] | unde
   return leased;
 }
 
-/** A lane whose wait has ended. */
+/** Makes a lane ready after its wait has ended. */
 export function resume(lane: Lane): void {
   makeReady(lane);
   lane.source.group.wake();

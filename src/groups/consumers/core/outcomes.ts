@@ -17,7 +17,7 @@ export function outcomesFrom(cursor: number, epoch: number): Outcomes {
   };
 }
 
-/** It needs no entry of its own, because it is stored with the change that passes the records. */
+/** Needs no entry of its own: the mark is stored with the change that skips the records. */
 export function markUnknown(outcomes: Outcomes, below: number): void {
   outcomes.unknownBelow = Math.max(outcomes.unknownBelow, below);
 }

@@ -1,7 +1,7 @@
 /**
- * A record whose leases keep expiring may end the process of its worker. To tell it from the records that
- * only shared that process, the process handles it alone, as a *probe*. Other records wait for that no
- * longer than the time of a lease, because a handler can run for any time.
+ * A record whose leases keep expiring may be crashing its worker's process. To distinguish it from the records that
+ * only shared that process, the process handles it alone, as a *probe*. Other records wait for that no longer than the
+ * time of a lease, because a handler can run for any time.
  */
 import { processOf } from "./leases.ts";
 import * as limits from "./limits.ts";

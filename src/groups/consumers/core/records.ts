@@ -1,8 +1,8 @@
-/** The records of a partition as the core sees them. The driver reads them, and answers from memory. */
+/** The records of a partition as the core sees them. The driver reads them, and serves lookups from memory. */
 import { firstIndexWhere } from "#base";
 import type { LeasedRecord, ProglogError } from "#base";
 
-/** In place of the hash of a key. */
+/** Used as the key hash of a record without a key. */
 export const NO_KEY = -1;
 
 /** The records in a range of offsets. Offsets that are missing were erased or removed, or are gaps. */
@@ -18,9 +18,9 @@ export interface KeyRange {
 }
 
 export type Found =
-  /** `bytes` is its size in an answer. */
+  /** `bytes` is the record's size in a response. */
   | { readonly kind: "record"; readonly record: LeasedRecord; readonly bytes: number }
-  /** It exists, but no answer can have it. `record` lacks its value. */
+  /** The record exists, but is too large for a response. `record` lacks its value. */
   | { readonly kind: "unfit"; readonly record: LeasedRecord; readonly reason: string }
   | { readonly kind: "gone" }
   | { readonly kind: "unreadable"; readonly error: ProglogError };
@@ -33,7 +33,7 @@ export interface SourceRecords {
   readonly lowest: number;
   /** The offset after the last record that the group is to handle. */
   readonly end: number;
-  /** A range that includes `offset`, which is from `lowest` and below `end`. */
+  /** A range that includes `offset`, which must be at least `lowest` and below `end`. */
   keysAt(offset: number, purpose: Purpose): KeyRange | undefined;
   recordAt(offset: number, purpose: Purpose): Found | undefined;
 }
@@ -41,7 +41,7 @@ export interface SourceRecords {
 /** Offsets without a record. */
 export interface Hole {
   readonly to: number;
-  /** None of them has lost a record that the group was to handle. */
+  /** Whether the hole is only a gap: no record that the group had to handle was lost in it. */
   readonly isGap: boolean;
 }
 

@@ -74,7 +74,7 @@ export function setChoice(group: Group, choice: Choice | undefined): void {
   group.choice = choice;
 }
 
-/** A change that joins the settled ranges is the remedy, so it needs no room in the share. */
+/** A change that merges all settled ranges is exempt from the quota, because that is how a user frees capacity. */
 function checkRoom(group: Group, choice: Choice): void {
   const { context, owner, name } = group;
   const more = rangesIn(choice) - rangesIn(group.choice);
@@ -106,7 +106,7 @@ export function isRedriveDue({ order, partitions }: Group): boolean {
   );
 }
 
-/** The letters with gaps in place of those that are not chosen. */
+/** A view of the dead letters in which all offsets outside `chosen` are gaps. */
 export function onlyChosen(letters: SourceRecords, chosen: Ranges): SourceRecords {
   const nextAt = (offset: number): GroupRange =>
     chosen[firstIndexWhere(chosen.length, (at) => (chosen[at] as GroupRange).to > offset)] ?? {

@@ -67,7 +67,7 @@ export function applyResult(
   return ACCEPTED;
 }
 
-/** Lets the time of a lease begin at `fromMs`, unless it has ended. */
+/** Restarts the timer of a lease at `fromMs`, unless the lease has ended. */
 export function restartLease(group: Group, text: string, fromMs: number): void {
   const token = readToken(group, text);
   const lane = token?.source.lanes.get(token.key);
@@ -86,9 +86,9 @@ function continueAfter(lane: Lane, lease: LaneLease, offset: number): void {
 }
 
 /**
- * A result without its lease: a repeated one, or one after the expiry. What it says to be done is
- * finished, or a handler that always blocks for too long would never succeed. A lease that another
- * worker has meanwhile continues, because its handler may still run.
+ * Applies a result whose lease has ended: a retry, or a result that arrives after the expiry. Records that it reports
+ * as done are finished; otherwise a handler that always blocks for too long would never succeed. If another worker has
+ * leased the lane since, that lease continues, because its handler may still be running.
  */
 function applyLate(
   lane: Lane | undefined,
@@ -124,7 +124,7 @@ function giveBack(
 ): void {
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
-  // The handler has returned, so this record does not end the process.
+  // The handler has returned, so this record does not crash the process.
   const hasRun = outcome !== "release" || delayMs !== undefined;
   if (hasRun && lane.suspectTo === lane.from + 1) lane.suspectTo = 0;
   if (outcome === "release") {
@@ -140,7 +140,7 @@ function giveBack(
   else lane.notBeforeMs = wallMs + (delayMs ?? retryDelayMs(lane, lane.failures, policy));
 }
 
-/** An expiry uses no attempt: another record may have ended the worker's process. */
+/** An expiry does not use up an attempt: another record may have crashed the worker's process. */
 export function expire(lane: Lane, { to, isProbe, grant }: LaneLease): void {
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
@@ -160,7 +160,7 @@ export function expire(lane: Lane, { to, isProbe, grant }: LaneLease): void {
   requeue(lane);
 }
 
-/** For a first record that no answer can have. It is never skipped, because it exists. */
+/** Fails a first record that is too large for a response. The record is never skipped, because it still exists. */
 export function refuseFront(lane: Lane, reason: string, policy: RetryPolicy): void {
   const { group } = lane.source;
   const { changes, wallMs } = group.context;
@@ -177,7 +177,7 @@ export function refuseFront(lane: Lane, reason: string, policy: RetryPolicy): vo
   requeue(lane);
 }
 
-/** Makes the first record a dead letter, also while a worker has it. */
+/** Marks the first record to become a dead letter, even if it is leased. */
 export function doom(lane: Lane, reason: string): void {
   const { context } = lane.source.group;
   endLease(lane);
@@ -207,7 +207,7 @@ function retryDelayMs(lane: Lane, failures: number, policy: RetryPolicy): number
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
-/** A copy of whole characters, so that the lane does not keep a long text in memory. */
+/** Truncates at a character boundary. Returns a copy, so that the lane does not keep a long string in memory. */
 function shortened(lane: Lane, text: string): string {
   const { context, owner } = lane.source.group;
   const hasMany = context.lanes.of(owner) > limits.longErrorLanesMax;

@@ -29,7 +29,7 @@ export function scanFor(lane: Lane, records: SourceRecords, budget: Budget): boo
   return true;
 }
 
-/** The same for all lanes that the scan of a range serves. */
+/** Marks the outcomes of missing records as unknown, for all lanes that the scan of a range serves. */
 function markMissing({ behind, cursor, outcomes }: Source, range: KeyRange, lowest: number): void {
   for (const { scanFrom } of behind) if (scanFrom < lowest) markUnknown(outcomes, lowest);
   const { from, to, offsets } = range;

@@ -30,7 +30,7 @@ export interface LaneLease extends LeaseValue {
 /** A process that has leases. */
 export interface Holder {
   leases: number;
-  /** While it has this probe, but not beyond `aloneUntilMs`, it gets no other leases. */
+  /** While the process has this probe, it gets no other leases, until `aloneUntilMs` at the latest. */
   probe: Lane | undefined;
   aloneUntilMs: number;
 }
@@ -40,7 +40,7 @@ export type Outcome = "done" | "failed" | "released" | "expired" | "dead" | "ski
 
 /** What has happened in a group in one entry. */
 export interface Report extends Record<Outcome, number> {
-  /** Why a record that cannot be delivered holds its lane. */
+  /** Why a record that cannot be delivered blocks its lane. */
   held: string | undefined;
 }
 
@@ -70,7 +70,10 @@ export class Lane implements LaneValue {
   later: Deque<number> | undefined = undefined;
   /** The monotonic time since which a worker has had the first record. */
   runsSinceMs = 0;
-  /** The latest result has postponed the first record. The next leader knows only whether that has ever failed. */
+  /**
+   * The latest result has postponed the first record. Not stored: the next leader knows only whether the record has
+   * ever failed.
+   */
   wasPostponed = false;
   /** While the lane is behind: it knows all its records below this offset. */
   scanFrom = 0;
@@ -87,7 +90,7 @@ export class Lane implements LaneValue {
     this.leasedTo = from;
   }
 
-  /** The number of its records whose offsets it knows. */
+  /** The number of the lane's records whose offsets are in memory. */
   get known(): number {
     return this.hasFront ? 1 + (this.later?.length ?? 0) : 0;
   }
@@ -184,15 +187,15 @@ export class Group implements GroupValue {
   readonly holders: Map<string, number> = new Map();
   /** The process that gets no further leases, so that it can take a probe. */
   drain: { readonly process: string; readonly untilMs: number } | undefined = undefined;
-  /** The source whose cursor advances next, and for how many more lanes. */
+  /** The source whose cursor advances next, and the number of lanes that it has opened in this visit. */
   visitedPartition = 0;
   visitLanes = 0;
   scansNewest = false;
-  /** The time of its timer. */
+  /** When the group's timer fires, in monotonic time; Infinity if none is set. */
   wakeAtMs: number = Infinity;
-  /** The leased records have used the rate up to this monotonic time. */
+  /** The records leased so far have used the rate limit credit up to this monotonic time. */
   rateUsedUntilMs: number = -Infinity;
-  /** The monotonic time for which the rate has last made a poll wait. */
+  /** The monotonic time until which the rate limit last made a poll wait. */
   rateAllowsAtMs: number = -Infinity;
 
   constructor(context: Context, value: GroupValue) {
@@ -249,7 +252,7 @@ export class Changes {
     return this.bytes + this.attachedBytes < limits.stateEntryBytes;
   }
 
-  /** With all its sources, because the records before a rewrite can be missing. */
+  /** Stores the group with all its sources, because the records before a rewrite can be missing. */
   group(group: Group): void {
     this.groups.add(group);
     this.bytes += groupBytesMax(group);
@@ -334,7 +337,7 @@ export class Context {
   }
 }
 
-/** Identifies a call and its repetitions. */
+/** Identifies a call and its retries. */
 export function requestKey(call: Pick<GrantValue, "worker" | "requestId">): string {
   return `${call.worker.length} ${call.worker}${call.requestId}`;
 }

@@ -9,7 +9,7 @@ import type { Group } from "./state.ts";
 export type Throttle = Pick<WorkRequest, "maxLeases" | "maxRecords"> &
   Pick<WorkSettings, "ratePerSecond" | "groupConcurrency">;
 
-/** The end of a lease wakes the group. */
+/** How many leases the poll may get. Sets no timer, because the end of a lease wakes the group. */
 export function leasesAllowed(group: Group, poll: Throttle): number {
   const { maxLeases, maxRecords, groupConcurrency = Infinity } = poll;
   if (maxRecords === undefined) return Math.min(maxLeases, groupConcurrency - group.leaseCount);
@@ -17,7 +17,7 @@ export function leasesAllowed(group: Group, poll: Throttle): number {
   return group.grants.size < groupConcurrency ? maxLeases : 0;
 }
 
-/** If the rate allows none, the group is woken when it does. */
+/** How many records the poll may get. If the rate limit allows none, the group is woken when it allows some. */
 export function recordsAllowed(group: Group, { maxRecords, ratePerSecond }: Throttle): number {
   if (ratePerSecond === undefined) return maxRecords ?? Infinity;
   const { nowMs } = group.context;

@@ -5,12 +5,12 @@
 const DIGITS = "0123456789abcdefghijklmnopqrstuv";
 const RADIX = 32;
 const DIGIT_BITS = 5;
-/** A number is written in two halves of so many digits, which fit into bit operations. */
+/** A number is written in two halves of this many digits, which fit into bit operations. */
 const HALF_DIGITS = 6;
 const HALF = RADIX ** HALF_DIGITS;
 const DOT = ".".charCodeAt(0);
 const MINUS = "-".charCodeAt(0);
-/** By the code of a character; -1 if it is no digit. */
+/** The digit values by character code; -1 for other characters. */
 const VALUES = Int8Array.from({ length: 128 }, (_, code) =>
   DIGITS.indexOf(String.fromCharCode(code)),
 );
@@ -29,7 +29,7 @@ export function writeNumbers(numbers: readonly number[]): string {
   return String.fromCharCode(...codes);
 }
 
-/** Undefined for other text. */
+/** Reverses `writeNumbers`. Returns undefined for malformed text. */
 export function readNumbers(text: string): number[] | undefined {
   const numbers: number[] = [];
   for (let at = 0; at <= text.length; at++) {

@@ -20,7 +20,7 @@ export function tokenOf({ source, key }: Lane, { serial, from, to }: LeaseValue)
   return writeNumbers([source.partition + 1, key, serial, from, to - from, signature]);
 }
 
-/** Undefined unless the group has given this token in its present epoch. */
+/** Undefined unless the group has issued this token in its current epoch. */
 export function readToken(group: Group, text: string): Token | undefined {
   const numbers = readNumbers(text);
   if (numbers?.length !== TOKEN_NUMBERS) return undefined;

@@ -9,25 +9,25 @@ export interface GroupValue {
   readonly name: string;
   readonly topic: string;
   readonly topicId: number;
-  /** The subject in whose share the group is. */
+  /** The subject whose quota the group counts against. */
   readonly owner: string;
   readonly order: ConsumerOrder;
-  /** Random, and another one after a reset. It signs the tokens of leases. */
+  /** A random number that changes with each reset. It signs lease tokens. */
   readonly epoch: number;
   /** This and `choice` need `CONTROLS_LEVEL`. */
   readonly isPaused?: boolean;
-  /** Without it, the dead letters below `redriveTo` are redriven, and no others. */
+  /** If absent, exactly the dead letters below `redriveTo` are redriven. */
   readonly choice?: Choice | undefined;
 }
 
-/** In ascending order. They are not empty, and do not touch. */
+/** Ranges in ascending order that are not empty, adjacent or overlapping. */
 export type Ranges = readonly GroupRange[];
 
 /** Offsets of dead letters. */
 export interface Choice {
   /** Redriven or discarded: no later redrive includes them. */
   readonly settled: Ranges;
-  /** Those of the latest redrive. All other offsets are gaps for it. */
+  /** The offsets of the latest redrive, which treats all other offsets as gaps. */
   readonly redriven: Ranges;
 }
 
@@ -56,7 +56,7 @@ export interface Outcomes {
   unknownBelow: number;
   /** No record from this offset on has become a dead letter in this generation. */
   deadBelow: number;
-  /** Another number for a new group and after a reset, when earlier dead letters no longer tell an outcome. */
+  /** Changes for a new group and after a reset, when earlier dead letters no longer indicate an outcome. */
   readonly generation: number;
   /** For dead letters: the discarded offsets. */
   discarded: Ranges;
@@ -69,7 +69,7 @@ export interface GrantValue {
   readonly leaseMs: number;
   /** The worker allows any number of attempts, so expiries make no dead letter. */
   readonly isEndless: boolean;
-  /** What the call has stated, if anything. */
+  /** The retry settings that the call has specified, if any. */
   readonly policy?: Partial<RetryPolicy> | undefined;
 }
 
@@ -89,18 +89,18 @@ export interface LaneValue {
   readonly from: number;
   /** Whether `from` is the offset of one of its records. If not, the scanner must find the first. */
   readonly hasFront: boolean;
-  /** Its unfinished records below the cursor. */
+  /** The number of the lane's unfinished records below the cursor. */
   readonly count: number;
-  /** Its records from here on were never leased. */
+  /** The lane's records from this offset on were never leased. */
   readonly leasedTo: number;
   /**
    * In the order `key`: the offsets of its records between `from` and `leasedTo`, if there are any. A result
    * can finish them before the scanner has run. This needs `CONTROLS_LEVEL`.
    */
   readonly leasedLater?: readonly number[] | undefined;
-  /** Its records below this offset are leased as probes. */
+  /** The lane's records below this offset are leased as probes. */
   readonly suspectTo: number;
-  /** Leases up to this serial did not just expire, so their late results do not count. */
+  /** Leases up to this serial were ended explicitly rather than by expiry, so their late results do not count. */
   readonly endedSerial: number;
   /** When the first record was first leased, in ms since 1970; 0 if it was not. */
   readonly sinceMs: number;
@@ -132,7 +132,7 @@ export interface StoredGroup {
 /** The groups by their ids, as the records of the state describe them. */
 export type StoredGroups = Map<number, StoredGroup>;
 
-/** A time of a lane by a clock that was set. 0 is no time. */
+/** Adjusts a lane's timestamp after a clock step. 0 means unset, and stays 0. */
 export function shifted(atMs: number, byMs: number): number {
   return atMs === 0 ? 0 : Math.max(1, atMs + byMs);
 }

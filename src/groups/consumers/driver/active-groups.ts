@@ -13,7 +13,7 @@ import { Polls } from "./polls.ts";
 import { RecordCache } from "./record-cache.ts";
 import { Waits } from "./waits.ts";
 
-/** What the driver has of a group that is in use. */
+/** The driver's state for a group that is in use. */
 export interface ActiveGroup {
   readonly records: GroupRecords;
   /** The time of each worker's latest call; the oldest first. */
@@ -55,7 +55,7 @@ export class ActiveGroups {
     return this.#active.size === 0 && this.core.context.timers.firstAtMs === Infinity;
   }
 
-  /** Whether the state may have what needs `CONTROLS_LEVEL`. */
+  /** Whether the state may use the features that need `CONTROLS_LEVEL`. */
   get hasControls(): boolean {
     return allowsControls(this.deps.topics.named(CONSUMERS_TOPIC)?.settings ?? {});
   }
@@ -159,7 +159,7 @@ export class ActiveGroups {
     }
   }
 
-  /** Frees the lanes of such records, and returns the number of steps. Call it after `refresh`. */
+  /** Frees the lanes whose first record no longer exists, and returns the number of steps. Call it after `refresh`. */
   freeGone(group: Group): number {
     const gone = group.laneCount === 0 ? undefined : this.#goneIn(group);
     if (gone?.find(group.sources) !== true) return 0;
@@ -172,7 +172,7 @@ export class ActiveGroups {
     return gone;
   }
 
-  /** Topics do not report their deletion or their new partitions. Call it within a round. */
+  /** Checks for deleted topics and new partitions, for which there are no events. Call it within a round. */
   sweep(nowMs: number): void {
     const { core, polls } = this;
     for (const group of core.all()) if (core.context.changes.hasRoom) this.refresh(group);

@@ -1,4 +1,4 @@
-/** What is left to do for the workers. Only a test server asks. */
+/** The work that remains for the workers. Only a test server uses this. */
 import { hasRoomForLane, isRedriveDue, waitsForAttempt } from "#groups/consumers/core";
 import type { Group, Source } from "#groups/consumers/core";
 import type { ActiveGroups } from "./active-groups.ts";
@@ -31,7 +31,7 @@ export interface GroupActivity extends GroupName {
   reasons(): string[];
 }
 
-/** Its times are since 1970. */
+/** All times are in ms since 1970. */
 export interface Activity {
   /** A round is planned or running. Until its end, the groups may have changes that are not committed. */
   readonly isBusy: boolean;
@@ -43,7 +43,7 @@ export interface Activity {
   readonly starting: readonly GroupName[];
 }
 
-/** `expected` has the groups of workers that are known to run, also if they have not called this leader. */
+/** `expected` has the groups of workers that are known to run, even if they have not called this leader. */
 export function activityOf(
   groups: ActiveGroups,
   expected: readonly GroupName[],
@@ -61,7 +61,7 @@ export function activityOf(
   return { groups: Array.from(found, (group) => groupActivityOf(groups, group)), starting };
 }
 
-/** A worker between two polls counts. One whose process has ended stays listed for much longer, and must not. */
+/** A worker between two polls counts. A worker that has exited stays listed for much longer, and must not count. */
 function hasWorkers(groups: ActiveGroups, group: Group): boolean {
   if (group.leaseCount > 0 || groups.pollCountOf(group) > 0) return true;
   const sinceMs = groups.deps.clock.monotonic() - limits.heldPollKnownMs;
@@ -99,7 +99,7 @@ function groupActivityOf(groups: ActiveGroups, group: Group): GroupActivity {
   };
 }
 
-/** The lag would not do: it includes the records behind one that waits for its next attempt. */
+/** The lag cannot be used here: it includes records that are blocked behind a record in backoff. */
 function hasRecords(groups: ActiveGroups, group: Group): boolean {
   const { ready, probes, pass, unread, starved, dead, partitions } = group;
   if ([ready, probes, pass, unread, starved].some(({ first }) => first !== undefined)) return true;

@@ -67,8 +67,8 @@ export class Attachments {
   }
 
   /**
-   * Whether they can be in this entry. While their topic is being deleted or enlarged, they cannot: the log
-   * would refuse the entry, which is that of all groups.
+   * Whether the attachments can go into this entry. They cannot while their topic is being deleted or enlarged: the log
+   * would reject the entry, which all groups share.
    */
   fit(attachments: readonly Attachment[]): boolean {
     if (attachments.some(({ topic }) => this.#topics.isChanging?.(topic) === true)) {
@@ -77,7 +77,7 @@ export class Attachments {
     }
     const { bytes, attachedBytes } = this.#changes;
     const ownBytes = entryBytesOf(attachments);
-    // Large ones come on top of an ordinary entry, which is then full.
+    // Large attachments come on top of an ordinary entry, which is then full.
     const countedBytes = ownBytes > limits.resultOutputsBytesMax ? 0 : ownBytes;
     return bytes + attachedBytes + countedBytes <= limits.attachedEntryBytesMax;
   }
@@ -122,7 +122,7 @@ export class Attachments {
     return batches;
   }
 
-  /** `appended` has the results for `batches`. Those of one partition follow each other. */
+  /** `appended` has the results for `batches`. The batches of one partition are consecutive. */
   offsetOf(attachment: Attachment, appended: readonly AppendedBatch[]): number | undefined {
     const { records = [], firstBatch = -1 } = this.#batches.get(keyOf(attachment)) ?? {};
     const first = appended[firstBatch];
@@ -131,9 +131,9 @@ export class Attachments {
 }
 
 /**
- * The outputs of a result with their partitions, or why they cannot be appended. This must find
- * everything for which the log would refuse them, because that fails the entry of all groups. `keylessSerial`
- * chooses the partition for records without a key.
+ * The outputs of a result with their partitions, or why they cannot be appended. This must find every reason for which
+ * the log would reject them, because that fails the entry that all groups share. `keylessSerial` chooses the partition
+ * for records without a key.
  */
 export function placeOutputs(
   topics: Topics,
@@ -181,7 +181,7 @@ export function placeRecord(topics: Topics, output: WorkOutput, keylessSerial: n
     output.partition ?? (key === undefined ? keylessSerial % count : partitionOfKey(key, count));
   checkRange("its partition", partition, 0, Number.MAX_SAFE_INTEGER);
   if (partition >= count) throw unknownPartition({ topic, partition }, count);
-  // The log checks the number again, so that no mistake puts a key into the wrong partition.
+  // The log checks the partition count again, so that no mistake puts a key into the wrong partition.
   const isByKey = output.partition === undefined && key !== undefined;
   return isByKey
     ? { topic, partition, partitionCount: count, record }

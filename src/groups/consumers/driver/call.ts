@@ -5,7 +5,7 @@ import type { WorkCaller } from "#server/service";
 import type { OutputTopics } from "./delays/delays.ts";
 import type { InvalidOutputs } from "./output-validation.ts";
 
-/** The call of a worker, from its arrival to its answer. */
+/** The call of a worker, from its arrival to its response. */
 export interface Call {
   readonly request: WorkRequest;
   readonly caller: WorkCaller;
@@ -17,14 +17,14 @@ export interface Call {
   /** Absent without delayed outputs. */
   readonly outputTopics?: OutputTopics | undefined;
   readonly arrivedAtMs: number;
-  /** The results that were applied. Those of a large call can be in several entries. */
+  /** The number of results applied so far. The results of a large call can span several entries. */
   applied: number;
   readonly refused: WorkRefusal[];
   readonly resolve: (response: WorkResponse | Promise<WorkResponse>) => void;
   readonly reject: (error: ProglogError) => void;
 }
 
-/** An answer that is decided, and waits for the commit of its round. */
+/** A response that is decided, and waits for the commit of its round. */
 export interface Answer {
   readonly call: Call;
   readonly group: Group | undefined;

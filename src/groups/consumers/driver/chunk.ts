@@ -37,7 +37,7 @@ export interface OpenedBatch {
   readonly records: Uint8Array | undefined;
 }
 
-/** It has a copy of its records, because a view would keep the whole buffer of a read in memory. */
+/** A chunk copies its records, because a view would keep the whole buffer of a read in memory. */
 export class Chunk implements KeyRange {
   readonly from: number;
   to: number;
@@ -82,7 +82,7 @@ export class Chunk implements KeyRange {
       : Math.max(before, (this.#gapSums[at] as number) - (end - offset));
   }
 
-  /** The offsets from its end up to `to` are a gap. */
+  /** Marks the offsets from the end of the chunk up to `to` as a gap. */
   addGap(to: number): void {
     if (to <= this.to) return;
     this.#gapSums.push((this.#gapSums.at(-1) ?? 0) + to - this.to);
@@ -160,7 +160,7 @@ export class Chunk implements KeyRange {
   }
 }
 
-/** The server makes objects of all headers at once, so only a record with few of them can be large. */
+/** The server decodes all headers of a record in one step, so only a record with few headers may be large. */
 function answerLimitOf({ headerCount }: RecordCursor): number {
   return headerCount > 2 * baseLimits.recordHeadersMax
     ? baseLimits.workRecordsBytesMax

@@ -13,7 +13,7 @@ import { partitionsOf } from "./progress.ts";
 
 export async function clearWork(leadership: Leadership): Promise<void> {
   const { groups, delays } = leadership;
-  // First, because the result of a valid lease can add delayed records.
+  // The groups are reset first, because the result of a valid lease can add delayed records.
   await Promise.all(
     Array.from(groups.core.all(), (group) => leadership.command(() => skipToEnd(groups, group))),
   );

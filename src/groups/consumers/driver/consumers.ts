@@ -62,7 +62,7 @@ export class Consumers implements ConsumerControl, WorkControl {
   #failures = 0;
   #notBeforeMs = 0;
   #lastFailure = "";
-  /** Why the latest reading in this term has failed for good, and the id of the topic that it has read. */
+  /** Why the latest load in this term has failed permanently, and the id of the topic that it read. */
   #damage: { readonly error: ProglogError; readonly topicId: number | undefined } | undefined;
 
   constructor(options: ConsumersOptions) {
@@ -82,7 +82,7 @@ export class Consumers implements ConsumerControl, WorkControl {
       laneLimits: options.laneLimits ?? LANE_LIMITS,
       delayLimits: options.delayLimits ?? limits.delays,
     };
-    // An alert needs a value to compare.
+    // Initialize the gauges, so that alerts have a value to compare.
     options.observer.gauge("consumer_state_damaged", 0);
     options.observer.gauge("delayed_records", 0);
     options.observer.gauge("delay_overdue_seconds", 0);
@@ -153,7 +153,7 @@ export class Consumers implements ConsumerControl, WorkControl {
     const release = table.reserve(request);
     const create = async (): Promise<WorkResponse> => {
       const { topics, isKafkaGroup } = this.#deps;
-      // First, so that "end" is the end at the arrival of the call.
+      // The cursors are determined first, so that "end" means the end when the call arrived.
       const cursors = await cursorsOf(topics, topic, request.settings.from ?? "start", caller);
       if (!table.isStored(request.group) && (await isKafkaGroup(request.group))) {
         throw takenByKafka(request.group);
@@ -261,7 +261,7 @@ export class Consumers implements ConsumerControl, WorkControl {
     await clearWork((await this.#state.loaded()).leadership);
   }
 
-  /** Looks for what is due at once, because a test server has moved its time. */
+  /** Checks for due work immediately, because a test server has moved its clock. */
   followClock(): void {
     this.#current?.leadership.sweepSoon();
   }
@@ -336,7 +336,7 @@ export class Consumers implements ConsumerControl, WorkControl {
     this.#failures += 1;
     const waitMs = backoffMs(this.#failures, limits.reloadPauseMsMin, limits.reloadPauseMsMax);
     this.#notBeforeMs = clock.monotonic() + waitMs;
-    // Operators can see the groups also while nothing can be appended.
+    // After a failed append, reload immediately, so that operators see the groups even while appends fail.
     return { error: forWorkers(error), delayMs: isLoading ? waitMs : 0 };
   }
 
@@ -357,7 +357,7 @@ export class Consumers implements ConsumerControl, WorkControl {
 function forWorkers(error: ProglogError): ProglogError {
   const isRace = ["OFFSET_MISMATCH", "OFFSET_OUT_OF_RANGE", "UNKNOWN_LOG"].includes(error.code);
   if (!isRace) return error;
-  // The workers of all groups get it, so it must not name the topic of one of them.
+  // The workers of all groups get this error, so it must not name any group's topic.
   const text = "the server reads the state of consumers again: repeat the call";
   return new ProglogError("UNAVAILABLE", text, { cause: error });
 }

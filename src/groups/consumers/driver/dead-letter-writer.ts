@@ -44,7 +44,7 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
       break;
     }
     entry.add(letters);
-    // Without its headers, the new letter of a redriven one does not name the job.
+    // If a redriven dead letter is dead-lettered again without its headers, the new copy does not identify the job.
     if (found.kind !== "record" && lane.source === group.dead) {
       markUnknown(group.dead.outcomes, lane.from + 1);
     }
@@ -54,7 +54,7 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
   return steps;
 }
 
-/** Apart from the entry of the state, which must not fail if there is no room for a topic. */
+/** Prepares the dead-letter topic separately from the state's entry, which must not fail at the topic limit. */
 function prepareInBackground(groups: ActiveGroups, group: Group): void {
   const { clock, observer } = groups.deps;
   const active = groups.use(group);
@@ -79,7 +79,10 @@ function prepareInBackground(groups: ActiveGroups, group: Group): void {
   );
 }
 
-/** Such a record gets a letter without content, from which a redrive finds it again. */
+/**
+ * Whether a read error is permanent. The record then gets a dead letter without content, which a redrive uses to find
+ * the original.
+ */
 function isLasting(error: ProglogError): boolean {
   return error.code === "DATA_LOSS" || isUnreadable(error);
 }

@@ -98,7 +98,10 @@ export function originOfLetter(headers: readonly RecordHeader[]): LetterOrigin {
   };
 }
 
-/** The outcomes of a record's partition just before its letter. They show what earlier letters can have been about. */
+/**
+ * The outcomes of a record's partition just before the record was dead-lettered. They limit which records earlier dead
+ * letters can refer to.
+ */
 export type LetterTrail = Pick<Outcomes, "generation" | "deadBelow">;
 
 /** Undefined for a letter of release 0.6.0 or an earlier one. */
@@ -134,7 +137,7 @@ export function isLetterOf(
   return has(HEADER.group, group.name) && has(HEADER.topic, group.topic);
 }
 
-/** A letter without content, with the content of its record again. */
+/** Restores the content of the original record in a dead letter that omits it. */
 export function completed(letter: LeasedRecord, record: LeasedRecord): LeasedRecord {
   const { offset, term, timestampMs } = letter;
   const headers = [

@@ -34,7 +34,7 @@ type Owned = Pick<Group, "name" | "topic" | "owner">;
 /** A topic that the server has created. */
 interface Created {
   readonly group: Named;
-  /** The subject in whose share it counts, while its group does not exist. */
+  /** The subject whose group quota the topic counts against while its group does not exist. */
   countsFor: string | undefined;
   isChanging: boolean;
 }
@@ -61,8 +61,8 @@ export class DeadTopics {
   }
 
   /**
-   * Why the topic with the name for the group's letters is not the group's. A topic of 0.3.0 is: either the
-   * group is of that release too, or `checkNew` has admitted it.
+   * Why the group may not use the existing topic with its dead-letter topic's name; undefined if it may. A topic from
+   * 0.3.0 is allowed: either the group is from that release too, or `checkNew` has admitted it.
    */
   refusal(group: Owned): ProglogError | undefined {
     const topic = this.#topicOf(group);
@@ -79,7 +79,7 @@ export class DeadTopics {
     if (refusal !== undefined) throw refusal;
     if (topic === undefined || relationOf(topic, group.topic) !== "unknown") return;
     if (this.#mayProduce(group)) return;
-    // Only its records show whether 0.3.0 has created it for an earlier group with this name.
+    // Only the topic's records show whether 0.3.0 has created it for an earlier group with this name.
     const log = findPartition(this.#deps.topics, { topic: topic.name, partition: 0 });
     const batches = await withFetches(
       () => log.read(log.lowestOffset, limits.chunkBytesMax, signal),
@@ -103,7 +103,9 @@ export class DeadTopics {
     return this.refusal(group) === undefined;
   }
 
-  /** Creates the topic, or lets it name its source, so that no letter is ever without its protection. */
+  /**
+   * Creates the topic, or records the source in its settings, so that every dead letter is protected like its source.
+   */
   async prepare(group: Group): Promise<void> {
     const { topics, changeTopic, clock } = this.#deps;
     const name = deadTopicOf(group);
@@ -153,7 +155,7 @@ export class DeadTopics {
     if (topic !== undefined) await this.#startExpiry(topic, group.topicId);
   }
 
-  /** Runs the creation of a group, which takes the slot of its topic in the share. */
+  /** Runs the creation of a group, which takes over the quota slot of a dead-letter topic left by an earlier group. */
   creating<T>(group: Named, create: () => T): T {
     const created = this.#created.get(deadTopicOf(group));
     if (created !== undefined) this.#count(created, undefined);
@@ -164,12 +166,12 @@ export class DeadTopics {
     }
   }
 
-  /** Topics do not report their changes. */
+  /** Checks all tracked topics, because there are no events for topic changes. */
   sweep(): void {
     for (const { group } of this.#created.values()) this.follow(group);
   }
 
-  /** Counts a topic without its group as a group, and lets only such a topic expire. */
+  /** A dead-letter topic whose group is gone counts against the group quota. Only such a topic may expire. */
   follow(group: Named): void {
     const name = deadTopicOf(group);
     const created = this.#created.get(name);
@@ -204,7 +206,7 @@ export class DeadTopics {
     return changes && this.#set(topic, changes);
   }
 
-  /** By the retention of the source. After its deletion, the plan in `stored` remains. */
+  /** Derives the expiry from the source topic's retention. If the source was deleted, the plan in `stored` remains. */
   #planFor(sourceId: number, stored: TopicSettings): PlannedExpiry | undefined {
     const { topics } = this.#deps;
     const source = topics.withId(sourceId);
@@ -240,7 +242,9 @@ export class DeadTopics {
     }
   }
 
-  /** Lets this leader carry out the expiry of an earlier one. Only when it is due, so that elections cost no entries. */
+  /**
+   * Confirms an earlier leader's expiry for this term. This waits until it is due, so that elections cost no entries.
+   */
   #confirmedExpiry({ settings }: TopicState): TopicSettings | undefined {
     const { topics, clock } = this.#deps;
     const expiry = expiryOf(settings);

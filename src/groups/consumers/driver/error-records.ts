@@ -1,6 +1,6 @@
 /**
- * The error of a handler can quote its record, so it must go when that is erased. It therefore has a
- * record of its own in the state, whose key is the position of the failed record.
+ * A handler's error can quote the failed record, so both must be erased together. Each error therefore has its own
+ * state record, whose key is the position of the failed record.
  */
 import { DEAD_LETTERS } from "#groups/consumers/core";
 import type { Source, StoredError } from "#groups/consumers/core";

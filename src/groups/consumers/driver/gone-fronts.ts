@@ -31,7 +31,7 @@ interface Removals {
 export class GoneFronts {
   readonly #topics: Topics;
   readonly #seen = new Map<Source, Removals>();
-  /** Lanes with the end of their offsets that may be gone. A leased one stays: its handler may still run. */
+  /** Lanes whose records below the given offset may be gone. A leased lane stays here: its handler may still run. */
   readonly #suspects = new Map<Lane, number>();
 
   constructor(topics: Topics) {
@@ -49,7 +49,7 @@ export class GoneFronts {
       const topic = log.isCompacted === true ? this.#topics.listed.withId(topicId) : undefined;
       const compactedTo = topic?.partitions[partition]?.ownLowestOffset ?? 0;
       this.#seen.set(source, { erasures, lowestOffset, compactedTo });
-      // Only a read shows whether a round has kept a record.
+      // Only a read shows whether a compaction round has kept a record.
       const unsureTo = seen?.compactedTo === compactedTo ? 0 : compactedTo;
       for (const lane of source.lanes.values()) {
         const { from, hasFront, lease } = lane;

@@ -85,7 +85,7 @@ export class GroupRecords implements RecordsOwner {
     throw new ProglogError("UNAVAILABLE", "the server has no memory for records: try again");
   }
 
-  /** The records of a lease that was given earlier, without those that no longer exist. Those are below `lostBelow`. */
+  /** The remaining records of an earlier lease. Any of its records that no longer exist are below `lostBelow`. */
   async fetchLeased({
     source,
     from,

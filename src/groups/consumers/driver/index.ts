@@ -7,12 +7,11 @@
  *
  * Invariants:
  *
- * - A result or a lease is committed before its answer. Outputs and dead letters are in the entry that
- *   finishes their record.
+ * - A result or a lease is committed before its response. Outputs and dead letters are in the entry that finishes their
+ *   record.
  * - Each append states its offset, so a former leader cannot overwrite the state of the next one. After
  *   any failed append, the state is read again.
- * - An extension has no entry. It is answered after a read barrier, and a new leader begins the time of
- *   each lease again.
+ * - An extension has no entry. Its response follows a read barrier, and a new leader restarts every lease timer.
  * - Time, randomness, turns of the event loop and decompression come from the options.
  *
  * Begin with `leadership.ts` and `round.ts`. Permissions and forwarding are not in this folder.

@@ -18,7 +18,9 @@ export class LaneKeys {
     this.#cache = cache;
   }
 
-  /** Operators need a description most when the disk or the archive fails, so that only leaves out keys. */
+  /**
+   * Operators need a description most when the disk or the archive fails, so a failed or slow read only omits the key.
+   */
   async read(lanes: readonly LanePosition[], subject: string): Promise<(string | null)[]> {
     const { topics, clock } = this.#deps;
     const timeout = new Deferred<void>();

@@ -26,12 +26,12 @@ export interface LeadershipOptions {
   readonly log: StateLog;
   /** The monotonic time before which nothing is appended, because an append has just failed. */
   readonly notBeforeMs: number;
-  /** It fails if the state in memory may differ from the stored one. The owner must then call `close`. */
+  /** The session fails if the state in memory may differ from the stored one. The owner must then call `close`. */
   readonly session: LeaderSession<unknown>;
   readonly onCommit: () => void;
 }
 
-/** The change of an operator. It throws before it changes anything, or not at all. */
+/** An operator's change. If `run` throws, it must do so before changing anything. */
 interface Command {
   readonly run: () => unknown;
   readonly resolve: (result: unknown) => void;
@@ -54,8 +54,8 @@ export class Leadership {
   /** Calls and commands that wait for a commit or a barrier. */
   readonly #unconfirmed = new Set<readonly Pick<Call, "reject">[]>();
   /**
-   * An entry of a former leader can still arrive, because servers of 0.4.0 forward it. It is rejected only
-   * after this server has taken its offset.
+   * Whether this leader has committed an entry. Until then, an entry of a previous leader can still be appended,
+   * because 0.4.0 servers forward it: it is rejected only once this server has taken its offset.
    */
   #isFenced = false;
   #isBusy = false;
@@ -148,7 +148,9 @@ export class Leadership {
     if (this.#options.log.exists) this.#reporter.close();
   }
 
-  /** In a later turn, so that the calls of this one share an entry, and come before any expiry. */
+  /**
+   * The round runs in a later turn, so that the calls of this turn share an entry and are handled before any expiry.
+   */
   #requestRound(): void {
     if (this.#isBusy || this.#ended !== undefined) return;
     this.#isBusy = true;
@@ -259,8 +261,8 @@ export class Leadership {
   }
 
   /**
-   * Without an entry, only a barrier shows that no other server has taken over. A former leader must not
-   * extend a lease that the next one lets expire. Further rounds need not wait for this.
+   * Without an entry, only a barrier shows that no other server has taken over. A deposed leader must not extend a
+   * lease that its successor lets expire. Further rounds need not wait for this.
    */
   #confirm(settle: () => void): void {
     const { deps, session } = this.#options;
@@ -271,8 +273,8 @@ export class Leadership {
   }
 
   /**
-   * A worker can neither begin nor extend a lease while it waits for the answer with it, so a slow commit or read
-   * must not use up its time. Returns the function that lets this time begin.
+   * A worker can neither use nor extend a lease while it waits for the response, so a slow commit or read must not use
+   * up the lease. Returns a function that restarts the lease timers.
    */
   #holdLeases({ call, group, offered, repeated }: Answer): () => void {
     const { core, deps } = this.#options;
@@ -343,7 +345,7 @@ function settleOf({ run, resolve, reject }: Command): () => void {
   return () => (result instanceof ProglogError ? reject(result) : resolve(result));
 }
 
-/** An empty answer to a poll promises nothing. */
+/** Whether the response says anything about leases. An empty response to a poll promises nothing. */
 function statesLeases({ call, repeated }: Answer): boolean {
   return call.request.results.length > 0 || repeated !== undefined;
 }

@@ -10,14 +10,14 @@ export type InflateBatch = (
   subject: string,
 ) => Promise<{ readonly records: Uint8Array }>;
 
-/** A change of a topic in the name of the server. With an id, it concerns only the topic with that id. */
+/** A topic change that the server itself makes. With an id, it applies only to the topic with that id. */
 export type OwnTopicChange =
   | {
       readonly kind: "create" | "set";
       readonly name: string;
       readonly settings: TopicSettings;
       readonly topicId?: number;
-      /** The subject in whose share a new topic is. */
+      /** The subject whose quota a new topic counts against. */
       readonly creator?: string;
       readonly partitions?: number;
       /** False for the topic that a client asks for. */
@@ -28,7 +28,7 @@ export type OwnTopicChange =
 
 /** The progress of Kafka's clients, for schedules with `overlap`. */
 export interface KafkaGroups {
-  /** Resolves when `behind` can answer, or cannot for now. */
+  /** Resolves when `behind` has its data, or when that data is unavailable for now. */
   loaded(): Promise<void>;
   /** The name of a group that has committed a lower offset in the partition. */
   behind(
@@ -44,19 +44,19 @@ export interface ConsumersOptions {
   readonly deleteBefore: (offset: number) => Promise<unknown>;
   /** For the topics of dead letters and of the state. Resolves when the change is committed. */
   readonly changeTopic: (change: OwnTopicChange) => Promise<void>;
-  /** Whether the access list lets a subject produce to a topic. */
+  /** Whether the ACL lets a subject produce to a topic. */
   readonly mayProduce: (subject: string, topic: string) => boolean;
   /** Calls back when another server may lead. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
   /** Asked before the first group with a name is created. Meanwhile, `topicsOf` has the name. */
   readonly isKafkaGroup: (name: string) => Promise<boolean>;
-  /** Keeps retention away from a topic while a group is created. Default: it only calls `change`. */
+  /** Suspends retention for a topic while a group is created. Default: it only calls `change`. */
   readonly pinning?: (<T>(topic: string, change: () => Promise<T>) => Promise<T>) | undefined;
   /** Default: there are none. */
   readonly kafkaGroups?: KafkaGroups | undefined;
   readonly clock: Clock;
   readonly observer: Observer;
-  /** Called after a round that no other follows at once. */
+  /** Called after a round, unless another round follows immediately. */
   readonly onRest?: (() => void) | undefined;
   /** For a test server: a client schedules a record with `at`. */
   readonly onScheduledAt?: ((topic: string, atMs: number) => void) | undefined;

@@ -1,4 +1,6 @@
-/** Outputs are checked against schemas before their round, because the log would refuse the entry of all groups. */
+/**
+ * Outputs are checked against schemas before their round, because the log would reject the entry that all groups share.
+ */
 import { ProglogError, rejected, validatedParts } from "#base";
 import type { RecordInput, RecordValidator, ScheduleRequest, WorkResult } from "#base";
 import type { Topics } from "#server/service";

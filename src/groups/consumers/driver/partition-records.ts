@@ -16,11 +16,11 @@ export interface RecordsOwner {
   readonly clock: Clock;
   /** The subject in whose queue the records are read. */
   readonly subject: string;
-  /** The size of a read that others will follow. */
+  /** The size of a sequential read, by a cursor or the scanner. */
   readonly readBytes: number;
   /** A lookup that had to wait should be repeated, now or after a time. */
   onRead(afterMs: number): void;
-  /** Called once for a failure that repeats itself. */
+  /** Called only once if the same failure recurs. */
   onUnreadable(log: PartitionReader, offset: number, error: ProglogError): void;
 }
 
@@ -31,7 +31,7 @@ interface Failure {
   readonly retryAtMs: number;
 }
 
-/** One partition as one group reads it: answers from the cache, and starts a read if it cannot. */
+/** One group's view of a partition. It serves lookups from the cache, and starts a read on a miss. */
 export class PartitionRecords implements SourceRecords {
   readonly log: PartitionReader;
   readonly #owner: RecordsOwner;
@@ -73,7 +73,7 @@ export class PartitionRecords implements SourceRecords {
     try {
       chunk = cache.find(this.log, offset, bytes);
     } catch (caught) {
-      // The read has the same error, and reports it.
+      // `#read` gets the same error, and reports it.
       failureOf(caught);
     }
     if (chunk === undefined && purpose !== "peek" && !this.#reads.has(purpose)) {

@@ -15,7 +15,7 @@ interface GroupPolls {
   /** The oldest first. */
   readonly calls: Set<Call>;
   readonly byRequest: Map<string, Call>;
-  /** Those that only stay while the records of the group are read. */
+  /** The polls with `waitMs` 0, which wait only while the group's records are being read. */
   readonly withoutWait: Set<Call>;
 }
 
@@ -44,7 +44,7 @@ export class Polls {
     return this.#waiting.get(call)?.group;
   }
 
-  /** The waiting call that this one repeats. */
+  /** The waiting call of which this call is a retry. */
   repeatedBy(group: Group, { poll }: Call): Call | undefined {
     if (poll.requestId === "") return undefined;
     return this.#byGroup.get(group)?.byRequest.get(requestKey(poll));

@@ -1,4 +1,4 @@
-/** How far a group is, for its workers and for operators. The group's topic must exist. */
+/** The progress of a group, for its workers and for operators. The group's topic must exist. */
 import { deadTopicOf, heldRange, partitionEnds } from "#base";
 import type { GroupLane, GroupProgress, TopicState, WorkResponse } from "#base";
 import {
@@ -34,8 +34,8 @@ export function workerProgressOf(groups: ActiveGroups, group: Group): WorkerProg
   waits.push(...unreadableWaitOf(group, groups.peek(group)?.records));
   waits.push(...groups.waits.ofDeletion(group, topics));
   const why = waits.length > 0 && { waits };
-  // A worker can end at a lag of 0. Before an open transaction, the count can be too low, so the lag is
-  // at least 1 until the cursors have got there.
+  // A worker may exit at a lag of 0. Before an open transaction, the count can be too low, so the lag is at least 1
+  // until the cursors have got there.
   const isUnsure = ({ partition, stableOffset, highWatermark }: PartitionReader): boolean =>
     stableOffset < highWatermark && (group.partitions[partition]?.cursor ?? 0) < stableOffset;
   const lagRecords = lagOf(topics, group) || Number(logs.some(isUnsure));
@@ -106,7 +106,7 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
       oldestAgeMs = Math.max(oldestAgeMs, ageOf(lane, wallMs));
     }
   }
-  // The cursor of a group without workers has not passed these yet.
+  // A group without workers has not counted deleted records yet, because its cursor has not passed them.
   for (const [partition, { lowestOffset }] of partitionsOf(topics, group).entries()) {
     skippedRecords += Math.max(0, lowestOffset - (group.partitions[partition]?.cursor ?? 0));
   }

@@ -29,15 +29,14 @@ interface Shelf {
 }
 
 /**
- * The records that groups are working on. Groups of the same topic share them. The chunks that were
- * used longest ago leave first; all leave after an erasure or a round of compaction, or when the
- * meter needs the memory.
+ * The records that groups are working on. Groups of the same topic share them. The least recently used chunks are
+ * evicted first; all are evicted after an erasure or a round of compaction, or when the meter needs the memory.
  */
 export class RecordCache {
   readonly #deps: Dependencies;
   readonly #bytesMax: number;
   readonly #shelves = new Map<PartitionReader, Shelf>();
-  /** In the order of their use, with the number of the sweep in which that was. */
+  /** The chunks in LRU order, each with the number of the sweep in which it was last used. */
   readonly #uses = new Map<Chunk, { readonly shelf: Shelf; sweep: number }>();
   readonly #reads = new Semaphore(limits.consumerReadsMax);
   /**
@@ -102,7 +101,7 @@ export class RecordCache {
     await own.largeLock.run(() => withFetches(large, subject));
   }
 
-  /** A large batch waits without a slot and without its bytes, so that it holds up no small one. */
+  /** Returns "large" for a large batch, which then waits without a slot or its bytes, so it blocks no small batch. */
   async #loadSmall(
     log: PartitionReader,
     offset: number,
@@ -148,7 +147,7 @@ export class RecordCache {
     this.#clear();
   }
 
-  /** The batches before the first one that is large or unreadable. Rejects if that is the first of all. */
+  /** Opens the batches before the first large or unreadable one. Rejects if the very first batch is unreadable. */
   async #openSmall(
     batches: readonly Uint8Array[],
     readBytes: number,
@@ -209,7 +208,7 @@ export class RecordCache {
     return undefined;
   }
 
-  /** Returns the chunk with the offset. It stays, also if the cache is too small for it. */
+  /** Caches the chunks, and returns the one with `offset`, which is kept even if it exceeds the cache's capacity. */
   #keep(log: PartitionReader, chunks: readonly Chunk[], offset: number): Chunk | undefined {
     if (this.#isClosed) return undefined;
     for (const chunk of chunks) this.#insert(log, chunk);

@@ -49,7 +49,7 @@ export function checkWorkRequest(request: WorkRequest): void {
 export function pollOf(request: WorkRequest): Poll {
   const { worker, requestId, maxLeases, runRecords, maxRecords, settings } = request;
   const { attempts = baseLimits.attemptsDefault, leaseMs = baseLimits.leaseMsDefault } = settings;
-  // One bound moves the default of the other.
+  // If only one delay bound is given, the default of the other is adjusted so that they do not cross.
   const delayMsMin =
     settings.delayMsMin ?? Math.min(baseLimits.backoffMsMin, settings.delayMsMax ?? Infinity);
   const delayMsMax = settings.delayMsMax ?? Math.max(baseLimits.backoffMsMax, delayMsMin);

@@ -43,7 +43,9 @@ export class StateRewriter {
     return this.#running.isDeleted.promise;
   }
 
-  /** Adds a part to the next entry. While `isRunning`, that must be written also if it is empty. */
+  /**
+   * Adds the next part of the rewrite to the entry. While `isRunning`, the entry must be written even if it is empty.
+   */
   step(): void {
     const running = this.#running;
     if (running === undefined) return;

@@ -26,7 +26,7 @@ import * as limits from "./limits.ts";
  */
 export class Backlog {
   readonly calls: RoundRobinQueue<Call> = new RoundRobinQueue();
-  /** The number of these calls for each group, by `keyOf`. */
+  /** The number of queued calls for each group, by `keyOf`. */
   readonly #counts = new UsageBySubject();
   /** The groups that were awake at the start of a round, and the same as a set. */
   readonly groups: RoundRobinQueue<Group> = new RoundRobinQueue();
@@ -226,7 +226,7 @@ export class ConsumerRound {
     const { isFirstDone, refusal } = applyResult(group, result, call.poll.policy, error?.message);
     if (isFirstDone && attachments !== undefined) this.attachments.add(attachments);
     if (refusal === undefined) return true;
-    // An error with its stack costs as much as many results.
+    // Creating an error with a stack trace costs as much CPU time as applying many results.
     this.#steps -= limits.stepsPerCall;
     if (refusal !== "outputs") call.refused.push(leaseLost(result, refusal));
     else if (error !== undefined) call.refused.push({ lease, error });
@@ -277,7 +277,7 @@ export class ConsumerRound {
     this.#steps -= consumerLimits.groupStepsPerTurn - offer.steps + group.partitions.length;
   }
 
-  /** Adds new partitions. Without room for them, polls fail, because they would miss records. */
+  /** Adds new partitions. If they exceed the quota, polls fail, because they would miss records. */
   #coversTopic(group: Group): boolean {
     const { core, deps, polls } = this.#groups;
     const count = deps.topics.withId(group.topicId)?.partitionCount ?? 0;
@@ -320,7 +320,7 @@ export function createsGroup({ maxLeases, results }: Call["request"]): boolean {
   return maxLeases > 0 || results.length === 0;
 }
 
-/** The result of a change, or its refusal. */
+/** Returns the result of `change`, or the `ProglogError` that it throws. */
 export function attempt<T>(change: () => T): T | ProglogError {
   try {
     return change();

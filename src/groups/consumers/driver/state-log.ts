@@ -91,7 +91,7 @@ export class StateLog {
   async #read(signal: AbortSignal): Promise<StoredGroups> {
     const stored: StoredGroups = new Map();
     const log = this.#deps.topics.partition({ topic: CONSUMERS_TOPIC, partition: 0 });
-    // A user's topic with this name has no state. The ports refuse workers while it exists.
+    // A user's topic with this name has no state. The ports reject workers while it exists.
     if (log === undefined || !isInternalName(CONSUMERS_TOPIC, this.#deps.topics)) return stored;
     this.exists = true;
     const turn = (): Promise<void> => nextTurn(this.#deps);
@@ -131,7 +131,9 @@ export function isDamage(error: unknown): error is ProglogError {
   return error instanceof ProglogError && DAMAGE.includes(error.code);
 }
 
-/** Workers get it in answers about their own topics, so it says whose records these are. */
+/**
+ * Workers get this error in responses about their own topics, so it says that the damage is in the consumers' state.
+ */
 function damaged(cause: ProglogError): ProglogError {
   const remedy =
     cause.code === "UNSUPPORTED_FORMAT"

@@ -78,7 +78,7 @@ export class OperatorTable implements ConsumerTable {
     return this.#leadership.whenCommitted(read);
   }
 
-  /** Keeps Kafka's clients from taking the name. Returns a function that ends this. */
+  /** Prevents Kafka clients from taking the name. Returns a function that releases the reservation. */
   reserve({ group, topic }: ConsumerKey): () => void {
     const key = { group, topic };
     const keys = this.#reserved.get(group) ?? new Set<ConsumerKey>();
@@ -224,7 +224,7 @@ export class OperatorTable implements ConsumerTable {
   async skip(key: ConsumerKey, position: LanePosition): Promise<void> {
     const group = this.#find(key);
     const { source } = laneAt(group, position);
-    // With its topic and its record at hand, the letter is in the entry of the change.
+    // Prepare the topic and read the record first, so that the dead letter is in the same entry as the change.
     await this.#groups.deadTopics.prepare(group);
     const records = await this.#change(key, (found) => this.#groups.use(found).records);
     await records.fetch(source, position.offset);

@@ -36,7 +36,7 @@ export class Positions {
   size = 0;
   #words = new Uint32Array(ROWS_MIN * WORDS);
   #doubles = new Float64Array(this.#words.buffer);
-  /** A row plus one, or 0. */
+  /** Each bucket holds a row number plus one, or 0 if it is empty. */
   #buckets = new Uint32Array(2 * ROWS_MIN);
   /** Clients choose the ids, and must not be able to choose the buckets. */
   readonly #multiplier: number;
@@ -67,7 +67,7 @@ export class Positions {
     }
   }
 
-  /** No row may have its key. */
+  /** The key must not be in the table yet. */
   add({ atMs, offset, key, sizeBytes }: Position): void {
     if (2 * this.size === this.#buckets.length) this.#resize(2 * this.size);
     const row = this.size++;
@@ -84,7 +84,7 @@ export class Positions {
     this.#moveBehind(row);
     const hole = this.#word(this.size, BUCKET);
     this.#buckets[hole] = 0;
-    // A search ends at a hole, so the rest of the run is entered again.
+    // Linear probing stops at an empty bucket, so the rest of the cluster is reinserted.
     for (let at = this.#after(hole); this.#buckets[at] !== 0; at = this.#after(at)) {
       const other = (this.#buckets[at] as number) - 1;
       this.#buckets[at] = 0;
@@ -108,7 +108,7 @@ export class Positions {
     return found;
   }
 
-  /** So many of the earliest positions that are not before `start`, in their order. It looks at each row once. */
+  /** The `count` earliest positions at or after `start`, in order. Visits each row once. */
   from(start: Due, count: number): Position[] {
     let rows: number[] = [];
     let latest: number | undefined;

@@ -5,7 +5,7 @@ import type { Due, Position } from "./positions.ts";
 
 export const NEVER: Due = { atMs: Infinity, offset: 0 };
 
-/** `shrink` keeps this part of the positions, as estimated from so many of them. */
+/** `shrink` keeps this fraction of the positions, and estimates the cut from `PIVOT_SAMPLES` of them. */
 const KEPT_FRACTION = 7 / 8;
 const PIVOT_SAMPLES = 64;
 
@@ -45,7 +45,7 @@ export class Timetable {
     return this.#horizon.atMs;
   }
 
-  /** Whether it has all pending records. */
+  /** Whether the timetable has all pending records. */
   get isComplete(): boolean {
     return this.horizonMs === Infinity;
   }
@@ -85,12 +85,12 @@ export class Timetable {
     );
   }
 
-  /** So many positions from `start` on, as far as they are before the horizon. */
+  /** Up to `count` positions from `start` on, without those at or beyond the horizon. */
   from(start: Due, count: number): Position[] {
     return this.#positions.from(start, count).filter((each) => this.#isTrusted(each));
   }
 
-  /** For each new record, when the leader decides it. A record that is not wanted counts as a tombstone. */
+  /** Called for each new record when the leader adds it to an entry. An unwanted record counts as a tombstone. */
   write(position: Position, isWanted = true): void {
     if (this.#supersedes(position) && isWanted) this.#add(position);
   }
@@ -135,7 +135,7 @@ export class Timetable {
     return isBefore(due, this.#horizon);
   }
 
-  /** Removes the former record of the key. Returns false if the known one is not older. */
+  /** Removes the key's previous record. Returns false, and keeps that record, if it is not older than this one. */
   #supersedes({ key, offset }: Position): boolean {
     const row = this.#positions.find(key);
     if (row >= 0 && this.#positions.dueAt(row).offset >= offset) return false;
@@ -162,7 +162,7 @@ export class Timetable {
     });
   }
 
-  /** Adaptive sampling: unlike a counter, it is right also if a cancelled id was not pending. */
+  /** Adaptive sampling: unlike a counter, it stays correct even if a cancelled id was not pending. */
   #count({ key }: Position): void {
     const hash = fractionOf(key);
     if (hash >= this.#sampledFraction || this.#sample.add(hash).size <= limits.delaySampleMax)

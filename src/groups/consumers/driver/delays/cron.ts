@@ -2,8 +2,8 @@ import type { Cron } from "croner";
 import { assert, ProglogError, rejected } from "#base";
 
 /**
- * The library would also take a date, and `+`, which demands both kinds of days. If those never
- * coincide, its search blocks the server for hundreds of milliseconds.
+ * The library would also accept a date, and `+`, which requires both the day of the month and the weekday to match. If
+ * the two never coincide, its search blocks the server for hundreds of milliseconds.
  */
 const FORBIDDEN = /[^\w\s*,/#?@-]/u;
 

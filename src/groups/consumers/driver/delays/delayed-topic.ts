@@ -53,7 +53,7 @@ export class DelayedTopic {
   #fetchCountMax: number = limits.fetchedRecordsFirst;
   #cancelTimer: (() => void) | undefined;
   #failure: { readonly message: string; readonly retryAtMs: number } | undefined;
-  /** The clock of a former leader may have been ahead, so each leader begins with a review. */
+  /** The clock of a previous leader may have been ahead, so each leader begins with a review. */
   #needsReview = true;
   #latestMs = 0;
 

@@ -31,7 +31,7 @@ export class DelayedTopics implements DelayHost {
   readonly #quota = new Quota(limits.delayedTopicsMax);
   readonly #markerUsage: TableUsage;
   readonly #bySourceId = new Map<number, DelayedTopic>();
-  /** The ids of the sources that may have such a topic. They can be deleted. */
+  /** The ids of the source topics that may have a topic of pending records. A source may already be deleted. */
   readonly #sourceIds = new Set<number>();
   #positions = 0;
   closed: ProglogError | undefined;
@@ -104,7 +104,7 @@ export class DelayedTopics implements DelayHost {
     await this.deps.changeTopic({ kind: "set", name, topicId, settings: OVERLAP_SETTINGS });
   }
 
-  /** The largest table gives way, so a topic with few records keeps all of them in memory. */
+  /** Above the limit, the largest table shrinks, so a topic with few records keeps all of them in memory. */
   countPositions(change: number): void {
     const { positionsMax, positionsMin } = this.deps.delayLimits;
     this.#positions += change;
@@ -119,7 +119,7 @@ export class DelayedTopics implements DelayHost {
     }
   }
 
-  /** Follows deletions, repeats what has failed, and lets markers expire. */
+  /** Handles deleted topics, retries failed work, and expires markers. */
   sweep(): void {
     const { changeTopic, clock, observer } = this.deps;
     const nowMs = clock.now();

@@ -50,9 +50,9 @@ interface Decision {
   readonly topic: DelayedTopic;
   readonly subject: string;
   readonly steps: number;
-  /** Runs in a round, and again if the plan needs the next entry. Throws the reason to refuse the call. */
+  /** Runs in a round, and again if the plan needs the next entry. Throws the reason to reject the call. */
   readonly plan: () => Plan;
-  /** Whether a refusal can have taken long. */
+  /** Whether `plan` evaluates a cron expression, so that even a rejection can be slow. */
   readonly hasCron?: boolean;
 }
 
@@ -84,7 +84,7 @@ export class Delays implements PlanContext {
   /** The calls of the entry in flight. */
   #decided: (readonly [ScheduleCall, readonly PlannedResult[]])[] = [];
   readonly #occurrences: Occurrence[] = [];
-  /** For the records that are read to be written again. */
+  /** Limits the memory of pending records that are read in order to be rewritten. */
   readonly #copies = new Semaphore(memoryPlan().delayedRecordBytes / limits.copiedPendingBytesMin);
   #idPrefix: string | undefined;
   #ids = 0;
@@ -146,10 +146,10 @@ export class Delays implements PlanContext {
     });
   }
 
-  /** It writes no entry, and so works also while the disk is full. */
+  /** Writes no entry, so it works even while the disk is full. */
   pending(name: string, id: string, { subject, signal }: WorkCaller): Promise<Found | undefined> {
     return this.#counted(subject, async () => {
-      // A former leader has learned of its successor by then, and has closed the topic.
+      // After the barrier, a deposed leader knows of its successor, and has closed the topic.
       await this.deps.topics.readBarrier(signal);
       const records = (await this.#existing(name))?.records;
       if (records === undefined) return undefined;
@@ -192,7 +192,10 @@ export class Delays implements PlanContext {
     await this.#submit({ topic, subject: topic.owner, steps: attachments.length, plan });
   }
 
-  /** Rejects if the worker should repeat its call, or servers need an upgrade. Other problems fail only the records with such outputs. */
+  /**
+   * Rejects if the worker should retry its call, or servers need an upgrade. Other problems fail only the records with
+   * such outputs.
+   */
   async openOutputs({ results }: WorkRequest, caller: WorkCaller): Promise<OutputTopics> {
     const opened: OutputTopics = new Map();
     for (const { topic, delay } of results.flatMap(({ outputs = [] }) => outputs)) {
@@ -209,7 +212,7 @@ export class Delays implements PlanContext {
     return opened;
   }
 
-  /** Throws the reason to refuse the output. */
+  /** Throws the reason to reject the output. */
   planOutput(output: WorkOutput, delay: Delay, opened?: OutputTopics): readonly Attachment[] {
     const topic = opened?.get(output.topic) ?? this.topics.find(output.topic);
     if (topic instanceof ProglogError) throw topic;
@@ -249,14 +252,14 @@ export class Delays implements PlanContext {
   failed(cause: ProglogError): void {
     const { code, message, details } = this.topics.closed ?? cause;
     const isRefused = code === "NOT_LEADER" && cause.notAppended;
-    // Otherwise their outcome is unknown, and clients take `NOT_LEADER` for a refusal.
+    // Otherwise the calls' outcome is unknown, and clients would take `NOT_LEADER` to mean that nothing was appended.
     const error = isRefused
       ? new ProglogError(code, message, { details, notAppended: true })
       : new ProglogError(code === "NOT_LEADER" ? "UNAVAILABLE" : code, message, { details });
     for (const [call] of this.#decided.splice(0)) call.reject(error);
   }
 
-  /** The calls of an entry in flight wait for its outcome, which a former leader learns from the next one. */
+  /** The calls of an entry in flight wait for its outcome, which a deposed leader learns from its successor. */
   close(error: ProglogError): void {
     for (const each of this.#queue) if ("plan" in each) each.reject(refusalOf(error));
     this.topics.close(error);
@@ -276,7 +279,7 @@ export class Delays implements PlanContext {
     if (topic === undefined) return topic;
     const { records, markers } = topic;
     if (changes.some(({ overlap }) => overlap !== undefined)) {
-      // A refused call must not raise the level.
+      // A rejected call must not raise the feature level.
       await this.topics.checks.run(() => checkTimes(deps, changes), subject);
       await this.topics.allowOverlap(topic);
     }
@@ -395,7 +398,7 @@ export class Delays implements PlanContext {
     this.#requestRound();
   }
 
-  /** Returns its steps; undefined if the call needs the next entry. */
+  /** Returns the number of steps used; undefined if the call needs the next entry. */
   #decide(call: ScheduleCall, entry: Attachments): number | undefined {
     const { topic, steps, hasCron } = call;
     let plan: Plan;
@@ -444,7 +447,7 @@ function stepsOf(cron: string | undefined): number {
   return cron === undefined ? 1 : limits.stepsPerCron;
 }
 
-/** Duplicates are rare, so the answers to the first changes are not kept in memory. */
+/** Reads the original results of duplicates from their markers. Duplicates are rare, so these are not cached. */
 async function withFirstAnswers(
   { markers }: DelayedTopic,
   results: readonly PlannedResult[],

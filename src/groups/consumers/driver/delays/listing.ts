@@ -77,7 +77,7 @@ export class Listing {
       const table = this.#tableAt(from, onlySchedules);
       return take(from, table ?? (await this.#log.windows.open(from, onlySchedules)));
     };
-    // Each step moves `from`, because a table that gives way keeps its earliest positions.
+    // Each step moves `from`, because a table that shrinks keeps its earliest positions.
     for (let from = start; positions.length <= limit && isBefore(from, NEVER);) {
       const table = this.#tableAt(from, onlySchedules);
       if (table !== undefined) from = take(from, table);
@@ -88,7 +88,7 @@ export class Listing {
     return { positions, next };
   }
 
-  /** A table in memory that has the positions from there on. */
+  /** A table in memory that has the positions starting at `from`. */
   #tableAt(from: Due, onlySchedules: boolean): Timetable | undefined {
     const log = this.#log;
     const table = onlySchedules ? log.schedules : log.table;

@@ -1,4 +1,4 @@
-/** Finds the pending record of an id, also if it is beyond the horizon of the timetable. */
+/** Finds the pending record of an id, even if it is beyond the horizon of the timetable. */
 import { getU32, Semaphore, unlessAborted } from "#base";
 import type { RecordCursor, RecordInput } from "#base";
 import type { Position, Timetable } from "#groups/consumers/core";
@@ -31,14 +31,14 @@ export interface Found extends Pending {
 const WITHOUT_CONTENT: RecordInput = { value: null };
 
 /**
- * The last record of a key. It follows each write, with the content, so a round can decide at once whatever
- * has happened during the scan and the read.
+ * Tracks the last record of a key. A watch sees each write with its content, so a round can decide immediately, even if
+ * the key has changed during the scan or the read.
  */
 export class Watch {
   readonly key: Uint8Array;
   /** Undefined if the partition has no record of the key. It can be a tombstone. */
   last: Written | undefined;
-  /** Whether `last` is the last one, and not only the last that a scan has seen so far. */
+  /** Whether `last` is really the key's last record, and not only the last that a scan has seen so far. */
   isKnown = false;
   readonly #log: Log;
   #read: Pending | undefined;
@@ -77,7 +77,7 @@ export class Lookups {
     this.#log = log;
   }
 
-  /** Call `end` for it. */
+  /** The caller must pass the watch to `end`. */
   begin(key: Uint8Array): Watch {
     const watch = new Watch(this.#log, key);
     this.#byHash.set(hashOf(key), (this.#byHash.get(hashOf(key)) ?? new Set<Watch>()).add(watch));
@@ -107,7 +107,7 @@ export class Lookups {
     watch.isKnown = true;
   }
 
-  /** For each new record, when the leader decides it. */
+  /** Called for each new record when the leader adds it to an entry. */
   write(position: Written): void {
     if (this.#byHash.size === 0) return;
     for (const watch of this.#byHash.get(hashOf(position.key)) ?? []) {
@@ -144,7 +144,7 @@ export class Lookups {
   }
 }
 
-/** Of 30 bits, so that it needs no allocation. */
+/** The hash has 30 bits, so that it is a small integer and needs no allocation. */
 function hashOf(key: Uint8Array): number {
   return getU32(key, 0) >>> 2;
 }

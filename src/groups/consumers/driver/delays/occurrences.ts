@@ -1,4 +1,4 @@
-/** The rules of schedules that look back: at the previous occurrence, and at a clock that was wrong. */
+/** The schedule rules that depend on the past: overlap with the previous occurrence, and repair after a wrong clock. */
 import { hashBytes, ProglogError } from "#base";
 import { hasFinished, NO_KEY } from "#groups/consumers/core";
 import type { Dispatcher } from "#groups/consumers/core";
@@ -23,13 +23,16 @@ export function previousOf(topic: Topic, { partition, record }: Attachment): Pre
   return { partition, from: readerOf(topic, partition).highWatermark, keyHash };
 }
 
-/** If its leader has not stored the offset, all records since then count as the occurrence. */
+/** If the occurrence's offset was never stored, all records since `from` count as the occurrence. */
 export function bounded(topic: Topic, previous: Previous): Required<Previous> {
   const { partition, from } = previous;
   return { to: Math.max(from + 1, readerOf(topic, partition).highWatermark), ...previous };
 }
 
-/** The name of a group that has not finished the occurrence. One that retention has deleted is finished. */
+/**
+ * The name of a group that has not finished the occurrence. An occurrence that retention has deleted counts as
+ * finished.
+ */
 export function groupBehind(
   { deps, groups }: { readonly deps: Dependencies; readonly groups: Dispatcher },
   topic: Topic,
@@ -80,7 +83,7 @@ function timeAfterSetBack(atMs: number, terms: Terms, nowMs: number): number | u
     const isLargeStep = (fromMs ?? nowMs) - nowMs > limits.smallClockStepMsMax;
     return isLargeStep || occurrenceAfter(nextMs, cron, timeZone) < atMs ? nextMs : undefined;
   } catch (caught) {
-    // The release reports a zone that this leader does not know.
+    // A time zone that this leader does not know is reported when the record is released.
     if (caught instanceof ProglogError) return undefined;
     throw caught;
   }

@@ -39,7 +39,7 @@ type Visit = (position: Written, isSchedule: boolean) => void;
 export class PendingLog implements AttachmentIndex {
   readonly reader: PartitionReader;
   table: Timetable = new Timetable(NEVER, 0);
-  /** The same for the schedules alone. Only the first scan fills it. */
+  /** A timetable of only the schedules. Only the first scan fills it. */
   schedules: Timetable = new Timetable(NEVER, 0);
   readonly windows: Windows;
   readonly lookups: Lookups = new Lookups(this);
@@ -102,7 +102,7 @@ export class PendingLog implements AttachmentIndex {
     if (this.uncommitted.length < length) this.notify();
   }
 
-  /** After it, the record at this offset is the one that this leader has written. */
+  /** Once this resolves, the record that this leader wrote at `offset` is committed. */
   async untilCommitted(offset: number, signal: AbortSignal | undefined): Promise<void> {
     await this.until(() => offset < this.reader.highWatermark, signal);
     this.#options.signal.throwIfAborted();
@@ -243,7 +243,7 @@ function scanBatch(batch: Uint8Array, visit: Visit): void {
   }
 }
 
-/** About the size from one extent to the last that follows it closely. */
+/** Estimates the bytes from the extent at `from` to the last extent that is close enough to share its read. */
 function spanBytes(sorted: readonly Extent[], from: number): number {
   let bytes = 1;
   for (let at = from + 1; at < sorted.length && bytes < limits.delayReadBytes; at++) {

@@ -23,7 +23,7 @@ export interface PlanContext {
 }
 
 export interface PlannedResult extends ScheduleResult {
-  /** For a duplicate: the offset of the marker with the first answer. */
+  /** For a duplicate: the offset of the marker with the original result. */
   readonly markerOffset?: number | undefined;
 }
 
@@ -32,7 +32,7 @@ export interface Plan {
   readonly results: readonly PlannedResult[];
 }
 
-/** The present schedules with the ids of the changes that have `overlap`. */
+/** For each change with `overlap`, the existing schedule with the same id. */
 export type Formers = ReadonlyMap<ScheduleChange, Watch>;
 
 /** A call of `Schedule`, as opposed to the output of a handler. */
@@ -41,7 +41,7 @@ interface DirectCall {
   readonly formers: Formers;
 }
 
-/** Throws the reason to refuse all of them. The markers must be loaded if one has a `dedupeId`. */
+/** Throws the reason to reject all changes. The markers must be loaded if a change has a `dedupeId`. */
 export function planChanges(
   context: PlanContext,
   topic: DelayedTopic,
@@ -66,7 +66,7 @@ export function planChanges(
     }
     const result = planChange(context, topic, change, nowMs, attachments, watch);
     firsts.set(dedupeId, result);
-    // Erasures do not cover markers, so they have no text of the client.
+    // Erasures do not cover markers, so a marker must not contain text from the client.
     const answer = [result.atMs, id === undefined ? result.id : ""] as const;
     attachments.push(markers.attachment(encodeMarker(key, nowMs + dedupeMs, answer)));
     return result;
@@ -98,7 +98,7 @@ function tooManyMarkers(topic: DelayedTopic, subject: string | undefined): Progl
 function timeOf(change: ScheduleChange, nowMs: number): number {
   const { cron, timeZone, delayMs = 0, atMs = nowMs + delayMs } = change;
   if (cron !== undefined) return occurrenceAfter(nowMs, cron, timeZone);
-  // A time near today, but in seconds, is a day in 1970, and so would be due at once.
+  // A current time given in seconds reads as a day in 1970, and so would be due immediately.
   if (change.atMs !== undefined && atMs > nowMs / 2_000 && atMs < nowMs / 500) {
     throw rejected(`at is ${atMs}, which is a time in seconds: give milliseconds since 1970`);
   }
@@ -106,7 +106,7 @@ function timeOf(change: ScheduleChange, nowMs: number): number {
   throw rejected(`at is ${new Date(atMs).toISOString()}, which is more than 366 days from now`);
 }
 
-/** Refuses a call before a topic is created for it. In a turn of its own, because `cron` can be slow. */
+/** Rejects invalid times before a topic is created for the call. `cron` can be slow, so it gets a turn of its own. */
 export async function checkTimes(
   deps: Dependencies,
   all: readonly ScheduleChange[],
@@ -143,11 +143,11 @@ function planChange(
   const nextMs = timeOf(change, nowMs);
   if (change.atMs !== undefined) context.deps.onScheduledAt(source.name, nextMs);
   const atMs = former !== undefined && former.atMs <= nowMs ? former.atMs : nextMs;
-  // A replacement needs a tombstone too: otherwise erasing it would revive the former record.
+  // A replacement needs a tombstone too: otherwise erasing it would revive the previous record.
   if (change.id !== undefined) into.push(records.tombstone(key));
   if (record !== undefined) {
     const fromMs = cron === undefined ? undefined : nowMs;
-    // For the same reason, the new schedule waits for the last occurrence of the former one.
+    // Schedules are sent again at each start, so the new one waits for the last occurrence of the one it replaces.
     const previous = watch?.found?.terms.previous;
     const terms = { id, partition, cron, timeZone, fromMs, overlap, previous };
     into.push(records.attachment(encodePending(key, atMs, { terms, record })));
@@ -210,7 +210,7 @@ function releaseOf(
   return again(nextMs, { previous, problem });
 }
 
-/** For `reschedule`. Throws the reason to refuse the time. */
+/** For `reschedule`. Throws the reason to reject the time. */
 export function planMove(
   context: PlanContext,
   topic: DelayedTopic,
@@ -238,7 +238,7 @@ export function planOffset(
 
 export function planRepair({ deps }: PlanContext, topic: DelayedTopic, found: Found): Attachment[] {
   const { position, record, terms } = found;
-  // This entry has a new version, whose occurrence may be uncommitted.
+  // The current entry has a new version of the schedule, whose occurrence may be uncommitted.
   if (position.offset >= topic.records.reader.highWatermark) return [];
   const repair = repairOf(topic, position.atMs, terms, Math.ceil(deps.clock.now()));
   if (repair === undefined) return [];

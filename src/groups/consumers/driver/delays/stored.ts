@@ -11,7 +11,7 @@ export interface Terms {
   readonly partition?: number | undefined;
   readonly cron?: string | undefined;
   readonly timeZone?: string | undefined;
-  /** Why the leader could not release it when it was due. */
+  /** Why the leader could not release the record when it was due. */
   readonly problem?: string | undefined;
   /** The leader's time when it chose the next occurrence; 0 if a client has chosen it. */
   readonly fromMs?: number | undefined;
@@ -20,13 +20,13 @@ export interface Terms {
   readonly previous?: Previous | undefined;
 }
 
-/** The offsets among which the last appended occurrence is. Usually it is the only one. */
+/** The offset range that contains the last appended occurrence. Usually it is a single offset. */
 export interface Previous {
   readonly partition: number;
   readonly from: number;
   /** Absent until the entry after that of the occurrence. */
   readonly to?: number;
-  /** It selects the lane in groups. */
+  /** The hash of the occurrence's key, which selects its lane in each group. */
   readonly keyHash: number;
 }
 
@@ -44,7 +44,7 @@ const CRON_MEMBER = Buffer.from(',"cron":');
 const headerReader = new VarintReader(FLOOR_KEY, 0, 0);
 
 export function keyOf(id: string): Uint8Array {
-  // As text, because a digest in a buffer of its own costs more than the hash.
+  // The digest is taken as a string, because allocating a buffer for it costs more than hashing.
   return Buffer.from(hash("sha256", id, "binary").slice(0, KEY_BYTES), "latin1");
 }
 
@@ -88,7 +88,7 @@ export function isScheduleAt(cursor: RecordCursor): boolean {
   const nameBytes = headerReader.read();
   headerReader.at += nameBytes;
   const termsBytes = headerReader.read();
-  // Otherwise it would keep the buffer of a read in memory.
+  // Otherwise `headerReader` would keep the buffer of a read in memory.
   headerReader.bytes = FLOOR_KEY;
   return hasCron(cursor.bytes, headerReader.at, headerReader.at + termsBytes);
 }
@@ -108,7 +108,7 @@ export function keyOfPending(cursor: RecordCursor): Uint8Array | null {
   return cursor.headers()[1]?.value ?? null;
 }
 
-/** The marker of a `dedupeId` has what the answer to a duplicate needs. */
+/** The marker of a `dedupeId` has what the response to a duplicate needs. */
 export type Marker = readonly [atMs: number, generatedId: string];
 
 export function encodeMarker(key: Uint8Array, endMs: number, marker: Marker): RecordInput {

@@ -39,7 +39,7 @@ export class Windows {
     for (const window of this.#all) window.table.write(position, isIn(window, position, hasCron));
   }
 
-  /** A table that has the positions from there on. */
+  /** A table that has the positions starting at `from`. */
   find(from: Due, onlySchedules: boolean): Timetable | undefined {
     return this.#all.findLast((each) => each.onlySchedules === onlySchedules && covers(each, from))
       ?.table;
