@@ -51,8 +51,8 @@ export function acceptedHosts(config: HostSettings): HostCheck {
 }
 
 /**
- * Those of them that certainly mean this server, so that a page with such a host in its origin may change data. A
- * wildcard, or a private name that any machine of the network can claim, is not enough for that.
+ * The accepted hosts that certainly refer to this server, so that a page with such a host in its origin may change
+ * data. A wildcard, or a private name that any machine of the network can claim, is not enough for that.
  */
 export function ownHosts(config: HostSettings): HostCheck {
   if (config.serverTlsCertFile !== "") return () => true;

@@ -24,9 +24,9 @@ export interface CommitLog
   extends Reads, Calls, Partial<Pick<Topics, "appendAll" | "reclaimStatus">> {
   /** The topic's name. */
   readonly name: string;
-  /** Later topics with the same name have a higher one; undefined for `default`. */
+  /** Higher for each later topic with the same name; undefined for `default`. */
   readonly topicEpoch?: number | undefined;
-  /** Another number after each erasure of records. Batches that were read before may have them. */
+  /** Changes with each erasure. Batches that were read before the change may contain erased records. */
   readonly erasures?: number;
   /** Reads are empty from here on. It is below the high watermark while a transaction is open. */
   readonly stableOffset?: number;
@@ -36,7 +36,7 @@ export interface CommitLog
    * records. Rejects with `OFFSET_OUT_OF_RANGE` and `DATA_LOSS`.
    */
   read(offset: number, maxBytes: number, signal?: AbortSignal): Promise<readonly Uint8Array[]>;
-  /** The same from memory; undefined if the disk would have to be read. */
+  /** Like `read`, but from memory; undefined if the disk would have to be read. */
   readCached(offset: number, maxBytes: number): readonly Uint8Array[] | undefined;
   /**
    * A partition of a topic besides `default`; undefined if this server does not know it, or not yet.
@@ -45,11 +45,11 @@ export interface CommitLog
   partition?(to: TopicPartition): CommitLog | undefined;
   /** The committed topics besides `default`, in the order of their creation. */
   topics?(): Iterable<CommittedTopic>;
-  /** One of them, by its `id`. */
+  /** Looks up a topic of `topics` by its `id`. */
   topicWithId?(id: number): CommittedTopic | undefined;
 }
 
-/** The partition of `default`, with the members for other topics, which their partitions lack. */
+/** The partition of `default`. Unlike other partitions, it also has the methods for accessing other topics. */
 export type ClusterCommitLog = Required<Omit<CommitLog, "topicEpoch">>;
 
 class PartitionLog implements CommitLog {
@@ -123,7 +123,7 @@ class PartitionLog implements CommitLog {
     return this.#topics.servers();
   }
 
-  /** Only the log of `default` appends to the partition in the options. */
+  /** Only the log of `default` honours `options.to`. Any other log appends to its own partition. */
   #targeted(options: AppendOptions): AppendOptions {
     return this.topicEpoch === undefined ? options : { ...options, to: this.#reader };
   }

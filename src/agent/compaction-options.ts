@@ -4,7 +4,7 @@ import { processMeter } from "#server/service";
 import { COMPACTION_CODECS } from "./compaction-codecs.ts";
 import type { AgentConfig } from "./config/settings.ts";
 
-/** A round shares the memory for callers, and gives way to them. */
+/** A compaction round shares the memory budget of client requests, which take priority. */
 export function compactionOptionsOf(config: AgentConfig): CompactionOptions {
   const limits = {
     intervalMs: config.compactionInterval,

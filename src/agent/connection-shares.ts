@@ -3,12 +3,14 @@ import { Quota, reportLimit } from "#base";
 import type { Observer } from "#base";
 import * as baseLimits from "../base/limits.ts";
 
-/** The connections of clients on all ports, from the moment at which their subject is known. */
+/**
+ * Limits each subject's share of the client connections on all ports. A connection counts once its subject is known.
+ */
 export class ConnectionShares {
   readonly #quota: Quota;
   readonly #observer: Observer;
   readonly #releases = new WeakMap<Duplex, () => void>();
-  /** The oldest is the first. */
+  /** Oldest first. */
   readonly #awaitingLogin = new Set<Duplex>();
 
   constructor(connectionsMax: number, observer: Observer) {
@@ -16,9 +18,9 @@ export class ConnectionShares {
     this.#observer = observer;
   }
 
-  /** Counts a connection until it is closed, or has another subject. Returns false if the caller must close it. */
+  /** Counts a connection until it is closed, or its subject changes. Returns false if the caller must close it. */
   admit(socket: Duplex, subject: string): boolean {
-    // The ports limit the connections of clients without names.
+    // Connections of anonymous clients are limited by each port instead.
     if (subject === "" || socket.destroyed) return true;
     this.#releases.get(socket)?.();
     if (!this.#quota.admits(subject, 1)) {
@@ -36,8 +38,8 @@ export class ConnectionShares {
   }
 
   /**
-   * The same for a connection that has yet to send its password. All of those have one share, so the oldest are
-   * closed to make room: otherwise idle connections would keep out every user.
+   * Like `admit`, for a connection that has yet to send its password. All such connections have one share, so the
+   * oldest are closed to make room: otherwise idle connections would keep out every user.
    */
   admitUntilLogin(socket: Duplex, subject: string): boolean {
     for (const oldest of this.#awaitingLogin) {

@@ -12,7 +12,7 @@ import type { AgentConfig } from "./config/settings.ts";
 import type { AgentPorts } from "./environment.ts";
 import * as baseLimits from "../base/limits.ts";
 
-/** Has the id of the cluster from whose archive a new server has filled its log. */
+/** The file with the id of the cluster from whose archive a new server has filled its log. */
 export const PREPARED_FOR_FILE = "prepared-for";
 
 export type DataLogSettings = Pick<

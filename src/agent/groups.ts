@@ -59,7 +59,8 @@ export function startGroups(
     changeTopic: (change) => replica.appends.changeTopic({ isOfServer: true, ...change }),
     mayProduce: (subject, topic) => gate?.mayProduce(subject, topic) ?? true,
     onLeaderChange,
-    // Both kinds have one set of names, so each asks the other. Only a worker's call asks, and none arrives before the ports open.
+    // Worker groups and Kafka groups share one namespace, so each checks the other. `groups` is defined by then: only a
+    // worker's call triggers this check, and none arrives before the ports open.
     isKafkaGroup: (name) => groups.isKafkaGroup(name),
     onRest: seam?.onRest,
     onScheduledAt: seam?.onScheduledAt,
@@ -121,8 +122,8 @@ export function startGroups(
     clock,
     observer,
   });
-  // Outputs and delayed records share their entries with the progress of groups. They may use its part of the disk
-  // reserve only to finish kept records.
+  // Outputs and delayed records share their entries with the progress of groups. They may use the disk reserve for
+  // progress only to finish records of a topic that keeps unfinished records.
   const admission = () =>
     replica.appends.admitsProgress ? replica.appends.admission() : undefined;
   const work = new WorkRouter({
@@ -130,7 +131,7 @@ export function startGroups(
     topics,
     calls: links.calls,
     consumers: {
-      // A worker repeats its call at the next leader, and a poll would hold a transfer up.
+      // Bypasses `transfers.admit`: a worker retries at the next leader, and a poll would delay a leadership transfer.
       work: (request, caller) => {
         const isNewData =
           request.results.some(({ outputs = [] }) => outputs.length > 0) &&

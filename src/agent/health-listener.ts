@@ -42,7 +42,7 @@ export class HealthListener {
     const { healthPort, bindAddr } = config;
     if (healthPort === 0) return undefined;
     const host = parseAddress(bindAddr)?.host ?? "";
-    // No certificate protects this port against DNS rebinding, also if the others have one.
+    // No certificate protects this port against DNS rebinding, even if the other ports have one.
     const hostChecks = [acceptedHosts({ ...config, serverTlsCertFile: "" })];
     const allowedHosts = (name: string): boolean => hostChecks.some((accepts) => accepts(name));
     const origins = { allowedOrigins: config.httpAllowOrigin, allowedHosts };

@@ -68,7 +68,7 @@ interface ListenersOptions extends Required<
   readonly availability: Availability;
   readonly kafkaListener?: KafkaListener | undefined;
   readonly registryListener?: KafkaListener | undefined;
-  /** Coordinates while there is a port for the members of consumer groups. */
+  /** The coordinator of Kafka consumer groups. It runs only while the server has a Kafka port. */
   readonly groups: GroupService;
   /** The protocol between servers, on the same port as gRPC. */
   readonly peers: Protocol;
@@ -98,7 +98,7 @@ export class Listeners {
   readonly #shares: ConnectionShares;
   readonly #seam: TestSeam | undefined;
   #draining: Promise<unknown> | undefined;
-  /** The number is kept after a port is closed, because its last connections still need it. */
+  /** The port number is kept after a port is closed, because its last connections still need it. */
   readonly #ports = new Map<PortSetting | "registry", { mux: Mux; port: number }>();
   #advertisedKafka: string | undefined;
   #hasLoggedTakenPort = false;
@@ -152,7 +152,7 @@ export class Listeners {
     return { isAt, addressOf };
   }
 
-  /** Finds that address of a server by its name. This server has its own before gossip has started. */
+  /** Returns a lookup of the `kind` address by server name. This server's own address is known before gossip starts. */
   #addresses(kind: ClientAddress, options: ListenersOptions): ExternalPort["addressOf"] {
     const { name: own, clientAddressOf } = options;
     return (name) =>
@@ -255,7 +255,7 @@ export class Listeners {
     };
   }
 
-  /** The protocol, for connections within the share of their subject. */
+  /** Wraps a protocol so that it closes connections that exceed their subject's share. */
   #shared(protocol: Protocol): Protocol {
     const gate = this.#gate;
     const { logins } = this.#security;

@@ -49,7 +49,7 @@ interface Files {
   readonly ends: ExpiryWatch[];
 }
 
-/** The certificates, authorities and access list of a server. They follow changes of their files. */
+/** The certificates, CAs and ACL of a server. They are reloaded when their files change. */
 export class Security implements Disposable {
   /** Identifies Kafka's clients. Absent: they need no password. */
   readonly kafkaLogin: Authentication | undefined;
@@ -110,7 +110,7 @@ export class Security implements Disposable {
   /** Rejects with `CONFIGURATION` when a file cannot be used. No file is watched then. */
   static async open(config: AgentConfig, options: SecurityOptions): Promise<Security> {
     const files: Files = { ends: [] };
-    // Also for files that are not configured: an alert needs a value to compare.
+    // Set the gauge even for files that are not configured: an alert needs a value to compare.
     for (const name of ["policy", "server_tls", "peer_tls", "kafka_users"]) {
       options.observer.gauge(`${name}_reload_failed`, 0);
     }
@@ -170,7 +170,7 @@ export class Security implements Disposable {
     return this.tls && { ...this.tls, isCertificateOptional: this.kafkaLogin !== undefined };
   }
 
-  /** For connections of clients. Trusts the authorities of servers too, because both share one port. */
+  /** For client connections. Trusts the peer CAs too, because clients and servers share one port. */
   get context(): SecureContextOptions | undefined {
     const { server, peer } = this.#files;
     return server && trustingBoth(server.value, peer?.value);
@@ -245,8 +245,8 @@ export class Security implements Disposable {
     const ofPeers = peer?.value.authorities ?? [];
     return {
       clusterName: this.#clusterName,
-      // If both settings name the same file, it is still read twice. A new authority must not count as one for servers
-      // only, in the time between the two reads.
+      // If both settings name the same file, it is still read twice. A new CA must not count as a peer-only CA between
+      // the two reads.
       clientAuthorities: this.#hasOneCaFile ? [...ofClients, ...ofPeers] : ofClients,
       peerAuthorities: ofPeers,
       allowsSharedPeers: this.#allowsSharedPeers,
@@ -331,7 +331,7 @@ function maySendPassword(socket: Socket, { insecurePasswords }: AgentConfig): bo
   return isLoopback(socket.remoteAddress?.replace(/^::ffff:/, "") ?? "");
 }
 
-/** A line without effect is not an error, because it can be for a log that another version of the server has. */
+/** An ACL line without effect is not an error, because it can be for a log that another version of the server has. */
 async function warnOfUnmatched(
   policy: Policy,
   file: string,

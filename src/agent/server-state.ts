@@ -39,7 +39,7 @@ export class ServerState {
     this.#onFailure?.(error);
   }
 
-  /** Calls `listener` at once and after each change. */
+  /** Calls `listener` immediately and after each change. */
   onChange(listener: (isReady: boolean) => void): void {
     this.#listeners.push(listener);
     this.#wasReady = this.readiness.ready;

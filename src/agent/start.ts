@@ -303,7 +303,7 @@ async function startCluster(
   return cluster;
 }
 
-/** What answers the requests of all protocols about topics. */
+/** The services that handle topic requests for all protocols. */
 interface Services {
   readonly topics: ClusterLog;
   /** Undefined: every client has all permissions. */
@@ -382,7 +382,7 @@ function startBothKindsOfGroups(
   return groups;
 }
 
-/** It needs the consumers, because their state has errors that may quote an erased record. */
+/** The eraser needs the consumers, because their state has errors that may quote an erased record. */
 function startEraser(
   { telemetry: { observer } }: Startup,
   { data, store, archiving }: Storage,
@@ -562,7 +562,7 @@ async function joinOthers(
     votersMin: config.autopilotVotersMin,
   };
   const changes = startMemberChanges(cluster, { membership, firstJoin, autopilot, observer });
-  // A stop begins with the last of these: flush the archive, end the changes of members, hand over the leadership, and
+  // Shutdown runs these in reverse order: flush the archive, stop membership changes, hand over the leadership, and
   // complete running calls.
   stops.started(() => listeners.drain());
   stops.startedOrderly(() => cluster.retire());

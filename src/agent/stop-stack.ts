@@ -12,7 +12,7 @@ export class StopStack {
     this.#stops.push(stop);
   }
 
-  /** Registers a step that a crash leaves out. */
+  /** Registers a step that runs only in a graceful shutdown. */
   startedOrderly(stop: () => Promise<void> | void): void {
     this.started(() => (this.isCrash ? undefined : stop()));
   }

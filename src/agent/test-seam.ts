@@ -8,7 +8,7 @@ import type { Interceptor } from "#protocols/kafka";
 import type { Topics } from "#server/service";
 
 export interface TestSeam {
-  /** The time of records, delays, retries and retention. Deadlines of calls and certificates keep the real one. */
+  /** The clock for records, delays, retries and retention. Deadlines of calls and certificates use the real clock. */
   readonly clock: Clock;
   /** Opens the port with this name, or takes over that of an earlier agent. */
   readonly portOpener: (name: string) => PortOpener;
@@ -33,6 +33,6 @@ export interface TestControls {
   readonly coordinator: Coordinator | undefined;
   /** Lets the polls that wait on this follower ask the leader again. */
   repeatPolls(): void;
-  /** Stops without a word to the other servers: no handover, and no leave in gossip. */
+  /** Stops without notifying the other servers: no leadership transfer, and no gossip leave. */
   crash(): Promise<void>;
 }

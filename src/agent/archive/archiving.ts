@@ -36,13 +36,16 @@ export interface ArchivingOptions {
   readonly store: ObjectStore;
   readonly data: DataLog;
   readonly observer: Observer;
-  /** Called if this server must end. */
+  /** Called if this server must exit. */
   readonly onFailure: (error: ProglogError) => void;
 }
 
-/** The continuous archive of a server. Create it before the replica, whose retention must not delete what it lacks. */
+/**
+ * The continuous archive of a server. Create it before the replica, whose retention must not delete entries that are
+ * not archived yet.
+ */
 export class Archiving {
-  /** The last source of repair. */
+  /** Supplies entries for a repair if no other server can. */
   readonly entries: EntrySource;
   readonly #config: AgentConfig;
   readonly #observer: Observer;
@@ -97,7 +100,8 @@ export class Archiving {
       reliance: relianceOf(data),
       beginsTiering: localBytes > 0 ? isSupported : undefined,
       isReserved: !config.archiveRestore,
-      // The next start from an empty directory would lack all that this server acknowledges from now on.
+      // With `archive-restore`, losing the archive is fatal: the next start from an empty directory would lack every
+      // record that this server acknowledges afterwards.
       onLost: config.archiveRestore ? this.#guard.onLost : undefined,
     });
   }
@@ -107,11 +111,11 @@ export class Archiving {
   }
 
   /**
-   * Archives whenever the replica leads. With `archive-restore`, this rejects if another server has the
-   * archive, so await it before the ports open.
+   * Archives whenever the replica leads. With `archive-restore`, this rejects if another server owns the archive, so
+   * await it before the ports open.
    *
-   * The replica is no argument of the constructor, because it repairs its log from `entries`, and its retention must
-   * find the archive's hold on the log from the first moment.
+   * The replica is not a constructor argument, because it repairs its log from `entries`, and its retention must find
+   * the archive's hold on the log from the first moment.
    */
   async follow(replica: Replica, signal: AbortSignal | undefined): Promise<void> {
     this.#replica = replica;
@@ -135,7 +139,9 @@ export class Archiving {
     this.#observer.gauge("archive_index", lagMs === null ? undefined : archivedIndex);
   }
 
-  /** The next leader would upload the same entries, but it may be stopping too. */
+  /**
+   * Uploads pending entries before a leadership transfer. The next leader would upload them, but may be stopping too.
+   */
   async flushBeforeHandOver(): Promise<void> {
     const voters = this.#replica?.status.configuration.voters.length ?? 0;
     if (voters > 1) await this.#flush(limits.archiveHandOverMsMax);

@@ -75,7 +75,7 @@ export async function checkColdArchive(
   if (wrong !== undefined) throw wrong;
 }
 
-/** Undefined if there is none, or if the store does not return it soon. */
+/** Reads the archive's `head`. Undefined if it does not exist, or if the store fails or times out. */
 async function headAtStart(
   store: ObjectStore,
   observer: Observer,

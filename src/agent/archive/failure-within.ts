@@ -1,7 +1,7 @@
 import { ProglogError } from "#base";
 import type { Clock } from "#base";
 
-/** Undefined if the work succeeds. Its signal is aborted after the timeout. */
+/** Runs `work` and returns its error, or undefined on success. The signal `late` is aborted after the timeout. */
 export async function failureWithin(
   clock: Clock,
   timeoutMs: number,

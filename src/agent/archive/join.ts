@@ -52,7 +52,7 @@ export async function prepareJoin(
 
 /**
  * Whether a new server without `local-bytes` must begin with cold segments too, because its leader cannot send the
- * entries of lost or frozen packs. Such a server otherwise needs no store, so this does not wait long for one.
+ * entries of lost or frozen packs. Such a server otherwise needs no store, so this does not wait long for the store.
  */
 export async function hasUnreadablePacks({ store, observer }: StartOptions): Promise<boolean> {
   let hasLosses = false;
@@ -66,7 +66,10 @@ export async function hasUnreadablePacks({ store, observer }: StartOptions): Pro
   return false;
 }
 
-/** Throws `CONFIGURATION` if a new cluster would start beside the only copy of another one's records. */
+/**
+ * Throws `CONFIGURATION` if a new cluster would start with an archive that holds the only copy of another cluster's
+ * records.
+ */
 export async function checkNewCluster(options: StartOptions): Promise<void> {
   const { store } = options;
   const head = await headOf(options);
@@ -82,7 +85,10 @@ export async function checkNewCluster(options: StartOptions): Promise<void> {
   );
 }
 
-/** Waits for the store. Without its answer, a server would download the whole history, or begin a second log. */
+/**
+ * Reads `head`, waiting for the store. Without `head`, a server would download the whole history, or begin a second
+ * log.
+ */
 async function headOf(options: StartOptions): Promise<HeadSummary | undefined> {
   try {
     return await peekHead(accessTo(options)).finally(keepAlive());

@@ -1,4 +1,4 @@
-/** What a server with `archive-restore` says and remembers when another server has its archive. */
+/** How a server with `archive-restore` reports and persists that another server has taken over its archive. */
 import { type ArchiveWriter, beforeLeaving, type Reliance } from "#storage/archive";
 import { ProglogError } from "#base";
 import type { Clock, Observer } from "#base";
@@ -8,7 +8,7 @@ import { failureWithin } from "./failure-within.ts";
 
 const LOSS_FILE = "archive-lost";
 
-/** `cause` is the refusal of a claim. */
+/** `cause` is the error with which this server's claim on the archive was rejected. */
 function replaced(
   { location, directory, reliance }: LossGuardOptions,
   cause: ProglogError,
@@ -33,11 +33,14 @@ export interface LossGuardOptions {
   readonly reliance?: Reliance;
   readonly clock: Clock;
   readonly observer: Observer;
-  /** Called if this server must end. */
+  /** Called if this server must exit. */
   readonly onFailure: (error: ProglogError) => void;
 }
 
-/** Ends the server at a loss, and stores the loss for a start at which the store does not answer. */
+/**
+ * Stops the server when it loses ownership of its archive. Persists that loss, in case the store is unreachable at a
+ * later start.
+ */
 export class LossGuard {
   readonly #options: LossGuardOptions;
 
@@ -45,12 +48,15 @@ export class LossGuard {
     this.#options = options;
   }
 
-  /** For the writer. */
+  /** The `onLost` callback of `ArchiveWriter`. */
   readonly onLost = (cause: ProglogError): void => {
     void this.#remember(cause).then(this.#options.onFailure);
   };
 
-  /** Rejects if the server must not start. A store without an answer stops only a server that has seen its loss before. */
+  /**
+   * Rejects if the server must not start. An unreachable store prevents the start only if an earlier loss of the
+   * archive is recorded.
+   */
   async admit(writer: ArchiveWriter, signal?: AbortSignal): Promise<void> {
     const { directory, location, clock, observer } = this.#options;
     const stored = new TextDecoder().decode(await directory.readSmallFile(LOSS_FILE));
@@ -77,7 +83,7 @@ export class LossGuard {
     throw new ProglogError("CONFIGURATION", text, { cause: failure });
   }
 
-  /** Never rejects: the server must end also if its disk is full. */
+  /** Never rejects: the server must exit even if its disk is full. */
   async #remember(cause: ProglogError): Promise<ProglogError> {
     const { location } = this.#options;
     const error = replaced(this.#options, cause);

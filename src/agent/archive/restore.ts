@@ -66,7 +66,7 @@ export interface RestoreDirectoryOptions {
   readonly force?: boolean | undefined;
   /** Accepts a target before a lost part of the archive, although that part may have erased records. */
   readonly allowLostErasures?: boolean | undefined;
-  /** With `takeOver`: continues behind missing, damaged and frozen packs. It reads all packs to find them. */
+  /** With `takeOver`: continues past missing, damaged and frozen packs. It reads all packs to find them. */
   readonly allowLostPacks?: boolean | undefined;
   readonly onStart?: Parameters<typeof restoreLog>[0]["onStart"];
   readonly onProgress?: ((progress: Progress) => void) | undefined;
@@ -82,9 +82,9 @@ export interface RestoredDirectory {
   readonly appendedAt: number;
   /** The size of the log's segments. */
   readonly sizeBytes: number;
-  /** The part of it that is only in the archive; absent if there is none. */
+  /** The part of `sizeBytes` that is only in the archive; absent if there is none. */
   readonly coldBytes?: number;
-  /** Absent unless the restore has passed packs. */
+  /** Absent unless the restore has skipped missing, damaged or frozen packs. */
   readonly losses?: LossReport;
   /** The entries that an operator of the former cluster has given up; absent if there are none. */
   readonly givenUp?: readonly { readonly fromIndex: number; readonly toIndex: number }[];
@@ -107,14 +107,15 @@ export async function restoreDataDirectory(
     throw invalid(text);
   }
   await checkAllowances(options, access);
-  // First, so that a wrong location or time changes neither the directory nor the owner.
+  // Plan first, so that a wrong location or time changes neither the directory nor the owner.
   const checked = await planRestore({ ...access, target, allowLostErasures, allowLostPacks });
   if (target.kind === "end") warnIfUnfinished(checked, observer);
   if (options.takeOver === true && isBackup(checked.view.head)) {
     const text = `${store.location} has backups, and only a continuous archive can be taken over: restore without a take-over`;
     throw invalid(text);
   }
-  // A take-over stops the former owner, which may be the only one that can repair the archive.
+  // A takeover stops the previous owner, which may be the only server that can repair the archive. So check the packs
+  // first.
   const survey = allowLostPacks ? new Survey(access) : undefined;
   if (options.takeOver === true) {
     const { view } = checked;
@@ -129,7 +130,7 @@ export async function restoreDataDirectory(
     const { clusterId } = data.directory.meta;
     let plan = checked;
     if (options.takeOver === true) {
-      // The former owner may have added entries until this moment.
+      // Plan again, because the previous owner may have added entries until the takeover.
       const view = await takeOver({ ...access, owner: clusterId, isForced: options.force });
       plan = await planRestore({ ...access, view, target, allowLostPacks });
     }
@@ -172,7 +173,10 @@ export async function restoreDataDirectory(
   });
 }
 
-/** Rejects allowances that do not fit together, and applies the one for a last pack that a rebuild has left out. */
+/**
+ * Rejects invalid combinations of the `allowLost…` options. If they permit it, lists the last pack again after a
+ * rebuild has left it out.
+ */
 async function checkAllowances(
   options: RestoreDirectoryOptions,
   access: CommandOptions,
@@ -201,7 +205,10 @@ export interface StartOptions {
   readonly signal: AbortSignal | undefined;
 }
 
-/** For `archive-restore`: fills an empty directory from the archive. Creates a new log only if that has no entries. */
+/**
+ * For `archive-restore`: fills an empty directory from the archive. Creates a new log only if the archive has no
+ * entries.
+ */
 export function restoreForStart(settings: DataLogSettings, options: StartOptions): Promise<void> {
   const { store, observer, disk } = options;
   const access = accessTo(options);
@@ -248,7 +255,10 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
   }).finally(release);
 }
 
-/** Undefined if the log may have no cold segments. */
+/**
+ * If the archive has the only copy of older records, binds the directory to it, so that the restore can leave segments
+ * cold. Otherwise returns undefined.
+ */
 async function bindIfOnlyCopy(
   { directory }: DataLog,
   { view }: RestorePlan,
@@ -266,8 +276,8 @@ async function bindIfOnlyCopy(
 }
 
 /**
- * For all steps of a restore, so that they share their downloads. A failed request is repeated for a
- * minute, which must not look like a hanging process.
+ * The store access for all steps of a restore, which share their downloads. A failed request is retried for a minute.
+ * Each retry is logged, so that the process does not appear to hang.
  */
 export function accessTo(
   options: Pick<RestoreDirectoryOptions, "store" | "observer" | "signal">,
@@ -305,8 +315,8 @@ export async function nameRestored(
   await using data = await openDataLog({ ...settings, nodeName: "", clusterName: "" }, options);
   const { directory, log } = data;
   const [only, ...others] = membersOf(log.hardState.configuration);
-  // An earlier version has run here without choosing, and other servers know these names.
-  // A directory without a cluster was prepared for a join.
+  // An earlier version has run here without choosing names, and other servers know the current ones. A directory
+  // without a cluster was prepared for a join.
   if (others.length > 0 || directory.meta.clusterId === "") {
     await directory.name(directory.meta);
     return;
@@ -343,7 +353,7 @@ export async function takeOverArchive(
   if (clusterId === "") {
     throw misconfigured(`the server of ${dataDir} has not joined a cluster yet`);
   }
-  // All entries of an only voter are committed, whatever its last fence says.
+  // All entries of a sole voter are committed, whatever its last fence says.
   const members = membersOf(log.hardState.configuration);
   if (members.every((member) => member.replicaId === replicaId)) log.setCommitIndex(log.lastIndex);
   const source = packSourceOf(data, () => Promise.resolve());
@@ -370,7 +380,7 @@ export async function create<T>(
     result = await fill(data);
     await data.log.close();
   } catch (error) {
-    // The part may have filled the disk. If it stays, the next restore deletes it.
+    // The partial log may have filled the disk. If this cleanup fails, the next restore deletes it.
     await data.log.close().catch(() => undefined);
     await data.directory.emptyLogs().catch(() => undefined);
     throw error;

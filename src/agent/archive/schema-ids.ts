@@ -46,7 +46,9 @@ export async function reserveLaterIds(options: SchemaIdOptions): Promise<boolean
   return (isDamaged || !isSame) && reserve(options, end.topics);
 }
 
-/** For entries that cannot be read. Below the feature level of schemas, they are taken to have none. */
+/**
+ * Reserves a schema id on behalf of unreadable entries. Below `SCHEMAS_LEVEL`, they are assumed to contain no schemas.
+ */
 export function reserveLostIds(options: SchemaIdOptions): Promise<boolean> {
   const { control, topics } = options.log;
   return control.featureLevel < SCHEMAS_LEVEL ? Promise.resolve(false) : reserve(options, topics);
@@ -80,10 +82,10 @@ function registryIn(topics: TopicTable): Partition | undefined {
     : undefined;
 }
 
-/** Reads the rows: their number is no bound for the highest id, because an import can state any. */
+/** Reads the registry's rows. Their count does not bound the highest id, because an import can specify any id. */
 async function highestId(options: SchemaIdOptions, latest: TopicTable): Promise<number> {
   const { plan, log, signal = new AbortController().signal } = options;
-  // These are two topics if the registry's was deleted after the target.
+  // These are two different topics if the registry's topic was deleted after the restore target.
   const registries = [log.topics, latest].flatMap((topics) => registryIn(topics) ?? []);
   if (registries.length === 0) return 0;
   const topicIds = [...new Set(registries.map(({ topicId }) => topicId))];

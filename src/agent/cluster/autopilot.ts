@@ -82,7 +82,10 @@ export class Autopilot {
       .some((each) => each.name === name && (each.status === "alive" || each.status === "leaving"));
   }
 
-  /** False also while another change of the configuration is in progress. */
+  /**
+   * Whether enough voters would remain without `gone`, with a majority of them in contact. False while another
+   * configuration change is in progress.
+   */
   #leavesMajority(gone: ConfigurationMember): boolean {
     const { replica, votersMin } = this.#deps;
     const { voters, votersOutgoing } = replica.status.configuration;

@@ -202,7 +202,7 @@ export class Bootstrapper {
     return { member, expect, hasState: hasState === 1 };
   }
 
-  /** The answer of a server; undefined after any error. */
+  /** The response of a server; undefined after any error. */
   async #call(
     to: ConfigurationMember,
     method: Parameters<PeerCalls["call"]>[1],

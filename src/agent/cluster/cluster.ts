@@ -37,7 +37,7 @@ export interface ClusterOptions {
   readonly fsyncRelaxed: boolean;
   /** Gets the reason why this server is not ready as a member of its cluster, or undefined. */
   readonly onReadiness: (reason: string | undefined) => void;
-  /** Repairs the log if no other server can. */
+  /** Supplies entries for a log repair if no other server can. */
   readonly lastSource?: EntrySource | undefined;
   readonly observer: Observer;
   readonly onFailure: (error: ProglogError) => void;
@@ -51,7 +51,7 @@ export interface ClusterOptions {
   readonly version?: string | undefined;
   /** No leader raises the log above this feature level while this server is a member. */
   readonly heldLevel?: number | undefined;
-  /** Absent: no rounds. */
+  /** Absent: compaction does not run. */
   readonly compaction?: CompactionOptions | undefined;
   readonly divergence?: ReplicaOptions["divergence"];
   readonly timing?: Partial<ReplicaTiming> | undefined;
@@ -64,7 +64,7 @@ type RewriteGroups = TotalRetentionOptions["rewriteGroups"];
 interface ReplicaParts {
   readonly servers: KnownServers;
   readonly links: Links;
-  /** Has the listener of `onRewriteGroups`. */
+  /** Holds the listener that `onRewriteGroups` sets. */
   readonly groups: { rewrite: RewriteGroups };
   readonly replica: Replica;
 }
@@ -105,7 +105,7 @@ export class Cluster {
     this.#metrics = parts.metrics;
   }
 
-  /** An only voter is the leader when this resolves. Other servers are connected as soon as gossip finds them. */
+  /** A sole voter is the leader when this resolves. Other servers are connected as soon as gossip finds them. */
   static async start(data: DataLog, options: ClusterOptions): Promise<Cluster> {
     const { observer, onReadiness, onRemoved } = options;
     const clock = options.ports?.clock ?? systemClock;
@@ -161,8 +161,8 @@ export class Cluster {
   }
 
   /**
-   * For a later part whose work waits for the replica, and may end only when that closes. `close` calls the listener
-   * before it closes the replica, and awaits its result afterwards.
+   * For a component that starts later, and whose work may be blocked until the replica closes. `close` calls the
+   * listener before it closes the replica, and awaits its result afterwards.
    */
   onClosing(listener: () => Promise<void>): void {
     this.#closingListeners.push(listener);
@@ -174,16 +174,16 @@ export class Cluster {
     this.replica.compaction.collect();
   }
 
-  /** Hands the leadership over. Stop the changes of the members first. */
+  /** Transfers the leadership. The caller must stop membership changes first. */
   async retire(): Promise<void> {
     this.readiness.close();
     await this.transfers.handOver();
   }
 
   /**
-   * Completes the calls of the other servers before the port closes. Each connected server may have some, whatever the
-   * role of this one was at `retire`: it can win an election while it stops, and a follower that has not yet heard of
-   * the new leader still forwards its appends to the old one.
+   * Completes the calls of the other servers before the port closes. Each connected server may have calls in flight,
+   * whatever this server's role was at `retire`: it can win an election while it stops, and a follower that has not yet
+   * heard of the new leader still forwards its appends to the old one.
    */
   drainPeers(): Promise<void> {
     return this.links.calls.announceStop(this.links.callers);

@@ -4,14 +4,14 @@ import type { Replica } from "#cluster/replica";
 import type { PeerCalls } from "#cluster/transport";
 import * as limits from "../limits.ts";
 
-/** What tells an entry from another one with the same index. Rewrites and erasures keep it. It is sent as JSON. */
+/** Distinguishes entries with the same index. Rewrites and erasures preserve these fields. Sent as JSON. */
 type Fingerprint = Pick<Entry, "index" | "term" | "appendedAt">;
 
 /**
  * Compares the last committed entry of a follower with that of each new leader.
  *
- * A server whose disk was reverted has forgotten its votes, so it can elect a second leader for a term. Raft then takes
- * different entries with the same index and term for equal, and only their times show the difference. Raft's core
+ * A server whose disk was reverted has forgotten its votes, so it can elect a second leader for a term. Raft then
+ * treats different entries with the same index and term as equal, and only their times show the difference. Raft's core
  * detects different terms, but only in some appends.
  */
 export class HistoryCheck {

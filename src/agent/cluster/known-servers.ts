@@ -27,7 +27,7 @@ export type OwnAddresses = Pick<ServerDescription, "rpcAddress" | "httpAddress">
 export class KnownServers {
   readonly #directory: Pick<DataDirectory, "meta">;
   readonly #fsyncRelaxed: boolean;
-  /** What gossip has reported last of each member, and whether its IP address was another one before. */
+  /** The last addresses that gossip has reported for each member, and whether its IP address has ever changed. */
   readonly #seen = new Map<string, { ip: string; rpcAddress: string; hasMoved: boolean }>();
   readonly #addressListeners: ((name: string) => void)[] = [];
   #membership: MembersSeen | undefined;
@@ -49,7 +49,7 @@ export class KnownServers {
     });
   }
 
-  /** Calls back when gossip reports the first address of a server, or another one. */
+  /** Calls back when gossip reports the first address of a server, or a changed address. */
   onAddress(listener: (name: string) => void): void {
     this.#addressListeners.push(listener);
   }
@@ -68,9 +68,9 @@ export class KnownServers {
   /**
    * The address to connect to. Throws if it is unknown.
    *
-   * DNS can give the former address of a restarted server for minutes, so the IP address in gossip is a second way to
-   * a server that announces a host name. It comes first only after it has changed: the name may lead through another
-   * network on purpose. Neither proves which server answers; the certificate and the hello do that.
+   * DNS can give the previous address of a restarted server for minutes, so the IP address in gossip is a second route
+   * to a server that announces a host name. The IP address is tried first only after it has changed: the name may lead
+   * through another network on purpose. Neither proves which server answers; the certificate and the hello do that.
    */
   addressOf({ name }: ConfigurationMember): PeerAddress {
     const seen = this.#seen.get(name);
@@ -95,7 +95,9 @@ export class KnownServers {
     };
   };
 
-  /** What the named server announces now; undefined if it has no such port, or is of a release without it. */
+  /**
+   * The address that the named server announces; undefined if it has no such port, or its release predates that port.
+   */
   clientAddressOf = (name: string, kind: ClientAddress): string | undefined =>
     this.#tagsOf(name)?.[TAG[kind]];
 

@@ -5,19 +5,19 @@ import type { Replica } from "#cluster/replica";
 import * as limits from "../limits.ts";
 
 /**
- * Transfers the leadership between the calls that only the leader can answer.
+ * Transfers the leadership while no leader-only call is running.
  *
- * Raft holds back appends during a transfer, and each append learns its outcome from the next leader's log. A command or
- * a call with delays takes several steps, and depends on the leader's memory. If the leadership ended between two steps,
- * its outcome would be unknown. So each attempt first waits for the running calls. New ones wait for its end, and then
- * find that another server leads before they have changed anything.
+ * Raft holds back appends during a transfer, and each append learns its outcome from the next leader's log. A command
+ * or a call with delays takes several steps, and depends on the leader's memory. If the leadership ended between two
+ * steps, its outcome would be unknown. So each attempt first waits for the running calls. New calls wait for the end of
+ * the attempt, and then find that another server leads before they have changed anything.
  */
 export class LeadershipTransfers {
   readonly #replica: Replica;
   readonly #clock: Clock;
   #runningCalls = 0;
   #idle: Deferred<void> | undefined;
-  /** Each resolves at the end of an attempt. */
+  /** One promise per running transfer attempt, resolved when the attempt ends. */
   readonly #attempts = new Set<Promise<void>>();
 
   constructor(replica: Replica, clock: Clock) {
@@ -25,7 +25,7 @@ export class LeadershipTransfers {
     this.#clock = clock;
   }
 
-  /** Runs a call outside of the attempts. It must check first that this server leads. */
+  /** Runs `call` once no transfer attempt is in progress. `call` must first check that this server still leads. */
   async admit<T>(call: () => Promise<T>, signal?: AbortSignal): Promise<T> {
     // The iterator also visits the attempts that begin meanwhile.
     for (const attempt of this.#attempts) await unlessAborted(attempt, signal);
@@ -38,8 +38,8 @@ export class LeadershipTransfers {
   }
 
   /**
-   * Transfers the leadership before this server ends, which is faster than an election. Gives up when no voter can take
-   * over, or after `limits.transferMsMax`.
+   * Transfers the leadership before this server shuts down, which is faster than an election. Gives up when no voter
+   * can take over, or after `limits.transferMsMax`.
    */
   async handOver(): Promise<void> {
     const endMs = this.#clock.monotonic() + limits.transferMsMax;
@@ -75,7 +75,7 @@ export class LeadershipTransfers {
   }
 
   /**
-   * Waits shortly if this is the name of a learner. Each server applies a promotion after its own write of the
+   * If `name` is a learner, waits briefly for its promotion. Each server applies a promotion after its own write of the
    * configuration, so a learner can report that it votes before its leader does.
    */
   async untilPromoted(name: string): Promise<void> {
@@ -91,7 +91,10 @@ export class LeadershipTransfers {
     return leader?.replicaId === replicaId ? undefined : leader;
   }
 
-  /** Appends wait during an attempt. So a silent voter gets none, and one that is behind only the first. */
+  /**
+   * Chooses the target of an attempt. Appends are blocked during an attempt, so a silent voter is never chosen, and a
+   * lagging voter only for the first attempt.
+   */
   #next(target: number | undefined, count: number): ConfigurationMember | undefined {
     const replica = this.#replica;
     if (!replica.isLeading) return undefined;
@@ -106,7 +109,8 @@ export class LeadershipTransfers {
     this.#attempts.add(ended.promise);
     try {
       if (this.#runningCalls > 0) {
-        // An erasure can take minutes, so it gets only half of the time. The next leader repeats it.
+        // An erasure can take minutes, so running calls get only half of the remaining time. The next leader repeats
+        // the erasure.
         const waitMs = (endMs - this.#clock.monotonic()) / 2;
         await within(this.#clock, waitMs, (this.#idle ??= new Deferred()).promise);
       }
@@ -136,7 +140,7 @@ export class LeadershipTransfers {
   }
 }
 
-/** The other voters that answer. Those that have caught up are first. */
+/** The other voters that are in contact, with the caught-up voters first. */
 function successors({
   members,
   status,

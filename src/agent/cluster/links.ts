@@ -68,7 +68,7 @@ export class Links {
   #admission: PeerAdmission | undefined;
   readonly #answerListeners: AnswerListener[] = [];
   #joining: Promise<void> | undefined;
-  /** What each server has said last about its program. */
+  /** The release that each server last announced, by replica id. */
   readonly #releases = new Map<number, ServerRelease>();
   readonly #ownRelease: ServerRelease;
 
@@ -136,7 +136,9 @@ export class Links {
     return isOwn ? this.#ownRelease : this.#releases.get(replicaId);
   }
 
-  /** The members that have not said yet that their version supports a feature level, or that hold the log below it. */
+  /**
+   * The members that have not yet announced that their version supports a feature level, or that hold the log below it.
+   */
   below(level: number): readonly OlderServer[] {
     const { meta } = this.#directory;
     const members = membersOf(this.#replica?.status.configuration ?? NO_MEMBERS);
@@ -279,7 +281,10 @@ function releaseIn({ featureLevelMax: supportedLevel, program }: PeerIdentity): 
   return { version, supportedLevel, ...(heldLevel < supportedLevel && { heldLevel }) };
 }
 
-/** Raft would take the entries of another cluster for its own wherever their terms agree. */
+/**
+ * Throws if the log was filled from another cluster's archive. Raft would mistake those entries for this cluster's
+ * wherever their terms match.
+ */
 async function checkPrepared(directory: DataDirectory, clusterId: string): Promise<void> {
   const owner = new TextDecoder().decode(await directory.readSmallFile(PREPARED_FOR_FILE));
   if (owner === clusterId) return;

@@ -1,4 +1,4 @@
-/** Starts what changes the members without an operator: it creates the cluster, adds new servers, and removes dead ones. */
+/** Starts the automatic membership changes: creating the cluster, adding new servers, and removing dead servers. */
 import type { Clock, Observer } from "#base";
 import { Autopilot } from "./autopilot.ts";
 import type { AutopilotOptions } from "./autopilot.ts";

@@ -9,7 +9,10 @@ type Limits = Pick<
   "retentionMs" | "retentionBytes" | "topicRetentionMs" | "topicRetentionBytes"
 >;
 
-/** Also warns once if `retention-ms` or `retention-bytes` looks like a mistake for these settings. */
+/**
+ * Also warns once if `retention-ms` or `retention-bytes` seems to be set in place of `topic-retention-ms` or
+ * `topic-retention-bytes`.
+ */
 export function configureNewTopics(replica: Replica, config: Limits, observer: Observer): void {
   const { retentionMs, retentionBytes, topicRetentionMs: ms, topicRetentionBytes: bytes } = config;
   let mustWarn = retentionMs + retentionBytes > 0 && ms + bytes === 0;

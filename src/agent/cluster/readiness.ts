@@ -20,14 +20,15 @@ type WatchedReplica = Pick<
 >;
 
 /**
- * Decides whether this server is ready, and whether it answers reads.
+ * Decides whether this server is ready, and whether it serves reads.
  *
  * It is ready if it is a member, knows the leader, and has what that leader has committed. Heartbeats do not carry the
  * leader's commit index, so a follower finds its lag with one read barrier after another.
  *
- * A server that is not ready still answers reads during an election, and a voter does so without a majority. It refuses
- * them if it has no cluster, has not caught up since its start, or is behind its leader. It always refuses them while
- * its topics lack damaged entries: an old state of the log is of use without a majority, but one that never existed is not.
+ * A server that is not ready still serves reads during an election, and a voter does so without a majority. It rejects
+ * reads if it has no cluster, has not caught up since its start, or is behind its leader. It always rejects reads while
+ * its topics lack damaged entries: an old state of the log is useful without a majority, but a state that never existed
+ * is not.
  *
  * A follower that hears its leader, but gets no barrier confirmed, counts as behind: its own messages may be blocked.
  *
@@ -41,19 +42,22 @@ export class ClusterReadiness {
   readonly #onChange: (reason: string | undefined) => void;
   readonly #dismissalListeners: ((error: ProglogError) => void)[] = [];
   #refusal: string | undefined;
-  /** A barrier has passed in time since the last time without a leader. */
+  /** Whether a read barrier has completed in time since this server was last without a leader. */
   #isCaughtUp = false;
-  /** The last barrier that the leader confirmed has not passed in time, or there was none yet. */
+  /** Whether the last read barrier that the leader confirmed was too slow to complete, or none has completed yet. */
   #isBehind = true;
   #barrier: { readonly leader: number; isConfirmed: boolean; lagMs: number } | undefined;
   #leaderlessMs = 0;
-  /** For how long it has refused reads or been cut off. */
+  /** How long this server has been rejecting reads or cut off. */
   #unservedMs = 0;
   #hasServed = false;
   #onOutage: ((isOutage: boolean) => void) | undefined;
   #cancelTick: (() => void) | undefined;
 
-  /** `onChange` gets the reason why the server is not ready, or undefined; at once and after each change. */
+  /**
+   * `onChange` gets the reason why the server is not ready, or undefined. It is called immediately, and after each
+   * change.
+   */
   constructor(
     replica: WatchedReplica,
     onChange: (reason: string | undefined) => void,
@@ -66,7 +70,10 @@ export class ClusterReadiness {
     this.#changed();
   }
 
-  /** Why this server answers no reads of records, offsets and topics now; undefined if it answers them. */
+  /**
+   * The error with which this server currently rejects reads of records, offsets and topics; undefined if it serves
+   * them.
+   */
   get readRefusal(): ProglogError | undefined {
     if (this.#refusal === undefined) return undefined;
     // With `notAppended`, the clients of all releases avoid this server for a while.
@@ -75,17 +82,20 @@ export class ClusterReadiness {
     });
   }
 
-  /** Whether it has known no leader for longer than an election takes. The other servers may have one. */
+  /** Whether this server has known no leader for longer than an election takes. The other servers may have one. */
   get isCutOff(): boolean {
     return this.#leaderlessMs >= limits.leaderlessReadsAfterMs;
   }
 
-  /** Whether it has refused reads or been cut off since its start, or for `outOfServiceAfterMs`. */
+  /** Whether this server has rejected reads or been cut off since its start, or for `outOfServiceAfterMs`. */
   get isOutOfService(): boolean {
     return !this.#hasServed || this.#unservedMs >= limits.outOfServiceAfterMs;
   }
 
-  /** Calls back at each tick and change, with whether it has refused reads or been cut off for `outOfServiceAfterMs`. */
+  /**
+   * Calls back at each tick and change, with whether this server has rejected reads or been cut off for
+   * `outOfServiceAfterMs`.
+   */
   watchOutage(listener: (isOutage: boolean) => void): void {
     this.#onOutage = listener;
   }
@@ -150,7 +160,7 @@ export class ClusterReadiness {
     if (leader === 0) this.#leaderlessMs += limits.readinessTickMs;
     this.#unservedMs += limits.readinessTickMs;
     const barrier = this.#barrier;
-    // The leader may have died right after it confirmed the barrier, and an election is no lag.
+    // The leader may have died right after it confirmed the barrier, and an election does not count as lag.
     if (barrier?.isConfirmed === true && leader !== 0) barrier.lagMs += limits.readinessTickMs;
     if (!isLeader && barrier !== undefined && barrier.lagMs >= limits.readLagMsMax) {
       [this.#isCaughtUp, this.#isBehind] = [false, true];
@@ -158,7 +168,7 @@ export class ClusterReadiness {
     const reason = this.#update();
     const follows = (reason === undefined || reason === INCOMPLETE) && !isLeader;
     if (reason === CATCHING_UP || follows) void this.#passBarrier();
-    // Also at later ticks, because streams that were reading old records reach the end later.
+    // Dismiss reads at every tick, because streams that were reading old records reach the end of the log later.
     const refusal = this.readRefusal;
     if (refusal !== undefined) this.#dismissReads(refusal);
     else if (leader === 0 && this.#leaderlessMs % limits.leaderlessWaitMsMax === 0) {
@@ -175,7 +185,8 @@ export class ClusterReadiness {
   /** A linearizable read waits for exactly the entries that this server lacks. */
   async #passBarrier(): Promise<void> {
     const { leader } = this.#replica.status;
-    // A question to a former leader is repeated only after an election timeout.
+    // Replace an unconfirmed barrier after a leader change: a request to the previous leader is retried only after an
+    // election timeout.
     if (this.#barrier?.isConfirmed === true || this.#barrier?.leader === leader) return;
     const barrier = { leader, isConfirmed: false, lagMs: 0 };
     this.#barrier = barrier;
@@ -190,7 +201,7 @@ export class ClusterReadiness {
     } finally {
       if (this.#barrier === barrier) this.#barrier = undefined;
     }
-    // The present barrier decides.
+    // A newer barrier has replaced this one, and its result decides.
     if (this.#barrier !== undefined) return;
     // After a long wait, the leader is ahead again by what it has committed meanwhile.
     if (barrier.lagMs < limits.readLagMsMax) [this.#isCaughtUp, this.#isBehind] = [true, false];

@@ -56,7 +56,7 @@ export class Reconciler {
   /** Checks soon whether a server can be added or promoted. */
   look(): void {
     if (!this.#deps.replica.isLeading) return;
-    // What a step does can lead back here. If that woke the loop, a rejected server could be tried without a pause.
+    // A step can itself trigger `look`. If that woke the loop, a rejected server could be retried without a pause.
     if (this.#loop.isStepping) this.#loop.start(limits.reconcileIntervalMs);
     else this.#loop.wake();
   }

@@ -64,7 +64,10 @@ export class Removals {
     if (isTold && !this.#isMemberDespite(replicaId)) this.#reportOwnRemoval(REMOVED);
   }
 
-  /** A leader has all committed entries. An only voter without them has an old copy of its disk, and no other voter notices. */
+  /**
+   * A leader has all committed entries. A sole voter that lacks some is running on an old copy of its disk, and there
+   * is no other voter to notice.
+   */
   #isOldDisk(committedIndex: number): boolean {
     const { configuration, lastIndex } = this.#deps.replica.status;
     const { voters, votersOutgoing } = configuration;
@@ -96,7 +99,7 @@ export class Removals {
     }
   }
 
-  /** Only a hello is checked, so these servers must connect again. */
+  /** Membership is checked only at the hello, so unchecked servers must reconnect. */
   #cutUnchecked(): void {
     for (const replicaId of this.#unchecked) {
       this.#unchecked.delete(replicaId);
@@ -140,8 +143,9 @@ function remember(ids: Set<number>, replicaId: number): void {
 }
 
 /**
- * The answer to an operator who removes the server that receives the command. This server forwards the command to the
- * leader, and is disconnected before the answer arrives. Instead it learns that it was removed, and answers before it ends.
+ * The response to an operator who removes the server that receives the command. This server forwards the command to the
+ * leader, and is disconnected before the leader's response arrives. Instead it learns that it was removed, and responds
+ * before it exits.
  */
 export class OwnRemoval {
   readonly #clock: Clock;

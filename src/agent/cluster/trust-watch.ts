@@ -112,7 +112,7 @@ export class TrustWatch {
   }
 }
 
-/** After a reset, the other server would warn of an aborted handshake. */
+/** Ends the connection without a TCP reset, which the other server would log as an aborted handshake. */
 function closeGracefully(socket: TLSSocket): void {
   const timer = setTimeout(() => socket.destroy(), baseLimits.handshakeTimeoutMs).unref();
   socket.once("close", () => clearTimeout(timer));

@@ -164,7 +164,7 @@ async function readConfigFile(file: string): Promise<unknown> {
     if (file.toLowerCase().endsWith(".json")) return JSON.parse(text);
     // Loaded only if there is such a file, to start faster.
     const { parse } = await import("yaml");
-    // Its warnings would print lines of the file, which may be secret, on standard error.
+    // The parser's warnings would print lines of the file, which may be secret, on standard error.
     return parse(text, { logLevel: "error" });
   } catch (cause) {
     throw misconfigured(`${name}: ${withoutExcerpt(ProglogError.from(cause).message)}`);
@@ -220,7 +220,7 @@ function isServiceLink(variable: string, value: string): boolean {
   return variable.endsWith("_PORT") && /^(?:tcp|udp|sctp):\/\//.test(value);
 }
 
-/** For values by the names of their settings. `spell` gives a name as the user writes it. */
+/** Collects values that are keyed by setting name. `spell` gives a name as the user writes it. */
 function takeNamed(named: object, spell: (name: string) => string, gathered: Gathered): void {
   for (const [name, value] of Object.entries(named) as [SettingName, unknown][]) {
     if (value === undefined) continue;

@@ -42,13 +42,13 @@ export interface AgentConfig {
   readonly kafkaTopicRetentionBytes: number;
   /** In milliseconds. */
   readonly kafkaGroupDelay: number;
-  /** What Kafka's clients may ask for, in milliseconds. */
+  /** The timeouts that Kafka clients may request, in milliseconds. */
   readonly kafkaSessionTimeoutMin: number;
   readonly kafkaSessionTimeoutMax: number;
   readonly kafkaTransactionTimeoutMax: number;
   /** Empty: Kafka's clients need no password. */
   readonly kafkaUsersFile: string;
-  /** Accept those users on the ports for HTTP and gRPC too. */
+  /** Accept the users of `kafkaUsersFile` on the ports for HTTP and gRPC too. */
   readonly basicAuth: boolean;
   /** Accept passwords in clear text beyond loopback. */
   readonly insecurePasswords: boolean;
@@ -58,7 +58,7 @@ export interface AgentConfig {
   /** Host names in lower case, without port; `*` accepts all. */
   readonly httpAllowHost: readonly string[];
   readonly insecure: boolean;
-  /** PEM files for connections of clients: certificate, key, and the authorities that sign clients. Empty: none. */
+  /** PEM files for client connections: certificate, key, and the CAs for client certificates. Empty: none. */
   readonly serverTlsCertFile: string;
   readonly serverTlsKeyFile: string;
   readonly serverTlsCaFile: string;
@@ -99,13 +99,13 @@ export interface AgentConfig {
   readonly serfRpcAuth: string;
   readonly fsync: "always" | "relaxed";
   readonly segmentBytes: number;
-  /** Of the topic `default`. 0: no limit, for both. */
+  /** The retention of the topic `default`. 0: no limit, for both. */
   readonly retentionBytes: number;
   readonly retentionMs: number;
   /** The defaults for new topics. 0: no limit, for both. */
   readonly topicRetentionMs: number;
   readonly topicRetentionBytes: number;
-  /** Of all topics together. 0: no limit. */
+  /** The size limit of all topics together. 0: no limit. */
   readonly retentionTotalBytes: number;
   /** 0: off. */
   readonly scrubBytesPerSecond: number;
@@ -127,11 +127,11 @@ export interface AgentConfig {
   readonly archiveInterval: number;
   readonly archiveRetention: number;
   readonly archiveRestore: boolean;
-  /** Empty: as the variables of AWS say. */
+  /** Empty: taken from the AWS environment variables. */
   readonly archiveEndpoint: string;
   readonly archiveRegion: string;
   readonly archiveCredentials: "env" | "aws";
-  /** `default`: as the bucket is set. */
+  /** `default`: the bucket's own setting applies. */
   readonly archiveEncryption: "default" | "AES256" | "aws:kms" | "aws:kms:dsse";
   readonly archiveKmsKey: string;
   /** 0: the whole log stays on the disk. */

@@ -64,7 +64,7 @@ export function count(max: number): ValueSchema<number> {
   );
 }
 
-/** It can be the level of a later release, so that the setting can stay when a server goes back from that. */
+/** Accepts the levels of later releases too, so that the setting can stay in place after a downgrade. */
 export const featureLevel: ValueSchema<number> = value("a feature level, like 5", (given) =>
   given === "" ? FEATURE_LEVEL_MAX : between(0, 2 ** 32 - 1, wholeNumber(given)),
 );
@@ -107,7 +107,7 @@ export const optionalPort: ValueSchema<number | "auto"> = value(
   (given) => (given === "auto" ? given : readPort(given)),
 );
 
-/** The same for Kafka's clients, or `if-free` for their usual port. */
+/** Like `optionalPort`, and also `if-free` for the standard Kafka port. */
 export const kafkaPort: ValueSchema<number | "auto" | "if-free"> = value(
   "a port (0 to 65535), auto or if-free",
   (given) => (given === "auto" || given === "if-free" ? given : readPort(given)),

@@ -14,7 +14,7 @@ import type { OffsetRange, PartitionRecords } from "#storage/log";
 import type { Replica } from "#cluster/replica";
 import * as limits from "./limits.ts";
 
-/** A batch takes as long as this number of bytes, beside its records. */
+/** The fixed cost of scanning a batch, expressed as an equivalent number of record bytes. */
 const BATCH_WORK_BYTES = 1_024;
 
 const decompressions = new Semaphore(limits.searchedBatchesMax);
@@ -30,8 +30,8 @@ export class Batches {
   }
 
   /**
-   * The batches of a range, as far as retention leaves them. Offsets that cannot be read are passed to
-   * `onUnreadable`, with an error that names them.
+   * The batches of a range that retention has not deleted. Offsets that cannot be read are passed to `onUnreadable`,
+   * with an error that names them.
    */
   async *read(
     records: PartitionRecords,
@@ -80,7 +80,7 @@ export class Batches {
     }
   }
 
-  /** Passes each record of a batch to `visit`. Rejects like `inflateBatch`, before the first one. */
+  /** Passes each record of a batch to `visit`. Rejects like `inflateBatch`, before the first record is visited. */
   async visit(batch: Uint8Array, visit: (record: RecordCursor) => void): Promise<void> {
     const visitAll = async (): Promise<void> => {
       const cursor = await openBatch(batch);

@@ -129,7 +129,7 @@ export type ErasedConsumers = Pick<Consumers, "rewrite" | "settle">;
 
 export interface EraserDeps extends Omit<SearchDeps, "signal" | "errorless"> {
   readonly clock: Clock;
-  /** Whether topics can have different administrators, who must leave ranges of erased records to each other. */
+  /** Whether topics can have different administrators, so that each is limited to a share of the erased ranges. */
   readonly hasShares: boolean;
   readonly consumers: ErasedConsumers;
 }
@@ -197,9 +197,9 @@ export class Eraser {
   }
 
   /**
-   * Appends the tombstones of an erasure by offset, and resolves with their number. Content must go even
-   * if they fail, so a failure only adds a sentence to `problems`. The keys are read without a timeout,
-   * because the erasure takes them away. The tombstones can also be appended after it.
+   * Appends the tombstones of an erasure by offset, and resolves with their number. Content must be erased even if the
+   * tombstones fail, so a failure only adds a sentence to `problems`. The keys are read without a timeout, because the
+   * erasure destroys them. The tombstones can also be appended after the erasure.
    */
   async #preventRevival(
     partition: Partition,
@@ -232,8 +232,8 @@ export class Eraser {
   }
 
   /**
-   * Whether a table of a topic without compaction may get a former value back: a record of the range has
-   * a key, and records precede the range. To know it, the whole topic would have to be read.
+   * Whether the erasure may revive a key's previous value in a table over an uncompacted topic: a record of the range
+   * has a key, and records precede the range. To be certain, the whole topic would have to be read.
    */
   async #hasKeyAfterOthers(of: TopicPartition, range: OffsetRange): Promise<boolean> {
     const { replica, signal } = this.#deps;
@@ -269,7 +269,7 @@ export class Eraser {
       const delayed = await this.#eraseDelayed(topic, topicId, key, administers);
       await search.searchReadable();
       await search.searchRemoved(topicId);
-      // Before the tombstones, so that a refused erasure does not delete the key from tables.
+      // Check capacity before appending the tombstones, so that a rejected erasure does not delete the key from tables.
       await this.#makeRoom(topicId, search.found.count, administers);
       const tombstones = await this.#appendKeyTombstones(topicId, key, search.readable.all);
       // Finds the tombstones, which have the key too. They are not counted as records.
@@ -287,9 +287,9 @@ export class Eraser {
       };
       await erase(search);
       try {
-        // A consumer may have copied a record into a dead letter just before its erasure. When the
-        // consumers have settled, that letter is committed. It can also have got a letter of its own,
-        // so the search is repeated until it finds nothing.
+        // A consumer may have copied a record into a dead letter just before its erasure. When the consumers have
+        // settled, that dead letter is committed. It may itself have been dead-lettered, so the search is repeated
+        // until it finds nothing.
         for (let searches = 1; ; searches++) {
           for (const problem of await this.#settleConsumers()) problems.add(problem);
           const sought = this.#soughtFor(topic, topicId, key);
@@ -379,7 +379,8 @@ export class Eraser {
       kind: "key",
       delayedId,
       topicIds: [topicId, ...derived.map(({ id }) => id)].concat(delayedId ?? []),
-      // A letter of a letter names the topic of the first letter as its origin, which may be deleted.
+      // If a dead letter is itself dead-lettered, its origin is the first dead-letter topic, which may have been
+      // deleted.
       names: [
         topic,
         ...derived.flatMap(({ name }) => {
@@ -392,9 +393,9 @@ export class Eraser {
   }
 
   /**
-   * Appends a tombstone to each compacted partition with the key, and resolves with their number. They
-   * are erased too, and nothing waits for readers. A reader at the end of the topic usually gets them first,
-   * and so forgets the key. A later one gets a record without a key.
+   * Appends a tombstone to each compacted partition with the key, and resolves with their number. They are erased too,
+   * and nothing waits for readers. A reader at the end of the topic usually gets them first, and so forgets the key. A
+   * later reader gets a record without a key.
    */
   async #appendKeyTombstones(
     topicId: number,
@@ -427,7 +428,7 @@ export class Eraser {
       : undefined;
   }
 
-  /** Resolves with the problem, if there is one. */
+  /** Waits for the consumers to settle. Resolves with a message for the operator if that fails. */
   async #settleConsumers(): Promise<readonly string[]> {
     try {
       if (this.#stateId !== undefined) await this.#deps.consumers.settle();
@@ -459,7 +460,7 @@ export class Eraser {
     };
     const next: ErrorSearch = this.#errorSearches.get(topic) ?? {
       archiveFromIndex,
-      // `eraseKey` holds the lock of the topic, so this is another one. No topic has spaces in its name.
+      // `eraseKey` holds the lock of the topic, so this uses a separate lock. No topic has spaces in its name.
       problems: this.#exclusively(`errors of ${topic}`, run),
     };
     this.#errorSearches.set(topic, next);
@@ -482,7 +483,8 @@ export class Eraser {
     const search = new Search(this.#deps, { kind: "errors", topicIds: [stateId], sourceIds });
     await search.searchReadable();
     await search.searchRemoved(archiveFromIndex);
-    // The ranges are caused by the topic, but will count for the state, so both shares must have room.
+    // The ranges are caused by the topic, but will count against the consumer state topic, so both shares must have
+    // capacity.
     for (const id of [topicId, stateId]) await this.#makeRoom(id, search.found.count);
     const end = search.found.all.at(-1)?.to ?? 0;
     const state = replica.topicTable.partition({ topicId: stateId, partition: 0 });

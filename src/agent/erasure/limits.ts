@@ -1,28 +1,34 @@
 const MiB = 1024 * 1024;
 
-/** One read of a search. */
+/** The size of each log read during a search for records to erase. */
 export const searchReadBytes: number = MiB;
-/** A search lets other work run after it has looked at so many bytes. */
+/** A search yields to the event loop after scanning this many bytes. */
 export const searchStepBytes: number = MiB / 4;
 /** The decompressed batches that all searches together hold at a time. Further searches wait. */
 export const searchedBatchesMax = 2;
-/** The erasures of a topic run one after another, and so many can wait. */
+/** The erasures that may be queued for one topic. They run one at a time. */
 export const waitingErasuresMax = 1_000;
-/** The disks, archives and ranges that an answer names as not searched. */
+/** The number of unsearched disks, archives and ranges that an erasure's response lists. */
 export const problemsShownMax = 20;
-/** Each search for further dead letters follows one that found some: letters can have letters. */
+/**
+ * The search for dead letters is repeated while it finds some, because a dead letter can itself be dead-lettered. This
+ * limits the repetitions, and also those of the search for delayed records.
+ */
 export const letterSearchesMax = 8;
-/** The ranges without errors that a server remembers of the state of consumers. Later ones are read again. */
+/**
+ * The offset ranges of the archived consumer state that a server remembers as containing no errors. Ranges beyond this
+ * limit are read again by each search.
+ */
 export const errorlessRangesMax = 50_000;
-/** The keys of the records that one erasure by offset names in a compacted topic. */
+/** The total size of the distinct keys that one erasure by offset collects in a compacted topic. */
 export const erasedKeysBytesMax: number = 64 * MiB;
-/** The keys in one batch of tombstones, unless a single one is larger. */
+/** The total size of the keys in one batch of tombstones. A single key may exceed it. */
 export const tombstoneBatchBytes: number = MiB / 4;
-/** An append of tombstones is repeated if other records have come first. */
+/** An append of tombstones is retried if another record has taken its expected offset. */
 export const tombstoneAttemptsMax = 8;
-/** From the second attempt on, the appends of clients to the partition wait, at most for this time. */
+/** From the second attempt on, client appends to the partition are paused, for at most this long. */
 export const tombstoneHoldMsMax = 1_000;
 /** After this time, records are erased although their tombstones are not appended yet. Clients of 0.3.0 wait 30 s. */
 export const tombstonesWaitMsMax = 20_000;
-/** An erasure by offset waits for this long until the errors of consumers are erased too. */
+/** How long an erasure by offset waits for the consumers' stored errors to be erased too, before it responds. */
 export const errorsWaitMsMax = 5_000;

@@ -12,9 +12,15 @@ interface Table {
 
 const OWN = "own";
 
-/** The log does not store who has erased a range, so a client answers for all topics that it may administer. */
+/**
+ * The log does not store which client erased a range, so a client is charged for the ranges of all topics that it may
+ * administer.
+ */
 export class RangeShares {
-  /** Ranges outlast their topic, so deleting it must not free the share. Only this server knows these names. */
+  /**
+   * Topic names by id. Erased ranges outlast their topic, so deleting the topic must not free the share. Only this
+   * server knows these names.
+   */
   readonly #names = new Map<number, string>();
 
   /** Throws `RESOURCE_EXHAUSTED` unless the share has room for `more` ranges in a topic. */
@@ -27,7 +33,7 @@ export class RangeShares {
     for (const id of this.#names.keys()) {
       if (!counts.has(id) && table.withId(id) === undefined) this.#names.delete(id);
     }
-    // An administrator of the cluster has the share of the one topic. Otherwise, other teams could use it up.
+    // A cluster administrator is charged only for this topic. Otherwise, other teams could use up that share.
     const isOwn = administers?.(DEFAULT_TOPIC) === false ? administers : () => false;
     const quota = new Quota(logLimits.erasedRangesMax);
     for (const [id, count] of counts) {

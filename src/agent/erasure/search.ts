@@ -37,8 +37,8 @@ export interface SearchDeps {
   /** Undefined without a continuous archive. */
   readonly archive: ArchiveSearch | undefined;
   /**
-   * The batches in the archive's state of consumers that have no error. The state lies between the records of
-   * all topics, so a server reads these only once.
+   * The archived batches of the consumer state that contain no error. That state is interleaved with the records of all
+   * topics, so a server reads these batches only once.
    */
   readonly errorless: Erasures;
   readonly observer: Observer;
@@ -55,7 +55,7 @@ interface PeerAnswer {
 export class Search {
   /** The sought records that are not erased yet. */
   readonly found: Erasures = new Erasures();
-  /** Those among them that are neither deleted nor compacted away. */
+  /** The records in `found` that are neither deleted nor compacted away. */
   readonly readable: Erasures = new Erasures();
   /** What could not be searched, as sentences for the operator. */
   readonly problems: Set<string> = new Set();
@@ -85,8 +85,8 @@ export class Search {
     const sought = parseBoundedJson(Buffer.from(payload).toString()) as { readonly kind: string };
     if (sought.kind !== "key" && sought.kind !== "errors")
       throw new ProglogError("UNKNOWN_METHOD", "this version does not know that kind of search");
-    // The leader has not searched the records that it knows to be removed. This server finds them only
-    // if it knows that too.
+    // The leader's search of readable records has skipped those that it knows to be removed. This server finds them
+    // only once it has applied the same removals.
     await deps.replica.readBarrier(deps.signal);
     const search = new Search(deps, sought as Sought);
     await search.#searchDisk();
@@ -97,7 +97,9 @@ export class Search {
     return Buffer.from(JSON.stringify(answer));
   }
 
-  /** Searches what readers can get, with open and aborted transactions. A further call continues. */
+  /**
+   * Searches the readable records, including open and aborted transactions. A later call resumes where this one ended.
+   */
   async searchReadable(topicIds: readonly number[] = this.#sought.topicIds): Promise<void> {
     /** The high watermark of each unfinished partition at its first read. */
     const ends = new Map<PartitionId, number | undefined>(
@@ -153,15 +155,16 @@ export class Search {
     });
     await this.#searchDisk();
     const ranges = removed.flatMap((range) => without(range, this.#seen));
-    // No table remembers a deleted topic of dead letters, so any disk or object can have some.
+    // Deleted dead-letter topics are not tracked, so any disk or archive object may still have their records.
     const seeksLetters = this.#sought.kind === "key" && replica.levels.current >= CONSUMERS_LEVEL;
     if (ranges.length === 0 && !seeksLetters) return;
-    // If this disk has lost nothing, the others cannot have more, and their absence is no problem.
+    // If this disk still has every record, other servers cannot have more, so it does not matter if they are
+    // unreachable.
     const [firstId = 0] = this.#sought.topicIds;
     this.#isDiskComplete =
       ranges.length === 0 &&
       replica.log.retention.reclaimStatus.reclaimedBytes === 0 &&
-      // The sizes do not show every merge, and a piece has never had the skipped records.
+      // The sizes do not show every merge, and a sparse snapshot never contained the skipped records.
       replica.levels.current < SPARSE_LEVEL &&
       replica.log.tiering.status.coldSegments === 0 &&
       this.#deps.log.entries.firstIndex <= Math.max(1, firstId);
@@ -280,7 +283,8 @@ export class Search {
         if (last?.to === offset) last.to += 1;
         else ranges.push({ from: offset, to: offset + 1 });
       });
-      // An erasure cannot be taken back, and each server must be able to compress the rest again.
+      // Try the erasure in memory: it is irreversible, and every server must be able to recompress the rest of the
+      // batch.
       if (ranges.length > 0 && isCompressed(batch)) await eraseRecords(batch, ranges);
     } catch (error) {
       if (!isUnreadable(error)) throw error;

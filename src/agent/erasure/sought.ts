@@ -11,9 +11,9 @@ export type Sought =
   | {
       readonly kind: "key";
       readonly topicIds: readonly number[];
-      /** The names that letters can have as their origin; that of the first topic is first. */
+      /** The topic names that a dead letter can have as its origin, beginning with the name of the first topic. */
       readonly names: readonly string[];
-      /** Among `topicIds`, that of the delayed records. */
+      /** The id of the topic that stores the delayed records. It is also in `topicIds`. */
       readonly delayedId?: number | undefined;
       /** In base64. */
       readonly key: string;
@@ -25,7 +25,10 @@ export type Sought =
       readonly sourceIds: readonly number[];
     };
 
-/** Whether a derived topic with this name can have sought letters. A name of the largest length can be shortened. */
+/**
+ * Whether a derived topic with this name can have sought dead letters. A name of the maximum length may have been
+ * truncated.
+ */
 export function mayHaveLetters(sought: Sought, name: string): boolean {
   if (sought.kind !== "key") return false;
   return name.length === limits.topicNameCharsMax || name.startsWith(`${sought.names[0]}.`);
@@ -59,7 +62,7 @@ export function testsOf(
   const isOrigin = (name: string): boolean =>
     sought.names.includes(name) ||
     (table.named(name) === undefined && sourcesOf(name).includes(topic));
-  // Clients can append to a topic of letters too, and two sources can share one.
+  // Check the origin: clients can append to a dead-letter topic too, and two source topics can share one.
   const isLetter: RecordTest = (record) => {
     const isKeyless = record.keyStart < 0;
     if (record.headerCount === 0 || !(isKeyless || hasKey(record))) return false;

@@ -1,6 +1,6 @@
 /**
- * In a compacted topic, erasing the last record of a key would make its former value the current one.
- * A tombstone prevents that. It comes before the erasure, so a failure between the two revives nothing.
+ * In a compacted topic, erasing the last record of a key would make its previous value the current one. A tombstone
+ * prevents that. It is appended before the erasure, so a failure between the two revives nothing.
  */
 import { encodeBatch, isTransactionalBatch, ProglogError } from "#base";
 import type { AppendStream, Clock, RecordCursor, RecordInput } from "#base";
@@ -17,7 +17,7 @@ export interface TombstonesDeps {
   readonly signal: AbortSignal;
 }
 
-/** The last record of a key in one partition, among those that stay. */
+/** The last record of a key in one partition, among the records that are not being erased. */
 interface Last {
   readonly offset: number;
   readonly timestampMs: number;
@@ -26,14 +26,14 @@ interface Last {
 
 /** A key of the records to erase. */
 interface Key {
-  /** Its last record among them. */
+  /** The key's last record in the erased range. */
   erased: Omit<Last, "hasValue">;
   readonly staying: Map<Partition, Last>;
-  /** A transaction has a record of it, and may still be open. */
+  /** Whether a transaction that may still be open has a record with this key. */
   isPending: boolean;
 }
 
-/** Appends one batch of tombstones. `stream` passes a hold. */
+/** Appends one batch of tombstones. `stream` lets the append bypass a hold on the partition. */
 export async function appendTombstones(
   { replica, clock }: TombstonesDeps,
   { topic, partition }: Partition,
@@ -52,15 +52,15 @@ export async function appendTombstones(
 
 /** The tombstones for one erasure by offset. */
 export class Tombstones {
-  /** Those that are committed. */
+  /** The number of committed tombstones. */
   count = 0;
-  /** The keys that get none, because an open transaction may give them a newer value. */
+  /** The number of keys that get no tombstone, because an open transaction may give them a newer value. */
   pendingKeys = 0;
   readonly #deps: TombstonesDeps;
   readonly #erasedIn: Partition;
   readonly #range: OffsetRange;
   readonly #batches: Batches;
-  /** By their bytes in Latin-1. */
+  /** Indexed by the key's bytes, decoded as Latin-1. */
   readonly #keys = new Map<string, Key>();
   #keysBytes = 0;
   /** For each partition, the offset below which all records are final and were read. */
@@ -80,19 +80,22 @@ export class Tombstones {
     });
   }
 
-  /** A key that has moved needs one in each partition with a value of it. */
+  /**
+   * Appends the tombstones. A key that has moved between partitions needs one in each partition that has a value for
+   * it.
+   */
   async append(): Promise<void> {
     if (this.#keys.size === 0) return;
     const { partitions } = this.#erasedIn.topic;
     for (const partition of partitions) await this.#catchUp(partition);
-    // The tombstones themselves would look like later records.
+    // Filter the keys before any append, because the tombstones themselves would look like later records.
     for (const [name, key] of this.#keys) if (!this.#isCurrent(key)) this.#keys.delete(name);
     for (const partition of partitions) {
       while (this.#revivedIn(partition).length > 0) await this.#appendSome(partition);
     }
   }
 
-  /** A tombstone must not delete a value that a client has just appended, so it states its offset. */
+  /** A tombstone must not delete a value that a client has just appended, so the append sets `expectedOffset`. */
   async #appendSome(partition: Partition): Promise<void> {
     const { replica, clock } = this.#deps;
     const stream: AppendStream = {};
@@ -102,7 +105,8 @@ export class Tombstones {
       for (let attempt = 0; attempt < limits.tombstoneAttemptsMax; attempt++) {
         const expectedOffset = await this.#catchUp(partition);
         this.#dropPending(partition);
-        // Tables order partitions by time, so a newer value in another one must stay the newer record.
+        // Tables compare records of different partitions by timestamp. The tombstone takes the erased record's
+        // timestamp, so that a newer value in another partition still wins.
         const tombstones = this.#revivedIn(partition).map((name) => ({
           key: Buffer.from(name, "latin1"),
           timestampMs: Math.max(0, this.#keys.get(name)?.erased.timestampMs ?? 0),
@@ -136,7 +140,10 @@ export class Tombstones {
     }
   }
 
-  /** As tables decide it: by offset within a partition, and by time between partitions. */
+  /**
+   * Whether the erased record is the key's latest, in the order that tables use: by offset within a partition, and by
+   * timestamp between partitions.
+   */
   #isCurrent({ erased, staying }: Key): boolean {
     return [...staying].every(([partition, last]) =>
       partition === this.#erasedIn
@@ -145,7 +152,7 @@ export class Tombstones {
     );
   }
 
-  /** The keys whose former value is in a partition, as far as they fit into a batch. */
+  /** The keys that have a previous value in the partition, as many as fit into one batch. */
   #revivedIn(partition: Partition): string[] {
     const names: string[] = [];
     let bytes = 0;
@@ -171,7 +178,7 @@ export class Tombstones {
       const hasValue = record.valueStart >= 0;
       if (!isFinal) key.isPending = true;
       else if (offset <= (key.staying.get(partition)?.offset ?? -1)) return;
-      // A client has given it a new value meanwhile.
+      // A client has given the key a new value meanwhile.
       else if (from !== undefined && hasValue) this.#keys.delete(name);
       else key.staying.set(partition, { offset, timestampMs, hasValue });
     });
@@ -190,8 +197,8 @@ export class Tombstones {
   }
 
   /**
-   * Visits the records with a key that are not aborted. Those of transactions behind the stable offset
-   * are not final. Batches that cannot be read are left out, because no table gets past them.
+   * Visits the records with a key that are not aborted. Transactional records from the stable offset on are not final.
+   * Batches that cannot be read are left out, because no table gets past them.
    */
   async #read(
     partition: Partition,

@@ -1,4 +1,4 @@
-/** The method of operators that gives up lost cold records. `storage/log/tiering/salvage.ts` does the work. */
+/** The admin method that gives up lost cold records. `storage/log/tiering/salvage.ts` does the work. */
 import type { ControlRequest } from "#api/methods";
 import { invalid, ProglogError, sourcesOf, SPARSE_LEVEL } from "#base";
 import type { TopicLookup } from "#base";
@@ -50,7 +50,10 @@ export function archiveMethods(replica: Replica, log: Log): SomeHandlers {
   };
 }
 
-/** A line that denies a topic, or its source, wins over the permission for the cluster. The error must not name that topic. */
+/**
+ * An ACL line that denies a topic, or its source, overrides the permission for the cluster. The error must not name
+ * that topic.
+ */
 function checkNotDenied(access: CallAccess | undefined, topic: string, topics: TopicLookup): void {
   if (access === undefined) return;
   const { caller } = access;

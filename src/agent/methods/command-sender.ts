@@ -10,7 +10,9 @@ export class CommandSender {
   readonly #clock: Clock;
   readonly #observer: Observer;
   readonly #ofOperators = new Semaphore(limits.forwardedCommandsMax);
-  /** These can be many and slow, and must not keep the commands of operators out. */
+  /**
+   * Calls from programs have separate slots: they can be numerous and slow, and must not starve operators' commands.
+   */
   readonly #ofPrograms = new Semaphore(limits.forwardedProgramCallsMax);
 
   constructor(calls: Pick<PeerCalls, "call">, clock: Clock, observer: Observer) {

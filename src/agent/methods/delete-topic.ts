@@ -1,4 +1,4 @@
-/** The deletion of a topic, which can spare the server's own state. */
+/** `DeleteTopic`. With `spareInternal`, it rejects the deletion of an intact internal topic. */
 import {
   CONSUMERS_TOPIC,
   internalContentOf,
@@ -34,7 +34,7 @@ export function deleteTopicMethod(parts: Parts): SomeHandlers {
   };
 }
 
-/** Asks the part that reads the topic, because only that part knows whether it can use the records. */
+/** Whether an internal topic is usable. Only the component that reads the topic can tell, so this queries it. */
 async function isIntact(
   { replica, methods, registry }: Parts,
   name: string,
@@ -49,7 +49,8 @@ async function isIntact(
       if (source === undefined) return false;
       await methods.handlerOf("ListDelayed")({ log: source.name }, undefined, signal);
     } else {
-      // The list fails without Kafka's groups, and has a `problem` without the consumers.
+      // `ListGroups` fails if the state of Kafka groups is unreadable, and reports a `problem` if the consumer state
+      // is.
       const { problem } = await methods.handlerOf("ListGroups")({ limit: 1 }, undefined, signal);
       return name !== CONSUMERS_TOPIC || problem === undefined;
     }

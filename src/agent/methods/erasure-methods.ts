@@ -1,4 +1,4 @@
-/** The methods of operators that erase records. */
+/** The admin methods that erase records. */
 import { reported } from "#base";
 import type { Observer } from "#base";
 import type { CallAccess } from "#server/service";
@@ -30,7 +30,7 @@ export function erasureMethods(
   };
 }
 
-/** Without an access list, and from a follower of 0.3.0, a command has no client. */
+/** `access` is undefined if there is no ACL, or if a follower of release 0.3.0 has forwarded the command. */
 function allows(access: CallAccess | undefined, topic: string): boolean {
   return access?.allows(topic) ?? true;
 }

@@ -14,11 +14,14 @@ const CHECKED = "Checked";
 export interface ForwardedCall {
   readonly name: LeaderMethodName | typeof DEPART;
   readonly request: Buffer;
-  /** The client, if the leader must check its permission, or count a topic or an erasure to it. */
+  /** The client, if the leader must check its permission, or charge a topic or an erasure to its share. */
   readonly caller?: Pick<Caller, "subject" | "peer"> | undefined;
 }
 
-/** Texts, each after its length u8, then the request: the name, or `CHECKED` · subject · peer · name. */
+/**
+ * Strings, each prefixed with its length as a u8, then the request. The strings are the name alone, or `CHECKED` ·
+ * subject · peer · name.
+ */
 export function encodeForwardedCall({ name, request, caller }: ForwardedCall): Uint8Array {
   const texts = caller === undefined ? [name] : [CHECKED, caller.subject, caller.peer, name];
   return Buffer.concat([

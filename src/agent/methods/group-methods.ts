@@ -1,4 +1,4 @@
-/** The methods of operators about both kinds of groups, and about delayed records. */
+/** The admin methods for worker groups, Kafka groups and delayed records. */
 import type { GroupAdmin } from "#groups/admin";
 import type { Consumers } from "#groups/consumers/driver";
 import type { CallAccess, WorkCaller } from "#server/service";

@@ -56,12 +56,12 @@ const UNREACHABLE: ReadonlySet<string> = new Set([
 const CALLER_REJECTED: ReadonlySet<string> = new Set(["PERMISSION_DENIED", "UNKNOWN_METHOD"]);
 
 /**
- * Commands of operators. The leader executes them; other servers forward them to it, one hop, and return the answer. The
- * server that receives the command checks the permission of the operator. Only for a client that may use some
- * consumer groups, and not all, the leader decides by its own access list.
+ * Commands of operators. The leader executes them; other servers forward them to it, one hop, and return the response.
+ * The server that receives the command checks the permission of the operator. The leader applies its own ACL to a
+ * client that may use only some consumer groups.
  *
- * This class only brings a command to the leader. What it does is in the files beside this one: each part of the server
- * registers its handlers when it starts.
+ * This class only routes a command to the leader. The handlers are in the files beside this one: each part of the
+ * server registers its handlers when it starts.
  */
 export class LeaderMethods implements ClusterControl {
   readonly #deps: LeaderMethodsDeps;
@@ -90,7 +90,10 @@ export class LeaderMethods implements ClusterControl {
     Object.assign(this.#handlers, handlers);
   }
 
-  /** A handler that needs another's answer calls it directly, because a transfer waits for the first call. */
+  /**
+   * Lets one handler call another directly. Through `ask`, the inner call could wait for a leadership transfer that is
+   * itself waiting for the outer call.
+   */
   handlerOf<Name extends LeaderMethodName>(name: Name): NonNullable<SomeHandlers[Name]> {
     const handler = this.#handlers[name];
     assert(handler !== undefined, `a part has registered a handler for ${name}`);
@@ -183,7 +186,7 @@ export class LeaderMethods implements ClusterControl {
     const named = creator === "" ? undefined : { subject: creator, peer: "" };
     // Only the leader finds out which topics these affect.
     const findsTopics = ["EraseRecords", "EraseKey", "GiveUpRecords"].includes(name);
-    // The leader counts the calls of programs in the shares of their subjects.
+    // The leader charges calls from programs to their subjects' shares.
     const needsCaller =
       findsTopics ||
       ofPrograms !== undefined ||
@@ -275,7 +278,7 @@ export class LeaderMethods implements ClusterControl {
     signal?: AbortSignal,
   ): Promise<ControlResponse<Name>> {
     const { replica, transfers, observer } = this.#deps;
-    // A wrong partition of `default` is refused before the wait and the log line.
+    // An invalid partition of `default` is rejected before the command waits or is logged.
     partitionOf(request);
     const handler = this.handlerOf(name);
     if (name === "GetStatus") return handler(request, access, signal);

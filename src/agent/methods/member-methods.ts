@@ -1,4 +1,4 @@
-/** The methods of operators that change the members of the cluster, or its leader. */
+/** The admin methods that change the members of the cluster, or its leader. */
 import type { ControlRequest, ControlResponse } from "#api/methods";
 import { membersOf, ProglogError } from "#base";
 import type { ConfigurationMember } from "#base";
@@ -47,7 +47,7 @@ export class MemberMethods {
   /** Adds a learner. The reconciler makes it a voter when it has caught up. */
   async #add({ name }: ControlRequest<"AddMember">): Promise<ControlResponse<"AddMember">> {
     const { replica, servers, links } = this.#cluster;
-    // Like any other member, so that the answer does not depend on which server leads.
+    // The leader is reported like any other member, so that the response does not depend on which server leads.
     if (replica.leader?.name === name)
       return { member: clusterMemberOf(this.#cluster, replica.leader) };
     const member = servers.alive().find((seen) => seen.name === name);

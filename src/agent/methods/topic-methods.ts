@@ -1,4 +1,4 @@
-/** The methods of operators that change topics and their retention. */
+/** The admin methods that change topics and their retention. */
 import type { ControlRequest, ControlResponse } from "#api/methods";
 import { retentionOf } from "#base";
 import type { RetentionSettings } from "#base";

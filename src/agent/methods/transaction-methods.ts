@@ -1,4 +1,4 @@
-/** The methods of operators that list and abort open transactions. */
+/** The admin methods that list and abort open transactions. */
 import { unknownTopic } from "#base";
 import type {
   Clock,
@@ -28,7 +28,7 @@ export function transactionMethods(replica: Replica, clock: Clock): SomeHandlers
   };
 }
 
-/** The answer to `ListTransactions`. `nowMs`: since 1970. */
+/** The response to `ListTransactions`. `nowMs`: since 1970. */
 function listOpen(
   all: Iterable<TransactionInfo>,
   { inTopic = "", limit = 0 }: ListTransactionsRequest,

@@ -26,7 +26,7 @@ export async function openReleasedDataLog(
   return { ...data, log: releasedLogOf(data.log) };
 }
 
-/** The same with the real log, for what a program passes to `startReplica`. */
+/** Unwraps the real log from the `ReleasedDataLog` that a program passes to `startReplica`. */
 export function realDataLogOf(data: ReleasedDataLog): DataLog {
   return { ...data, log: realLogOf(data.log) };
 }

@@ -37,7 +37,8 @@ import { startReplica } from "../data-log.ts";
 import { realDataLogOf } from "./log.ts";
 import type { ReleasedDataLog } from "./log.ts";
 
-// Programs get the parts themselves, with these members. To rename one of them is a type error here.
+// Programs get the replica's real components, narrowed to these members. Renaming a released member causes a type error
+// here.
 type Appends = Pick<
   Replica["appends"],
   | "agreed"
@@ -337,7 +338,7 @@ export class ReleasedReplica implements AsyncDisposable {
     return this.#replica.levels.isPlacementChecked;
   }
 
-  /** Whether that also holds for any next leader. */
+  /** Whether `isPlacementChecked` also holds for any future leader. */
   get isPlacementAlwaysChecked(): boolean {
     return this.#replica.levels.isPlacementAlwaysChecked;
   }
@@ -390,7 +391,7 @@ export class ReleasedReplica implements AsyncDisposable {
 
   // --- erasure -----------------------------------------------------------------------------------
 
-  /** Another number after each erasure of records. Batches that were read before may have them. */
+  /** Changes with each erasure. Batches that were read before the change may contain erased records. */
   get erasures(): number {
     return this.#replica.log.committedTopics.erasures;
   }
@@ -419,7 +420,7 @@ export class ReleasedReplica implements AsyncDisposable {
     this.#replica.eraser.checkRoom(count);
   }
 
-  /** Refuses new appends, answers the accepted ones, and removes all listeners. */
+  /** Rejects new appends, completes the accepted ones, and removes all listeners. */
   close(): Promise<void> {
     return this.#replica.close();
   }

@@ -1,4 +1,4 @@
-/** The answer to `GetStatus`, without its warnings. */
+/** The response to `GetStatus`, without its warnings. */
 import { membersOf, withFields } from "#base";
 import type { ArchiveStatus, ClusterMember, ClusterStatus, ConfigurationMember } from "#base";
 import { memoryPlan, usedMemoryBytes } from "#memory";
@@ -9,7 +9,7 @@ import type { ListenerFlag } from "./warnings.ts";
 
 type ClusterParts = Pick<Cluster, "replica" | "servers" | "links">;
 
-/** What this server knows about the cluster. Only the leader knows how far the others are. */
+/** What this server knows about the cluster. Only the leader knows the replication progress of the others. */
 export function clusterStatusOf(
   cluster: ClusterParts,
   clusterName: string,
@@ -19,7 +19,8 @@ export function clusterStatusOf(
   const { term, commitIndex, lastIndex, configuration, damaged } = replica.status;
   const { clusterId, id } = servers.describeOwn();
   const members = membersOf(configuration);
-  // A new server has old members from the history. Its own name among them would look like a finished replacement.
+  // A new server sees old configurations while it replays the log. Showing its own name among those members would look
+  // like a finished replacement.
   const isNew =
     !members.some(({ replicaId }) => replicaId === replica.replicaId) &&
     (clusterId === "" || members.some(({ name }) => name === id));
@@ -72,7 +73,7 @@ const ANNOUNCED: Readonly<Record<ListenerFlag, ClientAddress>> = {
   "external-port": "externalAddress",
 };
 
-/** The members that lack a listener which others have. Those that gossip does not know count for neither side. */
+/** The members that lack a listener which others have. Members that gossip does not know are ignored. */
 export function membersWithout({ replica, servers }: ClusterParts, flag: ListenerFlag): string[] {
   const known = membersOf(replica.status.configuration).filter((each) => servers.describe(each));
   const names = [...new Set(known.map(({ name }) => name))];

@@ -6,13 +6,13 @@ import * as limits from "../limits.ts";
 type Leadership = Pick<ClusterStatus, "leader" | "term">;
 
 interface Question extends Leadership {
-  /** Resolves with the answer, or when callers have waited long enough. */
+  /** Resolves when the leader responds, or after `limits.leaderStatusWaitMs`. */
   readonly patience: Promise<void>;
 }
 
 /**
- * The leader's answer to `GetStatus`, for a follower. A dead leader does not answer for many seconds, so
- * callers wait only briefly, and then get the previous answer. At most one call to a leader is open.
+ * The leader's response to `GetStatus`, for a follower. A dead leader does not respond for many seconds, so callers
+ * wait only briefly, and then get the previous response. At most one call to a leader is in flight.
  */
 export class LeaderStatus {
   readonly #ask: () => Promise<ClusterStatus>;

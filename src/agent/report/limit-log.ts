@@ -2,13 +2,13 @@ import { LIMIT_REACHED, remedyFor } from "#base";
 import type { Clock, Fields, Observer, SharedLimit } from "#base";
 import * as limits from "../limits.ts";
 
-/** A limit that has refused or dropped something lately. */
+/** A limit that has recently rejected or dropped something. */
 export interface ReachedLimit {
   readonly limit: SharedLimit;
-  /** Since the last quiet time of the length of the window. */
+  /** How often the limit was reached. The count restarts after a whole window without an occurrence. */
   readonly count: number;
   readonly isDrop: boolean;
-  /** Of the last case. */
+  /** The subject of the latest occurrence. */
   readonly subject: string;
 }
 
@@ -21,7 +21,7 @@ interface History {
   omitted: number;
 }
 
-/** Limits the rate of `limit.reached`, and keeps its cases for the status. */
+/** Rate-limits the log event `limit.reached`, and keeps its occurrences for the status. */
 export class LimitLog {
   readonly #clock: Clock;
   readonly #byLimit = new Map<SharedLimit, History>();
@@ -30,7 +30,7 @@ export class LimitLog {
     this.#clock = clock;
   }
 
-  /** A log function that passes all other events unchanged. */
+  /** Wraps `log` with the rate limit. Events other than `limit.reached` pass unchanged. */
   before(log: Observer["log"]): Observer["log"] {
     return (level, event, fields) => {
       const passed = event === LIMIT_REACHED ? this.#note(fields ?? {}) : fields;
@@ -63,7 +63,7 @@ export class LimitLog {
       history.loggedAtMs = nowMs;
       logged.clear();
     }
-    // By subject, so that the flood of one does not hide the loss of another.
+    // The rate limit is per subject, so that one client's flood of events does not hide another client's loss.
     if (logged.has(subject) || logged.size >= limits.limitSubjectsLoggedMax) {
       history.omitted += 1;
       return undefined;

@@ -27,7 +27,7 @@ const KIND = { health: 0, status: 1 } as const;
 type Kind = keyof typeof KIND;
 
 interface Peer {
-  /** Each resolves with the response to an open call, or when callers have waited long enough. */
+  /** The calls in flight. Each promise resolves when the response arrives, or after `limits.peerReportWaitMs`. */
   readonly pending: Partial<Record<Kind, Promise<void> | undefined>>;
   readonly last: Partial<Record<Kind, { readonly report: PeerReport; readonly atMs: number }>>;
 }
@@ -62,7 +62,10 @@ export class PeerReports {
     );
   }
 
-  /** Whether the other server with this name is connected and in service. A replaced one shares its name for a while. */
+  /**
+   * Whether the other server with this name is connected and in service. A replaced server and its replacement share a
+   * name for a while.
+   */
   isAvailable(name: string): boolean {
     return this.#others.some(
       ({ name: each, replicaId }) =>

@@ -9,13 +9,13 @@ export interface Recent {
   readonly refusedAppends: number;
   readonly fsyncs: number;
   readonly slowFsyncs: number;
-  /** The least time that those have taken together. */
+  /** A lower bound for the total duration of the slow fsyncs. */
   readonly slowFsyncsMs: number;
-  /** Of the event loop. */
+  /** How often the event loop was blocked. */
   readonly blocks: number;
   readonly blockedMs: number;
   readonly elections: number;
-  /** Resignations of this server for a stalled commit. */
+  /** How often this server stepped down as leader because commits had stalled. */
   readonly handOvers: number;
 }
 

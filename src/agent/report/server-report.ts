@@ -38,8 +38,8 @@ export interface ServerReportDeps {
 }
 
 /**
- * The status of a server for people: the answers of this server and of the leader to `GetStatus`, with
- * some metrics. Its cost does not depend on the number of topics.
+ * The status of a server for people: the responses of this server and of the leader to `GetStatus`, with some metrics.
+ * Its cost does not depend on the number of topics.
  */
 export class ServerReport {
   readonly #deps: ServerReportDeps;
@@ -58,7 +58,9 @@ export class ServerReport {
     this.#recordsAtStart = this.#committedRecords;
   }
 
-  /** The answer to `GetStatus` as this server knows it. Followers get the warnings of the others from their leader. */
+  /**
+   * The response to `GetStatus` as this server knows it. Followers get the warnings of the others from their leader.
+   */
   async ownStatus(): Promise<ClusterStatus> {
     const { replica, peers } = this.#deps;
     const asksPeers = replica.decides || replica.leader === undefined;
@@ -69,14 +71,14 @@ export class ServerReport {
     return withFields(status, { warnings: [...(status.warnings ?? []), ...forwarded] });
   }
 
-  /** The same without asking other servers. */
+  /** Like `ownStatus`, but without querying other servers. */
   async localStatus(): Promise<ClusterStatus> {
     const status = this.#deps.clusterStatus();
     const warnings = await this.warnings(status);
     return warnings.length === 0 ? status : { ...status, warnings };
   }
 
-  /** The warnings of this server, for its answer to `GetStatus`. */
+  /** The warnings of this server, for its response to `GetStatus`. */
   async warnings(own: ClusterStatus): Promise<StatusWarning[]> {
     const { config, state, log, replica, readings, speed } = this.#deps;
     // An idle log does not read its free space by itself.
@@ -110,7 +112,7 @@ export class ServerReport {
     const { leader, decides } = replica;
     const { term } = replica.consensus;
     if (leader !== undefined && !decides) await this.#leader.refresh({ leader: leader.name, term });
-    // After the wait, because there may be another leader now.
+    // Read the status after the wait, because the leader may have changed.
     const own = await this.ownStatus();
     const isLeader = own.leader === own.answeredBy;
     const ofLeader = isLeader ? own : this.#leader.of(own);
@@ -156,7 +158,10 @@ export class ServerReport {
     return partitions.default.highWatermark + topicTable.appliedRecords;
   }
 
-  /** The gauges are as old as the previous request, which may be hours ago. A slow update is for a later answer. */
+  /**
+   * Updates the gauges of groups, which date from the previous request, possibly hours ago. If the update is slow, only
+   * a later response shows its result.
+   */
   #refreshGroups(): Promise<void> {
     return new Promise((resolve) => {
       const cancel = this.#clock.after(limits.statusGroupsWaitMs, resolve);
@@ -167,7 +172,7 @@ export class ServerReport {
     });
   }
 
-  /** The time of an update grows with the groups, so the pause after it does too. */
+  /** An update takes longer with more groups, so the pause after it is proportional to its duration. */
   async #updateGroups(): Promise<void> {
     const startedAtMs = this.#clock.monotonic();
     if (startedAtMs < this.#groupsDueAtMs) return;
@@ -186,7 +191,7 @@ export class ServerReport {
 function membersOf(own: ClusterStatus, ofLeader: ClusterStatus | undefined): MemberStatus[] {
   const { members, commitIndex } = ofLeader ?? own;
   return members.map(({ name, role, isLeader, rpcAddress, matchedIndex, silentMs, ...told }) => {
-    // A leader of an older release does not tell it.
+    // A leader of an older release does not report the members' releases.
     const release =
       told.release ?? own.members.find(({ replicaId }) => replicaId === told.replicaId)?.release;
     const isKnown = ofLeader !== undefined && silentMs !== undefined;

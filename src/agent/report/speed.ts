@@ -16,7 +16,7 @@ const FIGURES = [
   "slowFsyncsMs",
 ] as const;
 
-/** `writeWaitMs` is that of now; the others cover `limits.statusWindowMs`. */
+/** `writeWaitMs` is the current value; the other fields cover `limits.statusWindowMs`. */
 export type Speed = Readonly<Record<(typeof FIGURES)[number], number>>;
 
 export type Slowness = "disk-hangs" | "fsync-slow" | "event-loop-blocked" | "entries-stalled";
@@ -60,8 +60,8 @@ export function slownessOf(speed: Speed): Slowness[] {
 }
 
 /**
- * Measures what slows this server down. The leader cannot tell a follower's disk from its processor
- * or its network, so a slow follower sends it its figures, and a healthy one sends nothing.
+ * Measures what slows this server down. The leader cannot tell whether a follower's disk, CPU or network is slow, so a
+ * slow follower reports its measurements. A healthy follower sends nothing.
  */
 export class SpeedWatch {
   readonly #deps: SpeedWatchDeps;

@@ -15,7 +15,10 @@ export interface SystemResources {
   readonly descriptors?: Capacity | undefined;
 }
 
-/** Its calls can hang with the disk, just when the status must say so. So one runs at a time, and callers wait briefly. */
+/**
+ * Counts free inodes and file descriptors. The system calls can hang with the disk, just when the status must report
+ * that. So only one probe runs at a time, and callers wait only briefly.
+ */
 export class SystemProbe {
   readonly #dataDir: string;
   #last: SystemResources = {};

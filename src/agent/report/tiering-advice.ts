@@ -20,7 +20,10 @@ export function isTiered({ own, leader }: Views): boolean {
   return (own.storage?.tiering ?? leader?.storage?.tiering) !== undefined;
 }
 
-/** The advice for a full disk. With `mayReclaim`, deleted records can still make room, so live ones should stay. */
+/**
+ * The advice for a full disk. With `mayReclaim`, reclaiming deleted records may still free space, so the advice does
+ * not suggest deleting live records.
+ */
 export function roomAdvice(views: Views, { mayReclaim }: { readonly mayReclaim: boolean }): string {
   const { tiering } = views.own.storage ?? {};
   if (tiering === undefined) {

@@ -18,7 +18,7 @@ import type { SystemResources } from "./system-resources.ts";
 import { evictionAdvice, isAboveLimit, isTiered, roomAdvice } from "./tiering-advice.ts";
 import type { Views } from "./tiering-advice.ts";
 
-/** What a server knows besides its answer to `GetStatus`. */
+/** What a server knows besides its response to `GetStatus`. */
 export interface ServerFacts {
   readonly config: Pick<
     AgentConfig,
@@ -30,7 +30,7 @@ export interface ServerFacts {
   readonly system?: SystemResources | undefined;
   /** The members that lack a listener which others have. */
   readonly withoutListener?: ((flag: ListenerFlag) => readonly string[]) | undefined;
-  /** On a follower: a recent answer of the leader to `GetStatus`, if there is one. */
+  /** On a follower: a recent response of the leader to `GetStatus`, if there is one. */
   readonly ofLeader?: ClusterStatus | undefined;
   readonly space: { readonly freeBytes: number; readonly reserveBytes: number };
   readonly damage?: Pick<Log["repairs"], "damagedFiles" | "orphanedFile"> | undefined;
@@ -59,7 +59,7 @@ const KEEP_DISKS =
 /** All servers notice these, so one warning is enough. */
 const CLUSTER_WIDE_CODES: ReadonlySet<string> = new Set(["no-leader", "elections-frequent"]);
 
-/** The files that a server loads again, by the beginning of their metrics and log events. */
+/** The files that a server reloads, keyed by the prefix of their metrics and log events. */
 const RELOADED: Readonly<Record<string, string>> = {
   policy: "access list",
   server_tls: "certificates for clients",
@@ -95,7 +95,10 @@ export function furtherOf(own: ClusterStatus, leader: ClusterStatus): StatusWarn
   );
 }
 
-/** Whether a warning of the leader stands for one of the named member. Their figures can be of different times. */
+/**
+ * Whether a warning from the leader duplicates a warning of the named member. Numbers are ignored, because they may
+ * have been measured at different times.
+ */
 function repeats(forwarded: StatusWarning, original: StatusWarning, name: string): boolean {
   const withoutFigures = ({ message }: StatusWarning): string => message.replaceAll(/\d+/g, "");
   return (

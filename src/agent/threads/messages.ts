@@ -1,7 +1,7 @@
 /** What the pool and its threads send to each other. */
 import { AssertionError, errorText, isError, ProglogError } from "#base";
 
-/** Without a name, it aborts the job or ends the session with this id. */
+/** A request without a `name` aborts the job or ends the session with this id. */
 export interface Request {
   readonly id: number;
   readonly sessionId?: number | undefined;
@@ -15,7 +15,9 @@ export interface Answer {
   readonly failure?: Failure;
 }
 
-/** A structured clone of an error has lost its class and its fields, such as the `code` of a full disk. */
+/**
+ * A serialised error. A structured clone would lose the error's class and fields, such as the `code` of a full disk.
+ */
 export interface Failure {
   readonly name: string;
   readonly message: string;

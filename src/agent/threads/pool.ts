@@ -22,7 +22,7 @@ import { threadProgram } from "./program.ts";
 
 export interface ThreadPoolOptions {
   readonly observer: Observer;
-  /** Default: one less than the processors, so that one stays free for the event loop. */
+  /** Default: one less than the number of CPUs, so that one stays free for the event loop. */
   readonly threadsMax?: number;
   /** The script of a thread. */
   readonly program?: () => Promise<string>;
@@ -31,13 +31,13 @@ export interface ThreadPoolOptions {
 
 /**
  * The threads for a server's background work. A thread starts when a job finds none idle, and ends when it has been
- * idle for a while, so a server at rest has none.
+ * idle for a while, so an idle server has none.
  *
- * There is no queue: a job goes at once to the thread with the fewest jobs, which runs others while one waits for the
- * network. Each caller limits the jobs that it has under way, because it also holds their memory.
+ * There is no queue: a job goes immediately to the thread with the fewest jobs, which runs other jobs while one waits
+ * for the network. Each caller limits the jobs that it has in flight, because it also holds their memory.
  *
  * If no thread can start, as under a limit of processes, jobs run on the event loop. Appends are then slower, but
- * retention and the archive go on.
+ * retention and the archive continue.
  */
 export class ThreadPool implements JobRunner {
   readonly #observer: Observer;
@@ -99,7 +99,7 @@ class Thread implements JobRunner {
   jobCount = 0;
   readonly #clock: Clock;
   readonly #onEnd: (error: unknown) => void;
-  /** Undefined if it could not start. */
+  /** Undefined if the thread could not start. */
   readonly #worker: Promise<Worker | undefined>;
   readonly #callers = new Map<number, (answer: Answer | undefined) => void>();
   /** The ids of the sessions that have sent a job, and have not ended. */
@@ -151,7 +151,7 @@ class Thread implements JobRunner {
       if (worker !== undefined && !this.#ended)
         return (await this.#send(worker, job.name, input, options)) as Output;
       if (options.session && this.#sessions.has(options.session)) throw threadEnded(job.name);
-      // The input has not been given away yet, so the job can still run here.
+      // The input has not been transferred to the thread yet, so the job can still run on the event loop.
       return await sameThread.run(job, input, options);
     } finally {
       this.jobCount -= 1;
@@ -198,7 +198,7 @@ class Thread implements JobRunner {
     throw isAbort && signal?.aborted === true ? abortError(signal) : error;
   }
 
-  /** Callers learn of the end only when the thread has stopped, and can change nothing any more. */
+  /** Terminates the thread. Running jobs are rejected only after it has stopped and can have no further effects. */
   end(error?: unknown): Promise<void> {
     if (this.#ended !== undefined) return this.#ended;
     this.#cancelIdle?.();

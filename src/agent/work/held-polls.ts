@@ -1,6 +1,7 @@
 /**
- * The polls that wait on a follower. The leader accepts few calls of a follower, so none may wait there. Instead, one
- * poll of each group asks again when the topic grows, and after a while, because retries and expiries are not seen here.
+ * Long polls that are held on a follower. The leader accepts few concurrent calls from a follower, so a poll must not
+ * wait there. Instead, one poll per group is resent when the topic grows, and also periodically, because the follower
+ * does not see retries and expiries.
  */
 import { limitError, onAbort, Quota, reported } from "#base";
 import type { Clock, Observer, WorkRequest, WorkResponse } from "#base";
@@ -9,7 +10,7 @@ import * as limits from "../limits.ts";
 
 type PollTopics = Pick<Topics, "named" | "partition">;
 
-/** A poll from before its first question to its answer. */
+/** One long poll, from before its first request to the leader until its response to the worker. */
 export class HeldPoll {
   readonly #group: PollGroup;
   readonly #onLeave: () => void;
@@ -22,12 +23,14 @@ export class HeldPoll {
     group.polls += 1;
   }
 
-  /** Whether the call was repeated, so that this one must take no lease any more. */
+  /** Whether the worker has retried the call, in which case this poll must take no more leases. */
   get isEnded(): boolean {
     return this.#isEnded;
   }
 
-  /** After an answer without leases. Resolves with true when the poll should ask again, and with false at its end. */
+  /**
+   * Waits after a response without leases. Resolves with true when the poll should be resent, and false when it ends.
+   */
   hold(last: WorkResponse, waitMs: number, signal: AbortSignal | undefined): Promise<boolean> {
     if (this.#isEnded || waitMs <= 0 || signal?.aborted === true) return Promise.resolve(false);
     const group = this.#group;
@@ -56,7 +59,7 @@ export class HeldPoll {
     this.resume(false);
   }
 
-  /** `mayBeMore`: it got leases or an error, which the others of its group may get too. */
+  /** `mayBeMore`: this poll got leases or an error, which the other polls of its group may get too. */
   leave(mayBeMore: boolean): void {
     this.#onLeave();
     this.#group.left(mayBeMore);
@@ -65,11 +68,11 @@ export class HeldPoll {
 
 class PollGroup {
   readonly clock: Clock;
-  /** The one that has asked the longest ago is the first. */
+  /** Ordered by their last request to the leader, oldest first. */
   readonly waiting: Set<HeldPoll> = new Set<HeldPoll>();
-  /** Those that wait, and those that are asking the leader. */
+  /** The number of polls that are waiting or have a request in flight to the leader. */
   polls = 0;
-  /** Something has changed since the running questions were sent. */
+  /** Something has changed since the in-flight requests were sent. */
   #isDue = false;
   #hasLag = false;
   #quietTicks = 0;
@@ -86,7 +89,7 @@ class PollGroup {
 
   left(mayBeMore: boolean): void {
     this.polls -= 1;
-    // Two for one, so that a burst reaches many workers within few commits.
+    // Each finished poll wakes two more, so that a burst reaches many workers within few commits.
     if (mayBeMore) this.wake(2);
     else if (this.#isDue) this.changed();
   }
@@ -155,7 +158,10 @@ export class HeldPolls {
     this.#clock = clock;
   }
 
-  /** Call it before the first question, so that no record is missed. Throws `RESOURCE_EXHAUSTED`. */
+  /**
+   * Registers a poll. Call it before the first request to the leader, so that no record is missed. Throws
+   * `RESOURCE_EXHAUSTED`.
+   */
   enter(request: WorkRequest, subject: string): HeldPoll {
     if (!this.#quota.admits(subject, 1)) {
       const message = `too many workers of this client wait for records; the server has room for ${limits.heldPollsMax} of all clients: use fewer workers with a higher concurrency`;
@@ -178,19 +184,19 @@ export class HeldPolls {
     return poll;
   }
 
-  /** Ends the poll that a call repeats, if it waits here. */
+  /** If `request` is a retry of a poll that is held here, ends that earlier poll. */
   endRepeated(request: WorkRequest, subject: string): void {
     if (this.#byRequest.size > 0) this.#byRequest.get(keyOf(request, subject))?.end();
   }
 
-  /** Lets the polls of each group ask again, all or one. */
+  /** Resends up to `count` waiting polls of each group. */
   wake(count: number): void {
     for (const { groups } of this.#byTopic.values()) {
       for (const group of groups.values()) group.wake(count);
     }
   }
 
-  /** Lets one poll of each group ask again, after any question that is on its way. */
+  /** Resends one poll of each group. If the group has a request in flight, waits for its response first. */
   changed(): void {
     for (const { groups } of this.#byTopic.values()) {
       for (const group of groups.values()) group.changed();

@@ -61,8 +61,8 @@ export class WorkSender {
   }
 
   /**
-   * `leaderNow` is called when the call has got a slot, and throws if it should not be sent any more. A call that
-   * was sent is not cancelled with its client, because only its answer names the leases to give back.
+   * `leaderNow` is called when the call has got a slot, and throws if it should not be sent any more. A call that was
+   * sent is not cancelled with its client, because only its response names the leases to release.
    */
   async send(
     request: WorkRequest,
@@ -83,7 +83,7 @@ export class WorkSender {
     leaderNow: () => WorkLeader,
   ): Promise<ScheduleResult[]> {
     const message = encodeScheduleRequest(request, request.changes.map(encodeChange));
-    // It waits for a leader that was replaced too: only its answer tells the outcome, and the call cannot be repeated.
+    // Keep waiting even if the leader is replaced: only its response tells the outcome, and the call cannot be retried.
     const options = { timeoutMs: baseLimits.forwardTimeoutMs };
     return this.#inSlot(message, subject, async (payload) => {
       const reply = await this.#calls
@@ -158,7 +158,7 @@ interface KeptAnswer {
 export class WorkReceiver {
   readonly #local: WorkControl;
   readonly #clock: Clock;
-  /** For each follower, by ticket, the oldest first. */
+  /** Responses that wait to be fetched, by follower and then by ticket, oldest first. */
   readonly #kept = new Map<number, Map<number, KeptAnswer>>();
   #ticket = 0;
 
@@ -213,7 +213,7 @@ export class WorkReceiver {
       this.#drop(from, ticket),
     );
     this.#kept.set(from, answers.set(ticket, { bytes, cancelExpiry }));
-    // The follower has no more calls than these, so it has given up the oldest.
+    // A follower has at most `forwardedWorkCallsMax` calls in flight, so beyond that it has abandoned the oldest.
     const [oldest = ticket] = answers.keys();
     if (answers.size > limits.forwardedWorkCallsMax) this.#drop(from, oldest);
     return ticket;

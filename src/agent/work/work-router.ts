@@ -35,7 +35,7 @@ export interface WorkRouterDeps {
   };
   readonly topics: Pick<Topics, "named" | "partition">;
   readonly calls: Pick<PeerCalls, "call" | "handle">;
-  /** Answers while this server leads. */
+  /** Handles the calls while this server leads. */
   readonly consumers: WorkControl;
   /** Completes forwarded calls before this server is removed. */
   readonly appendDrain: AppendGate;
@@ -44,7 +44,7 @@ export interface WorkRouterDeps {
   readonly observer?: Observer | undefined;
 }
 
-/** Brings the calls of this server's workers to the leader, also if that changes while they wait. */
+/** Routes the calls of this server's workers to the leader, even if the leader changes while they wait. */
 export class WorkRouter implements WorkControl {
   readonly #deps: WorkRouterDeps;
   readonly #sender: WorkSender;
@@ -102,12 +102,12 @@ export class WorkRouter implements WorkControl {
             mayBeMore = false;
             return response;
           }
-          // A topic that is created again meanwhile would silently get a new group.
+          // Pin the topic epoch. Otherwise, a topic that is recreated meanwhile would silently get a new group.
           asked = Object.assign({}, asked, { topicEpoch: response.topicEpoch });
         } catch (caught) {
           failsAtMs ??= clock.monotonic() + limits.workLeaderWaitMs;
           if (!mayRepeat(request, caught) || clock.monotonic() >= failsAtMs) throw caught;
-          // Also without a change, because a connection may be back.
+          // Retry even without a leader change, because a connection may have been restored.
           await this.#wait.moved(this.#wait.changes, limits.pollRepeatMs, signal);
           if (poll?.isEnded === true) throw caught;
         }
@@ -195,7 +195,8 @@ export class WorkRouter implements WorkControl {
     if (member === undefined && !decides) return;
     const former = this.#leader;
     if (member?.replicaId === former?.member.replicaId) return;
-    // A leader that has handed over still answers. One that is cut off would hold the calls for seconds.
+    // Abort calls to the previous leader after a grace period. After a transfer it still responds, but if it is
+    // partitioned, the calls would hang for seconds.
     if (former !== undefined) clock.after(replicaLimits.leaderWaitMs, former.replace);
     const controller = new AbortController();
     setMaxListeners(0, controller.signal);
