@@ -10,7 +10,7 @@ import * as limits from "./limits.ts";
 export class Waits {
   /** Where an open transaction has stopped a cursor, and when that was first seen. */
   readonly #stops = new WeakMap<Source, { readonly offset: number; readonly sinceMs: number }>();
-  /** The latest deletion of a group's unfinished records, and until when its workers hear of it. */
+  /** The latest deletion of a group's unfinished records, and until when it is reported to the group's workers. */
   readonly #deletions = new WeakMap<
     Group,
     { readonly wait: GroupWait; readonly untilMs: number }
@@ -61,7 +61,10 @@ export class Waits {
   }
 }
 
-/** Names the first source whose records cannot be read. Without it, a worker could not tell lost records from none. */
+/**
+ * Names the first source whose records cannot be read. Otherwise a worker could not tell unreadable records from having
+ * no work.
+ */
 export function unreadableWaitOf(group: Group, records: GroupRecords | undefined): GroupWait[] {
   for (const source of group.sources) {
     const error = records?.problemOf(source);
