@@ -37,16 +37,16 @@ interface Listed {
   readonly name: string;
   readonly source: GroupSource;
   readonly value: number;
-  /** The figures by which it was sorted. The answer has the same, because the next page begins after them. */
+  /** The figures that the group was sorted by. The response repeats them, because the next page begins after them. */
   readonly summary: GroupSummary | undefined;
 }
 
 /** The groups of both kinds, for one command. */
 interface Sources {
   readonly all: readonly GroupSource[];
-  /** Why the groups of consumers are not among them. */
+  /** Why the groups of consumers are missing from `all`. */
   readonly damage: ProglogError | undefined;
-  /** Whether this server has led since it has read them. Otherwise, they are incomplete. */
+  /** Whether this server has remained the leader since it read the groups. Otherwise, they are incomplete. */
   readonly areCurrent: () => boolean;
 }
 
@@ -67,7 +67,7 @@ export class GroupAdmin {
     const { sort = "name", limit } = query;
     return this.#withSources(access, async ({ all, damage, areCurrent }) => {
       const count = Math.min(limit || limits.groupsListedMax, limits.groupsListedMax);
-      // One more shows whether there are more.
+      // One extra group shows whether there is another page.
       const page = new PageSelector<Listed>(query, count + 1);
       let seen = 0;
       for (const source of all) {
@@ -148,7 +148,7 @@ export class GroupAdmin {
     work: (sources: Sources) => Promise<Answer>,
   ): Promise<Answer> {
     const { topics, kafka, consumers, fence, decodeAssignment, hasGate } = this.#options;
-    // A server that forwards the command gives up, and offsets must not change after it has said so.
+    // A server that forwards the command times out, and offsets must not change after it has reported that.
     const searchEndMs = performance.now() + baseLimits.controlTimeoutMs * SEARCH_TIME_FRACTION;
     // A former leader does not have the latest commits.
     await topics.readBarrier();

@@ -245,7 +245,7 @@ export class ConsumerSource implements GroupSource {
     return { group, topic: found };
   }
 
-  /** Throws, and logs the denial, if there is none. */
+  /** The group's topics that the client may use. If there are none, throws and logs any denial. */
   #permittedTopics(name: string): readonly string[] {
     const visible = this.#visibleTopics(name);
     const decisive = visible.length > 0 ? visible : [...this.#table.topicsOf(name)];
@@ -271,7 +271,7 @@ function claimsOf(topics: readonly string[]): GroupClaims {
   return { topics: [topics], owner: "", isTaken: true };
 }
 
-/** In Kafka's words, which the list has for the other groups. */
+/** Uses Kafka's state names, because the same list also shows Kafka groups. */
 function stateOf(groups: readonly ConsumerSummary[]): string {
   return groups.some(({ workers }) => workers.length > 0) ? "Stable" : "Empty";
 }
@@ -287,7 +287,7 @@ function topicOf(group: ConsumerDescription, keys: LaneKeys, budget: AnswerBudge
     const key = keys.get(lane);
     return key === undefined ? lane : { ...lane, key };
   });
-  // Lanes get room before workers, because they show what is wrong.
+  // Lanes use the budget before workers, because they show what is wrong.
   const lanes = budget.take(named, ({ worker, error, key = null }) => [worker, error, key]);
   return {
     topic: group.topic,

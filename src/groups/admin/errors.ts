@@ -3,10 +3,10 @@ import { type ErrorCode, type ErrorDetails, nearest, ProglogError } from "#base"
 import { GROUP_ERROR } from "#groups/kafka/core";
 import * as baseLimits from "../../base/limits.ts";
 
-/** More groups, and longer names, are not compared with an unknown name, because it takes too long. */
+/** Beyond this many groups, or this name length, no similar name is suggested, because comparing takes too long. */
 const COMPARED_MAX = 200;
 const COMPARED_CHARS_MAX = 100;
-/** The topics in a message. */
+/** The maximum number of topics that a message names. */
 const NAMED_MAX = 10;
 
 /** `UNKNOWN_GROUP`, with a similar name that the client may see, if there is one. */
@@ -50,7 +50,7 @@ export function withoutOffsets(name: string, topic: string): ProglogError {
   return groupError("INVALID_ARGUMENT", name, problem, { topic });
 }
 
-/** A command that does not fit its group. `problem` continues the name of the group. */
+/** The error for a command that does not apply to its group. In the message, `problem` follows the group's name. */
 export function unsuitable(name: string, problem: string): ProglogError {
   return groupError("INVALID_ARGUMENT", name, problem);
 }
@@ -59,7 +59,7 @@ export function severalTopics(name: string, topics: readonly string[]): ProglogE
   return unsuitable(name, `reads several topics, so name one with --topic: ${listed(topics)}`);
 }
 
-/** `topics`: those of the name that the client may see. */
+/** `topics`: the group's topics that the client may see. */
 export function notReading(name: string, topic: string, topics: readonly string[]): ProglogError {
   const hint = topics.length === 0 ? "" : `; it reads ${listed(topics)}`;
   const problem = `does not read ${quoted(topic)}${hint}`;

@@ -34,14 +34,14 @@ export interface CommandContext {
   readonly searchEndMs: number;
 }
 
-/** Each one checks the permission of its client. */
+/** Each command checks the permission of its client. */
 export type GroupCommands = {
   readonly [Name in GroupCommand]: (request: Asked<Name>) => Promise<Answered<Name>>;
 };
 
 /** The groups of one kind, for one command of one client. */
 export interface GroupSource extends GroupCommands {
-  /** Also those that the client may not see. */
+  /** All group names, including those that the client may not see. */
   readonly names: Iterable<string>;
   has(name: string): boolean;
   /** Whether a list for the client has the group. */
@@ -49,16 +49,16 @@ export interface GroupSource extends GroupCommands {
   /** Undefined if the group is gone. */
   summary(name: string): Promise<GroupSummary | undefined>;
   readonly kind: GroupKind;
-  /** The groups that read a topic. The client may see those of them that are listed. */
+  /** The groups that read a topic. The client may see only those for which `isListed` is true. */
   readersOf(topic: TopicState): Iterable<string>;
   /** The lag of a group in these topics, by their names. */
   lagsOf(name: string, topics: readonly TopicState[]): Promise<ReadonlyMap<string, number>>;
 }
 
-/** The size of an element of an answer without its texts. */
+/** The size of one element of a response, excluding its strings. */
 export const ELEMENT_BYTES = 32;
 
-/** Half of an answer, which lists fill in the order of the calls. */
+/** A byte budget of half a response. Lists use it up in the order of the calls to `take`. */
 export class AnswerBudget {
   /** The elements that did not fit. */
   omitted = 0;

@@ -6,9 +6,9 @@
  *
  * Invariants:
  *
- * - Only the leader answers, after a read barrier, so an answer has all earlier commits.
+ * - Only the leader responds, after a read barrier, so a response reflects all earlier commits.
  * - Each source checks the permission of the client. A list omits the groups that the client may not see.
- * - The size of each answer is limited, and so is the work in one turn of the event loop.
+ * - The size of each response is limited, and so is the work in one turn of the event loop.
  */
 export { GroupAdmin } from "./admin.ts";
 export { GroupMetrics } from "./metrics.ts";

@@ -12,7 +12,7 @@ import { positionOf, ProgressReader } from "./progress.ts";
 import type { DecodeAssignment } from "./progress.ts";
 import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
 
-/** The generation of clients that are no members. */
+/** The generation of clients that are not group members. */
 const NO_GENERATION = -1;
 
 export interface KafkaSourceOptions {
@@ -142,7 +142,7 @@ export class KafkaSource implements GroupSource {
       oldOffset: positionOf(this.#table.offset(group, each)),
       newOffset: each.offset,
     }));
-    // The coordinator refuses this while the group has members.
+    // The coordinator rejects this commit while the group has members.
     const { errorCodes } = await this.#coordinator.handle<"commit">(
       group,
       {

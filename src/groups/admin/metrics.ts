@@ -32,7 +32,7 @@ const GAUGES = {
 } satisfies Record<string, (group: ConsumerSummary) => number>;
 
 const NUMBERS = Object.keys(GAUGES) as readonly (keyof typeof GAUGES)[];
-/** The last one has a series for each reason that applies. */
+/** `consumer_group_waits` has a series for each reason that applies. */
 const NAMES = [...NUMBERS, "retention_held_seconds", "consumer_group_waits"] as const;
 type Gauge = (typeof NAMES)[number];
 
@@ -81,7 +81,7 @@ export class GroupMetrics {
       const value = Math.max(0, options.clock.now() - sinceMs) / 1_000;
       largest.retention_held_seconds.add({ group, topic, value });
     }
-    // The next leader reports them if this server was deposed meanwhile.
+    // The next leader reports the gauges if this server was deposed meanwhile.
     const isCurrent = options.table() === kafka && options.consumers.table === consumers;
     for (const name of NAMES) this.#show(name, isCurrent ? largest[name].take() : []);
   }
@@ -106,7 +106,7 @@ export class GroupMetrics {
       shown.set(key, labels);
       values.set(labels, (values.get(labels) ?? 0) + value);
     }
-    // Those that are gone come first, because the number of series is limited.
+    // Obsolete series are removed first, because the number of series is limited.
     for (const [key, labels] of before ?? []) {
       if (!shown.has(key)) observer.gauge(name, undefined, labels);
     }

@@ -6,7 +6,7 @@ import type { GroupPartition, GroupTable, PartitionOffset } from "#groups/kafka/
 import type { Topics } from "#server/service";
 import * as coordinatorLimits from "../kafka/driver/limits.ts";
 
-/** The partitions in the assignment of a member; of a malformed one, those before the fault. */
+/** The partitions in a member's assignment. For a malformed assignment, the partitions before the error. */
 export type DecodeAssignment = (assignment: Uint8Array) => Iterable<TopicPartition>;
 
 /** Without a position, the lag is the number of all records that can still be read. */
@@ -17,7 +17,9 @@ export function positionOf(stored: { readonly offset: number } | undefined): num
   return stored === undefined || stored.offset < 0 ? null : stored.offset;
 }
 
-/** Computes the progress of groups from memory. It lets others run, because there may be 100,000 partitions. */
+/**
+ * Computes the progress of groups from memory. It yields to the event loop, because there may be 100,000 partitions.
+ */
 export class ProgressReader {
   readonly #topics: Topics;
   readonly #table: GroupTable;

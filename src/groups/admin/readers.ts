@@ -21,7 +21,7 @@ export async function listReaders(
   const found: Reader[] = [];
   const incomplete: string[] = [];
   const budget = new AnswerBudget();
-  // The check of a group takes longer with each of its topics.
+  // Permission checks are cached, because their cost grows with the number of a group's topics.
   const listed = new Map<string, boolean>();
   const isListed = (source: GroupSource, group: string): boolean => {
     const key = `${source.kind} ${group}`;

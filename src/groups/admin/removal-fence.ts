@@ -1,8 +1,9 @@
 import { UsageBySubject } from "#base";
 
 /**
- * Orders retention and the changes that make records unfinished again: resets, redrives and new groups. Such a change
- * pins its topic from before it reads the offsets until its commit. Retention skips pinned topics, and never waits.
+ * Serializes retention with the changes that make records unfinished again: resets, redrives and new groups. Such a
+ * change pins its topic from before it reads the offsets until its commit. Retention skips pinned topics, and never
+ * waits.
  */
 export class RemovalFence {
   readonly #pins = new UsageBySubject();

@@ -29,7 +29,7 @@ export async function offsetsAt(
       const { topicId, partition } = log;
       return { topicId, partition, offset: await offsetAt(log, to, command, turns) };
     });
-    // The error of the first partition counts, because callers retry while its text changes.
+    // Report the error of the first partition that failed, because callers retry as long as the message changes.
     await Promise.allSettled(searches);
     for (const search of searches) offsets.push(await search);
     const { topic, partition } = some.at(-1) as PartitionReader;

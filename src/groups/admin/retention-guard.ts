@@ -77,7 +77,10 @@ function lookupIn(
   };
 }
 
-/** A group counts in all partitions from its first commit in one: its members may not have reached the others yet. */
+/**
+ * A group counts in all partitions once it has committed in any, because its members may not have reached the others
+ * yet.
+ */
 function addKafkaGroups(
   all: GroupProgress[],
   table: GroupTable,
