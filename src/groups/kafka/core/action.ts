@@ -43,7 +43,7 @@ export interface ConsumerHeartbeatReply {
   readonly memberId: string | null;
   readonly memberEpoch: number;
   readonly heartbeatIntervalMs: number;
-  /** All partitions that the member may use; null if it knows them. */
+  /** All partitions that the member may use; null if the member already knows them. */
   readonly assignment: readonly TopicPartitions[] | null;
 }
 

@@ -22,7 +22,7 @@ export interface GroupHost {
   readonly sessionMs: { readonly min: number; readonly max: number };
   readonly modernSessionMs: number;
   readonly topicNamed: (name: string) => AssignableTopic | undefined;
-  /** A higher token than all earlier ones, also of other groups and before a change of the leader. */
+  /** Returns a token that is higher than all earlier ones, across all groups and leader changes. */
   nextToken(): number;
   readonly table: GroupTable;
   readonly quota: GroupQuota;
@@ -44,7 +44,7 @@ export const RESUME = { kind: "resume" } as const;
 export interface WaitingOffsets {
   readonly kind: "commit" | "deleteOffsets";
   readonly request: RequestId;
-  /** The answer if the entry is committed. */
+  /** The response if the entry is committed. */
   readonly errorCodes: readonly number[];
 }
 
@@ -70,11 +70,11 @@ export type Purpose =
 export class GroupContext {
   readonly id: string;
   readonly host: GroupHost;
-  /** The subject in whose share the group is; empty if it is not known. */
+  /** The subject whose quota the group counts against; empty if unknown. */
   owner = "";
-  /** The subject of the present request; empty for other events, and without identities of clients. */
+  /** The subject of the current request; empty for other events, and if clients are not authenticated. */
   subject = "";
-  /** Whether requests find the group. */
+  /** Whether the group exists, as far as requests can see. */
   isKnown = false;
   state: GroupState = "empty";
   generation = 0;
@@ -125,7 +125,7 @@ export class GroupContext {
     return (this.modern ?? this).members.size > 0;
   }
 
-  /** Whether changes of modern members are not committed yet. Entries about the whole group must not pass them. */
+  /** Whether changes of modern members are not committed yet. Entries about the whole group must not overtake them. */
   get hasJournal(): boolean {
     return (this.modern?.journal.bytes ?? 0) > 0;
   }
@@ -140,7 +140,7 @@ export class GroupContext {
     this.reserved.bytes += bytes;
   }
 
-  /** The outcome of an entry is known. */
+  /** Releases the bytes reserved for an entry, once its outcome is known. */
   endReservation(token: number): void {
     const { reserved } = this;
     reserved.bytes -= reserved.byToken.get(token) ?? 0;
@@ -177,7 +177,7 @@ export class GroupContext {
     return this.members.get(memberId) ?? GROUP_ERROR.unknownMember;
   }
 
-  /** A sign of life. A member with a parked request has no deadline: the answer begins a new one. */
+  /** Renews the member's session. A member with a parked request has no deadline: the response starts a new one. */
   renew(member: Member): void {
     if (member.parked === undefined) {
       this.deadlines.set(member, this.nowMs + member.sessionTimeoutMs);
@@ -186,7 +186,7 @@ export class GroupContext {
 
   park(member: Member, parked: Parked): void {
     this.members.update(member, () => (member.parked = parked));
-    // New members keep theirs, so that a client that has gone does not stay for a long rebalance.
+    // New members keep their deadline, so that a client that has gone is removed even during a long rebalance.
     if (!member.isNew) this.deadlines.delete(member);
   }
 

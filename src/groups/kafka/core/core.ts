@@ -25,9 +25,8 @@ import type { StoredGroup } from "./stored.ts";
 import { endAssignment, heartbeat, sync } from "./sync.ts";
 
 /**
- * The coordinator of one group, on the leader. `handle` is the only way in: it takes an event with
- * the time, and returns what the driver has to do. Any clock that never goes back is right, because
- * only differences matter.
+ * The coordinator of one group, on the leader. `handle` is the only entry point: it takes an event with the time, and
+ * returns what the driver has to do. Any monotonic clock works, because only differences matter.
  */
 export class GroupCore {
   readonly #group: GroupContext;
@@ -77,7 +76,7 @@ export class GroupCore {
     );
   }
 
-  /** Whether the replicated table says everything that this object knows. */
+  /** Whether the replicated table has all of this object's state, so that the object can be dropped. */
   get isIdle(): boolean {
     const { state, pending, appends, emptying, hasMembers, hasJournal } = this.#group;
     const isStored = appends.size === 0 && emptying === undefined && !hasJournal;
@@ -89,7 +88,7 @@ export class GroupCore {
     return this.#group.isKnown ? describe(this.#group) : undefined;
   }
 
-  /** The same for ConsumerGroupDescribe; also undefined for a classic group. */
+  /** The group for ConsumerGroupDescribe; undefined unless it is a modern group. */
   describeModern(): ModernDescription | undefined {
     return this.modern && describeModern(this.#group, this.modern);
   }
@@ -103,7 +102,7 @@ export class GroupCore {
     if (nowMs >= this.#wakeAtMs) this.#wakeAtMs = Infinity;
     this.#dispatch(event);
     if (group.modern !== undefined) this.#proceed(group.modern, event);
-    // Only requests store it, so that a log that refuses entries is not asked without a pause.
+    // Only requests store the owner, so that a rejected append is not retried in a tight loop.
     if ("request" in event) storeOwner(group);
     const nextAtMs = group.deadlines.firstAtMs;
     // A later deadline is announced when the earlier one has passed: not after each heartbeat.
@@ -226,7 +225,7 @@ export class GroupCore {
     if (this.isIdle) group.isKnown = false;
   }
 
-  /** Members notice a change of the leader only by a late heartbeat: there is no rebalance. */
+  /** Members notice a leader change only by a late heartbeat: there is no rebalance. */
   #restore(stored: StoredGroup): void {
     const group = this.#group;
     assert(!group.isKnown, "the replicated state is the first event");
@@ -246,7 +245,7 @@ export class GroupCore {
     if (group.hasMembers) group.deadlines.set(RESUME, group.nowMs);
   }
 
-  /** Answers everything that waits, because the next leader does not know of it. */
+  /** Rejects all waiting requests, because the next leader does not know about them. */
   #depose(): void {
     const group = this.#group;
     const errorCode = GROUP_ERROR.notCoordinator;

@@ -52,7 +52,7 @@ export function expire(group: GroupContext): void {
       assert(group.modern !== undefined, "a group keeps its protocol while it has members");
       endSession(group, group.modern, due);
     } else if (due.kind === "member") {
-      // Its session has ended, or it is new and has waited too long.
+      // The member's session has expired, or it is new and has waited too long.
       removeMember(group, due);
       rebalance(group);
     }

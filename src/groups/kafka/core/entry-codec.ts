@@ -94,7 +94,7 @@ interface TopicOffset {
   readonly offset: number;
 }
 
-/** An offset as entries and tables have it. */
+/** Converts an offset to its stored form; see `NEGATIVE_TOPIC_IDS`. */
 export function withoutSign<T extends TopicOffset>(committed: T): T {
   const { topicId, offset } = committed;
   if (offset >= 0) return committed;

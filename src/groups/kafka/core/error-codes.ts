@@ -1,4 +1,4 @@
-/** Error codes of the Kafka protocol that answers about groups have. */
+/** The Kafka protocol error codes that group responses use. */
 export const GROUP_ERROR = {
   unknown: -1,
   none: 0,

@@ -15,7 +15,7 @@ export interface Sender {
 export interface JoinEvent extends Sender {
   readonly kind: "join";
   readonly request: RequestId;
-  /** The version of the request: some answers depend on it. */
+  /** The version of the request: some responses depend on it. */
   readonly version: number;
   /** A new UUID. The core makes a member id of it if the client has none. */
   readonly uuid: string;
@@ -61,9 +61,9 @@ export interface ConsumerHeartbeatEvent extends Sender {
   readonly rebalanceTimeoutMs: number;
   readonly assignor: string | null;
   readonly names: readonly string[] | null;
-  /** An empty one ends the subscription by a pattern. */
+  /** An empty string ends the pattern subscription. */
   readonly pattern: string | null;
-  /** The driver adds the topics that match the member's pattern, also if only they have changed. */
+  /** The driver adds the topics that match the member's pattern, even if the pattern itself is unchanged. */
   readonly matched?: readonly string[];
   readonly owned: readonly TopicPartitions[] | null;
 }
@@ -131,7 +131,7 @@ export type GroupEvent =
   | GroupRequest
   /** A deadline may have passed: see the action `wakeAt`. */
   | { readonly kind: "tick" }
-  /** The outcome of an `append`. `isCommitted` is false if it is unknown, too. */
+  /** The outcome of an `append`. `isCommitted` is also false if the outcome is unknown. */
   | { readonly kind: "appended"; readonly token: number; readonly isCommitted: boolean }
   /** The first event, if the group is in the table: the state that is replicated. */
   | { readonly kind: "elected"; readonly group: StoredGroup }

@@ -15,7 +15,7 @@ import type { GroupTable } from "./table.ts";
 
 export interface GroupsOptions {
   readonly onRefused?: OnRefused | undefined;
-  /** See `limits.groupInitialDelayMs`, the default. 0 for a server for development. */
+  /** See `limits.groupInitialDelayMs`, the default. 0 for a development server. */
   readonly initialDelayMs?: number;
   readonly sessionMs?: GroupHost["sessionMs"] | undefined;
   /** For the assignors of modern groups. Default: there are no topics. */
@@ -99,10 +99,7 @@ export class Groups {
     return typeof this.#standing === "string" ? undefined : this.#standing;
   }
 
-  /**
-   * This server was elected, but has not applied all entries of earlier leaders. Clients repeat their
-   * requests.
-   */
+  /** This server was elected, but has not applied all entries of earlier leaders. Clients retry their requests. */
   load(): void {
     assert(this.#standing === "follower", "a leader is deposed before it is elected again");
     this.#standing = "loading";
@@ -217,7 +214,7 @@ export class Groups {
     return (this.#cores.get(groupId) ?? this.#stored(groupId))?.use;
   }
 
-  /** Whether a request of this subject could be refused for lack of room in the table. */
+  /** Whether a request of this subject could be rejected for lack of capacity in the table. */
   isShortOfRoom(groupId: string, subject: string): boolean {
     const owner = this.#cores.get(groupId)?.owner ?? this.#host?.table.owner(groupId);
     return this.#host?.quota.fits({ owner: owner || subject, subject }, "offsets", 1) === false;
@@ -247,7 +244,7 @@ export class Groups {
   #refusalOf(groupId: string, { kind }: GroupRequest): number | undefined {
     if (this.#standing === "follower") return GROUP_ERROR.notCoordinator;
     if (this.#standing === "loading") {
-      // Some clients join again after any error, and the group may go on without a rebalance.
+      // Heartbeats succeed, because some clients rejoin after any error, which would cause a needless rebalance.
       return kind === "heartbeat" ? GROUP_ERROR.none : GROUP_ERROR.coordinatorLoading;
     }
     const isNameless = groupId === "" && OF_MEMBERS.has(kind);

@@ -1,11 +1,10 @@
 /**
  * # groups/kafka/core: the coordinator of Kafka's consumer groups
  *
- * A consumer group shares the partitions of its topics: its members join, one of them assigns the
- * partitions, and all commit offsets. This is Kafka's classic protocol, with static members
- * (KIP-345, KIP-814), required member ids (KIP-394) and cooperative rebalances (KIP-429).
- * In a modern group (KIP-848, `group.protocol=consumer`), the coordinator assigns the partitions, and
- * moves them in the answers to heartbeats.
+ * A consumer group shares the partitions of its topics: its members join, one of them assigns the partitions, and all
+ * commit offsets. This is Kafka's classic protocol, with static members (KIP-345, KIP-814), required member ids
+ * (KIP-394) and cooperative rebalances (KIP-429). In a modern group (KIP-848, `group.protocol=consumer`), the
+ * coordinator assigns the partitions, and moves them in heartbeat responses.
  *
  * This folder is a deterministic state machine without clock, random source, log and network. The
  * leader of the replicated log coordinates all groups:
@@ -34,9 +33,9 @@
  * 4. Do the actions in their order. `reply` ends a request: the body has the fields of Kafka's
  *    response, but offsets have only error codes, in the order of the request. `append` proposes an
  *    entry. Entries of one group must be in the log in the order of their actions.
- * 5. When an entry is committed, apply it to the table first, and then call `appended`. If the log has
- *    refused it, call `appended` with `isCommitted: false`. If the outcome is unknown because another
- *    server leads, `deposed` is enough.
+ * 5. When an entry is committed, apply it to the table first, and then call `appended`. If the log has rejected it,
+ *    call `appended` with `isCommitted: false`. If the outcome is unknown because another server leads, `deposed` is
+ *    enough.
  * 6. Keep one timer for `nextAtMs`, which can change with every call, and call `tick` then. After a
  *    pause of the process, handle the requests that have arrived before `tick`, because they
  *    renew sessions. A deadline can be later than a timer allows (`limits.timerMsMax`).
@@ -50,18 +49,17 @@
  * ## Invariants
  *
  * - Each request gets exactly one reply.
- * - Assignments, commits and the new id of a static member are committed before they are answered. So
- *   a change of the leader causes no rebalance, and loses no answered commit.
+ * - Assignments, commits and the new id of a static member are committed before they are answered. So a leader change
+ *   causes no rebalance, and loses no acknowledged commit.
  * - Offsets that were accepted before an assignment are before it in the log. The new owner of a
  *   partition finds them.
- * - A modern member gets a partition only after its former owner has confirmed the revocation, or was
- *   removed.
- * - A request costs time for the members that it concerns. Only the begin and the end of a rebalance
- *   look at all of them.
+ * - A modern member gets a partition only after its previous owner has confirmed the revocation, or was removed.
+ * - A request costs time for the members that it concerns. Only the start and the end of a rebalance look at all of
+ *   them.
  * - Everything has a limit: see `group…` in `limits`.
  *
- * A static member that restarts during a classic rebalance has a new id, which is committed with the next
- * assignment. If the leader changes before that, the new process is refused with 82, and must be started
+ * A static member that restarts during a classic rebalance has a new id, which is committed with the next assignment.
+ * If the leader changes before that, the new process is rejected with FENCED_INSTANCE_ID (82), and must be started
  * again.
  *
  * Not handled here: permissions (`useOf` has the facts for them), ids of topics, and the expiry of offsets, which are kept until they

@@ -12,7 +12,7 @@ import { storeGroup } from "./storing.ts";
 
 /** The first version whose clients join a second time with the id that they got (KIP-394). */
 const ID_REQUIRED_SINCE = 4;
-/** Of the client's name, which can have 32,767 characters. The rest of the id makes it unique. */
+/** How much of the client id, which can have 32,767 characters, begins a member id. The UUID makes it unique. */
 const ID_PREFIX_CHARS_MAX = 200;
 
 /** JoinGroup. */
@@ -47,7 +47,7 @@ function refusalOfJoin(group: GroupContext, event: JoinEvent): number | undefine
   return members.size === 0 || isConsistent ? undefined : GROUP_ERROR.inconsistentProtocol;
 }
 
-/** Whether the group or the server has no room for a new member, or for the member's new bytes. */
+/** Whether the group or the server has no capacity for a new member, or for the member's new bytes. */
 function isFull(group: GroupContext, event: JoinEvent): boolean {
   const { members, pending } = group;
   const { quota } = group.host;
@@ -71,7 +71,7 @@ function joinWithoutId(group: GroupContext, event: JoinEvent): void {
   if (former !== undefined) {
     replace(group, former, id, event);
   } else if (instanceId === null && version >= ID_REQUIRED_SINCE) {
-    // The client joins again with this id. If this answer is lost, no member without client stays.
+    // The client joins again with this id, so a lost response leaves no orphaned member in the group.
     const pending = { kind: "pending", id } as const;
     group.isKnown = true;
     group.pending.set(id, pending);
@@ -118,7 +118,7 @@ function add(group: GroupContext, id: string, event: JoinEvent): void {
   rebalance(group);
 }
 
-/** JoinGroup of a member: for the next generation, or because the answer was lost. */
+/** JoinGroup of a member: for the next generation, or because the response was lost. */
 function joinAgain(group: GroupContext, member: Member, event: JoinEvent): void {
   const { state, leader } = group;
   const isSame = equalProtocols(member.protocols, event.protocols);
@@ -140,8 +140,8 @@ function update(group: GroupContext, member: Member, event: JoinEvent): void {
 }
 
 /**
- * A static member has restarted (KIP-345): the new id replaces the old one, takes over its assignment, and
- * the former id is refused from now on.
+ * A static member has restarted (KIP-345): the new id replaces the old one, takes over its assignment, and the previous
+ * id is rejected from now on.
  */
 function replace(group: GroupContext, former: Member, id: string, event: JoinEvent): void {
   refuseParked(group, former, GROUP_ERROR.fencedInstance);
@@ -170,7 +170,7 @@ function storeReplacements(group: GroupContext): void {
   if (storeGroup(group, { kind: "replacements", replacements }) === undefined) rebalance(group);
 }
 
-/** The entry with replaced members is committed, or not. */
+/** Handles the outcome of the entry with replaced static members. */
 export function endReplacements(
   group: GroupContext,
   replacements: readonly Replacement[],

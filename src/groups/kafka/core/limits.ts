@@ -1,15 +1,15 @@
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** Members of one consumer group, with those that only have an id yet. */
+/** Members of one consumer group, including pending members, which have an id but have not joined yet. */
 export const groupMembersMax = 2_000;
 /** One entry about a group: all members with their subscriptions and assignments, or offsets. */
 export const groupEntryBytesMax: number = 1 * MiB - 4 * KiB;
 /** The table of groups, which a new leader reads before it coordinates. All subjects share it. */
 export const groupTableBytesMax: number = 12 * MiB;
 /**
- * The share of a subject, as a part of the room that is still free. A subject alone gets 3 MiB for
- * offsets, 4 MiB with members, and 6 MiB with their assignments.
+ * The share of a subject, as a fraction of the capacity that is still free. A subject alone gets 3 MiB for offsets, 4
+ * MiB with members, and 6 MiB with their assignments.
  */
 export const groupSharesOfFree: Readonly<Record<"offsets" | "members" | "assignments", number>> = {
   offsets: 1 / 3,
@@ -17,8 +17,8 @@ export const groupSharesOfFree: Readonly<Record<"offsets" | "members" | "assignm
   assignments: 1,
 };
 /**
- * Members of all groups in the memory of the leader. A rebalance is not in the table yet. A subject gets
- * as much as is still free, so half of it alone.
+ * The leader's memory for the members of all groups, including rebalances, which are not in the table yet. A subject
+ * may use as much as remains free, so a single subject gets half.
  */
 export const groupsHeldBytesMax: number = 128 * MiB;
 /** Groups without members and offsets are forgotten after this time, as in Kafka, or beyond this size. */
@@ -31,25 +31,25 @@ export const groupSessionMsMax: number = 30 * 60 * 1000;
 export const groupNewMemberMs: number = 5 * 60 * 1000;
 /** The wait for further members before the first rebalance of an empty group; Kafka's default. */
 export const groupInitialDelayMs = 3_000;
-/** Names of groups, static members and protocols. Kafka's texts have at most 32,767 bytes. */
+/** Names of groups, static members and protocols. Kafka's strings have at most 32,767 bytes. */
 export const groupNameCharsMax = 8_000;
-/** The text that a client stores with an offset; Kafka's default. */
+/** The metadata string that a client stores with an offset; Kafka's default. */
 export const groupOffsetTextBytesMax = 4_096;
 
 /** The session timeout in modern groups, whose members cannot choose it; Kafka's default. */
 export const groupModernSessionMs = 45_000;
-/** The pause between their heartbeats, and the shortest one for a member that waits for partitions. */
+/** The heartbeat interval in modern groups, and the shortest interval for a member that waits for partitions. */
 export const groupHeartbeatMs = 3_000;
 export const groupHeartbeatMsMin = 100;
-/** One stored member. Its entry also has three ids: of the group, its own, and its former one. */
+/** The size of one stored member. Its entry also holds the group id, the member id and the previous member id. */
 export const groupMemberBytesMax: number = groupEntryBytesMax - 72 * KiB;
-/** Changes of members that wait for the log. Beyond this, members must repeat their heartbeats. */
+/** The size of member changes that wait to be appended. Beyond this, members must retry their heartbeats. */
 export const groupJournalBytesMax: number = 2 * MiB;
-/** The pause before changes that the log has refused are appended again. */
+/** The pause before changes that the log has rejected are appended again. */
 export const groupAppendPauseMs = 1_000;
 /** A group looks for new topics and partitions at most this often. */
 export const groupLookUpEveryMs = 1_000;
-/** The pieces of an assignor's work in one step, and the modern groups that get a step in one tick. */
+/** The units of an assignor's work in one step, and the modern groups that get a step in one tick. */
 export const groupPiecesPerStep = 4_000;
 export const groupStepsPerTick = 8;
 /** The stored members that a new leader decodes in one step. */

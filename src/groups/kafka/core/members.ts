@@ -14,9 +14,9 @@ export interface Member extends StoredMember {
   rebalanceTimeoutMs: number;
   protocols: readonly GroupProtocol[];
   assignment: Uint8Array;
-  /** Its first JoinGroup is not answered yet. */
+  /** The member's first JoinGroup has no response yet. */
   isNew: boolean;
-  /** It has joined the generation, but not asked for its assignment. */
+  /** The member has joined the generation, but not asked for its assignment. */
   mustSync: boolean;
   parked: Parked | undefined;
 }
@@ -129,7 +129,10 @@ export class GroupMembers {
   }
 }
 
-/** The approximate memory for a member. Its id begins with one of the names. */
+/**
+ * The approximate memory for a member. The instance and client ids count twice, because the member id begins with one
+ * of them.
+ */
 export function memberBytes({
   instanceId,
   clientId,

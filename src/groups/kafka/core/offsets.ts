@@ -14,13 +14,13 @@ import { offsetsReply, subscriptionOf } from "./replies.ts";
 import type { OffsetChange } from "./stored.ts";
 import { CONSUMER, topicsIn } from "./subscription.ts";
 
-/** An encoded change without its text. */
+/** The size of an encoded offset change, excluding its metadata. */
 const CHANGE_BYTES = 24;
 /** The first versions of OffsetCommit and TxnOffsetCommit with an error of their own for an unknown group. */
 const NOT_FOUND_SINCE = 9;
 const TRANSACTIONAL_NOT_FOUND_SINCE = 6;
 
-/** OffsetCommit. Partitions of unknown topics are refused, and the others are stored. */
+/** OffsetCommit. Partitions of unknown topics are rejected, and the others are stored. */
 export function commit(group: GroupContext, event: CommitEvent): void {
   const refusal = refusalOfCommit(group, event);
   const errorCodes = event.offsets.map((offset) => {
@@ -45,8 +45,8 @@ export function commit(group: GroupContext, event: CommitEvent): void {
 }
 
 /**
- * The entry for a transaction. It reserves no room: the limit of open transactions bounds how far their
- * commits can exceed a share.
+ * The entry for a transaction. It reserves no capacity: the limit of open transactions bounds how far their commits can
+ * exceed a share.
  */
 function entryOf({ id, owner }: GroupContext, changes: readonly OffsetChange[]): Uint8Array {
   // The commit can create the group, also one that has been deleted or forgotten meanwhile.
@@ -54,9 +54,7 @@ function entryOf({ id, owner }: GroupContext, changes: readonly OffsetChange[]):
   return encodeOffsetsEntry(id, all);
 }
 
-/**
- * OffsetDelete. Members would commit offsets of their topics again, so these are refused.
- */
+/** OffsetDelete. Subscribed topics are rejected, because the members would commit their offsets again. */
 export function deleteOffsets(group: GroupContext, event: DeleteOffsetsEvent): void {
   const { request, partitions } = event;
   const subscribed = subscribedIn(group);
@@ -79,7 +77,7 @@ export function flushOffsets(group: GroupContext): void {
   group.append(payload, { kind: "offsets", waiting: requests });
 }
 
-/** The entry with these changes is committed, or not. The next changes have waited for it. */
+/** Handles the outcome of an entry with offsets, and appends the changes that have waited for it. */
 export function endOffsets(
   group: GroupContext,
   requests: readonly WaitingOffsets[],

@@ -5,7 +5,7 @@ import type { GroupRequest } from "./event.ts";
 import { EPOCH } from "./modern/group.ts";
 import { CONSUMER } from "./subscription.ts";
 
-/** Each list is the same array as long as it stays the same. */
+/** Each list keeps its array identity until its content changes. */
 export interface GroupUse {
   /** The subject of its first member or commit; empty if it is not known. */
   readonly owner: string;
@@ -14,8 +14,8 @@ export interface GroupUse {
   /** The topics of its offsets, also of those that are not committed yet. Some may be deleted. */
   readonly topicIds: readonly (readonly number[])[];
   /**
-   * Whether the group is its owner's even if it has no topics. A stopped group of consumers is not:
-   * its next member can be another subject with the same topics.
+   * Whether the group is reserved for its owner even if it has no topics. A stopped consumer group is not: its next
+   * member can be another subject with the same topics.
    */
   readonly isTaken: boolean;
 }

@@ -5,7 +5,7 @@ import type { GroupTable } from "./table.ts";
 /** What the bytes in the table are for. */
 export type Growth = "offsets" | "members" | "assignments";
 
-/** Hears of each request that finds no room in the share of a subject, or in its group. */
+/** Called for each request that exceeds a subject's share or a per-group limit. */
 export type OnRefused = (
   limit: "group_offsets" | "group_members" | "group_size",
   subject: string,
@@ -20,7 +20,7 @@ interface Asking {
 /** How much of its share the subject with the most groups uses. */
 export interface GroupsUsage {
   readonly subject: string | undefined;
-  /** At 1, it gets no room for further offsets, or for further members. */
+  /** At 1, the subject has no capacity for further offsets or members, respectively. */
   readonly offsetsRatio: number;
   readonly membersRatio: number;
 }
@@ -29,8 +29,8 @@ export interface GroupsUsage {
 const OF_OTHERS = 1 / 2;
 
 /**
- * Decides whether a group may grow. A group counts for its owner, and a subject's share is a fixed
- * part of the room that is still free (`shareRatio`).
+ * Decides whether a group may grow. A group counts for its owner, and a subject's share is a fixed part of the capacity
+ * that is still free (`shareRatio`).
  *
  * The part is smallest for offsets, so that groups can still get members when no further offsets fit,
  * and largest for assignments, so that admitted members can complete their rebalance.
@@ -60,20 +60,20 @@ export class GroupQuota {
     };
   }
 
-  /** Like `fits`, for a request that is refused otherwise. */
+  /** Like `fits`, but also reports a rejection. */
   admits(asking: Asking, growth: Growth, bytes: number): boolean {
     if (this.fits(asking, growth, bytes)) return true;
     this.#onRefused?.(growth === "offsets" ? "group_offsets" : "group_members", asking.owner);
     return false;
   }
 
-  /** Whether a size is within a limit for one group, for a request that is refused otherwise. */
+  /** Whether a size is within a per-group limit. Reports a rejection if it is not. */
   admitsSize({ owner }: Asking, size: number, sizeMax: number): boolean {
     if (size > sizeMax) this.#onRefused?.("group_size", owner);
     return size <= sizeMax;
   }
 
-  /** The same for memory that has no counterpart in the table yet. */
+  /** Like `admits`, for memory that has no counterpart in the table yet. */
   admitsHeld({ owner }: Asking, bytes: number): boolean {
     if (bytes <= 0 || this.#heldRatio(owner, bytes) <= 1) return true;
     this.#onRefused?.("group_members", owner);
@@ -95,8 +95,8 @@ export class GroupQuota {
   }
 
   /**
-   * Whether a subject should become the owner of a group with these bytes, because its requests could
-   * not add to the group otherwise. It must have much room, or two subjects could pass bytes to and fro.
+   * Whether a subject should become the owner of a group with these bytes, because its requests could not add to the
+   * group otherwise. The subject must have ample capacity, or two subjects could pass the bytes back and forth.
    */
   suggestsTakeover({ owner, subject }: Asking, bytes: number): boolean {
     return (

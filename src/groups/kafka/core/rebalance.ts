@@ -6,7 +6,7 @@ import { joined, refuseParked } from "./replies.ts";
 import { NO_BYTES } from "./stored.ts";
 import { storeGroup } from "./storing.ts";
 
-/** Starts a rebalance, or looks whether the present one is complete. */
+/** Starts a rebalance, or checks whether the current one is complete. */
 export function rebalance(group: GroupContext): void {
   if (group.state === "preparing") completeIfJoined(group);
   else prepare(group);

@@ -39,8 +39,8 @@ export function joined(group: GroupContext, member: Member): JoinReply {
 }
 
 /**
- * The same for a static member that returned without a rebalance. A leader must not assign again
- * (KIP-814). Older versions cannot say so, and get the former id as leader, so that they follow.
+ * Like `joined`, for a static member that returned without a rebalance. A group leader must not assign again (KIP-814).
+ * Older versions have no field for that, so they get the previous id as the leader, and act as followers.
  */
 export function rejoined(
   group: GroupContext,

@@ -5,7 +5,7 @@ export function storedReader(bytes: Uint8Array, what: string): FieldReader {
   return new FieldReader(bytes, (why) => new ProglogError("UNSUPPORTED_FORMAT", `${what} ${why}`));
 }
 
-/** A wrong count ends with an error at the end of the bytes, because each item has some. */
+/** A corrupt count causes an error at the end of the input, because each item consumes some bytes. */
 export function list<T>(reader: FieldReader, read: (reader: FieldReader) => T): T[] {
   const items: T[] = [];
   for (let left = reader.u32(); left > 0; left--) items.push(read(reader));

@@ -56,13 +56,13 @@ export interface StoredOffset {
   readonly offset: number;
   /** −1 if the client did not send it. */
   readonly leaderEpoch: number;
-  /** A text of the client. */
+  /** An opaque string from the client. */
   readonly metadata: string;
   /** When it was committed, in ms since 1970. */
   readonly committedAt: number;
 }
 
-/** A change of one offset. Without a text, it removes the offset. */
+/** A change of one offset. With null `metadata`, it removes the offset. */
 export interface OffsetChange extends GroupPartition {
   readonly offset: number;
   readonly leaderEpoch: number;

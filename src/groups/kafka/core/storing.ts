@@ -26,7 +26,7 @@ export function storeGroup(
     quota.admitsSize(group, payload.length, limits.groupEntryBytesMax) &&
     quota.admits(group, "assignments", growth);
   if (!fits && members.length > 0) return undefined;
-  // The end of the last member must be stored, and only the protocol type can be long then.
+  // The departure of the last member must be stored. Only the protocol type can be long then, so it is dropped.
   if (!fits) payload = encodeGroupEntry(group.id, { ...stored, protocolType: "" });
   // The new owner of a partition must find the offsets that were accepted before.
   flushOffsets(group);

@@ -39,7 +39,7 @@ export function topicsOf(protocols: readonly GroupProtocol[]): Set<string> {
   let left = baseLimits.partitionsMax;
   for (const { metadata } of protocols) {
     const names = topicsIn(metadata, left);
-    // Bytes of another form can have had names before the position where that showed.
+    // Decoding a malformed subscription may have read many names before it failed, so it counts as the worst case.
     left -= names?.length ?? Math.min(left, metadata.length >> 1);
     for (const name of names ?? []) if (isTopicName(name)) topics.add(name);
   }
@@ -55,7 +55,7 @@ export class Subscribers {
   #topics: readonly string[] | undefined;
   #bytes = 0;
 
-  /** The topics that any member subscribes to. The same array as long as they stay the same. */
+  /** The topics that any member subscribes to. Returns the same array until they change. */
   get topics(): readonly string[] {
     return (this.#topics ??= [...this.#counts.keys()]);
   }

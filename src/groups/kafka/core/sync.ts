@@ -40,7 +40,7 @@ export function sync(group: GroupContext, event: SyncEvent): void {
   }
 }
 
-/** The entry with the assignments is committed, or not. */
+/** Handles the outcome of the entry with the assignments. */
 export function endAssignment(
   group: GroupContext,
   token: number,
@@ -64,12 +64,12 @@ export function endAssignment(
     if (parked !== undefined) group.reply(parked.request, synced(group, member));
     group.renew(member);
   }
-  // Otherwise, the others have until then to ask for their assignment.
+  // Otherwise the deadline stays, for the members that have not asked for their assignment yet.
   if (isComplete) group.deadlines.delete(PHASE);
 }
 
 function assign(group: GroupContext, event: SyncEvent): void {
-  // The leader repeats its request if the first answer is late.
+  // The group leader retries its request if the first response is late.
   if (group.assigning !== undefined) return;
   const assignments = new Map(event.assignments.map((each) => [each.memberId, each.assignment]));
   group.assigning = storeGroup(group, { kind: "assignment", assignments }, assignments);

@@ -26,7 +26,7 @@ type OffsetsByPartition = Map<number, StoredOffset>;
 
 interface Row {
   readonly id: string;
-  /** The subject in whose share the group is; empty if it is not known. */
+  /** The subject whose quota the group counts against; empty if unknown. */
   owner: string;
   /** Its size in `encode()`, without the owner. */
   bytes: number;
@@ -35,7 +35,7 @@ interface Row {
   group: Uint8Array | undefined;
   /** The members of a modern group. */
   modern: Map<string, Uint8Array> | undefined;
-  /** By topic, so that those of a deleted topic are found at once. */
+  /** By topic id, so that the offsets of a deleted topic are found immediately. */
   readonly offsets: Map<number, OffsetsByPartition>;
   /** The keys of `offsets`, until they change. */
   topicIds: readonly number[] | undefined;
@@ -47,9 +47,9 @@ const VERSION = 1;
 const HEAD_BYTES = 8;
 /** Two counts: the size of the group, and the number of its offsets. */
 const ROW_HEAD_BYTES = 8;
-/** A count, or the size of bytes. */
+/** The size of a count or of a length prefix. */
 const COUNT_BYTES = 4;
-/** Without the text. */
+/** The size of a stored offset, excluding its metadata. */
 const OFFSET_BYTES = 32;
 /** The bytes that are read or encoded in one step: up to 20 ms. */
 const STEP_BYTES = 256 * 1024;
@@ -124,7 +124,7 @@ export class GroupTable {
     return row.group === undefined ? NEW_GROUP.protocolType : protocolTypeIn(row.group);
   }
 
-  /** Empty if the group has none: without identities of clients, or if 0.2.0 has stored it. */
+  /** Empty if the group has no owner: clients are not authenticated, or 0.2.0 has stored the group. */
   owner(groupId: string): string {
     return this.#rows.get(groupId)?.owner ?? "";
   }
@@ -135,7 +135,7 @@ export class GroupTable {
     return row === undefined || isUnused(row) ? 0 : row.bytes;
   }
 
-  /** The topics for which a group has offsets. The same array as long as they stay the same. */
+  /** The topics for which a group has offsets. Returns the same array until they change. */
   topicIdsOf(groupId: string): readonly number[] {
     const row = this.#rows.get(groupId);
     return row === undefined ? NO_TOPICS : (row.topicIds ??= [...row.offsets.keys()]);
@@ -158,7 +158,7 @@ export class GroupTable {
     }
   }
 
-  /** Those of them in one topic. */
+  /** The committed offsets of a group in one topic. */
   *offsetsIn(groupId: string, topicId: number): Generator<PartitionOffset, void> {
     for (const [partition, offset] of this.#rows.get(groupId)?.offsets.get(topicId) ?? []) {
       yield { topicId, partition, ...offset };
@@ -172,7 +172,7 @@ export class GroupTable {
       const { metadata } = change;
       const known = this.offset(groupId, change);
       if (metadata === null || metadata === known?.metadata) continue;
-      // A shorter text is not credited, because a repeated partition, or an entry in flight, would get it too.
+      // Shorter metadata earns no credit, because a duplicate partition or an entry in flight would claim it twice.
       bytes += Math.max(
         0,
         offsetBytes(metadata) - (known === undefined ? 0 : offsetBytes(known.metadata)),
@@ -181,7 +181,7 @@ export class GroupTable {
     return bytes === 0 ? 0 : bytes + this.#uncountedBytes(groupId);
   }
 
-  /** The same for an entry of this size with the result of a rebalance. */
+  /** Like `growthBy`, for an entry of this size with the result of a rebalance. */
   growthTo(groupId: string, entryBytes: number): number {
     const bytes = entryBytes - (this.#rows.get(groupId)?.group?.length ?? 0);
     // The entry also has the id, so it is about as large as a row without offsets.
@@ -288,7 +288,7 @@ export class GroupTable {
     while (steps.next().done !== true);
   }
 
-  /** The same in steps, between which other work can run. */
+  /** Like `restore`, but in steps, between which other work can run. */
   *restoreInSteps(bytes: Uint8Array): Generator<void, void> {
     const restored = new GroupTable();
     if (bytes.length > 0)
@@ -319,7 +319,7 @@ export class GroupTable {
         else if (stored !== undefined) setGroup(row, stored);
         this.#readOffsets(reader, row);
       });
-      // Otherwise, an outdated offset was left out.
+      // The stored bytes can be reused, unless an outdated offset was left out.
       if (reader.at - rowAt === encodedBytes(row)) row.encoded = reader.readSince(rowAt);
       if (reader.at - stepAt < STEP_BYTES) continue;
       stepAt = reader.at;
@@ -412,7 +412,7 @@ export class GroupTable {
       this.#topics.set(topicId, (this.#topics.get(topicId) ?? new Set<string>()).add(row.id));
     }
     const known = partitions.get(partition);
-    // A known offset keeps its position, so that a listing in several turns does not meet it again.
+    // A known offset keeps its position, so that a listing in several turns does not return it twice.
     partitions.set(partition, stored);
     row.bytes +=
       offsetBytes(stored.metadata) - (known === undefined ? 0 : offsetBytes(known.metadata));

@@ -16,14 +16,14 @@ type Committed = Pick<StoredOffset, "offset" | "leaderEpoch" | "metadata">;
 /** The committed offsets of one group. */
 export interface GroupOffsets {
   at(topicPartition: GroupPartition): Committed | undefined;
-  /** Those of one topic follow each other. */
+  /** The partitions of one topic are consecutive. */
   all(): Iterable<GroupPartition>;
 }
 
 /** The names of consumers as Kafka's clients see them: groups without members, which they cannot change. */
 export class ConsumerNames {
   readonly #options: ConsumerNamesOptions;
-  /** The names whose refusal was logged since `#loggedSinceMs`. */
+  /** The names whose rejection was logged since `#loggedSinceMs`. */
   readonly #logged = new Set<string>();
   #loggedSinceMs = -Infinity;
   #loading: Promise<unknown> | undefined;
@@ -33,8 +33,8 @@ export class ConsumerNames {
   }
 
   /**
-   * Otherwise, no name seems to be used. Damaged state counts as empty: that a name may then be used by both
-   * kinds of clients does less harm than refusing all new groups.
+   * Whether the groups of consumers are loaded; until then, every name looks unused. Damaged state counts as empty:
+   * letting both kinds of clients use a name does less harm than rejecting all new groups.
    */
   get isLoaded(): boolean {
     const { table, damage } = this.#options.consumers;
@@ -50,7 +50,7 @@ export class ConsumerNames {
     await this.#loading;
   }
 
-  /** Why a Kafka client cannot take a name that no other one has; undefined if it can. */
+  /** Why a Kafka client cannot take a name that no Kafka group has; undefined if it can. */
   refusal(name: string, subject: string): number | undefined {
     if (!this.isLoaded) return GROUP_ERROR.coordinatorLoading;
     if (this.#topicsOf(name).length === 0) return undefined;
@@ -60,7 +60,7 @@ export class ConsumerNames {
 
   /** Undefined if consumers do not have the name. */
   claimsOf(name: string): GroupClaims | undefined {
-    // A copy, because a permission is remembered by the list.
+    // A copy, because permission decisions are cached by the identity of the list.
     const topics = [...this.#topicsOf(name)];
     return topics.length === 0 ? undefined : { topics: [topics], owner: "", isTaken: true };
   }
@@ -96,7 +96,7 @@ export class ConsumerNames {
     return this.#options.consumers.table?.topicsOf(name) ?? [];
   }
 
-  /** Some clients try again without end. */
+  /** Logging is rate-limited, because some clients retry forever. */
   #logRefusal(group: string, subject: string): void {
     const nowMs = this.#options.clock.monotonic();
     if (nowMs - this.#loggedSinceMs >= limits.groupRefusalLogEveryMs) {

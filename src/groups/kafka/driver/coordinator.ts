@@ -52,7 +52,7 @@ import { TransactionCoordinator } from "./transaction-coordinator.ts";
 export interface CoordinatorOptions {
   readonly topics: Topics;
   readonly transactions: Transactions;
-  /** Their groups share one set of names with those of Kafka's clients. */
+  /** The groups of consumers share one namespace with Kafka groups. */
   readonly consumers: ConsumerControl;
   /** Calls back when another server may lead. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
@@ -99,7 +99,7 @@ export class Coordinator {
   readonly #appending = new Map<number, Uint8Array>();
   readonly #offsetsUsage: TableUsage;
   readonly #membersUsage: TableUsage;
-  /** The same object for the same ids, because permissions are remembered by it. */
+  /** One object for each list of topic ids, because permission decisions are cached by object identity. */
   readonly #names = new WeakMap<readonly number[], Iterable<string>>();
   /** The sizes of the table and of the members when their usage was last reported. */
   #reportedBytes = 0;
@@ -169,8 +169,8 @@ export class Coordinator {
   }
 
   /**
-   * Passes a request to the group, if the client may use the group. Resolves with its answer, which can
-   * wait for other members. A request that begins after `onPassed` reaches the group after this one.
+   * Passes a request to the group, if the client may use the group. Resolves with the response, which can wait for
+   * other members. A request that begins after `onPassed` reaches the group after this one.
    */
   async handle<Kind extends GroupRequest["kind"]>(
     groupId: string,
@@ -192,7 +192,7 @@ export class Coordinator {
     const reply = isDenied()
       ? undefined
       : await this.#pass<Kind>(groupId, request, subject, onPassed);
-    // This answer has the subscriptions of members that have joined meanwhile.
+    // Check again, because a JoinGroup response reveals the subscriptions of members that have joined meanwhile.
     const isRevoked =
       reply?.kind === "join" && (reply as JoinReply).members.length > 0 && isDenied();
     if (reply !== undefined && !isRevoked) return reply;
@@ -280,7 +280,7 @@ export class Coordinator {
     return this.#groups.has(groupId);
   }
 
-  /** Whether the answer about a name, or about all, must wait for the stored groups of consumers. */
+  /** Whether a response about one group, or about all groups, must wait for the stored groups of consumers. */
   #isUndecided(groupId?: string): boolean {
     if (this.#consumers.isLoaded || this.table === undefined) return false;
     return groupId === undefined || !this.has(groupId);
@@ -296,7 +296,7 @@ export class Coordinator {
     return this.table !== undefined && !this.#isUndecided(groupId);
   }
 
-  /** Undefined unless this server `knows` the group. They stay readable if another server leads. */
+  /** Undefined unless this server `knows` the group. The offsets stay readable if another server leads. */
   offsetsOf(groupId: string): GroupOffsets | undefined {
     const { table } = this;
     if (table === undefined || this.#isUndecided(groupId)) return undefined;
@@ -374,7 +374,7 @@ export class Coordinator {
     }
   }
 
-  /** Updates the metrics of the table, in which deleted topics may have made room. */
+  /** Updates the metrics of the table, in which deleted topics may have freed capacity. */
   updateUsage(): void {
     this.#log?.forgetDeletedTopics();
     this.#reportUsage();
@@ -397,12 +397,12 @@ export class Coordinator {
     for (const { groupId } of this.#groups.list()) yield groupId;
   }
 
-  /** Entries do this too, but a quiet server has none. */
+  /** Applying an entry also expires unused groups, but an idle server applies none. */
   #forgetUnused(): void {
     this.table?.forgetUnused(this.#options.clock.now());
   }
 
-  /** Answers all requests that wait. Members then go on with the next coordinator. */
+  /** Rejects all waiting requests. Members then continue with the next coordinator. */
   close(): void {
     this.#state.close();
   }
@@ -511,7 +511,7 @@ export class Coordinator {
     if (usage !== undefined && usage.offsetsRatio >= 1) this.#warnOfFullTable(usage.subject);
   }
 
-  /** Once for each time that this server leads. */
+  /** Warns once per leadership. */
   #warnOfFullTable(subject: string | undefined): void {
     if (this.#log === undefined || this.#hasWarnedOfFullTable) return;
     this.#hasWarnedOfFullTable = true;

@@ -7,7 +7,7 @@ export function notCoordinating(): ProglogError {
   return new ProglogError("NOT_LEADER", text, { notAppended: true });
 }
 
-/** The error code for a pattern that was refused, or for a feature level that could not be raised. */
+/** The error code for a pattern that was rejected, or for a feature level that could not be raised. */
 export function heartbeatErrorOf({ code, details }: ProglogError): number {
   if (code === "INVALID_ARGUMENT") return GROUP_ERROR.invalidPattern;
   if (code === "NOT_LEADER") return GROUP_ERROR.notCoordinator;

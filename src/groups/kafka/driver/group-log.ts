@@ -43,10 +43,10 @@ interface Stored {
 }
 
 /**
- * The replicated state of consumer groups, as records of a topic. Each record is an entry of the
- * `GroupTable`, without a key. When many of them have come together, the whole table follows in records
- * whose key is `from/part/parts`: it has all entries below the offset `from`. The records below are
- * then deleted, so that the next coordinator has little to read.
+ * The replicated state of consumer groups, as records of a topic. Each record is an entry of the `GroupTable`, without
+ * a key. When many of them have accumulated, the whole table follows in records whose key is `from/part/parts`: it has
+ * all entries below the offset `from`. The records below are then deleted, so that the next coordinator has little to
+ * read.
  *
  * The coordinator states the offset of each record. If another server has written since, the append is
  * rejected: this server is not the coordinator any more. The only other records are the offsets that
@@ -65,7 +65,7 @@ export class GroupLog {
   #inFlight = 0;
   #writingTable: Promise<boolean> | undefined;
   #hasIgnored = false;
-  /** After a failed append, later ones are refused, and nothing is sent again by itself. */
+  /** After a failed append, the stream's later appends are rejected, and nothing is retried automatically. */
   #stream: AppendStream = {};
   readonly #phases = new Phases<"own" | "transactions">();
 
@@ -144,7 +144,7 @@ export class GroupLog {
           "",
           this.#over,
         ));
-      // With the offset after the records of another coordinator, this one could overwrite them.
+      // A deposed coordinator must not advance past its successor's records, or its appends would be accepted again.
       if (this.#over.aborted || !topics.isLeading) throw notCoordinating();
       for (const { key, ...entry } of recordsOf(batches)) {
         if (key === "" && entry.offset >= this.#next) this.#apply(entry);
@@ -195,7 +195,9 @@ export class GroupLog {
     if (deleted.size > 0) this.table.deleteTopics(deleted);
   }
 
-  /** A program with an embedded log or server can write to the topic. Its records are no entries. */
+  /**
+   * A program with an embedded log or server can write to the topic. Records that are not valid entries are ignored.
+   */
   #apply(entry: AppliedEntry): void {
     try {
       this.table.apply(entry);
@@ -242,7 +244,7 @@ async function readStored(topics: Topics, signal: AbortSignal): Promise<Stored> 
         continue;
       }
       const [from = 0, part = 0, count = 0] = key.split("/").map(Number);
-      // An earlier coordinator may have stopped within its table.
+      // An earlier coordinator may have stopped partway through writing its table.
       if (part === 0) parts.length = 0;
       parts.push(entry.payload);
       if (parts.length !== part + 1 || part + 1 !== count) continue;

@@ -11,8 +11,8 @@ export interface LoadedGroups {
 }
 
 /**
- * Owns the coordinator of a server. A server without a Kafka port has none, because the sessions of
- * members would end there without their fault. It gets one for the time of each `use`.
+ * Owns the coordinator of a server. A server without a Kafka port has none, because the sessions of members would
+ * expire there for lack of heartbeats. It opens a temporary coordinator for each `use`.
  */
 export class GroupService {
   readonly #open: () => Coordinator;
@@ -92,7 +92,7 @@ export class GroupService {
     }
   }
 
-  /** Answers the requests that wait for other members, and coordinates no more. */
+  /** Rejects the requests that wait for other members, and stops coordinating. */
   close(): void {
     this.#running?.close();
   }

@@ -20,7 +20,7 @@ export interface TransactionGroups {
   letAppend<Result>(append: () => Promise<Result>): Promise<Result>;
 }
 
-/** What an entry with offsets is about. */
+/** The group and the topics that an entry with offsets refers to. */
 interface Claim {
   readonly groupId: string;
   readonly topicIds: readonly number[];

@@ -23,7 +23,7 @@ type Assignor = (assignments: readonly MemberKeys[], topics: readonly Subscribed
 
 export const ASSIGNORS: Readonly<Record<"uniform" | "range", Assignor>> = { uniform, range };
 
-/** Topics with the same subscribers and the same number of partitions are divided alike, as joins need it. */
+/** Topics with the same subscribers and the same number of partitions are assigned identically, as joins require. */
 function* range(assignments: readonly MemberKeys[], topics: readonly SubscribedTopic[]): Steps {
   for (const { id, partitionCount, subscribers } of topics) {
     let partition = 0;
@@ -56,7 +56,7 @@ function* uniform(assignments: readonly MemberKeys[], topics: readonly Subscribe
     };
     pools.set(name, pool);
     poolsByTopic.set(id, pool);
-    // The work above grows with the subscribers, so they count as pieces too.
+    // The work above grows with the subscribers, so they count as units of work too.
     for (let at = 0; at < Math.max(partitionCount, subscribers.length); at++) {
       if (at < partitionCount) pool.free.add(keyOf(id, at));
       yield;

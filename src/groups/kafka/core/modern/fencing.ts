@@ -24,9 +24,9 @@ export function isRecent(member: ModernMember, epoch: number): boolean {
 }
 
 /**
- * A heartbeat that the client has given up can arrive after its successors. It would confirm the revocation
- * of partitions that the member has got since. So one from an older connection counts only if the client
- * repeats it there. This also notes the connection.
+ * A heartbeat that the client has abandoned can arrive after later ones. It would confirm the revocation of partitions
+ * that the member has received since. So a heartbeat from an older connection counts only if the client retries it on
+ * that connection. This function also records the connection.
  */
 export function mayBeDelayed({ connections }: ModernMember, connection = 0): boolean {
   const isDoubted = connection < connections.last && connection !== connections.doubted;
@@ -38,8 +38,8 @@ export function mayBeDelayed({ connections }: ModernMember, connection = 0): boo
 }
 
 /**
- * A commit can cross the heartbeat that raises the epoch. Refusing it would abort a transaction, so an
- * older epoch is enough for partitions that the member has held since then.
+ * A commit can race with the heartbeat that raises the epoch. Rejecting it would abort a transaction, so an older epoch
+ * is enough for partitions that the member has held since then.
  */
 export function refusalOfMemberCommit(modern: ModernGroup, event: CommitEvent): number | undefined {
   const { generationId: epoch, version, isTransactional = false } = event;

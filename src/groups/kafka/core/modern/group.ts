@@ -11,11 +11,11 @@ export interface ModernMember extends MemberState {
   readonly kind: "modern";
   /** The next process of a static member continues with this object. */
   id: string;
-  /** What the assignor wants it to have. */
+  /** The partitions that the assignor has chosen for the member. */
   target: ReadonlySet<PartitionKey>;
-  /** It has reported exactly the assigned partitions, so answers need not repeat them. */
+  /** The member has reported exactly the assigned partitions, so responses need not repeat them. */
   isAcknowledged: boolean;
-  /** It is removed unless it has confirmed `revoking` by then. */
+  /** The member is removed unless it has confirmed `revoking` by this time. */
   revokeByMs: number;
   /** The connection of its last heartbeat, and of the last one that `mayBeDelayed`. */
   readonly connections: { last: number; doubted: number };
@@ -49,7 +49,7 @@ export class ModernGroup {
   topics: ReadonlyMap<string, AssignableTopic> = new Map();
   partitionCount = 0;
   lookedUpAtMs: number = -Infinity;
-  /** The share of the owner had no room for the targets. */
+  /** The targets would exceed the owner's memory quota. */
   isTooLarge = false;
   #membersBytes = 0;
 

@@ -34,7 +34,7 @@ export function consumerHeartbeat(group: GroupContext, event: Heartbeat): void {
   const modern = group.modern ?? new ModernGroup();
   const refusal = refusalOfFields(event);
   const body = refusal ?? answer(group, modern, event);
-  // A member that has left waits for its removal.
+  // The response to a member that has left waits until its removal is committed.
   const change = modern.members.get(event.memberId)?.lastChange ?? modern.journal.last;
   replyAfter(group, body.errorCode === GROUP_ERROR.none ? change : 0, event.request, body);
 }
@@ -122,7 +122,7 @@ function advance(
   const { hasChanged, isFull } = reconcile(group, modern, member, report);
   if (isUpdated || hasChanged) storeMember(group, modern, member, formerId);
   if (isFull || modern.isTooLarge) {
-    // Its subscription must not keep the others from their partitions.
+    // A new member is removed again, so that its subscription does not block the assignment of the others.
     if (isNew) endSession(group, modern, member);
     return FULL;
   }
@@ -142,7 +142,7 @@ function advance(
   };
 }
 
-/** Adds or changes a member. Returns false if there is no room for that. */
+/** Adds or changes a member. Returns false if there is no capacity for that. */
 function update(
   group: GroupContext,
   modern: ModernGroup,
@@ -165,7 +165,7 @@ function update(
   return true;
 }
 
-/** A member that waits for partitions asks more often: all members together up to once in a millisecond. */
+/** A member that waits for partitions sends heartbeats more often: up to one per millisecond for the whole group. */
 function intervalMsOf(group: GroupContext, modern: ModernGroup, member: ModernMember): number {
   const usualMs = Math.min(limits.groupHeartbeatMs, Math.ceil(group.host.modernSessionMs / 3));
   const isWaiting = isReconciled(member, group.generation)

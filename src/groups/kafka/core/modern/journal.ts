@@ -8,9 +8,9 @@ interface Waiting {
 }
 
 /**
- * The changes of members that are not committed yet, and the answers that wait for them. Changes are
- * appended in their order, and again if the log refuses them. So the table always has a state that the
- * group has had, in which no partition has two owners.
+ * The changes of members that are not committed yet, and the responses that wait for them. Changes are appended in
+ * their order, and again if the log rejects them. So the table always has a state that the group has had, in which no
+ * partition has two owners.
  */
 export class Journal {
   readonly #changes: Uint8Array[] = [];
@@ -32,7 +32,7 @@ export class Journal {
     this.#bytes += change.length;
   }
 
-  /** Keeps an answer until its change is committed. Returns false if that has happened. */
+  /** Holds a response until its change is committed. Returns false if the change is already committed. */
   holds(waiting: Waiting): boolean {
     if (waiting.change <= this.#committed) return false;
     this.#waiting.push(waiting);
@@ -46,7 +46,7 @@ export class Journal {
     return this.#changes.slice(0, end < 0 ? undefined : Math.max(1, end));
   }
 
-  /** The oldest changes are committed. Returns the answers that have waited for them. */
+  /** Marks the oldest `count` changes as committed. Returns the responses that have waited for them. */
   commit(count: number): Waiting[] {
     for (const { length } of this.#changes.splice(0, count)) this.#bytes -= length;
     this.#committed += count;

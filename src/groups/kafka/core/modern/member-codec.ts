@@ -22,7 +22,7 @@ export interface MemberSettings {
   readonly clientId: string;
   readonly clientHost: string;
   readonly rebalanceTimeoutMs: number;
-  /** Empty if it has none. */
+  /** The subscription pattern; empty if the member has none. */
   readonly pattern: string;
   readonly names: readonly string[];
   /** The topics that match the pattern, and that the member may consume. */
@@ -32,7 +32,7 @@ export interface MemberSettings {
 export interface MemberState {
   settings: MemberSettings;
   epoch: number;
-  /** The member still uses this epoch if the answers since then were lost. */
+  /** The member still uses this epoch if the responses since then were lost. */
   previousEpoch: number;
   /** Each with the epoch in which the member got it. */
   readonly assigned: Map<PartitionKey, number>;

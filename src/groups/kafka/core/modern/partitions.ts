@@ -18,7 +18,7 @@ export function partitionOf(key: PartitionKey): GroupPartition {
   return { topicId: (key - partition) / baseLimits.topicPartitionsMax, partition };
 }
 
-/** Leaves out numbers that no partition can have, because their keys would be of other topics. */
+/** Omits out-of-range partition numbers, because their keys would collide with those of other topics. */
 export function keysOf(topics: readonly TopicPartitions[]): Set<PartitionKey> {
   const keys = new Set<PartitionKey>();
   for (const { topicId, partitions } of topics) {

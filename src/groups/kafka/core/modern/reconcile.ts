@@ -7,7 +7,7 @@ import { admitsGrowth } from "./storing.ts";
 /** What a heartbeat says about the member. */
 export interface Report {
   readonly epoch: number;
-  /** Undefined if it does not list its partitions. */
+  /** Undefined if the heartbeat does not list its partitions. */
   readonly owned: ReadonlySet<PartitionKey> | undefined;
 }
 

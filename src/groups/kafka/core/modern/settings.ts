@@ -23,7 +23,7 @@ export const NO_SETTINGS: MemberSettings = {
   matched: [],
 };
 
-/** The answer to a heartbeat that no group would accept. */
+/** The error response to a heartbeat with invalid fields; undefined if they are valid. */
 export function refusalOfFields(event: Heartbeat): ConsumerHeartbeatReply | undefined {
   const problem = problemOf(event);
   if (problem !== undefined) return consumerError(GROUP_ERROR.invalidRequest, problem);
@@ -75,7 +75,7 @@ function listAfter(known: readonly string[], sent: readonly string[]): readonly 
   return names.size === known.length && isSubset(known, names) ? known : [...names];
 }
 
-/** For a result of `settingsAfter`, which keeps equal lists. */
+/** Compares the lists by identity, which works because `settingsAfter` reuses unchanged lists. */
 export function isSameSubscription(a: MemberSettings, b: MemberSettings): boolean {
   return a.names === b.names && a.matched === b.matched && a.assignor === b.assignor;
 }

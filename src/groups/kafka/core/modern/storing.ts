@@ -59,7 +59,7 @@ export function flushMembers(group: GroupContext, { journal }: ModernGroup): voi
   group.append(payload, { kind: "members", count: changes.length });
 }
 
-/** The entry with the oldest changes is committed, or not. */
+/** Handles the outcome of the entry with the oldest `count` changes. */
 export function endMembers(
   group: GroupContext,
   modern: ModernGroup,
@@ -75,7 +75,7 @@ export function endMembers(
   group.deadlines.set(RESUME, group.nowMs + limits.groupAppendPauseMs);
 }
 
-/** For a member, this is like a lost answer. */
+/** Rejects the requests that wait for the journal. To a member, this is like a lost response. */
 export function refuseWaiting(group: GroupContext, { journal }: ModernGroup): void {
   const errorCode = GROUP_ERROR.notCoordinator;
   for (const { request, body } of journal.takeWaiting()) {

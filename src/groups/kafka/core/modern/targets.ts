@@ -63,7 +63,7 @@ function* compute(group: GroupContext, modern: ModernGroup): Generator<void, voi
 function* assign(group: GroupContext, modern: ModernGroup): Generator<void, void> {
   const assignments = Array.from(modern.members.values(), (member) => {
     const { instanceId } = member.settings;
-    // The order decides about ranges, so it must outlast elections and restarts of static members.
+    // The order determines the ranges, so it must be stable across elections and restarts of static members.
     const order = instanceId === null ? `1${member.id}` : `0${instanceId}`;
     return { member, order, before: member.target, after: new Set<PartitionKey>() };
   }).sort((a, b) => byText(a.order, b.order));
