@@ -22,7 +22,7 @@ import { errorOfBody } from "./http-error.ts";
 import { asObject, recordFromJson, unreadable } from "./record-json.ts";
 import { changeWriters } from "./schedule.ts";
 
-/** The names of JSON fields. With them, the largest call fits into the body of a request. */
+/** The allowance for JSON field names per output and header, so that the largest call fits into a request body. */
 const FRAMING_BYTES = 64;
 
 export function openConsumer(
@@ -32,7 +32,8 @@ export function openConsumer(
   options: ConsumerOptions,
 ): Consumer {
   const encoder = new TextEncoder();
-  // This client has the timers of the page, and with fake ones a test server would wait for its worker in vain.
+  // This client uses the global timers. If a test fakes them, a test server would wait for the worker in vain, so the
+  // worker uses that server's timers.
   const { server } = endpoint.testLink;
   const ports: WorkerPorts = {
     work: (request, signal) => work(endpoint, request, signal),

@@ -47,7 +47,7 @@ export type AnyBrowserOptions = BrowserOptions & Partial<WholeTopicsDefault>;
 
 /** The log changes all the time, so responses must not be cached. */
 const NOT_CACHED = { cache: "no-store" } as const;
-/** The server has used partition 0 of so many, because the request has named none. */
+/** The topic's partition count. Sent if the request named no partition, and the server used partition 0 of several. */
 const PARTITIONS_HEADER = "proglog-partitions";
 
 export function warn(text: string): void {
@@ -147,7 +147,7 @@ export class Endpoint {
     }
   }
 
-  /** The data of the events of one response, without retries. `onId` is that of `readEvents`. */
+  /** The data of the events of one response, without retries. For `onId`, see `readEvents`. */
   async *events(
     path: string,
     signal: AbortSignal | undefined,
@@ -195,7 +195,9 @@ export class Endpoint {
   }
 }
 
-/** Excludes a later topic with the same name, whose offsets mean other records. `default` has no epoch. */
+/**
+ * The query parameter that excludes a recreated topic, whose offsets refer to other records. `default` has no epoch.
+ */
 export function epochParameter(topicEpoch = 0): string {
   return topicEpoch === 0 ? "" : `&topic_epoch=${topicEpoch}`;
 }

@@ -22,7 +22,7 @@ export async function* readEvents(
   /** The beginning of the next event. It is joined once, because it may have thousands of parts. */
   let parts: string[] = [];
   let chars = 0;
-  /** A line end at the end of the last chunk, which may be the first of the two after an event. */
+  /** A newline at the end of the previous chunk. It may be the first of the two newlines that end an event. */
   let lineEnd = "";
   try {
     for (;;) {

@@ -10,7 +10,7 @@ import {
 /** The header of an error that occurred before the append was proposed. */
 const NOT_APPENDED = "proglog-not-appended";
 
-/** The closest error code for an answer of a proxy or another server. */
+/** The closest error code for a response of a proxy or another server. */
 const BY_STATUS: Readonly<Record<number, ErrorCode>> = {
   400: "INVALID_ARGUMENT",
   401: "UNAUTHENTICATED",

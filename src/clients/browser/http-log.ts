@@ -380,7 +380,7 @@ export class HttpLog extends Admin {
     let left = limit;
     const reconnects = new Reconnects(this.#endpoint, options);
     let next = range.start;
-    // The server names the last of some offsets without a record in an id without data.
+    // After offsets without a record, the server sends the last of them as an event id without data.
     const onId = (id: string): boolean => {
       if (Number(id) >= next) next = Number(id) + 1;
       return next >= logEnd;
@@ -489,7 +489,7 @@ export class HttpLog extends Admin {
       needed: neededEnd(this.#ownEnd, topicEpoch, minOffset),
     };
     const plan = planRead(known, from, { follow });
-    // A start below the lowest offset is refused by the server.
+    // A start below the lowest offset is rejected by the server.
     if (follow || !isBeyondEnd(plan.start, known)) return { ...plan, topicEpoch };
     const latest = { next: await endByError((offset) => this.read(offset, { signal })) };
     checkStart(plan.start, { ...known, latest });
@@ -500,13 +500,13 @@ export class HttpLog extends Admin {
     return this.#endpoint.ownEnd(this.#partition);
   }
 
-  /** The query parameter that excludes topics from before the page's own appends. */
+  /** The query parameter that excludes topic epochs older than the one that this client has appended to. */
   get #epochMin(): string {
     const { topicEpoch = 0 } = this.#ownEnd ?? {};
     return topicEpoch === 0 ? "" : `&topic_epoch_min=${topicEpoch}`;
   }
 
-  /** The query parameters that name what the server must have. */
+  /** The query parameters that make the server wait for `minOffset`, or by default for this client's last append. */
   #freshness({ minOffset }: ReadOptions): string {
     if (minOffset !== undefined) return minOffset < 0 ? "" : `&min_offset=${minOffset}`;
     const own = this.#ownEnd;

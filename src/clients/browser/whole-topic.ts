@@ -55,7 +55,7 @@ import {
 import { produceScheduled, sendChange } from "./schedule.ts";
 import { search, type SearchPages } from "./search.ts";
 
-/** What a table needs of a read, beyond the options of programs. */
+/** Internal read options that tables need. They are not part of the public API. */
 interface Demands {
   readonly isLinearizable?: boolean;
   readonly topicEpoch?: number | undefined;
@@ -248,7 +248,7 @@ export class HttpWholeTopic {
     const { follow = false, signal, limit = Infinity } = options;
     const { epoch, ends } = await this.#resolve(options, position, demands);
     const reconnects = new Reconnects(this.#endpoint, options);
-    // A stream that ends must not end early because it reaches a server that is behind.
+    // A read without `follow` must not end early because it reaches a lagging server.
     let mustBeFresh =
       demands.isLinearizable === true || (!follow && this.#endpoint.hasAppendedTo(this.#name));
     for (let left = limit; left > 0; mustBeFresh = !follow) {
@@ -283,7 +283,8 @@ export class HttpWholeTopic {
         await reconnects.failed(caught, path());
       }
     }
-    // A linearizable read has waited for the transactions, and one from the end lacks nothing.
+    // Nothing to report: a linearizable read has waited for open transactions, and a read from the end omits no
+    // records.
     if (mustBeFresh || limit <= 0 || options.from === "end") return;
     const heldBack = ends.flatMap((each, at) => heldRange(at, each, position[at] ?? 0));
     reportIncomplete(this.#name, heldBack, options, warn);
