@@ -31,7 +31,7 @@ export type RescheduleOptions = SignalOptions &
     | { readonly at: Date | number; readonly delayMs?: undefined }
   );
 
-/** One topic of a client. If it has `create` and is missing, it has no pending records. */
+/** The pending-record calls for one topic. With `create`, a missing topic counts as having no pending records. */
 export class PendingCalls {
   readonly #ports: AdminPorts;
   readonly #log: string;

@@ -22,7 +22,7 @@ export interface ReadPlan {
   readonly start: number;
   /** The read ends before this offset. Infinity if it follows. */
   readonly end: number;
-  /** The committed records that it leaves out, because they are behind an open transaction. */
+  /** The committed records that the read leaves out, because they are behind an open transaction. */
   readonly heldBack: readonly HeldRange[];
 }
 
@@ -42,18 +42,18 @@ export function planRead(
   let start: number;
   if (from === "start") start = lowest;
   else if (from === "end") start = readEnd;
-  // If the server has no record since then, the first record that it lacks may be the one.
+  // If the server has no record at or after that time, the first match may be a record that it does not have yet.
   else if (typeof from === "object") start = atTimestamp ?? next;
   else start = from;
   const end = follow === true ? Infinity : readEnd;
-  // A read from the end asks for no record that exists.
+  // A read from the end requests no existing records, so none is held back.
   const position = from === "end" ? Infinity : Math.max(start, end);
   return { start, end, heldBack: heldRange(partition, latest, position) };
 }
 
 /**
- * Whether an offset is behind all records that are known. Another client may have got it from a server that
- * is ahead, so only the `latest` ends can show that it is out of range.
+ * Whether an offset is past all known records. Another client may have got it from a server that is ahead, so only the
+ * `latest` ends can show that it is out of range.
  */
 export function isBeyondEnd(offset: number, known: KnownOffsets): boolean {
   return offset > logEndOf(known);

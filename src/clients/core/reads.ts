@@ -34,7 +34,7 @@ export interface WholeTopicsDefault {
   readonly partition: typeof ALL_PARTITIONS;
 }
 
-/** What `connect` cannot use among its options; undefined: nothing. */
+/** Describes an unknown or invalid option of `connect`. Returns undefined if there is none. */
 export function unusableOption(
   options: { readonly partition?: unknown },
   known: Readonly<Record<string, true>>,
@@ -104,7 +104,7 @@ export interface OwnEnd {
   readonly topicEpoch?: number | undefined;
 }
 
-/** Answers can arrive in another order than that of their records. */
+/** Returns the later of two ends, because responses can arrive out of offset order. */
 export function laterEnd(a: OwnEnd, b: OwnEnd): OwnEnd {
   const { topicEpoch: epochOfA = 0 } = a;
   const { topicEpoch: epochOfB = 0 } = b;

@@ -64,7 +64,10 @@ const OPTIONS: Readonly<Record<keyof AnyScheduleOptions, true>> = {
   signal: true,
 };
 
-/** An `id` alone counts if a pending record could have it, and `default` has none. Otherwise it is an unknown option. */
+/**
+ * Whether the options need a `Schedule` call. An `id` alone counts only if a pending record could have it, and
+ * `default` has no pending records. Otherwise, `id` is treated as an unknown option.
+ */
 export function isScheduled(options: object, topic: string): options is ScheduleOptions {
   const { id }: AnyScheduleOptions = options;
   return (typeof id === "string" && id !== "" && topic !== DEFAULT_TOPIC) || hasTerms(options);
@@ -84,8 +87,8 @@ export function withScheduleFields<Answer extends object>(
 }
 
 /**
- * A delay in a record is refused, because it would be ignored. If the options have a time too, as in
- * `produce(job, { at: job.at })`, nothing runs early, so this leaves it out.
+ * Removes delay fields from the record if the options also give a time, as in `produce(job, { at: job.at })`. Such
+ * fields are normally rejected because they would be ignored, but here nothing can run early.
  */
 export function withoutRepeatedDelay(
   record: ProducerRecord,
@@ -122,7 +125,7 @@ export function changeOf(
   options: ScheduleOptions,
   warnings: Warnings,
 ): ScheduleChange {
-  // Released programs can pass an `id` beside options that are ignored, but a condition must not be.
+  // Existing programs can pass an `id` with unknown options, which only warn. `expectedOffset` must never be ignored.
   if (hasTerms(options) || "expectedOffset" in options)
     checkNames("produce() with a delay, an id or a dedupeId", options, OPTIONS);
   else warnings.ofAppendOptions("produce()", options, OPTIONS);
@@ -132,7 +135,7 @@ export function changeOf(
   return { record, partition, id, delayMs, atMs, cron, timeZone, overlap, dedupeId, dedupeMs };
 }
 
-/** These abbreviations are names of zones, and mean what they say. */
+/** These abbreviations are also time zone names, so they are unambiguous. */
 const PLAIN_ZONES = /^(UTC|UCT|GMT|CET|EET|MET|WET)$/i;
 
 /** `Intl` accepts some abbreviations, each for one of its meanings: `BST` is Bangladesh, and `EST` has no summer time. */
@@ -145,7 +148,7 @@ function warnOfAbbreviation(timeZone: unknown, warnings: Warnings): void {
       `timeZone "${timeZone}" is ambiguous, and means ${meant}: use a name such as Europe/London`,
     );
   } catch {
-    // The server refuses an unknown zone.
+    // The server rejects an unknown zone.
   }
 }
 

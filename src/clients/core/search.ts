@@ -63,8 +63,8 @@ export async function* searchPages<Found>(
   let first: SearchPage<Found> | undefined;
   for (;;) {
     const page = await ports.ask(request).catch(explainOldServer);
-    // Later requests end where the first one did, so only its answer knows what is left out. From the
-    // end of the range, those records would have come first.
+    // Later requests stop at the first request's end, so only the first response reports held-back records. With
+    // `newestFirst`, those records would have come first, so they are reported now.
     if (first === undefined && query.newestFirst) report(page.heldBack);
     first ??= page;
     yield page;

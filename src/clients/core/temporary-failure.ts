@@ -15,8 +15,8 @@ const FETCH_MESSAGES: readonly unknown[] = [
 const CAUSES_MAX = 16;
 
 /**
- * Whether the error or one of its causes is of the network, or has `retryable: true`. Any other throw
- * means "invalid". Messages are not searched, because those of parsers quote the record.
+ * Whether the error or one of its causes is a network error, or has `retryable: true`. Any other throw means "invalid".
+ * Messages are not searched, because those of parsers quote the record.
  */
 export function isTemporary(thrown: unknown): boolean {
   const errors = [thrown];

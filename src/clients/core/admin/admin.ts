@@ -54,13 +54,13 @@ import {
 
 /** What `Admin` needs from its client. */
 export interface AdminPorts {
-  /** Repeats a read, and repeats a change only if it certainly did not happen. */
+  /** Retries reads. Retries a change only if it certainly was not applied. */
   call<Name extends ControlMethodName>(
     name: Name,
     request: ControlRequest<Name>,
     signal: AbortSignal | undefined,
   ): Promise<ControlResponse<Name>>;
-  /** One page of `topics()`, which is not a method of the table. */
+  /** One page of `topics()`. `ListTopics` is not a control method, so `call` cannot send it. */
   listTopics(
     prefix: string,
     after: string,
@@ -150,7 +150,7 @@ export class Admin {
   async deleteTopic(name: string, options: DeleteTopicOptions = {}): Promise<void> {
     this.#ports.warnings.ofOptions("deleteTopic()", options, { ...OF_CALL, force: true });
     checkName(name);
-    // Only for such names, because the routes of release 0.4.0 refuse an unknown field.
+    // Sent only for internal topics, because the routes of release 0.4.0 reject an unknown field.
     const guard = isInternalName(name) && options.force !== true && { spareInternal: true };
     await this.#ports.call("DeleteTopic", { name, ...guard }, options.signal);
   }
@@ -465,7 +465,7 @@ async function* allPages<Item extends { readonly name: string }>(
   }
 }
 
-/** The names, divided for as many requests as they need. */
+/** Splits the topic names into lists that each fit into one request. */
 function topicLists(topics: readonly string[]): string[][] {
   for (const name of topics) checkName(name);
   const lists: string[][] = [];
@@ -475,7 +475,7 @@ function topicLists(topics: readonly string[]): string[][] {
   return lists;
 }
 
-/** A leader of release 0.3 ignores the fields that it does not know, and would answer with other rows. */
+/** A leader of release 0.3 ignores the fields that it does not know, and would return the wrong rows. */
 function checkedPage<Page extends GroupPage | TopicTotalsPage>(query: ListQuery, page: Page): Page {
   if (!isListSearch(query) || page.matches !== undefined) return page;
   throw invalid("the server's release cannot search or sort this list: upgrade all servers first");

@@ -1,4 +1,4 @@
-/** The options of `Admin`, and the checks of those that JavaScript programs can pass in any shape. */
+/** The options of `Admin`, and their validation: JavaScript programs can pass values of any type. */
 import {
   type ChangeGroupRequest,
   checkPartitionCount,
@@ -155,7 +155,7 @@ const OF_RETENTION: Readonly<Record<keyof TopicRetention, true>> = {
   keepUnfinished: true,
 };
 
-/** An unknown option of a change is an error: a topic with another retention than intended loses records. */
+/** Changes reject unknown options, because a topic with an unintended retention loses records. */
 export function checkOptions(
   call: string,
   options: unknown,
@@ -168,7 +168,7 @@ export function checkOptions(
   if (problem !== undefined) throw rejected(problem);
 }
 
-/** In a request, a missing name could mean `default`. */
+/** Also rejects a missing name, which the server could interpret as the topic `default`. */
 export function checkName(topic: string): void {
   if (typeof topic !== "string") throw rejected("the name of a topic must be a string");
   checkTopicName(topic);
@@ -237,12 +237,12 @@ function settingsOf(options: ChangeTopicOptions): TopicSettings {
   return withNumericRetention({ ...all, ...unfinishedSetting(keepUnfinished) });
 }
 
-/** Pages pass the values of input fields, which the HTTP API has always accepted. */
+/** Accepts numeric strings: pages pass the values of input fields, and the HTTP API has always allowed that. */
 function digitsAsNumber<Value>(value: Value): Value | number {
   return typeof value === "string" && /^\d+$/.test(value) ? Number(value) : value;
 }
 
-/** Over gRPC, "false" would mean true, and a single range would mean none. */
+/** Checks the types. Over gRPC, the string "false" would mean true, and a range outside a list would be ignored. */
 export function checkGroupChange(options: ChangeGroupOptions): void {
   for (const name of ["paused", "retryAll"] as const) {
     if (typeof (options[name] ?? false) !== "boolean")

@@ -10,7 +10,7 @@ export interface Row<Value> {
   readonly bytes: number;
 }
 
-/** No text in UTF-8 has a lone surrogate, so two keys never get the same name. */
+/** Marks keys that are not UTF-8. Decoded UTF-8 never has a lone surrogate, so they cannot collide with text keys. */
 const BINARY_PREFIX = "\udc00";
 
 export function nameOfKey(key: string | Uint8Array): string {
@@ -52,7 +52,7 @@ export class Rows<Value> {
   put(key: string, record: SourceRecord, value: Value | undefined): boolean {
     const { partition, offset, timestampMs } = record;
     const former = this.byKey.get(key);
-    // A key moves when partitions are added, and there is no other order between them.
+    // A key can move when partitions are added. Across partitions, only timestamps order its records.
     if (former && former.partition !== partition && former.timestampMs > timestampMs) return false;
     const bytes = value === undefined ? 0 : bytesOf(record);
     this.#bytes += bytes - (former?.bytes ?? 0);
@@ -95,7 +95,9 @@ function bytesOf({ key, value, headers }: SourceRecord): number {
 
 const NO_HEADERS: readonly RecordHeader[] = Object.freeze([]);
 
-/** It copies the bytes, because a view would keep the whole message of the server in memory. */
+/**
+ * A record stored in a table. It copies the bytes, because a view would keep the whole message of the server in memory.
+ */
 export class KeptRecord implements TableRecord {
   readonly partition: number;
   readonly offset: number;

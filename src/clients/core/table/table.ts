@@ -93,7 +93,7 @@ function invalid(message: string): ProglogError {
   return readError(new ProglogError("INVALID_ARGUMENT", message));
 }
 
-/** The monotonic clock can stop while a computer sleeps, and the other one can be set back. */
+/** The monotonic clock can stop while a computer sleeps, and the wall clock can be set back. */
 type Moment = readonly [wallMs: number, monotonicMs: number];
 
 interface Check extends TopicEnds {
@@ -108,9 +108,9 @@ class LiveTable<Value> implements Table<Value> {
   readonly #release = keepAlive();
   readonly #link: LinkedTable;
   #rows: Rows<Value>;
-  /** The last one that succeeded. */
+  /** The last successful check. */
   #checked: Check | undefined;
-  /** That of the first answer. All reads name it, so that they fail in a later topic with the name. */
+  /** The epoch in the first response. All reads send it, so that they fail if the topic is recreated. */
   #topicEpoch: number | undefined;
   #mustLoad = true;
   #failure: ProglogError | undefined;
@@ -122,7 +122,7 @@ class LiveTable<Value> implements Table<Value> {
   #cancelTimer: (() => void) | undefined;
   readonly #warned = new Set<string>();
   #hasKeyless = false;
-  /** Since the last check began. */
+  /** Whether an erased record has arrived since the last check began. */
   #hasSeenErased = false;
   declare [Symbol.asyncDispose]: () => Promise<void>;
 
@@ -133,7 +133,7 @@ class LiveTable<Value> implements Table<Value> {
     const position = (): readonly number[] => this.#rows.position;
     this.#link = { topic: source.topic, position, sync: () => this.sync() };
     source.testServer?.tables?.add(this.#link);
-    // Some browsers do not have it.
+    // Some browsers lack `Symbol.asyncDispose`.
     if (typeof Symbol.asyncDispose === "symbol") this[Symbol.asyncDispose] = () => this.close();
   }
 
@@ -289,7 +289,7 @@ class LiveTable<Value> implements Table<Value> {
       }
       for (const [partition, end] of ends.entries()) rows.advance(partition, end);
       if (!isBehind || topic.tombstoneMs === Infinity) return true;
-      // During the read, a round may have replaced records by ones beyond its end.
+      // During the read, compaction may have removed records whose replacements lie beyond the read's end.
       const later = await this.#ends();
       if (!lacks(later.compactedTo)) return true;
       ({ ends } = later);
@@ -297,11 +297,11 @@ class LiveTable<Value> implements Table<Value> {
     return false;
   }
 
-  /** Until the new rows are complete, the table answers from the former ones. */
+  /** Reloads the table. Until the new rows are complete, lookups use the previous rows. */
   async #load(topic: TopicEnds): Promise<void> {
     const { tombstoneMs } = topic;
     this.#mustLoad = true;
-    // Otherwise it could get ahead of the new rows, and values would go back.
+    // Stop following first. Otherwise the old rows could get ahead of the new rows, and values would revert.
     this.#follower?.stop.abort();
     await this.#follower?.done;
     for (let attempt = 0; attempt < limits.tableLoadAttemptsMax; attempt++) {

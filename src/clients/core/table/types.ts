@@ -77,11 +77,11 @@ export interface TopicEnds {
   readonly starts: readonly number[];
   /** The next offset of each partition, linearizable. */
   readonly ends: readonly number[];
-  /** The end of the last round in each partition. */
+  /** The end of the last compaction round in each partition. */
   readonly compactedTo: readonly number[];
-  /** For each partition, another number after each erasure. Always 0 from a server of 0.3.0. */
+  /** For each partition, a number that changes with each erasure. Always 0 from a server of 0.3.0. */
   readonly lastErasures: readonly number[];
-  /** A later topic with the same name has another one. */
+  /** Changes if the topic is deleted and recreated. */
   readonly topicEpoch: number | undefined;
   /** How long tombstones stay at least; `Infinity` without compaction. */
   readonly tombstoneMs: number;
@@ -90,7 +90,7 @@ export interface TopicEnds {
 export interface SourceRange {
   /** An offset for each partition. Further partitions are read from their start. */
   readonly from: readonly number[];
-  /** Otherwise, the read ends at a linearizable end. */
+  /** If false, the read ends at a linearizable end. */
   readonly follow: boolean;
   readonly signal: AbortSignal;
 }

@@ -8,12 +8,12 @@ interface Item {
   readonly index: number;
 }
 
-/** The records of one call of a handler. Those of a lease follow each other. */
+/** The records of one handler call. Records of the same lease are adjacent. */
 export type BatchCall = readonly [BatchHandling, ...BatchHandling[]];
 
-/** The leases of one answer. They take one slot, also while halving looks for a record that fails. */
+/** The leases of one response. They share one slot, even while the batch is bisected to find a failing record. */
 export class Batch {
-  /** Those that the worker still has. */
+  /** The leases that the worker still holds. */
   readonly leases: Set<HeldLease>;
   isRunning = false;
   /** What the handler threw for several records, unless a single one has turned out to be the cause. */
@@ -35,7 +35,7 @@ export class Batch {
     return true;
   }
 
-  /** Takes the next part. Undefined if all its records were given back. */
+  /** Takes the next part. Undefined if all its records were released. */
   begin(ports: WorkerPorts, nowMs: number): BatchCall | undefined {
     const part = this.#parts.pop() as readonly Item[];
     const [item, ...others] = part.filter(({ held }) => this.leases.has(held));

@@ -8,7 +8,7 @@
 
 const FRAMES_MAX = 200;
 
-/** Begins the name of the function from which a worker calls its handler. */
+/** The name prefix of the function from which a worker calls its handler. */
 export const HANDLER_PREFIX = "handlerOf_";
 
 /** Gives the function the name by which `isCalledWithin` finds it. */

@@ -26,7 +26,7 @@ import type { HandlerSpan, WorkerPorts } from "./ports.ts";
 import { describeRecord } from "./problems.ts";
 
 const PRODUCE_OPTIONS = { partition: true, id: true, delayMs: true, at: true } as const;
-/** What the server stores for a delayed output, beside its record and its id. */
+/** The bytes that the server stores for a delayed output, in addition to its record and its id. */
 const DELAY_BYTES = 200;
 
 /** What a handler has asked for in place of `done`. */
@@ -46,11 +46,11 @@ export class Handling {
   /** An upper bound for the size of the outputs in a call. */
   outputsBytes = 0;
   hasReturned = false;
-  /** The worker has decided the outcome. After a time limit, that is before the handler returns. */
+  /** The worker has decided the outcome. After a timeout, this happens before the handler returns. */
   isDecided = false;
   cancelTimeLimit: (() => void) | undefined;
   isReportedAsSlow = false;
-  /** Made on demand: it costs more than all other work for a record. */
+  /** Created lazily, because an `AbortController` costs more than all other work for a record. */
   #controller: AbortController | undefined;
   #abortReason: ProglogError | undefined;
 
@@ -205,7 +205,7 @@ class DeliveredRecord implements Delivery {
 
 readable(DeliveredRecord.prototype);
 
-/** Has the effect of a handler that throws, for a loop, which an exception would end. */
+/** Fails the record as if its handler had thrown. Loops need this, because an exception would end them. */
 export function failDelivery(record: Delivery, reason: unknown): void {
   DeliveredRecord.fail(record as DeliveredRecord, reason);
 }

@@ -1,4 +1,4 @@
-/** Describes what a handler has thrown. That can be any value, also one whose getters throw. */
+/** Describes what a handler has thrown. That can be any value, even one whose getters throw. */
 import { isError, limits, textPrefix, utf8Length } from "#base";
 import { HANDLER_PREFIX } from "./call-stack.ts";
 
@@ -12,11 +12,11 @@ const CAUSE_FIELDS = ["name", "code", "status", "statusCode", "message"];
 export function describeError(thrown: unknown): string {
   const brief = textsOf(thrown, "without quoted");
   const fits = brief.reduce((sum, text) => sum + utf8Length(text), 0) <= MESSAGES_BYTES_MAX;
-  // A cut can remove the quotation of a cause.
+  // Truncating a message can cut off the cause that it quotes, so all causes are listed in that case.
   return (fits ? brief : shortened(textsOf(thrown, "all"))).join("; cause: ");
 }
 
-/** Short texts leave the rest of their parts to the longer ones. */
+/** Truncates the texts to equal shares of the limit. Short texts leave their unused share to longer texts. */
 function shortened(texts: readonly string[]): string[] {
   const sizes = texts.map((text) => utf8Length(text)).sort((a, b) => a - b);
   let leftBytes = MESSAGES_BYTES_MAX;
@@ -47,7 +47,7 @@ export function describeOrigin(thrown: unknown, framesMax: number): string {
 
 function textsOf(thrown: unknown, causes: "all" | "without quoted"): string[] {
   const texts: string[] = [];
-  // The loop also visits what it adds, and a cycle of causes adds nothing.
+  // Iterating a `Set` also visits the causes added below, and each only once, even if they form a cycle.
   const values = new Set([thrown]);
   for (const value of values) {
     try {

@@ -19,16 +19,16 @@ export interface WorkerIdentity {
   readonly worker: string;
   readonly settings: WorkerSettings;
   readonly follow: boolean;
-  /** With it, a call asks for one batch of so many records, which takes one slot. */
+  /** The batch size. If set, a call requests one batch of up to this many records, which takes one slot. */
   readonly size?: number | undefined;
 }
 
-/** A call that was answered. */
+/** A completed `Work` call: the results that it sent, and the response. */
 export interface Answer {
   readonly results: readonly WorkResult[];
   readonly response: WorkResponse;
   readonly sentMs: number;
-  /** Its results may have been applied before, and refused for that reason. */
+  /** The call was retried, so the server may have rejected results because an earlier attempt had applied them. */
   readonly isRepeated: boolean;
 }
 
@@ -37,7 +37,7 @@ export interface WorkExchangeListener {
   freeSlots(): number;
   runRecords(): number;
   answered(answer: Answer): void;
-  /** The last poll was given up. */
+  /** The final poll of a draining worker has failed, and is not retried. */
   pollEnded(): void;
   /** No further call can succeed. */
   failed(error: ProglogError): void;
@@ -45,12 +45,12 @@ export interface WorkExchangeListener {
 
 interface Queued {
   readonly result: WorkResult;
-  /** Of its outputs or its error, which count against the same limit of a call. */
+  /** The size of the result's outputs or error text. Both count against the same per-call limit. */
   readonly bytes: number;
 }
 
 const ERROR_BYTES_PER_CHAR = 4;
-/** How a server of 0.3.0 refuses batches, limits and delays, over gRPC and over HTTP. */
+/** The messages with which a 0.3.0 server rejects batches, limits and delays, over gRPC and over HTTP. */
 const OLD_SERVER =
   /order is 100|an output has no record|needs the order "partition"|"(max_records|rate_per_second|group_concurrency)"|outputs.* has the unknown field/;
 const NO_RESULTS: readonly WorkResult[] = [];
@@ -58,8 +58,8 @@ const NO_RESULTS: readonly WorkResult[] = [];
 /**
  * The calls of one worker: at most one with results, and one poll.
  *
- * Results are sent in their order, one call after the other. Each result finishes the earlier records of
- * its lease, so one that overtook another could drop that one's outputs.
+ * Results are sent in their order, one call after the other. Each result finishes the earlier records of its lease, so
+ * reordering could drop the outputs of an earlier result.
  */
 export class WorkExchange {
   readonly #ports: WorkerPorts;
@@ -82,7 +82,7 @@ export class WorkExchange {
   #afterQueue: (() => void)[] = [];
   #state: "leasing" | "draining" | "stopped" = "leasing";
   #hasAnswer = false;
-  /** The server may list this worker. A call without results that asks for no leases ends that. */
+  /** The server may list this worker as a group member. A call with no results that requests no leases removes it. */
   #isListed = false;
   #topicEpoch: number | undefined;
   #isTopicMissing = false;
@@ -110,7 +110,7 @@ export class WorkExchange {
     return !this.hasResults && this.#poll === undefined;
   }
 
-  /** Whether the next call is full of outputs. No handler should start, so that they stay bounded. */
+  /** Whether the queued outputs fill a call. No handler should start then, so that the queue stays bounded. */
   get isFull(): boolean {
     return this.#queuedBytes > limits.workOutputsBytesMax;
   }
@@ -153,7 +153,7 @@ export class WorkExchange {
     });
   }
 
-  /** Asks for no more leases. The poll is repeated, which ends it and returns any that it has taken. */
+  /** Stops requesting leases. Resending the running poll ends it, and the response has any leases that it has taken. */
   drain(): void {
     if (this.#state !== "leasing") return;
     this.#state = "draining";
@@ -247,7 +247,7 @@ export class WorkExchange {
     const { clock } = this.#ports;
     const poll = this.#call(NO_RESULTS, this.#pollWaitMs(), ({ leases }) => {
       this.#poll = undefined;
-      // A server that answers polls at once must not cause a busy loop.
+      // A server that answers polls immediately must not cause a busy loop.
       const pauseMs = poll.sentMs + limits.workPollIntervalMsMin - clock.monotonic();
       if (leases.length > 0 || pauseMs <= 0 || this.#state !== "leasing") return;
       this.#cancelPause = clock.after(pauseMs, () => {
@@ -261,7 +261,7 @@ export class WorkExchange {
 
   #pollWaitMs(): number {
     if (!this.#identity.follow) return this.#hasAnswer ? limits.workPollIntervalMsMin : 0;
-    // The wait counts as a part of the lease's time, because the worker cannot know when that began.
+    // The poll's wait counts against the lease, because the worker cannot know when during it the lease began.
     const extensionMs = this.#settings.leaseMs / limits.extensionsPerLease;
     return Math.min(limits.workPollMs, Math.floor(extensionMs));
   }
@@ -296,7 +296,7 @@ export class WorkExchange {
         maxLeases: this.#state === "leasing" ? slots * (size ?? 1) : 0,
         maxRecords: size,
         runRecords,
-        // A proxy may have ended the poll because it was quiet. An answer shows that this is no outage.
+        // A retry does not wait: a proxy may have ended the idle poll, and a response shows that there is no outage.
         waitMs: this.#state === "leasing" && call.failures === 0 ? waitMs : 0,
         settings: this.#settings,
       }),
@@ -330,7 +330,7 @@ export class WorkExchange {
   /** Returns whether to repeat the call. */
   #failed(call: RepeatedCall, error: ProglogError): boolean {
     if (call === this.#poll && this.#state === "draining") {
-      // Leases that it may have taken expire. That is no reason to delay the end of the process.
+      // Any leases that the poll has taken will expire. Releasing them is not worth delaying the process's exit.
       this.#poll = undefined;
       this.#listener.pollEnded();
       return false;
@@ -339,7 +339,7 @@ export class WorkExchange {
       this.#awaitTopic(error);
       return true;
     }
-    // A refused TLS handshake is a mistake in the setup at first, and a passing state later.
+    // A rejected TLS handshake is a configuration error before the first response, and temporary after it.
     const isOutage = error.code === "UNAVAILABLE" && this.#hasAnswer;
     if (!isOutage && !canPass(error, call.failures)) {
       this.#listener.failed(this.#explained(error));
@@ -359,7 +359,7 @@ export class WorkExchange {
   #awaitTopic(error: ProglogError): void {
     if (this.#isTopicMissing) return;
     this.#isTopicMissing = true;
-    // All records of the topic will be newer than this consumer, also those before its next call.
+    // All records of the topic will be newer than this consumer, even those before its next call.
     if (this.#settings.from === "end") this.#settings = { ...this.#settings, from: "start" };
     const message = `the consumer waits until its topic is created: ${error.message}`;
     this.#problems.ofWorker(reworded(error, message));
@@ -383,11 +383,11 @@ export class WorkExchange {
   }
 }
 
-/** Whether the error can end without a change of the program. */
+/** Whether a retry can succeed without a change to the program. */
 function canPass(error: ProglogError, failures: number): boolean {
   // An operator frees a full disk, and another server takes over from a failed or removed one.
   if (error.retryable || error.code === "STORAGE_FAILED" || error.code === "REMOVED") return true;
-  // Proxies and broken connections cause single ones.
+  // Proxies and broken connections cause occasional `INTERNAL` errors.
   return error.code === "INTERNAL" && failures < limits.retryAttemptsMax;
 }
 

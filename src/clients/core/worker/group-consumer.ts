@@ -21,7 +21,7 @@ import type { WorkerPorts } from "./ports.ts";
 import { Problems } from "./problems.ts";
 import { type Handler, LOOP_LEFT, Worker } from "./worker.ts";
 
-/** A record on its way to the body of a loop, and the end of its handler. */
+/** A record for the body of a loop, with the functions that settle its handler's promise. */
 interface Handover {
   readonly record: Delivery;
   readonly resolve: () => void;
@@ -30,7 +30,7 @@ interface Handover {
 
 interface Started {
   readonly worker: Worker;
-  /** Like that of the worker, but the consumer is free again. */
+  /** Like `Worker.ended`, but resolves after the cleanup that lets the consumer start again. */
   readonly ended: Promise<ProglogError | undefined>;
 }
 
@@ -124,7 +124,7 @@ export class GroupConsumer implements Consumer {
     if (this.#started === undefined) return;
     const { worker, ended } = this.#started;
     worker.close(options.timeoutMs);
-    // The caller may be the body of the loop, or a handler, which the end would wait for.
+    // The caller may be the loop body or a handler. `ended` waits for both, so they must not await it.
     if (this.#isInLoopBody) await new Promise<void>((resolve) => worker.afterResults(resolve));
     else if (!worker.isInHandler) await ended;
   }
@@ -133,7 +133,7 @@ export class GroupConsumer implements Consumer {
     await this.close();
   }
 
-  /** Undefined if the consumer is closed: a signal to end can come before the start. */
+  /** Undefined if the consumer is closed: a shutdown signal can arrive before the start. */
   #start(kind: "run" | "loop", handler: Handler, options: RunOptions): Started | undefined {
     const { closeSignal, follow = true } = this.#options;
     if (this.#isClosed || closeSignal?.aborted === true) return undefined;

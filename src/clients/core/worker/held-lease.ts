@@ -8,16 +8,16 @@ export class HeldLease {
   next = 0;
   /** The records before this index have a result. */
   reported = 0;
-  /** In a batch: that of its first record in the running call. */
+  /** The running handler call. In a batch, this is the `Handling` of the lease's first record in that call. */
   handling: Handling | undefined;
   /** The server's lease lasts at least until then. */
   deadlineMs = 0;
   /** No record starts from then on, until an extension is confirmed. */
   startUntilMs = 0;
-  /** It waits for that confirmation. */
+  /** The next record is waiting for the server to confirm an extension. */
   isStalled = false;
   isExtending = false;
-  /** The server has refused a result. Only a late `done` can still count. */
+  /** The server has rejected a result. Only a late `done` can still count. */
   isLost = false;
   /** The server may have dropped outputs. A later `done` would finish their record without them. */
   isVoid = false;

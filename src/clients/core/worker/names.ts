@@ -7,8 +7,8 @@ let processId: string | undefined;
 let workersCount = 0;
 
 /**
- * `<host>:<id of the process>#<number>`. The server takes workers whose names agree before the `#` for one
- * process, which a poison record ends as a whole. The id is random, because containers repeat hosts and pids.
+ * `<host>:<id of the process>#<number>`. The server treats workers with the same name before the `#` as one process,
+ * all of whose workers crash together on a poison record. The id is random, because containers repeat hosts and pids.
  */
 export function nextWorkerName(host: string): string {
   processId ??= randomId(systemRandom).toString(36);

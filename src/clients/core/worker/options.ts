@@ -20,7 +20,7 @@ import type {
 } from "./consumer-types.ts";
 
 const BACKOFF_OPTIONS = { delayMsMin: true, delayMsMax: true } as const;
-/** The settings that are options of the same name and form. Their shapes say what is valid. */
+/** The settings that are copied unchanged from options of the same name. Their shapes define the valid values. */
 const PLAIN_SETTINGS = fieldsOf("WorkSettings").filter(
   ({ name, isConverted }) => isConverted !== true && !(name in BACKOFF_OPTIONS),
 );

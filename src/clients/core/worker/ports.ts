@@ -23,7 +23,7 @@ export interface WorkerPorts {
   /** Called for each worker. Without it, leases are extended only while the event loop turns. */
   readonly leaseKeeper?: (() => LeaseKeeper) | undefined;
   warn(text: string): void;
-  /** Asked at the end of the topic if the server has not told what it holds back. */
+  /** Called at the end of the topic if the server has not reported which records open transactions hold back. */
   readonly heldBack?: ((topic: string) => Promise<readonly HeldRange[]>) | undefined;
   /** Encodes the strings of an output. Throws `INVALID_ARGUMENT`. */
   inBytes(record: ProducerRecord): RecordInput;
@@ -41,9 +41,9 @@ export interface WorkerPorts {
 
 /** Extends leases from a thread that handlers cannot block. */
 export interface LeaseKeeper {
-  /** Repeats this call from the monotonic time `fromMs` on, in place of the one before. */
+  /** Repeats this call from the monotonic time `fromMs` on, replacing the previous request. */
   keep(request: WorkRequest, fromMs: number): void;
-  /** What the latest call has extended, if there is a new answer. */
+  /** The leases that the keeper's latest call has extended. Undefined if there is no new response. */
   takeKept(): KeptLeases | undefined;
   close(): void;
 }

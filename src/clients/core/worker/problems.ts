@@ -12,7 +12,7 @@ export class Problems {
   #intervalEndMs = -Infinity;
   /** The warnings about records in this interval, including omitted ones. */
   #count = 0;
-  /** By reason: when an answer last had it. */
+  /** For each wait reason, when a response last included it. */
   readonly #waitsSeenMs = new Map<string, number>();
 
   constructor(ports: WorkerPorts, subject: string, listener: ConsumerErrorListener | undefined) {
@@ -30,7 +30,7 @@ export class Problems {
     if (this.#listener === undefined) this.#tellTestServer(error, () => error.message);
   }
 
-  /** These are rare, so none is omitted. */
+  /** Reports an error that concerns the whole worker. Such errors are rare, so warnings are not rate-limited. */
   ofWorker(error: ProglogError): void {
     if (this.#listener === undefined) this.#warn(error.message);
     else void this.#call(this.#listener, error);
@@ -45,7 +45,7 @@ export class Problems {
     for (const { reason, message } of waits) {
       const isNews = !this.#waitsSeenMs.has(reason);
       this.#waitsSeenMs.set(reason, nowMs);
-      // Programs take a retryable error without a record for an outage.
+      // Marked as not retryable, because programs treat a retryable error without a record as an outage.
       if (isNews)
         this.ofWorker(
           new ProglogError("UNAVAILABLE", message, { details: { reason, ...NOT_RETRYABLE } }),

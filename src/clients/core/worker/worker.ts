@@ -47,13 +47,16 @@ export const LOOP_LEFT: unique symbol = Symbol("the loop was left");
 export class Worker {
   /** Resolves when no handler, call or timer is left, with the error that ended the worker. */
   readonly ended: Promise<ProglogError | undefined>;
-  /** What the group lacked when the worker closed itself at the end; undefined if the server did not tell. */
+  /**
+   * The records that were held back when the worker closed itself at the end of the topic. Undefined if the server did
+   * not report them.
+   */
   heldBack: readonly HeldRange[] | undefined = [];
   readonly #ports: WorkerPorts;
   readonly #options: WorkerOptions;
   readonly #problems: Problems;
   readonly #exchange: WorkExchange;
-  /** Each repeats one call. Concurrent batches can have more leases than fit into one. */
+  /** Each keeper repeats one call. Concurrent batches can hold more leases than fit into a single call. */
   readonly #keepers: LeaseKeeper[] = [];
   readonly #handle: (held: HeldLease, handling: Handling) => Promise<void>;
   readonly #handleBatch: (batch: Batch, call: BatchCall) => Promise<void>;
@@ -194,7 +197,7 @@ export class Worker {
       this.#batches.add(batch);
       for (const held of taken) this.#batchOf.set(held, batch);
     }
-    // First, because a refusal runs code of the program, which can close the worker.
+    // Register the leases first: handling a rejection runs application code, which can close the worker.
     for (const held of taken) {
       held.confirm(sentMs, nowMs, leaseMs);
       this.#held.set(held.lease.lease, held);
@@ -210,7 +213,7 @@ export class Worker {
     if (response.waits !== undefined && this.#state === "running")
       this.#problems.ofWaits(response.waits, nowMs);
     this.#instructKeeper();
-    // After a late answer, a deadline can come before the timer.
+    // After a slow response, a lease can expire before the extension timer fires.
     const needsTimer = this.#cancelExtension === undefined || nowMs - sentMs > leaseMs / 2;
     if (needsTimer && this.#held.size > 0) this.#scheduleExtension();
     if (!this.#options.follow && response.lagRecords === 0 && taken.length === 0) {
@@ -318,7 +321,7 @@ export class Worker {
   #callEnded(batch: Batch, call: BatchCall, failure: Batch["unexplained"]): void {
     const [first] = call;
     const error = this.#interruption?.message ?? (failure && describeError(failure.thrown));
-    // A handler that returns after an abort may have left out records, also of leases that are still valid.
+    // A handler that returns after an abort may have skipped records, even from leases that are still valid.
     const isAborted =
       this.#interruption !== undefined ||
       (first.isInterrupted && (failure !== undefined || call.length > 1));
@@ -346,7 +349,7 @@ export class Worker {
     this.#problems.ofRecord(thrown, first.record, text);
   }
 
-  /** Lets results and extensions leave, which handlers that never wait for I/O would prevent. */
+  /** Yields to the event loop so that results and extensions are sent, even if handlers never wait for I/O. */
   #yield(busyMs: number): void {
     this.#isYielding = true;
     const resume = (): void => {
@@ -364,7 +367,7 @@ export class Worker {
     handling.hasReturned = true;
     if (handling.isDecided) return false;
     if (this.#interruption === undefined) return true;
-    // Also if it has returned: it may have stopped in the middle of its work.
+    // Release the record even if the aborted handler returned normally: it may have stopped halfway.
     this.#leave(held, handling, this.#interruption.message);
     this.#giveUp(held, "release");
     this.#advance();
@@ -508,7 +511,10 @@ export class Worker {
     for (const held of this.#held.values()) this.#reportDone(held);
   }
 
-  /** A short run lets workers alternate at a partition, and a long one needs fewer commits. */
+  /**
+   * Adapts the number of records per lease to the handler's speed. Short runs let workers take turns on a partition,
+   * and long runs need fewer commits.
+   */
   #adaptRuns({ next, takenMs }: HeldLease): void {
     const tookMs = Math.max(1, this.#ports.clock.monotonic() - takenMs);
     const fitting = Math.floor((next * limits.runMs) / tookMs);
@@ -523,7 +529,10 @@ export class Worker {
     this.#exchange.add({ lease: held.lease.lease, offset, outcome: "extend" });
   }
 
-  /** Before handlers start, because their blocks can follow each other without a turn of the event loop. */
+  /**
+   * Passes the current leases to the keepers. Call it before handlers start, because they can block one after another
+   * without a turn of the event loop.
+   */
   #instructKeeper(): void {
     const { leaseKeeper } = this.#ports;
     if (leaseKeeper === undefined || this.#state === "ended") return;
@@ -621,8 +630,8 @@ export class Worker {
   }
 
   /**
-   * Gives back the records of handlers that ignore their signals, because expiries would make them dead
-   * letters. They wait as long as for an expiry, so that the process can end first.
+   * Releases the records of handlers that ignore their signals, because lease expiries would make them dead letters.
+   * Redelivery is delayed by one lease duration, so that the process can exit first.
    */
   #abandon(reason: string): void {
     this.#cancelTimeout = this.#ports.clock.after(limits.consumerReleaseMs, () => this.#end());
