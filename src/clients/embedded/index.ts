@@ -4,8 +4,8 @@
  * The entry point `proglog/log`. `openLog` uses the storage engine (`log`) on a data directory that it
  * locks, with topics and retention but without Raft. A record can be read when it is durable.
  *
- * It is no `Replica` with one voter, because `truncateBack` and `reset` remove acknowledged records,
- * which Raft forbids.
+ * It is not a `Replica` with one voter, because `truncateBack` and `reset` remove acknowledged records, which Raft
+ * forbids.
  */
 export { EmbeddedRecords } from "./records.ts";
 export type { BatchesOptions, DurableRecords, EmbeddedRecord } from "./records.ts";

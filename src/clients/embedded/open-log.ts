@@ -110,7 +110,7 @@ export async function openLog(
       autoLeave: false,
     };
     const initial = { configuration, vote: replicaId };
-    // Each new segment stores the table, which has the producers behind plain appends to a server.
+    // Each new segment stores this table. It can hold transient producers from plain appends through a server.
     const producers = new ProducerTable();
     const log = await Log.open({
       ...options,

@@ -50,7 +50,7 @@ const PLAIN_RECORDS = 10_000;
 
 /** The durable records of a partition. */
 export interface DurableRecords extends PartitionReads {
-  /** The offset after the last one. */
+  /** The offset after the last durable record. */
   readonly highWatermark: number;
   /** Reads end here. It is lower if a server has left a transaction open. */
   readonly stableOffset: number;
@@ -253,7 +253,7 @@ function plainRecord(cursor: RecordCursor, of: TopicPartition): EmbeddedRecord {
 
 const prototypes = new WeakMap<TopicPartition, object>();
 
-/** The same, much faster, with a prototype that strict comparisons detect. */
+/** Like `plainRecord`, but much faster. Its methods are on a prototype, which strict comparisons detect. */
 function sharedRecord(cursor: RecordCursor, of: TopicPartition): EmbeddedRecord {
   let prototype = prototypes.get(of);
   if (prototype === undefined) {

@@ -17,7 +17,7 @@ export class EmbeddedRetention {
   readonly #rule: Pick<LogStart, "retentionBytes" | "retentionMs">;
   readonly #loop: BackgroundLoop;
 
-  /** The rule is that of `default`. */
+  /** `rule` is the retention of the topic `default`. */
   constructor(writer: EmbeddedWriter, rule: Pick<LogStart, "retentionBytes" | "retentionMs">) {
     this.#writer = writer;
     this.#rule = rule;

@@ -74,7 +74,7 @@ export class EmbeddedTopics {
     return isMissing ? NO_RECORDS : this.#partitions.find(of);
   }
 
-  /** Without a partition: partition 0, with a warning at its use if the topic has more. */
+  /** Defaults to partition 0, and then warns on use if the topic has more partitions. */
   records(topic: string, partition: number | undefined): EmbeddedRecords {
     checkTopicName(topic);
     const used = (): void => {
@@ -115,7 +115,7 @@ export class EmbeddedTopics {
     });
   }
 
-  /** Erases the content of records, also of `default`. See `EmbeddedRecords.erase`. */
+  /** Erases the content of records in any topic, including `default`. See `EmbeddedRecords.erase`. */
   async erase(of: TopicPartition, from: number, to: number = from + 1): Promise<void> {
     const { log } = this.#writer;
     await this.#writer.exclusively(async () => {
@@ -135,7 +135,7 @@ export class EmbeddedTopics {
     });
   }
 
-  /** Forgets the ranges whose records have left the log. Older releases cannot open it afterwards. */
+  /** Forgets the erased ranges whose records have been deleted. Older releases cannot open the log afterwards. */
   async #forgetErasures(): Promise<void> {
     const { table } = this.#writer.log.committedTopics;
     this.#writer.putForgotten(await goneErasures(table, (id) => this.#partitions.recordsOf(id)));
@@ -249,7 +249,7 @@ const NO_RECORDS: DurableRecords = {
   offsetAtTime: () => Promise.resolve(undefined),
 };
 
-/** The durable records of a partition, also of `default`. Throws `UNKNOWN_LOG`. */
+/** The durable records of a partition in any topic, including `default`. Throws `UNKNOWN_LOG`. */
 export function durableRecords(log: ReleasedLog, of: TopicPartition): DurableRecords {
   return new Partitions(realLogOf(log)).find(of);
 }

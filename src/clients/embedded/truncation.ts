@@ -23,7 +23,8 @@ import type { EmbeddedWriter } from "./writer.ts";
  * Truncates the end of an embedded log. Deletions and erasures are entries too, but their records may have left the
  * disk, so they must outlast a truncation. They are saved in `deletions.side` first, and appended again afterwards.
  *
- * Invariants: no reader sees the log without them; nothing else is appended while that file exists.
+ * Invariants: no reader sees the log without its deletions and erasures; nothing else is appended while
+ * `deletions.side` exists.
  */
 export class EmbeddedTruncation {
   readonly #writer: EmbeddedWriter;
@@ -89,7 +90,7 @@ export class EmbeddedTruncation {
     return this.#writer.log.topics;
   }
 
-  /** Raises the lowest offsets to the former ones, and erases again what was erased. */
+  /** Restores the lowest offsets and the erasures from before the truncation. */
   #putRemovals(former: TopicTable): void {
     let removals: Removal[] = [];
     const put = (): void => {
@@ -117,7 +118,7 @@ export class EmbeddedTruncation {
       return erasure.from < end ? [{ ...erasure, to: Math.min(erasure.to, end) }] : [];
     };
     const erasures = former.erasures.all.flatMap(stored);
-    // The truncation can have removed the entry that raised it.
+    // The truncation may have removed the entry that raised the feature level.
     if (erasures.length > 0) this.#writer.raiseLevel(TOPICS_LEVEL);
     for (let at = 0; at < erasures.length; at += REMOVALS_MAX) {
       const payload = encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX));
@@ -128,8 +129,8 @@ export class EmbeddedTruncation {
 }
 
 /**
- * What a server has done in entries that are never truncated here. Nothing would end a transaction
- * again, and the records that a round has replaced may have left the disk.
+ * The entry types that must not be truncated, with their text for the error. Nothing would end a reopened transaction,
+ * and the records that a compaction round has replaced may no longer be on disk.
  */
 const FINAL_ENTRIES: ReadonlyMap<number, string> = new Map([
   [ENTRY_TYPE.transaction, "changed a transaction"],
@@ -147,7 +148,7 @@ async function checkTruncation(log: Log, fromIndex: number): Promise<void> {
       const message = `a server has ${what} after these records; they cannot be truncated`;
       throw new ProglogError("CONFIGURATION", message);
     }
-    // No skip is among them: a sparse segment is committed, and the caller has refused that.
+    // These entries include no skip: sparse segments are committed, and the caller rejects committed entries.
     index = (entries.at(-1)?.index ?? log.entries.syncedIndex) + 1;
   }
 }

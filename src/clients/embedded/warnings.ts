@@ -3,5 +3,5 @@ import { Warnings } from "#base";
 export const warn = (text: string): void => process.emitWarning(text, "ProglogWarning");
 
 export const warnings: Warnings = new Warnings(warn);
-/** Apart from the others, so that records with ever new fields do not use up their limit. */
+/** Separate from `warnings`, so that records with many distinct field names do not exhaust its limit. */
 export const fieldWarnings: Warnings = new Warnings(warn);

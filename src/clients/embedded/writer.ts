@@ -17,7 +17,7 @@ import { fieldWarnings } from "./warnings.ts";
 
 const utf8 = (text: string): Uint8Array => Buffer.from(text);
 
-/** The time between two truncations or resets. Only running readers keep the earlier ones in memory. */
+/** The time between two truncations or resets. Only running readers keep earlier epochs in memory. */
 interface Epoch {
   next?: Epoch;
   /** The ends of each topic's partitions after the truncation that has ended this epoch. */
@@ -136,7 +136,7 @@ export class EmbeddedWriter {
     }
   }
 
-  /** Before the first entry that needs the level, so that older versions refuse the log. */
+  /** Call it before the first entry that needs the feature level, so that older versions reject the log. */
   raiseLevel(level: number, appendedAt: number = this.#nextTime()): void {
     if (this.log.control.featureLevel >= level) return;
     const payload = new Uint8Array(4);
@@ -145,7 +145,7 @@ export class EmbeddedWriter {
   }
 
   /**
-   * Everything durable can be read. The commit index of the log is not changed: it belongs to
+   * Syncs the log, and makes all durable entries readable. The commit index of the log is not changed: it belongs to
    * servers, which never truncate what they have committed.
    */
   async sync(): Promise<void> {
@@ -171,8 +171,9 @@ export class EmbeddedWriter {
   }
 
   /**
-   * Runs work that must see the log either before or after a truncation, because offsets and topic ids are reused. If
-   * one overlaps the work, the result is discarded. The second attempt keeps truncations out, so it cannot starve.
+   * Runs work that must see the log either before or after a truncation, because offsets and topic ids are reused. If a
+   * truncation overlaps the work, the result is discarded. The second attempt keeps truncations out, so it cannot
+   * starve.
    */
   async betweenTruncations<T>(work: () => Promise<T>): Promise<T> {
     const epoch = this.#epoch;
@@ -220,7 +221,7 @@ export class EmbeddedWriter {
     this.#epoch = this.#epoch.next = {};
   }
 
-  /** Resolves when the running changes are complete. Later ones are refused with `CLOSED`. */
+  /** Resolves when the running changes are complete. Later ones are rejected with `CLOSED`. */
   async close(): Promise<void> {
     // Set before waiting: the log closes when it has nothing to write, and new appends would
     // prevent that.
