@@ -72,7 +72,7 @@ export class BackupReader {
         else isComplete = true;
       }
     } finally {
-      // The rest of the pack would look like the answer to the next request.
+      // The rest of the pack would look like the response to the next request.
       if (!isComplete) this.close();
       this.#lock.release();
     }
@@ -97,7 +97,7 @@ export class BackupReader {
 
   async #send(request: BackupRequest, signal: AbortSignal | undefined): Promise<void> {
     throwIfAborted(signal);
-    // Another server may be behind the one that named the indexes.
+    // A new session needs a barrier first: its server may lag behind the server that reported the indexes.
     if (this.#session === undefined && request.kind !== "barrier") await this.#barrier(signal);
     if (this.#session === undefined) {
       const { call, release } = this.#connection.duplex("Backup");

@@ -45,7 +45,7 @@ async function releasing<T>(semaphore: Semaphore, call: () => Promise<T>): Promi
 export interface AttemptOptions {
   readonly signal?: AbortSignal | undefined;
   readonly isRepeatable: (error: ProglogError) => boolean;
-  /** Limits how many calls run at once. */
+  /** Limits how many calls run concurrently. */
   readonly slots: Semaphore;
   /** For all attempts together. Default: `timeoutMs` of the client. */
   readonly timeoutMs?: number;

@@ -61,7 +61,7 @@ export class Calls {
   readonly #writesTraces: boolean;
   /** The ends of the partitions that this client has written to. */
   readonly #ownEnds = new Map<string, OwnEnd>();
-  /** The last of them. */
+  /** The most recently used partition in `#ownEnds`. */
   #newest: (RequestedTopic & { readonly key: string }) | undefined;
 
   constructor(address: string, options: AnyConnectOptions) {
@@ -143,8 +143,8 @@ export class Calls {
   }
 
   /**
-   * Makes a partition the last one to be forgotten, and returns its key. The last used ones matter for
-   * reading what was just written.
+   * Marks a partition as most recently used, and returns its key. Eviction is LRU, because recent appends matter most
+   * for read-your-writes consistency.
    */
   #use({ log, partition }: RequestedTopic): string {
     const newest = this.#newest;
@@ -154,7 +154,7 @@ export class Calls {
     this.#ownEnds.delete(key);
     this.#ownEnds.set(key, known);
     this.#newest = { log, partition, key };
-    // Many at once, because finding the first key passes all that were deleted before it.
+    // Evict in bulk, because finding the first key of a `Map` scans past all the entries deleted before it.
     if (this.#ownEnds.size > 1.1 * limits.clientPartitionsMax) {
       for (const oldest of this.#ownEnds.keys()) {
         if (this.#ownEnds.size <= limits.clientPartitionsMax) break;
@@ -169,7 +169,10 @@ export class Calls {
     return this.#ownEnds.get(partitionKey(target)) ?? NOTHING_WRITTEN;
   }
 
-  /** Otherwise reads would wait for records that the test server no longer has. */
+  /**
+   * Forgets this client's appends after a test server's reset. Otherwise reads would wait for records that the test
+   * server no longer has.
+   */
   #followReset(): void {
     if (!this.#testLink.takeReset()) return;
     this.#ownEnds.clear();

@@ -40,14 +40,14 @@ export function defaultTls(): ClientTls | undefined {
   return withFields(files, { serverName: variable("PROGLOG_TLS_SERVER_NAME") });
 }
 
-/** Completes the options from the variables. Spaces and quotes are a part of a password. */
+/** Fills in missing options from environment variables. Spaces and quotes count as part of the password. */
 export function defaultPassword(given: PasswordOptions): PasswordOptions {
   const username = given.username ?? variable("PROGLOG_USERNAME");
   if (username === undefined) return {};
   return { username, password: given.password ?? process.env["PROGLOG_PASSWORD"] };
 }
 
-/** `PROGLOG_PARTITION`. Another value is no error, because a program may use the name for itself. */
+/** `PROGLOG_PARTITION`. A value other than "all" only warns, because a program may use the name for itself. */
 export function defaultPartition(): typeof ALL_PARTITIONS | undefined {
   const value = variable("PROGLOG_PARTITION");
   if (value === undefined || value === ALL_PARTITIONS) return value;

@@ -26,7 +26,7 @@
  *
  * - An acknowledged record is durable.
  * - An append is retried only if the retry cannot append the record twice.
- * - Records are returned in the order of their partition, each once, also after broken connections.
+ * - Records are returned in the order of their partition, each once, even after broken connections.
  * - A key has the same partition as with Kafka's Java client.
  * - Every buffer is bounded (`limits.ts`), and nothing stays open after `close`.
  *

@@ -142,7 +142,7 @@ export async function beforeRetry(
   const pauseMs = Math.max(backoff.pauseMs(error), budget.take(performance.now()));
   if (performance.now() + pauseMs + limits.attemptTimeMsMin > deadlineMs) throw error;
   await waitFor(pauseMs, error, signal);
-  // The timer of a busy process fires late. An attempt without time would hide the real error.
+  // The timer of a busy process fires late. An attempt just before the deadline would time out and hide the real error.
   if (performance.now() + limits.attemptTimeMsMin > deadlineMs) throw error;
 }
 

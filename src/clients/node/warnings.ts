@@ -10,7 +10,7 @@ export function processWarnings(): Warnings {
 }
 
 export const warnings: Warnings = processWarnings();
-/** Apart from the others, so that records with ever new fields do not use up their limit. */
+/** Separate from `warnings`, so that records with many distinct field names do not exhaust its limit. */
 const fieldWarnings = processWarnings();
 
 export function warnOfIgnoredFields(record: unknown): void {

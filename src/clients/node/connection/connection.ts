@@ -75,7 +75,7 @@ export interface UnaryOptions extends CallOptions {
   readonly route?: Route;
 }
 
-/** These calls change nothing and have short answers, so they need not wait for a server that hangs. */
+/** Read-only calls with short responses. They switch to another server instead of waiting for one that hangs. */
 const LEAVE_UNREADY_SERVERS: ReadonlySet<string> = new Set(["GetOffsets", "ListTopics"]);
 
 /** Set at most one of them. Without either, and without a password, the connection is plaintext. */
@@ -234,7 +234,7 @@ export class Connection {
       responseDeserialize,
       setRouting(streamMetadata(), routing),
     );
-    // A listener starts the flow, so other streams, which rely on backpressure, get none.
+    // A `data` listener puts a stream into flowing mode, so the other streams, which rely on backpressure, get none.
     if (routeOf(path) === "leader") call.on("data", () => routing.heard?.());
     return { call, release: this.#trackStream(call) };
   }

@@ -68,7 +68,7 @@ export function secureCredentials(
   return grpcCredentials.createFromSecureContext(context, { checkServerIdentity: checkIdentity });
 }
 
-/** Adds the header to every call, also to those with which the client finds the servers. */
+/** Adds the `authorization` header to every call, including the calls for server discovery. */
 export function withAuthorization(
   secure: ChannelCredentials,
   authorization: string | undefined,

@@ -16,7 +16,7 @@ export interface DiscoveryHost {
   readonly intervalMs: () => number;
   /** A server has answered. */
   readonly answered: (listings: ServerListings) => void;
-  /** A round of requests has ended, with or without an answer. */
+  /** A round of requests has ended, with or without a response. */
   readonly asked: () => void;
 }
 

@@ -7,7 +7,7 @@ import * as limits from "../limits.ts";
 export class FreezeWatch {
   readonly #onThawed: () => void;
   readonly #timer = setInterval(() => this.check(), limits.freezeCheckIntervalMs).unref();
-  /** By the wall clock, because the monotonic one stops while a machine is suspended. */
+  /** Wall-clock time, because the monotonic clock stops while a machine is suspended. */
   #ranAtMs = Date.now();
 
   constructor(onThawed: () => void) {

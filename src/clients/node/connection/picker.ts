@@ -45,8 +45,8 @@ export type OnDoubt = (server: ServerConnection, doubt: Doubt) => void;
  *   to the leader, and otherwise to any server.
  * - Other calls go to all servers round robin.
  *
- * A server that has refused a call or failed its health check is skipped if there is another one. A
- * call waits for connections that are being opened. If no server is left, it fails at once.
+ * A server that has rejected a call or failed its health check is skipped if there is another one. A call waits for
+ * connections that are being opened. If no server is left, it fails immediately.
  */
 export class ClusterPicker implements experimental.Picker {
   readonly #servers: Servers;

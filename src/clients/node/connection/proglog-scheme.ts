@@ -84,7 +84,7 @@ function registerWith(registries: typeof experimental | undefined): void {
   registries.registerResolver(SCHEME, ClusterResolver);
 }
 
-/** For `connect`, which does not load the application's grpc-js, but serves one that is loaded. */
+/** Like `registerScheme`, for `connect`: registers with the application's grpc-js only if that is already loaded. */
 export function registerSchemeWithLoaded(): void {
   registerWith(experimental);
   registerWith(installedGrpc({ loads: false })?.experimental);

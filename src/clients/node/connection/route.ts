@@ -38,7 +38,10 @@ export interface Routing {
   avoidServer?: () => void;
 }
 
-/** Pickers get copies of a call's metadata, which share only their options. These are not sent. */
+/**
+ * Stores the routing in the metadata's options, which are not sent. Pickers get a copy of the metadata, and only its
+ * options are shared with the original.
+ */
 export function setRouting(metadata: Metadata, routing: Routing | undefined): Metadata {
   if (routing !== undefined) metadata.setOptions({ routing } as object);
   return metadata;

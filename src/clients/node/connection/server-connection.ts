@@ -21,8 +21,8 @@ export const PLAINTEXT_OPTION = "proglog.plaintext";
 /** A channel option: 1 if the client has a certificate. */
 export const CERTIFICATE_OPTION = "proglog.has_certificate";
 /**
- * A channel option: 1 if the client used other certificates before. Servers that reject the new
- * ones may not have reloaded their authorities yet, so the client continues to retry.
+ * A channel option: 1 if the client used other certificates before. Servers that reject the new ones may not have
+ * reloaded their CAs yet, so the client continues to retry.
  */
 export const RENEWED_OPTION = "proglog.renewed";
 /**
@@ -124,7 +124,7 @@ export class ServerConnection {
     return !this.#isClosed && !this.isReady && this.#problem === undefined;
   }
 
-  /** The server has recently refused a call, for example because it is shutting down. */
+  /** The server has recently rejected a call, for example because it is shutting down. */
   get isLeaving(): boolean {
     return this.#leavesUntilMs > 0 && performance.now() < this.#leavesUntilMs;
   }

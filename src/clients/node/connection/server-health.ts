@@ -70,7 +70,7 @@ export class ServerHealth {
     return (await (health.check ??= this.#run(server, health))) !== "silent";
   }
 
-  /** The last result says nothing about the server: it has a new connection, or has refused a call. */
+  /** Discards the last result, because the server has a new connection or has rejected a call. */
   forget(server: ServerConnection): void {
     this.#healthOf(server).checkedMs = -Infinity;
   }
@@ -108,7 +108,7 @@ export class ServerHealth {
     }
   }
 
-  /** The calls of a server leave it only for one that has answered since it failed. */
+  /** Checks a server. If it fails, its calls move only once another server has passed a later check. */
   async #checkInUse(server: ServerConnection): Promise<void> {
     const { calls } = this.#healthOf(server);
     if ((await this.#check(server)) !== false || calls.size === 0) return;

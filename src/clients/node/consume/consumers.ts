@@ -115,7 +115,10 @@ export class ClientConsumers {
     });
   }
 
-  /** Notes a call with results. For a single one, a stream would cost more than it saves. */
+  /**
+   * Records a call with results, and returns whether it closely follows the previous one. For an isolated call, a
+   * stream would cost more than it saves.
+   */
   #followsClosely(): boolean {
     const beforeMs = this.#resultsSentAtMs;
     this.#resultsSentAtMs = systemClock.monotonic();

@@ -6,13 +6,13 @@ import * as baseLimits from "../../../base/limits.ts";
 import { warnings } from "../warnings.ts";
 import { LeaseThread, type Plan } from "./lease-thread.ts";
 
-/** The workers of all clients share one event loop, and so one thread. It starts when they have two leases. */
+/** The workers of all clients share one event loop, and so one lease thread. It starts once they hold two leases. */
 const keepers = new Set<ThreadKeeper>();
 let thread: LeaseThread | undefined;
 let hasThreadFailed = false;
 let leasesTotal = 0;
 
-/** Only on Node.js: a fault in the threads or in HTTP/2 of another runtime can end the process. */
+/** Lease keepers run only on Node.js: a fault in another runtime's threads or HTTP/2 can crash the process. */
 export function leaseKeepersOf(connection: Connection): (() => LeaseKeeper) | undefined {
   const isNode = !("bun" in process.versions || "deno" in process.versions);
   return isNode && connection.directAccess !== undefined

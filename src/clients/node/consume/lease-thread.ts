@@ -14,8 +14,8 @@ import type { DirectAccess } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 
 /**
- * A worker's *plan* is these words, and a request. It is in shared memory, because a message would wake the
- * thread for each call of the worker. The serial is odd while the plan is written.
+ * A worker's *plan* consists of these 32-bit words and an encoded request. It is in shared memory, because a message
+ * would wake the thread for each call of the worker. The serial is odd while the plan is written.
  */
 const WORDS = { serial: 0, requestBytes: 1, delayMs: 2 } as const;
 
@@ -27,8 +27,9 @@ interface PlanAnswer {
 }
 
 /**
- * Each lease of the process accounts for half of `leaseMs`, and a single one for nothing. A handler that
- * blocks for ever therefore still loses its record.
+ * The thread's code. It keeps extending for half of `leaseMs` per lease that the process holds, up to
+ * `blockedLeasesMax` lease durations, and not at all for a single lease. A handler that blocks forever therefore still
+ * loses its record.
  */
 const SOURCE = `
   import("node:worker_threads").then(({ parentPort, workerData }) => {
@@ -103,7 +104,7 @@ export class LeaseThread {
     this.#thread.on("error", onError).unref();
   }
 
-  /** Of all workers of the process. */
+  /** Sets the number of leases that all workers of the process hold. */
   setLeasesTotal(count: number): void {
     Atomics.store(this.#total, 0, count);
   }
@@ -145,7 +146,10 @@ export class Plan {
     Atomics.add(this.#words, WORDS.serial, 1);
   }
 
-  /** Not by an event: after a block, the worker's timer runs first, and would abort the handlers. */
+  /**
+   * Polls for the latest response. An event would come too late: after the event loop was blocked, the worker's timer
+   * runs first, and would abort the handlers.
+   */
   takeLastAnswer(): PlanAnswer | undefined {
     const port = this.#port;
     let last: PlanAnswer | undefined;

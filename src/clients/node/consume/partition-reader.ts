@@ -66,7 +66,7 @@ export class PartitionReader implements TopicPartition {
     return publicOffsets(await this.storedOffsets(options));
   }
 
-  /** The same, with what else a read must know. */
+  /** Like `offsets`, but includes the internal fields that reads need. */
   async storedOffsets(options: OffsetsOptions): Promise<TopicOffsets> {
     const known = await this.offsetsOfOneServer(options);
     const isLinearizable = options.consistency === "linearizable";
@@ -76,8 +76,7 @@ export class PartitionReader implements TopicPartition {
       visibleEnd,
     } = isLinearizable ? await this.#linearizableEnd(options) : known;
     const next = Math.max(known.next, end);
-    // The server cannot tell the time of records that it does not have: the first of them is the
-    // answer.
+    // A lagging server cannot search the records that it lacks, so the first missing offset is the result.
     const isAsked = options.timestampMs !== undefined && next > known.next;
     const atTimestamp = known.atTimestamp ?? (isAsked ? known.next : undefined);
     return {
@@ -105,7 +104,7 @@ export class PartitionReader implements TopicPartition {
     );
   }
 
-  /** A whole read, which reports at its end what it has left out. */
+  /** Reads the range, and then reports any records that open transactions have held back. */
   batches(range: ResolvedRange): BatchSource {
     const batches = readBatches(this.#calls, range);
     return range.heldBack.length === 0 ? batches : this.#reporting(batches, range);

@@ -47,7 +47,7 @@ export class BatchCursor {
   next: number;
   /** The batch before `next`. */
   last: BatchHeader | undefined;
-  /** The same, until the current stream has repeated it. */
+  /** Equals `last` until the resumed stream has sent that batch again. */
   #awaited: BatchHeader | undefined;
 
   constructor(next: number) {
@@ -60,7 +60,7 @@ export class BatchCursor {
     return this.last !== undefined;
   }
 
-  /** Returns the new ones of these batches. Throws unless they continue the earlier ones. */
+  /** Returns the batches that were not received before. Throws unless they continue at `next`. */
   take(bytes: Uint8Array, isDecoded: boolean): Uint8Array[] {
     const batches = decodeAnswer(splitBatches, bytes);
     const first = batches[0];
@@ -104,7 +104,7 @@ export function readBatches(
   let left = range.limit ?? Infinity;
   // Servers count offsets, so a limit can be passed on only as long as each offset has a record.
   let hasGaps = false;
-  // After a deletion, another topic may have the name. Its offsets mean other records.
+  // Pin the epoch: if the topic is recreated, its offsets refer to other records.
   let { topicEpoch } = range;
   let asked = { from: 0, end: 0, hasMessages: false };
   return resumedStream(calls, {
@@ -155,7 +155,7 @@ export const MAY_BE_HELD = ": an open transaction may hold it back";
  */
 const GONE: readonly ErrorCode[] = ["OFFSET_OUT_OF_RANGE", "DATA_LOSS"];
 
-/** The records from an offset on. It counts too few if the offset is within a batch with gaps. */
+/** Counts the records from an offset on. The count is too low if the offset is within a batch with gaps. */
 export function countRecords(batches: readonly Uint8Array[], from: number): number {
   let count = 0;
   for (const batch of batches) {

@@ -225,7 +225,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
   #openBatch(batch: Uint8Array): void {
     const header = this.#cursor.open(batch);
     this.#inflated = undefined;
-    // The producer made this checksum, so it covers the whole way of the record.
+    // The producer computed this checksum, so it protects the records end to end.
     if (!isCompressed(batch)) checkBatchChecksum(batch, header);
     this.#term = header.leaderEpoch;
     this.#cursor.skipTo(this.#progress.position);

@@ -15,7 +15,7 @@ export interface ResumableRead<T> extends Watched {
   request(): Buffer;
   /** Moves the position. Returns undefined if the message has nothing new. */
   take(message: Buffer): T | undefined;
-  /** The stream has ended, with this error if any. Returns true if that is no failure. */
+  /** The stream has ended, with this error if any. Returns true if the end does not count as a failure. */
   acceptsEnd(error?: ProglogError): boolean;
   /** What has not arrived in this time, for an error message. */
   overdue(silentMs: number): string;
@@ -82,7 +82,7 @@ export async function* resumedStream<T>(
       const isOverdue = !read.follow && performance.now() - progressedMs > patienceMs;
       const isLeaderless = error.code === "NOT_LEADER" && isOverdue;
       if (read.follow && (hasEnded || isEndedByProxy(caught, error))) {
-        // Proxies end calls that are quiet. That is no failure if there was no record to send.
+        // Proxies close idle streams. That does not count as a failure if there was no record to send.
         const isQuiet = read.leaderHasMore().then((has) => {
           if (has === false) backoff.reset();
           return has === false;
@@ -101,7 +101,7 @@ export async function* resumedStream<T>(
 /** Ends a stream that continues on another server. Programs never get it. */
 const SERVER_NOT_READY = new Error("the server is not ready");
 
-/** What the statuses of a proxy's time limits become: 502 to 504, a reset stream, a closed connection. */
+/** The error codes that a proxy's timeout causes, through HTTP 502 to 504, a reset stream or a closed connection. */
 const OF_PROXIES: readonly ErrorCode[] = ["UNAVAILABLE", "DEADLINE_EXCEEDED", "INTERNAL"];
 
 /** Whether a stream that had begun ended with a status that no server of proglog has sent. */

@@ -52,7 +52,7 @@ export class Silence {
     this.#unreadyMs = limits.followSilenceMsMin * 2 ** moves;
   }
 
-  /** The reader waits from now on. */
+  /** Starts the timer, when the reader begins to wait for a record. */
   begin(): void {
     this.#beganMs = performance.now();
     this.#wait();
@@ -63,7 +63,10 @@ export class Silence {
     return this.#timer !== undefined && performance.now() - this.#beganMs >= this.#unreadyMs;
   }
 
-  /** Whether the server was still ready long after that. Then no slow connection has delayed its health checks. */
+  /**
+   * Whether the server stayed ready long after `mayLeave` became true. If so, the failed health check was not caused by
+   * a slow connection.
+   */
   get wasLongReady(): boolean {
     return performance.now() - this.#beganMs >= this.#unreadyMs + limits.readyLongMs;
   }

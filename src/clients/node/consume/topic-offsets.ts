@@ -35,7 +35,7 @@ export function topicOffsets(
     const { topicEpoch: epoch } =
       all[0] ??
       (await new PartitionReader(calls, target).offsetsOfOneServer(options, linearizable));
-    // If the epoch still holds afterwards, the number is of the same topic.
+    // The reads below check the epoch, which proves that this partition count belongs to the same topic.
     const length = all.length || (await calls.counts.forRead(log, options));
     const each = Array.from({ length }, async (_, partition) => {
       const reader = new PartitionReader(calls, { log, partition, topicEpoch: epoch });

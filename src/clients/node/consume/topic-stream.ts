@@ -57,9 +57,8 @@ interface Partition extends PartitionProgress {
 }
 
 /**
- * Reads all partitions of a topic with one stream. Servers up to version 0.3.0 do not have that stream,
- * and others can lack the room for it. Then each partition gets short streams of its own, and `follow`
- * polls for new records.
+ * Reads all partitions of a topic with one stream. Servers up to version 0.3.0 do not have that stream, and others can
+ * lack the capacity for it. Then each partition gets short streams of its own, and `follow` polls for new records.
  */
 class WholeTopicReader implements ResumableRead<Part[]> {
   readonly method = "ConsumeTopic";
@@ -98,7 +97,7 @@ class WholeTopicReader implements ResumableRead<Part[]> {
     await this.#addPartitions(from);
     if (limit === 0) return;
     const first = this.#partitions[0] as Partition;
-    // It never grows, and no list of topics has its end.
+    // `default` never gains partitions, and `ListTopics` does not report its end.
     if (first.topic === DEFAULT_TOPIC) yield* this.#readOne(first, first.end);
     while (this.#partitions.some(isUnfinished)) {
       if (this.#hasGrown) await this.#addPartitions("start", this.#count);
@@ -317,7 +316,7 @@ function epochOf({ id }: TopicInfo): number {
   return Number.parseInt(id.replaceAll("-", "").slice(16), 16);
 }
 
-/** Errors about offsets need the partition of those offsets. */
+/** Adds the partition to errors about offsets, which would be ambiguous without it. */
 function inPartition(caught: unknown, partition: number): ProglogError {
   const error = ProglogError.from(caught);
   if (error.code !== "OFFSET_OUT_OF_RANGE" && error.code !== "DATA_LOSS") return error;

@@ -8,8 +8,8 @@ interface Waiter {
 }
 
 /**
- * Streams for the calls of busy workers. A unary call takes more processor time than 64 records. A
- * stream carries one call at a time, and ends after an error or a short pause.
+ * Streams for the calls of busy workers. A unary call takes more CPU time than 64 records. A stream carries one call at
+ * a time, and ends after an error or a short pause.
  */
 export class WorkStreams {
   readonly #connection: Connection;
@@ -41,7 +41,7 @@ export class WorkStreams {
 class ClientWorkStream {
   readonly cancel: () => void;
   readonly #call: DuplexCall;
-  /** Has this stream while it can take a call. */
+  /** The pool of idle streams. It contains this stream while it can take a call. */
   readonly #idle: Set<ClientWorkStream>;
   readonly #timer: NodeJS.Timeout;
   #waiter: Waiter | undefined;

@@ -61,7 +61,7 @@ export class Lane {
   #pause: NodeJS.Timeout | undefined;
   /** The end of the last pause. */
   #resumeAtMs = 0;
-  /** Producers that were lost since the last stored batch. */
+  /** How often the servers have rejected the producer since the last stored batch. */
   #renewals = 0;
 
   constructor(host: LaneHost, key: string) {
@@ -74,7 +74,7 @@ export class Lane {
   }
 
   add(call: PlainCall): void {
-    // Calls that are over hold no slot, so they would pile up behind one that waits.
+    // Drop finished calls. They hold no slot, so they could pile up without limit behind a waiting call.
     if (this.#queue.length >= 2 * limits.clientCallsMax) this.#requeue([]);
     this.#queue.push(call);
     if (call.given.signal !== undefined) call.watch(call.given.signal, this.#schedule);
@@ -162,7 +162,7 @@ export class Lane {
       registration.request(target.log, deadlineMs - nowMs, this.#registered);
       return false;
     }
-    // A request carries one trace, so traced calls share one only if they would have to wait.
+    // A request carries one trace, so traced calls share a batch only if they would have to wait.
     if (first.given.trace !== undefined && this.#queue.length <= room) first.batchRecordsMax = 1;
     const { sequences } = producer;
     const batch = new StampedBatch(this.#queue, producer, sequences.get(this.#key) ?? 0, nowMs);
@@ -176,7 +176,7 @@ export class Lane {
     return true;
   }
 
-  /** A batch whose calls are over is sent too, because later ones need its sequences. */
+  /** Resends the due batches, even those whose calls have ended, because later batches need their sequences. */
   #resend(oldest: StampedBatch, nowMs: number): void {
     const deadlineMs = lastDeadlineOf(this.#batches.flatMap(({ calls }) => calls));
     // Servers that have forgotten a partition reject every sequence there except 0.
@@ -215,7 +215,7 @@ export class Lane {
   #settle(batch: StampedBatch, outcome: AppendOutcome): void {
     if (outcome instanceof ProglogError) batch.fail(outcome);
     else if (outcome.duplicate && !batch.mayBeStored) {
-      // The stored records may be another client's equal ones: a restored log can assign an epoch again.
+      // The stored records may be another client's identical records: a restored log can assign an epoch again.
       const message = `the server already has this append: either the request was delivered twice, or another client uses producer ${batch.stamp.id}. Read offset ${outcome.baseOffset} before you retry`;
       this.#host.registration.retire(batch.producer);
       batch.state = "stored";
@@ -270,7 +270,7 @@ export class Lane {
     if (wasAborted || (wasPipelined && OF_STAMP.has(error.code))) return;
     if (unstoredFrom === 0) this.#recoverUnstored(oldest, rejection ?? error, nowMs);
     else if (maySucceedLater(error)) this.#retryLater(error, nowMs);
-    // Records are validated before the leader looks for a duplicate, so that takes another request.
+    // The leader validates records before it looks for a duplicate, so a probe must show whether the batch is stored.
     else if (rejection === undefined && mayBeOfOne(error)) oldest.rejection = error;
     else this.#giveUp(rejection ?? error);
   }
@@ -284,7 +284,7 @@ export class Lane {
     return code === "UNKNOWN_PRODUCER" && Number(details["topicEpoch"]) > storedEpoch;
   }
 
-  /** The calls of the batch are in the queue again. */
+  /** Handles the error of a batch that is certainly not stored. Its calls are already back in the queue. */
   #recoverUnstored({ calls, producer }: StampedBatch, error: ProglogError, nowMs: number): void {
     const { registration } = this.#host;
     if (error.message === NO_RECORD_MESSAGE || error.details["limit"] === "producer_batches") {
@@ -298,7 +298,7 @@ export class Lane {
     else for (const call of calls) call.fail(error);
   }
 
-  /** Invariants 4 and 5. */
+  /** Removes the batches from `position` on, and requeues their calls. See invariants 4 and 5. */
   #dissolveFrom(position: number): void {
     const batches = this.#batches.splice(position);
     const { producer, stamp } = batches[0] as StampedBatch;
@@ -331,11 +331,11 @@ export class Lane {
   #retryLater(error: ProglogError, nowMs: number): void {
     const { retry, budget } = this.#host.calls;
     const earliestMs = nowMs + budget.take(nowMs);
-    // Calls with equally many failures share their jitter, or each would cause an attempt of all.
+    // Calls with the same failure count share their jitter. Otherwise each would trigger a retry of all calls.
     const pausesMs: number[] = [];
     let resumeAtMs = Infinity;
     for (const call of this.#openCalls()) {
-      // Without another leader, later errors only say that the server has stopped.
+      // Keep `STORAGE_FAILED`: if no other leader takes over, later errors only say that the server has stopped.
       if (call.lastError?.code !== "STORAGE_FAILED") call.lastError = error;
       if (call.retryAtMs <= Math.max(nowMs, this.#resumeAtMs)) {
         const backoff = (call.backoff ??= new Backoff(retry));
@@ -356,7 +356,8 @@ export class Lane {
   }
 
   #endPause(): void {
-    // The timer of a busy process fires late. An attempt without time would hide the real error.
+    // The timer of a busy process fires late. An attempt just before the deadline would time out and hide the real
+    // error.
     const neededMs = performance.now() + limits.attemptTimeMsMin;
     for (const call of this.#openCalls()) {
       if (call.lastError && call.given.deadlineMs < neededMs) call.fail(call.lastError);
@@ -376,7 +377,7 @@ function lastDeadlineOf(calls: readonly PlainCall[]): number {
   return lastMs;
 }
 
-/** Whether one record can be the reason: it is invalid, too large, or too costly to validate. */
+/** Whether a single record may have failed the batch, by being invalid, too large, or too costly to validate. */
 function mayBeOfOne({ code, message, retryable }: ProglogError): boolean {
   if (retryable || message === NO_RECORD_MESSAGE) return false;
   return (

@@ -25,11 +25,11 @@ export class PlainAppends implements LaneHost {
   readonly calls: Calls;
   readonly groups: ProduceGroups;
   readonly registration: Registration;
-  /** Those that have calls or unanswered batches, and that of the last call. */
+  /** The lanes with calls or in-flight batches, and the lane of the latest call. */
   readonly #lanes = new Map<string, Lane>();
   /** Saves the lookup for consecutive calls of one topic. */
   #last: { readonly target: RequestedTopic; readonly key: string } | undefined;
-  /** One timer for all calls. It ends those that wait, or share a request with later ones. */
+  /** One deadline timer for all calls. It fails calls that are queued, or that share a request with later calls. */
   #timer: NodeJS.Timeout | undefined;
   #dueAtMs = Infinity;
 
@@ -56,7 +56,7 @@ export class PlainAppends implements LaneHost {
     if (key !== this.#last?.key && this.#lanes.get(key)?.isIdle) this.#lanes.delete(key);
   }
 
-  /** Such a call is retried only if it certainly appended nothing. */
+  /** Sends a call without a producer stamp. It is retried only if it certainly appended nothing. */
   sendUnstamped(call: PlainCall): void {
     if (!call.leave()) return;
     const { given } = call;

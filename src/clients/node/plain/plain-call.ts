@@ -11,9 +11,9 @@ export interface ProduceCall {
   /** The encoded ProduceRequest, without a stamp. */
   readonly request: Buffer;
   readonly target: RequestedTarget;
-  /** The record's own. */
+  /** The timestamp that the caller set on the record, if any. */
   readonly timestampMs: number | undefined;
-  /** It has an expected offset. */
+  /** Whether the call has an `expectedOffset`. */
   readonly isConditional: boolean;
   readonly trace: CallerTrace;
   /** A time of `performance.now()`, for all attempts together. */
@@ -33,7 +33,7 @@ export class PlainCall {
   batchRecordsMax: number = apiLimits.produceRecordsMax;
   backoff: Backoff | undefined;
   lastError: ProglogError | undefined;
-  /** The end of its own pause. Earlier attempts are made for other calls, and do not count. */
+  /** When this call's backoff ends. Earlier attempts are made for other calls, and do not count against its limit. */
   retryAtMs = 0;
   readonly #slots: Semaphore;
   #forget: (() => void) | undefined;

@@ -25,7 +25,7 @@ interface Calls {
 export interface ProduceAttempt {
   /** The encoded ProduceRequest. */
   readonly request: Buffer;
-  /** It never shares a stream. */
+  /** Whether the attempt needs a unary call instead of the shared stream. */
   readonly isUnary: boolean;
   /** The caller's context. Only a unary call can carry a trace. */
   readonly trace: CallerTrace;
@@ -60,18 +60,18 @@ interface OpenStream extends OpenCall<DuplexCall> {
  * Each call has its own outcome. If the stream breaks, the outcome of the sent calls is unknown,
  * unless the server said that it had answered everything it received.
  *
- * A call that succeeds at once has no timer and no promise besides that of its caller: they would
- * cost more than all other work for it.
+ * A call that succeeds immediately has no timer and no promise besides that of its caller: they would cost more than
+ * all other work for it.
  */
 export class ProduceGroups {
   readonly #calls: Calls;
   readonly #queue: Attempt[] = [];
   #stream: OpenStream | undefined;
   #lastId = 0;
-  /** Of the calls that may share a stream: the number of unanswered ones, and the time of the last answer. */
+  /** For calls that may share a stream: how many await a response, and when the last response arrived. */
   #unanswered = 0;
   #answeredAtMs = -Infinity;
-  /** False for servers before 0.2.0, which do not have the method. */
+  /** False for servers before 0.2.0, which do not have `ProduceGroups`. */
   #isKnown = true;
   #idle: NodeJS.Timeout | undefined;
 

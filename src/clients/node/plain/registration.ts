@@ -25,7 +25,7 @@ type Listener = (error: ProglogError | undefined) => void;
 export class Registration {
   #current: TransientProducer | undefined;
   readonly #connection: Connection;
-  /** With their topics. There is at most one for each lane. */
+  /** Maps each waiting listener to its topic. Each `Lane` has at most one listener. */
   readonly #listeners = new Map<Listener, string>();
   #running: AbortController | undefined;
   #suspendedUntilMs = -Infinity;
@@ -69,7 +69,7 @@ export class Registration {
     this.#suspendedUntilMs = performance.now() + limits.produceUnstampedMs;
   }
 
-  /** New batches get another producer. Those that have this one's stamp can still be retried. */
+  /** New batches get another producer. Batches with the retired producer's stamp can still be retried. */
   retire(producer: TransientProducer): void {
     if (this.#current === producer) this.#current = undefined;
   }
@@ -100,7 +100,7 @@ export class Registration {
         { signal, timeoutMs },
       );
       if (!isTransientProducer(id)) this.suspend();
-      // A snapshot can include the unread response.
+      // Discard the response after a freeze: a process snapshot can include it, so clones would share the producer.
       else if (thawCount === this.#thawCount) {
         this.#current = {
           id,

@@ -12,11 +12,11 @@ export class StampedBatch {
   readonly stamp: ProducerStamp;
   readonly stampedAtMs: number;
   state: "due" | "sent" | "failed" | "stored" = "due";
-  /** Of the last attempt. */
+  /** The error of the last attempt. */
   error: ProglogError | undefined;
   /** An attempt has had an unknown outcome. */
   mayBeStored = false;
-  /** An earlier batch was unanswered at the last attempt, so that this one could overtake it. */
+  /** An earlier batch was in flight during the last attempt, so this batch may have overtaken it. */
   wasPipelined = false;
   /** The last attempt was ended by the signal of its calls. */
   wasAborted = false;
@@ -93,7 +93,7 @@ function takeCalls(queue: Deque<PlainCall>): PlainCall[] {
   return calls;
 }
 
-/** `default` has two names. */
+/** Whether two calls of a partition can share a request. `log` can differ, because "" also names `default`. */
 function hasSameTerms(a: RequestedTarget, b: RequestedTarget): boolean {
   return a.log === b.log && a.create === b.create && a.partitionCount === b.partitionCount;
 }

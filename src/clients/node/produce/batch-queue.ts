@@ -50,7 +50,7 @@ export interface Outgoing {
   readonly bufferBytes: number;
 }
 
-/** A record that leaves its position in a batch. */
+/** A record that is being moved to another batch. */
 interface Moving {
   readonly from: PendingBatch;
   readonly at: number;
@@ -73,21 +73,21 @@ interface WholeTopic {
  *
  * - Batches are kept until they are answered, so that all of them can be sent again.
  * - A batch is sealed once: it is sent again with the same bytes, and so with the same sequence.
- * - The batches of a whole topic state its number of partitions. If the server refuses one for that, the
- *   records of all of them are placed again, in their order.
+ * - The batches of a whole topic state its number of partitions. If the server rejects a batch because that count is
+ *   outdated, the records of all of them are placed again, in their order.
  * - The buffer is bounded in bytes and in records. It exceeds `bufferBytesMax` only for a single larger record.
  */
 export class BatchQueue {
   readonly #options: BatchQueueOptions;
   readonly #own: Destination;
-  /** The partitions that this producer has written to, by number and topic. Most have the number 0. */
+  /** The partitions that this producer has written to, by partition number and then topic. Most are partition 0. */
   readonly #destinations: (Map<string, Destination> | undefined)[] = [];
-  /** Their number, without its own. */
+  /** The number of destinations other than `#own`. */
   #othersCount = 0;
   readonly #wholeTopics = new Map<string, WholeTopic>();
   /** The whole topics whose number of partitions is not known yet. */
   readonly #uncounted = new Map<string, SendTarget>();
-  /** While there are any, all new records wait in its open batch, so that they keep their order. */
+  /** While `#uncounted` is not empty, all new records wait in this open batch, so that they keep their order. */
   readonly #unplaced: Destination;
   readonly #unplacedTargets: SendTarget[] = [];
   /** The records that were placed in whole topics so far. */
@@ -96,7 +96,7 @@ export class BatchQueue {
   readonly #sealed = new Deque<PendingBatch>();
   #sealedBytes = 0;
   #sealedRecords = 0;
-  /** All batches sealed so far, in whole buffers. It is the clock by which open batches wait. */
+  /** The total size of all batches sealed so far, in multiples of the buffer. It measures the age of open batches. */
   #turnover = 0;
   #checkedTurnover = 0;
   /** The partitions with an open batch, in the order in which the batches were opened. */
@@ -118,8 +118,9 @@ export class BatchQueue {
   /** The bytes that were added to open batches since `steps` has changed. */
   #stepBytes = 0;
   /**
-   * Changes when the sender should let the event loop run: after each sealed batch. Batches of many
-   * partitions never get full, so also after as many bytes, once they are large or numerous enough.
+   * Changes when the sender should let the event loop run: after each sealed batch. Batches spread over many partitions
+   * never fill up, so it also changes after every `batchBytesMax` bytes, once the open batches are large or numerous
+   * enough.
    */
   steps = 0;
   /** Changes when accepted records have moved to other batches. */
@@ -170,7 +171,7 @@ export class BatchQueue {
   setPartitionsCount(target: SendTarget, count: number): void {
     const { log, create } = target;
     if (count === this.#wholeTopics.get(log)?.partitions.length) return;
-    // A batch states one number for all its records.
+    // Seal the open batches first, because a batch states one partition count for all its records.
     this.#sealTopic(log);
     const partitions = Array.from({ length: count }, (_, partition) =>
       this.#destinationOf({ log, partition, create }),
@@ -198,7 +199,7 @@ export class BatchQueue {
     );
   }
 
-  /** The present number of partitions, if the oldest batch was refused because it states another one. */
+  /** The topic's current partition count, if the oldest batch was rejected for stating a different count. */
   correction(error: ProglogError): { readonly topic: string; readonly count: number } | undefined {
     const oldest = this.#sealed.peek();
     if (this.#sentCount === 0 || oldest?.placed === undefined) return undefined;
@@ -208,12 +209,12 @@ export class BatchQueue {
   }
 
   /**
-   * Places all records of a whole topic again, after the oldest batch was refused and `rewind` was
-   * called. Returns false, and changes nothing, if that could append a record twice.
+   * Places all records of a whole topic again, after the oldest batch was rejected and `rewind` was called. Returns
+   * false, and changes nothing, if that could append a record twice.
    *
-   * The server recognises a repeated batch before it checks the number, and a stream has no gaps. So no
-   * batch with the refused number is in the topic. One with another number can be, if its answer was
-   * lost and the oldest batch went to a topic that was deleted since.
+   * The server detects a duplicate batch before it checks the partition count, and a stream has no gaps. So no batch
+   * with the rejected count is in the topic. A batch with another count can be, if its response was lost and the oldest
+   * batch went to a topic that has since been deleted.
    */
   placeAgain(topic: string, count: number): boolean {
     assert(this.#sentCount === 0, "no batch is in flight");
@@ -248,7 +249,7 @@ export class BatchQueue {
     for (const destination of this.#open) if (destination.topic === topic) this.#seal(destination);
   }
 
-  /** Places all records of some batches, whose acknowledgements then follow them. */
+  /** Moves all records of some batches to new batches. Their acknowledgements then come from the new batches. */
   #move(records: readonly Moving[]): void {
     const answers = new Map<PendingBatch, Sent[]>();
     for (const { from, at, record, target } of records) {
@@ -409,13 +410,13 @@ export class BatchQueue {
   }
 
   /**
-   * Seals open batches, the oldest first. A batch costs as much as dozens of records, so the others go
-   * on growing while the server has enough to do. Full batches of busy partitions can cause that for
-   * ever, so the wait has a limit.
+   * Seals open batches, the oldest first. A batch costs as much as dozens of records, so the remaining batches keep
+   * growing while the server is busy. Full batches of hot partitions can keep it busy forever, so
+   * `producerTurnoversMax` limits the wait.
    */
   #sealDue(): void {
     const areAllSent = this.#sentCount === this.#sealed.length;
-    // Nothing has waited longer since the last call, and finding the first of a large set is slow.
+    // No open batch has aged since the last call, and finding the first element of a large `Set` is slow.
     if (!areAllSent && this.#turnover === this.#checkedTurnover) return;
     for (const destination of this.#open) {
       const fraction = this.#fractionOf(this.#sealedBytes, this.#sealedRecords);
@@ -428,7 +429,7 @@ export class BatchQueue {
     this.#checkedTurnover = this.#turnover;
   }
 
-  /** The share of the buffer, by the limit that is nearer. */
+  /** The fraction of the buffer, by bytes or by records, whichever is larger. */
   #fractionOf(bytes: number, records: number): number {
     return Math.max(bytes / this.#options.bufferBytesMax, records / this.#recordsMax);
   }
@@ -585,7 +586,7 @@ export class BatchQueue {
   }
 
   #allocate(bytes: number): Buffer {
-    // Thousands of small batches for many topics would need too much memory in such buffers.
+    // Thousands of small batches for many topics would need too much memory in full-size buffers.
     const isSmall = this.#othersCount > 0 && 4 * bytes < this.#spareBytes;
     if (bytes > this.#spareBytes || isSmall) return Buffer.allocUnsafeSlow(bytes);
     const spare = this.#spare.pop() ?? Buffer.allocUnsafeSlow(this.#spareBytes);

@@ -4,7 +4,7 @@ import * as limits from "../limits.ts";
 import { warn } from "../warnings.ts";
 
 /**
- * Closes the producers that have records, when their client closes. If records are lost, the warning is out before
+ * Closes the producers that have records, when their client closes. If records are lost, the warning is emitted before
  * this resolves, because a shutdown hook may end the process next.
  */
 export async function storeBuffered(

@@ -20,7 +20,7 @@ export class Compressor {
     this.#codec = codec;
   }
 
-  /** Rejects one record, where the server's refusal of its batch would end the producer. */
+  /** Rejects a single record early, because the server's rejection of its batch would stop the producer. */
   checkTopic(topic: string): void {
     if (this.#codec === "gzip" || (topic || DEFAULT_TOPIC) !== DEFAULT_TOPIC) return;
     const message = `the topic "${DEFAULT_TOPIC}" does not accept ${this.#codec}: use gzip, or another topic`;

@@ -25,7 +25,7 @@ export interface DeliveryOptions {
   /** The producer's own topic, whose permission it needs. */
   readonly target: SendTarget;
   readonly lingerMs: number;
-  /** The time limit for a call, and for the answer to a batch. */
+  /** The time limit for a call, and for the response to a batch. */
   readonly timeoutMs: number;
   /** The delivery fails after this time without any response, over all attempts. */
   readonly deliveryTimeoutMs: number;
@@ -77,9 +77,9 @@ export class Delivery {
   #isAwaited = false;
   #cancelDue: (() => void) | undefined;
   #wake: (() => void) | undefined;
-  /** Start of the time without an answer on this stream while batches are in flight. */
+  /** Start of the time without a response on this stream while batches are in flight. */
   #waitingSinceMs = 0;
-  /** The same, over all attempts. */
+  /** Like `#waitingSinceMs`, but across all attempts. */
   #silentSinceMs = 0;
 
   constructor(
@@ -154,15 +154,15 @@ export class Delivery {
       together.push(batch.message);
       bytes += batch.bufferBytes;
     }
-    // A server answers in single messages until it gets `several`. If each answer makes room for only one
-    // batch, that would never happen.
+    // A server sends one response per message until it receives `several`. If each response frees capacity for only one
+    // batch, that would never happen, so `several` is forced at the limit.
     const isAtLimit = this.#queue.sentCount === limits.producerBatchesSentMax;
     write(call, together, isAtLimit && bytes <= bytesMax);
     // Earlier batches are answered first, so that a missing topic does not fail them.
     if (this.#queue.uncounted.size > 0 && this.#queue.sentCount === 0) void this.#countPartitions();
   }
 
-  /** Asks for the numbers that records wait for. A failure is handled like one of the stream. */
+  /** Fetches the partition counts that buffered records are waiting for. A failure is handled as a stream failure. */
   async #countPartitions(): Promise<void> {
     if (this.#isCounting) return;
     this.#isCounting = true;
@@ -197,7 +197,7 @@ export class Delivery {
     this.#identity.reject(new ProglogError("CLOSED", "the producer is closed"));
   }
 
-  /** Ends the delivery at once; unsettled batches fail with `error`. */
+  /** Ends the delivery immediately; unsettled batches fail with `error`. */
   async abort(error: ProglogError): Promise<void> {
     this.#isEnding = true;
     this.#fail(error);
@@ -321,16 +321,13 @@ export class Delivery {
     this.#backoff.reset();
   }
 
-  /** Restarts the time without an answer: the server has nothing to answer. */
+  /** Restarts the response timeout, because no batch is in flight. */
   #restartAnswerTimer(): void {
     this.#waitingSinceMs = performance.now();
     if (this.#backoff.failures === 0) this.#silentSinceMs = this.#waitingSinceMs;
   }
 
-  /**
-   * Rejects if batches are in flight and the server sends no answer in time: it may be connected
-   * but stuck.
-   */
+  /** Rejects if batches are in flight and the server sends no response in time: it may be connected but stuck. */
   #watch(call: DuplexCall): { overdue: Promise<never>; stop: () => void } {
     const patienceMs = this.#patienceMs();
     let timer: NodeJS.Timeout | undefined;
@@ -346,9 +343,9 @@ export class Delivery {
   }
 
   /**
-   * The time limit for an answer. Idempotent producers begin with a short one: if the leader hangs,
-   * another is elected, and only a new stream reaches it. The limit doubles with each failure, so
-   * that a slow disk is not sent the same batches for ever.
+   * The response timeout. Idempotent producers begin with a short timeout: if the leader hangs, another is elected, and
+   * only a new stream reaches it. The timeout doubles with each failure, so that a server with a slow disk is not sent
+   * the same batches forever.
    */
   #patienceMs(): number {
     const { timeoutMs, idempotent } = this.#options;
@@ -372,7 +369,7 @@ export class Delivery {
       this.#events.onRoom();
     }
     this.#queue.rewind(error);
-    // Without `notAppended`, the next stream gets a refusal that covers all batches.
+    // Without `notAppended`, the next stream gets a rejection that covers all batches.
     if (correction !== undefined && error.notAppended) {
       const { topic, count } = correction;
       if (!this.#queue.placeAgain(topic, count)) return false;

@@ -23,7 +23,7 @@ export class Destination {
   target: RequestedTarget;
   /** The batch that takes records. */
   open: PendingBatch | undefined;
-  /** Its records; undefined while there is no open batch. */
+  /** The records of `open`; undefined while there is no open batch. */
   builder: BatchBuilder | undefined;
   /** The sequence of the next record. Each partition has its own. */
   sequence = 0;
@@ -42,7 +42,7 @@ export class Destination {
   }
 }
 
-/** The server's answer, or the new positions of records that were placed later, or again. */
+/** The server's response, or the new positions of records that were placed later, or again. */
 type Answer = BatchAnswer | Sent[];
 type Outcome = { readonly answer: Answer } | { readonly error: ProglogError };
 
@@ -59,13 +59,13 @@ export class PendingBatch {
   recordCount = 0;
   /** The turnover of the producer's buffer when the batch got its first record. */
   readonly openedAt: number;
-  /** It has a record for which the caller named no partition. */
+  /** Whether the batch has a record for which the caller named no partition. */
   hasUnnamed = false;
-  /** Only in a whole topic: the number of partitions that it states, and its bytes without compression. */
+  /** Only in a whole topic: the partition count that the batch states, and its bytes without compression. */
   placed: { readonly count: number; readonly plain: Uint8Array } | undefined;
-  /** In such a batch: the position of each record among all of the topic, which is the order of `send`. */
+  /** Only in a whole topic: a serial number for each record, in the order of the `send` calls. */
   serials: number[] | undefined;
-  /** In such a batch: the positions of the records for which the caller chose the partition. */
+  /** Only in a whole topic: the positions of the records for which the caller chose the partition. */
   chosen: Set<number> | undefined;
   /** The sequence of its first record, set when the batch is sealed. */
   sequence = 0;
@@ -144,7 +144,7 @@ export class Sent<A extends Ack = Ack> {
     try {
       throwToCaller(error);
     } finally {
-      // Not earlier: a second handler hides the caller from the stack trace.
+      // Mark the rejection as handled only now, because a second handler hides the caller from the stack trace.
       this.#ack?.catch(ignore);
     }
   }

@@ -59,10 +59,10 @@ const FIELDS: Readonly<Record<keyof TopicAppend, true>> = {
   create: true,
 };
 
-/** More than the head of a batch and that of its part in the entry. */
+/** An upper bound for the batch header plus the header of its part in the entry. */
 const PART_OVERHEAD_BYTES = 128;
 
-/** For records that were in a batch before. */
+/** Builder options for records that have already passed the size check in another batch. */
 const CHECKED = { recordBytesMax: limits.largeRecordBytesMax };
 
 interface Part extends RequestedTarget {
@@ -144,7 +144,7 @@ function partOf(calls: Calls, append: TopicAppend): Part {
   }
 }
 
-/** All parts with the trace, or none if the append could become too large. */
+/** Adds the trace headers to all parts, or to none if they could make the append too large. */
 function tracedIfRoom(
   parts: Part[],
   isWhole: readonly boolean[],

@@ -131,7 +131,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   /** The first failure that neither `flush` nor `close` has thrown yet. */
   #unreported: ProglogError | undefined;
   #closing: Promise<void> | undefined;
-  /** By whole topic: ends the updates of its number of partitions. */
+  /** For each whole topic, the function that stops watching its partition count. */
   readonly #watches = new Map<string, () => void>();
 
   /** @private Made by `Client.producer`. */
@@ -294,8 +294,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
 
   async #close(signal: AbortSignal | undefined): Promise<void> {
     try {
-      // The answers free space in the buffer, and calls of `send` that wait for it add more
-      // records.
+      // The responses free space in the buffer, and calls of `send` that wait for it add more records.
       while (!this.#queue.isEmpty) await this.#settled(signal);
     } catch (error) {
       // `#throwUnreported` throws the failure with the outcome of the records.
@@ -320,7 +319,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     if (this.#queue.moves !== moves) await this.#settled(signal);
   }
 
-  /** Never a remembered number, because servers up to version 0.3.0 do not check it. */
+  /** Never uses a cached count, because servers up to 0.3.0 do not check the count that a batch states. */
   async #partitionsCount(target: SendTarget, signal: AbortSignal): Promise<number> {
     const { counts } = this.#calls;
     const count = await counts.forAppend(target, signal);

@@ -62,7 +62,7 @@ interface Waiting {
   readonly result: Deferred<ScheduleResult>;
 }
 
-/** Each topic has one call of `Schedule` at a time, so changes keep their order. Those that wait share the next one. */
+/** Each topic has one `Schedule` call in flight, so changes keep their order. Waiting changes share the next call. */
 export class Schedules {
   readonly #calls: Calls;
   readonly #queues = new Map<string, Deque<Waiting>>();
@@ -109,7 +109,10 @@ export class Schedules {
     return unlessAborted(result.promise, signal).catch(throwToCaller);
   }
 
-  /** A retry replaces the record with its id, but only as long as that is pending. */
+  /**
+   * Whether the record stays pending until after the call's deadline. A retry replaces the record with the same id, but
+   * only while that record is pending.
+   */
   #outlastsCall({ delayMs, atMs = 0 }: ScheduleChange): boolean {
     return (delayMs ?? atMs - Date.now()) > this.#calls.timeoutMs + limits.scheduleRepeatMarginMs;
   }
@@ -184,7 +187,10 @@ function takeGroup(queue: Deque<Waiting>): Waiting[] {
   return group;
 }
 
-/** The server refuses a whole call for one change, and the others must not fail with it. */
+/**
+ * Whether a single change may have caused the error. The server then rejects the whole call, and the other changes must
+ * not fail with it.
+ */
 function mayBeOfOne({ code, details, notAppended }: ProglogError): boolean {
   const isInvalid = code === "INVALID_ARGUMENT" || code.endsWith("_TOO_LARGE");
   return notAppended && (isInvalid || "partition" in details || details["limit"] === "dedupe_ids");

@@ -5,7 +5,7 @@ import { limits, recordBytes, type RecordHeader, type RecordInput } from "#base"
 const PARENT = "traceparent";
 const STATE = "tracestate";
 
-/** Undefined without an active span. Not by the program's propagator, which would also store its baggage. */
+/** Undefined without an active span. Bypasses the program's propagator, which would also store its baggage. */
 export function activeTraceHeaders(): RecordHeader[] | undefined {
   const active = context.active();
   const span = active === ROOT_CONTEXT ? undefined : trace.getSpanContext(active);
@@ -19,7 +19,7 @@ export function activeTraceHeaders(): RecordHeader[] | undefined {
   return headers;
 }
 
-/** The record with these headers, unless it has a trace of its own or no room. */
+/** The record with these headers, unless it has a trace of its own or they would exceed its limits. */
 export function withTrace(
   record: RecordInput,
   added: readonly RecordHeader[] | undefined,

@@ -46,7 +46,7 @@ export class FakeLogServer implements AsyncDisposable {
   readonly #stamped = new Map<string, api.BatchAnswer>();
   #nextSequence = 0;
   readonly #tails = new Set<() => void>();
-  /** Whether answers say so. Servers of 0.2.0 do not. */
+  /** Whether responses announce that a message may hold several batches. Servers of 0.2.0 do not. */
   acceptsSeveral = false;
   /** The number of batches in each message of ProduceBatches. */
   readonly batchMessages: number[] = [];
@@ -54,7 +54,7 @@ export class FakeLogServer implements AsyncDisposable {
   next = 0;
   /** The lowest offset of the log; earlier records are deleted. */
   lowest = 0;
-  /** Replaces `next` in answers of `GetOffsets`. */
+  /** Replaces `next` in responses of `GetOffsets`. */
   nextTold: number | undefined;
   /** The number of calls of each method. */
   readonly calls: Map<string, number> = new Map<string, number>();
@@ -69,9 +69,9 @@ export class FakeLogServer implements AsyncDisposable {
   onCall: (name: string, request: Buffer) => void = () => undefined;
   /** If true, calls of `Produce` are accepted and never answered. */
   holds = false;
-  /** The answer of health checks; undefined: they and other reads with one answer hang. */
+  /** The status that health checks return. If undefined, they and all other unary calls except `Produce` hang. */
   health: api.HealthStatus | undefined = "SERVING";
-  /** The answer of `GetServers`, which may be wrong. What it throws is the call's error. */
+  /** The response of `GetServers`, which may be wrong. What it throws is the call's error. */
   onGetServers: () => api.ServerListings = () => ({ clusterId: "c", term: 7, servers: [] });
   /** Called before each message of a read. What it throws ends the stream. */
   onMessage: (batch: Uint8Array) => void = () => undefined;

@@ -61,7 +61,7 @@ async function call<Name extends ControlMethodName>(
   const attempt = (timeoutMs: number): Promise<ControlResponse<Name>> =>
     calls.connection.unary(name, bytes, decodeResponse, { signal, timeoutMs });
   if (longPoll) {
-    // Like a stream that follows a topic, it takes no slot of other reads, and outlasts the restart of a server.
+    // Like a stream that follows a topic, a long poll takes no read slot, and outlasts the restart of a server.
     const isRepeatable = ({ retryable }: ProglogError): boolean => retryable;
     return retrying(
       {
@@ -84,7 +84,7 @@ async function call<Name extends ControlMethodName>(
   const options = { signal, isRepeatable: isNotAppended, slots: calls.appends, timeoutMs };
   if (scope !== "topic") return calls.attempts(options, attempt);
 
-  // What the client knows about the partitions is outdated, also if the outcome is unknown.
+  // The cached partition count is outdated, even if the outcome is unknown.
   const { name: topic, partitions } = request as ControlRequest<"SetTopic">;
   const response = await calls.attempts(options, attempt).finally(() => {
     calls.counts.forget(topic);

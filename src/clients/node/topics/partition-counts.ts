@@ -37,7 +37,7 @@ interface Calls {
 interface Known {
   readonly count: number;
   readonly atMs: number;
-  /** That of the first acknowledged append since then. */
+  /** The topic epoch of the first append acknowledged since `atMs`. */
   topicEpoch?: number | undefined;
 }
 
@@ -47,11 +47,11 @@ interface Watch {
 }
 
 /**
- * The numbers of partitions of the whole topics that a client uses.
+ * Caches the partition counts of the whole topics that a client uses.
  *
- * A list of topics may come from a server that is behind, and a wrong number would put keys into wrong
- * partitions. So the client asks for the offsets of a partition that cannot exist: every server catches
- * up with the leader before it refuses, and the refusal has the number.
+ * A list of topics may come from a server that is behind, and a wrong count would put keys into wrong partitions. So
+ * the client asks for the offsets of a partition that cannot exist: every server catches up with the leader before it
+ * rejects the request, and the error includes the count.
  */
 export class PartitionCounts {
   readonly #calls: Calls;
@@ -66,7 +66,7 @@ export class PartitionCounts {
     this.#calls = calls;
   }
 
-  /** Undefined if the number is unknown or too old. */
+  /** The cached partition count. Undefined if it is unknown or has expired. */
   known(topic: string): number | undefined {
     if (topic === DEFAULT_TOPIC) return 1;
     const known = this.#known.get(topic);
@@ -84,15 +84,15 @@ export class PartitionCounts {
     for (const listener of this.#watches.get(topic)?.listeners ?? []) listener(count);
   }
 
-  /** Also the answer to a running request, which may be older than what the caller knows. */
+  /** Drops the cached count. The response to a running request is not cached either, because it may be outdated. */
   forget(topic: string): void {
     this.#known.delete(topic);
     this.#asking.delete(topic);
   }
 
   /**
-   * Forgets the number if an append has gone to a later topic with the name. Servers up to version 0.3.0
-   * do not check the number that an append states.
+   * Drops the cached count if an append has reached a recreated topic. Servers up to 0.3.0 do not check the count that
+   * an append states.
    */
   sawEpoch(topic: string, topicEpoch: number | undefined): void {
     const known = this.#known.get(topic);
@@ -102,8 +102,8 @@ export class PartitionCounts {
   }
 
   /**
-   * Asks for the number. With `create`, a missing topic is created first: another program may be
-   * creating it at the same time, with more than one partition.
+   * Fetches the partition count. With `create`, a missing topic is created first: another program may be creating it at
+   * the same time, with more than one partition.
    */
   async forAppend(
     { log, create }: RequestedTarget,
@@ -125,8 +125,8 @@ export class PartitionCounts {
   }
 
   /**
-   * Runs an append with the numbers of its topics, synchronously if they are known. The append states
-   * them. If the server refuses it because one is outdated, it runs again with new numbers.
+   * Runs an append with the partition counts of its topics, synchronously if they are cached. The append states these
+   * counts. If the server rejects one as outdated, the append runs again with new counts.
    */
   async appendWith<T>(
     targets: readonly RequestedTarget[],
@@ -156,7 +156,7 @@ export class PartitionCounts {
     }
   }
 
-  /** Returns whether an attempt with other numbers can succeed after this refusal. */
+  /** Updates the cache after a rejection. Returns whether a retry with new partition counts can succeed. */
   #learnFrom(
     error: ProglogError,
     targets: readonly RequestedTarget[],
@@ -173,7 +173,7 @@ export class PartitionCounts {
     return wasCached;
   }
 
-  /** Asks for the number. Stale reads also work without a leader, with the number of one server. */
+  /** Fetches the partition count. Without a leader, stale reads fall back to the count that one server knows. */
   async forRead(topic: string, { signal, consistency }: OffsetsOptions): Promise<number> {
     if (topic === DEFAULT_TOPIC) return 1;
     const calls = this.#calls;
@@ -195,10 +195,12 @@ export class PartitionCounts {
     );
   }
 
-  /** Calls back with each number that is learnt, and asks regularly. Returns a function that ends this. */
+  /**
+   * Refreshes the partition count regularly, and calls the listener with each result. Returns an unsubscribe function.
+   */
   watch(topic: string, listener: (count: number) => void): () => void {
     if (topic === DEFAULT_TOPIC) return () => undefined;
-    // After a failure the former number stays. The calls of the watchers report lasting problems.
+    // After a failure, the previous count stays. The watchers' own calls report persistent problems.
     const refresh = (): void => void this.#askShared(topic).catch(() => undefined);
     const watch = this.#watches.get(topic) ?? {
       listeners: new Set(),
@@ -217,7 +219,7 @@ export class PartitionCounts {
     for (const { timer } of this.#watches.values()) clearInterval(timer);
   }
 
-  /** Creates a topic unless it exists, and asks for its number. */
+  /** Creates a topic unless it exists, and fetches its partition count. */
   #createShared(topic: string): Promise<number> {
     const running = this.#creating.get(topic);
     if (running !== undefined) return running;
@@ -256,7 +258,7 @@ export class PartitionCounts {
   }
 }
 
-/** Servers of version 0.2.0 have the number only in the message. */
+/** Servers of version 0.2.0 have the partition count only in the error message. */
 const COUNT_IN_MESSAGE = /has no partition \d+; it has (\d+),/;
 
 async function askCount(
@@ -296,7 +298,10 @@ async function createByAppend(
   }
 }
 
-/** The topic as one server knows it. Of all names with a prefix, the prefix itself is the first. */
+/**
+ * The topic as one server knows it. One result is enough, because a name sorts before all longer names that begin with
+ * it.
+ */
 export async function listTopic(
   connection: Connection,
   topic: string,

@@ -10,22 +10,22 @@ interface TopicCalls {
   /** The number of partitions that the latest call knew. */
   count: number;
   running: number;
-  /** The running appends have another number, so new ones wait. */
+  /** The running appends use a different partition count, so new appends wait. */
   isHeld: boolean;
   readonly waiting: Set<Waiting>;
 }
 
 /**
- * Keeps concurrent appends to a whole topic in the order of their calls while its number of partitions
- * changes. Appends with the old number are refused one by one and sent again, so those with the new
- * number wait until all of them are back. The deadlines of the running appends limit the wait.
+ * Keeps concurrent appends to a whole topic in the order of their calls while its number of partitions changes. Appends
+ * with the old count are rejected one by one and resent, so appends with the new count wait until all running appends
+ * have returned. The deadlines of the running appends limit the wait.
  */
 export class PlacementOrder {
   readonly #topics = new Map<string, TopicCalls>();
 
   /**
-   * Undefined if the append can be sent now. Otherwise resolves with the number to use. Unless it
-   * rejects, call `leave` after the append. `serial` is the position of the call among all calls.
+   * Undefined if the append can be sent now. Otherwise resolves with the partition count to use. Unless it rejects,
+   * call `leave` after the append. `serial` is the position of the call among all calls.
    */
   enter(
     topic: string,
@@ -63,7 +63,7 @@ export class PlacementOrder {
     const calls = this.#topics.get(topic) as TopicCalls;
     calls.running -= 1;
     if (calls.running > 0) return;
-    // Not at once, because the append that leaves may enter again, and must keep its position.
+    // Deferred, because the append that leaves may enter again, and must keep its position.
     if (calls.isHeld) queueMicrotask(() => this.#resume(topic, calls));
     else this.#topics.delete(topic);
   }

@@ -23,7 +23,7 @@ export class UnnamedPartitions {
   #running: Promise<void> | undefined;
   #pause: NodeJS.Timeout | undefined;
   #expiry: NodeJS.Timeout | undefined;
-  /** Since `#seen` was emptied. */
+  /** The lookups since `#seen` was last cleared. */
   #lookupsCount = 0;
   #failuresCount = 0;
   #isClosed = false;
@@ -49,7 +49,7 @@ export class UnnamedPartitions {
     if (this.#pause === undefined) this.#running ??= this.#run();
   }
 
-  /** The same after an append. It needs no lookup if the answer has the number of partitions. */
+  /** Like `used`, after an append. No lookup is needed if the response includes the partition count. */
   appended(log: string, count: number | undefined): void {
     if (count === undefined) this.used({ log });
     else warnIfSeveral(log, count);

@@ -1,4 +1,4 @@
-/** Finds or adds the version of a subject that the records of a program name. */
+/** Finds or registers the schema version that a program's records reference. */
 import { isDeepStrictEqual } from "node:util";
 import { ProglogError, registryJson, type SchemaVersion, versionsPath } from "#base";
 import { CONTROL_METHODS } from "#api/codecs";
@@ -6,13 +6,13 @@ import type { Calls } from "../calls.ts";
 
 type Version = Required<SchemaVersion>;
 
-/** Not found, incompatible, invalid, or in a mode without new versions. */
+/** The registry's error codes for: not found, incompatible, invalid, and a mode that allows no new versions. */
 const REFUSED = /^(4040[13]|409|4220[15])$/;
 
 /**
- * The first of the JSON Schemas describes the program. The others are what other versions of its
- * libraries make of the same source. An unchanged program must start even if it cannot add a version:
- * it may lack the permission, or the subject may have newer versions whose records it cannot read.
+ * `given[0]` is the program's JSON Schema. The others are what other versions of its libraries generate from the same
+ * source. An unchanged program must start even if it cannot add a version: it may lack the permission, or the subject
+ * may have newer versions whose records it cannot read.
  */
 export async function versionFor(
   calls: Calls,
@@ -43,7 +43,7 @@ export async function versionFor(
   }
   if (found !== undefined) {
     if (isDeepStrictEqual(withoutDefaults(found.schema), withoutDefaults(given[0]))) return found;
-    // A new spelling of an old version would become the latest, and so undo the changes after it.
+    // Registering an equivalent form of an old version would make it the latest, and so undo later changes.
     if ((await call("GET", `${path}/latest`)).version !== found.version) return found;
   }
   let refusal: ProglogError | undefined;
@@ -59,7 +59,7 @@ export async function versionFor(
   throw refusal as ProglogError;
 }
 
-/** Throws all other errors, which say nothing about the schema. */
+/** Returns the error if the registry has rejected the request. Rethrows errors that say nothing about the schema. */
 function refusalOf(caught: unknown): ProglogError {
   const error = ProglogError.from(caught);
   if (error.code === "PERMISSION_DENIED" || REFUSED.test(error.details["error_code"] ?? ""))

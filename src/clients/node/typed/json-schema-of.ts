@@ -8,8 +8,8 @@ interface ZodPart {
 }
 
 /**
- * The JSON Schema to register, and the library's own, which proglog 0.4.0 has registered. The first has no
- * pattern whose flags were lost, because it would refuse valid values, and no default that was generated.
+ * The JSON Schema to register, and the library's own, which proglog 0.4.0 has registered. The first has no pattern
+ * whose flags were lost, because it would reject valid values, and no default that was generated.
  *
  * They describe the input, because values are stored as they are passed. All of Confluent's clients know
  * draft 7.
@@ -23,7 +23,7 @@ export function jsonSchemasOf(schema: StandardJsonSchema): [corrected: string, v
       "registerSchema() needs a schema that implements Standard JSON Schema, as those of zod and ArkType do. For Valibot, pass toStandardJsonSchema(schema) of @valibot/to-json-schema",
     );
   }
-  // ArkType leaves out a pattern with flags, and Valibot refuses it.
+  // ArkType leaves out a pattern with flags, and Valibot rejects it.
   const flagged = new Set<unknown>();
   const override = ({ zodSchema }: { readonly zodSchema: ZodPart }): void => {
     for (const part of [zodSchema, ...(zodSchema._zod?.def?.checks ?? [])]) {

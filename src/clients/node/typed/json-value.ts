@@ -13,7 +13,7 @@ export interface Difference {
 
 type Container = Record<string | number, unknown>;
 
-/** Deeper values are rare or have a cycle, for which `JSON.stringify` has the message. */
+/** Deeper values are rare or have a cycle, for which `JSON.stringify` throws a suitable error. */
 const PLAIN_DEPTH_MAX = 64;
 
 export function jsonText(value: unknown): string {
@@ -49,7 +49,7 @@ export function isPlain(value: unknown, depth = 0, keepsUndefined = false): bool
   return true;
 }
 
-/** Also an instance of a class, unless it has state beside its fields, as a `Map` or a `Date` has. */
+/** True for plain objects and class instances, unless they have state outside their fields, like a `Map` or `Date`. */
 function hasOnlyFields(value: object): boolean {
   if (Object.getPrototypeOf(value) === Object.prototype) return true;
   return Object.prototype.toString.call(value) === "[object Object]" && !("toJSON" in value);
@@ -59,7 +59,7 @@ export function isContainer(value: unknown): value is Container {
   return typeof value === "object" && value !== null;
 }
 
-/** The innermost places. Arrays of different lengths differ as a whole. */
+/** Returns the innermost paths at which two values differ. Arrays of different lengths differ as a whole. */
 export function differences(before: unknown, after: unknown): Difference[] {
   const found: Difference[] = [];
   if (before !== after) compare(before, after, [], [], found);
@@ -145,7 +145,7 @@ export function patched(value: unknown, changes: readonly Omit<Difference, "befo
   return root;
 }
 
-/** A test of whether a path is one of these, leads to one, or leads through one. */
+/** Returns a predicate for whether a path equals one of `paths`, or is an ancestor or a descendant of one. */
 export function touching(paths: readonly Path[]): (path: Path) => boolean {
   const prefixesOf = (path: Path): string[] =>
     Array.from({ length: path.length + 1 }, (_, length) => JSON.stringify(path.slice(0, length)));

@@ -16,7 +16,7 @@ export async function registerSchema<Schema extends StandardJsonSchema>(
 ): Promise<RegisteredSchema<InputOf<Schema>, OutputOf<Schema>>> {
   checkTopicName(topic);
   const texts = [...jsonSchemasOf(schema), ...textsOfZodVersions(schema)] as const;
-  // First, so that a wrong option registers nothing.
+  // Validates the options first, so that an invalid option registers nothing.
   const form = new StoredForm(schema, options);
   const version = await versionFor(calls, `${topic}-value`, texts, options.signal);
   return registeredCodec(calls, topic, form, version, texts[0]);

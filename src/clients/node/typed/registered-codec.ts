@@ -1,8 +1,8 @@
 /**
- * The codec of a registered schema. A library accepts more than its JSON Schema: it trims, coerces, and
- * has fallbacks. So such values are checked as the server would check them. If one fails, and the topic validates
- * its records, the codec stores what the library has made of it, or refuses it: a refusal by the server
- * would end a whole producer. Other topics get the value as it was passed.
+ * The codec of a registered schema. A library accepts more than its JSON Schema: it trims, coerces, and has fallbacks.
+ * So such values are checked as the server would check them. If one fails, and the topic validates its records, the
+ * codec stores the library's output, or rejects the value: a rejection by the server would stop a whole producer. Other
+ * topics get the value as it was passed.
  */
 import {
   headerList,
@@ -27,10 +27,10 @@ export interface RegisteredSchema<Input, Output = Input> extends Codec<Input, Ou
 }
 
 const SCHEMA_HEADER = "__value_schema_id";
-/** Confluent's other way to name a schema: a zero, with which no JSON begins, and the id. */
+/** The prefix of Confluent's wire format: a zero byte, which never begins JSON, and the schema id. */
 const PREFIX_BYTES = 5;
 
-/** JavaScript can count such a character as two, and JSON Schema counts it as one. */
+/** JavaScript can count a surrogate pair as two characters, and JSON Schema counts it as one. */
 const SURROGATES = /[\ud800-\udfff]/;
 
 const headerValues = new WeakMap<object, Uint8Array>();
@@ -63,7 +63,7 @@ export function registeredCodec(
   };
   const bytesOf = ({ value, problem, fitting }: Stored): Uint8Array | Promise<Uint8Array> => {
     if (problem === undefined) return stringify(value);
-    // Before the wait, in which the program may change the value.
+    // Serialize before the wait, during which the program may mutate the value.
     const [passed, fitted] = [
       stringify(value),
       fitting === undefined ? undefined : stringify(fitting),
@@ -86,7 +86,7 @@ export function registeredCodec(
   return codec;
 }
 
-/** The headers of a record of this codec. Those that were copied from another record may name another schema. */
+/** Adds the codec's schema header. It replaces one copied from another record, which may name another schema. */
 export function headersOf(
   codec: object,
   given: ProducerRecord["headers"],
@@ -123,7 +123,7 @@ class TopicValidation {
 
   async #ask(): Promise<boolean | undefined> {
     const options = { timeoutMs: limits.topicValidatesTimeoutMs };
-    // The append that follows reports the trouble, with its own retries.
+    // Errors are ignored: the append that follows has its own retries, and reports them.
     const listed = await listTopic(this.#calls.connection, this.#topic, options).catch(
       () => undefined,
     );

@@ -60,7 +60,7 @@ export function valueOf(validation: Validation<unknown>): unknown {
   throw invalid(issuesOf(validation.issues));
 }
 
-/** Synchronous if the value is no promise: most schemas are synchronous. */
+/** Like `then`, but synchronous if the value is not a promise, because most schemas are synchronous. */
 export function after<T, R>(
   value: T | Promise<T>,
   then: (value: T) => R | Promise<R>,
@@ -69,8 +69,8 @@ export function after<T, R>(
 }
 
 /**
- * Validates parsed JSON, in which a `Date` has become a text. Where the schema refuses such a text, it gets
- * the `Date`.
+ * Validates parsed JSON, in which a `Date` has become a string. If the schema rejects such a string, validation is
+ * retried with the `Date`.
  */
 export function validateJson(
   schema: StandardSchema,
@@ -98,7 +98,7 @@ const DATE_TEXT = /^(\d{4}|[+-]\d{6})-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/;
 /** An invalid record can have any depth. */
 const DATE_DEPTH_MAX = 32;
 
-/** The issue of a union names the union, and not the field within it. */
+/** Searches recursively for date strings, because a union's issue has the union's path, not the field's. */
 function addDates(before: unknown, path: Path, dates: Difference[]): void {
   if (typeof before === "string" && DATE_TEXT.test(before)) {
     const date = new Date(before);

@@ -48,7 +48,7 @@ export interface JsonOptions {
   readonly lossy?: "refuse" | "allow" | undefined;
 }
 
-/** A further demand on the stored value. Returns undefined if the value meets it. */
+/** An additional constraint on the stored value. Returns undefined if the value meets it. */
 export type Check = (
   value: unknown,
 ) => { readonly path: Path; readonly reason: string } | undefined;
@@ -66,10 +66,10 @@ export interface Stored {
 /** Work that yields each validation, so that it is synchronous if the schema is. */
 type Steps<T> = Generator<ReturnType<typeof validateJson>, T, Validation<unknown>>;
 
-/** One value on its way to a record. */
+/** The state of encoding one value. */
 interface Encoding {
   readonly given: unknown;
-  /** `given` as JSON has it. */
+  /** `given` after a round trip through JSON. */
   readonly passed: unknown;
   readonly output: unknown;
   /** From `passed` to `output`. */
@@ -87,24 +87,24 @@ interface Trial {
 
 interface Known {
   traits?: Traits;
-  /** Validates the changed copies, once the schema has answered with a promise. */
+  /** Validates the changed copies, once the schema has returned a promise. */
   asynchronous?: StandardSchema;
   /** By `fieldOf`: whether to apply the change. */
   readonly decisions: Map<string, boolean>;
 }
 
-/** No schema of a type takes it, so a field that may have it is not checked. */
+/** A value that no typed schema accepts. If a field accepts it, the schema does not validate that field. */
 const PROBE = Symbol("probe");
 /** By schema, because a program may make a codec for each call. */
 const known = new WeakMap<StandardSchema, Known>();
-/** Apart from the others, so that values with ever new fields do not use up their limit. */
+/** Separate from other warnings, so that values with many distinct field names do not exhaust their limit. */
 const fieldWarnings = processWarnings();
 
 export class StoredForm {
   readonly schema: StandardSchema;
   readonly #options: JsonOptions;
   readonly #known: Known;
-  /** The last steps of the paths in warnings. The steps before them can be the ever new keys of a map. */
+  /** The last segments of the paths already warned about. Earlier segments can be the unbounded keys of a map. */
   readonly #named = new Set<unknown>();
 
   constructor(schema: StandardSchema, options: JsonOptions) {
@@ -116,7 +116,7 @@ export class StoredForm {
     known.set(schema, this.#known);
   }
 
-  /** On demand, because a recursive schema can name one that is not defined yet. */
+  /** Computed lazily, because a recursive schema can refer to a schema that is not defined yet. */
   get traits(): Traits {
     return (this.#known.traits ??= traitsOf(this.schema));
   }
@@ -134,7 +134,7 @@ export class StoredForm {
     });
   }
 
-  /** Undefined unless it is certain what to store, without reading it back. */
+  /** The fast path: returns what to store if that is certain without reading it back, and otherwise undefined. */
   #certain({ passed, output, changes }: Encoding): Stored | undefined {
     if (changes.length === 0) return { value: passed, isOutput: true };
     if (!this.traits.keepsValues) return undefined;
@@ -179,14 +179,14 @@ export class StoredForm {
     };
   }
 
-  /** The defaults, and the stripped fields if they are dropped. */
+  /** Chooses the changes to apply: the defaults, and with `unknownFields: "drop"` the removal of stripped fields. */
   *#choose(encoding: Encoding): Steps<Difference[]> {
     const { unknownFields } = this.#options;
     const chosen: Difference[] = [];
     let baseline: Trial | undefined;
     const probed = new Map<string, boolean>();
     let stripped: Path[] | undefined;
-    // The list grows.
+    // `addFields` appends to this list during the loop.
     for (const change of encoding.changes) {
       const isRemoval = change.after === undefined;
       if (isRemoval ? unknownFields === "keep" : !isOfSchema(encoding, change)) continue;
@@ -224,7 +224,7 @@ export class StoredForm {
     return !differences(output, read.value).some((each) => each.after === PROBE);
   }
 
-  /** A default that gives the time looks constant, so every default counts that is a valid input. */
+  /** A default that returns the current time can look constant, so every default that is a valid input is stored. */
   *#isDefault(encoding: Encoding, change: Difference, readAgain: unknown): Steps<boolean> {
     const { path, before } = change;
     if (differences(change.after, valueAt(readAgain, path)).length > 0) return true;
@@ -253,7 +253,7 @@ export class StoredForm {
     applied: readonly Difference[],
   ): Steps<Trial> {
     const parts = applied.map(inJson);
-    // The result of all changes exists already.
+    // If all changes are applied, the result is `output`, so no copy is needed.
     const isOutput =
       this.traits.keepsValues &&
       given === passed &&
@@ -268,7 +268,7 @@ export class StoredForm {
     return { applied, value, read, wrong };
   }
 
-  /** Takes back the changes that alter what is read. */
+  /** Reverts the changes that alter what is read. */
   *#withoutHarm(encoding: Encoding, first: Trial): Steps<Trial> {
     let trial = first;
     for (let round = 0; round < limits.storedFormRoundsMax && trial.wrong.length > 0; round++) {
@@ -391,7 +391,7 @@ function inJson(change: Difference): Difference {
   }
 }
 
-/** The same for this kind of change in all items of an array. */
+/** A key for the kind and path of a change. It omits array indexes, so all items of an array share it. */
 function fieldOf({ path, before, after: changed }: Difference): string {
   let field =
     changed === undefined ? "-" : before === undefined ? "+" : before === null ? "0" : "=";

@@ -18,8 +18,8 @@ export interface TypedDelivery<T> extends Omit<Delivery, "value" | "text" | "jso
 }
 
 /**
- * A consumer of values. An invalid record becomes a dead letter, and is reported like a failure. A
- * temporary failure of the codec uses an attempt, like one of the handler.
+ * A consumer of values. An invalid record becomes a dead letter, and is reported like a failure. A temporary failure of
+ * the codec uses an attempt, like a handler failure.
  */
 export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
   readonly #consumer: Consumer;
@@ -31,7 +31,7 @@ export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
   }
 
   run(handler: (record: TypedDelivery<T>) => unknown, options?: RunOptions): Promise<void> {
-    // The consumer of bytes has the message for this mistake.
+    // The untyped consumer reports this mistake.
     if (typeof handler !== "function") return this.#consumer.run(handler, options);
     return this.#consumer.run(async (record) => {
       const typed = await this.#decode(record);
@@ -49,7 +49,8 @@ export class TypedConsumer<T> implements Consumer<TypedDelivery<T>> {
       for (const record of records) {
         const typed = await this.#decode(record);
         if (typed !== undefined) values.push(typed);
-        // Halving isolates it. Otherwise the handler would get the later records of its key twice.
+        // Throw, so that bisecting the batch isolates the invalid record. Otherwise the handler would get the later
+        // records of its key twice.
         else if (records.length > 1)
           throw new Error(`offset ${record.offset} has an invalid value`);
       }

@@ -304,7 +304,7 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
   #inOrder(send: () => Promise<Sent<A>>): Promise<Sent<A>> {
     let sent: Promise<Sent<A>>;
     try {
-      // The promises of a turn in the queue cost as much as the validation of a small value.
+      // Bypass an empty queue: its promises cost as much as validating a small value.
       sent = this.#unsettled === 0 ? send() : this.#tail.then(send);
     } catch (error) {
       return Promise.reject(ProglogError.from(error));

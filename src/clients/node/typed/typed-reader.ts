@@ -39,13 +39,13 @@ export type TypedRecord<T> = ValidRecord<T> | InvalidRecord;
 export type RetryPolicies = Pick<Calls, "retry" | "followRetry">;
 type Options = Pick<RecordsOptions, "follow" | "signal" | "closeSignal">;
 
-/** Decodes the records of one read. It retries a temporary failure of the codec like one of the server. */
+/** Decodes the records of one read. It retries a temporary failure of the codec like a server failure. */
 export class TypedReader<Output> {
   readonly #codec: Codec<never, Output>;
   readonly #policies: RetryPolicies;
   readonly #options: Options;
   readonly #stop = new AbortController();
-  /** The stream of bytes has returned this record, and the typed one has not. */
+  /** The record being decoded: the untyped stream has returned it, and the typed stream has not yet. */
   #pending: ReadRecord | undefined;
 
   constructor(codec: Codec<never, Output>, policies: RetryPolicies, options: Options) {

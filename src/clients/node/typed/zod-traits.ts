@@ -1,6 +1,6 @@
 /**
- * What a schema of zod is made of. A second validation, or the check of its JSON Schema, costs as much as the
- * rest of a `send`, and most schemas cannot fail them. Other libraries get all checks.
+ * Inspects a zod schema to find the checks that can be skipped. A second validation, or the check of its JSON Schema,
+ * costs as much as the rest of a `send`, and most schemas cannot fail them. Other libraries get all checks.
  */
 import * as limits from "../limits.ts";
 import { isContainer, type Path } from "./json-value.ts";
@@ -11,7 +11,7 @@ export interface Traits {
   readonly keepsValues: boolean;
   /** A field that is `undefined` means the same as a missing one. */
   readonly ignoresUndefined: boolean;
-  /** Its JSON Schema accepts a valid value: always, if the output equals it, or perhaps not. */
+  /** When the JSON Schema is certain to accept a valid value: always, only if the output equals it, or unknown. */
   readonly fitsJsonSchema: "always" | "unchanged" | "unknown";
 }
 
@@ -31,7 +31,7 @@ export function traitsOf(schema: StandardSchema): Traits {
   const keepsValues = kinds.every(
     (kind) => PLAIN.test(kind) || /^(any|unknown|omissible|inexact)$/.test(kind),
   );
-  // A fallback can equal the invalid value, and one side of an intersection may refuse the keys of the other.
+  // A fallback can equal the invalid value, and one side of an intersection may reject the keys of the other.
   if (has(/^(catch|inexact|intersection|xor|omissible)$/))
     return { keepsValues, ignoresUndefined, fitsJsonSchema: "unknown" };
   const fitsJsonSchema = has(/^(coerce|overwrite|preprocess|url)$/) ? "unchanged" : "always";
@@ -51,8 +51,8 @@ export function partAt(schema: StandardSchema, path: Path): StandardSchema | und
 }
 
 /**
- * For a schema that is known to be asynchronous. zod's `validate` first tries it synchronously, and abandons the
- * first promise that it meets. If that one rejects, nothing handles it, and the process ends.
+ * For a schema that is known to be asynchronous. zod's `validate` first tries it synchronously, and abandons the first
+ * promise that it meets. If that promise rejects, the unhandled rejection crashes the process.
  */
 export function withoutSynchronousTry(schema: StandardSchema): StandardSchema {
   const standard = schema["~standard"];
@@ -83,7 +83,7 @@ function kindsIn(schema: object): string[] | undefined {
     const rest = Object.keys(def).map((name) => (name === "defaultValue" ? undefined : def[name]));
     if (typeof type === "string") kinds.add(type);
     if (check === "overwrite") kinds.add(check);
-    // zod allows a multiple a rounding error.
+    // zod's `multiple_of` check tolerates rounding errors.
     if (check === "multiple_of" || INEXACT_FORMAT.test(String(format))) kinds.add("inexact");
     // Earlier versions accept that such a field is missing, and describe it as required.
     if ((type === "any" || type === "unknown") && (internals.version?.minor ?? 0) < 6)

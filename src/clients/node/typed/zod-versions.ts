@@ -1,6 +1,6 @@
 /**
- * The server recognizes most differences between the JSON Schemas of zod's versions. Two of them look
- * like a change that breaks readers, and only the program's own schema shows that they are none.
+ * The server recognizes most differences between the JSON Schemas of zod's versions. Two of them look like breaking
+ * changes, and only the program's own schema shows that they are not.
  */
 import type { StandardJsonSchema } from "./standard-schema.ts";
 
@@ -38,7 +38,7 @@ interface Described {
   readonly jsonSchema: { minimum?: number; maximum?: number; required?: string[] };
 }
 
-/** The JSON Schema with the habits of each version. Mostly, all are equal to that of the installed one. */
+/** The JSON Schema as each zod version would generate it. Usually, all equal the installed version's output. */
 export function textsOfZodVersions({ "~standard": standard }: StandardJsonSchema): string[] {
   if (standard.vendor !== "zod") return [];
   return Object.values(VERSIONS).map((habits) => {
