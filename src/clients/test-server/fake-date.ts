@@ -4,9 +4,9 @@ import { misconfigured, systemClock } from "#base";
 const IS_FOLLOWING = Symbol.for("proglog.fakeDate");
 
 /**
- * The files in which Kafka clients measure timeouts with `Date.now()`. They keep the former time: a consumer always has
- * a fetch in flight, so after a jump kafkajs would drop its connection, and @platformatic/kafka would fetch twice.
- * The timestamps of records come from other files.
+ * The files in which Kafka clients measure timeouts with `Date.now()`. They keep using the original `Date`: a consumer
+ * always has a fetch in flight, so after a jump kafkajs would drop its connection, and @platformatic/kafka would fetch
+ * twice. The timestamps of records come from other files.
  */
 const CLIENT_TIMEOUTS =
   /\/(kafkajs\/src\/(network|consumer|cluster)\/|@platformatic\/kafka\/dist\/clients\/(base|consumer)\/)/;

@@ -14,7 +14,7 @@ interface HeldPort {
   /** Undefined between two agents. */
   accept: Listening["accept"] | undefined;
   readonly waiting: Socket[];
-  /** New connections wait, even if it has an agent. */
+  /** New connections wait, even if the port has an agent. */
   isPaused: boolean;
 }
 
@@ -35,7 +35,9 @@ export class HeldPorts {
     this.#onConnection = onConnection;
   }
 
-  /** Gives the port with this name to an agent. It closes when that agent stops, unless `cut` has come first. */
+  /**
+   * Gives the port with this name to an agent. The port closes when that agent stops, unless `cut` was called first.
+   */
   async open<Options extends Listening>(
     name: string,
     options: Options,
@@ -64,7 +66,7 @@ export class HeldPorts {
     for (const socket of this.#sockets) this.#break(socket);
   }
 
-  /** New connections to this port wait until the result is called. */
+  /** New connections to this port wait until the returned function is called. */
   pause(name: string): () => void {
     const held = this.#ports.get(name)?.held;
     if (held === undefined) return () => undefined;

@@ -25,8 +25,8 @@
  * - What Kafka consumers have left to do is inferred from their requests (`kafka/`), and so are their crashes.
  * - Only `failOnError` turns crashes and handler errors into rejections (`failures.ts`).
  *
- * Data is not fsynced unless `settings` say so. To simulate a restart, close the server and start
- * another one with the same `dataDir`. TLS and access lists are set like those of an agent.
+ * Data is not fsynced unless `settings` say so. To simulate a restart, close the server and start another one with the
+ * same `dataDir`. TLS and ACLs are set like those of an agent.
  */
 export {
   type IdleOptions,

@@ -1,18 +1,18 @@
-/** The time that `idle` waits for workers, and `advance` at each point of time. */
+/** How long `idle` waits for workers by default. In `advance`, it applies to each point in time. */
 export const idleTimeoutMs = 10_000;
-/** `advance` waits so long for handlers that were running at its call. The test may end them only afterwards. */
+/** How long `advance` waits for handlers that were already running. The test may let them finish only afterwards. */
 export const earlierHandlersWaitMs = 2_000;
-/** The interval at which a wait looks again, for the changes that no event reports. */
+/** The polling interval of waits, for changes that no event reports. */
 export const lookIntervalMs = 10;
 /** The time for an election, or for a replica to join its cluster. */
 export const clusterTimeoutMs = 60_000;
-/** The passes of retention at one point of time. Each deletes at least a tenth of what is due. */
+/** The maximum number of retention passes at one point in time. Each deletes at least a tenth of what is due. */
 export const retentionPassesMax = 100;
-/** The handlers and groups that an error names. */
+/** The maximum number of items, such as handlers or groups, that an error message lists. */
 export const namedInErrorMax = 10;
 /** The connections that wait at a port for the end of a reset. Further ones are closed. */
 export const heldConnectionsMax = 1_024;
-/** The producer ids between two resets. */
+/** Each reset shifts the server's producer ids by this amount. */
 export const producerIdsPerReset: number = 2 ** 32;
 /** A thousand years. Times must stay within the range of `Date`. */
 export const advanceMsMax: number = 1_000 * 365 * 24 * 3_600_000;
@@ -30,15 +30,15 @@ export const heartbeatIntervalMs = 100;
 export const nextFetchWaitMs = 500;
 /** A client that has looked up the coordinator of a group is expected to join within this time. */
 export const joinWaitMs = 3_000;
-/** Other running Kafka requests delay a wait for at most this time. */
+/** An in-flight Kafka request other than Fetch delays a wait for at most this time. */
 export const requestWaitMs = 1_000;
 /** The group members, coordinator lookups and deliveries that are remembered. The oldest are dropped. */
 export const trackedMax = 100_000;
 /** The pause after a table has failed to catch up. */
 export const tableRetryMs = 250;
-/** The server's time merely follows the real time while their difference stays within this range. */
+/** `advance` counts as no faster than real time while the server's lead over real time changes by at most this. */
 export const creepToleranceMs = 1_000;
-/** The points of time with an `at` that show a job which schedules itself. */
+/** How many steps of `advance` must schedule a record with `at` before a job counts as scheduling itself. */
 export const creepStepsMin = 5;
 /** The bytes of a key or a value that an error shows. */
 export const shownBytesMax = 100;

@@ -16,7 +16,7 @@ export class ServerLink implements LinkedServer {
   readonly tables: Set<LinkedTable> = new Set();
   readonly clock: Clock = systemClock;
   fakeNow: (() => number) | undefined;
-  /** The first one that no wait has reported. */
+  /** The first failed assertion in a handler that no wait has reported yet. */
   #failedAssertion: Error | undefined;
   /** By worker: the first error that neither an `onError` nor a wait has got. */
   readonly unhandled: Map<string, Error> = new Map();
@@ -45,7 +45,7 @@ export class ServerLink implements LinkedServer {
 
   noteReset(): void {
     this.resets += 1;
-    // Their offsets no longer exist, so they cannot catch up.
+    // The tables' offsets no longer exist, so they cannot catch up.
     this.tables.clear();
     this.forgetErrors();
   }

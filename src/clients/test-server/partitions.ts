@@ -1,7 +1,7 @@
 import { isInternalTopic } from "#base";
 import type { PartitionReader, Topics } from "#server/service";
 
-/** Without internal topics and `default`. */
+/** The names of all topics except internal topics and `default`. */
 export function namesOf(topics: Topics): string[] {
   return [...topics.listed.all].filter((topic) => !isInternalTopic(topic)).map(({ name }) => name);
 }
@@ -22,7 +22,7 @@ export function versionOf(topics: Topics, topic: string): string {
     .join(" ");
 }
 
-/** The same on all replicas, and different for a later topic with the same name. */
+/** A partition's key. It is the same on all replicas, and changes if the topic is recreated. */
 export function keyOf({ topicId, partition }: PartitionReader): string {
   return `${topicId}/${partition}`;
 }

@@ -19,7 +19,7 @@ export interface Expected {
 
 export type Pending = Unfinished | Expected;
 
-/** One for each call, so that `advance` gives up on a consumer once, and not at each point of time. */
+/** Each call has one instance, so that `advance` gives up on a consumer once, and not at each point in time. */
 export class Patience {
   readonly #call: string;
   readonly #isStrict: boolean;
@@ -27,7 +27,10 @@ export class Patience {
   #seen = new Map<string, Pick<Unfinished, "progress"> & { readonly sinceMs: number }>();
   /** When the wait that ends at `endMs` has begun, or has last seen unfinished work. */
   #lastWork = { endMs: NaN, atMs: 0 };
-  /** A producer that never pauses always has a request in flight. */
+  /**
+   * Set once only `Expected` items have delayed the wait for too long. A producer that never pauses always has a
+   * request in flight.
+   */
   #ignoresExpected = false;
 
   constructor(call: string, isStrict: boolean) {
@@ -74,7 +77,7 @@ export class Patience {
   }
 }
 
-/** The first of these, for a message. */
+/** Joins the first `namedInErrorMax` texts for a message, and counts the rest. */
 export function listed(texts: readonly string[], separator = "; "): string {
   const named = texts.slice(0, limits.namedInErrorMax);
   if (texts.length > named.length) named.push(`and ${texts.length - named.length} more`);

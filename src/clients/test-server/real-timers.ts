@@ -1,7 +1,7 @@
 /**
- * The runtime's own timers and clocks, also if a test runner has installed fake ones before this file
- * is loaded. `scripts/bundle.mjs` binds the global names to these, in the code of proglog and of its
- * bundled dependencies. No source imports this file.
+ * The runtime's own timers and clocks, even if a test runner has installed fake ones before this file is loaded.
+ * `scripts/bundle.mjs` binds the global names to these, in the code of proglog and of its bundled dependencies. No
+ * source imports this file.
  */
 import { createRequire } from "node:module";
 import { performance } from "node:perf_hooks";
@@ -120,7 +120,7 @@ function close(timer?: { close?(): void } | null): void {
   timer?.close?.();
 }
 
-/** The mock timers of `node:test` keep the functions that they replace out of reach. */
+/** Replacements for the real timers, because the mock timers of `node:test` give no access to the originals. */
 const REBUILT = {
   setTimeout: (callback: Callback, ms = 1, ...args: unknown[]) =>
     new RebuiltTimer(() => callback(...args), ms, false),

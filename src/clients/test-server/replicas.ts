@@ -38,7 +38,7 @@ interface Replica {
   isUp: boolean;
 }
 
-/** What the replicas after the first have instead of the settings, which can name a port only once. */
+/** Overrides for all replicas but the first, because only one replica can use a configured port. */
 const FREE_PORTS: Partial<AgentConfig> = {
   rpcPort: 0,
   httpPort: "auto",
@@ -54,16 +54,16 @@ const FREE_PORTS: Partial<AgentConfig> = {
 };
 
 export class Replicas {
-  /** One for all replicas, so that a new leader has the time of the former one. */
+  /** Shared by all replicas, so that a new leader has the same time as the previous leader. */
   clock: TestClock;
-  /** Each is called when the leader's consumers may have come to rest. */
+  /** Listeners that are called when the leader's consumers may have become idle. */
   readonly onRest: Set<() => void> = new Set();
-  /** One for all replicas, because group members outlast a leader. */
+  /** Shared by all replicas, because group members outlast a leader. */
   kafka: KafkaTraffic = new KafkaTraffic(() => this.wake());
   onScheduledAt: Seam["onScheduledAt"] | undefined;
   readonly #options: ReplicasOptions;
   readonly #replicas: readonly Replica[];
-  /** Without `dataDir` in the options, it is temporary. */
+  /** The data directory. It is temporary unless the options have `dataDir`. */
   #directory = "";
   #starts = 0;
   /** The last term before the latest reset. */
@@ -96,7 +96,7 @@ export class Replicas {
     return up.find(({ replica }) => replica.isLeading && replica.consensus.term === term);
   }
 
-  /** Makes the running waits look again. */
+  /** Makes the running waits check their conditions again. */
   wake(): void {
     for (const listener of this.onRest) listener();
   }
@@ -130,7 +130,7 @@ export class Replicas {
     try {
       await this.#crash(former, "are reset");
       await this.#until("no other replica has become the leader", () => this.leader);
-      // At another address, gossip would take it for a second server with the same name.
+      // At another address, gossip would mistake the restarted replica for a second server with the same name.
       await this.#startAgent(former, { bindAddr: leader.agent.gossipAddress });
       await this.#whenComplete();
       await this.caughtUp();
@@ -155,7 +155,7 @@ export class Replicas {
   async close(): Promise<void> {
     this.kafka.forgetConnections();
     try {
-      // An orderly stop would wait to hand the leadership to replicas that are stopping too.
+      // A graceful shutdown would wait to transfer leadership to replicas that are stopping too.
       if (this.#replicas.length === 1) await this.up[0]?.agent.close();
       else await Promise.all(this.#replicas.map((replica) => this.#crash(replica, "are closed")));
     } finally {
@@ -219,7 +219,7 @@ export class Replicas {
     await replica.running?.crash();
   }
 
-  /** In the background, because a reset need not wait for it. */
+  /** Deletes a temporary directory in the background, because a reset need not wait for it. */
   #remove(directory: string): void {
     if (this.#options.config.dataDir !== undefined || directory === "") return;
     const removal = rm(directory, {
@@ -228,11 +228,11 @@ export class Replicas {
       maxRetries: folderRemovalRetries,
     });
     this.#removing = Promise.all([this.#removing, removal]);
-    // `close` reports it.
+    // `close` reports a failed removal.
     this.#removing.catch(() => undefined);
   }
 
-  /** Resolves with the leader when the cluster could lose it. */
+  /** Resolves with the leader once all replicas are ready voters, so that the cluster can survive its crash. */
   #whenComplete(): Promise<Running> {
     const { count } = this.#options;
     return this.#until("the replicas have not formed a cluster", () => {

@@ -9,9 +9,9 @@ import type { TestClock } from "./test-clock.ts";
 export class SelfScheduling {
   readonly #clock: TestClock;
   readonly #patienceMs: number;
-  /** That of the latest `at` at this point of time. */
+  /** The topic of the latest record that was scheduled with `at` in the current step of `advance`. */
   #topic: string | undefined;
-  /** How many of them were due immediately. */
+  /** How many records scheduled with `at` in the current step were due immediately. */
   #overdue = 0;
   #creep: { readonly skippedMs: number; readonly sinceMs: number; steps: number } | undefined;
 
@@ -20,7 +20,7 @@ export class SelfScheduling {
     this.#patienceMs = patienceMs;
   }
 
-  /** For a timeout at one point of time, which such a job causes if the server is even further ahead. */
+  /** Advice for a timeout within one step. A self-scheduling job causes that if the server is even further ahead. */
   get advice(): string | undefined {
     const isRepeated = this.#overdue > 1 || (this.#creep?.steps ?? 0) >= limits.creepStepsMin;
     return isRepeated && this.#topic !== undefined ? causeIn(this.#topic) : undefined;

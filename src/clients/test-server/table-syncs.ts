@@ -6,7 +6,7 @@ import type { Unfinished } from "./patience.ts";
 
 interface SyncState {
   readonly id: string;
-  /** That of the topic before the last successful sync. */
+  /** The topic's `versionOf` before the last successful sync. */
   version?: string;
   isSyncing: boolean;
 }
@@ -32,7 +32,7 @@ export class TableSyncs {
       if (state.version === version) return [];
       const [logs, position] = [logsOf(topics, table.topic), table.position()];
       if (logs.some((log) => log.stableOffset < log.highWatermark)) {
-        // A sync would wait for the end of the open transaction, so the stream has to do.
+        // A sync would wait for the end of the open transaction, so rely on the table's stream instead.
         const unread = logs.map((log) =>
           topics.countRecords(log, Math.max(position[log.partition] ?? 0, log.lowestOffset)),
         );

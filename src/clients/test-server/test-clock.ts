@@ -35,7 +35,7 @@ export class TestClock implements Clock {
     this.#heldAtMs = Math.max(atMs, this.now());
   }
 
-  /** Continues from there. If the real time has passed faster meanwhile, it catches up. */
+  /** Restarts the clock from the held time. If real time has advanced further meanwhile, the clock catches up. */
   release(): void {
     this.#skippedMs = Math.max(this.#skippedMs, this.skippedMs());
     this.#heldAtMs = undefined;

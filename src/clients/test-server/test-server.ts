@@ -312,7 +312,7 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
     kafkaSessionTimeoutMin: 100,
     // Flink's sink asks for an hour.
     kafkaTransactionTimeoutMax: 3_600_000,
-    // With the default of 10 s, a test that waits for a round exceeds the timeout of most runners.
+    // With the default of 10 s, a test that waits for a compaction round exceeds the timeout of most runners.
     compactionInterval: 250,
     bootstrap: true,
     fsync: "relaxed",
@@ -383,7 +383,10 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
   };
   let reader: WholeTopicClient | undefined;
 
-  /** Each of these changes needs the agents or the time for itself, so they run in the order of their calls. */
+  /**
+   * `advance`, `clear`, `reset` and `failover` need exclusive use of the agents or the clock, so they run in call
+   * order.
+   */
   let last: Promise<unknown> = Promise.resolve();
   const inOrder = (change: () => Promise<void>): Promise<void> => {
     const result = last.then(() => closed.signal.throwIfAborted()).then(change);
@@ -460,7 +463,7 @@ function runningServer(replicas: Replicas, planned: ReplicasOptions & WaitsOptio
   };
 }
 
-/** A client alone would wait for a hung handler longer than test runners wait for a hook. */
+/** Aborts hung handlers early, because `client.close()` would wait longer than test runners allow for a hook. */
 async function closeClient(client: Client, { workers }: ServerLink): Promise<void> {
   const cancel = foregroundClock.after(limits.closeHandlersWaitMs, () => {
     for (const worker of workers) if (worker.isClosing()) worker.suspend();

@@ -23,13 +23,13 @@ interface Wait extends WaitRequest {
   readonly call: "idle()" | "advance()";
   readonly patience: Patience;
   readonly selfScheduling?: SelfScheduling;
-  /** The ids of handlers that it does not wait for. */
+  /** The ids of handlers that this wait ignores. */
   spared(activity: Activity): ReadonlySet<string>;
 }
 
 interface Rest {
   readonly leader: Running;
-  /** When the next delay, attempt or record under a rate is due; Infinity if never. */
+  /** When the next delayed record, retry or rate-limited record is due; Infinity if never. */
   readonly nextAtMs: number;
 }
 
@@ -78,7 +78,7 @@ export class Waits {
     const { clock } = this.#replicas;
     clock.holdAt(clock.now());
     try {
-      // One more, because a window of `dedupeId` and a time of retention include their last millisecond.
+      // Add 1 ms, because `dedupeId` windows and retention periods include their last millisecond.
       const endMs = clock.now() + Math.ceil(ms) + 1;
       const { strict, fakeDate } = this.#options;
       const selfScheduling = new SelfScheduling(
@@ -98,9 +98,9 @@ export class Waits {
       };
       const rest = await this.#moveTo(clock.now(), wait);
       const { compaction } = rest.leader.replica;
-      // A tombstone expires some time after the round that has first seen it.
+      // A tombstone expires some time after the first compaction round that sees it.
       await compaction.look();
-      // Rounds follow the real time, and each would postpone the retention of its partition.
+      // Compaction rounds follow real time, and each would postpone the retention of its partition.
       await compaction.without(() => this.#passTo(endMs, rest, wait));
       await applyRetention(this.#replicas.leader ?? rest.leader);
       await compaction.look();
@@ -143,7 +143,7 @@ export class Waits {
     return this.#drain(({ topics }) => this.#tables.pending(topics));
   }
 
-  /** Lease ids begin again. */
+  /** Call it after `clear` or `reset`, because lease ids then start over. */
   forgetHandlers(): void {
     this.#outlasting = NONE;
   }
@@ -185,7 +185,7 @@ export class Waits {
     const { clock } = this.#replicas;
     for (let rest = first; clock.now() < endMs;) {
       const atMs = Math.min(endMs, Math.max(Math.ceil(rest.nextAtMs), clock.now() + 1));
-      // First, because a record that expires before its next attempt must not get it.
+      // Apply retention first: a record that expires before its next attempt must not be retried.
       clock.holdAt(atMs - 1);
       await applyRetention(rest.leader);
       rest = await this.#moveTo(atMs, wait);
@@ -230,7 +230,8 @@ export class Waits {
         continue;
       }
       isConfirming = false;
-      // Otherwise polls on a follower find a due attempt only at their next interval. Once, because each is a round.
+      // Otherwise polls on a follower find a due attempt only at their next interval. Repeat them only once, because
+      // each repetition asks the leader again.
       if (!hasRepeated && activity?.groups.some(({ hasRecords }) => hasRecords) === true) {
         hasRepeated = true;
         for (const each of this.#replicas.up) each.repeatPolls();
@@ -254,7 +255,7 @@ export class Waits {
     ];
   }
 
-  /** Each yields its text on demand, because only an error needs it. */
+  /** Yields a function that describes each unfinished item, because only an error needs the text. */
   *#unfinished(activity: Activity | undefined, wait: Wait): Generator<() => string, void> {
     if (activity === undefined) {
       yield () => "no leader has read the state of the consumers";
@@ -300,7 +301,7 @@ export class Waits {
     }
   }
 
-  /** A worker has no poll between two calls, so only for those of other processes must polls decide. */
+  /** A worker has no poll between two calls, so `hasPolls` is used only if this process has no worker of the group. */
   #hasFreeSlot({
     topic,
     group,
@@ -324,7 +325,7 @@ export class Waits {
   }
 }
 
-/** Only between two turns is the event loop sure to have read its sockets. */
+/** Waits two turns, because only then is the event loop certain to have polled its sockets. */
 async function afterPoll(): Promise<void> {
   await nextTurn();
   await nextTurn();

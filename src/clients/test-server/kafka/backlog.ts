@@ -143,7 +143,7 @@ class PartitionBacklog {
   readonly #traffic: KafkaTraffic;
   readonly #scope: Scope;
   readonly #assignedAtMs: number;
-  /** Without those from before the latest assignment, which can be of a former owner. */
+  /** Excludes positions from before the latest assignment, which may belong to a previous owner. */
   readonly #positions: readonly Position[];
   /** Whether a connection has received records, and has not fetched since. */
   readonly #isHeld: boolean;

@@ -43,7 +43,9 @@ export class Fetches {
   readonly #byConnection = new Map<object, Fetcher>();
   /** By partition and client id. */
   readonly #closedPositions = new Map<string, readonly Position[]>();
-  /** By partition and client id, because prefetched records outlast their connection. */
+  /**
+   * The time of the latest delivery, by partition and client id, because prefetched records outlast their connection.
+   */
   readonly #deliveredAtMs = new Map<string, number>();
   readonly #clearedTo = new Map<string, number>();
   #renewedAtMs = 0;
@@ -99,7 +101,7 @@ export class Fetches {
     }
   }
 
-  /** Fetches return no records until the result is called. */
+  /** Fetches return no records until the returned function is called. */
   suspend(): () => void {
     const ended = new AbortController();
     this.#suspension = ended.signal;
@@ -265,7 +267,7 @@ function logOf(
   return topic === undefined ? undefined : call.topics.partition({ topic, partition });
 }
 
-/** A fetch that has records and waits for `minBytes` keeps its time. */
+/** Whether a fetch has no records. Only then is it ended early: a fetch that waits for `minBytes` keeps its timeout. */
 function isEmpty({ topics, isolationLevel }: FetchRequest, call: KafkaCall): boolean {
   return topics.every((topic) =>
     topic.partitions.every(({ partition, fetchOffset }) => {

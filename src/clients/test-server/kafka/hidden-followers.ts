@@ -12,7 +12,10 @@ const KAFKAJS_VERSION = 6;
 export class HiddenFollowers {
   /** Whether some client knows only the leader. */
   isUsed = false;
-  /** By connection. A new one counts as a consumer's for one Metadata request, which may be that of `subscribe()`. */
+  /**
+   * Whether each connection belongs to a consumer. A new connection counts as a consumer's for one Metadata request,
+   * which may be that of `subscribe()`.
+   */
   readonly #isConsumer = new WeakMap<object, boolean>();
 
   note({ api, connection }: KafkaCall): void {

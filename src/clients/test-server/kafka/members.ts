@@ -30,10 +30,10 @@ export interface GroupResponse {
 }
 
 export interface Member {
-  /** Whether it fetches while its handlers run. Of the known clients, only kafkajs does not. */
+  /** Whether the member fetches while its handlers run. Of the known clients, only kafkajs does not. */
   readonly prefetches: boolean;
   readonly joinedAtMs: number;
-  /** When it has received its partitions; Infinity between JoinGroup and SyncGroup. */
+  /** When the member received its partitions; Infinity between JoinGroup and SyncGroup. */
   readonly assignedAtMs: number;
 }
 
@@ -41,12 +41,14 @@ export interface Member {
 const UNKNOWN: Member = { prefetches: true, joinedAtMs: 0, assignedAtMs: 0 };
 const GROUP_KEY = 0;
 const MEMBER_ID_REQUIRED = 79;
-/** kafkajs sends no software name, and neither do some other clients. Unlike those, it has none of these. */
+/**
+ * kafkajs sends no software name, and neither do some other clients. Unlike them, it offers none of these assignors.
+ */
 const STANDARD_ASSIGNORS = new Set(["range", "roundrobin", "sticky", "cooperative-sticky"]);
 
 export class Members {
   readonly #byId = new Map<string, Member>();
-  /** By group. Some clients join in the background, after the application's start has resolved. */
+  /** The expected joins, by group. Some clients join in the background, after the application's start has resolved. */
   readonly #joining = new Map<string, Expected & Requester>();
   readonly #committedAtMs = new Map<string, number>();
   /** The connections on which members talk to their coordinator. */

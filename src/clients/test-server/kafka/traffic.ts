@@ -31,9 +31,11 @@ export class KafkaTraffic {
   readonly newConnections: NewConnections = new NewConnections();
   readonly hiddenFollowers: HiddenFollowers = new HiddenFollowers();
   readonly lookups: TopicLookups = new TopicLookups();
-  /** Without fetches. */
+  /** The in-flight requests other than Fetch. */
   readonly running: Set<Expected> = new Set();
-  /** By client id. It is the only sign of progress while kafkajs handles a batch. */
+  /**
+   * The time of the last Produce request, by client id. It is the only sign of progress while kafkajs handles a batch.
+   */
   readonly producedAtMs: Map<string, number> = new Map();
   isUsed = false;
   readonly intercept: Interceptor = this.#handle.bind(this) as Interceptor;
