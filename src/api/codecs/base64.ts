@@ -10,7 +10,8 @@ export function decodeBase64(text: string, name: string): Buffer {
   const padded = end < text.length;
   const wrongLength = end % 4 === 1 || (padded && text.length % 4 !== 0);
   const bytes = Buffer.from(text, "base64");
-  // Encoding again is several times faster than a search. The last group can have other spellings.
+  // Validating by re-encoding is several times faster than searching for invalid characters. An incomplete last group
+  // has several valid encodings, so it is checked separately.
   const groups = Math.floor(end / 4);
   const isExact =
     bytes.toString("base64", 0, 3 * groups) === text.slice(0, 4 * groups) &&

@@ -21,7 +21,7 @@ import {
 } from "./target-fields.ts";
 import type { RequestedTarget } from "./target-fields.ts";
 
-/** In requests and in responses. */
+/** The field `several` has the same number in requests and responses. */
 const SEVERAL_FIELD = 30;
 const ACCEPTS_SEVERAL_FIELD = 31;
 

@@ -3,8 +3,8 @@ import type { SetRetentionRequest, SetTopicRequest } from "#base";
 import { asWholeNumber } from "./json.ts";
 
 /**
- * `default` has no settings, and takes its retention by `SetRetention`, where 0 is no limit. Returns that
- * request for a change of only the retention of `default`, and undefined for all other changes.
+ * The topic `default` has no settings: its retention is changed with `SetRetention`, where 0 means no limit. Returns
+ * the equivalent request if `change` affects only the retention of `default`, and undefined otherwise.
  */
 export function defaultRetentionOf(change: SetTopicRequest): SetRetentionRequest | undefined {
   const { name: topic, partitions = 0, settings = {} } = change;

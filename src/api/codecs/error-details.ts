@@ -76,7 +76,7 @@ export function fromServiceError(caught: unknown): ProglogError {
   return new ProglogError(known, text, { cause: caught, notAppended });
 }
 
-/** Whether an error of grpc-js has details. Those of proxies and of lost connections have none. */
+/** Whether an error of grpc-js has details. Errors from proxies and lost connections have none. */
 export function hasErrorInfo(caught: unknown): boolean {
   const { metadata } = (caught ?? {}) as Partial<ServiceStatus>;
   return metadata instanceof Metadata && metadata.get(STATUS_DETAILS_HEADER).length > 0;

@@ -1,6 +1,6 @@
 /**
- * The messages of `grpc.health.v1`, for servers and clients. They are written by hand because gRPC's library
- * parses a `.proto` file when it loads, which would be a sixth of the start of a server.
+ * The messages of `grpc.health.v1`, for servers and clients. They are written by hand because gRPC's library parses a
+ * `.proto` file when it loads, which would take a sixth of a server's startup time.
  */
 import type { MethodDefinition } from "@grpc/grpc-js";
 import { encodeFields, ProtoReader, ProtoWriter, varintFieldSize } from "./protobuf.ts";
@@ -13,7 +13,7 @@ export interface HealthRequest {
   readonly service: string;
 }
 
-/** The first field is the only one of each message, and the key of a map's entry. */
+/** Field 1 is the only field of each message, and also the key of a map entry. */
 const FIELD = 1;
 const MAP_VALUE_FIELD = 2;
 

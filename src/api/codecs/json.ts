@@ -142,7 +142,7 @@ function endOfString(bytes: Buffer, start: number): number {
   const quote = bytes.indexOf(QUOTE, start);
   if (quote < 0) return bytes.length;
   if (bytes[quote - 1] !== BACKSLASH) return quote;
-  // Text with one escaped quote is usually JSON itself, and has too many for a native search each.
+  // A string with an escaped quote is usually JSON itself, with too many quotes to search natively for each.
   let at = start;
   while (at < bytes.length && bytes[at] !== QUOTE) at += bytes[at] === BACKSLASH ? 2 : 1;
   return Math.min(at, bytes.length);

@@ -12,13 +12,13 @@ export const messageDepthMax = 100;
 export const jsonDepthMax = 16;
 /** Brackets and commas of one record in JSON. Each header has at most five. */
 export const jsonMarksMax: number = 5 * recordHeadersMax + 100;
-/** Ignored fields that one answer names. */
+/** Warnings about ignored fields in one response. */
 export const jsonWarningsMax = 10;
-/** The same text after gRPC has encoded it for a header. */
+/** The length of an error message or detail after gRPC has percent-encoded it for a header. */
 export const errorHeaderCharsMax = 1_536;
 
-/** Bytes of an oversized record that are written as JSON at once. */
+/** The chunk size in which an oversized record is converted to JSON. */
 export const jsonPieceBytes: number = 64 * KiB;
 
-/** The time for an erasure, which can read a whole topic, and the archive. */
+/** The timeout of an erasure, which can read a whole topic and the archive. Other `slow` methods use it too. */
 export const erasureTimeoutMs: number = 60 * 60_000;

@@ -12,7 +12,7 @@ export type TopicPage = Messages["ListTopicsResponse"];
 export interface TopicOffsets extends Offsets {
   /** As in `PartitionEnds`. */
   readonly visibleEnd?: number | undefined;
-  /** Another number after each erasure in the partition. */
+  /** Changes after each erasure in the partition. */
   readonly lastErasure?: number | undefined;
   readonly topicEpoch?: number | undefined;
 }
@@ -86,7 +86,7 @@ export function decodeOffsetsOfPartitions(bytes: Uint8Array): TopicOffsets[] {
   return [...decodeOffsets(bytes).partitions];
 }
 
-/** Programs get the offsets, which must lack the other fields. */
+/** Splits off the response's other fields, because the `offsets` object is returned to applications. */
 function decodeOffsets(bytes: Uint8Array): {
   readonly offsets: TopicOffsets;
   readonly linearizable: boolean;

@@ -29,7 +29,7 @@ export interface ProduceRequest extends RequestedTarget {
   readonly batch?: Uint8Array;
 }
 
-/** Also what servers up to 0.5.0 say about a request with `records`. */
+/** Servers up to 0.5.0 also return this message for a request that uses `records`. */
 export const NO_RECORD_MESSAGE = "the request has no record";
 
 /** Shared, because decoding is synchronous and a new buffer costs as much as many records. */
@@ -122,8 +122,8 @@ export function encodeProduceRequest(request: ProduceRequest): Buffer {
 }
 
 /**
- * One stamped request with the records of several. These are results of `encodeProduceRequest` for
- * `target`, without a stamp or an expected offset.
+ * Merges the records of several requests into one stamped request. Each of `requests` must be a result of
+ * `encodeProduceRequest` for `target`, without a stamp or an expected offset.
  */
 export function joinProduceRequests(
   requests: readonly Buffer[],
@@ -138,7 +138,8 @@ export function joinProduceRequests(
   for (const request of requests) size += request.length - targetBytes;
   const joined = Buffer.allocUnsafe(size);
   let at = 0;
-  // A request is its record and then its target, which the next record overwrites.
+  // Each request is a record followed by the target. The next record overwrites the target, so only the last copy
+  // remains.
   for (const request of requests) {
     joined.set(request, at);
     if (requests.length > 1) joined[at] = RECORDS_TAG;

@@ -133,12 +133,12 @@ export class ProtoReader {
       }
       if (at === this.#at) return text;
     }
-    // A view takes as long as a short text.
+    // Avoid creating a `Buffer` view, which costs as much as decoding a short string.
     if (Buffer.isBuffer(bytes)) return bytes.toString("utf8", start, this.#at);
     return Buffer.from(bytes.buffer, bytes.byteOffset + start, this.#at - start).toString("utf8");
   }
 
-  /** Like `text`, which replaces invalid UTF-8, but this refuses it. */
+  /** Like `text`, but rejects invalid UTF-8 instead of replacing it. */
   validText(): string {
     const start = this.#at;
     const text = this.text();
@@ -347,7 +347,7 @@ export class ProtoWriter {
     this.raw(bytes);
   }
 
-  /** `size` is that of `textSize`. */
+  /** `size` must be `textSize(text)`. */
   textField(field: number, text: string, size: number): void {
     this.open(field, size);
     if (size > LOOP_TEXT_CHARS_MAX) this.#at += this.bytes.write(text, this.#at);

@@ -8,7 +8,7 @@ type Pieces = Generator<string, void, undefined>;
 
 /** Base64 encodes three bytes at a time. */
 const BASE64_PIECE_BYTES = limits.jsonPieceBytes - (limits.jsonPieceBytes % 3);
-/** The bytes of a character after its first one, in UTF-8. */
+/** The most continuation bytes in a UTF-8 character. */
 const CONTINUATIONS_MAX = 3;
 
 /**
@@ -55,7 +55,7 @@ function* joined(parts: Pieces): Pieces {
   if (piece !== "") yield piece;
 }
 
-/** The generators use the bytes only through methods that return, so they keep no view of them. */
+/** The generators access the bytes only through ordinary methods, so that they hold no view across a `yield`. */
 class RecordBytes {
   readonly #bytes: () => Uint8Array;
 

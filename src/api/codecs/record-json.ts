@@ -34,7 +34,7 @@ export const RECORD_FIELDS: readonly string[] = [
   "key_base64",
   "headers",
   "timestamp_ms",
-  // Accepted in a record that was read. Its copy gets new ones.
+  // Accepted so that a record can be appended as it was read. Their values are ignored.
   "offset",
   "topic",
   "partition",

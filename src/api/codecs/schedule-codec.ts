@@ -19,8 +19,9 @@ const RESPONSE = codecOf("ScheduleResponse", { isLenient: true });
 const CHANGE = codecOf("ScheduleChange");
 
 /**
- * A server of 0.4.0 drops the field `overlap`, whether it decides the call or forwards it. It keeps this end
- * of `cron`, which a leader of 0.4.0 refuses, and a later one understands.
+ * A 0.4.0 server drops the field `overlap`, whether it handles the call or forwards it. So the option is also sent as
+ * this suffix of `cron`, which survives forwarding. A 0.4.0 leader rejects the suffix, and later versions understand
+ * it.
  */
 const SKIP_SUFFIX = ";skip";
 
@@ -31,7 +32,7 @@ export function encodeChange(change: ScheduleChange): Buffer {
   return CHANGE.encode({ ...change, cron: cron + SKIP_SUFFIX });
 }
 
-/** Explains that refusal. Other errors stay as they are. */
+/** Replaces a 0.4.0 leader's rejection of `SKIP_SUFFIX` with advice to upgrade. Returns other errors unchanged. */
 export function explainOverlap(error: ProglogError): ProglogError {
   if (error.code !== "INVALID_ARGUMENT" || !error.message.includes(`${SKIP_SUFFIX}" is invalid`))
     return error;

@@ -7,7 +7,7 @@ import type { Decoder, Encoder } from "./messages/codec.ts";
 import { numberOfWord, wordAt } from "./messages/plan.ts";
 import type { ConversionOf } from "./messages/plan.ts";
 
-/** By the values of their enum. */
+/** Indexed by the protobuf enum value. */
 const EDGES = ["start", "end"] as const;
 
 const BOUND: ConversionOf<"SearchRequest.from"> = {
@@ -66,7 +66,7 @@ export function encodeSearchRequest(request: SearchRequest): Buffer {
 }
 
 export function decodeSearchRequest(bytes: Uint8Array): SearchRequest {
-  // This bounds its lists, whose lengths `searchQueryOf` checks only afterwards.
+  // The size limit bounds the request's lists, whose lengths `searchQueryOf` checks only after decoding.
   if (bytes.length > baseLimits.searchRequestBytesMax) {
     throw invalid(`a search request has at most ${baseLimits.searchRequestBytesMax} bytes`);
   }

@@ -31,7 +31,7 @@ export const PARTITION_COUNT_FIELD = 24;
 /** In responses. */
 export const TOPIC_EPOCH_FIELD = 20;
 
-/** The same for all targets that mean the same partition. */
+/** A key that is equal for all targets that refer to the same partition. */
 export function partitionKey({ log, partition = 0 }: RequestedTopic): string {
   return `${partition}/${log || DEFAULT_TOPIC}`;
 }
@@ -42,7 +42,7 @@ export function noTarget(): MutableTarget {
   return { log: "", partition: undefined, create: undefined, partitionCount: undefined };
 }
 
-/** Reads the current field if it is one of these. */
+/** Reads the current field if it is a target field, and returns whether it was. */
 export function readTarget(reader: ProtoReader, into: MutableTarget): boolean {
   if (reader.field === LOG_FIELD) into.log = reader.text();
   else if (reader.field === PARTITION_FIELD) into.partition = reader.uint32();

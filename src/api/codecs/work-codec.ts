@@ -10,8 +10,9 @@ import type { ConversionOf, ListLimit, ListLimits } from "./messages/plan.ts";
 import { isErrorCode } from "./status.ts";
 
 /**
- * Servers of 0.3.0 would ignore the limits of a call, but they refuse an unknown order. So a call with limits
- * has this one before its own. In protobuf, the last value of a field counts.
+ * A 0.3.0 server would ignore the limits of a call, but it rejects an unknown order. So a call with limits sends this
+ * placeholder order before the real one. Newer servers use the real order, because in protobuf the last value of a
+ * field wins.
  */
 const ORDER_BEFORE_LIMITS = 100;
 /** A `WorkRequest` with only that order: `settings` (8) with two bytes, which are `order` (4) and its value. */
@@ -56,7 +57,7 @@ const START: ConversionOf<"WorkSettings.from"> = {
 };
 
 const ORDER: ConversionOf<"WorkSettings.order"> = {
-  // So a later version can make this one refuse a call, in the way of `ORDER_BEFORE_LIMITS`.
+  // Lets a later version force this version to reject a call, as `ORDER_BEFORE_LIMITS` does for 0.3.0.
   checksEachValue: true,
   fromWire(number, field) {
     const order = wordAt(number, field) as ConsumerOrder | undefined;
@@ -97,7 +98,7 @@ const OUTPUT: ConversionOf<"WorkResult.outputs"> = {
       : { topic: output.topic, delayed: changeOfOutput(output, output.delay) },
 };
 
-/** Throws `INVALID_ARGUMENT` for a change that is no valid output. */
+/** Throws `INVALID_ARGUMENT` for a change that is not a valid output. */
 export function delayedOutput(topic: string, change: ScheduleChange): WorkOutput {
   checkChange(change);
   const { record = { value: null }, partition, cron, dedupeId } = change;

@@ -78,7 +78,7 @@ export function responseToJson<Name extends ControlMethodName>(
   return `{${members.filter((text) => text !== "").join()}}`;
 }
 
-/** Throws `INTERNAL` if the JSON is not such an answer, for example because another program has sent it. */
+/** Throws `INTERNAL` if the JSON is not a response of this method, for example because another program has sent it. */
 export function responseFromJson<Name extends ControlMethodName>(
   name: Name,
   json: Plain,
@@ -90,7 +90,10 @@ export function responseFromJson<Name extends ControlMethodName>(
   return renamed(json, response);
 }
 
-/** Only the names of fields change: the keys of a map, such as settings, are data. What the JSON lacks stays absent. */
+/**
+ * Renames JSON fields to their TypeScript names. Map keys, such as setting names, are data and are not renamed. Missing
+ * fields stay absent.
+ */
 function renamed(json: Plain, message: string | undefined): Plain {
   const result: Record<string, unknown> = {};
   for (const field of fieldsOf(message)) {

@@ -1,6 +1,6 @@
 /**
- * Writes the JSON of a message by its shape, and reads that of an answer. Requests come from untrusted
- * clients, so the server reads them with `protocols/http/body-reader.ts`.
+ * Encodes messages as JSON and decodes JSON responses, following their shapes. Requests come from untrusted clients, so
+ * the server reads them with `protocols/http/body-reader.ts`.
  */
 import { ProglogError } from "#base";
 import { toBase64 } from "./base64.ts";
@@ -8,7 +8,7 @@ import type { Messages, ValueOf } from "./gen/types.ts";
 import { fieldsOf, setWithoutValue } from "./messages.ts";
 import type { Field, Plain } from "./shape.ts";
 
-/** For fields with a form of their own, by their keys: the JSON text of a value, or of an item of a list. */
+/** Custom encoders, keyed by `Field.key`. Each returns the JSON text of a value or a list item. */
 export type JsonWriters = { readonly [Key in keyof ValueOf]?: (value: ValueOf[Key]) => string };
 
 /** The opposite of `JsonWriters`. */
@@ -30,7 +30,7 @@ export function jsonFieldsOf(message: string | undefined): readonly Field[] {
   return fields;
 }
 
-/** It is a text and not an object, so that records are not copied into objects first. */
+/** Builds the JSON text directly, so that records are not copied into intermediate objects. */
 export function toJson<Name extends keyof Messages>(
   message: Name,
   value: { readonly [Key in keyof Messages[Name]]?: Messages[Name][Key] | undefined },
@@ -48,7 +48,7 @@ interface Member {
 
 const members = new Map<string | undefined, readonly Member[]>();
 
-/** The labels are made once, because each concatenation counts in an answer with a thousand leases. */
+/** Caches the labels, because every concatenation matters in a response with a thousand leases. */
 function membersOf(message: string | undefined): readonly Member[] {
   let known = members.get(message);
   if (known === undefined) {

@@ -61,7 +61,7 @@ function fieldOfRow(message: string, [number, json, type, rest]: FieldRow): Fiel
   return Object.assign({ ...BLANK } as object, field);
 }
 
-/** Gives a field of `message` what it has without a value. */
+/** Sets an absent field of `message` to its default, as `field.absent` specifies. */
 export function setWithoutValue(message: Record<string, unknown>, field: Field): void {
   const { name, type, absent, isList } = field;
   if (absent === "omitted") return;
@@ -75,8 +75,8 @@ export function highestOf({ type }: Field): number {
 }
 
 /**
- * What a field of `message` must be and is not, such as "a whole number from 1 to 10". Undefined if its
- * value is valid or absent, or is neither a number, a flag, a text nor a word.
+ * Describes the rule that a field of `message` violates, such as "a whole number from 1 to 10". Undefined if its value
+ * is valid or absent, or is neither a number, a flag, a text nor a word.
  */
 export function unmetRuleOf(field: Field, message: Plain): string | undefined {
   const { type, words = [], notBelow, max = highestOf(field) } = field;

@@ -19,31 +19,34 @@ export type FieldType =
 export interface Field {
   /** Its message and its name in the proto file, such as `WorkSettings.lease_ms`. */
   readonly key: string;
-  /** For a `oneof`, that of its first member. */
+  /** The protobuf field number. A `oneof` has the number of its first member. */
   readonly number: number;
   /** Its names in TypeScript and in JSON. */
   readonly name: string;
   readonly json: string;
   readonly type: FieldType;
   readonly isList?: boolean;
-  /** The shape of a `message`, or that whose fields are the members of a `oneof`. */
+  /** The name of the embedded message's shape. For a `oneof`, the shape that lists its members. */
   readonly message?: string;
   /** In protobuf, the list is the only field of a message with this shape. */
   readonly wrapper?: string;
   /** The values of an `enum` from 1 on, or with `hasZeroWord` from 0 on. */
   readonly words?: readonly string[];
   readonly hasZeroWord?: boolean;
-  /** What an empty `string` means, or an `enum` without a word. Without `fallback`, the latter is an error. */
+  /**
+   * The value used for an empty `string`, or for an `enum` number without a word. Without `fallback`, such a number is
+   * an error.
+   */
   readonly fallback?: string;
   /** A message without the field is invalid. Protobuf can tell that only if the field has `absent`. */
   readonly isRequired?: boolean;
-  /** Protobuf tells a zero from no value. */
+  /** The field has explicit presence: protobuf distinguishes zero from unset. */
   readonly isOptional?: boolean;
-  /** What a program gets if the field has no value. Default: zero, or what is empty. */
+  /** How an unset field appears to the application. Default: as zero or an empty value. */
   readonly absent?: "null" | "undefined" | "omitted";
-  /** Programs get another type than the proto file has, so each codec needs a conversion. */
+  /** The application's type differs from the type in the proto file, so each codec needs a conversion. */
   readonly isConverted?: boolean;
-  /** A time in an answer. It can have a fraction, which protobuf does not carry. */
+  /** A measured time in a response. It can be fractional, and is rounded down for protobuf. */
   readonly isMeasured?: boolean;
   /** The range of a number. `min` is 0 by default, or the value of the field with the name `notBelow`. */
   readonly min?: number;

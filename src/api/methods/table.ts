@@ -5,7 +5,7 @@ import { letterRangesMax, waitedJobsPerCallMax, workWaitMsMax } from "../../base
 
 export type ControlMethodName = keyof ControlMethods;
 
-/** The called server answers these, and the leader all others. */
+/** The server that receives the call handles these methods itself. The leader handles all others. */
 export type ServerMethodName =
   "GetServerStatus" | "GetPermissions" | "GetTopicTotals" | "CallSchemaRegistry";
 export type LeaderMethodName = Exclude<ControlMethodName, ServerMethodName>;
@@ -41,27 +41,38 @@ export interface Method<Name extends ControlMethodName> {
     | "changeGroup"
     | "administerTopic"
     | "administerCluster";
-  /** A change is logged, and a client does not repeat it after an unknown outcome. */
+  /** The method changes state. Such a call is logged, and clients do not retry it after an unknown outcome. */
   readonly changes: boolean;
-  /** It can read a whole topic, so it gets a longer deadline. */
+  /** The method can read a whole topic, so it gets a longer deadline. */
   readonly slow?: true;
-  /** Programs call it for single records, so it is not logged. The word is the size that its answer can have. */
+  /**
+   * Applications call the method for individual records, so it is not logged. The value says how large its response can
+   * be.
+   */
   readonly ofPrograms?: "small" | "large";
-  /** It waits for up to `waitMs` of its request, so nothing else may wait for it. */
+  /** The call blocks for up to the request's `waitMs`, so no other operation may wait for the call. */
   readonly longPoll?: true;
-  /** A leadership transfer does not wait for it. It only reads, and fails with `NOT_LEADER` if it is overtaken. */
+  /**
+   * A leadership transfer does not wait for the call. The method only reads, and fails with `NOT_LEADER` if the
+   * transfer completes first.
+   */
   readonly yieldsToTransfer?: true;
-  /** It may change a topic in which the server stores its own state. */
+  /** The method may change a topic in which the server stores its own state. */
   readonly allowsInternal?: true;
-  /** Checks what the types of the fields cannot say, before any handler or other server gets the request. */
+  /** Validates what the field types cannot express, before the request is handled or forwarded. */
   readonly checked?: (request: ControlRequest<Name>) => ControlRequest<Name>;
-  /** Its route. The fields are the query of a GET and the body of a POST, but its topic is always `?topic=`. */
+  /**
+   * The HTTP route. Request fields go in the query of a GET or the body of a POST, but the topic is always `?topic=`.
+   */
   readonly http?: `${"GET" | "POST"} /v1/${string}`;
-  /** The answer over HTTP has the topic or group of the request under this name. */
+  /** The HTTP response echoes the request's topic or group in a field with this name. */
   readonly echo?: string;
-  /** Its own statuses of errors, for the OpenAPI document. */
+  /** The HTTP error statuses specific to this method, for the OpenAPI document. */
   readonly errors?: readonly (404 | 409 | 429)[];
-  /** The allowed origin `*` covers this change, as it did in release 0.3.0, or as it covers appends. Other changes need a named origin. */
+  /**
+   * The allowed origin `*` permits this change, either because it did in release 0.3.0, or because the change is
+   * comparable to an append. Other changes need an explicitly named origin.
+   */
   readonly anyOrigin?: true;
 }
 
@@ -117,7 +128,7 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
   SetTopic: { ...OF_TOPIC, http: "POST /v1/topics/change" },
   DeleteTopic: {
     ...OF_TOPIC,
-    // Nothing else helps if an internal topic is damaged.
+    // Deletion is the only remedy for a damaged internal topic.
     allowsInternal: true,
     http: "POST /v1/topics/delete",
     echo: "deleted",
@@ -159,7 +170,7 @@ export const METHODS: { readonly [Name in ControlMethodName]: Method<Name> } = {
     http: "POST /v1/topics/pending/reschedule",
   },
   TryCancel: { ...CHANGES_PENDING, checked: withValidId, http: "POST /v1/topics/pending/cancel" },
-  // It shows no more than the topic's schema, which needs the same permission.
+  // The response reveals no more than the topic's schema, which needs the same permission.
   ListRefusals: {
     scope: "records",
     permission: "describeTopic",

@@ -13,7 +13,7 @@ import { MessageEncoder } from "./encoder.ts";
 import { planOf } from "./plan.ts";
 import type { CodecRules, MessagePlan } from "./plan.ts";
 
-/** Any field can be left out. Properties that are no fields of the message are ignored. */
+/** Any field can be left out. Properties that are not fields of the message are ignored. */
 type Encodable<T> = T extends Date | Error | Uint8Array | string | number | boolean | null
   ? T
   : T extends readonly (infer Item)[]
@@ -24,8 +24,8 @@ type Encodable<T> = T extends Date | Error | Uint8Array | string | number | bool
 export type Encoder<Name extends keyof Messages> = (message: Encodable<Messages[Name]>) => Buffer;
 
 /**
- * Throws `INVALID_ARGUMENT` for a malformed message, or one beyond a limit. Ranges of numbers are not checked.
- * Without `budget`, a request has the default one. A response has none, because it grows with the stored data.
+ * Throws `INVALID_ARGUMENT` for a malformed message, or one beyond a limit. Ranges of numbers are not checked. Without
+ * `budget`, a request gets the default budget. A response gets no budget, because it grows with the stored data.
  */
 export type Decoder<Name extends keyof Messages> = (
   bytes: Uint8Array,

@@ -23,7 +23,7 @@ interface Chosen {
   readonly raw: unknown;
 }
 
-/** Decodes one message, with those that it contains. */
+/** Decodes one message, including its embedded messages. */
 export class MessageDecoder {
   readonly #isLenient: boolean;
   #depth = 0;
@@ -34,7 +34,7 @@ export class MessageDecoder {
     this.#isLenient = isLenient;
   }
 
-  /** Both steps, for a message into which nothing more is merged. */
+  /** Runs both decoding steps, for a message into which no later occurrence can be merged. */
   decode(plan: MessagePlan, reader: ProtoReader): object {
     if (plan.decode !== undefined) return plan.decode(reader, this, plan.fields);
     return objectOf(plan, this.#readRaws(plan, reader));
@@ -172,7 +172,7 @@ function fieldValueOf(planned: PlannedField, raw: unknown): unknown {
   return undefined;
 }
 
-/** What programs get for a raw value. */
+/** Converts a raw value to the value that the application sees. */
 function valueOf({ type, plan, field, conversion }: PlannedField, raw: unknown): unknown {
   let value = raw;
   if (type === "message") value = objectOf(plan as MessagePlan, raw as unknown[]);

@@ -24,13 +24,13 @@ interface Piece {
     "varint" | "double" | "packedVarint" | "packedDouble" | "text" | "bytes" | "record" | "open";
   readonly number: number;
   readonly value: unknown;
-  /** Of a text; for a record, its `RecordSizes`. That of an `open` is set when its content has been added. */
+  /** The byte size of a text, or the `RecordSizes` of a record. For `open`, it is set after the content is added. */
   size: number | RecordSizes;
 }
 
 const DOUBLE_BYTES = 8;
 
-/** Encodes one message, with those that it contains. The methods that add pieces return their size. */
+/** Encodes one message, including its embedded messages. The methods that add pieces return their size. */
 export class MessageEncoder {
   readonly #pieces: Piece[] = [];
 
@@ -92,7 +92,7 @@ export class MessageEncoder {
         return presentFieldSize(number, varint);
       }
       case "message": {
-        // It is encoded already.
+        // The caller passed an already encoded message.
         if (ArrayBuffer.isView(value)) return this.#bytes(number, value as Uint8Array);
         const piece = this.#add("open", number);
         piece.size = this.#fields(planned.plan as MessagePlan, value as Plain);
@@ -167,7 +167,10 @@ export class MessageEncoder {
   }
 }
 
-/** The format would silently cut a number that does not fit. Programs without types also pass bigints and digits. */
+/**
+ * Checks the range, because protobuf would silently truncate a number that does not fit. Also accepts the bigints and
+ * numeric strings that untyped callers pass.
+ */
 function varintOf(field: Field, value: unknown): number {
   if (field.type === "bool") return value ? 1 : 0;
   const number = field.isMeasured === true ? Math.max(0, Math.floor(Number(value))) : Number(value);

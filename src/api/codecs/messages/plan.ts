@@ -1,4 +1,4 @@
-/** What the encoder and the decoder of a message follow: its shape, joined with the rules of its codec. */
+/** The plan that drives a message's encoder and decoder: its shape, combined with the rules of its codec. */
 import { assert, invalid } from "#base";
 import type { ElementLimit, ProglogError } from "#base";
 import { fieldsOf } from "#api/methods";
@@ -8,24 +8,29 @@ import * as baseLimits from "../../../base/limits.ts";
 import type { ProtoReader } from "../protobuf.ts";
 import { DECODERS, ENCODERS } from "./gen/compiled.ts";
 
-/** Between the value of a field in protobuf and the one that programs get. Both may throw `INVALID_ARGUMENT`. */
+/**
+ * Converts a field between its protobuf value and its application value. Both directions may throw `INVALID_ARGUMENT`.
+ */
 export interface Conversion<Wire = unknown, Value = unknown> {
   /** Undefined means that the field has no value. */
   fromWire(wire: Wire, field: Field): Value | undefined;
   toWire(value: Value, field: Field): Wire;
-  /** An invalid value is refused even if a later one replaces it. Not in a message with a generated decoder. */
+  /**
+   * Rejects an invalid value even if a later occurrence of the field replaces it. Not supported in messages that have a
+   * generated decoder.
+   */
   readonly checksEachValue?: boolean;
 }
 
 export type ConversionOf<Key extends keyof WireOf> = Conversion<WireOf[Key], ValueOf[Key]>;
 
-/** A decoder refuses the item after the last allowed one before it reads that item. */
+/** The decoder rejects the first item beyond the limit without reading it. */
 export interface ListLimit extends ElementLimit {
-  /** It counts the items of all such lists in a message together. */
+  /** The limit applies to the total of all lists in a message that share it, instead of to each list. */
   readonly isTotal?: boolean;
 }
 
-/** By the keys of fields. */
+/** Keyed by `Field.key`. */
 export type ListLimits = Readonly<Record<string, ListLimit | undefined>>;
 
 export interface CodecRules {
@@ -33,10 +38,10 @@ export interface CodecRules {
   readonly conversions?: { readonly [Key in keyof WireOf]?: ConversionOf<Key> };
   readonly limits?: ListLimits;
   /**
-   * As in the messages with records and batches: invalid UTF-8 becomes U+FFFD instead of an error, a number
-   * above 2^53−1 is refused at once, and a member of a `oneof` replaces even an earlier occurrence of itself.
-   * Releases read `Work`, `Schedule` and `ConsumeTopic` in this way, and all other calls strictly. The
-   * generated decoders are lenient, so only such a codec uses them.
+   * Decodes like the codecs of records and batches: invalid UTF-8 becomes U+FFFD instead of an error, a number above
+   * 2^53−1 is rejected immediately, and a member of a `oneof` replaces even an earlier occurrence of itself. Released
+   * versions decode `Work`, `Schedule` and `ConsumeTopic` in this way, and all other calls strictly. The generated
+   * decoders are lenient, so only a lenient codec uses them.
    */
   readonly isLenient?: boolean;
 }
@@ -73,17 +78,17 @@ export interface MessagePlan {
 /** A field of a shape, with what the codec would otherwise derive from it for each value. */
 export interface PlannedField {
   readonly field: Field;
-  /** That of the field, but `message` for a list in a wrapper. */
+  /** The field's type, or `message` for a list in a wrapper message. */
   readonly type: Field["type"];
   readonly isList: boolean;
-  /** The items of the list are numbers, which stand together in one field. */
+  /** The list holds numbers, and uses protobuf's packed encoding. */
   readonly isPacked: boolean;
   /** Its position in `fields`; for a member of a `oneof`, that of the `oneof`. */
   readonly position: number;
   readonly isMember: boolean;
-  /** Protobuf tells a zero from no value. */
+  /** The field has explicit presence: protobuf distinguishes zero from unset. */
   readonly hasPresence: boolean;
-  /** Of an embedded message, or of the members of a `oneof`. */
+  /** The plan of the embedded message, or of the members of a `oneof`. */
   readonly plan: MessagePlan | undefined;
   readonly conversion: Conversion | undefined;
   readonly limit: ListLimit | undefined;
@@ -183,7 +188,7 @@ function unknownWord(value: unknown, field: Field): ProglogError {
   return wrongField(field, choices, describe(value));
 }
 
-/** A text stands for its bytes in UTF-8. Such a field is a part of a record, so it has the same limit. */
+/** Encodes a string as UTF-8. A bytes field holds part of a record, so the record size limit applies. */
 export function bytesOf(value: unknown, field: Field): Uint8Array {
   const bytes = typeof value === "string" ? Buffer.from(value) : value;
   if (!ArrayBuffer.isView(bytes)) throw wrongField(field, "a text or bytes", describe(value));
