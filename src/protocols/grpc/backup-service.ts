@@ -67,7 +67,7 @@ export class BackupService {
     this.#ends.add(end);
     this.#running.add(subject, 1);
     onAbort(signalOf(call), () => end());
-    // It reads all records of all topics, so it is logged like an operator's change.
+    // A backup reads all records of all topics, so it is logged like an operator's change.
     this.#observer.log("info", "backup.started", { subject, peer: call.getPeer() });
     try {
       for await (const bytes of requestsOf(call, ended.signal)) {
@@ -110,8 +110,8 @@ export class BackupService {
 }
 
 /**
- * An older client would mark its backup as unfinished before it meets an entry that it cannot read, or take a skip
- * for another history. Those below `SPARSE_LEVEL` state no level.
+ * Rejects a client that is too old for the log. Such a client would mark its backup as unfinished before it reaches an
+ * entry that it cannot read, or mistake a skip for a diverged history. Clients older than `SPARSE_LEVEL` send no level.
  */
 function checkClient(level: number, clientLevelMax = 0): void {
   if (level < SPARSE_LEVEL || level <= clientLevelMax) return;
@@ -120,7 +120,7 @@ function checkClient(level: number, clientLevelMax = 0): void {
   );
 }
 
-/** The call's own iterator would destroy it at an error, before the status is sent. */
+/** Replaces the call's own iterator, which would destroy the call on an error, before the status is sent. */
 async function* requestsOf(call: Call, signal: AbortSignal): AsyncGenerator<Buffer> {
   let wake = (): void => undefined;
   call.on("readable", () => wake()).on("end", () => wake());

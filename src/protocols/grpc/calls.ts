@@ -39,13 +39,13 @@ export function unary(statusOf: StatusOf, answer: Answer): handleUnaryCall<Buffe
   );
 }
 
-/** Counts an answer as held until the call has ended. */
+/** Charges a response to the memory meter until the call has ended. */
 export function counted(call: UnaryCall, bytes: Buffer): Buffer {
   openCallOf(call)?.holdAnswer(bytes.length);
   return bytes;
 }
 
-/** The same for a method that calls `counted` itself. */
+/** Like `unary`, for a method that calls `counted` itself. */
 export function unaryCounted(statusOf: StatusOf, answer: Answer): handleUnaryCall<Buffer, Buffer> {
   return (call, callback) => {
     void reply(statusOf, answer, call, callback);
@@ -69,9 +69,9 @@ async function reply(
 }
 
 /**
- * The same in two steps, for the most frequent method. The answer is encoded where it is sent, so
- * that a call needs one promise. Async functions would create four, which all exist until the
- * fsync. The answer must be short, because it is not counted.
+ * Like `unary`, but in two steps, for the most frequent method. The response is encoded where it is sent, so that a
+ * call needs one promise. Async functions would create four, which all exist until the fsync. The response must be
+ * short, because it is not charged to the memory meter.
  */
 export function unaryInSteps<T>(
   statusOf: StatusOf,
@@ -115,7 +115,7 @@ export function signalOf(call: Cancellable): AbortSignal {
   return controller.signal;
 }
 
-/** Creates the signal only when it is needed: it costs more than many calls. */
+/** Creates the signal on first use, because for many calls the signal would cost more than the call itself. */
 export function lazySignalOf(call: Cancellable): () => AbortSignal {
   let signal: AbortSignal | undefined;
   return () => (signal ??= signalOf(call));

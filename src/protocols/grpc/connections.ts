@@ -74,10 +74,10 @@ export class GrpcConnections {
   }
 
   /**
-   * Serves the connections of `accept` with this server. Call it once. Every grpc-js server must
-   * get its connections through this class: without its guard, one request can end the process.
+   * Serves the connections of `accept` with this server. Call it once. Every grpc-js server must get its connections
+   * through this class: without its guard, one request can crash the process.
    *
-   * The server is no argument of the constructor, because its interceptors need this object.
+   * The server is not a constructor argument, because its interceptors need this object.
    */
   serve(server: Server): void {
     this.#injector = server.createConnectionInjector(ServerCredentials.createInsecure());

@@ -26,7 +26,7 @@ export function consumeStream(all: Tails, call: Call, options: StreamOptions): v
   void follow(all, call, new CallSink(call, options.statusOf), options.format);
 }
 
-/** It awaits nothing unless this server must first catch up. */
+/** Runs synchronously unless this server must first catch up. */
 async function follow(all: Tails, call: Call, sink: CallSink, format: TailFormat): Promise<void> {
   try {
     const signal = lazySignalOf(call);
@@ -47,10 +47,10 @@ async function follow(all: Tails, call: Call, sink: CallSink, format: TailFormat
   }
 }
 
-/** Answers up to this size are not counted: most are sent at once. */
+/** Responses up to this size are not charged to the memory meter, because most are sent immediately. */
 const SHORT_BYTES_MAX = 16 * 1024;
 
-/** Writes a stream of the log to a call. It must be small, because there may be ten thousand. */
+/** Writes a stream of the log to a call. Instances must be small, because there may be ten thousand. */
 export class CallSink implements TailSink {
   readonly #call: Call;
   readonly #statusOf: StatusOf;

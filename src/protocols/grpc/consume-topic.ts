@@ -46,7 +46,10 @@ class GatheringSink extends CallSink implements TopicSink {
   #timer: NodeJS.Timeout | undefined;
   #count = 0;
   #sentCount = 0;
-  /** The stream learns of it only at its next `write`, because it must finish a read that has begun. */
+  /**
+   * The call's buffer is full. The stream sees this only at its next `write`, because it must finish a read that has
+   * begun.
+   */
   #isFull = false;
 
   constructor(call: Call, statusOf: StatusOf) {
@@ -77,7 +80,7 @@ class GatheringSink extends CallSink implements TopicSink {
   }
 
   override write(chunk: Buffer): boolean {
-    // The largest chunk fills a message.
+    // The largest possible chunk fills a message by itself, so send the buffered chunks first.
     if (this.#bytes > 0 && chunk.length >= limits.topicMessageBytes) this.#flush();
     this.#parts.push(chunk);
     this.#bytes += chunk.length;

@@ -25,7 +25,7 @@ export interface HealthServerOptions {
   readonly readiness: () => Readiness;
   /** For `/metrics`, which is 404 without it. */
   readonly metrics?: (() => string | Promise<string>) | undefined;
-  /** Metrics name topics and groups, so web pages are kept out. Default: only loopback and the own address. */
+  /** Metrics name topics and groups, so web pages are kept out. Default: only loopback and the server's own address. */
   readonly origins?: OriginOptions | undefined;
   /** Idle connections are closed after this time. Default: `baseLimits.handshakeTimeoutMs`. */
   readonly silenceMsMax?: number | undefined;

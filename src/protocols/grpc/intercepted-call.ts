@@ -5,7 +5,7 @@ export type Next = ServerInterceptingCallInterface;
 export type Listener = Parameters<Next["start"]>[0];
 export type Status = Parameters<Next["sendStatus"]>[0];
 
-/** The type of grpc-js demands its own class as the result, but it uses only the interface. */
+/** grpc-js declares its own class as an interceptor's return type, but uses only the interface. */
 export type Interceptor = (...args: Parameters<ServerInterceptor>) => Next;
 
 /**

@@ -58,7 +58,10 @@ const MAY_BE_LARGE: ReadonlySet<string> = new Set(
     .map(([, { path }]) => path),
 );
 
-/** grpc-js has one limit for all methods. This applies the lower one, before a message is decoded. */
+/**
+ * grpc-js has one message size limit for all methods. This applies the lower `grpcMessageBytesMax` to the methods
+ * outside `MAY_BE_LARGE`, before a message is decoded.
+ */
 export function limitMessages(call: Next, path: string): Next {
   return MAY_BE_LARGE.has(path) ? call : new SmallMessagesCall(call);
 }

@@ -18,7 +18,7 @@ export class OpenCall extends Holding {
   readonly stream: ServerHttp2Stream;
   /** The connection must stay open until the end of this call. */
   readonly isAwaited: boolean;
-  /** That of the connection, unless the call has a password. */
+  /** The connection's caller, unless the call authenticates with its own password. */
   caller: Caller | undefined;
   /** Checks the topics and groups that its messages name; undefined without access control. */
   access: CallAccess | undefined;

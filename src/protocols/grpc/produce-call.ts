@@ -12,7 +12,7 @@ export type DuplexCall = ServerDuplexStream<Buffer, Buffer>;
 /** The bytes of unanswered requests in all streams of a server. Each subject has a share of them. */
 export class InFlightBytes {
   readonly #bytes = new Quota(memoryPlan().grpcAppendingBytes);
-  /** The streams that are not read, by subject. */
+  /** The streams that are paused until their subject has capacity again, by subject. */
   readonly #held = new Map<string, Set<ProduceCall>>();
 
   isFullFor(subject: string): boolean {
@@ -112,14 +112,14 @@ export class ProduceCall {
     return this.#unanswered;
   }
 
-  /** Counts a message until `answer` for this stream, and until `release` for the server. */
+  /** Counts a message against this stream's limits until `answer`, and against the server's limit until `release`. */
   count(bytes: number): void {
     this.#unanswered += 1;
     this.#unansweredBytes += bytes;
     this.#options.inFlight.add(this.#subject, bytes);
   }
 
-  /** The appends of a message have an outcome. Its answer may have to wait for earlier ones. */
+  /** Call when a message's appends have settled, even if its response must still wait for earlier responses. */
   release(bytes: number): void {
     this.#options.inFlight.release(this.#subject, bytes);
   }
@@ -129,7 +129,7 @@ export class ProduceCall {
     this.#call.unshift(message);
   }
 
-  /** Sends the answer to `count` messages of so many bytes. */
+  /** Sends one response for `count` requests, whose total size is `bytes`. */
   answer(bytes: number, answer: Buffer, count = 1): void {
     this.#unanswered -= count;
     this.#unansweredBytes -= bytes;

@@ -75,7 +75,7 @@ export class ProduceStream {
     for (const request of requests) {
       this.#receive(request);
       if (this.#call.isReading) continue;
-      // The stream is at a limit. What follows a request is a message of the same kind.
+      // The stream is at a limit. The remaining bytes are a valid `several` message, so they can be read again later.
       const rest = message.subarray(request.byteOffset + request.length - message.byteOffset);
       if (this.#call.isOpen && rest.length > 0) this.#call.putBack(rest);
       return;
@@ -148,7 +148,7 @@ export class ProduceStream {
     let joinedBytes = 0;
     while (this.#first?.answer !== undefined) {
       const { answer, bytes, next } = this.#first;
-      // An answered slot in the old generation would keep all later ones alive.
+      // Unlink the slot: a finished slot in V8's old generation would keep all later slots alive.
       this.#first.next = undefined;
       this.#first = next;
       if (next === undefined) this.#last = undefined;

@@ -50,7 +50,9 @@ export function addReflection(server: Pick<Server, "addService">): void {
   }
 }
 
-/** In several turns of the event loop: all steps together could delay a leader's heartbeats too long. */
+/**
+ * Loads the library over several event loop turns, because a single turn could delay a leader's heartbeats too long.
+ */
 async function load(): Promise<void> {
   const { service: health } = await import("grpc-health-check");
   await nextTurn();
