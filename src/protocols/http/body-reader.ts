@@ -18,8 +18,8 @@ import type { Field, Messages, Plain, ValueOf } from "#api/methods";
 const BODY = "the body";
 
 /**
- * Where an object is in the body, such as `results[2]`. Errors begin with it. Those of operators' methods
- * do not, so their objects have no path.
+ * The location of an object in the body, such as `results[2]`, used as the prefix of error messages. Undefined for
+ * operators' methods, whose errors have no prefix.
  */
 type Path = string | undefined;
 
@@ -53,7 +53,7 @@ export class BodyReader {
     return Object.assign(this.object(jsonFieldsOf(message), json, BODY), others) as Messages[Name];
   }
 
-  /** An object that has no other fields than these. `name` is for errors about the object itself. */
+  /** Reads an object, and rejects unknown fields. `name` is used in errors about the object itself. */
   object(fields: readonly Field[], json: unknown, path: Path, name: string = path ?? BODY): Plain {
     const given = asObject(json, name);
     refuseUnknownFields(given, jsonNamesOf(fields), name);
@@ -64,7 +64,7 @@ export class BodyReader {
     const result: Record<string, unknown> = {};
     for (const field of fields) {
       const value = this.#field(field, given, path);
-      // As over gRPC, which cannot tell them apart, 0 is no value unless the field is optional.
+      // 0 means absent unless the field is optional. This matches gRPC, which cannot distinguish the two.
       const isAbsent = value === undefined || (value === 0 && field.isOptional !== true);
       if (isAbsent) setWithoutValue(result, field);
       else result[field.name] = value;
@@ -79,7 +79,7 @@ export class BodyReader {
       const defaultsToEmpty = type === "message" && absent === undefined && field.isList !== true;
       if (defaultsToEmpty) value = {};
       else if (field.isRequired !== true) return undefined;
-      // The check of its type refuses a missing required field. With a path, it calls null "absent" too.
+      // The type check below rejects a missing required field. With a path, its error reports null as "absent" too.
       else if (path !== undefined) value = undefined;
     }
     if (field.isList !== true) return this.#value(field, value, path, "");
@@ -107,7 +107,7 @@ export class BodyReader {
     }
     if (type === "string") return textOf(value, json, path) || (field.fallback ?? "");
     if (type === "uint32" || type === "uint64") {
-      // This error says "from 0". A range that begins higher is checked with that of gRPC's requests.
+      // This error says "from 0", so a range with a higher minimum is left to the check that gRPC requests also pass.
       const max = field.min === undefined ? field.max : undefined;
       return asWholeNumber(value, json, max ?? highestOf(field), path);
     }

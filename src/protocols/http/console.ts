@@ -41,7 +41,8 @@ const SECURITY_HEADERS: Headers = {
   "x-frame-options": "DENY",
   "cross-origin-opener-policy": "same-origin",
   "cross-origin-resource-policy": "same-origin",
-  // Addresses have the names of topics. With `no-referrer`, browsers would send `Origin: null`.
+  // Console URLs contain topic names, which other sites must not see. With `no-referrer`, browsers would send
+  // `Origin: null`.
   "referrer-policy": "same-origin",
 };
 
@@ -58,7 +59,7 @@ export function isConsolePath(path: string): boolean {
 }
 
 /**
- * Whether a person has opened `/` in a browser. Programs read records there, and Java's send
+ * Whether a person has opened `/` in a browser. Programs read records there, and Java's HTTP clients send
  * `Accept: text/html` by default.
  */
 export function isPlainVisit({ path, search, request }: HttpExchange): boolean {
@@ -118,7 +119,7 @@ export class ConsoleFiles {
   }
 }
 
-/** The page shows the view for any path that is not a file. */
+/** The file to serve. Unknown paths outside of `ASSETS` get the page, which selects the view in the browser. */
 function nameIn(files: Files, path: string): string {
   const name = path.slice(HOME.length);
   if (files.has(name) && Object.hasOwn(TYPES, extname(name))) return name;

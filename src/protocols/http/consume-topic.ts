@@ -14,7 +14,7 @@ import type { StreamKind } from "./record-formats.ts";
 import { checkRoomInIds, LAST_OF_ALL, HttpRecordStream, STREAM_TYPES } from "./stream.ts";
 import { partitionsIn, readTopic } from "./topics.ts";
 
-/** The parameters that a read of one partition has too. */
+/** The parameters shared with single-partition reads. */
 export interface TopicRead {
   readonly query: Query;
   readonly kind: StreamKind;
@@ -103,7 +103,7 @@ export async function consumeTopic(
   });
 }
 
-/** `begin` can refuse the read by throwing. The gateway ends the listed streams when it closes. */
+/** `begin` can reject the read by throwing. When the gateway closes, it ends all streams in `context.streams`. */
 export function sendStream(
   context: GatewayContext,
   exchange: HttpExchange,
@@ -120,8 +120,9 @@ export function sendStream(
 }
 
 /**
- * After an error status, an `EventSource` never connects again, and its page cannot read the error. So it gets status 200
- * at once, and failures in the stream. By the HTML standard, it accepts nothing but events and bypasses caches.
+ * After an error status, an `EventSource` never reconnects, and its page cannot read the error. So it gets status 200
+ * immediately, and errors within the stream. It is recognized by its headers: per the HTML standard, it accepts only
+ * events and bypasses caches.
  */
 function isEventSource({ request: { headers } }: HttpExchange): boolean {
   if (headers.accept !== STREAM_TYPES.sse) return false;

@@ -24,7 +24,10 @@ import type { Headers } from "./origin.ts";
 
 export const JSON_TYPE = "application/json";
 
-/** Appends without any origin are the server's own, and wait for each other's validation. */
+/**
+ * The origin of unauthenticated appends. Appends without an origin count as the server's own, and would wait for each
+ * other's validation.
+ */
 const ANONYMOUS: AppendOrigin = { subject: "", deadlineMs: undefined };
 
 /** The state shared by all exchanges of a gateway. */

@@ -255,7 +255,7 @@ export class HttpGateway implements ExchangeHost {
 
   async #awaitLogin(login: Promise<Caller>, { response }: HttpExchange): Promise<Caller> {
     const caller = await login;
-    // A handler would wait for events that are over.
+    // The response has already closed, so a handler would wait for events that have already fired.
     if (response.destroyed) throw new ProglogError("CANCELLED", "the client has disconnected");
     if (this.closing) throw shutdownError();
     return caller;

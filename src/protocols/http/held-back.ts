@@ -5,14 +5,16 @@ import type { HttpExchange } from "./exchange.ts";
 import * as baseLimits from "../../base/limits.ts";
 import { HELD_BACK_HEADER } from "./origin.ts";
 
-/** The records of one partition that an answer has, unless its limit comes first. */
+/** The offset range of one partition that a response covers, unless the record limit ends it earlier. */
 export interface AnsweredRange {
   readonly log: PartitionReader;
   readonly from: number;
   readonly to: number;
 }
 
-/** If committed records lie behind the end of a read, the answer says so. `limit` 0: none. */
+/**
+ * Sets `HELD_BACK_HEADER` if committed records are held back beyond the end of a read. A `limit` of 0 means no limit.
+ */
 export function tellOfHeldBack(
   { topics }: GatewayContext,
   exchange: HttpExchange,

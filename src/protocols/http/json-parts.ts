@@ -49,7 +49,10 @@ export function largeStep<T>(step: () => T): Promise<T> {
   return largeSteps.run(() => sleep(systemClock, limits.largeJsonPauseMs).then(step));
 }
 
-/** The text and its values take several times the memory of the body, so only one body has them at a time. */
+/**
+ * The decoded text and the parsed values take several times the memory of the body, so large bodies are parsed one at a
+ * time.
+ */
 const largeParses = new Semaphore(1);
 
 /** Parses the bytes that `scan` has checked and returns, and gives the value to `read`, each as a `largeStep`. */
@@ -98,8 +101,8 @@ export async function parseJsonParts(bytes: Buffer, options: PartsOptions): Prom
   if (!isUtf8(bytes)) throw invalid(`${name} is not UTF-8`);
   const loop = new SharedLoop(options.clock);
   const scanner = new JsonScanner(bytes, options.depthMax, name);
-  // The entries of lists are parsed one at a time, so each has its own budget, and counts once in that of
-  // the body. The second list is for a body that repeats a name.
+  // List entries are parsed one at a time, so each has its own budget, and counts as one element of the body's budget.
+  // That budget covers two full lists, because a body may repeat a field name.
   const budget = new ElementBudget(
     jsonLimit(name, apiLimits.jsonMarksMax + 2 * options.entriesMax),
   );

@@ -8,7 +8,7 @@ export const httpHeadersTimeoutMs = 10_000;
 export const httpHeaderBytesMax: number = 16 * KiB;
 /** A JSON body. Base64 adds a third, and there are field names. */
 export const httpBodyBytesMax: number = 1.5 * recordBytesMax;
-/** The pause before each step of parsing a larger one, in which the server sends its heartbeats. */
+/** The pause before each step of parsing a body above `httpBodyBytesMax`, so that the server can send heartbeats. */
 export const largeJsonPauseMs = 10;
 /** A whole HTTP/1.1 request, including its body. */
 export const httpRequestTimeoutMs = 60_000;
@@ -16,19 +16,22 @@ export const httpRequestTimeoutMs = 60_000;
 export const httpIdleTimeoutMs = 75_000;
 /** The interval at which these timeouts are checked. */
 export const httpTimeoutsCheckIntervalMs = 1_000;
-/** Time and data that are discarded after a refused request, so that its error can be read. */
+/**
+ * After rejecting a request, the server discards the rest of its body up to this time and size, so that the client can
+ * read the error before the connection closes.
+ */
 export const httpLingerMs = 5_000;
 export const httpLingerBytesMax: number = 64 * MiB;
 /** Records of one `POST /v1/records`. */
 export const httpRecordsMax = 10_000;
-/** Requests that an HTTP/1.1 connection may send before it reads the answers. */
+/** Pipelined requests that an HTTP/1.1 client may send before it reads the responses. */
 export const httpRequestsAheadMax = 1_000;
 /**
- * Partitions of a stream whose event ids have an offset for each. Every event repeats them, and the
- * client sends the last id in a header: at most 2.2 KB, which proxies accept.
+ * The most partitions for which a stream can have event ids. Each id lists one offset per partition, and a client that
+ * reconnects sends the last id in a header. With this limit an id has at most 2.2 KB, which proxies accept.
  */
 export const eventIdPartitionsMax = 128;
-/** The settings of a topic in one request that are checked for a warning. Kafka has fewer. */
+/** Topic settings per request that are checked for warnings. Kafka has fewer settings than this. */
 export const settingsWarnedMax = 100;
 /** Brackets and commas in the call of a worker: enough for all outputs with a key and two headers. */
 export const workMarksMax = 250_000;

@@ -1,4 +1,4 @@
-/** The one handler of the routes that the table of methods names. */
+/** The generic handler for the HTTP routes in the method table. */
 import { asObject, parseJson, refuseUnknownFields } from "#api/codecs";
 import type { JsonObject } from "#api/codecs";
 import { checkTopicName, invalid } from "#base";

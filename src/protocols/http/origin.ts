@@ -13,8 +13,8 @@ export interface OriginOptions {
    */
   readonly allowedHosts: readonly string[] | ((host: string) => boolean);
   /**
-   * Those of them that certainly mean this server, and not any name that a wildcard accepts. Its own
-   * pages have such a host in their origin. Default: only the hosts that are always accepted.
+   * The allowed hosts that certainly refer to this server, excluding names that only a wildcard accepts. The server's
+   * own pages have such a host in their origin. Default: only the hosts that are always accepted.
    */
   readonly ownHosts?: ((host: string) => boolean) | undefined;
   readonly hasTls?: boolean | undefined;
@@ -26,7 +26,7 @@ const LOOPBACK_NAMES: ReadonlySet<string> = new Set(["localhost", "127.0.0.1", "
 const HOST = /^(\[[0-9a-f:.]+\]|[^\s:/?#@[\]\\]+)(?::\d{1,5})?$/i;
 const CORS_METHODS = "GET, HEAD, POST, OPTIONS";
 const CORS_REQUEST_HEADERS = "content-type, last-event-id, authorization, traceparent, tracestate";
-/** In answers about partition 0 of several that no request has named: the number of partitions. */
+/** The topic's partition count. Sent when a request names no partition, and so gets partition 0 of several. */
 export const PARTITIONS_HEADER = "proglog-partitions";
 /** Ranges of the form `partition:from-to`, joined by commas. */
 export const HELD_BACK_HEADER = "proglog-held-back";
@@ -74,7 +74,7 @@ export class OriginCheck {
   admit(request: IncomingMessage, purpose: RequestPurpose, socket: Duplex): Headers {
     if (purpose !== "health-check") this.checkHost(request);
     const { origin } = request.headers;
-    // The browser may have added it, if a proxy has asked the user for it.
+    // The browser may have added the password by itself, if a proxy once prompted the user for it.
     const hasPassword = this.#acceptsPasswords && isBasic(request.headers.authorization);
     if (origin === undefined) {
       if (!isOfOtherPage(request, socket, hasPassword)) return NO_HEADERS;
@@ -172,7 +172,7 @@ function isOfOtherPage(
 ): boolean {
   const site = headers["sec-fetch-site"];
   if (site !== "same-site") return site === "cross-site";
-  // In the mode `cors` a browser sends `Origin`, so a proxy has removed it, and decides by itself.
+  // In `cors` mode browsers always send `Origin`, so a proxy must have removed it and applies its own policy.
   const isEmbedded =
     headers["sec-fetch-dest"] !== "document" && headers["sec-fetch-mode"] !== "cors";
   return isEmbedded && (hasPassword || (socket as Partial<TLSSocket>).authorized === true);

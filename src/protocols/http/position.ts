@@ -33,7 +33,7 @@ export function startIn(query: Query): { readonly name: "offset" | "from"; reado
   return { name: "offset", text: offset };
 }
 
-/** `end` is the end of a read with the same request. */
+/** Resolves a position to an offset. `end` is the offset at which a read with the same request would stop. */
 export async function offsetAt(
   log: PartitionReader,
   position: Position,

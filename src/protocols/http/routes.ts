@@ -59,7 +59,7 @@ function withMethods(own: ReadonlyMap<string, Route>): Map<string, Route> {
   return routes;
 }
 
-/** These can destroy records, so a web page needs the server's own origin, or one that is allowed by name. */
+/** These routes can destroy records, so a web page needs the server's own origin, or one that is allowed by name. */
 export const NEED_NAMED_ORIGIN: ReadonlySet<string> = new Set(
   Object.values(METHODS).flatMap(({ http, changes, anyOrigin }) =>
     changes && !anyOrigin ? (http ?? []) : [],
@@ -84,7 +84,7 @@ export function methodsOf(route: Route): string {
 }
 
 const HTTP_METHODS: readonly string[] = ["GET", "HEAD", "POST", "OPTIONS"];
-/** Their duration depends on the client. */
+/** Routes whose duration depends on the client. */
 const STREAMS: readonly string[] = ["GET /v1/records", "POST /v1/work"];
 
 const KINDS: ReadonlyMap<string, CallKind> = new Map(

@@ -22,8 +22,8 @@ import { namesAllPartitions, readTopic, tellOfOtherPartitions } from "./topics.t
 const PARAMETERS = ["topic", "partition", "topic_epoch", "linearizable", "decode"];
 
 /**
- * `POST /v1/search?topic=&partition=`: one page of a search. It changes nothing, but two lists of 1,024
- * offsets do not fit into a URL, and the text should not appear in the logs of proxies.
+ * `POST /v1/search?topic=&partition=`: one page of a search. It is a POST although it changes nothing, because two
+ * lists of 1,024 offsets do not fit into a URL, and the text should not appear in the logs of proxies.
  */
 export async function search(context: GatewayContext, exchange: HttpExchange): Promise<void> {
   const query = readQuery(exchange.search, PARAMETERS);

@@ -48,8 +48,8 @@ export class HttpRecordStream implements TopicSink {
   readonly #onClose: (stream: HttpRecordStream) => void;
   #tail: TailStream | WholeTopicStream | undefined;
   /**
-   * For events of a whole topic: the text before the next record. Their ids differ between streams, so
-   * these share only the lines of NDJSON.
+   * For server-sent events of a whole topic: returns the prefix of the next event. Event ids differ between streams, so
+   * streams share only the encoded NDJSON lines, and each adds its own prefix.
    */
   #startOfEvent: (() => string) | undefined;
   #hasPositionIds = false;
@@ -59,9 +59,9 @@ export class HttpRecordStream implements TopicSink {
   #unsentBytes = 0;
   #held = false;
   #hasHeaders = false;
-  /** The stream does not wait for new records, so a client can take any end for the right one. */
+  /** The stream stops at a fixed offset, so a client could mistake an early end for a complete response. */
   #hasEnd = false;
-  /** The last id of `tellPosition` before the headers. */
+  /** The last id passed to `tellPosition` before the headers were sent. It is written right after them. */
   #firstId: string | undefined;
   #ended = false;
   #heartbeat: NodeJS.Timeout | undefined;
@@ -99,7 +99,7 @@ export class HttpRecordStream implements TopicSink {
     this.#watchResponse();
   }
 
-  /** The same for all partitions of a topic. `hasIds`: each event has the position as its id. */
+  /** Like `follow`, for all partitions of a topic. `hasIds`: each event has the position as its id. */
   followTopic(tails: Tails, options: Omit<TopicStreamOptions, "formatOf">, hasIds: boolean): void {
     this.#hasPositionIds = hasIds;
     this.#hasEnd = options.endOffsets !== undefined;
@@ -202,9 +202,9 @@ export class HttpRecordStream implements TopicSink {
   }
 
   /**
-   * Ends the stream with an error. If the answer has begun, the error is its last line or event. A
-   * temporary error is no event, at most a comment: an `EventSource` reconnects and resumes by
-   * itself. Within a record, the response is broken off, so that no client takes a part for the whole.
+   * Ends the stream with an error. If the response has begun, the error is its last line or event. A retryable error is
+   * not sent as an event, at most as a comment, because an `EventSource` reconnects and resumes by itself. In the
+   * middle of a record, the response is aborted, so that no client mistakes a partial record for a complete one.
    */
   fail(error: ProglogError): void {
     if (this.#ended) return;
@@ -273,7 +273,7 @@ export class HttpRecordStream implements TopicSink {
   }
 }
 
-/** Throws if event ids cannot have an offset for each of so many partitions. */
+/** Throws if there are too many partitions for an event id to list an offset for each. */
 export function checkRoomInIds(partitionsCount: number): void {
   if (partitionsCount <= limits.eventIdPartitionsMax) return;
   throw invalid(

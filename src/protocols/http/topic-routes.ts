@@ -1,4 +1,4 @@
-/** The routes of topics that do not follow from a message: they accept or answer more. */
+/** Topic routes with their own handlers, because they accept or return more than their protobuf messages have. */
 import {
   asObject,
   asWholeNumber,

@@ -391,7 +391,7 @@ const OTHER_PARTITIONS: Json = {
 /** One offset; with `partition=all`, one for each partition. */
 const OFFSET_LIST = { type: "string", pattern: "^-?[0-9]+(\\.-?[0-9]+)*$" };
 
-/** Of requests that read. */
+/** The topic parameters of read requests. */
 const TOPIC_TO_READ = [
   ...TOPIC,
   inQuery(

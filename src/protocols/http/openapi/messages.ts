@@ -25,8 +25,8 @@ const REFERRED: Readonly<Record<string, string>> = {
 type Usage = "query" | "body" | "answer";
 
 /**
- * What a shape does not say about a property, by its name in JSON. It is added to the derived schema. If it
- * has a `type`, a `$ref` or a `oneOf`, only the description remains of that.
+ * Schema details that a shape cannot express, keyed by JSON property name and merged into the derived schema. A
+ * refinement with `type`, `$ref` or `oneOf` replaces the derived schema, except for its description.
  */
 type Refinements = Readonly<Record<string, Json>>;
 

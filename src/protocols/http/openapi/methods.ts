@@ -28,7 +28,7 @@ const RELEASED_NAMES: Readonly<Record<string, string>> = {
   TopicTotalsPage: "TopicTotals",
 };
 
-/** By the word after `/v1/`. */
+/** OpenAPI tags, keyed by the path segment after `/v1/`. */
 const TAGS: Readonly<Record<string, string>> = {
   permissions: "Operations",
   topics: "Topics",
@@ -48,7 +48,9 @@ export const TOPIC_NAME: Json = {
   required: true,
 };
 
-/** `paths` with the operations of all methods that it lacks, and the schemas of these. */
+/**
+ * Adds an operation for each method that `paths` lacks, and returns the result with the schemas of those operations.
+ */
 export function withMethods(paths: Readonly<Record<string, Json>>): { paths: Json; schemas: Json } {
   const all = { ...paths };
   const schemas: Record<string, Json> = { DurationCounts: answerOf("DurationCounts") };
