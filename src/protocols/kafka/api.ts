@@ -66,7 +66,7 @@ export class Api<Table extends ApiTable = ApiTable> {
     this.#responses.codec(version).write(writer, value);
   }
 
-  /** The same in steps, because an answer can be about 100,000 topics. */
+  /** Like `encodeResponse`, but in steps, because a response can describe 100,000 topics. */
   encodeResponseInSteps(
     writer: WireWriter,
     value: Encodable<Table["response"]>,

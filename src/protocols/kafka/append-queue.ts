@@ -3,7 +3,10 @@ import { memoryPlan } from "#memory";
 import * as limits from "./limits.ts";
 import { Allocation, Pool } from "./memory-pool.ts";
 
-/** The room of all connections of a server for batches in the log. Their memory is counted with their requests. */
+/**
+ * Limits the batch bytes that all connections of a server have in flight to the log. The pool ignores the meter,
+ * because the batches are already charged as part of their requests.
+ */
 export function appendingPool(): Pool {
   return new Pool(memoryPlan().kafkaAppendingBytes, { free: Infinity }, () => undefined);
 }
@@ -16,7 +19,7 @@ interface Waiting {
 }
 
 /**
- * Passes the batches of a connection to the log in their order, as fast as it commits them. The log refuses
+ * Passes the batches of a connection to the log in their order, as fast as the log commits them. The log rejects
  * appends beyond a limit that one request can exceed several times, and the client would send the rest again.
  *
  * Only the first batch of the queue waits in the pool, so connections are served round robin, and a small
@@ -32,9 +35,9 @@ export class AppendQueue {
   }
 
   /**
-   * Calls `append` after the earlier ones, when there is room. After `timeout` or `close`, it is called without
-   * room, and must refuse the batch. The queue refuses none itself, because `ProducerOrder` has to know of a
-   * refusal before the producer's next batch begins.
+   * Calls `append` after all earlier appends have begun, once the pool has capacity. After `timeout` or `close`,
+   * `append` is called without an allocation, and must reject the batch. The queue never rejects a batch itself,
+   * because `ProducerOrder` must see the rejection before the producer's next batch begins.
    */
   run<T>(
     bytes: number,

@@ -33,17 +33,18 @@ export interface Availability {
 export interface Brokers {
   readonly all: readonly Broker[];
   /**
-   * Without those that are unavailable, as in Kafka: admin clients ask each listed broker for its groups, and franz-go
-   * keeps its coordinator for as long as that is listed. A server without a leader may be cut off itself, so it lists all.
+   * The available brokers. As in Kafka, the others are omitted: admin clients ask each listed broker for its groups,
+   * and franz-go keeps its coordinator for as long as that broker is listed. A server without a leader may be cut off
+   * itself, so it lists all brokers.
    *
-   * If the available voters are no majority, connected servers stay listed: the leader depends on them, so they are
-   * about to catch up. Clients keep the list for minutes, and one that knew only the leader would lose the cluster
-   * with it. Java's consumer would then bootstrap again, which rebalances its group.
+   * If the available voters are not a majority, connected servers stay listed: the leader depends on them, so they are
+   * about to catch up. Clients keep the list for minutes, and a client that knew only the leader would lose the cluster
+   * when the leader fails. Java's consumer would then bootstrap again, which rebalances its group.
    */
   readonly live: readonly Broker[];
   /** The ids of the servers that are down or out of service. Their replicas are not in sync. */
   readonly unavailable: ReadonlySet<number>;
-  /** The ids of all voters, also of those that are left out. */
+  /** The ids of all voters, including voters that `all` omits. */
   readonly voters: readonly number[];
   /** −1 if there is no leader, or if clients cannot reach it. */
   readonly leaderId: number;

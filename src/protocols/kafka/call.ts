@@ -44,9 +44,9 @@ export interface KafkaServices {
   readonly control: ClusterControl;
   /** Create unknown topics when a client asks for them. */
   readonly createsTopics: boolean;
-  /** What a topic gets that a Kafka client creates, unless the request says otherwise. */
+  /** The defaults for topics that Kafka clients create. */
   readonly newTopics: { readonly partitions: number; readonly settings: TopicSettings };
-  /** What clients may ask for. */
+  /** The bounds of the session and transaction timeouts that clients may request. */
   readonly timeoutsMs: Readonly<Record<"sessionMin" | "sessionMax" | "transactionMax", number>>;
   readonly coordinator: Coordinator;
   /** Undefined: every client has all permissions. */
@@ -57,7 +57,7 @@ export interface KafkaServices {
   readonly accessLines?: (() => readonly (readonly string[])[] | undefined) | undefined;
   readonly observer: Observer;
   readonly intercept?: Interceptor | undefined;
-  /** Counts a connection for its subject until it is closed. Returns false if that has too many. */
+  /** Counts a connection for its subject until it is closed. Returns false if the subject has too many connections. */
   readonly admit?: ((socket: Duplex, subject: string) => boolean) | undefined;
 }
 
@@ -74,11 +74,11 @@ export interface ConnectionState {
   readonly timeouts: Timeouts;
   readonly ahead: ReadAhead;
   readonly fetchSession: FetchSession;
-  /** Resolves when the group has got the latest OffsetCommit. */
+  /** Resolves when this connection's latest OffsetCommit has been passed to its group. */
   lastCommit: Promise<void> | undefined;
   /** The library that the client has named in ApiVersions on this connection. */
   software?: ClientSoftware | undefined;
-  /** The version of that request. */
+  /** The version of the client's ApiVersions request. */
   handshakeVersion?: number | undefined;
   /** Shared by all connections of the server. */
   readonly knownClients: KnownClients;
@@ -103,7 +103,7 @@ export class KafkaCall {
   readonly connection: ConnectionState;
   /** Aborted when the answer must not wait any longer: the connection or the server closes. */
   readonly ending: AbortSignal;
-  /** The size of this request with its length. A buffer of that size has no other request. */
+  /** The size of this request, including its length prefix. A buffer of exactly this size holds no other request. */
   readonly frameBytes: number;
   /** The memory of this request. */
   readonly memory: RequestMemory;
@@ -141,7 +141,7 @@ export class KafkaCall {
     return brokersOf(this.topics.servers(), this.services);
   }
 
-  /** The same after the other servers were asked how they are, for responses that list them. */
+  /** Like `brokers`, but refreshes the other servers' availability first. For responses that list brokers. */
   async currentBrokers(): Promise<Brokers> {
     await this.services.availability?.refresh();
     return this.brokers;
@@ -152,17 +152,17 @@ export class KafkaCall {
     return { version: this.version, software, handshakeVersion };
   }
 
-  /** Empty if clients have no names. */
+  /** The authenticated client's name; empty if the server does not identify clients. */
   get subject(): string {
     return this.login.caller?.subject ?? "";
   }
 
-  /** The client, as the log has to know it. */
+  /** Identifies the client to the log. */
   get origin(): AppendOrigin {
     return { subject: this.subject, deadlineMs: undefined, connection: this.connection.name };
   }
 
-  /** The permission of this request, or that of another API; undefined if every client has all. */
+  /** The access checks for this request, or for another API; undefined without access control. */
   access(api: KafkaApiName = this.api): CallAccess | undefined {
     const open = (): CallAccess | undefined =>
       this.services.gate?.accessOf(this.login.caller, permissionOfKafka(api), `kafka/${api}`);
@@ -179,7 +179,7 @@ export class KafkaCall {
     return this.access()?.withPermission(OPERATIONS[operation]).allowsSomething ?? true;
   }
 
-  /** The client, as the coordinator has to know it. */
+  /** Identifies the client to the group coordinator. */
   get client(): GroupClient {
     return { subject: this.subject, access: this.access() };
   }
@@ -189,7 +189,10 @@ export class KafkaCall {
     return (this.#barrier ??= this.topics.readBarrier(this.ending));
   }
 
-  /** Call it after a change, because the client may ask this server next. Resolves with false if it fails. */
+  /**
+   * Waits for a new read barrier, and resolves with false if it fails. Call it after a change, because the client may
+   * query this server next.
+   */
   catchUp(): Promise<boolean> {
     return this.topics.readBarrier(this.ending).then(
       () => true,
@@ -221,7 +224,7 @@ export class KafkaCall {
     return number === undefined ? NO_TOPIC_ID : this.topicIdOf(number);
   }
 
-  /** The same for the id that a topic has in the log. */
+  /** Like `topicId`, but from the topic's numeric id in the log. */
   topicIdOf(number: number): string {
     return this.#ids.of(number);
   }
@@ -247,7 +250,10 @@ export function isAllowed(access: CallAccess | undefined, topic: string): boolea
   return access?.refusal(topic) === undefined;
 }
 
-/** The error code for the epoch that a client knows of a partition; −1 if it knows none. */
+/**
+ * Compares the client's leader epoch with the term, and returns the error code. `known` is −1 if the client has no
+ * epoch.
+ */
 export function epochError(known: number, term: number): number {
   if (known === -1 || known === term) return KAFKA_ERROR.none;
   return known < term ? KAFKA_ERROR.fencedLeaderEpoch : KAFKA_ERROR.unknownLeaderEpoch;

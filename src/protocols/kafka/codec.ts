@@ -194,7 +194,7 @@ function arrayCodec(
           written = 0;
           yield;
         }
-        // The elements of its own arrays count too: a topic can have a thousand partitions.
+        // Elements of nested arrays count too: a topic can have a thousand partitions.
         const before = writer.elements;
         element.write(writer, one);
         written += 1 + writer.elements - before;

@@ -56,13 +56,13 @@ interface KafkaExchange {
   readonly header: RequestHeader | undefined;
   readonly handler: Handler;
   readonly memory: RequestMemory;
-  /** `waiting`: for earlier requests. `queued`: for room. */
+  /** A `waiting` request waits for earlier requests, and a `queued` request waits for memory. */
   state: "waiting" | "queued" | "running" | "done";
-  /** Undefined: the client wants none. */
+  /** Undefined if the client expects no response. */
   answer: Buffer[] | undefined;
 }
 
-/** The work of a request has begun, or needs room first. */
+/** Either processing has begun, or the request must first wait for `workBytes` of memory. */
 type Attempt =
   | { readonly hasRoom: true; readonly answer: Promise<WriteAnswer | undefined> }
   | { readonly hasRoom: false; readonly workBytes: number };
@@ -98,7 +98,10 @@ export class KafkaConnection {
   /** The bytes of unanswered requests. */
   #bytes = 0;
   #timeoutMs: number = limits.kafkaIdleMs;
-  /** The bytes that were received and sent at the last progress, and the time in the way of others since. */
+  /**
+   * The total bytes received and sent when the connection last made progress, and how long it has since been stalled
+   * while holding memory that other requests wait for.
+   */
   #progress = { bytes: 0, stalledMs: 0 };
   #clientId = "";
   readonly #clientHost: string;
@@ -217,7 +220,7 @@ export class KafkaConnection {
     else socket.end();
   }
 
-  /** Proceeds after the requests that end at the same time, so that the answers of one fsync share a write. */
+  /** Defers `#proceed` to the next tick, so that the responses of one fsync share a socket write. */
   #proceedSoon(): void {
     if (this.#willProceed) return;
     this.#willProceed = true;
@@ -228,14 +231,17 @@ export class KafkaConnection {
   }
 
   get #mayRead(): boolean {
-    // A server that closes drops what it reads, but must see the client's end behind it.
+    // During shutdown the server discards incoming data, but must keep reading to see the client's FIN.
     if (this.#ending.signal.aborted) return true;
     if (this.#login.hasFailed) return false;
     if (this.#arriving !== undefined) return this.#arriving.mayArrive && !this.#frames.hasMessage;
     return this.#frames.bytes < Frames.LENGTH_BYTES + this.#aheadBytes;
   }
 
-  /** What is read without room. A client cannot hold room for a request before it has authenticated. */
+  /**
+   * The bytes that are read without a memory allocation. Before authentication this covers the largest allowed request,
+   * so that an unauthenticated client cannot hold an allocation for an incomplete request.
+   */
   get #aheadBytes(): number {
     return this.#login.isOpen ? limits.kafkaReadAheadBytes : limits.kafkaLoginBytesMax;
   }
@@ -306,7 +312,10 @@ export class KafkaConnection {
     return true;
   }
 
-  /** The meter would close the connection too, but only after the request had taken all memory from the others. */
+  /**
+   * Rejects a request that exceeds the meter's whole limit. The meter would close the connection too, but only after
+   * the request had taken all memory from other requests.
+   */
   #checkFits(length: number): void {
     const { bytesMax } = this.#options.memory.meter;
     if (length <= bytesMax) return;
@@ -373,7 +382,7 @@ export class KafkaConnection {
       void this.#run(last);
       return true;
     }
-    // Clients begin with the newest version that they know, and choose another by this answer.
+    // Clients begin with the newest version that they know, and pick a supported one from this response.
     const writer = newFrame();
     const { apiKey, correlationId } = header;
     encodeResponseHeader(writer, { apiKey, apiVersion: 0, correlationId });
@@ -422,7 +431,7 @@ export class KafkaConnection {
     if (this.#exchanges.length > 1) this.#proceedSoon();
     else this.#proceed();
     this.#countForSubject();
-    // The client needs time to read why.
+    // Give the client time to read the authentication error.
     if (this.#login.hasFailed) {
       setTimeout(() => this.#socket.destroy(), baseLimits.loginFailedMs);
     }
@@ -432,7 +441,7 @@ export class KafkaConnection {
     exchange.state = "running";
     const { errorCode, authBytes } = await this.#login.authenticate(exchange.frame);
     if (errorCode !== KAFKA_ERROR.none) return undefined;
-    // Bytes after their length are a frame.
+    // Length-prefixed bytes have the same encoding as a frame.
     const writer = new WireWriter();
     writer.bytes(authBytes, false);
     return writer.finish();
@@ -475,7 +484,7 @@ export class KafkaConnection {
     const reader = new WireReader(exchange.frame);
     decodeRequestHeader(reader);
     const request = handler.decode(reader, header.apiVersion);
-    // This turn has had its long step.
+    // Decoding was a long step. Queue an empty step, so that other large requests wait for a later turn.
     if (reader.elements >= limits.kafkaElementsPerTurn) void ownTurn(this.#account.subject);
     const { workBytes } = request;
     if (!memory.tryToWork(workBytes)) return { hasRoom: false, workBytes };
@@ -496,7 +505,10 @@ export class KafkaConnection {
     return { hasRoom: true, answer };
   }
 
-  /** Other requests wait for room: answers a fetch early, and closes the connection if it stalls. */
+  /**
+   * Called while requests wait for memory. Drops read-ahead, completes a waiting fetch early, and closes the connection
+   * if it stalls.
+   */
   #giveWay(): void {
     const { ahead, fetchSession } = this.#state;
     ahead.clear();
@@ -519,14 +531,14 @@ export class KafkaConnection {
       return;
     }
     if (!this.#outbox.isInTheWay && this.#arriving?.isInTheWay !== true) return;
-    // Checks are counted, and not the time, so that a pause of the server does not count.
+    // Count checks instead of elapsed time, so that a server pause is not blamed on the client.
     this.#progress.stalledMs += limits.kafkaCrowdedCheckMs;
     if (this.#progress.stalledMs < (isUnread ? limits.kafkaUnreadMs : limits.kafkaUnsentMs)) return;
     const what = isUnread ? "read its answers" : "send the rest of its request";
     this.#refuse(`the client does not ${what}, and other requests wait for the memory`);
   }
 
-  /** A request whose work has begun returns its memory when that ends. */
+  /** Releases the connection's memory. A running request keeps its memory until it finishes. */
   #releaseMemory(): void {
     this.#arriving?.end();
     this.#outbox.close();
@@ -554,7 +566,7 @@ export class KafkaConnection {
   }
 
   #timedOut(): void {
-    // A request for new records may wait, but a client that reads must have taken its answers.
+    // A fetch may wait for records without any traffic, but only if the client has read all earlier responses.
     const isBusy = this.#exchanges.length > 0 || this.#arriving?.mayArrive === false;
     if (isBusy && this.#socket.writableLength === 0) return;
     if (this.#awaitsRest) this.#refuse("the rest of a request did not arrive in time");

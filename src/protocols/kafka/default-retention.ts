@@ -1,7 +1,7 @@
 /**
- * The retention of a topic for which a Kafka client states none. The server's default is copied into the
- * topic, so that a changed flag deletes nothing. A note marks the copy, because tools remove each setting
- * of a topic that their own file lacks.
+ * The retention of a topic for which a Kafka client specifies none. The server's default is copied into the topic's
+ * settings, so that changing the flag later deletes no records. A note (a hidden setting) marks the value as inherited,
+ * because tools remove every topic setting that their own configuration lacks.
  */
 import { allowsDeletion, KAFKA_NOTE, keepsUnfinished, RETENTION_UNFINISHED } from "#base";
 import type { TopicSettings } from "#base";
@@ -11,12 +11,15 @@ const RETENTION = ["retention.ms", "retention.bytes"] as const;
 /** The settings that a request gives a topic. Null removes one. */
 export type GivenSettings = Readonly<Record<string, string | null>>;
 
-/** The note repeats the value, so it no longer counts when another port changes the setting. */
+/**
+ * The name of the note for a setting. The note stores the inherited value, so it stops matching when the setting is
+ * changed through another protocol.
+ */
 function noteOf(name: string): string {
   return `${KAFKA_NOTE}default.${name}`;
 }
 
-/** Whether the topic has a setting that no client has asked for. */
+/** Whether a setting was copied from the server's default, and not set by a client. */
 export function isInherited(settings: TopicSettings, name: string): boolean {
   return settings[name] !== undefined && settings[noteOf(name)] === settings[name];
 }
@@ -34,7 +37,7 @@ export function inheritedSettings(
 }
 
 export interface RetentionChange {
-  /** They replace those of the request. */
+  /** Overrides for the settings in the request. */
   readonly settings: GivenSettings;
   /** The settings that were reset, and keep their value. */
   readonly kept: readonly string[];

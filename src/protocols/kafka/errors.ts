@@ -90,7 +90,7 @@ const OF_DATA: Partial<Record<ErrorCode, number>> = {
   RESOURCE_EXHAUSTED: KAFKA_ERROR.requestTimedOut,
   TOO_MANY_IN_FLIGHT: KAFKA_ERROR.requestTimedOut,
   STORAGE_FAILED: KAFKA_ERROR.storageError,
-  // The Java consumer would ask for ever after `storageError`.
+  // The Java consumer would retry forever after `storageError`.
   DATA_LOSS: KAFKA_ERROR.corruptMessage,
   PERMISSION_DENIED: KAFKA_ERROR.topicDenied,
 };
@@ -132,8 +132,8 @@ const OF_COORDINATOR: Partial<Record<ErrorCode, number>> = {
 };
 
 /**
- * The code for an error of a request to the coordinator of transactions. If the outcome is unknown, it is
- * one after which clients repeat the request.
+ * The Kafka error code for a failed request to the transaction coordinator. An unknown outcome gets a code that clients
+ * retry.
  */
 export function coordinatorErrorOf(error: ProglogError): number {
   const refusal = transactionRefusalOf(error);
@@ -151,7 +151,10 @@ const OF_ADMINISTRATION: Partial<Record<ErrorCode, number>> = {
   NOT_LEADER: KAFKA_ERROR.notController,
 };
 
-/** The code for an error of a change. Some errors of ours are several of Kafka's, and name theirs. */
+/**
+ * The Kafka error code for a failed admin request. Where one proglog code covers several Kafka codes, the error
+ * specifies its code in `details.kafka`.
+ */
 export function adminErrorOf(error: ProglogError): number {
   const { kafka } = error.details;
   return kafka === undefined

@@ -11,7 +11,7 @@ export class Frames {
   /** The memory for the whole first message while it arrives. Its filled part is the only chunk. */
   #whole: Buffer | undefined;
 
-  /** Whether a message has begun and is not complete. */
+  /** Whether any bytes are buffered that `next` has not returned, even if they form a complete message. */
   get isPartial(): boolean {
     return this.#received > 0;
   }

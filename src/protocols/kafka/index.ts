@@ -35,7 +35,7 @@ export type {
 export type { Authentication } from "./login.ts";
 export { KafkaServer } from "./kafka-server.ts";
 
-/** Whether a connection is of a Kafka client: it begins with the length of a request. */
+/** Detects a Kafka client from the first bytes of a connection, which must be a valid request length. */
 export function sniffKafka(bytes: Uint8Array): "yes" | "no" | "maybe" {
   if (bytes.length < 4)
     return (bytes[0] ?? 0) <= limits.kafkaRequestBytesMax >>> 24 ? "maybe" : "no";

@@ -18,7 +18,7 @@ export interface KafkaServerOptions extends KafkaServices {
   readonly calls: CallObserver;
   /** The memory for requests. Default: that of the process. */
   readonly memory?: KafkaMemory | undefined;
-  /** For its clients, its `addressOf` replaces that of the services. */
+  /** The port for external clients. On its connections, `external.addressOf` replaces `KafkaServices.addressOf`. */
   readonly external?: ExternalPort<HostPort> | undefined;
 }
 
@@ -38,9 +38,10 @@ export class KafkaServer {
   }
 
   /**
-   * A producer may have abandoned one of them, and continued with another leader. A delayed EndTxn on it
-   * would end the producer's next transaction (KAFKA-17754). Closing them only at such a request would be
-   * too late for kafkajs, which does not repeat it.
+   * Closes the connections that predate this server's election. A producer may have abandoned such a connection and
+   * continued with another leader, and a delayed EndTxn on it would end the producer's next transaction (KAFKA-17754).
+   * Closing the connection only when an EndTxn arrives would be too late for kafkajs, which does not retry that
+   * request.
    */
   #closeOlderConnections(): void {
     if (!this.#options.transactions.hasIds) return;
@@ -86,7 +87,7 @@ export class KafkaServer {
     await Promise.all(closed);
   }
 
-  /** Clients connect again at once, so each cause is logged only once. */
+  /** Clients reconnect immediately, so each cause is logged only once. */
   #refused(reason: string, client: string): void {
     const { observer } = this.#options;
     observer.count("kafka_connections_refused_total");

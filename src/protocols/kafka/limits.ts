@@ -1,28 +1,36 @@
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** A request of Kafka's protocol. It is Kafka's default, up to which franz-go and sarama fill their requests. */
+/** The size of a Kafka request. This is Kafka's default, and franz-go and sarama fill their requests up to it. */
 export const kafkaRequestBytesMax: number = 100 * MiB;
-/** Its texts and numbers. Unlike batches, they take a multiple of their size when they are decoded. */
+/** The bytes of strings and numbers in one request. Unlike batches, they grow several times when decoded. */
 export const kafkaConvertedBytesMax: number = 32 * MiB;
-/** Requests of a connection without an answer. Beyond it, or beyond the size of one request, the server reads no more. */
+/**
+ * In-flight requests per connection. The server stops reading at this limit, or when the in-flight requests together
+ * exceed `kafkaRequestBytesMax`.
+ */
 export const kafkaRequestsAheadMax = 64;
-/** Time without any data after which a connection is closed. Java's clients close it after 9 minutes themselves. */
+/** The idle timeout of a connection. Java clients close idle connections themselves after 9 minutes. */
 export const kafkaIdleMs = 660_000;
-/** Time without any data within a request. */
+/** A connection is closed if no data arrives for this long in the middle of a request. */
 export const kafkaRequestSilentMs = 30_000;
-/** The records in an answer, apart from its first batch. Clients ask for up to 50 MiB, and take less. */
+/**
+ * Record bytes in a Fetch response; only its first batch may exceed this. Clients ask for up to 50 MiB, but accept
+ * less.
+ */
 export const kafkaFetchBytesMax: number = 8 * MiB;
 /**
- * A fetch that has records begins no further read from the disk after this time. kafkajs sends no heartbeat during
- * a fetch, and the shortest session has 6 s.
+ * A fetch that already has records starts no further disk read after this time. kafkajs sends no heartbeats during a
+ * fetch, and the shortest session timeout is 6 s.
  */
 export const kafkaFetchReadsMs = 500;
-/** Partitions that the fetches of a connection are to begin with: one for each set of partitions that it asks for. */
+/**
+ * The size of `FetchSession.starts`. A connection needs one entry for each distinct set of partitions that it fetches.
+ */
 export const kafkaFetchStartsMax = 64;
-/** A read from the disk that finds aborted batches counts at least this much towards that limit. */
+/** A disk read that finds aborted batches counts as at least this many bytes towards `kafkaFetchBytesMax`. */
 export const kafkaAbortedReadBytesMin: number = 256 * KiB;
-/** Further reads of a partition that pass gaps in search of a record. */
+/** Extra reads of a partition to skip over gap batches and find the next visible record. */
 export const kafkaGapReadsMax = 16;
 /** Batches before a gap that are searched for a visible record, for `coverGapWithPreviousBatch`. */
 export const kafkaLookBackBatchesMax = 64;
@@ -31,11 +39,11 @@ export const kafkaRequestsFraction: number = 3 / 16;
 export const kafkaWorkFraction: number = 4 / 16;
 export const kafkaAnswersFraction: number = 4 / 16;
 export const kafkaReadsFraction: number = 2 / 16;
-/** The share of it for batches that are read ahead, which is used only while half of the limit is free. */
+/** The fraction of the meter's limit for read-ahead, which runs only while half of that limit is free. */
 export const kafkaAheadFraction: number = 1 / 16;
-/** The share of it for fetch sessions, which also grow only while half of the limit is free. */
+/** The fraction of the meter's limit for fetch sessions, which also grow only while half of that limit is free. */
 export const kafkaSessionsFraction: number = 2 / 16;
-/** Fetch sessions are evicted while less than this share is free. */
+/** Fetch sessions are evicted while less than this fraction of the meter's limit is free. */
 export const kafkaLowMemoryFraction: number = 4 / 16;
 /** A fetched partition with its subscription. Measured: 800 bytes while it is idle, and 1,100 in a running fetch. */
 export const kafkaSessionPartitionBytes: number = 1.25 * KiB;
@@ -48,42 +56,51 @@ export const kafkaKnownClientsMax = 4_096;
 export const kafkaKnownClientCharsMax = 512;
 /** Topic ids whose text is cached. Each takes about 300 bytes. */
 export const kafkaCachedUuidsMax = 10_000;
-/** What is read ahead for one connection. */
+/** The read-ahead limits of one connection. */
 export const kafkaAheadBytesMax: number = 2 * kafkaFetchBytesMax;
 export const kafkaAheadPartitionsMax = 64;
 /**
- * A response with less free space than this fraction of its size begins no further partition from the disk. With the
- * clients' defaults, that is the last of 8 MiB.
+ * A response whose free space is less than this fraction of its current size starts no disk read for another partition.
+ * With the clients' defaults, this applies to the last MiB of an 8 MiB response.
  */
 export const kafkaFetchSlackFraction: number = 1 / 7;
-/** A fetch session sorts this many new partitions of a request, without a pause. Further ones keep the client's order. */
+/**
+ * A fetch session sorts at most this many new partitions per request, because the sort does not yield to the event
+ * loop. Further partitions keep the client's order.
+ */
 export const kafkaSortedPartitionsMax = 4_096;
-/** These batches are checked in this interval, and dropped if the client has not come after so many checks. */
+/** Read-ahead batches are checked at this interval, and dropped if they are not fetched within this many checks. */
 export const kafkaAheadCheckMs = 250;
 export const kafkaAheadChecksMax = 8;
-/** A connection is read this far without room. A request up to this size needs none to arrive. */
+/** Bytes read from a socket without a memory allocation. Only larger requests need one before they are received. */
 export const kafkaReadAheadBytes: number = 16 * KiB;
 /** The memory of a request without elements. */
 export const kafkaRequestCostBytes: number = 2 * KiB;
-/** The memory of an element of a request, with its state and its answer; and that of a batch to append. */
+/** The estimated memory of one request element, including its state and its response, and of one batch to append. */
 export const kafkaElementBytes = 512;
 export const kafkaAppendBytes: number = 2 * KiB;
-/** While requests wait for room: the interval in which those that hold it are checked. */
+/** While requests wait for memory, the connections that hold memory are checked at this interval. */
 export const kafkaCrowdedCheckMs = 100;
-/** The age from which a fetch is then answered early. Java's clients wait as long, so it adds no load. */
+/**
+ * While requests wait for memory, a fetch that holds memory returns early once it is this old. Java clients wait
+ * equally long by default, so the early responses add no load.
+ */
 export const kafkaGiveWayMs = 500;
-/** A connection that holds memory is then closed unless it reads, or sends, this much in these times. */
+/**
+ * While requests wait for memory, a connection that holds memory is closed unless its client reads this many response
+ * bytes within `kafkaUnreadMs`, or sends this many bytes of an incomplete request within `kafkaUnsentMs`.
+ */
 export const kafkaProgressBytes: number = 256 * KiB;
 export const kafkaUnreadMs = 20_000;
 export const kafkaUnsentMs = 5_000;
-/** Produce requests share a timer, so one can time out this much late. */
+/** Produce requests share a timer, so a request can time out late by up to this much. */
 export const kafkaTimeoutLateMsMax = 100;
 /** FindCoordinator waits this long for a leader, which is enough for two elections, and checks at this interval. */
 export const kafkaLeaderWaitMsMax = 1_000;
 export const kafkaLeaderCheckMs = 50;
-/** The same for changes of topics, which librdkafka does not repeat. Clients wait for 30 s or more. */
+/** How long a topic change waits for a leader, because librdkafka does not retry it. Clients wait for 30 s or more. */
 export const kafkaChangeWaitMsMax = 10_000;
-/** The longest time that a request for new records waits. */
+/** The longest time that a fetch waits for new records. Also the timeout of a Produce request that states none. */
 export const kafkaWaitMsMax = 60_000;
 /** Different causes of closed connections that are logged; each is logged once. */
 export const kafkaRefusalsLoggedMax = 100;
@@ -92,11 +109,11 @@ export const kafkaReservedNamesLoggedMax = 100;
 /** The size of the requests of a Kafka client until it has authenticated. */
 export const kafkaLoginBytesMax: number = 64 * KiB;
 
-/** Partitions to which idempotent producers write over one connection, with batches in flight or refused. */
+/** Pairs of idempotent producer and partition that a connection tracks, each with in-flight or rejected batches. */
 export const kafkaProducersMax = 10_000;
-/** Elements of an answer that are encoded in one turn of the event loop. */
+/** Elements of a request or response that are processed in one turn of the event loop. */
 export const kafkaElementsPerTurn = 1_000;
-/** The partitions, and the topics, in one answer to DescribeTopicPartitions; Kafka's default. */
+/** The limit for both the partitions and the topics in one DescribeTopicPartitions response; Kafka's default. */
 export const kafkaPagePartitionsMax = 2_000;
-/** A modern group with more memory than this is described in a turn of its own. */
+/** A KIP-848 group that uses more memory than this is described in its own event loop turn. */
 export const kafkaLargeGroupBytes: number = 16 * 1024;

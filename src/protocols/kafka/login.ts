@@ -12,7 +12,9 @@ import type { SASL_AUTHENTICATE, SASL_HANDSHAKE } from "./messages/index.ts";
 export interface SaslExchange {
   /** The user that the client claims to be. */
   readonly claimed: string;
-  /** The answer, and the user after the last message. Rejects with the reason for the log. */
+  /**
+   * Returns the response, and after the last message also the user. Rejects with a reason that is meant for the log.
+   */
   next(message: Uint8Array): Promise<{
     readonly answer: Uint8Array;
     readonly user?: string | undefined;
@@ -59,7 +61,7 @@ export class KafkaLogin {
   #caller: Caller | undefined;
   #exchange: SaslExchange | undefined;
   #state: "open" | "needed" | "begun" | "failed";
-  /** Since version 0 of SaslHandshake, messages have no header (KIP-152). */
+  /** After a version 0 SaslHandshake, the SASL messages have no Kafka header (KIP-152). */
   #isBare = false;
 
   constructor(socket: Socket, options: LoginOptions) {
@@ -85,7 +87,7 @@ export class KafkaLogin {
     return this.#state === "failed";
   }
 
-  /** The next message is one of the mechanism, without a header. */
+  /** The next message is a raw SASL token, without a Kafka header. */
   get isBare(): boolean {
     return this.#isBare && this.#state === "begun";
   }

@@ -5,7 +5,7 @@ import * as serviceLimits from "../../server/service/limits.ts";
 
 /** The share of a pool that is the reserve. */
 const RESERVE_FRACTION = 1 / 3;
-/** The share of the free bytes that one allocation may take of the reserve, or take without need. */
+/** The fraction of the free bytes that one allocation may take from the reserve, or for optional growth. */
 const FREE_FRACTION = 1 / 4;
 /** Waiting allocations have a queue for each power of two. */
 const SIZE_CLASSES = 33;
@@ -19,10 +19,10 @@ interface Part {
 /**
  * Memory that requests allocate before they use it, and wait for if it is taken.
  *
- * - The main part serves waiting allocations round robin: one of each size class, and in a class one of each
- *   subject. No allocation passes the next one, so a large one cannot starve.
- * - An allocation that would have to wait may take a quarter of what is left of the reserve. So allocations of one
- *   size never use it up, and smaller ones are still served at once.
+ * - The main part serves waiting allocations round robin: one of each size class, and in a class one of each subject.
+ *   No allocation overtakes the one that is next in line, so a large allocation cannot starve.
+ * - An allocation that would have to wait may take a quarter of what is left of the reserve. So allocations of one size
+ *   never use it up, and smaller ones are still served immediately.
  * - An allocation that is larger than half of the main part waits until half is free, and may then exceed it.
  */
 export class Pool {
@@ -82,7 +82,7 @@ export class Pool {
     });
   }
 
-  /** The size to which an allocation may grow now, if it can also do with less. */
+  /** The size to which an allocation may grow now. For optional growth, where the caller can also use less. */
   allowance(allocation: Allocation): number {
     const part = this.#partOf(allocation);
     if (part === this.#main && this.isCrowded) return allocation.bytes;
@@ -158,7 +158,7 @@ export class Pool {
     return hasMore && !this.isCrowded ? main : reserve;
   }
 
-  /** The other ports share the meter. Whatever they hold, one allocation at a time is served. */
+  /** Other protocols share the meter. However much they hold, an empty main part always admits one allocation. */
   #fitsMain(bytes: number): boolean {
     const { bytes: taken, bytesMax } = this.#main;
     const needed = Math.min(bytes, bytesMax / 2);

@@ -6,21 +6,21 @@ import type { RequestMemory } from "./request-memory.ts";
 
 interface Answer {
   readonly chunks: Buffer[];
-  /** The first chunk that the socket does not have. */
+  /** The index of the first chunk that is not yet written to the socket. */
   next: number;
   readonly memory: RequestMemory;
-  /** They are freed when the response is sent. */
+  /** The buffers to free once the response is sent. */
   readonly buffers: readonly ArrayBufferLike[];
 }
 
 /**
- * The answers of a connection until they are sent. The socket gets `limits.kafkaProgressBytes` at a time:
- * it reports only the end of a write, so a client that reads a large one slowly would seem not to read.
+ * Holds a connection's responses until they are sent. Writes at most `limits.kafkaProgressBytes` at a time, because the
+ * socket reports only completed writes: a client that reads a large response slowly would appear stalled.
  */
 export class AnswerOutbox {
   readonly #socket: Writable;
   readonly #onEmpty: () => void;
-  /** Answers of which the socket does not have all bytes. */
+  /** Responses that are not yet completely written to the socket. */
   readonly #queued = new Deque<Answer>();
   /** The memory of all answers that are not sent, in their order. */
   readonly #unsent = new Deque<RequestMemory>();
@@ -39,7 +39,7 @@ export class AnswerOutbox {
     return this.#queued.length > 0 || this.#socket.writableLength > 0;
   }
 
-  /** Whether other requests wait for room that unsent answers hold. */
+  /** Whether other requests wait for memory that unsent responses hold. */
   get isInTheWay(): boolean {
     for (const memory of this.#unsent) if (memory.isInTheWay) return true;
     return false;
@@ -47,7 +47,7 @@ export class AnswerOutbox {
 
   /** Call `flush` afterwards. The memory is released when the answer is sent. */
   add(chunks: Buffer[], memory: RequestMemory): void {
-    // Other streams can keep a chunk after its callback.
+    // Free buffers only for a real socket: other streams can keep a chunk after its write callback.
     const buffers = chunks.length > 1 && this.#socket instanceof Socket ? handedOverIn(chunks) : [];
     this.#queued.push({ chunks, next: 0, memory, buffers });
     this.#unsent.push(memory);
@@ -85,7 +85,7 @@ export class AnswerOutbox {
   #sent(bytes: number, ended: Answer | undefined, error?: Error | null): void {
     this.sentBytes += bytes;
     if (ended !== undefined) this.#unsent.shift()?.end();
-    // After an error, the operating system may still have the write.
+    // After an error, the operating system may still be using the buffers.
     if (!error && !this.#socket.destroyed) ended?.buffers.forEach(freeBuffer);
     this.flush();
     if (!this.#wasBehind || this.isBehind) return;

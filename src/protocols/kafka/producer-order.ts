@@ -15,8 +15,8 @@ export interface BatchOrder {
   /** Undefined for a producer without an id. */
   readonly stream: AppendStream | undefined;
   /**
-   * An earlier batch was refused with this error, and was not sent again over this connection. The log may
-   * accept the batch only if it has the one before it, which another leader can have stored.
+   * An earlier batch was rejected with this error, and was not resent on this connection. The log may accept the
+   * current batch only if it has the preceding batch, which another leader may have stored.
    */
   readonly refusal: ProglogError | undefined;
 }
@@ -26,10 +26,10 @@ const SEQUENCE_MASK = 0x7fff_ffff;
 const HALF_OF_SEQUENCES = 0x4000_0000;
 
 /**
- * Keeps the order of the batches that idempotent producers send over one connection. The log accepts
- * any sequence from a producer that it does not know in a partition. If the first of several batches
- * in flight is refused for a moment, the next ones must therefore be refused too, until the client sends
- * the first one again: otherwise the log would take it for an old one.
+ * Keeps the order of the batches that idempotent producers send over one connection. The log accepts any sequence from
+ * a producer that it does not know in a partition. If the first of several batches in flight is rejected with a
+ * transient error, the following batches must therefore be rejected too, until the client resends the first. Otherwise
+ * the log would mistake the resent batch for an old one.
  */
 export class ProducerOrder {
   readonly #rows = new Map<string, Row>();
@@ -65,7 +65,7 @@ export class ProducerOrder {
     row.inFlight -= 1;
     if (error !== undefined) {
       row.refused ??= { sequence: header.baseSequence, error };
-      // After an invalid record, the log refuses the later batches itself. Earlier ones may still wait in it.
+      // After an invalid record, the log rejects later batches itself. Earlier batches may still be queued in the log.
       if (!isRefusedRecord(error)) row.stream.failed ??= error;
       return;
     }
@@ -81,7 +81,7 @@ export class ProducerOrder {
   }
 }
 
-/** The check against a schema has refused the record at `details.position`: it does not fit, or is too costly. */
+/** Whether schema validation rejected the record at `details.position`, as invalid or as too costly to check. */
 export function isRefusedRecord({ retryable, details }: ProglogError): boolean {
   return !retryable && details["part"] !== undefined;
 }
@@ -89,8 +89,8 @@ export function isRefusedRecord({ retryable, details }: ProglogError): boolean {
 const answeredInvalid = new WeakSet<ProglogError>();
 
 /**
- * Batches behind one with an invalid record get the same error from the log, for which clients would drop
- * them. Kafka reports a gap in their sequences, after which clients send them again.
+ * Reports an invalid record only for its own batch. The log fails the following batches with the same error, which
+ * would make clients drop them. As in Kafka, they get a sequence gap instead, so that clients resend them.
  */
 export function blamedOnce(error: ProglogError): ProglogError {
   if (!isRefusedRecord(error)) return error;

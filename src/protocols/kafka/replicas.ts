@@ -10,7 +10,9 @@ import type { Brokers } from "./brokers.ts";
 /** The factors of the partitions from 0 on, such as `3,3,2`. The last one also applies to all later partitions. */
 const FACTORS = `${KAFKA_NOTE}replicas`;
 
-/** Other ports can store any text under that name, and answers grow with the factor. */
+/**
+ * Limits factors to two digits: other protocols can store any text in this setting, and responses grow with the factor.
+ */
 const FACTORS_PATTERN = /^[1-9]\d?(?:,[1-9]\d?)*$/;
 
 /** The factor of each partition of a topic. If no client has stated one, it is the number of voters. */

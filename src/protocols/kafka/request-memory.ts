@@ -8,12 +8,12 @@
  * 3. `answers`: what the size of the request does not show, such as records, or the partitions of a topic.
  * 4. `reads`: the buffers of one read from the disk.
  *
- * A request waits only for a pool after those of which it holds bytes, so there is no deadlock. Two
- * kinds of holders depend on their client, and give way while others wait: fetches that wait for records
+ * A request waits only for a pool that comes later in this list than every pool in which it holds bytes, so there is no
+ * deadlock. Two kinds of holders depend on their client, and give way while others wait: fetches that wait for records
  * are answered early, and connections that neither read nor send are closed.
  *
- * The batches of a Produce request also wait for room in the log (`append-queue.ts`). Only appends hold that
- * room, and they wait for none of these pools.
+ * The batches of a Produce request also wait for capacity in the log (`append-queue.ts`). Only appends hold that
+ * capacity, and they wait for none of these pools.
  *
  * Fetch sessions and batches that are read ahead (`fetch/`) belong to no request, and use memory that is spare.
  */
@@ -73,13 +73,13 @@ export class KafkaMemory {
     );
   }
 
-  /** Whether so many more bytes may be read ahead. */
+  /** Whether `bytes` more bytes may be read ahead. */
   maySpare(bytes: number): boolean {
     if (this.#isCrowded || !this.#leavesHalfFree(bytes)) return false;
     return this.aheadBytes + bytes <= limits.kafkaAheadFraction * this.meter.bytesMax;
   }
 
-  /** Evicts idle sessions until those of a subject may grow by `bytes`. Returns whether they may. */
+  /** Evicts idle sessions until the subject's sessions may grow by `bytes`. Returns whether they may. */
   makeRoomForSession(subject: string, bytes: number): boolean {
     const fits = (): boolean => this.#leavesHalfFree(bytes) && this.sessions.admits(subject, bytes);
     if (!fits() && !this.#fitsWithoutIdleSessions(subject, bytes)) return false;
@@ -134,7 +134,7 @@ export class KafkaMemory {
   #check(): void {
     this.#timer = undefined;
     const pools = [this.requests, this.work, this.answers, this.reads];
-    // The pools do not hear when other ports return memory to the meter.
+    // The pools are not notified when other ports return memory to the meter.
     for (const pool of pools) pool.admit();
     if (!this.#isCrowded) return;
     for (const listener of this.#watchers) listener();
@@ -149,7 +149,7 @@ export function processKafkaMemory(): KafkaMemory {
   return (shared ??= new KafkaMemory(processMeter()));
 }
 
-/** What one request holds of the memory. The account of its connection is charged the same. */
+/** The memory that one request holds in the pools. The same amount is charged to its connection's account. */
 export class RequestMemory {
   readonly #memory: KafkaMemory;
   readonly #account: Account;
@@ -164,7 +164,10 @@ export class RequestMemory {
   #isCancelled = false;
   /** When the request arrived, by `performance.now()`. */
   arrivedAtMs = 0;
-  /** Set by a request that waits for something else than room, and can be answered at any time. */
+  /**
+   * Completes the request early. Set by a request that waits for something other than memory, and can respond at any
+   * time.
+   */
   giveWay: (() => void) | undefined;
 
   constructor(memory: KafkaMemory, account: Account) {
@@ -172,7 +175,7 @@ export class RequestMemory {
     this.#account = account;
   }
 
-  /** Whether other requests wait for a pool of which this one holds bytes. */
+  /** Whether other requests wait for a pool in which this request holds bytes. */
   get isInTheWay(): boolean {
     const { requests, work, answers } = this.#memory;
     return (
@@ -187,7 +190,10 @@ export class RequestMemory {
     return this.#request.bytes > 0;
   }
 
-  /** Allocates the bytes of a request that is still to arrive. `onRoom` follows if it had to wait. */
+  /**
+   * Allocates memory for a request that has not fully arrived. If the allocation must wait, calls `onRoom` once it is
+   * granted.
+   */
   expect(bytes: number, onRoom: () => void): void {
     const { requests } = this.#memory;
     if (requests.tryTake(this.#request, bytes)) return;
@@ -215,7 +221,10 @@ export class RequestMemory {
     return this.#wait(this.#memory.work, this.#work, bytes + this.#unallocatedBytes);
   }
 
-  /** Allocates the first bytes for the answer, if it need not wait. True also if it has some already. */
+  /**
+   * Tries to allocate the response's first bytes without waiting. Also returns true if the response already has an
+   * allocation.
+   */
   tryToAnswer(bytes: number): boolean {
     if (this.#answer.bytes > 0) return true;
     const isGranted = this.#memory.answers.tryTake(this.#answer, bytes);
@@ -223,7 +232,7 @@ export class RequestMemory {
     return isGranted;
   }
 
-  /** The same, but it waits. Rejects if the connection is closed before. */
+  /** Like `tryToAnswer`, but waits for the memory. Rejects if the connection closes first. */
   async waitToAnswer(bytes: number): Promise<void> {
     if (!this.tryToAnswer(bytes)) await this.#wait(this.#memory.answers, this.#answer, bytes);
   }
@@ -240,8 +249,8 @@ export class RequestMemory {
   }
 
   /**
-   * Runs a read of about `bytes` from the disk when there is room for it. It can return a whole batch
-   * whatever it was asked for. The reads of one request run one after the other.
+   * Runs a disk read of about `bytes` once there is memory for it. A read can return a whole batch even if that exceeds
+   * `bytes`. The reads of one request run sequentially.
    */
   reading<T>(
     log: Pick<PartitionReader, "topicId">,
@@ -261,12 +270,12 @@ export class RequestMemory {
       }
     };
     const result = this.#lastRead?.then(run) ?? run();
-    // Without the result, which would stay in memory.
+    // Drop the result, which the stored promise would otherwise keep in memory.
     this.#lastRead = result.then(ignore, ignore);
     return result;
   }
 
-  /** Only the encoded answer is left, which keeps its memory until `end`. */
+  /** Releases everything except the encoded response, which keeps its memory until `end`. */
   answered(bytes: number): void {
     const { requests, work, answers } = this.#memory;
     this.#frameBytes = 0;
@@ -279,7 +288,7 @@ export class RequestMemory {
     this.#unsentBytes = bytes;
   }
 
-  /** Returns all bytes. */
+  /** Releases all memory of the request. */
   end(): void {
     this.answered(0);
   }

@@ -7,7 +7,7 @@ export interface Codec<Value = unknown> {
   readonly bytesMin: number;
   read(reader: WireReader): Value;
   write(writer: WireWriter, value: Value): void;
-  /** The same for a value that may be large, in steps between which other work can run. */
+  /** Like `write`, for a value that may be large: yields between steps, so that other work can run. */
   writeInSteps?(writer: WireWriter, value: Value): Generator<void, void>;
 }
 

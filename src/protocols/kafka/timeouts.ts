@@ -2,7 +2,7 @@ import { setMaxListeners } from "node:events";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
-/** The share of its timeout by which a request may time out late. */
+/** How late a request may time out, as a fraction of its timeout. */
 const LATE_FRACTION = 1 / 16;
 
 /** The signal of the requests that time out together. */
@@ -34,14 +34,16 @@ export class Timeout {
     return true;
   }
 
-  /** A request is answered. */
+  /** Removes a request that has completed. */
   leave(): void {
     this.#requests -= 1;
     if (this.#requests === 0) clearTimeout(this.#timer);
   }
 }
 
-/** The timeouts of a connection's requests. A signal for each would be among their largest costs. */
+/**
+ * Shares timeout signals among a connection's requests. A signal per request would be one of a request's largest costs.
+ */
 export class Timeouts {
   #newest: Timeout | undefined;
 

@@ -15,7 +15,7 @@ type TypeName = keyof typeof TYPE;
 
 interface TopicConfig {
   readonly type: number;
-  /** What a topic has that does not set it. */
+  /** The default value. */
   readonly value: string;
   /** What is wrong with a value; undefined if nothing is. */
   readonly problem: (value: string) => string | undefined;
@@ -47,7 +47,7 @@ function config(type: TypeName, value: string | number | bigint | boolean): Topi
   return { type: TYPE[type], value: String(value), problem };
 }
 
-/** Switches something on that this server does not have. */
+/** A flag for a feature that this server lacks. Only `false` is accepted. */
 function missing(reason: string): TopicConfig {
   const problem = (value: string): string | undefined =>
     /^false$/i.test(value) ? undefined : reason;
@@ -101,7 +101,7 @@ const LEGACY: ReadonlyMap<string, TopicConfig> = new Map([
 ]);
 
 /**
- * Settings without a default in the list: ours, and Kafka's for tests with small segments.
+ * Settings that are not listed with a default: proglog's own, and the one that Kafka has for tests with small segments.
  */
 const UNLISTED: ReadonlySet<string> = new Set([
   COMPACTION_ENABLED,
@@ -113,8 +113,8 @@ const UNLISTED: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * The settings that a topic has, as Kafka's clients know them. Tools compare them with their own, and
- * replace them all, so they never see those that the server adds.
+ * The names of a topic's settings that Kafka clients may see. Tools compare the settings with their own configuration
+ * and replace them all, so the settings that the server adds are hidden.
  */
 export function visibleNames(settings: TopicSettings): string[] {
   return Object.keys(settings).filter((name) => name !== COMPACTION_ENABLED && !isNote(name));
@@ -158,8 +158,8 @@ export function configProblem(
 }
 
 /**
- * A majority of the replicas that are shown. Tools report a partition with fewer as unavailable. An append
- * always needs a majority of the voters, whatever a topic says.
+ * The default `min.insync.replicas`: a majority of the replicas that clients see. Tools report a partition with fewer
+ * in-sync replicas as unavailable. An append always needs a majority of the voters, whatever a topic says.
  */
 export function inSyncMin(settings: TopicSettings, votersCount: number): string {
   return String(Math.floor(Math.min(votersCount, ...statedFactors(settings)) / 2) + 1);

@@ -22,7 +22,9 @@ const NO_PRODUCER = { id: 0, epoch: 0 };
 const CRC_AT = BATCH_CRC_START - 4;
 const LAST_OFFSET_DELTA_AT = 23;
 const OFFSET_DELTA_MAX = 2 ** 31 - 1;
-/** In a marker's record, it follows the length, the attributes and the timestamp delta, of one byte each. */
+/**
+ * In a marker's record, the offset delta follows the length, the attributes and the timestamp delta, of one byte each.
+ */
 const MARKER_OFFSET_DELTA_AT = BATCH_OVERHEAD_BYTES + 3;
 const ZIGZAG_MINUS_ONE = 1;
 
@@ -34,7 +36,10 @@ export function gapCoverFor(client: KafkaClientTraits, isolation: Isolation): Ga
   return WORKAROUNDS.coverGapWithPreviousBatch(client, isolation) ? "previous batch" : "marker";
 }
 
-/** Reads on from gap batches to the next records. Ends with a record, unless it reaches `end` or its limit. */
+/**
+ * Reads past gap batches until it finds records. The result ends with a record batch, unless the search reaches `end`
+ * or `kafkaGapReadsMax`.
+ */
 export async function pastGaps(
   first: readonly Uint8Array[],
   end: number,

@@ -28,7 +28,7 @@ import {
 import type { ReadAhead } from "./read-ahead.ts";
 import type { PartitionResponse, WatchedPartition } from "./watched-partitions.ts";
 
-/** An array can have several batches: see `PartitionReader.read`. */
+/** Each `Uint8Array` can hold several batches: see `PartitionReader.read`. */
 export type Batches = readonly Uint8Array[];
 
 const NONE: readonly never[] = [];
@@ -70,10 +70,13 @@ export class PartitionRead {
   errorCode: number;
   /** About how much aborted data the last call of `next` has read from the disk. */
   skippedBytes = 0;
-  /** The next batches must be fetched first. */
+  /** Set if the next batches must first be downloaded from the archive. */
   cold: ColdRead | undefined;
   #fetches = 0;
-  /** Unlike `errorCode`, it does not end the wait, because the client would ask again at once. */
+  /**
+   * The error of a failed download. Unlike `errorCode`, it does not end the fetch's wait, because the client would
+   * retry immediately.
+   */
   archiveErrorCode: number = KAFKA_ERROR.none;
 
   constructor(partition: WatchedPartition, errorCode: number, context: ReadContext) {
@@ -93,17 +96,17 @@ export class PartitionRead {
     return this.#log;
   }
 
-  /** Whether it has records, and the answer has none of them. */
+  /** Whether the partition has records for the client, but none of them is in the response. */
   get isLeftOut(): boolean {
     return this.#bytes === 0 && (this.#isAtLimit || this.hasMore);
   }
 
-  /** Whether the response has batches of it from the disk. */
+  /** Whether the response has batches of this partition that were read from the disk. */
   get isFromDisk(): boolean {
     return this.#isFromDisk && this.#bytes > 0;
   }
 
-  /** Whether it has no batches yet, and its next ones are not in the log's memory. */
+  /** Whether the response has no batches of this partition yet, and the next batches are not in the log's memory. */
   get needsDisk(): boolean {
     if (this.#bytes > 0 || !this.hasMore || this.#ends === undefined) return false;
     return this.#log?.readCached(this.#next, 1, this.#context.isolation) === undefined;
@@ -113,7 +116,7 @@ export class PartitionRead {
     return this.#batches;
   }
 
-  /** The offsets that the answer covers. */
+  /** The number of offsets that the response covers. */
   get records(): number {
     return this.#bytes === 0 ? 0 : this.#next - this.#from;
   }
@@ -128,7 +131,10 @@ export class PartitionRead {
     return this.#log === undefined ? 0 : this.#context.ahead.readyBytes(this.#log, this.#next);
   }
 
-  /** Towards `minBytes`. As in Kafka, a partition with more records than its limit counts as the limit. */
+  /**
+   * The bytes that count towards `minBytes`. As in Kafka, a partition with more records than its limit counts as the
+   * limit.
+   */
   get countedBytes(): number {
     return this.#isAtLimit ? Math.max(this.#bytes, this.#bytesMax) : this.#bytes;
   }
@@ -171,8 +177,9 @@ export class PartitionRead {
   }
 
   /**
-   * The next batches: at most `bytesMax`, or one. None after an error, and none from the disk after `diskEndMs`.
-   * A consumer at the tail usually gets them synchronously, because promises would cost more than the read.
+   * Reads the next batches, up to `bytesMax` but at least one batch. Returns nothing after an error, and starts no disk
+   * read after `diskEndMs`. A consumer at the tail usually gets them synchronously, because promises would cost more
+   * than the read.
    */
   next(
     bytesMax: number,
@@ -244,7 +251,7 @@ export class PartitionRead {
     return this.#mustSkip(batches) ? this.#skipErased(batches, offset) : batches;
   }
 
-  /** Drops the gap batches. If the last batch is one, it is replaced by the cover that suits the client. */
+  /** Drops the gap batches. A trailing gap batch is replaced by the cover that suits the client. */
   async #coverGaps(read: Batches): Promise<Batches> {
     const kept = read.filter((batch) => !isGapBatch(batch));
     const last = read.at(-1) as Uint8Array;
@@ -297,7 +304,7 @@ export class PartitionRead {
       return [];
     }
     this.#isOver = true;
-    // What was read before is sent, and the client gets the error when it continues there.
+    // Batches that were already read are still sent. The client gets the error when it fetches the failing offset.
     const isShown = this.#bytes === 0 && !this.#context.signal.aborted;
     if (isShown) this.errorCode = dataErrorOf(ProglogError.from(error));
     return [];
@@ -330,12 +337,12 @@ export class PartitionRead {
     }
   }
 
-  /** Whether compaction has packed records that the answer has into the first of these batches. */
+  /** Whether the first batch repeats records that are already in the response, because compaction has repacked them. */
   #repeats([first]: Batches): boolean {
     return this.#bytes > 0 && first !== undefined && batchBaseOffset(first) < this.#next;
   }
 
-  /** Adds the first batches, up to `bytesMax`. Returns their size, and the next one. */
+  /** Adds the first batches, up to `bytesMax`. Returns their size, and the first batch that did not fit. */
   add(
     read: Batches,
     bytesMax: number,
@@ -358,7 +365,7 @@ export class PartitionRead {
     return { bytes, leftOut: batches[count] };
   }
 
-  /** The next batch exceeds the limit of the partition, or cannot follow the others. */
+  /** Ends this read, because the next batch exceeds the partition's limit or must begin a new response. */
   close(): void {
     this.#isOver = true;
     this.#isAtLimit = true;

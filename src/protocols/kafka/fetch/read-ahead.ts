@@ -21,7 +21,7 @@ interface Range {
    * ahead, and becomes `taken` when a fetch asks for it.
    */
   state: "noted" | "planned" | "taken";
-  /** The checks that it has outlived. */
+  /** The number of periodic checks that the range has survived. */
   checks: number;
   /** Resolves when `batches` is set, or will not be. Undefined until a read begins. */
   read: Promise<void> | undefined;
@@ -38,8 +38,8 @@ interface Range {
  *   gets further ones only after two consecutive fetches, or after a full response.
  * - Reads use only spare memory, and never wait for it. The partitions of one topic are read concurrently, so that they
  *   share disk calls. Topics are read one at a time, because the disk scheduler gives each topic its own share.
- * - Batches are returned only if the partition has lost no records since. Permissions are the
- *   matter of the fetch that takes them.
+ * - Batches are returned only if the partition has lost no records since. The fetch that takes the batches checks the
+ *   permissions.
  */
 export class ReadAhead {
   readonly #memory: KafkaMemory;
@@ -62,7 +62,7 @@ export class ReadAhead {
     this.#ending = ending;
   }
 
-  /** An answer has the batches in `[from, to)` from the disk; the client takes `bytesMax` at a time. */
+  /** Notes that a response contains `[from, to)`, read from the disk. The client fetches `bytesMax` at a time. */
   answered(
     log: PartitionReader,
     from: number,
@@ -122,7 +122,7 @@ export class ReadAhead {
     return false;
   }
 
-  /** The batches from `offset` on, once; undefined if the caller must read them. Never rejects. */
+  /** Removes and returns the batches read ahead at `offset`; undefined if the caller must read them. Never rejects. */
   async take(
     log: PartitionReader,
     offset: number,
@@ -130,7 +130,8 @@ export class ReadAhead {
   ): Promise<Batches | undefined> {
     const range = this.#ranges.get(log);
     if (range?.offset !== offset || range.isolation !== isolation) return undefined;
-    // A read that is next begins first. For a later one, the fetch would wait for those of all other partitions.
+    // Wait one turn, so that the read can begin if it is next in the queue. Otherwise cancel it, because the fetch
+    // would have to wait for the reads of all other partitions.
     if (range.read === undefined) await nextTurn();
     range.state = "taken";
     this.#waiting.delete(range);
@@ -242,7 +243,7 @@ export class ReadAhead {
   }
 }
 
-/** A read can return a whole batch whatever it was asked for. */
+/** A read can return a whole batch even if that exceeds `bytesMax`. */
 function reservedBytesOf({ bytesMax }: Range): number {
   return Math.max(bytesMax, baseLimits.batchBytesMax);
 }

@@ -36,9 +36,9 @@ export class FetchReads {
   readonly #minBytes: number;
   readonly #maxBytes: number;
   readonly #memory: RequestMemory;
-  /** The records in the answer. */
+  /** The record bytes in the response. */
   #bytes = 0;
-  /** Batches that were read, and did not fit or are aborted. */
+  /** The bytes of batches that were read, but did not fit or were aborted. */
   #droppedBytes = 0;
   /** No further batch is read. */
   #isFull = false;
@@ -207,7 +207,9 @@ export class FetchReads {
     return read.next(Math.min(this.#freeBytes, read.freeBytes), diskEndMs, beforeDiskRead);
   }
 
-  /** Adds the batches that fit. Returns the size of the answer's first batch if it has no room, or 0. */
+  /**
+   * Adds the batches that fit. If the response's first batch must wait for memory, returns its size, and otherwise 0.
+   */
   #add(read: PartitionRead, batches: Batches): number {
     this.#droppedBytes += read.skippedBytes;
     if (read.cold !== undefined) {
@@ -217,7 +219,7 @@ export class FetchReads {
     const [first] = batches;
     if (first === undefined) return 0;
     const isFirst = this.#bytes === 0;
-    // Other requests can have taken room during the read.
+    // Other requests may have taken memory during the read.
     const { freeBytes: ownBytes } = read;
     const freeBytes = this.#freeBytes;
     let bytesMax = Math.min(freeBytes, ownBytes);
@@ -225,7 +227,8 @@ export class FetchReads {
     if (isFirst && firstBytes > bytesMax) {
       if (!this.#memory.tryToAnswer(firstBytes)) return firstBytes;
       bytesMax = firstBytes;
-      // After a wait, an earlier partition could have records, and this batch would not be the first.
+      // Respond now. Only the first batch may exceed the limits, and after a wait an earlier partition could precede
+      // it.
       this.#isDue = true;
     }
     const { bytes, leftOut } = read.add(batches, bytesMax);
@@ -276,7 +279,8 @@ export class FetchReads {
     const watched = this.#watched;
     const listing = this.#listing;
     if (listing !== undefined) this.#noteStart();
-    // For an error in one partition, kafkajs drops the records of all.
+    // Report archive errors only in an empty response: if one partition has an error, kafkajs drops the records of all
+    // partitions.
     if (this.#bytes === 0) for (const read of this.#all) read.errorCode ||= read.archiveErrorCode;
     if (this.#call.services.gate?.version !== this.#conditions.accessVersion) watched.invalidate();
     this.#readAhead();
@@ -362,7 +366,7 @@ export class FetchReads {
   }
 }
 
-/** The same cycle, from the partition that has been in `starts` longest. Removes that one from there. */
+/** Rotates `reads` to begin with the partition that has been in `starts` longest, and removes it from `starts`. */
 function rotated(reads: PartitionRead[], starts: Set<PartitionReader>): PartitionRead[] {
   if (starts.size === 0) return reads;
   const asked = new Set(reads.map(({ log }) => log));

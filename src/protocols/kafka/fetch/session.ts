@@ -29,7 +29,7 @@ const TOPIC_IDS_SINCE = 13;
 
 interface FetchCall {
   readonly version: number;
-  /** The connection's account still has the former subject if the request directly follows a login. */
+  /** The connection's account still has the previous subject if the request directly follows a login. */
   readonly subject: string;
 }
 
@@ -57,7 +57,7 @@ export function withoutSession(request: Request): Request {
 }
 
 export class FetchSession {
-  /** Partitions that a full fetch has left out. The next one that lists such a partition begins with it. */
+  /** Partitions that a full fetch has left out. The next full fetch that lists such a partition begins with it. */
   readonly starts: Set<PartitionReader> = new Set<PartitionReader>();
   readonly #memory: KafkaMemory;
   readonly #account: Account;

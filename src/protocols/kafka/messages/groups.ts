@@ -13,7 +13,7 @@ const findCoordinator = {
     keyType: { type: "int8", since: 1, default: 0 },
     coordinatorKeys: { array: "string", since: 4, default: [] },
   },
-  /** Up to version 3, the response has one coordinator, and later one for each key. */
+  /** Up to version 3, the response has one coordinator, and in later versions one for each key. */
   response: {
     throttleTimeMs: { type: "int32", since: 1, default: 0 },
     errorCode: { type: "int16", until: 3, default: 0 },

@@ -12,8 +12,8 @@ export interface RequestHeader {
 }
 
 /**
- * Reads the header of any request, also if its API or version is unknown. After the header of a
- * known API, the reader is at the start of the request. Throws `INVALID_ARGUMENT`.
+ * Reads the header of any request, even if its API or version is unknown. After the header of a known API, the reader
+ * is at the start of the request. Throws `INVALID_ARGUMENT`.
  */
 export function decodeRequestHeader(reader: WireReader): RequestHeader {
   const apiKey = reader.int16();
@@ -34,7 +34,7 @@ export function encodeRequestHeader(writer: WireWriter, header: RequestHeader): 
   if (isFlexible(apiKey, apiVersion)) writer.varint(0);
 }
 
-/** What the header of a response depends on. The header of the request has it. */
+/** The fields of the request header that determine the response header. */
 export type ResponseTarget = Omit<RequestHeader, "clientId">;
 
 /**

@@ -1,4 +1,4 @@
-/** The access list, as Kafka's tools show it. They cannot change it, because each server has its own file. */
+/** The ACL, as Kafka's tools show it. They cannot change it, because each server has its own ACL file. */
 import { DEFAULT_TOPIC } from "#base";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
@@ -48,7 +48,10 @@ interface Binding {
   readonly permissionType: number;
 }
 
-/** Only for the built-in model. Others can express what bindings cannot, and a part of them would mislead. */
+/**
+ * Supports only the built-in ACL model. Other models can express rules that Kafka's bindings cannot, and a partial list
+ * would mislead.
+ */
 export async function describeAcls(
   filter: Filter,
   call: KafkaCall,
@@ -96,7 +99,7 @@ function bindingsOf([subject = "", object = "", action = ""]: readonly string[])
   const ofCluster = OF_CLUSTER.get(action);
   if (ofCluster === undefined || (object !== WILDCARD && object !== DEFAULT_TOPIC))
     return onTopic(object);
-  // An operator of the cluster is one of all topics too.
+  // A cluster operator is also an operator of all topics.
   return [bind(RESOURCE.cluster, CLUSTER, ofCluster), ...onTopic(WILDCARD)];
 }
 

@@ -1,6 +1,6 @@
 /**
- * The memory of answers that can be much larger than their requests: their objects and their encoded
- * bytes. It is allocated before the answer is built. Permissions are not checked, so the size can be too high.
+ * Estimates the memory of responses that can be much larger than their requests, counting objects and encoded bytes.
+ * The memory is allocated before the response is built. The estimates ignore permissions, so they can be too high.
  */
 import type { TopicState } from "#base";
 import { NO_TOPIC_ID } from "#server/service";
@@ -33,9 +33,9 @@ import { answerPartitions, checkElementCount, sumEach } from "./elements.ts";
 
 /** An object with a few numbers, its position in a list, and its encoding. */
 const ROW_BYTES = 160;
-/** A replica stands in two lists of a partition. */
+/** A replica id appears in two of a partition's lists. */
 const REPLICA_BYTES = 8;
-/** Those of a line with `administer` for the cluster. */
+/** The most bindings that one ACL line produces, which is the case for `administer` on the cluster. */
 const LINE_BINDINGS_MAX = 5;
 /** A character of a text has at most three bytes of UTF-8. */
 const CHAR_BYTES = 3;
@@ -121,7 +121,7 @@ export function describeConfigs({ resources }: RequestOf<typeof DESCRIBE_CONFIGS
   return resources.length * TOPIC_SETTINGS_BYTES;
 }
 
-/** The answer has the name of each topic, also if the request has only its id. */
+/** The response has the name of each topic, even if the request has only its id. */
 export function deleteTopics({ topics }: RequestOf<typeof DELETE_TOPICS>): number {
   return topics.length * 2 * baseLimits.topicNameCharsMax;
 }
@@ -135,7 +135,7 @@ interface AskedGroup {
   readonly topics: readonly { readonly partitionIndexes: readonly number[] }[] | null;
 }
 
-/** No partition is answered twice, so the texts of the offsets are at most those of the whole table. */
+/** No partition appears twice in the response, so the size of the whole group table bounds the offset metadata. */
 export async function offsetFetch(
   request: RequestOf<typeof OFFSET_FETCH>,
   call: KafkaCall,
@@ -146,7 +146,7 @@ export async function offsetFetch(
     if (topics !== null) return topics.reduce((sum, each) => sum + each.partitionIndexes.length, 0);
     if (counted.has(groupId)) return 0;
     counted.add(groupId);
-    // A new leader may have read the table by the time of the answer.
+    // A new leader may finish loading the group table before the response is built.
     const offsets = call.coordinator.offsetsOf(groupId);
     return offsets === undefined ? baseLimits.topicPartitionsMax : [...offsets.all()].length;
   });
@@ -174,7 +174,7 @@ export function describeGroups(
   });
 }
 
-/** The answer has each partition twice: where it is, and where it should be. */
+/** The response lists each partition twice: in the current assignment and in the target assignment. */
 export function consumerGroupDescribe(
   { groupIds }: RequestOf<typeof CONSUMER_GROUP_DESCRIBE>,
   call: KafkaCall,

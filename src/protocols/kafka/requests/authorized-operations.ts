@@ -34,7 +34,7 @@ const OF_TOPICS: Requests = {
   alterConfigs: "AlterConfigs",
 };
 
-/** Groups have no settings here, so these operations follow the other ones of operators. */
+/** Groups have no settings here, so `describeConfigs` and `alterConfigs` follow `describe` and `delete`. */
 const OF_GROUPS: Requests = {
   read: "JoinGroup",
   delete: "DeleteGroups",
@@ -43,7 +43,7 @@ const OF_GROUPS: Requests = {
   alterConfigs: "DeleteGroups",
 };
 
-/** Allowed for some topic. */
+/** Cluster operations that are allowed if the client has the permission for at least one topic. */
 const OF_CLUSTER_USERS: Requests = {
   describe: "DescribeCluster",
   describeConfigs: "DescribeConfigs",
@@ -65,7 +65,9 @@ interface Check {
   readonly bits: number;
 }
 
-/** A function for all topics of an answer. It logs no denials, because the client has tried nothing. */
+/**
+ * Returns a function that computes a topic's operation bits. Logs no denials, because the client has attempted nothing.
+ */
 export function topicOperations(call: KafkaCall): (topic: string) => number {
   const checks = checksOf(OF_TOPICS, call);
   return (topic) => allowedBits(checks, (access) => access.allows(topic));

@@ -20,7 +20,7 @@ const KAFKA_INTERNAL: ReadonlySet<string> = new Set([
 /** The reserved names that each server has logged. */
 const loggedNames = new WeakMap<Observer, Set<string>>();
 
-/** Creates the topics that do not exist, if the server does that, and if the client may produce to them. */
+/** Creates missing topics if auto-creation is enabled and the client may produce to them. */
 export async function createMissing(names: ReadonlySet<string>, call: KafkaCall): Promise<void> {
   if (!call.services.createsTopics) return;
   const access = call.access("Produce");
@@ -38,7 +38,7 @@ export async function createMissing(names: ReadonlySet<string>, call: KafkaCall)
     return true;
   });
   if (!wereMissing.includes(true)) return;
-  // Another server may have decided, and this one may not have the entry yet.
+  // The leader may be another server, and this server may not have the entry yet.
   await call.catchUp();
 }
 
@@ -59,7 +59,7 @@ async function create(name: string, call: KafkaCall): Promise<void> {
   if (partitions === 1 && Object.keys(settings).length === 0)
     return createByAppend(call.topics, name, call.origin);
   try {
-    // In one entry: a producer that saw fewer partitions would send its keys to the wrong ones.
+    // Create all partitions in one entry: a producer that saw fewer partitions would send its keys to the wrong ones.
     const request = { name, partitions, settings };
     await control
       .ask("CreateTopic", { ...request, creator: call.subject })

@@ -43,7 +43,7 @@ export async function describeCluster(
   };
 }
 
-/** The size of each partition. `default` has none of its own: it is what the segments hold besides. */
+/** The size of each partition. `default` has no size of its own: it consists of whatever else the segments hold. */
 export async function describeLogDirs(
   { topics }: RequestOf<typeof DESCRIBE_LOG_DIRS>,
   call: KafkaCall,
@@ -65,7 +65,7 @@ export async function describeLogDirs(
       offsetLag: 0,
       isFutureKey: false,
     }));
-    // A request can have millions of numbers, so only those of partitions are kept.
+    // A request can list millions of partition numbers, so keep only those that exist.
     const wanted = new Set(asked.get(name)?.flatMap((list) => list.filter((at) => at in sizes)));
     const partitions = sizes.filter((_, at) => topics === null || wanted.has(at));
     return partitions.length === 0 ? [] : [{ name, partitions }];
@@ -122,7 +122,7 @@ export async function electLeaders(
   };
 }
 
-/** A line of the access list can hide a topic from an operator too. */
+/** An ACL rule can hide a topic from an operator too. */
 function partitionError(call: KafkaCall, topic: string, partition: number): number | undefined {
   if (call.access("Metadata")?.allows(topic) === false) return KAFKA_ERROR.topicDenied;
   const isKnown = call.topics.partition({ topic, partition }) !== undefined;

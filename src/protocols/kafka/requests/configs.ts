@@ -105,7 +105,9 @@ export async function describeConfigs(
   return { results };
 }
 
-/** What DescribeConfigs has settings for. Version 0 asks only for metrics of clients, which do not exist here. */
+/**
+ * Lists the resources that DescribeConfigs supports. Version 0 asks only for client metrics, which do not exist here.
+ */
 export async function listConfigResources(
   { resourceTypes }: RequestOf<typeof LIST_CONFIG_RESOURCES>,
   call: KafkaCall,
@@ -135,7 +137,7 @@ function nameOf({ resourceType, resourceName }: Resource): string {
   return `${resourceType}/${resourceName}`;
 }
 
-/** Counts the settings in an answer. A topic has about 40, so a list of names could get gigabytes. */
+/** Counts the settings in a response. A topic has about 40, so a long list of topics could produce gigabytes. */
 export class ShownSettings {
   #count = 0;
 
@@ -177,7 +179,7 @@ export function topicConfigs(
   });
 }
 
-/** Tools derive what a cluster can do from some of them. */
+/** The broker settings. Tools infer a cluster's capabilities from some of them. */
 function brokerConfigs(call: KafkaCall, votersCount: number): Config[] {
   const { name: server, addressOf, newTopics, timeoutsMs } = call.services;
   const { partitions, settings } = newTopics;
@@ -265,7 +267,7 @@ function changedBy(
   return settingsOf(Array.from(changed, ([name, value]) => ({ name, value })));
 }
 
-/** A topic that is there twice gets one answer, and is not changed. */
+/** A topic that is listed twice gets a single error, and is not changed. */
 async function alterEach<Asked extends Resource>(
   call: KafkaCall,
   resources: readonly Asked[],
@@ -286,7 +288,7 @@ async function alterEach<Asked extends Resource>(
     const present = call.topics.named(name)?.settings;
     if (present === undefined) throw unknownTopic(name);
     const changed = change(resource, present);
-    // The log takes the removal of an empty list for that list, so the default is set instead.
+    // The log would interpret removing an empty list as setting it again, so set the default explicitly.
     const isReset = present["cleanup.policy"] === "" && changed["cleanup.policy"] === null;
     const settings = isReset
       ? { ...changed, "cleanup.policy": settingOf({}, "cleanup.policy") }

@@ -5,8 +5,8 @@ import type { KafkaCall } from "../call.ts";
 import * as limits from "../limits.ts";
 
 /**
- * The leader, or this server while it reaches none: every server forwards changes. librdkafka does not ask
- * again after −1 or after the id of a dead server, so its calls would time out long after the election.
+ * The leader's id, or this server's id while no leader is reachable: every server forwards changes. librdkafka does not
+ * ask again after −1 or after the id of a dead server, so its calls would time out long after the election.
  */
 export function controllerOf(call: KafkaCall): number {
   const { live, leaderId } = call.brokers;
@@ -21,7 +21,7 @@ export function afterElection<Request extends object, Response>(
   change: (request: Request, call: KafkaCall) => Promise<Response>,
 ): (request: Request, call: KafkaCall) => Promise<Response> {
   return async (request, call) => {
-    // With 0, the default of some clients, Kafka still makes the change.
+    // Some clients send a timeout of 0 by default, and Kafka still applies the change.
     const askedMs = "timeoutMs" in request ? Number(request.timeoutMs) : 0;
     const waitMs = Math.min(askedMs > 0 ? askedMs : Infinity, limits.kafkaChangeWaitMsMax);
     await untilLeaderReached(call, waitMs);

@@ -17,7 +17,7 @@ export async function deleteTopics(
 ): Promise<ResponseOf<typeof DELETE_TOPICS>> {
   const asked = [...topics, ...topicNames.map((name) => ({ name, topicId: NO_TOPIC_ID }))];
   const hasIds = topics.some(({ name }) => name === null);
-  // A server that is behind would take the id of a deleted topic for the topic that now has its name.
+  // A server that is behind would mistake the id of a deleted topic for the topic that now has its name.
   const isCurrent = hasIds && (await call.catchUp());
   const items = await answerEach(call, asked, (topic) => ({ name: keyOf(topic, call), topic }));
   const shown = new Map<string, Asked>();
@@ -49,7 +49,10 @@ export async function deleteTopics(
   };
 }
 
-/** The same for the name and the id of a topic, unless the client must not learn that they belong together. */
+/**
+ * The key for detecting duplicates. A topic's name and id get the same key, unless the client must not learn that they
+ * belong together.
+ */
 function keyOf({ name, topicId }: Asked, call: KafkaCall): string {
   if (name !== null) return `${topicId}/${name}`;
   const known = call.topicWithId(topicId);
@@ -57,7 +60,7 @@ function keyOf({ name, topicId }: Asked, call: KafkaCall): string {
   return isShown ? `${NO_TOPIC_ID}/${known}` : topicId;
 }
 
-/** Throws unless the client may delete the topic. No error has its name. */
+/** Throws unless the client may delete the topic. The errors never reveal the topic's name. */
 function nameOf(topicId: string, call: KafkaCall, isCurrent: boolean): string {
   if (!isCurrent) throw new ProglogError("NOT_LEADER", "this server cannot reach the leader");
   const name = call.topicWithId(topicId);

@@ -130,7 +130,7 @@ async function matching<Row extends { readonly transactionalId: string }>(
   }
 }
 
-/** A repeated partition is answered without producers, because the first answer can be long. */
+/** A repeated partition lists its producers only the first time, because the list can be long. */
 export async function describeProducers(
   request: RequestOf<typeof DESCRIBE_PRODUCERS>,
   call: KafkaCall,

@@ -49,12 +49,12 @@ export async function answerEach<Element, Answer>(
   return answers;
 }
 
-/** `Promise.all` makes a promise for each element, also for those that are answered at once. */
+/** Avoids `Promise.all` if all results are synchronous, because it creates a promise for every element. */
 function settled<Answer>(begun: (Answer | Promise<Answer>)[]): Answer[] | Promise<Answer[]> {
   return begun.some((each) => each instanceof Promise) ? Promise.all(begun) : (begun as Answer[]);
 }
 
-/** Adds up a number for each element, in as many turns. */
+/** Sums a number over the elements, and yields to the event loop as often as `answerEach`. */
 export async function sumEach<Element>(
   call: Pick<KafkaCall, "subject">,
   elements: Iterable<Element>,
@@ -73,7 +73,7 @@ interface Partitioned {
   readonly partitions: readonly unknown[];
 }
 
-/** The same for all partitions of several topics. */
+/** Like `answerEach`, for all partitions of several topics. */
 export async function answerPartitions<Topic extends Partitioned, Answer>(
   call: Pick<KafkaCall, "subject">,
   topics: readonly Topic[],

@@ -38,14 +38,14 @@ const GROUP = 0;
 const TRANSACTION = 1;
 /** From this version on, FindCoordinator asks for several groups. */
 const SEVERAL_COORDINATORS_SINCE = 4;
-/** The same for OffsetFetch. */
+/** From this version on, OffsetFetch asks for several groups. */
 const SEVERAL_GROUPS_SINCE = 8;
 /** From this version on, SyncGroup must name the protocol. */
 const PROTOCOL_REQUIRED_SINCE = 5;
 /** From this version on, DescribeGroups has an error for an unknown group. */
 const NOT_FOUND_SINCE = 6;
 
-/** Bytes of a request are views of it, which would keep all of it in memory. */
+/** Decoded byte fields are views, which would keep the whole request in memory. */
 const copyOf = (bytes: Uint8Array): Uint8Array => new Uint8Array(bytes);
 
 /** The leader of the cluster coordinates all groups and transactions. */
@@ -251,25 +251,26 @@ export async function offsetFetch(
   const asked = isSingle ? [{ groupId, topics }] : mergedById(groups);
   const named = asked.flatMap((each) => each.topics ?? []);
   checkElementCount("OffsetFetch", named, ({ partitionIndexes }) => partitionIndexes.length);
-  // A former leader does not have the latest commits.
+  // A deposed leader may not have the latest commits.
   const barrierError = await call.topics.readBarrier(call.ending).then(
     () => refusalOf(call),
     () => KAFKA_ERROR.notCoordinator,
   );
   const mustWait = requireStable && barrierError === KAFKA_ERROR.none;
   const groupIds = new Set(mustWait ? asked.map((each) => each.groupId) : []);
-  // Offsets that are read afterwards include those that are not pending any more.
+  // Look up pending offsets first: any offset that is no longer pending is then included in the read below.
   const pending =
     groupIds.size === 0
       ? NOTHING_PENDING
       : await call.coordinator.transactions.pendingIn(groupIds).catch(() => undefined);
   const errorCode = pending === undefined ? KAFKA_ERROR.notCoordinator : barrierError;
-  // Clients that are no members send a negative epoch.
+  // Clients that are not members send a negative epoch.
   const members = new Map(
     groups.filter((each) => each.memberEpoch >= 0).map((each) => [each.groupId, each]),
   );
   const readable = await answerEach(call, asked, async (each) => {
-    // Programs read offsets right after a commit that they do not await. In Kafka, it needs no fsync.
+    // Applications read offsets right after a commit that they do not await. That works in Kafka, where a commit needs
+    // no fsync, so wait for the commits in flight.
     const commits =
       errorCode === KAFKA_ERROR.none ? call.coordinator.commitsOf(each.groupId) : undefined;
     if (commits !== undefined) await commits;
@@ -295,7 +296,7 @@ export async function offsetFetch(
   }
   const [code = errorCode] = codes;
   if (code === KAFKA_ERROR.none) return { errorCode: code, topics: found[0] ?? [] };
-  // Version 1 has only errors of partitions.
+  // Version 1 has only per-partition error codes.
   const refused = (topics ?? []).map(({ name, partitionIndexes }) => ({
     name,
     partitions: partitionIndexes.map((partitionIndex) => nothingAt(partitionIndex, code)),
@@ -372,7 +373,10 @@ async function fetched(
   return asked.map(({ length }) => answers.slice(at, (at += length)));
 }
 
-/** The text of an offset can be a thousand times as long as the number that asks for it. */
+/**
+ * Removes duplicates, because an offset's metadata can be a thousand times larger than the partition number that
+ * requests it.
+ */
 function withoutRepeatedPartitions(
   topics: NonNullable<AskedGroup["topics"]>,
 ): NonNullable<AskedGroup["topics"]> {
@@ -446,8 +450,8 @@ export async function listGroups(
 ): Promise<ResponseOf<typeof LIST_GROUPS>> {
   const refusal = refusalOf(call);
   const isElsewhere = refusal === KAFKA_ERROR.notCoordinator;
-  // Clients ask all servers, and each lists the groups that it coordinates. Without a leader, they would
-  // be missing, so clients must ask again.
+  // Clients ask all servers, and each lists the groups that it coordinates. Without a leader, the groups would be
+  // missing, so clients must retry.
   const errorCode = isElsewhere ? coordinatorOf(GROUP, call).errorCode : refusal;
   if (isElsewhere || errorCode !== KAFKA_ERROR.none) return { errorCode, groups: [] };
   const states = new Set(statesFilter.map((state) => state.trim().toLowerCase()));
@@ -463,7 +467,7 @@ export async function listGroups(
   const groups = await answerEach(call, coordinator.list(), (group) =>
     isWanted(group) ? [{ ...group, groupType: typeOf(group) }] : [],
   );
-  // The list ends early when another server leads.
+  // The list is incomplete if this server lost the leadership while building it.
   return isComplete && coordinator.knows() && coordinator.table === table
     ? { errorCode, groups: groups.flat() }
     : { errorCode: KAFKA_ERROR.coordinatorNotAvailable, groups: [] };
@@ -492,7 +496,7 @@ export async function deleteGroups(
 export async function errorAbout(groupId: string, call: KafkaCall): Promise<number> {
   const { coordinator } = call;
   const refusal = await coordinator.refusalToRead(groupId, call.access());
-  // Another server may lead since the last turn, and without the table, all groups seem unknown.
+  // Leadership may have moved since the last turn, and without the group table all groups would seem unknown.
   if (coordinator.table === undefined) return KAFKA_ERROR.notCoordinator;
   if (!coordinator.knows(groupId)) return KAFKA_ERROR.coordinatorLoading;
   return refusal === undefined ? KAFKA_ERROR.none : KAFKA_ERROR.groupDenied;

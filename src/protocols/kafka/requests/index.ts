@@ -43,8 +43,8 @@ export interface Handler {
   /** The client must have authenticated, if this server requires that. */
   readonly needsLogin: boolean;
   /**
-   * The request waits for other clients, for minutes, and cannot give way. It holds no room meanwhile: the
-   * coordinator copies what it keeps, and has a limit of its own.
+   * The request can wait minutes for other clients, and cannot be completed early. So it releases its pool memory while
+   * it waits: the coordinator copies what it keeps, and has its own limit.
    */
   readonly isHandedOver: boolean;
   /** Reads the request after its header. Throws `INVALID_ARGUMENT` if it is malformed. */
@@ -52,13 +52,16 @@ export interface Handler {
 }
 
 export interface DecodedRequest {
-  /** The memory of the request, and of the part of its work and its answer that grows with it. */
+  /** The memory of the decoded request, plus the processing state and response data that grow with the request. */
   readonly workBytes: number;
   /** Resolves to undefined if the client wants no answer. */
   answer(call: KafkaCall): Promise<WriteAnswer | undefined>;
 }
 
-/** A byte of a request can become a character of two bytes, which the answer repeats; or a quarter of a number. */
+/**
+ * The memory per decoded request byte. A byte can become a two-byte character that the response repeats, or a quarter
+ * of a number.
+ */
 const CONVERTED_BYTES = 4;
 
 interface HandlerOptions<Table extends ApiTable> extends Partial<
@@ -66,7 +69,7 @@ interface HandlerOptions<Table extends ApiTable> extends Partial<
 > {
   /** The memory for each element of the request. */
   readonly elementBytes?: number;
-  /** The memory of the answer besides. Every answer that can be much larger than its request needs it. */
+  /** Estimates the additional memory of the response. Required if a response can be much larger than its request. */
   readonly answerBytes?: (request: RequestOf<Api<Table>>, call: KafkaCall) => MaybeLater<number>;
 }
 
@@ -90,7 +93,7 @@ function handler<Table extends ApiTable>(
           await call.memory.waitToAnswer(await answerBytes(request, call));
           return answer(request, call);
         };
-  // A function of its own, so that a request that is handed over does not stay in memory.
+  // A separate function, so that a request with `isHandedOver` does not stay in memory while it waits.
   const encoded = async (
     pending: ReturnType<Answer<Table>>,
     version: number,

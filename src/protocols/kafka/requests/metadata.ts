@@ -62,7 +62,7 @@ export function withOperations(topics: readonly Topic[], call: KafkaCall): Promi
 
 interface Asked {
   readonly names: ReadonlySet<string>;
-  /** The answers for ids without a topic that the client may see. */
+  /** The error entries for topic ids that are unknown, or that the client may not see. */
   readonly refused: readonly Topic[];
 }
 

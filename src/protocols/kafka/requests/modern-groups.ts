@@ -13,9 +13,9 @@ import { errorAbout, refusalOf } from "./groups.ts";
 
 /** From this version on, clients choose their member id (KIP-1082). */
 const OWN_ID_SINCE = 1;
-/** In Kafka, such a group can also have classic members. */
+/** The `memberType` of a KIP-848 member. In Kafka, such a group can also have classic members. */
 const MODERN_MEMBER = 1;
-/** After these errors, a member drops its partitions, or ends. */
+/** After these errors, a member drops its partitions, or stops. */
 const FENCING: ReadonlySet<number> = new Set([
   GROUP_ERROR.unknownMember,
   GROUP_ERROR.fencedMemberEpoch,
@@ -57,7 +57,7 @@ export async function consumerGroupHeartbeat(
     },
     call.client,
   );
-  // A former leader could name partitions that have moved, or refuse a member that has joined since.
+  // A deposed leader could assign partitions that have moved, or reject a member that has joined since.
   if (assignment !== null || FENCING.has(reply.errorCode)) {
     const isLeading = (await call.catchUp()) && call.topics.isLeading;
     if (!isLeading) return { errorCode: GROUP_ERROR.notCoordinator };

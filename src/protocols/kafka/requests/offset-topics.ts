@@ -7,7 +7,7 @@ import { KAFKA_ERROR } from "../errors.ts";
 import type { OFFSET_COMMIT } from "../messages/index.ts";
 import { answerEach, answerPartitions } from "./elements.ts";
 
-/** From these versions on, OffsetCommit and OffsetFetch, and TxnOffsetCommit name topics by their ids. */
+/** The first versions that name topics by id: of OffsetCommit and OffsetFetch, and of TxnOffsetCommit. */
 const TOPIC_IDS_SINCE = 10;
 const TRANSACTIONAL_TOPIC_IDS_SINCE = 6;
 
@@ -44,7 +44,9 @@ export async function byPermission<Topic extends AskedTopic>(
   };
 }
 
-/** For each topic, why the client cannot use it. An unknown name is no reason. */
+/**
+ * For each topic, the error code if the client cannot use it. An unknown id is an error, but an unknown name is not.
+ */
 export function topicErrors(call: KafkaCall, topics: readonly TopicKey[]): Promise<number[]> {
   const access = call.access();
   const decided = new Map<string, boolean>();

@@ -79,8 +79,8 @@ export async function listOffsets(
 }
 
 /**
- * Where the records of an earlier leader end. No committed record is ever replaced, so this is the end
- * of the partition for all of them.
+ * Where the records of an earlier leader end. No committed record is ever replaced, so this is the end of the partition
+ * for every epoch.
  */
 export async function offsetForLeaderEpoch(
   { topics }: RequestOf<typeof OFFSET_FOR_LEADER_EPOCH>,

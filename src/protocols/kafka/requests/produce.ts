@@ -40,14 +40,14 @@ const ADDS_PARTITION_SINCE = 12;
 /** From this version on, requests name topics by their ids. */
 const TOPIC_IDS_SINCE = 13;
 const NO_ANSWER = 0;
-/** The errors of the log for a batch if it does not have the one before it. */
+/** The errors with which the log rejects a batch if the producer's previous batch is missing. */
 const IS_MISSING: ReadonlySet<string> = new Set(["UNKNOWN_PRODUCER", "SEQUENCE_GAP"]);
 /** The committed records are on a majority of the disks in any case, so 1 means the same as −1. */
 const ACKS: readonly number[] = [-1, 1, NO_ANSWER];
 
 /**
- * Appends one batch to each partition. Undefined: the client wants no answer. Then an error is thrown,
- * and ends the connection, because the client would not notice it otherwise.
+ * Appends one batch to each partition. With acks=0 there is no response, and the result is undefined. A failure is then
+ * thrown and closes the connection, because the client would not notice it otherwise.
  */
 export async function produce(
   request: RequestOf<typeof PRODUCE>,
@@ -58,7 +58,7 @@ export async function produce(
   const transaction = transactionalId === null ? undefined : { transactionalId, addsPartition };
   const refusal = refusalOf(call.version, acks);
   const access = call.access();
-  // Kafka's timeout begins after its own write, so a single broker appends even without any time.
+  // Kafka's timeout begins after its own write, so a single broker appends even with a timeout of 0.
   const waitMs = timeoutMs > 0 ? timeoutMs : limits.kafkaWaitMsMax;
   const timeout = call.connection.timeouts.join(waitMs);
   const responses: Topics[number][] = [];
@@ -71,7 +71,8 @@ export async function produce(
       const partitions = partitionData.map(({ index, records }) =>
         appends.run(records?.length ?? 0, call.subject, signal, () => {
           const topic = call.version < TOPIC_IDS_SINCE ? name : call.topicWithId(topicId);
-          // The client sends these batches again on another connection, and they must not follow its later ones.
+          // After a disconnect, the client resends these batches on another connection. They must not be appended after
+          // its later batches.
           const lost = client.isConnected ? undefined : KAFKA_ERROR.requestTimedOut;
           const log = refusal ?? lost ?? partitionOf(call, topic, index, access);
           if (!isCopied(records, log)) inUse.add(records);
@@ -107,7 +108,7 @@ function isCopied(batch: Uint8Array | null, log: PartitionReader | number): bool
   return log.topicId !== DEFAULT_TOPIC_ID && !isCompressed(batch);
 }
 
-/** All batches are views of the buffer of the request, which can have further requests. */
+/** Frees the buffer of which all batches are views, unless it also holds other requests. */
 function freeBatches({ topicData }: RequestOf<typeof PRODUCE>, { frameBytes }: KafkaCall): void {
   const buffer = topicData[0]?.partitionData[0]?.records?.buffer;
   if (buffer?.byteLength === frameBytes) freeBuffer(buffer);
@@ -182,7 +183,8 @@ async function append(
     // The refused batch is still missing, so the client must send both again.
     const error = blamedOnce(refusal !== undefined && IS_MISSING.has(own.code) ? refusal : own);
     const { message: errorMessage } = error;
-    // Java's client then gives the message to this record, and tells the others that they were only in its batch.
+    // The Java client then reports the message for this record, and fails the other records as part of an invalid
+    // batch.
     const recordErrors = isRefusedRecord(error)
       ? [{ batchIndex: Number(error.details["position"]), batchIndexErrorMessage: errorMessage }]
       : [];
@@ -221,7 +223,7 @@ function produceErrorOf(error: ProglogError, batch: Uint8Array, version: number)
   // The record may be valid, but its check is too costly. Clients do not retry after this code.
   if (isRefusedRecord(error) && error.code === "RESOURCE_EXHAUSTED")
     return KAFKA_ERROR.policyViolation;
-  // This batch was refused because of an earlier one. Clients take the code of that one for success.
+  // This batch was rejected because an earlier batch was a duplicate. Clients would treat that code as success.
   if (error.code === "DUPLICATE_SEQUENCE" && error.notAppended) return KAFKA_ERROR.requestTimedOut;
   const isOutside = transactionRefusalOf(error) === "invalid-state" && isTransactionalBatch(batch);
   if (isOutside && version >= ABORTABLE_SINCE) return KAFKA_ERROR.transactionAbortable;
@@ -233,7 +235,7 @@ interface BatchError {
   readonly errorMessage: string;
 }
 
-/** What Kafka checks and the log does not, or not with its own error. */
+/** The checks that Kafka makes, and that the log either omits or reports with a different error. */
 function batchError(
   batch: Uint8Array,
   version: number,
@@ -271,7 +273,7 @@ function hasWrongChecksum({ code }: ProglogError, batch: Uint8Array): boolean {
   }
 }
 
-/** Without a transactional id, each call gets a new id, also a client that sends its earlier one. */
+/** Without a transactional id, each call gets a new id, even if the client sends its previous id. */
 export async function initProducerId(
   request: RequestOf<typeof INIT_PRODUCER_ID>,
   call: KafkaCall,

@@ -80,7 +80,7 @@ function quorumOf({ leader, term, commitIndex, lastIndex, members }: ClusterStat
     leaderEpoch: term,
     highWatermark: commitIndex,
     currentVoters: [...new Map(voters.map((each) => [each.name, each])).values()].map(stateOf),
-    // The successor of a replaced server has the id of that voter.
+    // A replacement server has the same broker id as the voter that it replaces, so it is not listed again.
     observers: members.filter(({ name }) => !voterNames.has(name)).map(stateOf),
   };
 }

@@ -1,4 +1,4 @@
-/** A reassignment moves no data. It changes the number of replicas that clients see, and ends at once. */
+/** A reassignment moves no data. It changes the number of replicas that clients see, and completes immediately. */
 import { unknownTopic } from "#base";
 import type { Topics } from "#server/service";
 import type { RequestOf, ResponseOf } from "../api.ts";
@@ -77,7 +77,7 @@ function problemOf(
   return problem(KAFKA_ERROR.invalidReplicationFactor, text);
 }
 
-/** For each server, the last change of each topic that has one running. Requests bound their number. */
+/** For each server, the last queued change of each topic with changes in progress. The open requests bound the size. */
 const running = new WeakMap<Topics, Map<string, Promise<unknown>>>();
 
 /** One setting has the factors of all partitions, so concurrent changes would overwrite each other. */

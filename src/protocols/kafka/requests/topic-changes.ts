@@ -18,7 +18,7 @@ import { answerEach } from "./elements.ts";
 export function settingsOf(
   configs: readonly { readonly name: string; readonly value: string | null }[],
 ): GivenSettings {
-  // The log takes an empty value for a removal, and a space for an empty list.
+  // The log interprets an empty value as a removal, and a space as an empty list.
   const valueOf = (name: string, value: string | null): string | null =>
     name === "cleanup.policy" && value === "" ? " " : value;
   return withNumericRetention(
@@ -43,8 +43,8 @@ export interface Outcome {
 }
 
 /**
- * Does something with each topic of a request, and turns errors into answers. A name that is there
- * twice gets one answer, and nothing is done.
+ * Runs `work` for each topic of a request, and converts errors to outcomes. A name that is listed twice gets a single
+ * error, and `work` does not run for it.
  */
 export function attemptEach<Item extends { readonly name: string }, Result extends object>(
   call: KafkaCall,
@@ -68,7 +68,7 @@ export function attemptEach<Item extends { readonly name: string }, Result exten
   });
 }
 
-/** Runs a check of ours whose error has a code of its own in Kafka. */
+/** Runs one of proglog's checks, and reports its failure with the given Kafka error code. */
 export function checkAs(kafka: number, run: () => void): void {
   try {
     run();
@@ -107,7 +107,7 @@ export function assignedFactor(brokerIds: readonly number[], voters: readonly nu
   return new Set(brokerIds).size;
 }
 
-/** Throws unless a topic with the settings `present` can get these. */
+/** Throws unless `settings` can be applied to a topic whose current settings are `present`. */
 export function checkSettings(
   settings: GivenSettings,
   votersCount: number,

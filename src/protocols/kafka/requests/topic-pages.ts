@@ -44,7 +44,10 @@ export async function describeTopicPartitions(
   return { topics: await withOperations(page, call), nextCursor };
 }
 
-/** Enough names from `first` on for a page and its cursor, sorted. Sorting all at once could take too long. */
+/**
+ * The lowest names from `first` on, sorted: enough for one page and its cursor. Sorting all names in one step could
+ * take too long.
+ */
 async function lowestNames(
   call: KafkaCall,
   names: readonly string[],

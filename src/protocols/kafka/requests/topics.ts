@@ -77,7 +77,7 @@ export async function createTopics(
   };
 }
 
-/** As in Kafka, the answer repeats the values in their spelling. */
+/** As in Kafka, the response echoes the values exactly as the client wrote them. */
 function asSent(configs: NewTopic["configs"]): Record<string, string> {
   return Object.fromEntries(configs.map(({ name, value }) => [name, value ?? ""]));
 }

@@ -14,7 +14,7 @@ import type {
 import { answerPartitions } from "./elements.ts";
 import { byPermission, committedIn, withError, withErrors } from "./offset-topics.ts";
 
-/** The first versions with an error of its own for a fenced producer. */
+/** The first versions that have a dedicated error code for a fenced producer. */
 const FENCED_SINCE = 2;
 const INIT_FENCED_SINCE = 4;
 /** From this version on, offsets outside of a transaction have an error from which the client can recover. */
@@ -179,16 +179,16 @@ function senderOf(
   return { transactionalId, producer: { id, epoch }, connection, client: call.connection.client };
 }
 
-/** Throws if the client has abandoned the connection, which closes it. */
+/** Maps an error to Kafka's code. If the client has abandoned this connection, throws instead, which closes it. */
 function errorCodeOf(caught: unknown, call: KafkaCall, fencedSince: number): number {
   const error = ProglogError.from(caught);
   if (transactionRefusalOf(error) === "old-connection") throw error;
   const errorCode = coordinatorErrorOf(error);
-  // Clients show only a missing permission, or a coordinator that is not available.
+  // Log the reason, because clients show only a missing permission or an unavailable coordinator.
   if (errorCode === KAFKA_ERROR.transactionalIdDenied || "servers" in error.details) {
     call.services.observer.log("warn", "kafka.transactions-refused", { reason: error.message });
   }
-  // The clients' text names Kafka's setting.
+  // Log the remedy, because the clients' error message names Kafka's setting instead of this server's flag.
   if (errorCode === KAFKA_ERROR.invalidTransactionTimeout) {
     const reason = `${error.message}: change transaction.timeout.ms, or --kafka-transaction-timeout-max`;
     call.services.observer.log("warn", "kafka.transactions-refused", { reason });
