@@ -2,44 +2,47 @@ const MiB = 1024 * 1024;
 
 // The catalog
 
-/** The pending erasures for which `head` has room beside its rows. */
+/** The number of pending erasures that fit into `head` in addition to its rows. */
 export const headErasuresMax = 100_000;
-/** A pack ends, and packs are listed, when their entries have erased so many ranges. */
+/** Once entries have erased this many ranges, the current pack ends and the uploaded packs are listed in `head`. */
 export const listedErasuresMax = 20_000;
 /** `head`, with its newest rows and its pending erasures. */
 export const headBytesMax: number = 4 * MiB;
-/** The rows of a page. `head` has fewer. */
+/** The rows in one catalog page. `head` itself always holds fewer. */
 export const pageRowsMax = 4_096;
 /** Pages or rows of tail objects that are requested at a time. */
 export const catalogReadsMax = 16;
-/** How often an archive is read again, because its writer has deleted an object meanwhile. */
+/** Attempts to read an archive. A read restarts if the writer deletes an object during it. */
 export const viewAttemptsMax = 32;
-/** How often a claim begins again, because `head` has changed meanwhile. */
+/** Attempts to claim an archive. A claim restarts if `head` changes concurrently. */
 export const claimAttemptsMax = 4;
 /** The keys that a sweep deletes at a time. */
 export const sweptKeysMax = 1_000;
 /** A rebuilt `head` skips this many epochs: their writers may have stored nothing yet. */
 export const rebuildEpochsSkipped = 1_000;
-/** How long a start waits for a sign that the owner runs. The owner looks for the question every ten seconds. */
+/**
+ * How long a starting server waits for the archive's owner to show that it is running. The owner polls for the question
+ * object every ten seconds (see `catalog/presence.ts`).
+ */
 export const ownerAnswerMsMax = 25_000;
-/** The time between two looks for that sign. */
+/** How often the starting server polls for the owner's response. */
 export const ownerAnswerPollMs = 500;
-/** The time for which a command repeats a failed request. */
+/** How long a command retries a failed request. */
 export const commandRetriesMsMax = 60_000;
 
 // Packs, restores and repair
 
-/** A pack ends after this size of entries. It is a little more than a segment of the default size has. */
+/** A pack ends when its entries reach this size, which is slightly above the default segment size. */
 export const packBytesMax: number = 129 * MiB;
 /** A pack that is received, rewritten or merged keeps this much in memory, and the rest in a temporary file. */
 export const spoolMemoryBytesMax: number = MiB;
-/** One read or write of that file. */
+/** The size of one read or write of a spool file. */
 export const spoolBlockBytes: number = MiB / 2;
-/** The free space that its disk must have. A backup has two such files at a time. */
+/** The free space that a disk needs to hold spool files. A backup uses two of them at a time. */
 export const spoolFreeBytesMin: number = 3 * packBytesMax;
 /**
- * The entry that a read cuts is read again, so a read of the log is as long as this many entries like
- * the last one, within `copyStepBytes` and this size.
+ * An entry that is cut off at the end of a read must be read again. To limit that waste, each read of the log is sized
+ * for this many entries as large as the last one, but between `copyStepBytes` and `readBytesMax`.
  */
 export const readEntriesMin = 16;
 export const readBytesMax: number = 2 * MiB;
@@ -47,36 +50,39 @@ export const readBytesMax: number = 2 * MiB;
 export const rewrittenFractionMin = 0.5;
 /** The live batches of a merge of several packs. With their frames and skips, they still fit into a pack. */
 export const mergedPackBytesMax: number = 32 * MiB;
-/** A pack with so few live entries is merged with any neighbour: a download of them costs about one request. */
+/** A pack with at most this many live bytes is merged with any neighbour: downloading them takes about one request. */
 export const smallPackBytesMax: number = 64 * 1024;
 /** The entries that a restore has appended and that are not durable yet: twice this size. */
 export const restoreSyncBytes: number = 4 * MiB;
 /** The objects that a restore or a check downloads at a time. The memory plan limits their size. */
 export const readAheadObjectsMax = 16;
-/** About the size of an entry whose records are removed: as it is appended, and in a rewritten segment. */
+/** The approximate size of an entry whose records are removed: when appended, and after its segment is rewritten. */
 export const emptiedEntryBytes = 144;
 export const packedEntryBytes = 8;
 /** A restore rewrites its segments when it has added this size of such entries, and this fraction of the log. */
 export const restoreReclaimBytesMin: number = MiB;
 export const restoreReclaimFractionMin: number = 1 / 8;
-/** How often a restore or a check reads `head` again without getting further. */
+/** How many times a restore or a check rereads `head` without making progress. */
 export const rereadsMax = 8;
-/** What an entry counts for `restoreSyncBytes` besides its payload: about its memory. */
+/** The approximate memory overhead of an entry. It is added to the payload size for `restoreSyncBytes`. */
 export const restoredEntryBytes = 256;
-/** The time for which repair keeps a catalog, and waits after the archive did not have its entries. */
+/** How long repair caches the catalog, and how long it pauses after the archive lacked the requested entries. */
 export const repairPauseMs = 30_000;
-/** The time for which repair repeats a failed request. */
+/** How long repair retries a failed request. */
 export const repairRetriesMsMax = 5_000;
 
 // Jobs
 
 /** Smaller objects and ranges stay on the event loop, so that a quiet server starts no thread. */
 export const jobBytesMin: number = 256 * 1024;
-/** One read of a job from the log's files. The other jobs of its thread wait for the hashes of that much. */
+/** The size of a job's reads from the log's files. Hashing one read blocks the other jobs of the same thread. */
 export const jobStepBytes: number = MiB;
-/** A job returns a range of a pack at once, so longer ones are streamed on the event loop. */
+/** A job returns a range of a pack in a single buffer, so longer ranges are streamed on the event loop. */
 export const jobRangeBytesMax: number = 8 * MiB;
-/** After this time it returns what it has. A reader that receives nothing for `fetchMsMax` fails. */
+/**
+ * After this time, a download job returns the frames that have arrived so far, because a reader that receives nothing
+ * for `fetchMsMax` fails.
+ */
 export const jobRangeMsMax = 5_000;
 
 // Tiering
@@ -85,9 +91,9 @@ export const jobRangeMsMax = 5_000;
 export const packIndexesMax = 32;
 /** A request of this size is part of a replay, which will soon need the index of the next pack. */
 export const replayRequestBytesMin: number = MiB;
-/** The time for which a fetch repeats a failed request. */
+/** How long a fetch of cold entries retries a failed request. */
 export const coldRetriesMsMax = 2_000;
-/** The time for which a server uses a `head` for evictions. */
+/** How long a server may base evictions on a cached `head`. */
 export const coldHeadAgeMsMax = 500;
 
 /** The downloads of entries in this process. Each is in memory until its entries are taken. */
@@ -97,7 +103,7 @@ export const entryDownloadsMax = 8;
 export const searchRememberedMax = 500_000;
 
 /**
- * Rewritten packs up to this size and number share one write of `head`. It has all pending erasures, and each
+ * Rewritten packs up to this size and number share one write of `head`. `head` contains all pending erasures, and each
  * write also replaces a page, so it can be far larger than a pack.
  */
 export const unlistedRewriteBytesMax: number = 32 * 1024 * 1024;
@@ -112,7 +118,13 @@ export const chunkRestoresMax = 2;
 export const chunkRestoreBytes: number = 1024 * 1024;
 /** The sorted packs whose directories stay in memory. A reader looks ahead into several. */
 export const sortedPacksMax = 16;
-/** Of their directories, this much stays decoded besides those of the last pack. That takes about ten times the memory. */
+/**
+ * How many bytes of the cached packs' directories stay decoded, not counting the most recently used pack. A decoded
+ * directory takes about ten times its encoded size in memory.
+ */
 export const decodedDirectoryBytesMax: number = MiB / 4;
-/** A chunk is sorted in one step, so the event loop makes smaller ones than a thread. This takes about 10 ms. */
+/**
+ * Sorting a chunk does not yield, so the event loop uses smaller chunks than a worker thread. A chunk of this size
+ * takes about 10 ms.
+ */
 export const eventLoopChunkBytes: number = 1 * MiB;

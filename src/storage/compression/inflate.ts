@@ -62,7 +62,7 @@ export async function inflateInPieces(
   }, subject);
 }
 
-/** The same, with the result as one array. */
+/** Like `inflateInPieces`, but returns the result as one array. */
 export async function inflateWhole(
   block: Uint8Array,
   bytesMax: number,
@@ -77,7 +77,7 @@ export async function inflateWhole(
       await nextTurn();
       return inflateBounded(block, shortMax, codec);
     } catch {
-      // The result may be longer. If the block is invalid, the error is thrown again.
+      // The result may only have exceeded `shortMax`. If the block is invalid, the call below throws again.
     }
   }
   return slots.run(() => decode(block, bytesMax, codec, subject), subject);

@@ -6,7 +6,7 @@ export const inflationsMax = 2;
 /** Decompressed bytes validated per event loop turn: about 1 ms for very small records. */
 export const inflatedPieceBytes: number = 256 * KiB;
 
-/** zstd up to this size takes a few ms in the calling thread. More goes to a worker thread. */
+/** zstd output up to this size is decompressed in the calling thread, in a few ms. Larger output uses a worker. */
 export const zstdInlineBytesMax: number = 1 * MiB;
 /** An unused worker thread ends after this time, which frees its memory. */
 export const zstdWorkerIdleMs = 1_000;

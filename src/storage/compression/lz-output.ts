@@ -9,8 +9,8 @@ const SHORT_BYTES_MAX = 24;
 const COPIED_BYTES_MAX = 2 * 1024 * 1024;
 
 /**
- * The output of a decoder of the LZ77 family (snappy and lz4), which consists of literal bytes and of
- * repetitions of earlier output.
+ * The output of a decoder of the LZ77 family (snappy and lz4), which consists of literals and of matches (copies of
+ * earlier output).
  */
 export class LzOutput {
   #bytes: Uint8Array<ArrayBuffer> = new Uint8Array(0);
@@ -26,7 +26,7 @@ export class LzOutput {
     return this.#bytes.subarray(start, end);
   }
 
-  /** Makes room for so many more bytes. Throws `BATCH_TOO_LARGE` beyond the limit. */
+  /** Ensures capacity for `count` more bytes. Throws `BATCH_TOO_LARGE` beyond the limit. */
   reserve(count: number): void {
     const needed = this.length + count;
     if (needed <= this.#bytes.length) return;
@@ -84,7 +84,7 @@ const STEP_BYTES = 64 * 1024;
  */
 export type LzDecoder = (block: Uint8Array, output: LzOutput) => Generator<void, void, undefined>;
 
-/** Blocks after which a decoder pauses, because blocks can be empty. */
+/** A decoder also pauses after this many blocks, because empty blocks would never reach `STEP_BYTES`. */
 export const BLOCKS_PER_STEP = 1_024;
 
 /** Compressed bytes with the position of the next one. */

@@ -1,6 +1,6 @@
 /**
- * Writes an lz4 frame (lz4, `lz4_Frame_format.md` and `lz4_Block_format.md`). It takes the first
- * repetition that it finds, as the reference encoder does at its default level.
+ * Writes an lz4 frame (lz4, `lz4_Frame_format.md` and `lz4_Block_format.md`). It uses greedy matching, as the reference
+ * encoder does at its default level.
  */
 import { concatBytes, putU32 } from "#base";
 
@@ -11,7 +11,7 @@ const SIZE_BYTES = 4;
 const PLAIN_BLOCK = 0x80000000;
 const REPEATED_BYTES_MIN = 4;
 const DISTANCE_MAX = 65_535;
-/** The last repetition of a block begins, and ends, at least so far before the end. */
+/** The last match of a block must begin, and must end, at least this far before the end of the block. */
 const START_MARGIN_BYTES = 12;
 const END_MARGIN_BYTES = 5;
 const HASH_BITS = 16;

@@ -14,7 +14,7 @@ const FLAGS = { blockChecksums: 0x10, contentSize: 0x08, contentChecksum: 0x04, 
 /** The bit of a block's size that says that its content is not compressed. */
 const PLAIN_BLOCK = 0x80000000;
 const CHECKSUM_BYTES = 4;
-/** Shorter repetitions are not encoded. */
+/** The minimum match length. */
 const REPEATED_BYTES_MIN = 4;
 
 export function* decodeLz4(block: Uint8Array, output: LzOutput): Generator<void, void, undefined> {
@@ -39,7 +39,7 @@ export function* decodeLz4(block: Uint8Array, output: LzOutput): Generator<void,
       const start = at + 4;
       const end = start + (size & ~PLAIN_BLOCK);
       if (end > block.length) throw damaged("lz4");
-      // All blocks have the same output, so linked ones find what they repeat.
+      // All blocks share one output, so matches in linked blocks can refer to earlier blocks.
       if (size >= PLAIN_BLOCK) output.append(block, start, end - start);
       else yield* inSteps({ bytes: block, at: start, end }, output, readSequences);
       at = end + checksumBytes;

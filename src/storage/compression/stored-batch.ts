@@ -16,7 +16,7 @@ import { inflateWhole } from "./inflate.ts";
 import * as baseLimits from "../../base/limits.ts";
 import * as limits from "./limits.ts";
 
-/** The errors that the content of a batch causes. Others, such as a lack of memory, may pass. */
+/** The errors that the content of a batch causes. Others, such as a lack of memory, may be transient. */
 const UNREADABLE: ReadonlySet<string> = new Set([
   "BATCH_TOO_LARGE",
   "CORRUPT_BATCH",

@@ -12,7 +12,7 @@ const BLOCK_HEAD_BYTES = 3;
 const RUN = 1;
 const COMPRESSED = 2;
 const RESERVED = 3;
-/** The content of a compressed block. */
+/** The maximum decompressed size of a block. */
 const BLOCK_BYTES_MAX = 128 * 1024;
 
 /** The size of the content of zstd frames is in this range, if they are valid. */
@@ -39,7 +39,7 @@ export function measureZstdFrames(block: Uint8Array): ContentSize {
 function measureFrame(view: DataView, start: number, size: ContentSize): number {
   if (start + 5 > view.byteLength || view.getUint32(start, true) !== MAGIC) throw damaged("zstd");
   const flags = view.getUint8(start + 4);
-  // The size of the window is absent in a single segment, which always has the size of its content.
+  // A single-segment frame has no window descriptor, and always has the content size field.
   const isSingleSegment = (flags & 0x20) !== 0;
   const sizeAt = start + (isSingleSegment ? 5 : 6) + (DICTIONARY_ID_BYTES[flags & 3] as number);
   const sizeBytes = Math.max(isSingleSegment ? 1 : 0, CONTENT_SIZE_BYTES[flags >>> 6] as number);

@@ -14,8 +14,8 @@ import * as limits from "./limits.ts";
 import { measureZstdFrames } from "./zstd-frame.ts";
 
 /**
- * A frame with one byte, which is put after the others. `zstddec` reports every failure as a result
- * without bytes, and valid frames may be empty too.
+ * A sentinel frame with one byte of content, appended so that a successful result is never empty. `zstddec` reports
+ * every failure as a result without bytes, and valid frames may be empty too.
  */
 const LAST_FRAME = Uint8Array.of(0x28, 0xb5, 0x2f, 0xfd, 0x20, 1, 9, 0, 0, 0);
 
@@ -70,7 +70,7 @@ export async function inflateZstd(
     content = await workerLock.run(() => decodeInWorker(frames, roomBytes + 1), subject);
   }
   if (content.length > 0) return content.subarray(0, -1);
-  // Frames that may be too large may also be damaged. The decoder does not tell which.
+  // The decoder does not report why it failed, so frames that may exceed the limit count as too large.
   throw size.bytesMax > bytesMax ? tooLarge(bytesMax) : damaged("zstd");
 }
 

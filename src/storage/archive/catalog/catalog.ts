@@ -42,7 +42,7 @@ export interface CommandOptions extends SpoolOptions {
   readonly clock?: Clock | undefined;
   readonly random?: Random | undefined;
   readonly signal?: AbortSignal | undefined;
-  /** Called before each wait for a store or a server that does not answer. */
+  /** Called before each backoff while a store or a server does not respond. */
   readonly onRetry?: ((error: ProglogError, waitMs: number) => void) | undefined;
   /** Default: `commandRetriesMsMax`. */
   readonly giveUpAfterMs?: number | undefined;
@@ -109,11 +109,10 @@ export function deposed({ location }: Pick<ObjectStore, "location">): ProglogErr
 /**
  * An archive as the writer of one epoch knows it, and that writer's only way to change `head`.
  *
- * A swap without an answer may have taken effect, or may do so later. Until that is known, the
- * writer has no version for its next swap, and cannot tell whether the new packs are garbage. So at
- * most one swap has an unknown outcome, and every `update` and sweep first *settles* it: it repeats
- * the same bytes with the same condition. If the condition fails, the random token in the stored
- * `head` shows whether an earlier attempt or another writer has replaced it.
+ * A swap without a response may have taken effect, or may do so later. Until that is known, the writer has no version
+ * for its next swap, and cannot tell whether the new packs are garbage. So at most one swap has an unknown outcome, and
+ * every `update` and sweep first *settles* it: it repeats the same bytes with the same condition. If the condition
+ * fails, the random token in the stored `head` shows whether an earlier attempt or another writer has replaced it.
  */
 export class Catalog {
   readonly ports: CatalogPorts;
@@ -122,7 +121,7 @@ export class Catalog {
   readonly #lock = new Semaphore(1);
   /** The keys of packs that their uploader may still list. A sweep must not delete them. */
   readonly #uploads = new Set<string>();
-  /** The serials of packs that are still being built. They become uploads, so a sweep must not condemn them either. */
+  /** The serials of packs that are still being built. They become uploads, so a sweep must not delete them either. */
   readonly #reserved = new Set<number>();
   #state: CatalogState;
   #version: string | undefined;
@@ -231,12 +230,12 @@ export class Catalog {
   }
 
   /**
-   * For a sweep: the present `head`, and a test for packs and pages that no `head` will ever list
-   * again. Those are all but the listed ones, the uploads under way, the reserved names, and those that this
+   * For a sweep: the current `head`, and a test for packs and pages that no `head` will ever list again. The test
+   * matches every object except the listed ones, the uploads in progress, the reserved names, and those that this
    * writer names later.
    *
-   * The test would also condemn the objects of a successor. So the sweep must `confirm` the epoch
-   * after it has listed the store.
+   * The test would also match the objects of a successor. So the sweep must `confirm` the epoch after it has listed the
+   * store.
    */
   snapshot(): Promise<{ head: Head; isUnused: (key: string, name: RowName) => boolean }> {
     return this.#lock.run(async () => {
@@ -253,8 +252,8 @@ export class Catalog {
   }
 
   /**
-   * Tells a loss from a deposition. A successor deletes the packs that it replaces, so a missing
-   * object is lost only if the epoch is still this one.
+   * Distinguishes a lost object from a deposed writer. A successor deletes the packs that it replaces, so a missing
+   * object is lost only if this writer's epoch is still the current one.
    */
   async #asOwner<T>(step: () => Promise<T>): Promise<T> {
     try {
@@ -284,7 +283,7 @@ export class Catalog {
     return name;
   }
 
-  /** Ends all of them, which is safe because only a `PackRun` reserves names, and an archive has one at a time. */
+  /** Ends all reservations, which is safe because only a `PackRun` reserves names, and an archive has one at a time. */
   endReservations(): void {
     this.#reserved.clear();
   }

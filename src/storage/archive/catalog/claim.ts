@@ -57,11 +57,14 @@ export interface ClaimRequest {
   readonly isForced?: boolean | undefined;
   /** See `HeadSummary`. */
   readonly isReserved?: boolean | undefined;
-  /** For the take-over of a start: the epoch in which it has found that no owner objects. */
+  /** Set for a take-over at startup: the epoch in which the server found that no owner objects to it. */
   readonly start?: { readonly vacantEpoch: number };
   /** For a server that may have cold segments. */
   readonly reliance?: Reliance | undefined;
-  /** For a server: it begins anew in a location that an operator has emptied, despite its own late uploads. */
+  /**
+   * Set by a server, which starts a new archive in a location that an operator has emptied, even if its own late
+   * uploads have arrived there.
+   */
   readonly beginsAnew?: { readonly former: FormerArchive | undefined };
 }
 
@@ -85,7 +88,7 @@ export async function claim(ports: CatalogPorts, request: ClaimRequest): Promise
     try {
       return await claimOnce(ports, request);
     } catch (error) {
-      // The former writer has written `head` between this claim's reading and its swap.
+      // Retry if the previous writer replaced `head` between this claim's read and its swap.
       if (!isDeposed(error) || attempt === limits.claimAttemptsMax) throw error;
     }
   }
@@ -129,7 +132,7 @@ async function lastRow(
     const unlessDamaged = (error: unknown): undefined => {
       if (!hasCode(error, "DATA_LOSS") || isMissingObject(error) || log === undefined) throw error;
     };
-    // The first download may have been spoilt on its way.
+    // Read twice, because the first download may have been corrupted in transit.
     const row = (await read().catch(unlessDamaged)) ?? (await read().catch(unlessDamaged));
     if (row !== undefined) return row;
   }
@@ -183,7 +186,7 @@ interface Inspected {
   readonly end?: Cursor | undefined;
   /** The highest epoch of the objects in a location without `head`. */
   readonly usedEpoch?: number;
-  /** Of the log, after the archive was read. */
+  /** The log's commit index after the archive was read. */
   readonly commitIndex: number;
 }
 
@@ -298,7 +301,7 @@ export interface TakeOverOptions extends CommandOptions {
  * can add nothing to it. The log of the new owner must begin with exactly these entries.
  */
 export function takeOver(options: TakeOverOptions): Promise<ArchiveView> {
-  // The server of the new owner may not have `archive-restore`. Its first claim shows that.
+  // The new owner's server may run without `archive-restore`, so the archive is reserved until its first claim.
   return takeOverWith(options, { isReserved: true });
 }
 

@@ -31,15 +31,15 @@ export type ArchiveKind = "backup" | "continuous";
 
 /** The first bytes of `head`. They have their own checksum, because servers read them often. */
 export interface HeadSummary {
-  /** Random. It tells an archive from an earlier one in the same location. */
+  /** A random id that distinguishes this archive from an earlier one in the same location. */
   readonly archiveId: number;
-  /** Random for each write. It tells a writer whether a write without an answer took effect. */
+  /** Random for each write, so that a writer can tell whether a write without a response took effect. */
   readonly token: number;
   /** Raised by each claim. Only the writer of this epoch may change the archive. */
   readonly epoch: number;
   /** The index after the last pack; 0 if there is none. */
   readonly packsEnd: number;
-  /** Of the last pack. */
+  /** The feature level of the last pack. */
   readonly featureLevel: number;
   readonly kind: ArchiveKind;
   /** A cluster id. */
@@ -47,8 +47,8 @@ export interface HeadSummary {
   /** Whether servers may have evicted entries. Releases without tiering reject such a `head`. */
   readonly isOnlyCopy: boolean;
   /**
-   * Whether the owner expects no successor, because it lacks `archive-restore`. Releases up to 0.4.0 ignore
-   * this and write false, so it never outlasts the claim of a server that would not answer a question.
+   * Whether the owner expects no successor, because it lacks `archive-restore`. Releases up to 0.4.0 ignore this and
+   * write false, so the flag never survives a claim by a server that would not respond to the check in `presence.ts`.
    */
   readonly isReserved: boolean;
 }
@@ -56,7 +56,7 @@ export interface HeadSummary {
 export interface Head extends HeadSummary {
   /** The log's commit index at the last claim. If the archive ends before it, a run is unfinished. */
   readonly goalIndex: number;
-  /** Whether the archive had reached no goal before the last claim. */
+  /** Whether the archive had never reached a `goalIndex` before the last claim. */
   readonly isFirstUpload: boolean;
   /** With `isOnlyCopy`: the packs that end at or before this index were read back. Otherwise 0. */
   readonly verifiedEnd: number;
@@ -97,8 +97,9 @@ export function isUnfinished({ goalIndex }: Head, nextIndex: number): boolean {
 }
 
 /**
- * Whether its end is not a whole copy: that of an interrupted backup, or of a first upload, which can be
- * of any age. A continuous archive that has caught up once may lag, like after every append.
+ * Whether the archive is not a complete copy of the log: it ends in an interrupted backup, or in an unfinished first
+ * upload, whose entries can be of any age. A continuous archive that has caught up once is complete even if it lags, as
+ * it does after every append.
  */
 export function isIncomplete(head: Head, nextIndex: number): boolean {
   return isUnfinished(head, nextIndex) && (head.kind === "backup" || head.isFirstUpload);

@@ -1,4 +1,4 @@
-/** The keys of pages, and what the key of any object says. */
+/** Builds the keys of pages, and parses the keys of packs, pages and tail objects. */
 import { keyNumber, PACK_PREFIX, TAIL_PREFIX } from "../packs/row.ts";
 import type { RowName } from "../packs/row.ts";
 import type { ListedObject } from "../stores/object-store.ts";

@@ -1,4 +1,4 @@
-/** What protects an archive from which servers read records that they have evicted. */
+/** Safeguards for an archive that holds the only copy of records that servers have evicted. */
 import { misconfigured } from "#base";
 import type { ProglogError } from "#base";
 import * as limits from "../limits.ts";
@@ -13,7 +13,7 @@ import type { HeadSummary } from "./head.ts";
 
 /** A second copy of the archive's id. The servers would reject a rebuilt `head` with another one. */
 const ID_KEY = "tiering";
-/** Sixteen digits, and the end of a line if an operator has written it. */
+/** Sixteen digits, plus a line ending if an operator wrote the object by hand. */
 const ID_BYTES_MAX = 18;
 
 /** What a server with cold segments needs of its archive. */
@@ -21,7 +21,7 @@ export interface Reliance {
   /** The id of the archive that has their entries; undefined while no segment is cold. */
   readonly archiveId: string | undefined;
   isCold(fromIndex: number, toIndex: number): boolean;
-  /** The entries that a server has missed in the archive since the last call. */
+  /** The indexes of the entries that a server has failed to find in the archive since the last call. */
   takeDoubted(): readonly number[];
 }
 
@@ -44,13 +44,13 @@ export async function readOnlyCopyId({ store, signal }: ReadAccess): Promise<num
   return Number.isSafeInteger(id) && id !== 0 ? id : undefined;
 }
 
-/** The first bytes of `head`, with a short patience for failures. */
+/** Reads the summary of `head`. Failed requests are retried only briefly. */
 export function peekHead(options: CommandOptions): Promise<HeadSummary | undefined> {
   const { store, signal } = commandPorts({ giveUpAfterMs: limits.coldRetriesMsMax, ...options });
   return readHeadSummary(store, { signal });
 }
 
-/** Why this is not the archive with the id; undefined if it is, or if there is no id. */
+/** The error for a location that does not hold the archive `archiveId`; undefined if it does, or without an id. */
 export function wrongArchive(
   store: NamedStore,
   head: HeadSummary | undefined,
@@ -99,8 +99,9 @@ export function beforeLeaving(reliance: Reliance | undefined): string {
 }
 
 /**
- * The two ways on for a recovered cluster whose log lacks the archive's last entry, beginning in lower case. Neither
- * deletes a record: the restore continues the packs that the cold segments need, and the other way only reads them.
+ * Describes the two options of a recovered cluster whose log lacks the archive's last entry. The text begins in lower
+ * case. Neither deletes a record: the restore continues the packs that the cold segments need, and the other option
+ * only reads them.
  */
 export function stepsIfBehind(
   store: NamedStore,

@@ -1,5 +1,6 @@
 /**
- * Keeps a start from an empty directory away from the archive of a server that expects no successor.
+ * Prevents a server that starts with an empty directory from taking over the archive of a server that expects no
+ * successor.
  *
  * An idle owner writes nothing, so the archive does not show whether it still runs. The new server therefore
  * stores a question, and a running owner answers by deleting it. This needs no common clock, and does not
@@ -15,11 +16,11 @@ import { PROBE_PREFIX } from "../stores/conditions.ts";
 import type { CatalogPorts } from "./catalog.ts";
 import type { HeadSummary } from "./head.ts";
 
-/** With this prefix, it counts as no part of the archive in any release. */
+/** No release treats an object with this prefix as part of the archive. */
 const QUESTION_KEY = `${PROBE_PREFIX}owner`;
 const QUESTION = Uint8Array.of(1);
 
-/** For the owner. */
+/** Called by the owner, which shows that it is running by deleting the question object. */
 export async function answerQuestion(ports: CatalogPorts): Promise<void> {
   const { store, signal, retry } = ports;
   if (await isAsked(ports)) await retry(() => store.delete([QUESTION_KEY], { signal }));

@@ -40,8 +40,8 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
   if (objects.length === 0 && listed.length === 0) throw noArchive(store);
   const damaged = new Set<string>();
   const unlessDamaged: UnlessDamaged = async (key, read) => {
-    // A sweep can delete what is left out. So a pack is read twice before it counts as damaged: the
-    // first download may have been spoilt on its way.
+    // A sweep can delete what is left out. So a pack is read twice before it counts as damaged: the first download may
+    // have been corrupted in transit.
     const found =
       (await retry(read).catch(undefinedIfDamaged)) ??
       (await retry(read).catch(undefinedIfDamaged));
@@ -88,7 +88,7 @@ export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
   return true;
 }
 
-/** Reads from the pack with this key. Undefined if that is damaged. */
+/** Runs `read` on the pack with this key. Undefined if the pack is damaged. */
 type UnlessDamaged = <T>(key: string, read: () => Promise<T>) => Promise<T | undefined>;
 
 async function listPacks({ store, signal }: CatalogPorts): Promise<ListedObject[]> {
@@ -131,7 +131,7 @@ function choosePacks(
   for (const epoch of ends.keys()) ends.set(epoch, endFor(epoch, listed));
   const conflicts = ({ after }: Row, { before }: Row): boolean =>
     after.index > before.index || (after.index === before.index && !isSameCursor(after, before));
-  // The last one comes first, so that most are added at the end.
+  // Sorted by descending index, so that most packs are inserted at the end of the array.
   const packs: Row[] = [];
   for (const row of rows.toSorted((a, b) => b.epoch - a.epoch || b.serial - a.serial)) {
     if (row.after.index > (ends.get(row.epoch) ?? 0)) continue;
@@ -171,8 +171,8 @@ async function erasuresOf(
   const { all } = erasureTable(found.flat());
   const last = packs.at(-1);
   if (all.length <= limits.headErasuresMax || last === undefined) return all;
-  // The former `head` had no room for them all, so most are finished. The unfinished ones are the newest, or the log
-  // has waited for them and not forgotten them.
+  // The previous `head` could not hold this many erasures, so most of them are finished. An unfinished erasure is
+  // either among the newest, or still in the log's state, because the log waits before it forgets one.
   const side = await unlessDamaged(keyOf(last), () => readSide(ports, last));
   const remembered = side === undefined ? [] : erasuresIn(side.state);
   const newest = all.toSorted((a, b) => b.index - a.index);

@@ -105,7 +105,7 @@ async function mayBeLastCopy(
   const logStart = packs.at(-1)?.logStartAfter ?? 0;
   const row = await readRow(ports, object).catch(frozenOrUndefined);
   if (row === "frozen") {
-    // Its end is unknown, so it goes only if the retention has passed it.
+    // The end of a frozen pack cannot be read, so the pack is deleted only if retention has passed it.
     const begin = packs[0]?.before.index ?? Infinity;
     return first >= begin || begin > logStart;
   }
@@ -116,7 +116,7 @@ async function mayBeLastCopy(
     if (after.index <= next) continue;
     if (next >= endIndex || before.index > next) break;
     next = after.index;
-    // Without a row, its end is unknown, and all later packs would be read.
+    // If the unlisted pack's row is unreadable, its end is unknown. Avoid reading all later packs in that case.
     if (row === undefined && before.index > first) continue;
     const isVerified = after.index <= head.verifiedEnd && !head.lostPacks.includes(before.index);
     const read = (): Promise<unknown> =>
@@ -150,7 +150,7 @@ export async function erasuresInKept(
   const first = firstIndexOfPack(key);
   const sought = erasures.filter(({ index }) => index > first);
   const later = packs.filter(({ before }) => before.index > first);
-  // It can reach across listed packs into a gap.
+  // The unlisted pack can extend across listed packs into a gap.
   const next = later.findLast(({ before }, at) => before.index !== later[at - 1]?.after.index);
   return next === undefined ? sought : erasuresBefore(ports, next, sought);
 }

@@ -20,7 +20,7 @@ export interface TailChain {
   readonly missingIndex: number | undefined;
 }
 
-/** In the order of their keys. */
+/** Lists the tail objects, sorted by key. */
 export async function listTail(
   store: Pick<ObjectStore, "list">,
   { signal }: CallOptions,

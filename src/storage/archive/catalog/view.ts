@@ -26,7 +26,7 @@ export interface ArchiveView {
   readonly packs: readonly Row[];
   /** They continue the last pack without a gap. The first one can begin inside that pack. */
   readonly tail: readonly Row[];
-  /** Those of `head` and of the whole tail. Every restore applies all of them. */
+  /** The erasures in `head` and in the whole tail. Every restore applies all of them. */
   readonly erasures: readonly KnownErasure[];
   /** The index after the last entry; 0 if there is none. */
   readonly nextIndex: number;

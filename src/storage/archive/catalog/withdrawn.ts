@@ -8,7 +8,7 @@ import type { Row } from "../packs/row.ts";
 import { bodyOf } from "../stores/body.ts";
 import type { CatalogPorts } from "./catalog.ts";
 
-/** It is listed after the packs, so that a location without `head` is still known as an archive. */
+/** This prefix sorts after the packs, so that a location without `head` is still recognised as an archive. */
 const PREFIX = "withdrawn/";
 
 export interface Withdrawn {

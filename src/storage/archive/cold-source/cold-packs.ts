@@ -48,7 +48,10 @@ export interface ColdPacksOptions extends CommandOptions {
   readonly reliance: Reliance;
   /** Stores durably which archive has the cold segments; undefined if there are none. */
   readonly storeArchiveId: (archiveId: string | undefined) => Promise<void>;
-  /** The packs that this server's writer has found lost. It reports them at once, but `head` lists them later. */
+  /**
+   * The packs that this server's writer has found lost. The writer reports them immediately, but `head` lists them
+   * later.
+   */
   readonly foundLost?: (() => readonly IndexRange[]) | undefined;
 }
 
@@ -99,9 +102,9 @@ export class ColdPacks implements ColdSource {
     // Reads need only the archive's id, so that they continue after `cluster recover`.
     if (listed.head.owner !== this.#options.log.clusterId) return false;
     try {
-      // The owner is not enough: a copy of a data directory has the same cluster id, and other
-      // entries from some index on. So the position after the last pack must be this log's too.
-      // Inside a skip, that is unknown. Equal logs at a later position prove the same.
+      // The owner is not enough: a copy of a data directory has the same cluster id, and other entries from some index
+      // on. So the position after the last pack must be this log's too. The log does not know positions inside a skip,
+      // but a match at a later position proves the same.
       const isOwn =
         end.index === to.index ? isSameCursor(to, end) : await this.#hasEndFrom(listed, end);
       if (!isOwn) return false;
@@ -109,8 +112,8 @@ export class ColdPacks implements ColdSource {
       // One small request for each shows that it still exists.
       await inParallel(rows, (row) => readRow(this.#ports, objectOf(row)));
     } catch (error) {
-      // The store fails, not one pack. The listing is dropped, so that the next call makes one that
-      // fails too, and answers for all segments. Otherwise each would wait for its own failure.
+      // The whole store is failing, not just one pack. Drop the cached listing, so that the next call lists again and
+      // that one failure applies to all segments. Otherwise each segment would wait for its own request to fail.
       if (worldsError(error).code !== "DATA_LOSS" && !isFrozen(error))
         this.#forEvictions = undefined;
       return false;
@@ -119,7 +122,7 @@ export class ColdPacks implements ColdSource {
     return true;
   }
 
-  /** Whether the log has the end of a pack, or that of the newest one that it can have. */
+  /** Whether the log contains the position `end`, or else the end of the last verified pack within its commit index. */
   async #hasEndFrom(listed: ListedPacks, end: Cursor): Promise<boolean> {
     const { log } = this.#options;
     const has = async (position: Cursor): Promise<boolean> => {
@@ -211,7 +214,7 @@ export class ColdPacks implements ColdSource {
   async *#steps(fromIndex: number, toIndex: number, signal: AbortSignal): AsyncGenerator<Step> {
     const { store } = this.#ports;
     let listed = this.#listed ?? (await unlessAborted(this.#list(), signal));
-    /** The keys of the packs that have failed. A gap has that of the pack after it. */
+    /** The keys of the packs that have failed. A gap is recorded under the key of the next pack. */
     const failures: string[] = [];
     for (let next = fromIndex; (next = Math.max(next, listed.firstIndex)) <= toIndex;) {
       const found = listed.from(next);
@@ -238,8 +241,8 @@ export class ColdPacks implements ColdSource {
         const mayBeReplaced =
           error.code === "DATA_LOSS" || (error.code === "UNAVAILABLE" && error.retryable);
         if (!mayBeReplaced || failures.length === limits.rereadsMax) throw unavailable(error);
-        // A download can be spoilt, and the leader replaces packs. So a pack is lost only if it
-        // fails twice, and a `head` that was requested after that still lists it.
+        // A download can be corrupted in transit, and the leader replaces packs. So a pack is lost only if it fails
+        // twice, and a `head` that was requested after that still lists it.
         await unlessAborted(Promise.allSettled([this.#listing]), signal);
         listed = await unlessAborted(this.#list(), signal);
         // A rebuild of `head` cannot know of lost packs behind the last one.
@@ -306,14 +309,16 @@ export class ColdPacks implements ColdSource {
   async #replacesFormer({ head, rows, missing }: ListedPacks): Promise<boolean> {
     const { reliance, log } = this.#options;
     const end = rows.findLast(({ after }) => after.index <= head.verifiedEnd)?.after;
-    // The position must be that of a local entry, because reading a cold one would wait for this answer.
+    // Only a local entry can be compared, because reading a cold entry would wait for this very call.
     if (end === undefined || reliance.isCold(end.index - 1, Infinity)) return false;
     if (missing.some(({ from, to }) => reliance.isCold(from, to - 1))) return false;
     const own = await log.cursorAt(end.index);
     return own !== undefined && isSameCursor(own, end);
   }
 
-  /** Marks the error unless the store has a pack from this index on, which a rebuild of `head` would list. */
+  /**
+   * Marks the error as `absent` unless the store has a pack from this index on, which a rebuild of `head` would list.
+   */
   async #absentFrom(index: number, error: ProglogError): Promise<ProglogError> {
     try {
       return (await this.#findPack((first) => first >= index)) === undefined
@@ -368,7 +373,10 @@ function frozenAt(cause: ProglogError, { after }: Row, fromIndex: number): Progl
   return new ProglogError("UNAVAILABLE", unavailable(cause).message, { cause, details });
 }
 
-/** The location has answered, and lacks the archive. A wrong setting does that too, so it is no `DATA_LOSS`. */
+/**
+ * Marks an error: the store has responded, but lacks the archive. A wrong setting has the same effect, so this is not
+ * `DATA_LOSS`.
+ */
 function absent(cause: ProglogError): ProglogError {
   return new ProglogError(cause.code, cause.message, { cause, details: { absent: "true" } });
 }
@@ -382,14 +390,14 @@ function unlessAbsent(error: unknown): undefined {
   return undefined;
 }
 
-/** Without the other details of its cause, which can tell clients not to retry. */
+/** Wraps an error as `UNAVAILABLE`. Only the detail `absent` is kept, because others can tell clients not to retry. */
 function unavailable(cause: unknown): ProglogError {
   const message = `cold records cannot be fetched now: ${worldsError(cause).message}`;
   const details = isAbsent(cause) ? { absent: "true" } : {};
   return new ProglogError("UNAVAILABLE", message, { cause, details });
 }
 
-/** Throws our own mistakes. */
+/** Returns an operational error. Anything other than a `ProglogError` is a bug, and is rethrown. */
 function worldsError(error: unknown): ProglogError {
   if (error instanceof ProglogError) return error;
   throw error;

@@ -24,7 +24,10 @@ import { isOvertaken, overtaken, Reading } from "../restore/reading.ts";
 import type { ReadOptions } from "../restore/reading.ts";
 import { isFrozen } from "../stores/object-store.ts";
 
-/** A rewrite keeps the entries of a pack, and changes its name and its indexes. After a merge, this fails. */
+/**
+ * Reads from the current version of a pack: a rewrite keeps the entries, but changes the name and the indexes. Fails if
+ * the pack has been merged.
+ */
 function current<T>(
   reading: Reading,
   { before, after }: Row,
@@ -54,7 +57,7 @@ function mergedWith({ chain }: Reading, { before, after }: Row): Row | undefined
   return row.before.index < before.index || row.after.index > after.index ? row : undefined;
 }
 
-/** Why a pack gives no cold segment. A lost one is missing or damaged. */
+/** Why a pack cannot become a cold segment. `lost` means missing or damaged. */
 export type Unreadable = "lost" | "frozen";
 
 /** For `catch`: other errors are thrown again. */
@@ -65,19 +68,19 @@ export function whyUnreadable(error: unknown): Unreadable {
 }
 
 export interface ColdHistory {
-  /** It must be new. */
+  /** The log to fill, which must be new. */
   readonly log: Log;
   /** In order. The entries in a gap between them are lost. */
   readonly packs: readonly Row[];
-  /** Whether those between the log start and the first pack are lost too. */
+  /** Whether the entries between the log start and the first pack are lost too. */
   readonly lacksFirst?: boolean | undefined;
-  /** The state after them. */
+  /** The state after `packs`. */
   readonly marker: PrefixMarker;
   /** Creates an empty state of the component above the log. */
   readonly newState: () => SideState;
   /** The packs that are known to be unreadable, by their first index. */
   readonly known?: ReadonlyMap<number, Unreadable> | undefined;
-  /** Throws the errors of packs that must not be passed. */
+  /** Classifies the error of a pack that may be skipped, and rethrows any other error. */
   readonly passes: (error: unknown) => Unreadable;
   readonly onPassed?: ((passed: Passed) => void) | undefined;
 }
@@ -140,7 +143,7 @@ export async function resetCold(reading: Reading, history: ColdHistory): Promise
   const { log, packs, marker, newState, known, passes, onPassed, lacksFirst = false } = history;
   const { index, offset } = marker.logStart;
   const first = packs[0]?.before ?? cursorOfMarker(marker);
-  // Nothing has the term and the time before a first pack that a rebuild has left out.
+  // If a rebuild has left out the first pack, no object records the term and the time before that pack.
   const beginning = lacksFirst ? { index, offset, term: 0, appendedAt: 0 } : first;
   const unread: { readonly row: Row; readonly why: Unreadable }[] = [];
   let former: Row | undefined;
@@ -165,7 +168,7 @@ export async function resetCold(reading: Reading, history: ColdHistory): Promise
     current(reading, row, coldPackOf).catch((error: unknown) =>
       mergedWith(reading, row) === undefined ? passes(error) : "merged",
     );
-  /** The packs that have the entries of these now. The first one can also have entries that are done. */
+  /** The packs that now hold the entries of `rows`. The first can also hold entries that are already processed. */
   const afterMerges = (rows: readonly Row[]): Row[] => {
     const merged = [...new Set(rows.map((row) => mergedWith(reading, row) ?? row))];
     if ((merged.at(-1) as Row).after.index > marker.firstIndex) throw overtaken(reading.store);
@@ -209,7 +212,7 @@ export interface JoinPlan {
  */
 export async function planJoin(options: ReadOptions): Promise<JoinPlan | undefined> {
   const { store, signal, retry } = commandPorts(options);
-  // The tail can have thousands of objects.
+  // Leave out the tail, which can have thousands of objects.
   const view = await retry(() =>
     withListing(store, { signal }, ({ head, packs }) =>
       Promise.resolve({ head, packs, tail: [], erasures: head.erasures, nextIndex: head.packsEnd }),
@@ -232,7 +235,7 @@ export async function planJoin(options: ReadOptions): Promise<JoinPlan | undefin
   return packs.length > 1 || isLeftOut ? { view, packs, hasLosses } : undefined;
 }
 
-/** Whether a rebuild has left it out. A first upload may only lack the entry that moves the log start. */
+/** Whether a rebuild has left out the first pack. A first upload may only lack the entry that moves the log start. */
 function lacksFirstPack({ head, packs }: ArchiveView): boolean {
   const [first, last] = [packs[0], packs.at(-1)] as [Row, Row];
   return !head.isFirstUpload && first.before.index > last.logStartAfter;
@@ -244,7 +247,7 @@ export interface JoinOptions extends Omit<ReadOptions, "view">, JoinPlan {
   readonly newState: () => SideState;
 }
 
-/** The log must be new. It then is that of a follower which is a little behind. */
+/** Fills a new log, so that it looks like the log of a follower that lags slightly. */
 export async function fillForJoin(options: JoinOptions): Promise<void> {
   const { archiveId, owner } = options.view.head;
   for (let plan: JoinPlan = options, attempts = 1; ; attempts++) {

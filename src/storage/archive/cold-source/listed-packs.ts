@@ -47,7 +47,10 @@ export class ListedPacks {
     return rows[firstIndexWhere(rows.length, (at) => (rows[at] as Row).after.index > index)];
   }
 
-  /** About the size of some entries, if all of a pack have the same. Infinite unless intact packs have them all. */
+  /**
+   * Estimates the size of a range of entries from the mean entry size of each pack. `Infinity` unless intact packs hold
+   * the whole range.
+   */
   bytesIn({ from, to }: IndexRange): number {
     let bytes = 0;
     for (let next = from; next < to;) {

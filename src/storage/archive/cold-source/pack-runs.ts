@@ -9,7 +9,10 @@ interface Listing {
   readonly load: () => Promise<ListedPacks>;
 }
 
-/** Finds the runs of a partition in the listed packs. A pack that was replaced fails, and the read of its entries lists again. */
+/**
+ * Finds the runs of a partition in the listed packs. Reading a replaced pack fails, and the subsequent read of its
+ * entries refreshes the listing.
+ */
 export class PackRuns implements RunSource {
   readonly #access: ReadAccess;
   readonly #packs: SortedPacks;

@@ -134,7 +134,7 @@ async function erasuresInCopies(
   inPartitions: readonly PartitionErasures[],
 ): Promise<readonly KnownErasure[]> {
   if (row.sectionBytes.copies === 0) return [];
-  // Copies after an erasure do not get its content.
+  // A copy that was written after an erasure does not contain the erased records.
   const isSought = ({ topicId, index }: KnownErasure): boolean =>
     topicId !== DEFAULT_TOPIC_ID && topicId < row.after.index && index > row.before.index;
   if (!inPartitions.some(isSought)) return [];
@@ -164,7 +164,7 @@ export async function originalsIn(
     const halves = await inParallel(spans, async ({ from, to, parts }) => {
       const first = packs[from];
       if (first === undefined) return [];
-      // An erasure is after its records.
+      // An erasure's entry always follows the records that it erases.
       const sought = parts.filter(({ erasure }) => erasure.index > first.before.index);
       if (sought.length === 0) return [];
       if (to - from === 1) {
@@ -222,7 +222,10 @@ async function divide(
   return { earlier, later };
 }
 
-/** Undefined if they cannot be read, or if the server computed them without damaged entries. */
+/**
+ * The topics before a pack. Undefined if they cannot be read, or if the server had to skip damaged entries when it
+ * computed them.
+ */
 export async function reliableTopicsBefore(
   access: ReadAccess,
   row: Row,
@@ -233,7 +236,7 @@ export async function reliableTopicsBefore(
   return flagsOfTable(topics).isIncomplete ? undefined : new TopicRows(topics);
 }
 
-/** One such pack must not keep the cleaner from the others. */
+/** For `catch`: one damaged or frozen pack must not stop the cleaner from processing the others. */
 export function undefinedIfUnreadable(error: unknown): undefined {
   if (!isFrozen(error)) undefinedIfDamaged(error);
 }
@@ -245,9 +248,9 @@ export function undefinedIfDamaged(error: unknown): undefined {
 }
 
 /**
- * The packs of which about half would go without the records that are removed in `state`. It compares
- * the states before each pack and before the next one, so it needs one request for each, and passes
- * over a pack without a readable next one. Packs below the log start are left out too: they can be deleted.
+ * The packs that would shrink by about half or more without the records that are removed in `state`. It compares the
+ * states before each pack and before the next one, so it needs one request for each, and skips a pack whose successor
+ * is unreadable. Packs below the log start are left out too: they can be deleted.
  */
 export async function* packsWithRemoved(
   access: ReadAccess,

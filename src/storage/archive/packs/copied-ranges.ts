@@ -48,7 +48,7 @@ export class CopiedRanges {
     return bytes;
   }
 
-  /** Of a section that is not empty. Undefined if it is damaged. */
+  /** Decodes a non-empty section. Undefined if it is damaged. */
   static decode(bytes: Uint8Array): CopiedRanges | undefined {
     const end = bytes.length - CHECKSUM_BYTES;
     if (end % ROW_BYTES !== 0 || getU32(bytes, end) !== crc32(bytes.subarray(0, end)))

@@ -22,7 +22,7 @@ import { damagedObject, openSorted, readObject, readOffsetIndex, readRange } fro
 import { withSortedPacks } from "./stored.ts";
 import type { ReadAccess } from "./stored.ts";
 
-/** One request for the section `parts`, and the number of them that stay in memory. */
+/** The size of one request for the section `parts`, and the number of such blocks that are cached. */
 const BLOCK_BYTES = 32 * 1024;
 const BLOCKS_MAX = 4;
 
@@ -30,7 +30,7 @@ const downloads = new Semaphore(limits.entryDownloadsMax, {
   perSubjectMax: limits.entryDownloadsMax,
 });
 
-/** What a download has had so far. */
+/** How far a download has progressed. */
 interface Seen {
   nextIndex: number;
   /** The offset after the last batch of each partition. */
@@ -52,7 +52,7 @@ interface Run {
 
 export type TakeEntry = (entry: Entry) => Promise<void> | void;
 
-/** Only the checksums of the indexes and of the entries that it reads are checked. */
+/** Reads parts of a pack, and so verifies only the checksums of the indexes and entries that it reads. */
 export class IndexedPack {
   readonly #access: ReadAccess;
   readonly #row: Row;
@@ -74,7 +74,7 @@ export class IndexedPack {
     return this.#intact(await (await this.#openParts()).topicIds(this.#section));
   }
 
-  /** The entries of its lost skips. */
+  /** The index ranges of the pack's lost skips. */
   async givenUp(): Promise<{ readonly fromIndex: number; readonly toIndex: number }[]> {
     const { givenUp } = this.#intact(await (await this.#openParts()).aborted(this.#section));
     return givenUp.map(({ from, to }) => ({ fromIndex: from, toIndex: to - 1 }));
@@ -163,7 +163,7 @@ export class IndexedPack {
     return Math.max(ownEnd, Math.min(end, position + 2 * baseLimits.indexIntervalBytes));
   }
 
-  /** The start of a frame behind all entries of a lookup. */
+  /** The position of a frame that follows all entries of a lookup. */
   #endOf(offsets: OffsetIndex, position: number): number {
     const later = offsets.row(firstRowFrom(offsets, position + baseLimits.indexIntervalBytes));
     return later?.position ?? this.#row.sectionBytes.log;

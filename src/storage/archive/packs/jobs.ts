@@ -4,7 +4,7 @@ import { mergeJobs } from "./merge-job.ts";
 import { checkJob, framesJob } from "./stored.ts";
 import { packJob, putJob, tailJob } from "./upload-jobs.ts";
 
-/** The jobs of an archive, for the list of a thread. `newState` is that of `LogSourceOptions`. */
+/** The archive's jobs, to be registered in a worker thread. For `newState`, see `LogSourceOptions`. */
 export function archiveJobs(newState: () => SideState): readonly Job<never, unknown>[] {
   return [packJob(newState), tailJob, ...mergeJobs, putJob, checkJob, framesJob];
 }

@@ -23,7 +23,7 @@ interface Output extends Pick<MergedPack, "states"> {
 
 interface Kept {
   readonly pack: Pack;
-  /** The passes of the event loop over the body. */
+  /** One iterator for each pass that the event loop makes over the pack's body. */
   readonly readers: Map<number, AsyncIterator<Uint8Array>>;
 }
 
@@ -38,7 +38,8 @@ const mergeJob: Job<Input & StoreInput, Output | "too-large"> = {
     const { named: _, release, ...pack } = result.pack;
     session.kept = { pack: result.pack, readers: new Map() } satisfies Kept;
     session.onEnd(() => void release?.());
-    // The buffers of an output leave the thread, and the kept pack still needs its own.
+    // The buffers of a job's output are transferred out of the thread. Clone them, because the kept pack needs them
+    // too.
     return structuredClone({ pack, states: result.states });
   },
 };

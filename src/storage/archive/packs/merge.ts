@@ -30,7 +30,10 @@ import type { ReadAccess } from "./stored.ts";
 /** A pack, and where the state after it is. */
 export interface Neighbours {
   readonly row: Row;
-  /** The pack that continues it. A sparse pack has that state itself, so it can also be before a gap. */
+  /**
+   * The following pack, which begins with the state after `row`. A sparse pack stores that state itself, so a gap may
+   * follow it.
+   */
   readonly next: Row;
 }
 
@@ -44,7 +47,7 @@ export interface MergedPack {
   readonly states: readonly [before: PrefixMarker, after: PrefixMarker];
 }
 
-/** Reads the states around packs. It keeps the last one, which is also the first one of the next pack. */
+/** Reads the states before and after packs. It caches the last state, with which the next pack begins. */
 export class Boundaries {
   readonly #access: ReadAccess;
   #last: PrefixMarker | undefined;
@@ -71,7 +74,7 @@ export class Boundaries {
     if (this.#last?.firstIndex === index) return this.#last;
     const marker = await read(this.#access, row);
     assert(marker.firstIndex === index, "a dense pack is merged only if another one continues it");
-    // Its offsets are guessed, so they prove nothing.
+    // The offsets of an incomplete state are guessed, so the proof cannot use them.
     if (flagsOfTable(topicsIn(marker.state)).isIncomplete)
       throw damagedObject(this.#access.store, keyOf(row), "its state is incomplete");
     return (this.#last = marker);
@@ -110,7 +113,8 @@ async function mergeInto(
   const first = (inputs[0] as MergeInput).row;
   const last = inputs.at(-1) as MergeInput;
   const index = state.cursor.index - 1;
-  // An earlier state would take topics that are created in the inputs for deleted, and records that they lack for live.
+  // With an earlier state, topics created in the inputs would count as deleted, and records that the inputs no longer
+  // have would count as live.
   const isLater = ({ row }: MergeInput): boolean =>
     Math.max(row.after.index, row.requiredCommitIndex) <= index;
   assert(inputs.every(isLater), "the state is after the inputs, and has all their removals");

@@ -10,7 +10,10 @@ import type { Row } from "./row.ts";
 import { damagedObject, entriesAt, readIndexes, withSortedPacks } from "./stored.ts";
 import type { ReadAccess } from "./stored.ts";
 
-/** It allows for a run of emptied entries, which share one frame, also if that does not compress. */
+/**
+ * How far after an index row an entry without a row can begin. This allows for a run of emptied entries, which share
+ * one frame, even if that frame does not compress.
+ */
 const NEAR_BYTES = baseLimits.indexIntervalBytes + logLimits.emptiedRunBytesWanted + 1024;
 
 /** The part of a pack's section `log` that has the frames of these entries. */
@@ -40,8 +43,8 @@ interface Opened {
 }
 
 /**
- * A pack as the parts of a merge see a segment. The first use of its indexes downloads them all with one request.
- * Every damage is `DATA_LOSS`.
+ * Presents a pack to the merge code as if it were a segment. The first use of its indexes downloads them all with one
+ * request. Every damage is `DATA_LOSS`.
  */
 export class PackSegment implements Indexed {
   readonly start: Cursor;

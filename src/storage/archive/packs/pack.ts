@@ -44,9 +44,9 @@ export interface Pack {
   readonly erasures: readonly KnownErasure[];
   /** The erasures that the state before a pack remembers. After a gap, no entry has them. */
   readonly earlierErasures: readonly KnownErasure[];
-  /** The index of the latest erasure that the state before it has forgotten, or that after a sparse pack. */
+  /** The index of the latest forgotten erasure in the state before the pack, or in the state after a sparse pack. */
   readonly forgottenIndex: number;
-  /** Set if a job has built it. It can then get no other name. */
+  /** Set if a job has built the pack, which must then be uploaded under this name. */
   readonly name?: RowName;
   readonly named: (name: RowName) => NamedPack;
   /** Closes its temporary file, after which its body cannot be read. `Catalog.upload` calls it. */
@@ -63,7 +63,7 @@ export interface NamedPack {
   readonly body: ObjectBody;
   /** Set if a job can upload it. */
   readonly inFiles?: BodyInFiles;
-  /** Or this, if a thread has its body. Resolves with true if the object is stored. */
+  /** Set instead of `inFiles` if a worker thread holds the body. Resolves with true if the object is stored. */
   readonly putInThread?: (signal: AbortSignal | undefined) => Promise<boolean | undefined>;
   /** Frees the frames of a tail object. Call it only when no upload runs. */
   readonly free?: () => void;
@@ -227,7 +227,7 @@ export class PackBuilder {
     else this.#sorter.add(frames);
   }
 
-  /** They are complete after `finish`. */
+  /** The list is complete only after `finish`. */
   get sortedChunks(): readonly ChunkRange[] {
     return this.#sorter?.chunks ?? [];
   }

@@ -46,7 +46,7 @@ export interface RowFacts {
   /** The size of the batches of `default` before any was emptied. */
   readonly defaultBytes: number;
   readonly sectionBytes: Readonly<Record<Section, number>>;
-  /** Of all sections. Zeros in a tail object: its entries have checksums, and no catalog lists it. */
+  /** The digest of all sections. Zeros in a tail object: its entries have checksums, and no catalog lists it. */
   readonly sha256: Uint8Array;
 }
 
@@ -143,12 +143,15 @@ export function isSameCursor(a: Cursor, b: Cursor): boolean {
   return isSamePlace(a, b) && a.appendedAt === b.appendedAt;
 }
 
-/** Without the time, of which a skip has only a lower bound. */
+/** Compares two cursors without their times, because a skip has only a lower bound of the time. */
 export function isSamePlace(a: Cursor, b: Cursor): boolean {
   return a.index === b.index && a.offset === b.offset && a.term === b.term;
 }
 
-/** Whether a position in the archive can be this one of a log. Behind a skip, that compares the term and bounds. */
+/**
+ * Whether a position in the archive is consistent with the log's `own`. After a skip, the log knows only a range for
+ * the offset, so the index, the term and that range are compared.
+ */
 export function fitsLog(own: KnownCursor, cursor: Cursor): boolean {
   if (own.offsetMin === undefined) return isSameCursor(own, cursor);
   const { index, term, offset } = cursor;

@@ -55,7 +55,7 @@ export class SortedPack {
     return this.#chunks.reduce((sum, { directoryBytes }) => sum + directoryBytes, 0);
   }
 
-  /** `runsOf` then decodes the directories again. */
+  /** Frees the decoded directories. `runsOf` decodes them again on demand. */
   dropRuns(): void {
     for (const chunk of this.#chunks) chunk.runs = undefined;
   }
@@ -94,7 +94,7 @@ export class SortedPack {
   }
 }
 
-/** The sorted packs that one reader, or all cold reads of a server, have used last. */
+/** An LRU cache of sorted packs, for one reader or for all cold reads of a server. */
 export class SortedPacks {
   readonly #cache: ChunkCache;
   /** Each restore can need a whole chunk in memory. */
@@ -147,7 +147,7 @@ export class SortedPacks {
     return this.#restores.run(() => pack.frames(download, range));
   }
 
-  /** Call this after a read has failed, because a spoilt download must not decide the next one. */
+  /** Call this after a read has failed, so that the next read does not reuse a corrupted download. */
   forget(row: Row): void {
     this.#cache.forget(this.known(row)?.chunks ?? []);
     this.#kept.delete(keyOf(row));

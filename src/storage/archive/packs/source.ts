@@ -86,7 +86,7 @@ interface Read extends CallOptions {
 }
 
 export interface LogPackOptions extends CallOptions, PackOptions {
-  /** Left out too, besides what the log knows to be erased. */
+  /** Further erasures to apply to the pack, in addition to those that the log knows. */
   readonly erased?: Erasures | undefined;
 }
 
@@ -241,7 +241,7 @@ export class PackSource implements BackupSource {
     const { after, logBytes, hasEmptied } = builder.entries;
     if (sparse !== undefined && !isSamePlace(after, cursorOfMarker(sparse.end)))
       throw otherEntries(after.index - 1);
-    // The same bytes need the same reads.
+    // The upload must repeat the same reads to produce the same bytes.
     const sameEnd: EndOf = (index) =>
       Promise.resolve(index === sparse?.fromIndex ? sparse.end : undefined);
     const again = () => this.#readAgain({ ...read, endOf: sameEnd }, { logBytes, checksum });
@@ -328,7 +328,10 @@ export class PackSource implements BackupSource {
     return this.#entries.segmentStart(index);
   }
 
-  /** Undefined if the entries are too few for a job, or need more than it does. */
+  /**
+   * Builds an object in a worker thread. Undefined if the entries are too small for a job, or the job cannot handle
+   * them.
+   */
   async #build<Input, Output>(
     job: Job<Input & BuildInput, Output>,
     input: Input,
@@ -395,8 +398,8 @@ export class PackSource implements BackupSource {
   }
 
   /**
-   * A merge can come between any two reads. From the first one that is of a sparse segment, they continue up to the
-   * state that `endOf` gives, whatever the limits are: a pack can end nowhere else.
+   * A merge can happen between any two reads. Once a read hits a sparse segment, reading continues up to the state that
+   * `endOf` returns, regardless of the limits, because the pack can end nowhere else.
    */
   async *#reads(read: Read): AsyncGenerator<readonly Frames[]> {
     const { endOf, signal, erased } = read;

@@ -96,7 +96,7 @@ export class PackSpool {
   async #write(file: SpoolFile, bytes: Buffer): Promise<Block | Uint8Array> {
     const { length } = bytes;
     const position = this.#fileBytes;
-    // Even after a failure, so that no nonce is used twice.
+    // Advance even if the write fails, so that no nonce is used twice.
     this.#fileBytes += length;
     const cipher = createCipheriv(CIPHER, file.key, nonceAt(position));
     const encrypted = cipher.update(bytes);

@@ -109,7 +109,7 @@ async function receiveFrames(
   spool: PackSpool,
 ): Promise<void> {
   const decoder = new FrameReader(undefined, invalid);
-  // A sparse pack ends only with its segment. The entry that reaches the limit of that is its last one.
+  // A sparse pack ends only with its segment, and the last entry of a segment can exceed the segment size limit.
   const bytesMax =
     baseLimits.segmentBytesHighest + 2 * (limits.readBytesMax + baseLimits.largeEntryBytesMax);
   for (;;) {

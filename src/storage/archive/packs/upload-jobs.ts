@@ -1,6 +1,6 @@
 /**
- * Builds and uploads packs and tail objects in another thread, which reads the log's files itself. The objects have
- * the same bytes as those of `PackSource`, which also handles all that the jobs refuse (see `stores/threads.ts`).
+ * Builds and uploads packs and tail objects in another thread, which reads the log's files itself. The objects have the
+ * same bytes as those of `PackSource`, which also handles every case that the jobs reject (see `stores/threads.ts`).
  */
 import { assert, concatBytes, freeChunk, NOT_RETRYABLE, ProglogError } from "#base";
 import type { Job } from "#base";
@@ -70,7 +70,10 @@ export function packJob(newState: () => SideState): PackJob {
   };
 }
 
-/** It returns the frames too, because a failed upload is repeated with the same bytes, whatever the log has then. */
+/**
+ * Builds a tail object. The job also returns the frames, because a failed upload is retried with the same bytes, even
+ * if the log has changed.
+ */
 export const tailJob: Job<BuildInput & Pick<RowFacts, "before" | "featureLevel">, BuiltTail> = {
   name: "archive.tail",
   async run(input, signal) {
@@ -99,7 +102,7 @@ function isEncoded({ bytes, entries }: Frames): boolean {
   return bytes.buffer !== entries[0]?.payload.buffer;
 }
 
-/** `add` must update `facts`. Refuses the entries for which an object needs more than their files have. */
+/** `add` must update `facts`. Rejects emptied entries and erasures, which need information that is not in the files. */
 async function readPlain(
   { entries, bytesMax }: BuildInput,
   facts: EntryFacts,
@@ -134,7 +137,8 @@ type PutInput = StoreInput & Omit<ObjectBody, "chunks"> & { key: string; inFiles
 export const putJob: Job<PutInput, boolean> = {
   name: "archive.put",
   async run({ store, key, sizeBytes, md5, inFiles }, signal) {
-    // An exchange with S3 has sent each chunk before it takes the next one. A directory gathers them.
+    // The S3 store sends each chunk before it takes the next, so the buffer can be reused. The directory store collects
+    // several chunks.
     const how = { signal, reusesMemory: store.kind === "s3" };
     const body = { sizeBytes, md5, chunks: () => chunksOf(inFiles, sizeBytes, how) };
     await storeAt(store).put(key, body, { signal });

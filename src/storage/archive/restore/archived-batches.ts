@@ -22,7 +22,7 @@ import { damagedObject, readSide, readSideAfter } from "../packs/stored.ts";
 import type { ReadAccess } from "../packs/stored.ts";
 import { isFrozen } from "../stores/object-store.ts";
 
-/** The writer replaces and deletes objects meanwhile. After so many failures in a row, an object is lost. */
+/** The writer replaces and deletes objects during a search. An object is lost after this many consecutive failures. */
 const VIEWS_MAX = 3;
 
 export interface BatchSearch {
@@ -35,7 +35,7 @@ export interface BatchSearch {
   /** Objects that end before this entry are not read. */
   readonly fromIndex: number;
   readonly signal: AbortSignal;
-  /** It can get a batch twice, unwanted ones too, and several at a time. */
+  /** May be called concurrently, twice for the same batch, and for unwanted batches. */
   readonly take: (batch: StoredBatch) => Promise<void>;
 }
 
@@ -44,7 +44,7 @@ interface Content {
   readonly id: number;
   /** The partition whose records they are. For a topic in a pack, its first one. */
   readonly origin: PartitionId;
-  /** That of the origin. A tail object has no state, which would know it. */
+  /** The name of the origin's topic. Unknown in a tail object, which stores no state. */
   readonly name?: string | undefined;
 }
 
@@ -79,7 +79,7 @@ export class ArchivedBatches {
     const access = commandPorts({ ...patience, ...this.#options, signal });
     const { store } = access;
     const wanted = erasureTable(search.ranges.map((range) => ({ ...range, index: Infinity })));
-    /** The entries of the objects that are searched. A rewritten pack has the same ones. */
+    /** The index ranges of the objects already searched. A rewritten pack keeps its range. */
     const done = new Set<string>();
     for (let views = 1; ; views++) {
       const doneBefore = done.size;
@@ -137,7 +137,8 @@ export class ArchivedBatches {
           : (this.#contents.get(keyOf(row)) ??
             this.#remember(row, await contentsOf(pass, row, pack)));
       const ranges = contents.flatMap((content) => wantedOf(pass, content));
-      // Without the end of its offsets, a read cannot leave out the entry behind its last batch.
+      // Bound each range by the partition's end offset. Otherwise the read must also fetch the entry after the last
+      // batch.
       const ends = ranges.length > 0 && next ? await reliableTopicsBefore(access, next) : undefined;
       const ended = ranges.flatMap((range) => {
         const to = Math.min(range.to, ends?.find(range)?.nextOffset ?? Infinity);

@@ -34,7 +34,7 @@ export interface BehindLossesOptions extends RestoreOptions {
   readonly source: PackSource;
   /** Called after the last entry. It gives the log a term of its own, and ends its open transactions. */
   readonly makeOnlyVoter: () => Promise<void>;
-  /** Called after that, if the state after the last pack is a guess. */
+  /** Called after `makeOnlyVoter`, if the state after the last pack is a guess. */
   readonly reserveSchemaIds: () => Promise<unknown>;
 }
 

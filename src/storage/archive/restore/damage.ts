@@ -49,7 +49,7 @@ export function lastPointBefore(reading: Reading, error: unknown): ArchivePoint 
   return link && { index: link.lastIndex, appendedAt: link.row.after.appendedAt };
 }
 
-/** The sentence with the command that passes unreadable packs; empty if it cannot be used for this archive. */
+/** Advice with the restore command that skips unreadable packs; empty if this archive does not allow that. */
 export function passingAdvice({ view, store }: Reading): string {
   const { kind, owner, isOnlyCopy } = view.head;
   // A rebuilt `head` has only a guess of its kind.
@@ -60,7 +60,7 @@ export function passingAdvice({ view, store }: Reading): string {
   return `If its cluster has ended for good, restore the records of all other packs with ${commandText("restore", store, flags)}`;
 }
 
-/** The same for the object that an error names. Nothing can replace the state in a frozen last pack. */
+/** `passingAdvice` for the object that an error names. Nothing can replace the state in a frozen last pack. */
 function adviceToPass(reading: Reading, error: unknown): string {
   if (!hasCode(error, "DATA_LOSS") && !isFrozen(error)) return "";
   if (error === reading.view.damage) return passingAdvice(reading);
@@ -72,7 +72,7 @@ function adviceToPass(reading: Reading, error: unknown): string {
   return `${canGiveUp ? `${GIVE_UP}. ` : ""}${passingAdvice(reading)}`;
 }
 
-/** Runs work on a reading. Its `DATA_LOSS` then names the last target before the damage, and the way behind it. */
+/** Runs `work`, and adds advice to its `DATA_LOSS`: the last target before the damage, and how to restore past it. */
 export async function withAdvice<T>(reading: Reading, work: () => Promise<T>): Promise<T> {
   try {
     return await work();

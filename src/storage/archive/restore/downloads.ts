@@ -87,8 +87,8 @@ export class Downloads extends ForwardingStore {
   }
 
   /**
-   * Whether an error names a damaged object whose download may have been spoilt on its way. The next
-   * read of that object then asks the store again, once.
+   * Whether an error names a damaged object whose download may have been corrupted in transit. The next read of that
+   * object then asks the store again, once.
    */
   doubts(error: unknown): boolean {
     if (!hasCode(error, "DATA_LOSS")) return false;

@@ -29,12 +29,15 @@ import type { Row } from "../packs/row.ts";
 import type { Reading } from "./reading.ts";
 import { entriesOf } from "./survey.ts";
 
-/** A sparse pack can stand for billions of entries, and offsets end at 2^53. This is nine years of a million a second. */
+/**
+ * A sparse pack can stand for billions of entries, and offsets end at 2^53. This limit equals nine years at a million
+ * records per second.
+ */
 const SKIPPED_OFFSETS_MAX = 2 ** 48;
 
 export interface Guess {
   readonly marker: PrefixMarker;
-  /** The entries that it stands for. */
+  /** The lost entries that the guess replaces. */
   readonly withdrawn: Withdrawn;
   /** The topics whose creation is lost, and of which the tail has records. */
   readonly renamed: readonly string[];
@@ -47,11 +50,11 @@ interface Traces {
   /** By topic id, then by partition. */
   readonly firstOffsets: Map<number, Map<number, number>>;
   readonly copies: Set<number>;
-  /** Those with transactional batches, by id. */
+  /** The producers that have transactional batches in the tail, by id. */
   readonly producers: Map<number, ProducerIdentity>;
 }
 
-/** `state` is that before the first lost entry, and is changed. `packs` are those from the log start on. */
+/** `state` is the state before the first lost entry, and is modified. `packs` begin at the log start. */
 export async function guessState(
   reading: Reading,
   state: ReplayedState,
@@ -67,7 +70,7 @@ export async function guessState(
   }
   const renamed = addTopics(topics, traces);
   const lost = packs.filter(({ after }) => after.index > start.index);
-  // Batches that were emptied are in neither size.
+  // Emptied batches count in neither `batchBytes` nor `defaultBytes`.
   const hasOnlyDefault = lost.every(
     (row, at) =>
       row.requiredCommitIndex === 0 &&

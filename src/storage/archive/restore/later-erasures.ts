@@ -113,11 +113,11 @@ async function erasuresUpTo(
   fromIndex: number,
 ): Promise<readonly KnownErasure[]> {
   const { chain } = reading;
-  // The view has those of the tail.
+  // The view already has the erasures of the tail.
   if (row.kind !== "pack") return [];
   const inGap = firstIndex > fromIndex ? erasuresIn((await readSide(reading, row)).state) : [];
   if (row.erasureCount === 0) return inGap;
-  // The state before the next pack is much shorter than this one. It has the erasures from the log start on, unless
+  // The state before the next pack is much smaller than this pack. It has the erasures from the log start on, unless
   // some are forgotten.
   const next = chain.with(row.after.index)?.row;
   const isUsable = next?.kind === "pack" && logStartAfter <= firstIndex;

@@ -9,7 +9,10 @@ import { readRow } from "../packs/stored.ts";
 import { checkConditions } from "../stores/conditions.ts";
 import type { ReadOptions } from "./reading.ts";
 
-/** Whether this is such an archive. One with an owner gets the entries from that cluster's log instead. */
+/**
+ * Whether a rebuild has left out the last pack. False for an archive with an owner, which gets the missing entries from
+ * the owner's log instead.
+ */
 export function lacksLastPack({ head, tail, damage }: ArchiveView): boolean {
   const isGap = damage !== undefined && damage.details["key"] === undefined;
   return head.owner === NO_OWNER && tail.length === 0 && isGap;
@@ -35,7 +38,7 @@ export async function listLastPack(options: ReadOptions): Promise<void> {
     requiredCommitIndex: 0,
     hasLost: false,
     erasureCount: 0,
-    // The sizes are unknown. These say that it may have had batches of topics.
+    // The real sizes are unknown. These values indicate that the pack may have had batches of topics.
     batchBytes: 1,
     defaultBytes: 0,
     sectionBytes: { side: 1, log: 1, index: 1, time: 1, parts: 0, copies: 0, after: 0, runs: 0 },

@@ -1,4 +1,4 @@
-/** Says in offsets what unreadable entries had. */
+/** Translates unreadable entries into the offset ranges of their records. */
 import { DEFAULT_TOPIC, isInternalTopic } from "#base";
 import { ReplayedState } from "#storage/log";
 import type { Cursor, Log, Partition, PrefixMarker, TopicTable } from "#storage/log";
@@ -28,7 +28,7 @@ export interface Unread {
   readonly next: PrefixMarker;
 }
 
-/** Without the records that the restored log has removed since. */
+/** The offset ranges in unreadable entries, without the records that the restored log has removed since. */
 export function lostRangesOf(log: Log, { kind, start, side, next }: Unread): LostRange[] {
   const before = side && new ReplayedState(side).topics;
   const after = new ReplayedState(next).topics;

@@ -1,4 +1,4 @@
-/** Chooses the index to restore, and tells which ones can be. */
+/** Chooses the index to restore to, and reports which indexes are restorable. */
 import { invalid } from "#base";
 import type { Configuration } from "#base";
 import type { ReplayedState } from "#storage/log";
@@ -140,7 +140,7 @@ export async function givenUpIn(options: ReadOptions, plan: RestorePlan): Promis
   const reading = new Reading(options, plan.view);
   const rangesOf = ({ row }: Link): Promise<Gap[]> =>
     new IndexedPack(reading, row).givenUp().catch((error: unknown) => {
-      // A restore can pass such a pack.
+      // A restore can skip an unreadable pack, so report its whole range instead of failing.
       whyUnreadable(error);
       return [{ fromIndex: row.before.index, toIndex: row.after.index - 1 }];
     });
@@ -178,7 +178,7 @@ function textOf(target: RestoreTarget): string {
   return target.kind === "time" ? timeText(target.timeMs) : `index ${target.index}`;
 }
 
-/** A sentence with the exact targets around a position that is none. */
+/** A sentence that names the nearest exact targets before and after an inexact position. */
 async function nearestExact({ view, chain }: Reading, position: number): Promise<string> {
   const ranges = await chain.exactRanges();
   const earlier = ranges.findLast(({ firstIndex }) => firstIndex < position)?.lastIndex;
@@ -202,7 +202,7 @@ export interface ArchiveDescription {
   readonly pendingErasures: number;
   /** The last entry; undefined if there is none. */
   readonly end: ArchivePoint | undefined;
-  /** Whether it lacks entries that were committed when its last run or writer began. */
+  /** Whether the archive lacks entries that were committed when its last run or writer began. */
   readonly isUnfinished: boolean;
   /** Oldest first. */
   readonly restorable: readonly RestorableRange[];

@@ -121,9 +121,9 @@ export class Reading {
 }
 
 /**
- * The view with which a reading of `former` goes on; undefined if `current` is another history. A tail
- * that has lost an object looks like a shorter one. Its rows and erasures are kept, so that the loss
- * stops only a reading that needs this object, and the error names it.
+ * The view with which a reading of `former` continues; undefined if `current` is another history. A tail that has lost
+ * an object looks like a shorter one. Its rows and erasures are kept, so that the loss stops only a reading that needs
+ * this object, and the error names it.
  */
 function continuing(former: ArchiveView, current: ArchiveView): ArchiveView | undefined {
   const { head, nextIndex } = current;

@@ -30,7 +30,7 @@ import { checkState } from "./verify.ts";
 
 export interface RestoreOptions extends ReadOptions {
   readonly plan: RestorePlan;
-  /** A new log, opened with the state of a server. After an error, it has only a part: delete it. */
+  /** A new log, opened with the state of a server. After an error, the log is incomplete: delete it. */
   readonly log: Log;
   /**
    * Whether the log may continue the archive; default: true. It then keeps the removed records of
@@ -134,7 +134,7 @@ interface OpenPiece {
   /** The time at which it begins, in ms since 1970. */
   readonly fromMs: number;
   sizeBytes: number;
-  /** The state after the last pack that it has whole. */
+  /** The state after the last pack that was completely written to the piece. */
   end?: PrefixMarker;
 }
 
@@ -142,7 +142,7 @@ function endsBefore({ piece, fromMs, sizeBytes, end }: OpenPiece, row: Row): boo
   if (!isSparse(row)) return true;
   // After a failed download, the piece has a part of this pack.
   if (end?.firstIndex !== piece.cursor.index) return false;
-  // Retention takes a longer segment for an error of the clock, and does not count its time.
+  // Retention treats a segment that spans more time as a clock error, and does not count that time.
   const isLong = row.after.appendedAt - fromMs > logLimits.clockErrorMsMin;
   return isLong || sizeBytes + row.sectionBytes.log > limits.packBytesMax;
 }
@@ -152,12 +152,12 @@ class Restore {
   readonly #reading: Reading;
   readonly #leftOut: LeftOut;
   readonly #erasures = new Erasures();
-  /** Those after the target, which the restored log does not know. */
+  /** The erasures after the target, which the restored log does not know. */
   readonly #laterErasures = new Erasures();
   #erasuresFrom: ArchiveView | undefined;
   /** The index of the next entry to append; undefined until the log has its prefix. */
   #next: number | undefined;
-  /** It continues the log at `#next`. */
+  /** The piece that is being written. It continues the log at `#next`. */
   #open: OpenPiece | undefined;
   #doneBytes = 0;
   #unsyncedBytes = 0;
@@ -235,7 +235,7 @@ class Restore {
     if (this.#open === undefined) return;
     const { log, store } = this.#options;
     const { piece, end } = this.#open;
-    // A repair has replaced the sparse pack of which it has a part.
+    // The piece ends inside a sparse pack, because a repair has replaced that pack.
     if (end?.firstIndex !== piece.cursor.index) throw overtaken(store);
     await piece.finish(end);
     await log.truncation.installPiece(piece);
@@ -329,7 +329,7 @@ class Restore {
     throw this.#options.log.failure ?? diskFull("appended");
   }
 
-  /** The next entries are read while these are written. */
+  /** Waits for the previous sync and starts the next, so that further entries are read while these are written. */
   async #startSync(): Promise<void> {
     const { log } = this.#options;
     await this.#syncing;
@@ -343,7 +343,7 @@ class Restore {
   }
 }
 
-/** About the most disk space that a restore of these objects uses, without the removed records. */
+/** Estimates the peak disk usage of a restore of these objects that leaves out the removed records. */
 function bytesWithout({ topics, lowestOffset }: Removed, rows: readonly Row[]): number {
   const sum = (of: (row: Row) => number): number => rows.reduce((all, row) => all + of(row), 0);
   let keptBytes = sum(

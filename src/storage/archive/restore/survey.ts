@@ -21,7 +21,7 @@ export interface Fault {
 }
 
 export interface Losses {
-  /** Those from the log start on, and earlier ones if none of these has its state. */
+  /** The packs from the log start on, plus earlier packs if none of these has a readable state. */
   readonly packs: readonly Row[];
   readonly faults: ReadonlyMap<Row, Fault>;
 }
@@ -68,7 +68,7 @@ export class Survey {
     let doneBytes = 0;
     await inParallel(unread, async (row) => {
       const read = (): Promise<Fault | undefined> => ports.retry(() => faultOf(ports, row));
-      // The first download may have been spoilt on its way.
+      // Read again after a fault, because the first download may have been corrupted in transit.
       this.#faults.set(keyOf(row), (await read()) && (await read()));
       doneBytes += objectBytes(row);
       onProgress?.({ doneBytes, totalBytes, index: row.after.index - 1 });
@@ -113,7 +113,7 @@ async function readEach(access: ReadAccess, row: Row): Promise<unknown> {
   return count;
 }
 
-/** The entries of an object from an index on, also if its other sections are damaged. */
+/** The entries of an object from an index on, even if its other sections are damaged. */
 export function entriesOf(
   access: ReadAccess,
   row: Row,

@@ -2,7 +2,7 @@
 import { shellWord } from "#base";
 import type { ObjectStore } from "./object-store.ts";
 
-/** A store, as far as a message needs it. */
+/** The fields of a store that messages need. */
 export type NamedStore = Pick<ObjectStore, "location" | "commandWords">;
 
 /** The settings of an S3 store that have a flag. */

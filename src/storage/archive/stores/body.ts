@@ -15,7 +15,7 @@ export async function md5Of(body: ObjectBody, signal: AbortSignal | undefined): 
   let stepBytes = 0;
   for await (const chunk of body.chunks()) {
     for (let at = 0; at < chunk.length; at += hashStepBytes) {
-      // Chunks from memory would otherwise stop appends until the last one.
+      // Yield to the event loop. Otherwise hashing an in-memory body would block appends until its last chunk.
       if (stepBytes >= hashStepBytes) stepBytes = await nextTurn(0);
       throwIfAborted(signal);
       const piece = chunk.subarray(at, at + hashStepBytes);

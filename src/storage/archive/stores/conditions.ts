@@ -23,8 +23,8 @@ export interface ConditionOptions extends CallOptions {
  * both succeed. Also shows that the credentials can write and delete, and selects the
  * form of `If-Match` for later writes.
  *
- * R2 and others accept one write a second to a key. A test that began again after such a refusal
- * would never end, so `retry` repeats single requests.
+ * R2 and others accept one write a second to a key. A check that restarted after each such rejection would never end,
+ * so `retry` repeats single requests.
  */
 export async function checkConditions(
   store: ObjectStore,

@@ -16,7 +16,7 @@ import type {
 import { ForwardingStore } from "./object-store.ts";
 
 const NUMBERED = /^(.+)\.([1-9]\d{0,14})$/;
-/** Before the version of the store's own `head`, if a copied one counts. */
+/** If a copied `head` is the current one, its version is this prefix plus the version of the store's own `head`. */
 const COPIED = "copied:";
 
 /** A file of an object at the top of a directory. A name without a number has the number 0. */
@@ -32,9 +32,9 @@ export function numbered(name: string): Numbered {
 }
 
 /**
- * Whether a copied `head` counts instead of another one. Numbers begin again in each new directory, but
- * each writer raises the epoch first. A damaged one counts, so that its reader reports it instead of
- * using a backup that may be older.
+ * Whether a copied `head` takes precedence over another. It compares epochs, because file numbers restart in each new
+ * directory, while every writer raises the epoch first. A damaged `head` wins, so that the reader reports the damage
+ * instead of using a backup that may be older.
  */
 export function isCopyNewer(copied: Uint8Array, own: Uint8Array): boolean {
   return (epochOfHead(copied) ?? Infinity) > (epochOfHead(own) ?? Infinity);
@@ -46,7 +46,7 @@ export class CopiedHeadStore extends ForwardingStore {
   readonly threads: StoreThreads | undefined = this.inner.threads;
   /** From the last listing, the newest first. */
   #copies: readonly Numbered[] = [];
-  /** Whether `head` was found without a copy. Servers read it often, and need no listing then. */
+  /** Whether `head` was last found without copies. Reads, which are frequent on servers, then skip the listing. */
   #isAlone = false;
 
   override async get(key: string, options: GetOptions = {}): Promise<StoredObject | undefined> {
@@ -54,7 +54,7 @@ export class CopiedHeadStore extends ForwardingStore {
     const { signal } = options;
     const copies = this.#isAlone ? [] : await this.#listCopies({ signal });
     if (copies.length > 0) {
-      // In this order: a copy is deleted only after `head` is written.
+      // The order of the reads matters: a copy is deleted only after `head` is written.
       const own = await this.#read(key, { signal });
       let copy = own;
       for (const { name } of copies) {

@@ -42,9 +42,9 @@ const RENAME_ATTEMPTS_MAX = 3;
 const STATS_PER_TURN = 64;
 
 /**
- * Objects as files. The directory is created at the first write; its parent must exist, as a bucket
- * must. What root writes into it gets its owner: a take-over runs as root, and the server that
- * continues the archive has a user of its own.
+ * Objects as files. The directory is created at the first write; its parent must exist, as a bucket must. Files that
+ * root creates are given to the directory's owner: a take-over runs as root, and the server that continues the archive
+ * has a user of its own.
  *
  * A file system has no conditional rename, but `link` fails if the name exists. So `swap` writes
  * `head.<n+1>`, and the highest number counts. Only keys without a folder can be swapped.
@@ -105,7 +105,7 @@ export class DirectoryStore implements ObjectStore {
           await inPool(() => fs.link(partial, this.#pathOf(`${key}.${number}`)));
         } catch (error) {
           if (errnoOf(error) !== "EEXIST") throw error;
-          // NFS repeats a link whose answer was lost, and then reports the link's own result.
+          // NFS retransmits a `link` whose response was lost, and then reports `EEXIST` for our own link.
           if ((await inPool(() => fs.stat(partial))).nlink === 1) return undefined;
         }
         await inPool(() => syncDirectory(this.#root));
@@ -141,7 +141,7 @@ export class DirectoryStore implements ObjectStore {
         throwIfAborted(options.signal);
         if (key.includes("/"))
           await inPool(() => fs.unlink(this.#pathOf(key))).catch(unlessMissing);
-        // The oldest first, so that no former version counts again.
+        // Delete the oldest version first, so that a previous version never becomes current again.
         else await this.#unlinkAll((await this.#filesOf(key)).reverse());
         folders.add(dirname(this.#pathOf(key)));
       }
@@ -267,7 +267,7 @@ export class DirectoryStore implements ObjectStore {
             .filter((each) => each.key.startsWith(prefix));
           sizes = await inPool(() => sizesOf(path, next));
         }
-        // At the top, a newer file may have replaced it.
+        // In the root folder, a file with a higher number may have replaced this one since `readdir`.
         const sizeBytes =
           sizes.get(name) ??
           (folder === "" ? (await this.#readNewest(key))?.bytes.length : undefined);
@@ -333,7 +333,7 @@ function versionOf(number: number, bytes: Uint8Array): string {
   return `${number}-${createHash("sha256").update(bytes).digest("hex")}`;
 }
 
-/** By name; undefined for a file that was deleted meanwhile. It makes one call at a time. */
+/** File sizes by name; undefined for a file that has been deleted. The `stat` calls run one at a time. */
 async function sizesOf(
   folder: string,
   files: readonly Numbered[],

@@ -1,7 +1,7 @@
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** The shortest and the longest wait before a request to a store is repeated. */
+/** The minimum and maximum backoff before a request to an object store is retried. */
 export const storeBackoffMsMin = 100;
 export const storeBackoffMsMax = 30_000;
 
@@ -11,9 +11,9 @@ export const fileChunkBytes: number = MiB;
 export const fileWriteBytes: number = MiB;
 /** The bytes that are hashed in one turn of the event loop. */
 export const hashStepBytes: number = 256 * KiB;
-/** A partial file that has not changed for this long belongs to a process that has ended. */
+/** A partial file that has not changed for this long belongs to a process that has exited. */
 export const partialFileAgeMsMax: number = 60 * 60 * 1000;
-/** Reads of an object that is replaced each time between finding and opening its file. */
+/** Attempts to read an object whose file is replaced between the lookup and the open. */
 export const replacedReadsMax = 16;
 
 /** A request ends if no byte is sent or received for this long. */
@@ -24,18 +24,18 @@ export const uploadChunkBytes: number = 256 * KiB;
 export const connectionIdleMsMax = 15_000;
 /** Connections to one S3 endpoint. */
 export const s3ConnectionsMax = 32;
-/** An XML answer of S3. A page has 1,000 keys of at most 1 KiB. */
+/** The size of an XML response from S3. A listing page has 1,000 keys of at most 1 KiB. */
 export const xmlBytesMax: number = 4 * MiB;
 /** S3's limit for one `DeleteObjects`. */
 export const deleteKeysMax = 1000;
 /** The part of a store's own error text that a message quotes. */
 export const quotedCharsMax = 300;
-/** Pages without a key in a row, after which a listing counts as endless. */
+/** After this many consecutive empty pages, a listing is assumed to be endless. */
 export const emptyPagesMax = 10_000;
-/** A longer upload begins when the server has accepted its headers, or after the wait. */
+/** A larger upload sends its body only after the server's `100 Continue`, or after `continueWaitMs`. */
 export const unaskedUploadBytesMax: number = MiB;
 export const continueWaitMs = 1000;
-/** Cached keys of signatures. Each day, region and secret has one. */
+/** Cached signing keys. Each combination of day, region and secret has its own key. */
 export const signingKeysMax = 8;
 /** Objects in a tar file. With packs of 128 MiB, that is 128 TiB. */
 export const tarObjectsMax: number = 2 ** 20;

@@ -6,10 +6,9 @@ import type { Credentials } from "./s3/credentials.ts";
 /**
  * The location of an archive: a directory, a tar file or a prefix in S3. Keys are relative to it.
  *
- * Every failure is a `ProglogError`. `UNAVAILABLE` may pass, and a write that fails with it may
- * still take effect later. `CONFIGURATION` (credentials, a missing bucket) and `RESOURCE_EXHAUSTED`
- * (a full disk) need an operator. A store does not retry: its caller knows what may be repeated,
- * and `retryingStore` does it for reads.
+ * Every failure is a `ProglogError`. `UNAVAILABLE` may be transient, and a write that fails with it may still take
+ * effect later. `CONFIGURATION` (credentials, a missing bucket) and `RESOURCE_EXHAUSTED` (a full disk) need an
+ * operator. A store does not retry: its caller knows what may be repeated, and `retryingStore` does it for reads.
  */
 export interface ObjectStore {
   /** For messages; it has no credentials. */
@@ -64,8 +63,8 @@ export type StoreAddress =
     };
 
 /**
- * Whether the store has moved an object to a storage class that cannot be read at once. Its content is not
- * lost, and only an operator can make it readable, so the code is `CONFIGURATION`. The detail `key` names it.
+ * Whether the store has moved an object to a storage class that cannot be read immediately. Its content is not lost,
+ * and only an operator can make it readable, so the code is `CONFIGURATION`. The detail `key` names it.
  */
 export function isFrozen(error: unknown): error is ProglogError {
   return error instanceof ProglogError && error.details["frozen"] === "true";
@@ -82,13 +81,13 @@ export interface SwapOptions extends CallOptions {
   readonly etagForm?: EtagForm | undefined;
 }
 
-/** Runs a step, and repeats it after failures that may pass. */
+/** Runs a step, and retries it after transient failures. */
 export type Retry = <T>(step: () => Promise<T>) => Promise<T>;
 
 export const NO_RETRY: Retry = (step) => step();
 
 export interface ListOptions extends CallOptions {
-  /** Makes the request for each page, so that the caller can repeat it. */
+  /** Wraps the request for each page, so that the caller can retry it. */
   readonly repeat?: Retry | undefined;
 }
 

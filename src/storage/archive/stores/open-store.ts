@@ -19,7 +19,7 @@ export interface StoreOptions extends EncryptionOptions {
   /** The `AWS_*` variables. */
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly clock?: Clock | undefined;
-  /** Has other threads, for the uploads and downloads of large objects. */
+  /** Runs the uploads and downloads of large objects in worker threads. */
   readonly jobs?: JobRunner | undefined;
   /** Called at most once for each text, such as that the bucket keeps former versions. */
   readonly onWarning?: ((message: string) => void) | undefined;
@@ -47,7 +47,7 @@ export function openStore(location: string, options: StoreOptions): ObjectStore 
     };
     const encryption = encryptionHeaders(options);
     const store = new S3Store(address, { credentials, encryption, clock, warn }, options.jobs);
-    // With the values of variables, because an operator's shell lacks those of a server.
+    // Include the values from environment variables, because an operator's shell lacks the server's environment.
     const words = s3Words(store.location, {
       endpoint: address.endpoint,
       region: address.region === DEFAULT_REGION ? options.region : address.region,

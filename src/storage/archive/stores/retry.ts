@@ -17,7 +17,7 @@ export interface RetryOptions {
   readonly signal?: AbortSignal | undefined;
   /** No attempt begins later than this after the first failure. `Infinity` needs a signal. */
   readonly giveUpAfterMs: number;
-  /** The monotonic time at which the job last got further. `giveUpAfterMs` begins again there. */
+  /** The monotonic time of the job's last progress, which restarts `giveUpAfterMs`. */
   readonly progressAtMs?: (() => number) | undefined;
   /** Called before each wait. */
   readonly onRetry?: ((error: ProglogError, waitMs: number) => void) | undefined;
@@ -65,9 +65,9 @@ export interface RetryingStoreOptions extends RetryOptions {
 }
 
 /**
- * A store whose reads repeat the request that failed, so that a job keeps what it has: a cut download
- * continues at its next byte, and a listing at its page. A read gives up when no read of this store has
- * got anything for `giveUpAfterMs`. Its error is then not retryable, so that the job does not wait again.
+ * A store whose reads retry the failed request, so that a job keeps its progress: an interrupted download continues at
+ * its next byte, and a listing at its page. A read gives up when no read of this store has received data for
+ * `giveUpAfterMs`. Its error is then not retryable, so that the job does not wait again.
  *
  * Writes are passed on, because only their caller knows whether they may be repeated.
  */
@@ -137,7 +137,7 @@ async function* continued(download: Download): AsyncGenerator<Uint8Array> {
       chunks = rest.chunks[Symbol.asyncIterator]();
     }
     try {
-      // Also of another version: a store releases an object only after its reading has begun.
+      // Read even if the version differs, because a store releases an object only after reading has begun.
       let step = await chunks.next();
       // An empty chunk is no progress.
       while (step.done !== true && step.value.length === 0) step = await chunks.next();

@@ -40,7 +40,7 @@ export async function tryInThread<Input, Output>(
   }
 }
 
-/** For a job: a wait for the time that some bytes may take. */
+/** For a job: a rate limiter that sleeps in proportion to the given bytes. Undefined without a limit. */
 export function pauseAt(
   address: StoreAddress,
   bytesPerSecond: number,
@@ -55,7 +55,7 @@ export function clockAt(address: StoreAddress): Clock {
   return address.kind === "simulated" ? address.clock : systemClock;
 }
 
-/** Kept only for its connections. A server has one archive. */
+/** The last opened store, cached to reuse its connections. One is enough, because a server has one archive. */
 let last: { readonly text: string; readonly store: ObjectStore } | undefined;
 
 /** For a job: the store with this address. */

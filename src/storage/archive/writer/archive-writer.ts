@@ -62,7 +62,7 @@ export interface ArchiveWriterOptions extends SpoolOptions {
   readonly limits?: Partial<WriterLimits> | undefined;
 }
 
-/** The time in which a server leads. */
+/** One period of this server's leadership. */
 interface Lead {
   readonly stop: AbortController;
   readonly task: BackgroundLoop;
@@ -72,8 +72,8 @@ interface Lead {
  * The continuous archive on one server. The leader uploads its committed entries. Every server holds
  * the part of its log that is in no pack yet, because it may be the next leader.
  *
- * It looks at the commit index once an interval, so appends do no work for it and never wait for it.
- * After any failure it tries again, also if only an operator can remove the cause.
+ * The writer polls the commit index once per interval, so appends do no work for it and never wait for it. After any
+ * failure it retries, even if only an operator can remove the cause.
  */
 export class ArchiveWriter implements AsyncDisposable {
   readonly #options: ArchiveWriterOptions;
@@ -84,7 +84,7 @@ export class ArchiveWriter implements AsyncDisposable {
   readonly #closing = new AbortController();
   readonly #running = new Set<Promise<void>>();
   readonly #problems = new Map<TaskName, ProglogError>();
-  /** Each is called when the state has changed. */
+  /** Listeners of the pending `flush` calls, called at each state change. */
   readonly #flushes = new Set<() => void>();
   #lead: Lead | undefined;
   #session: Session | undefined;
@@ -100,8 +100,8 @@ export class ArchiveWriter implements AsyncDisposable {
   #hasDiverged = false;
 
   /**
-   * Holds the whole log at once, because the hold is not stored, and the end of the packs is
-   * unknown until `head` is read. Create it before retention can run.
+   * Holds the whole log immediately, because the hold is not stored, and the end of the packs is unknown until `head`
+   * is read. Create the writer before retention can run.
    */
   constructor(options: ArchiveWriterOptions) {
     this.#options = options;
@@ -264,7 +264,7 @@ export class ArchiveWriter implements AsyncDisposable {
     const first = (names: readonly TaskName[]): ProglogError | undefined =>
       names.map((name) => this.#problems.get(name)).find((problem) => problem !== undefined);
     const damage = this.#session?.damage;
-    // While a repair is possible, the reason of its failure says more than the damage.
+    // While the damage is repairable, the reason why a task fails is more useful than the damage itself.
     return first(damage !== undefined && needsOperator(damage) ? UPLOADS : TASKS) ?? damage;
   }
 
@@ -273,7 +273,7 @@ export class ArchiveWriter implements AsyncDisposable {
       // A session has its own task `head`, whose outcome counts instead.
       if (name !== "head" || this.#session === undefined) this.#note(name, error);
     };
-    // Until a claim shows a loss, the server acknowledges appends that no archive gets.
+    // Until a claim detects a take-over, the server acknowledges appends that are never archived.
     const isUrgent = name === "claim" && this.#options.onLost !== undefined;
     const backoffMsMax = isUrgent ? this.#limits.headPollMs : undefined;
     const ports = { clock: this.#clock, random: this.#random, signal };
@@ -283,7 +283,7 @@ export class ArchiveWriter implements AsyncDisposable {
     return task;
   }
 
-  /** Moves the hold while no session does. An idle cluster changes nothing, so the pauses grow. */
+  /** Advances the log's hold while no session does. Polling backs off while the cluster is idle. */
   async #pollHead(): Promise<number> {
     const { store, source } = this.#options;
     const { headPollMs, maintenanceIntervalMs } = this.#limits;
@@ -436,7 +436,7 @@ export class ArchiveWriter implements AsyncDisposable {
   }
 }
 
-/** Shows a take-over with one read. A whole claim takes long with a slow store, and needs one that accepts writes. */
+/** Detects a take-over with one read. A full claim takes long on a slow store, and needs write access. */
 async function checkOwnerFirst(
   { store, signal }: CatalogPorts,
   request: ClaimRequest,

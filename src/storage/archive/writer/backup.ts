@@ -45,9 +45,9 @@ export interface BackupSummary {
   readonly uploadedBytes: number;
   /** The size of all packs, with those of earlier runs. */
   readonly totalBytes: number;
-  /** A restore cannot go to these entries, nor to later ones whose log had them. */
+  /** A restore cannot target these entries, nor any later point at which the log still contained them. */
   readonly gaps: readonly Gap[];
-  /** Packs that lost erased or expired records, and packs that expired whole. */
+  /** The packs rewritten to drop erased or expired records, and the packs that expired entirely. */
   readonly rewrittenPacks: number;
   readonly expiredPacks: number;
 }
@@ -197,7 +197,7 @@ class BackupRun {
     };
   }
 
-  /** A pack without some removed records is right only together with the entries that remove them. */
+  /** Copies in rounds, because a pack that omits removed records is valid only with the entries that remove them. */
   async #copy(run: PackRun): Promise<void> {
     const { retry, signal } = this.#catalog.ports;
     for (let round = 0; round < limits.backupRoundsMax; round++) {

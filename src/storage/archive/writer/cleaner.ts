@@ -187,7 +187,7 @@ export class Cleaner {
       await catalog.update(({ packs }) => ({ packs: packs.filter(isKept) }));
       onExpired(expiredCount);
     }
-    // The level there counts, not the newest one. A restore can go there, and its log must be allowed to have skips.
+    // Use the feature level of the oldest restorable point, not the newest: a log restored there must allow skips.
     if (oldest.featureLevel >= SPARSE_LEVEL) return this.#merge(oldest.after.index - 1);
     return this.#reclaim(oldest.after.index - 1);
   }
@@ -212,7 +212,7 @@ export class Cleaner {
     const merger = this.#merger;
     if (!merger.hasWork(index)) return false;
     const state = await ports.retry(() => stateAfter(ports, catalog.packs, index));
-    // It would take the topics that it lacks for deleted.
+    // With an incomplete state, the missing topics would count as deleted.
     if (state.topics.isIncomplete) return false;
     const failures = new Map<Row, ProglogError>();
     const isCut = await merger.examine(state);
@@ -271,8 +271,8 @@ export class Cleaner {
   }
 
   /**
-   * It begins with a random step. If each leader began with the first one, and none led for a whole pass, the later
-   * packs would never be examined. A pass that leaves steps out counts for no state, so a whole one follows it.
+   * The first pass begins at a random step. If each leader began with the first one, and none led for a whole pass, the
+   * later packs would never be examined. A partial pass has `stateIndex` 0, so a full pass follows it.
    */
   #firstPass(index: number): { stateIndex: number; nextIndex: number } {
     const { catalog, examinedPacksMax } = this.#options;
@@ -293,7 +293,9 @@ export class Cleaner {
     });
   }
 
-  /** Returns the number of new packs. `failures` gets the errors that concern only some packs, by the first one. */
+  /**
+   * Returns the number of new packs. `failures` collects the errors of single replacements, keyed by their first pack.
+   */
   async #replaceAll(all: Iterable<Replacing>, failures: Map<Row, ProglogError>): Promise<number> {
     /** The uploads that `head` does not list yet, each with the packs that it replaces. */
     const uploaded = new Map<Row, readonly Row[]>();
@@ -327,7 +329,7 @@ export class Cleaner {
         await this.#list(uploaded);
       }
     } finally {
-      // Also after a failure, so that a store which fails often does not undo all progress.
+      // List even after a failure, so that a store that fails often does not undo all progress.
       await this.#list(uploaded);
     }
     return count;

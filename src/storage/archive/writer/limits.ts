@@ -4,11 +4,11 @@ const DAY_MS = 24 * 60 * MINUTE_MS;
 
 /** The limits of a writer. Tests and the simulator lower them. */
 export interface WriterLimits {
-  /** The tail pauses while more closed segments wait for their packs, which have the same entries. */
+  /** Tail uploads pause while more closed segments than this wait to be packed: their packs hold the same entries. */
   readonly waitingSegmentsMax: number;
   /** New entries of this size go into a pack without a tail. A lower value makes more rows in the catalog. */
   readonly earlyPackBytesMin: number;
-  /** They must also be this many times as large as the state that each pack begins with. */
+  /** The entries of an early pack must also be this many times as large as the state that each pack begins with. */
   readonly earlyPackSidesMin: number;
   /**
    * With tiering, an archive with this many packs gets no early ones. A new server makes a cold segment of each
@@ -21,7 +21,7 @@ export interface WriterLimits {
   readonly tailAgeMsMax: number;
   /** Packs that are being read or uploaded. A backup has a temporary file for each. */
   readonly packUploadsMax: number;
-  /** The time between two looks for closed segments, and between two writes of `head` for packs. */
+  /** The interval between checks for closed segments, and between writes of `head` that list packs. */
   readonly packIntervalMs: number;
   /** While packs take longer than this, the tail is uploaded twice in each interval. */
   readonly slowPackMs: number;
@@ -33,9 +33,9 @@ export interface WriterLimits {
   readonly rewriteBytesPerSecond: number;
   /** The packs that a server examines for removed records in one round. */
   readonly examinedPacksMax: number;
-  /** The longest time between two sweeps. Only they find the late uploads of former writers. */
+  /** The maximum interval between sweeps. Only a sweep finds the late uploads of previous writers. */
   readonly sweepIntervalMs: number;
-  /** The time between two comparisons of the listings with `head`, and between two looks of the scrub for new objects. */
+  /** How often the store's listings are compared with `head`, and how often the scrub checks for new objects. */
   readonly checkIntervalMs: number;
   /** The scrub begins again with the oldest pack after this time, or when it has read them all if that takes longer. */
   readonly scrubRoundMs: number;
@@ -44,7 +44,7 @@ export interface WriterLimits {
    * while nothing changes.
    */
   readonly headPollMs: number;
-  /** Default: that of the catalog. */
+  /** Default: `pageRowsMax` in `../limits.ts`. */
   readonly pageRowsMax?: number;
 }
 
@@ -69,19 +69,22 @@ export const writerLimits: WriterLimits = {
   headPollMs: 10_000,
 };
 
-/** With a short retention, the leader looks for merges this often in its time, and not only at each maintenance. */
+/**
+ * With a short retention, the leader checks for merges this many times per retention period, and not only in each
+ * maintenance round.
+ */
 export const mergePassesPerRetentionMin = 4;
-/** The scrub stores its progress at most this often while it reads. A new leader repeats that much of it. */
+/** The minimum interval at which a running scrub stores its progress. A new leader repeats the work since then. */
 export const scrubStoreIntervalMs = 2_000;
 /** The damaged or unread objects that the progress lists. After a change of leader, others wait for the next round. */
 export const scrubUnprovenMax = 10_000;
-/** It has room for the keys of those objects. */
+/** The size of the stored scrub progress. It fits the keys of `scrubUnprovenMax` objects. */
 export const scrubProgressBytesMax: number = MiB;
-/** What a request counts for the rate of the scrub, so that small objects are read slowly too. */
+/** The bytes that a request is charged against the scrub's rate limit, so that small objects are throttled too. */
 export const scrubRequestBytes: number = MiB / 4;
-/** The time between the two reads that show an object to be lost. */
+/** An object counts as lost only after two failed reads. This is the delay between them. */
 export const secondReadAfterMs = 500;
 /** How often a backup continues to a later read barrier, because the server deleted records meanwhile. */
 export const backupRoundsMax = 64;
-/** The time for which a server repeats a failed request, before its task reports that and begins again. */
+/** How long a server retries a failed request before the task reports the failure and restarts. */
 export const requestRetriesMsMax = 2_000;

@@ -34,7 +34,7 @@ import { isForThread } from "../stores/threads.ts";
 export interface PackMergerOptions {
   readonly catalog: Catalog;
   readonly clock: Clock;
-  /** Limits the rate of rewrites and merges: it waits for the time that these bytes may take. */
+  /** Limits the rate of rewrites and merges by sleeping in proportion to `bytes`. */
   readonly pause?: (bytes: number) => Promise<void>;
   /** The same rate, for a job, which cannot call `pause`. */
   readonly bytesPerSecond?: number;
@@ -45,7 +45,7 @@ export interface PackMergerOptions {
 }
 
 interface Estimate {
-  /** Exact. It never becomes true again, because removals are final. */
+  /** Exact, unlike `keptBytes`. Once false it stays false, because removals are final. */
   readonly mayHaveLive: boolean;
   /** About the size of the live batches. */
   readonly keptBytes: number;
@@ -59,9 +59,9 @@ interface Estimate {
  */
 export class PackMerger {
   readonly #options: PackMergerOptions;
-  /** By the digest of a pack, which is the same object before and after its upload. */
+  /** Keyed by a pack's digest array, whose identity is the same before and after the upload. */
   readonly #estimates = new WeakMap<RowFacts["sha256"], Estimate>();
-  /** The same for `keptBytes` at the time of a merge. */
+  /** The `keptBytes` of a pack at the time of its merge, keyed like `#estimates`. */
   readonly #mergedBytes = new WeakMap<RowFacts["sha256"], number>();
   /** The monotonic times before which packs are left out, because they have failed. */
   readonly #retryAtMs = new WeakMap<Row, number>();
@@ -197,7 +197,7 @@ export class PackMerger {
     if (former?.index === cursor.index - 1) return;
     const removed = (former?.live ?? []).flatMap((range): KnownErasure | [] => {
       const lowest = firstLiveOffset(removedIn(state), range);
-      // Their records are before the former state, as those of an erasure are before its entry.
+      // The removed records precede the previous state, just as erased records precede the erasure's entry.
       const index = (former?.index ?? 0) + 1;
       return lowest > range.from ? { ...range, to: Math.min(range.to, lowest), index } : [];
     });
@@ -210,8 +210,8 @@ export class PackMerger {
   }
 
   /**
-   * It begins at a random pack. If each leader began with the first one, and none led for a whole pass, the later
-   * packs would never be examined.
+   * The next packs to examine. The first call begins at a random pack. If each leader began with the first one, and
+   * none led for a whole pass, the later packs would never be examined.
    */
   #nextOf(due: readonly Neighbours[]): Neighbours[] {
     const { catalog, examinedPacksMax } = this.#options;

@@ -98,7 +98,10 @@ export class PackRun {
     }
   }
 
-  /** Makes packs of the entries up to `lastIndex` that the log still has. It began at `firstIndex`. */
+  /**
+   * Makes packs of the entries up to `lastIndex` that the log still has. `firstIndex` is the log's first index at the
+   * time of the call.
+   */
   async copy(firstIndex: number, lastIndex: number): Promise<void> {
     const { clock, uploadsMax, listAfterMs, onMissedErasures } = this.#options;
     if (this.nextIndex === 0) this.#appliedIndex = lastIndex;
@@ -142,7 +145,7 @@ export class PackRun {
     return packOfTail();
   }
 
-  /** If no pack can begin there, the next index at which one can. */
+  /** The pack from `fromIndex` on or, if no pack can begin there, the next index at which one can. */
   async #packFrom(fromIndex: number, lastIndex: number): Promise<Pack | number> {
     const { catalog, source, listAfterMs } = this.#options;
     const { store, retry, signal, spoolDirectories } = catalog.ports;
@@ -180,7 +183,7 @@ export class PackRun {
     const { catalog, source } = this.#options;
     const { retry, signal } = catalog.ports;
     const { firstIndex, commitIndex } = await retry(() => source.barrier(signal));
-    // Only from the entry that moved the log start can a restore do without the deleted entries.
+    // A restore needs the deleted entries unless its target is at or after the entry that moved the log start.
     this.requiredCommitIndex = Math.max(this.requiredCommitIndex, commitIndex);
     if (firstIndex > index) return firstIndex;
     const message = `retention deleted entries after index ${index} while they were copied: try again`;

@@ -68,7 +68,7 @@ export interface Repaired {
   readonly gap: Gap | undefined;
 }
 
-/** Of a gap, it fills only as much as one pack has. */
+/** Uploads and lists the packs of one repair. For a gap, each call uploads only one pack. */
 export async function repair(catalog: Catalog, source: PackSource, due: Repair): Promise<Repaired> {
   const { end, lost, key } = due;
   const { store, signal } = catalog.ports;

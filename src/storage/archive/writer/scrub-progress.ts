@@ -12,7 +12,7 @@ import { PROBE_PREFIX } from "../stores/conditions.ts";
 import { isFrozen } from "../stores/object-store.ts";
 import * as limits from "./limits.ts";
 
-/** With this prefix, it counts as no part of the archive in any release. */
+/** No release treats an object with this prefix as part of the archive. */
 export const PROGRESS_KEY: string = `${PROBE_PREFIX}scrub`;
 
 const MAGIC = 0x53414c50; // "PLAS"
@@ -26,9 +26,9 @@ export interface ScrubProgress {
   roundEnd: number;
   /** The round has passed the packs and pages up to here. After `roundEnd`, it continues with the new ones. */
   packsEnd: number;
-  /** The same for the tail. Packs replace its objects within a day, so no round reads them again. */
+  /** Like `packsEnd`, for the tail. Packs replace tail objects within a day, so no round reads them again. */
   tailEnd: number;
-  /** The keys of objects that it has passed, but has not found intact. */
+  /** The keys of objects that the scrub has passed, but has not found intact. */
   readonly unproven: Set<string>;
 }
 

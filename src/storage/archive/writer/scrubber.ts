@@ -22,7 +22,7 @@ export interface Needed extends ListedObject, Scheduled {
   readonly page?: Page;
 }
 
-/** It can also be frozen by the store. */
+/** A needed object that is missing, damaged or frozen. */
 export interface Loss extends Needed {
   readonly error: ProglogError;
 }
@@ -37,7 +37,7 @@ export interface ScrubberOptions {
   /** The tail objects that count now. */
   readonly tail: () => readonly Needed[];
   readonly roundMs: number;
-  /** The rate that the pauses of `readNext` allow. A job keeps it without them. */
+  /** The rate that the pauses of `readNext` enforce. A job cannot call `pause`, so it throttles itself to this rate. */
   readonly bytesPerSecond?: number;
   /** Called with losses that were not known. */
   readonly onLost: (losses: readonly Loss[]) => void;
@@ -46,8 +46,8 @@ export interface ScrubberOptions {
 /**
  * Finds the objects of an archive that are missing or damaged. It changes none of them.
  *
- * A listing can lag, a download can be spoilt on its way, and cleanup or a successor deletes objects at any
- * time. So an object is lost only if two reads of it fail, and this writer's `head` still needs it afterwards.
+ * A listing can lag, a download can be corrupted in transit, and cleanup or a successor deletes objects at any time. So
+ * an object is lost only if two reads of it fail, and this writer's `head` still needs it afterwards.
  */
 export class Scrubber {
   readonly #options: ScrubberOptions;
@@ -56,7 +56,7 @@ export class Scrubber {
   #unlisted = new Set<string>();
   readonly #inherited: readonly Needed[];
   #schedule: ScrubSchedule | undefined;
-  /** The last one is read first. */
+  /** The objects that are due, as a stack: the last element is read first. */
   #due: Needed[] = [];
 
   constructor(options: ScrubberOptions) {
@@ -72,11 +72,11 @@ export class Scrubber {
     return [...this.#losses.values()];
   }
 
-  /** Compares the listings with `head`. Throws `DATA_LOSS` if that is damaged itself. */
+  /** Compares the listings with `head`. Throws `DATA_LOSS` if `head` itself is damaged. */
   async compare(): Promise<void> {
     const { catalog } = this.#options;
     const { store, signal } = catalog.ports;
-    // Before the listings, which may lack later uploads.
+    // Collect the needed objects before listing, because a listing may miss later uploads.
     const needed = this.#needed();
     const sizes = new Map<string, number>();
     for (const prefix of [PACK_PREFIX, TAIL_PREFIX, PAGE_PREFIX]) {
@@ -211,7 +211,7 @@ export class Scrubber {
   }
 }
 
-/** The losses in words. `lasting` has those that the leader cannot repair. */
+/** Describes the losses as one error. `lasting` has the losses that the leader cannot repair. */
 export function damageOf(
   { ports, head, packs }: Catalog,
   all: readonly Loss[],

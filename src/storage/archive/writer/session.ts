@@ -161,8 +161,8 @@ export interface SessionOptions {
 }
 
 /**
- * Its tasks run side by side, so that a large pack, a rewrite or a check never delays the tail.
- * Each has one step at a time, and they change `head` only through the lock of `Catalog`.
+ * A session's tasks run concurrently, so that a large pack, a rewrite or a check never delays the tail. Each has one
+ * step at a time, and they change `head` only through the lock of `Catalog`.
  */
 export class Session {
   /** Resolves when all tasks have ended. */
@@ -190,7 +190,7 @@ export class Session {
    * end of its segment. 0 once that pack is listed.
    */
   #forcedPackEnd = 0;
-  /** The end of the committed entries when so many were new that they asked for a pack. */
+  /** The end of the committed entries at the time when `#requestEarlyPack` last requested a pack. */
   #earlyPackEnd = 0;
   /**
    * A tail object whose upload has begun. After a failure the same object is sent again. The failed
@@ -199,15 +199,15 @@ export class Session {
   #unconfirmed: NamedPack | undefined;
   /** Whether the tail of the former writers has been searched for erasures. */
   #isInheritedTailSearched = false;
-  /** The objects with erasures that this search has found. In `#tail`, inherited objects have no row. */
+  /** The inherited tail objects that have erasures. Their elements in `#tail` have no row. */
   #inheritedErasureRows: readonly Row[] = [];
   /** Whether the store may have tail objects that packs have replaced. */
   #isTailSweepDue = false;
   /** The tail has left the entries of this interval to an early pack. */
   #isTailSkipped = false;
   /**
-   * A large pack competes with the tail for processor and network, so uploads of the tail take
-   * longer. They are then begun twice as often, to keep the archive's lag near one interval.
+   * A large pack competes with the tail for CPU and network, so uploads of the tail take longer. They are then begun
+   * twice as often, to keep the archive's lag near one interval.
    */
   #isPackSlow = false;
   #arePacksFailing = false;
@@ -319,7 +319,7 @@ export class Session {
     return this.#scrubber.losses;
   }
 
-  /** The losses in words. If this server cannot repair one, the error has its key. */
+  /** An error that describes the losses. If this server cannot repair an object, the error has its key. */
   get damage(): ProglogError | undefined {
     const { losses } = this;
     if (losses[0] === undefined) return undefined;
@@ -328,13 +328,13 @@ export class Session {
     return damageOf(this.#catalog, losses, lasting);
   }
 
-  /** Compares the listings with `head` at once. */
+  /** Compares the listings with `head` immediately. */
   check(): void {
     this.#checks.asked += 1;
     this.#tasks.check.wake();
   }
 
-  /** Whether that comparison has ended, and everything that this server can repair is repaired. */
+  /** Whether the comparison requested by `check` has finished, and this server has repaired all that it can. */
   get isWhole(): boolean {
     const isChecked = this.#checks.done === this.#checks.asked;
     const hasPages = !this.losses.some(({ page }) => page !== undefined);
@@ -399,8 +399,8 @@ export class Session {
     const begunAtMs = clock.monotonic();
     const { commitIndex } = this.#options.source;
     if (commitIndex < this.#archivedEnd) this.#options.onCaughtUp(clock.now());
-    // An unconfirmed object is given up only if packs have all its entries. It then cannot count,
-    // also if its PUT still arrives.
+    // An unconfirmed object is given up only if packs have all its entries. It then cannot count, even if its PUT still
+    // arrives.
     if ((this.#unconfirmed?.row.after.index ?? 0) <= this.#packsEnd)
       this.#unconfirmed = await this.#nextTail(commitIndex);
     if (this.#unconfirmed === undefined) return intervalMs;
@@ -418,7 +418,7 @@ export class Session {
     if (row.after.index <= this.#packsEnd) this.#isTailSweepDue = true;
     this.#countUpload(row);
     onArchived(row.after.index - 1, row.after.appendedAt);
-    // The object was cut at its size limit, or was a repetition, so more entries wait.
+    // More entries are waiting if the object reached its size limit, or if this upload was a retry.
     if (row.after.index <= commitIndex) return 0;
     return begunAtMs + (this.#isPackSlow ? intervalMs / 2 : intervalMs) - clock.monotonic();
   }
@@ -464,8 +464,8 @@ export class Session {
   async #uploadPacks(): Promise<number> {
     const { source, clock, limits } = this.#options;
     const catalog = this.#catalog;
-    // A swap of `head` that had no answer may have listed packs. This finds that out, unless another
-    // task has done so. Either way the packs have not been handled yet.
+    // A swap of `head` that got no response may have listed packs. `settle` determines its outcome, unless another task
+    // already has. Either way the packs have not been handled yet.
     await catalog.settle();
     if (this.#handledPacksEnd < this.#packsEnd) this.#handleListedPacks();
     const lastIndex = this.#lastIndexDue();
@@ -690,8 +690,8 @@ export class Session {
   }
 
   /**
-   * A failure that a repetition would not end is returned and not thrown, so that one pack that
-   * cannot be repaired stops neither other repairs nor erasures.
+   * Runs all possible repairs. A persistent failure is returned instead of thrown, so that one pack that cannot be
+   * repaired stops neither other repairs nor erasures.
    */
   async #repairAll(): Promise<ProglogError | undefined> {
     const catalog = this.#catalog;

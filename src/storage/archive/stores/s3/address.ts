@@ -30,7 +30,7 @@ export function parseAddress(
         "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and the server in AWS_ENDPOINT_URL",
     );
   }
-  // URLs drop such parts, so the objects would be elsewhere than a listing looks for them.
+  // URL normalisation drops such parts, so the objects would not be stored under the prefix that listings use.
   if (parts.some((part) => /^\.{0,2}$|[\p{Cc}\p{Cs}]/u.test(part))) {
     throw misconfigured(
       `the prefix in the bucket ${bucket} has an empty part, ".", ".." or a control character`,

@@ -34,7 +34,7 @@ export function credentialProvider(
   return (rejected) =>
     provider(rejected).catch((cause: unknown) => {
       const reason = printable(errorText(cause));
-      // The service that issues them may answer later.
+      // Retryable, because the service that issues credentials may only be down temporarily.
       throw new ProglogError("UNAVAILABLE", `no credentials for S3 were found: ${reason}`);
     });
 }

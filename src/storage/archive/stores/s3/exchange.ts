@@ -40,7 +40,7 @@ export class HttpClient {
     this.#clock = clock;
   }
 
-  /** Resolves with the head of the answer. Errors of the body's source are passed on unchanged. */
+  /** Resolves when the response headers have arrived. Errors of the body's source are passed on unchanged. */
   send(outgoing: Outgoing): Promise<Answer> {
     throwIfAborted(outgoing.signal);
     const { method, url, headers, body } = outgoing;
@@ -97,12 +97,12 @@ class S3Exchange {
       this.#reject = reject;
       this.#unsubscribe = onAbort(this.#outgoing.signal, (error) => this.#fail(error));
       this.#request.on("error", (error) => {
-        // After an early answer, the rest of the upload may fail, and the answer can still be read.
+        // After an early response, the rest of the upload may fail while the response is still readable.
         if (this.#response === undefined) this.#fail(this.#networkError(error));
       });
       this.#request.on("response", (response) => {
         this.#response = response;
-        // MinIO closes the connection after it has refused a body, without saying so in its answer.
+        // MinIO closes the connection after it has rejected a body, without announcing that in its response.
         if (this.#outgoing.body !== undefined && (response.statusCode ?? 0) >= 300)
           this.#request.shouldKeepAlive = false;
         response.on("error", () => undefined);
@@ -131,7 +131,7 @@ class S3Exchange {
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
         this.#request.once("continue", resolve);
-        // Some proxies never answer the question (RFC 9110, section 10.1.1).
+        // Some proxies never send `100 Continue` (RFC 9110, section 10.1.1).
         cancel = this.#clock.after(limits.continueWaitMs, resolve);
       });
       cancel();
@@ -163,7 +163,7 @@ class S3Exchange {
       this.#wake = resolve;
       this.#request.write(piece, () => resolve());
     });
-    // The time that the source takes is not the store's.
+    // Time spent waiting for the body's source does not count against the store's idle timeout.
     if (this.#response === undefined) this.#stopTimer();
   }
 
@@ -199,7 +199,7 @@ class S3Exchange {
     this.#end();
   }
 
-  /** Only a connection whose request and answer are complete is used again. */
+  /** The connection is reused only if both the request and the response are complete. */
   #end(): void {
     this.#stopTimer();
     this.#unsubscribe();

@@ -1,6 +1,6 @@
 import { type ErrorCode, ProglogError } from "#base";
 
-/** An error that S3 answered with. Its texts are safe to show. */
+/** An error response from S3. Its texts are safe to show. */
 export interface Refusal {
   readonly status: number;
   /** Such as `NoSuchKey`. Empty if the answer was not an error of S3. */

@@ -59,7 +59,7 @@ export interface S3ClientOptions {
   readonly warn: (message: string) => void;
   /** How far the server's clock is known to be ahead. */
   readonly skewMs?: number;
-  /** No append waits for the downloads of a job, so they need not leave turns to others. */
+  /** Downloads in a job delay no appends, so they need not yield to the event loop. */
   readonly isInJob?: boolean;
 }
 
@@ -77,7 +77,7 @@ export class S3Client {
   readonly #signingKeys = new Map<string, ArrayBuffer>();
   #address: S3Address;
   #skewMs: number;
-  /** Those of the latest request, to keep them out of messages. */
+  /** The credentials of the latest request, kept to redact them from messages. */
   #credentials: Credentials | undefined;
 
   constructor(address: S3Address, options: S3ClientOptions) {

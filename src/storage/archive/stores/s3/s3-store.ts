@@ -50,7 +50,7 @@ export class S3Store implements ObjectStore {
         ? {}
         : { range: `bytes=${range.from}-${range.to - 1}` };
     let answer = await this.#client.send({ ...request, headers });
-    // The range begins after the object. Only the head of the second answer is read.
+    // The range begins after the end of the object. Request the whole object, and read only the response headers.
     if (answer.status === 416) answer = await this.#client.send(request);
     if (isRefusal(answer)) {
       // Any other 404, such as that of a wrong endpoint, must not look like an empty archive.
@@ -139,7 +139,7 @@ export class S3Store implements ObjectStore {
         body: bodyOf(Buffer.from(xml)),
         signal,
       };
-      // The status is 200 also if no key was deleted.
+      // The status is 200 even if no key was deleted.
       const { children } = await this.#callXml(action, request, "DeleteResult");
       const failure = children.find(
         (child) => child.name === "Error" && textOf(child, "Code") !== "NoSuchKey",
@@ -150,7 +150,7 @@ export class S3Store implements ObjectStore {
 
   async #exists(key: string, { signal }: CallOptions): Promise<boolean> {
     const object = await this.get(key, { range: { from: 0, to: 1 }, signal });
-    // A connection is used again only after its answer is read.
+    // A connection is reused only after its response has been read.
     if (object !== undefined) await buffer(object.chunks);
     return object !== undefined;
   }
@@ -166,7 +166,7 @@ export class S3Store implements ObjectStore {
     const request = { key: this.#address.prefix + key, headers, body, signal };
     const answer = await this.#client.send({ method: "PUT", ...request });
     if (isRefusal(answer)) {
-      // `If-Match` on a missing object gives 404. A race gives 409, which decides nothing.
+      // `If-Match` on a missing object gives 404. A race gives 409, which does not show whether the condition holds.
       const hasFailed = answer.status === 412 || answer.code === "NoSuchKey";
       if (condition !== undefined && hasFailed) return undefined;
       throw refusalError(action, answer);
